@@ -116,6 +116,7 @@ const CRATES: &[(&str, &[&str])] = &[
         "smol",
         &["access", "rt", "net", "replog", "agent", "driver", "http"],
     ),
+    ("libmimalloc_sys", &["rt/allocator.rs"]),
     ("snow", &["net"]),
     ("futures_rustls", &["net"]),
     ("httparse", &["net"]),
@@ -167,7 +168,12 @@ const CRATES: &[(&str, &[&str])] = &[
 ];
 
 /// The places of unsafe code.
-const UNSAFE: &[&str] = &["agent/os/", "executor/os/", "net/gssapi/library.rs"];
+const UNSAFE: &[&str] = &[
+    "agent/os/",
+    "executor/os/",
+    "net/gssapi/library.rs",
+    "rt/allocator.rs",
+];
 
 /// Folders that must stay free of input, output and waiting.
 const PURE: &[&str] = &[

@@ -101,6 +101,22 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         }
     }
 
+    /// Goes on with the stream in another wrapping.
+    pub fn map_stream<S>(self, wrap: impl FnOnce(R) -> S) -> FrameReader<S> {
+        FrameReader {
+            stream: wrap(self.stream),
+            cipher: self.cipher,
+            nonce: self.nonce,
+            limit: self.limit,
+            raw: self.raw,
+            raw_taken: self.raw_taken,
+            raw_filled: self.raw_filled,
+            plain: self.plain,
+            plain_taken: self.plain_taken,
+            received: self.received,
+        }
+    }
+
     /// Returns the count of received bytes, which tells a long message from silence.
     pub fn received(&self) -> Arc<AtomicU64> {
         Arc::clone(&self.received)

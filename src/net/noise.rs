@@ -100,9 +100,13 @@ impl Cipher {
             .len()
             .checked_sub(TAG_BYTES)
             .ok_or(BadRecord(nonce))?;
-        out.resize(start + length, 0);
+        // With room for the tag it is decrypted in place.
+        out.resize(start + record.len(), 0);
         match self.state.read_message(nonce, record, &mut out[start..]) {
-            Ok(read) if read == length => Ok(()),
+            Ok(read) if read == length => {
+                out.truncate(start + length);
+                Ok(())
+            }
             _ => {
                 out.truncate(start);
                 Err(BadRecord(nonce))
@@ -309,6 +313,31 @@ mod tests {
         assert_eq!(far.open(2, &wire[2..], &mut plain), Err(BadRecord(2)));
         assert_eq!(near.open(1, &wire[2..], &mut plain), Err(BadRecord(1)));
         assert_eq!(plain, b"kept hello");
+    }
+
+    /// They have another implementation of the cipher.
+    #[test]
+    fn older_programs_understand_this_one() {
+        let (key, resolver) = (key(1), Box::new(snow::resolvers::DefaultResolver));
+        let older = Builder::with_resolver(PATTERN.parse().unwrap(), resolver);
+        let older = older.psk(0, key.bytes()).unwrap();
+        let older = older.prologue(Protocol::Agent.preamble()).unwrap();
+        let mut ends = [
+            older.build_initiator().unwrap(),
+            begin(Protocol::Agent, &key, false),
+        ];
+        for (from, to) in [(0, 1), (1, 0)] {
+            let mut message = [0; HANDSHAKE_BYTES_MAX];
+            let length = ends[from].write_message(&[], &mut message).unwrap();
+            ends[to].read_message(&message[..length], &mut []).unwrap();
+        }
+        let ends = ends.map(finish);
+        for (from, to) in [(0, 1), (1, 0)] {
+            let (mut wire, mut plain) = (Vec::new(), Vec::new());
+            ends[from].seal(258, b"hello", &mut wire);
+            ends[to].open(258, &wire[2..], &mut plain).unwrap();
+            assert_eq!(plain, b"hello");
+        }
     }
 
     #[test]

@@ -7,15 +7,19 @@
 )]
 
 mod alarm;
+mod allocator;
 mod bell;
 mod channel;
 mod priority;
+mod reactor;
 mod shutdown;
 mod worker;
 
 pub use alarm::Alarm;
+pub use allocator::Allocator;
 pub use bell::{Bell, Ringing};
 pub use channel::{QueueSender, queue};
+pub use reactor::Watched;
 pub use shutdown::{Shutdown, ShutdownTrigger};
 pub use worker::{Worker, spawn_apart};
 

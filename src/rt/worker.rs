@@ -1,5 +1,6 @@
 //! Threads with fibers of their own.
 
+use super::reactor::{Reactor, Watched};
 use super::{Fiber, named, priority};
 use async_channel::{Sender, bounded};
 use futures_lite::future::Boxed;
@@ -15,6 +16,7 @@ use std::thread::Builder;
 #[derive(Clone, Debug)]
 pub struct Worker {
     executor: Option<Arc<Executor<'static>>>,
+    reactor: Option<Arc<Reactor>>,
     /// Closed when the last clone is dropped.
     _alive: Sender<()>,
 }
@@ -22,31 +24,41 @@ pub struct Worker {
 impl Worker {
     /// Starts a thread of this name.
     pub fn start(name: &'static str) -> Self {
-        Self::start_after(name, || {})
+        Self::start_after(name, || {}, None)
     }
 
-    /// Starts a thread of this name that comes before others on a busy machine, where the system allows it.
+    /// Starts a thread of this name that comes before others on a busy machine, where the system allows it, and
+    /// waits for the streams of [`Worker::watch`] by itself.
     pub fn start_urgent(name: &'static str) -> Self {
-        Self::start_after(name, priority::raise)
+        Self::start_after(name, priority::raise, Reactor::new().ok())
     }
 
-    fn start_after(name: &'static str, prepare: fn()) -> Self {
+    fn start_after(name: &'static str, prepare: fn(), reactor: Option<Arc<Reactor>>) -> Self {
         let executor = Arc::new(Executor::new());
         let (alive, ended) = bounded::<()>(1);
-        let running = Arc::clone(&executor);
+        let (running, waiting) = (Arc::clone(&executor), reactor.clone());
         let thread = Builder::new().name(name.to_owned()).spawn(move || {
             prepare();
             // Nothing is ever sent.
             let end = async { ended.recv().await.is_ok() };
-            super::block_on(running.run(end))
+            match waiting {
+                Some(reactor) => reactor.block_on(running.run(end)),
+                None => super::block_on(running.run(end)),
+            }
         });
         if let Err(error) = &thread {
             log::warn!("{name} has no thread of its own: {error}");
         }
         Self {
             executor: thread.is_ok().then_some(executor),
+            reactor: reactor.filter(|_| thread.is_ok()),
             _alive: alive,
         }
+    }
+
+    /// Returns the reading half of `stream`, for a fiber of this worker.
+    pub fn watch(&self, stream: smol::net::TcpStream) -> Watched {
+        Watched::new(stream.into(), self.reactor.clone(), self.clone())
     }
 
     /// Starts `future` on this worker as a fiber called `name`. A panic in it is logged with the name, as
