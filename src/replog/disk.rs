@@ -17,10 +17,7 @@ use super::store::{Batch, Store, StoreError};
 use super::stored::{self, Evidence, META_KEY, Meta, StoredError};
 use crate::base::clock;
 use crate::base::mistake;
-use crate::paxos::Value;
-use crate::paxos::{
-    Ballot, Configuration, Entry, Member, Position, Record, Recovered, Run, Status,
-};
+use crate::paxos::{Ballot, Configuration, Member, Position, Record, Recovered, Run, Status};
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -525,91 +522,4 @@ fn prove_runs(store: &dyn Store, meta: &Meta) -> Result<(Vec<Run>, Position), Di
         )));
     }
     Ok((accepted, highest))
-}
-
-/// Reads chosen entries from `from` to at most `through`, in order, until about `bytes` are read or
-/// one is missing. Where runs overlap, the highest ballot holds.
-///
-/// # Errors
-///
-/// If the store cannot be read.
-pub fn read_entries(
-    store: &dyn Store,
-    from: Position,
-    through: Position,
-    bytes: usize,
-) -> Result<Vec<Entry>, DiskError> {
-    let mut merge = Merge {
-        next: from,
-        through,
-        pending: BTreeMap::new(),
-        entries: Vec::new(),
-        bytes_left: bytes,
-    };
-    let mut result = Ok(());
-    // The run that covers `from` may begin before it.
-    let start = from.0.saturating_sub(Run::VALUES_MAX as u64 - 1);
-    store.scan(&stored::runs_from(Position(start)), &mut |key, value| {
-        // Most of the runs that begin before it have ended.
-        if stored::run_bounds(key).is_some_and(|(_, ends)| ends < from) {
-            return ControlFlow::Continue(());
-        }
-        match stored::decode_run(key, value) {
-            Ok(run) => merge.add(&run),
-            Err(error) => {
-                result = Err(error);
-                ControlFlow::Break(())
-            }
-        }
-    })?;
-    result?;
-    merge.emit_below(through.next());
-    Ok(merge.entries)
-}
-
-/// Merges overlapping runs that come in the order of their first positions.
-struct Merge {
-    next: Position,
-    through: Position,
-    pending: BTreeMap<Position, (Ballot, Value)>,
-    entries: Vec<Entry>,
-    bytes_left: usize,
-}
-
-impl Merge {
-    fn add(&mut self, run: &Run) -> ControlFlow<()> {
-        // No later run begins before this one: what is below it is final.
-        self.emit_below(run.first);
-        if run.first > self.through || self.bytes_left == 0 {
-            return ControlFlow::Break(());
-        }
-        for entry in run.entries() {
-            if entry.position < self.next || entry.position > self.through {
-                continue;
-            }
-            let held = self.pending.get(&entry.position);
-            let is_higher = |held: Ballot| held < entry.ballot || mistake::is_on("read-any-ballot");
-            if held.is_none_or(|(ballot, _)| is_higher(*ballot)) {
-                self.pending
-                    .insert(entry.position, (entry.ballot, entry.value));
-            }
-        }
-        ControlFlow::Continue(())
-    }
-
-    fn emit_below(&mut self, limit: Position) {
-        while self.next < limit && self.bytes_left > 0 {
-            let Some((ballot, value)) = self.pending.remove(&self.next) else {
-                return;
-            };
-            self.bytes_left = self.bytes_left.saturating_sub(value.size_bytes());
-            let position = self.next;
-            self.entries.push(Entry {
-                position,
-                ballot,
-                value,
-            });
-            self.next = position.next();
-        }
-    }
 }

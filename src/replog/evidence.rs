@@ -108,7 +108,7 @@ impl EvidenceFile {
     pub fn newest(&self) -> Result<Evidence, StoredError> {
         let bytes = self
             .slots
-            .read(2 * SLOT_BYTES)
+            .read(0, 2 * SLOT_BYTES)
             .map_err(|error| StoredError::Damaged {
                 what: "the evidence file",
                 why: error.to_string(),

@@ -111,7 +111,7 @@ pub(super) enum Command {
     Append {
         ballot: Ballot,
         ticket: u64,
-        payload: Vec<u8>,
+        payload: Arc<[u8]>,
     },
     /// From an operator.
     Change {
@@ -277,7 +277,8 @@ impl LogHandle {
             Command::Append {
                 ballot,
                 ticket,
-                payload,
+                // Copied here, where it is in the caches, and not on the log's thread.
+                payload: payload.into(),
             },
         )
         .await

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! PATH/replica/evidence    two slots and the lock
-//! PATH/replica/ahead       the write-ahead file, made by the first start
+//! PATH/replica/ahead       the write-ahead file
 //! PATH/replica/store/      the database
 //! PATH/.initializing/      an initialisation that was cut short: worth nothing
 //! PATH/replica.unproven/   a replica that could not prove what it held: for people to look at
@@ -11,6 +11,7 @@
 //! `replica` appears by one rename, after everything in it is durable: there is no half of a
 //! replica.
 
+use super::ahead;
 use super::disk::{Disk, InitialState};
 use super::error::InitializeError;
 use super::evidence::{EvidenceFile, EvidenceOpenError};
@@ -82,7 +83,7 @@ pub fn store_path(path: &Path) -> PathBuf {
 }
 
 /// Opens the write-ahead file of the replica in `path`. Makes an empty one if there is none: an older program has
-/// made the log then, or nobody has written to it yet.
+/// made the log then.
 ///
 /// # Errors
 ///
@@ -315,6 +316,7 @@ fn make_replica(directory: &Path, owner: &fs::Metadata, fresh: InitialState) -> 
     // moved.
     drop(store);
     EvidenceFile::create(&directory.join(EVIDENCE), &evidence)?;
+    ahead::blank(&File::create_new(directory.join(AHEAD))?, ahead::FILE_BYTES)?;
     settle_tree(directory, owner)
 }
 

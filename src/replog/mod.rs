@@ -18,6 +18,7 @@
 mod ahead;
 mod append;
 mod control;
+mod cursor;
 mod disk;
 mod error;
 mod evidence;

@@ -6,12 +6,12 @@ use std::os::unix::fs::FileExt;
 
 /// The bytes of a file, or of a simulated one.
 pub trait RawFile: Send + Sync {
-    /// Reads what is there, from the beginning, but at most this many bytes.
+    /// Reads what is there, from `offset` on, but at most this many bytes.
     ///
     /// # Errors
     ///
     /// If it cannot be read.
-    fn read(&self, most: usize) -> io::Result<Vec<u8>>;
+    fn read(&self, offset: usize, most: usize) -> io::Result<Vec<u8>>;
 
     /// Writes `bytes` at `offset`. They are durable only once synced.
     ///
@@ -29,13 +29,12 @@ pub trait RawFile: Send + Sync {
 }
 
 impl RawFile for File {
-    fn read(&self, most: usize) -> io::Result<Vec<u8>> {
-        let length = usize::try_from(self.metadata()?.len()).unwrap_or(most);
-        let mut bytes = vec![0; length.min(most)];
+    fn read(&self, offset: usize, most: usize) -> io::Result<Vec<u8>> {
+        let mut bytes = vec![0; most];
         let mut read = 0;
         while read < bytes.len() {
             // The position is given with each read, since the file may be read more than once.
-            match self.read_at(&mut bytes[read..], read as u64) {
+            match self.read_at(&mut bytes[read..], (offset + read) as u64) {
                 Ok(0) => break,
                 Ok(more) => read += more,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}

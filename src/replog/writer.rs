@@ -7,6 +7,7 @@ use super::disk::{Committed, Disk, DiskError};
 use super::store::{Store, StoreError, Usage};
 use crate::base::clock::{self, Instant};
 use crate::paxos::{Record, Run, Ticket, Value};
+use crate::rt::Allocator;
 use async_channel::Sender;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
@@ -191,7 +192,7 @@ fn start(
 }
 
 /// A report of the used space: once an interval while commits come, and once after the last of
-/// them.
+/// them. The memory that they have used goes back to the system at the same times.
 struct Meter<'a> {
     done: &'a Sender<Done>,
     told: Instant,
@@ -220,6 +221,7 @@ impl<'a> Meter<'a> {
     fn tell(&mut self, disk: &Disk) {
         self.is_behind = false;
         tell(self.done, Done::Used(disk.store().usage()));
+        Allocator::trim();
     }
 }
 

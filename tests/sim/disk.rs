@@ -489,10 +489,10 @@ impl Store for Writer {
 struct InPlace(Disk, Which);
 
 impl RawFile for InPlace {
-    fn read(&self, most: usize) -> io::Result<Vec<u8>> {
-        let mut bytes = self.0.state().file(self.1).bytes.clone();
-        bytes.truncate(most);
-        Ok(bytes)
+    fn read(&self, offset: usize, most: usize) -> io::Result<Vec<u8>> {
+        let mut state = self.0.state();
+        let rest = state.file(self.1).bytes.get(offset..).unwrap_or_default();
+        Ok(rest[..most.min(rest.len())].to_vec())
     }
 
     fn write(&self, bytes: &[u8], offset: usize) -> io::Result<()> {

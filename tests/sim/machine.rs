@@ -9,6 +9,7 @@ use cores::paxos::{
     Ballot, Configuration, Entry, Member, Position, Record, Recovered, Replica, ReplicaId, Ticket,
 };
 use cores::replog::ahead::Ahead;
+use cores::replog::cursor::Cursor;
 use cores::replog::disk::{self as durable, DiskError, InitialState};
 use cores::replog::evidence::EvidenceFile;
 use std::collections::{BTreeMap, VecDeque};
@@ -51,6 +52,8 @@ pub struct Commit {
 pub struct Process {
     pub core: Replica,
     pub durable: durable::Disk,
+    /// Where the last read for a peer has ended.
+    pub cursor: Cursor,
     pub jobs: VecDeque<(Ticket, Vec<Record>)>,
     /// The call to the disk that has not come back.
     pub commit: Option<Commit>,

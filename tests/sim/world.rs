@@ -14,9 +14,9 @@ use cores::paxos::{
     Ballot, Effect, Entry, Incarnation, Member, Message, Options, Position, Replica, ReplicaId,
     Run, Status,
 };
-use cores::replog::disk::{DiskError, read_entries};
 use cores::replog::evidence::EvidenceFile;
 use cores::replog::store::Store;
+use cores::replog::{cursor::Cursor, disk::DiskError};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 use std::sync::Arc;
@@ -438,7 +438,8 @@ impl World {
                 through,
             } => {
                 let bytes = 500 << self.rng.index(8);
-                let read = read_entries(process.durable.store().as_ref(), from, through, bytes);
+                let store = process.durable.store().as_ref();
+                let read = process.cursor.read(store, from, through, bytes);
                 let entries = read.expect("what is durable can be read");
                 process.core.handle_read(peer, Run::collect(entries));
             }
@@ -688,6 +689,7 @@ impl World {
         machine.process = Some(Process {
             core: Replica::new(recovered, options),
             durable,
+            cursor: Cursor::default(),
             jobs: VecDeque::new(),
             commit: None,
             given,
@@ -741,9 +743,9 @@ impl World {
     ) -> Position {
         let id = self.machines[index].id();
         self.ledger.skipped(id, first);
-        let mut next = first;
+        let (mut next, mut cursor) = (first, Cursor::default());
         while next <= learned {
-            let entries = read_entries(store.as_ref(), next, learned, 100_000).unwrap();
+            let entries = cursor.read(store.as_ref(), next, learned, 100_000).unwrap();
             assert!(!entries.is_empty(), "{id} has lost the entry at {next}");
             for entry in entries {
                 assert_eq!(entry.position, next, "{id} reads back a gap");

@@ -43,6 +43,7 @@ use super::raw_file::RawFile;
 use super::store::{Batch, Store, StoreError, Usage, Visit};
 use super::stored::{self, META_KEY};
 use crate::base::advice;
+use crate::base::frame;
 use crate::base::mistake;
 use crate::base::sync::Mutex;
 use std::collections::BTreeMap;
@@ -54,6 +55,9 @@ use waiting::Waiting;
 
 /// The length of the file. An area bounds what is kept in memory, and what a start has to take over.
 pub const FILE_BYTES: usize = 8 << 20;
+/// Bytes that are read or blanked at once. Linux caches a file in the pieces in which it was written, and each sync
+/// walks a whole piece.
+const PIECE_BYTES: usize = 64 << 10;
 /// A buffer for records is kept up to this size.
 const BUFFER_BYTES: usize = 256 << 10;
 
@@ -106,9 +110,8 @@ impl Ahead {
         length: usize,
         log: PathBuf,
     ) -> Result<Self, DiskError> {
-        let bytes = file
-            .read(length)
-            .map_err(|error| failed("reading the write-ahead file", &log, &error))?;
+        let unread = |error| failed("reading the write-ahead file", &log, &error);
+        let is_whole = !file.read(length - 1, 1).map_err(unread)?.is_empty();
         let mut state = match database.value(META_KEY)? {
             Some(meta) => state_of(&meta),
             // Nothing follows on nothing.
@@ -116,8 +119,9 @@ impl Ahead {
         };
         let mut waiting = Waiting::default();
         let mut records = BTreeMap::new();
-        for area in bytes.chunks((length / 2).max(1)) {
-            let read = record::read_all(area)?.into_iter();
+        for area in [0, length / 2] {
+            let used = read_used(file.as_ref(), area, length / 2).map_err(unread)?;
+            let read = record::read_all(&used)?.into_iter();
             records.extend(read.map(|record| (record.follows, record.batch)));
         }
         while let Some(batch) = match records.remove(&state) {
@@ -130,7 +134,7 @@ impl Ahead {
         }
         waiting.seal();
         let writer = Writer {
-            is_whole: bytes.len() == length,
+            is_whole,
             file,
             length,
             // As if the last area were full: the first commit settles everything, and begins with the first one.
@@ -170,6 +174,35 @@ impl Ahead {
     }
 }
 
+/// Gives a file its full length, with no record in it.
+///
+/// # Errors
+///
+/// If it cannot be written.
+pub fn blank(file: &dyn RawFile, length: usize) -> io::Result<()> {
+    let zeros = vec![0; PIECE_BYTES];
+    let mut offsets = (0..length).step_by(PIECE_BYTES);
+    offsets.try_for_each(|at| file.write(&zeros[..PIECE_BYTES.min(length - at)], at))
+}
+
+/// Reads an area as far as there may be records in it.
+fn read_used(file: &dyn RawFile, area: usize, length: usize) -> io::Result<Vec<u8>> {
+    let (mut bytes, mut next) = (Vec::new(), 0);
+    loop {
+        match frame::decode(&bytes, next, length) {
+            Ok(Some(([], _))) | Err(_) => return Ok(bytes),
+            Ok(Some((_, end))) => next = end,
+            Ok(None) => {
+                let more = file.read(area + bytes.len(), PIECE_BYTES.min(length - bytes.len()))?;
+                if more.is_empty() {
+                    return Ok(bytes);
+                }
+                bytes.extend(more);
+            }
+        }
+    }
+}
+
 fn state_after(batch: &Batch) -> Option<u64> {
     let mut puts = batch.puts.iter();
     let meta = puts.find(|(key, _)| key == META_KEY)?;
@@ -193,7 +226,7 @@ impl Writer {
     /// Goes on at the beginning of the other area.
     fn turn(&mut self) -> io::Result<()> {
         if !self.is_whole {
-            self.file.write(&vec![0; self.length], 0)?;
+            blank(self.file.as_ref(), self.length)?;
             self.is_whole = true;
         }
         self.area = if self.area == 0 { self.length / 2 } else { 0 };

@@ -2,6 +2,7 @@
 //! it.
 
 use super::network::{Inner, PeerEvent};
+use super::pace::Pacer;
 use super::queue::Queue;
 use crate::base::clock;
 use crate::net::frames::{Connection, FrameReader, FrameWriter, Hangup};
@@ -52,10 +53,11 @@ pub(super) async fn run(
     established: &Established,
 ) -> String {
     let Connection {
-        mut reader,
+        reader,
         writer,
         hangup,
     } = connection;
+    let mut reader = reader.map_stream(|stream| inner.worker.watch(stream));
     let heard = Heard {
         bytes: reader.received(),
         is_waiting: Arc::default(),
@@ -82,7 +84,7 @@ pub(super) async fn run(
 async fn receive_all(
     inner: &Arc<Inner>,
     established: &Established,
-    reader: &mut FrameReader,
+    reader: &mut FrameReader<rt::Watched>,
     is_waiting: &AtomicBool,
 ) -> String {
     loop {
@@ -148,6 +150,7 @@ impl Sending {
     /// failed.
     async fn run(mut self, mut writer: FrameWriter, hangup: Hangup) -> Option<String> {
         let mut sequence = 0;
+        let mut pacer = Pacer::default();
         let mut due = clock::now();
         let mut alarm = rt::Alarm::default();
         loop {
@@ -158,6 +161,7 @@ impl Sending {
             // ORDER: read after the messages, the pulse counts every write that they rest on.
             let (pulse, version) = self.inner.pulse();
             let now = clock::now();
+            let batch = pacer.pass(now, batch);
             if now >= due && self.heard.is_silent() {
                 hangup.hang_up();
                 return Some("nothing has been heard for a second".to_owned());
@@ -176,7 +180,10 @@ impl Sending {
                 writer.feed_with(|out| frame.encode_behind(out));
             }
             if writer.buffered() == 0 {
-                self.queue.wait().or(alarm.until(due)).await;
+                self.queue
+                    .wait()
+                    .or(alarm.until(due.min(pacer.deadline())))
+                    .await;
                 continue;
             }
             sequence = pulse.sequence;

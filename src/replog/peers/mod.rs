@@ -14,12 +14,13 @@
 //! channels, and then on the wire. A connection on which nothing has come for a second is over, even
 //! if the system believes in it: an idle peer sends pulses.
 //!
-//! This module must not know what a message means, only which ones are long.
+//! This module must not know what a message means, only which ones are long, and which repeat (`pace`).
 
 mod dial;
 mod link;
 mod memory;
 mod network;
+mod pace;
 mod queue;
 
 pub use network::{Known, Network, NetworkOptions, PeerEvent};

@@ -4,7 +4,6 @@ use super::replay::Replay;
 use super::{End, READ_BYTES, READS_MAX, ReadDone, Reader, Runner, Wanted};
 use crate::base::clock;
 use crate::paxos::{Effect, Position, Record, Run, Value};
-use crate::replog::disk;
 use crate::replog::handle::LogEvent;
 use crate::replog::wire::Pulse;
 use crate::replog::writer::{Done, Job};
@@ -109,26 +108,33 @@ impl Runner {
                 continue;
             }
             self.reading += 1;
-            let store = Arc::clone(&self.store);
-            let tell = self.reads.0.clone();
-            let read = async move {
-                let Wanted {
-                    peer,
-                    from,
-                    through,
-                } = wanted;
-                let read = rt::unblock(move || {
-                    disk::read_entries(store.as_ref(), from, through, READ_BYTES)
-                });
-                let runs = read.await.map(Run::collect);
-                let runs = runs.map_err(|error| error.to_string());
-                let reader = Reader::Peer(peer);
-                if tell.send(ReadDone { reader, runs }).await.is_err() {
-                    log::debug!("the log is closed");
-                }
-            };
-            self.worker.spawn("log reader", read).detach();
+            self.read(Reader::Peer(wanted.peer), wanted.from, wanted.through);
         }
+    }
+
+    /// Reads a page of entries on another thread. The result is an input of the loop.
+    pub(super) fn read(&self, reader: Reader, from: Position, through: Position) {
+        let (store, tell) = (Arc::clone(&self.store), self.reads.0.clone());
+        let mut cursor = self
+            .cursors
+            .get(&reader.peer())
+            .copied()
+            .unwrap_or_default();
+        let read = move || {
+            let entries = cursor.read(store.as_ref(), from, through, READ_BYTES);
+            let runs = entries.map(Run::collect).map_err(|error| error.to_string());
+            ReadDone {
+                reader,
+                cursor,
+                runs,
+            }
+        };
+        let reading = async move {
+            if tell.send(rt::unblock(read).await).await.is_err() {
+                log::debug!("the log is closed");
+            }
+        };
+        self.worker.spawn("log reader", reading).detach();
     }
 
     /// Returns false if the writer is gone.

@@ -162,6 +162,7 @@ impl Runner {
             Ok(runs) => runs,
             Err(reason) => return Some(End::Poisoned(reason)),
         };
+        self.cursors.insert(done.reader.peer(), done.cursor);
         match done.reader {
             Reader::Owner(from) => self.has_read_again(from, &runs),
             Reader::Peer(peer) => {
@@ -272,7 +273,7 @@ impl Runner {
                 } => {
                     bytes += payload.len();
                     tickets.push(Some(ticket));
-                    values.push(Value::Append(payload.into()));
+                    values.push(Value::Append(payload));
                 }
                 Command::Truncate { to, .. } => {
                     tickets.push(None);

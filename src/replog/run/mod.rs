@@ -14,6 +14,7 @@ mod replay;
 pub use empty::Empty;
 pub use members::Members;
 
+use super::cursor::Cursor;
 use super::disk::Disk;
 use super::handle::{Command, Commands, LogEvent, ReplicaStatus, Shared};
 use super::peers::{Network, PeerEvent};
@@ -27,7 +28,7 @@ use crate::paxos::{
 };
 use crate::rt::{self, Worker};
 use async_channel::{Receiver, Sender, TrySendError};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
 use std::thread::JoinHandle;
@@ -77,6 +78,7 @@ pub struct Transport {
 /// The result of a read.
 struct ReadDone {
     reader: Reader,
+    cursor: Cursor,
     runs: Result<Vec<Run>, String>,
 }
 
@@ -85,6 +87,15 @@ enum Reader {
     /// The owner of this replica, from this position on.
     Owner(Position),
     Peer(ReplicaId),
+}
+
+impl Reader {
+    fn peer(&self) -> Option<ReplicaId> {
+        match self {
+            Self::Owner(_) => None,
+            Self::Peer(peer) => Some(*peer),
+        }
+    }
 }
 
 /// A read that waits for its turn.
@@ -126,6 +137,8 @@ pub struct Runner {
     /// Reads for peers: those that wait, and those under way.
     wanted: VecDeque<Wanted>,
     reading: usize,
+    /// Where the last read for each peer has ended; under `None` that for the owner.
+    cursors: BTreeMap<Option<ReplicaId>, Cursor>,
     reads: (Sender<ReadDone>, Receiver<ReadDone>),
     members: Members,
     /// The hand-over under way.
@@ -176,6 +189,7 @@ impl Runner {
             worker: inlets.worker,
             wanted: VecDeque::new(),
             reading: 0,
+            cursors: BTreeMap::new(),
             reads: async_channel::bounded(READS_MAX),
             members,
             handing_over: None,

@@ -17,14 +17,11 @@
 //! entries instead, it would not hear its leader either, whose heartbeats come after them in the
 //! stream: two slow owners of three would end the term.
 
-use super::{End, OUTBOX_MAX, READ_BYTES, ReadDone, Reader, Runner};
+use super::{End, OUTBOX_MAX, Reader, Runner};
 use crate::base::clock;
 use crate::paxos::{Position, Run};
-use crate::replog::disk;
 use crate::replog::handle::LogEvent;
-use crate::rt;
 use std::collections::VecDeque;
-use std::sync::Arc;
 
 /// Most entries, and bytes of them, that wait for the replay to end.
 const BEHIND_MAX: usize = OUTBOX_MAX / 2;
@@ -166,7 +163,7 @@ impl Runner {
                 Next::Done => self.end_replay(),
                 Next::Read(from, through) => {
                     replay.is_reading = true;
-                    self.read_again(from, through);
+                    self.read(Reader::Owner(from), from, through);
                 }
                 Next::Skip(first) => {
                     replay.skip(first);
@@ -222,24 +219,6 @@ impl Runner {
         is_led && self.in_flight.is_empty()
     }
 
-    fn read_again(&self, from: Position, through: Position) {
-        let store = Arc::clone(&self.store);
-        let tell = self.reads.0.clone();
-        let read = async move {
-            let read =
-                rt::unblock(move || disk::read_entries(store.as_ref(), from, through, READ_BYTES));
-            let runs = read.await.map(Run::collect);
-            let done = ReadDone {
-                reader: Reader::Owner(from),
-                runs: runs.map_err(|error| error.to_string()),
-            };
-            if tell.send(done).await.is_err() {
-                log::debug!("the log is closed");
-            }
-        };
-        self.worker.spawn("log replay", read).detach();
-    }
-
     /// Takes the entries read from `from` on for the owner.
     pub(super) fn has_read_again(&mut self, from: Position, runs: &[Run]) -> Option<End> {
         let first = self.core.first();
@@ -267,6 +246,7 @@ mod tests {
     use crate::base::rng::Rng;
     use crate::paxos::Ballot;
     use std::collections::BTreeSet;
+    use std::sync::Arc;
 
     /// The events that the owner sees.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,7 +6,8 @@ use crate::paxos::{
     Ballot, Configuration, Incarnation, Member, Options, Position, Record, ReplicaId, Run, Seat,
     Status, Value,
 };
-use crate::replog::disk::{self, Disk, DiskError, InitialState};
+use crate::replog::cursor::Cursor;
+use crate::replog::disk::{Disk, DiskError, InitialState};
 use crate::replog::evidence::EvidenceFile;
 use crate::replog::handle::{Commands, LogEvent, LogHandle, ReplicaStatus, Shared};
 use crate::replog::run::{Inlets, Members, Runner};
@@ -31,7 +32,7 @@ fn ballot(round: u64) -> Ballot {
     }
 }
 
-fn run(round: u64, first: u64, sizes: &[usize]) -> Run {
+pub(super) fn run(round: u64, first: u64, sizes: &[usize]) -> Run {
     Run {
         ballot: ballot(round),
         first: Position(first),
@@ -47,6 +48,8 @@ fn run(round: u64, first: u64, sizes: &[usize]) -> Run {
 pub(super) struct Memory {
     pub(super) map: Mutex<BTreeMap<Vec<u8>, Vec<u8>>>,
     pub(super) commits: AtomicU64,
+    /// The number of values that scans have passed.
+    pub(super) scanned: AtomicU64,
     /// The number of the commit that fails; what it holds may or may not get through.
     pub(super) fails_at: AtomicU64,
 }
@@ -77,6 +80,7 @@ impl Store for Memory {
     fn scan(&self, from: &[u8], visit: &mut Visit<'_>) -> Result<(), StoreError> {
         let map = self.map.lock().unwrap();
         for (key, value) in map.range::<[u8], _>((Bound::Included(from), Bound::Unbounded)) {
+            self.scanned.fetch_add(1, Ordering::SeqCst);
             if visit(key, value) == ControlFlow::Break(()) {
                 break;
             }
@@ -324,8 +328,9 @@ fn where_runs_overlap_the_highest_ballot_holds() {
     assert!(recovered.accepted.is_empty());
     for (from, bytes) in [(1, usize::MAX), (2, usize::MAX), (1, 1), (4, 1)] {
         let through = Position(4);
-        let entries =
-            disk::read_entries(disk.store().as_ref(), Position(from), through, bytes).unwrap();
+        let entries = Cursor::default()
+            .read(disk.store().as_ref(), Position(from), through, bytes)
+            .unwrap();
         let all = [(1, 1), (2, 2), (3, 3), (4, 1)];
         let count = if bytes == 1 {
             1
@@ -435,7 +440,7 @@ fn a_log_whose_runs_have_the_keys_of_the_first_version_goes_on() {
         disk.commit([Record::Run(run(1, first, &[1, 2]))]).unwrap();
     }
     disk.commit([Record::Learned(Position(8))]).unwrap();
-    let entries = disk::read_entries(store.as_ref(), Position(1), Position(8), usize::MAX);
+    let entries = Cursor::default().read(store.as_ref(), Position(1), Position(8), usize::MAX);
     assert_eq!(entries.unwrap().len(), 8);
     disk.commit([Record::First(Position(7))]).unwrap();
     while disk.needs_sweep() {

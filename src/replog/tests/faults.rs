@@ -56,8 +56,8 @@ struct FailingFile {
 }
 
 impl RawFile for FailingFile {
-    fn read(&self, most: usize) -> io::Result<Vec<u8>> {
-        RawFile::read(&self.file, most)
+    fn read(&self, offset: usize, most: usize) -> io::Result<Vec<u8>> {
+        RawFile::read(&self.file, offset, most)
     }
 
     fn write(&self, bytes: &[u8], offset: usize) -> io::Result<()> {

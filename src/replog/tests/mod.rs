@@ -3,6 +3,7 @@
 mod ahead;
 mod busy;
 mod conformance;
+mod cursor;
 mod disk;
 mod ensemble;
 mod faults;

@@ -19,7 +19,8 @@ use crate::paxos::{
     Configuration, Configured, Entry, Incarnation, Position, Record, Recovered, ReplicaId, Run,
     Seat, Status, Value,
 };
-use crate::replog::disk::{self, Disk};
+use crate::replog::cursor::Cursor;
+use crate::replog::disk::Disk;
 use crate::replog::error::OpenError;
 use crate::replog::layout;
 use crate::replog::open::{open_disk, recover_from_peers};
@@ -183,7 +184,9 @@ pub(super) fn held(disk: &Disk, recovered: &Recovered) -> Option<(u64, Vec<Strin
     let mut entries: BTreeMap<Position, Entry> = BTreeMap::new();
     let mut next = recovered.first;
     while next <= recovered.learned {
-        let page = disk::read_entries(store, next, recovered.learned, usize::MAX).ok()?;
+        let page = Cursor::default()
+            .read(store, next, recovered.learned, usize::MAX)
+            .ok()?;
         next = page.last()?.position.next();
         entries.extend(page.into_iter().map(|entry| (entry.position, entry)));
     }

@@ -267,6 +267,7 @@ impl Load {
             sent: VecDeque::new(),
             latencies: Latencies::default(),
             truncated: 0,
+            alarm: rt::Alarm::default(),
         };
         loop {
             let early = appender.fill_window().await?;
@@ -296,6 +297,8 @@ struct Appender<'a> {
     latencies: Latencies,
     /// The first position kept.
     truncated: u64,
+    /// A timer for each append would wake another thread, and be measured with it.
+    alarm: rt::Alarm,
 }
 
 impl Appender<'_> {
@@ -325,29 +328,33 @@ impl Appender<'_> {
         let position = match early {
             Some(position) => position,
             None => {
-                let learned = rt::timeout(APPEND_TIMEOUT, learned(self.running)).await;
-                let learned =
-                    learned.map_err(|_| Failure("Failed to append: timed out".to_owned()))?;
-                learned?.1
+                let late = async {
+                    self.alarm.until(self.now + APPEND_TIMEOUT).await;
+                    Err(Failure("Failed to append: timed out".to_owned()))
+                };
+                learned(self.running).or(late).await?.1
             }
         };
         self.now = clock::now();
-        self.note_learned();
+        let mut count = 1;
         // Those that came together are taken without looking at the clock again.
         while let Ok(event) = self.running.events.try_recv() {
             match event {
                 LogEvent::Learned {
                     ticket: Some(_), ..
-                } => self.note_learned(),
+                } => count += 1,
                 event => check(&event)?,
             }
         }
+        self.note_learned(count);
         Ok(position)
     }
 
-    fn note_learned(&mut self) {
-        if let Some(start) = self.sent.pop_front() {
-            self.latencies.add(self.now.since(start));
+    fn note_learned(&mut self, count: usize) {
+        let starts: Vec<Instant> = self.sent.drain(..count.min(self.sent.len())).collect();
+        for together in starts.chunk_by(Instant::eq) {
+            self.latencies
+                .add(self.now.since(together[0]), together.len() as u64);
         }
     }
 
@@ -402,11 +409,11 @@ struct Latencies {
 }
 
 impl Latencies {
-    fn add(&mut self, latency: Duration) {
+    fn add(&mut self, latency: Duration, count: u64) {
         let micros = latency.as_secs_f64() * 1e6;
         let bucket = (micros.max(1.0).ln() * 64.0) as u32;
-        *self.buckets.entry(bucket).or_default() += 1;
-        self.count += 1;
+        *self.buckets.entry(bucket).or_default() += count;
+        self.count += count;
     }
 
     /// Returns the milliseconds that this part of all latencies does not exceed.

@@ -4,7 +4,8 @@ use super::initialize::within;
 use super::verify::stopped_replica;
 use super::{Failure, args};
 use crate::paxos::{Entry, Position, Recovered, Value};
-use crate::replog::disk::{self, Disk};
+use crate::replog::cursor::Cursor;
+use crate::replog::disk::Disk;
 use std::collections::BTreeMap;
 use std::io::Write;
 
@@ -50,9 +51,10 @@ fn print_learned(
     decodes: bool,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
-    let mut next = from;
+    let (mut next, mut cursor) = (from, Cursor::default());
     while next <= through {
-        let page = disk::read_entries(disk.store().as_ref(), next, through, PAGE_BYTES)
+        let page = cursor
+            .read(disk.store().as_ref(), next, through, PAGE_BYTES)
             .map_err(|error| Failure(error.to_string()))?;
         if page.is_empty() {
             return Err(Failure(format!("the entry at position {next} is missing")));

@@ -4,6 +4,8 @@
 pub mod ahead;
 #[path = "../../../src/replog/append.rs"]
 mod append;
+#[path = "../../../src/replog/cursor.rs"]
+pub mod cursor;
 #[path = "../../../src/replog/disk.rs"]
 pub mod disk;
 #[path = "../../../src/replog/evidence.rs"]
