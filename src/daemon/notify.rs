@@ -253,7 +253,7 @@ impl Report {
     ) -> (bool, String) {
         match view.lifecycle {
             Lifecycle::Active => {
-                let agents = view.agents.iter().filter(|it| it.connected).count();
+                let agents = view.agents.connected();
                 let text = format!("Leading: {tasks} tasks, {agents} agents connected");
                 (true, text)
             }

@@ -208,7 +208,8 @@ fn view(config: &Arc<TaskConfig>) -> View {
                 cpus: MilliCpus(500),
                 ..Resources::default()
             },
-        }],
+        }]
+        .into(),
         counters: BTreeMap::from([("scheduler_resource_offers".to_owned(), 12)]),
     }
 }

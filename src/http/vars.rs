@@ -58,7 +58,7 @@ fn show_view(view: &View, out: &mut BTreeMap<String, Value>) {
     }
     let registered = i64::from(view.lifecycle == Lifecycle::Active);
     out.insert("framework_registered".to_owned(), Value::Int(registered));
-    let offers = view.agents.iter().filter(|agent| agent.connected).count();
+    let offers = view.agents.connected();
     out.insert("outstanding_offers".to_owned(), Value::Count(offers as u64));
     // The engine's own counters replace what is derived here.
     for (name, value) in &view.counters {

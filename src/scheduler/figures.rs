@@ -76,13 +76,16 @@ pub async fn publish_slots(handle: Handle, interval: Duration) {
     loop {
         let view = handle.view();
         let start = clock::now();
-        let agents = view.agents.iter().filter(|agent| agent.connected);
-        let machines = agents.map(|agent| Room {
-            attributes: &agent.attributes,
-            free: agent.free,
-            revocable: agent.revocable,
+        let reckoned = rt::unblock(move || {
+            let agents = view.agents.iter().filter(|agent| agent.connected);
+            let machines = agents.map(|agent| Room {
+                attributes: &agent.attributes,
+                free: agent.free,
+                revocable: agent.revocable,
+            });
+            empty_slots(machines)
         });
-        stats::global().sheet("slots", empty_slots(machines));
+        stats::global().sheet("slots", reckoned.await);
         timed("slot_size_counter_run", start);
         rt::sleep(interval).await;
     }

@@ -2,6 +2,7 @@
 //! published view come out.
 
 use super::admin::AdminCommand;
+use super::agent_views::AgentViews;
 use super::changes::{Followers, TaskChange, TaskChanges};
 use crate::base::clock::{self, Instant};
 use crate::base::frame;
@@ -224,7 +225,7 @@ pub struct View {
     /// Tasks that wait for a machine.
     pub pending: Vec<PendingGroup>,
     /// All machines that this leader has seen.
-    pub agents: Vec<AgentView>,
+    pub agents: AgentViews,
     /// Running tasks, with their agents, that a log without any job does not know.
     pub unknown_tasks: BTreeMap<TaskId, AgentId>,
     /// Counters and gauges by upstream's names.
@@ -469,15 +470,14 @@ impl Handle {
         (handle, arrivals)
     }
 
-    pub(super) fn publish_tables(&self, tables: Arc<Tables>) {
-        // Dropped after the lock is released, as it may take long to free old tables.
-        let old = std::mem::replace(&mut self.lock().tables, tables);
-        drop(old);
+    /// Returns the tables from before, which may take long to free.
+    pub(super) fn publish_tables(&self, tables: Arc<Tables>) -> Arc<Tables> {
+        std::mem::replace(&mut self.lock().tables, tables)
     }
 
-    pub(super) fn publish_view(&self, view: View) {
-        let old = std::mem::replace(&mut self.lock().view, Arc::new(view));
-        drop(old);
+    /// Returns the view from before.
+    pub(super) fn publish_view(&self, view: View) -> Arc<View> {
+        std::mem::replace(&mut self.lock().view, Arc::new(view))
     }
 
     pub(super) fn set_ready(&self, ready: bool) {

@@ -4,6 +4,7 @@
 //! [`handle`] is what the rest of the program sees.
 
 pub mod admin;
+mod agent_views;
 pub mod backups;
 pub mod changes;
 pub mod engine;
@@ -14,6 +15,7 @@ mod run;
 pub mod update;
 
 pub use admin::{AdminCommand, Restored, SlaDecision, SlaReply, SlaRequest};
+pub use agent_views::AgentViews;
 pub use backups::Backups;
 pub use engine::{Effect, Engine, EngineOptions, Entry};
 pub use figures::{publish_sla, publish_slots, publish_usage};

@@ -13,10 +13,7 @@
 
 use super::op::{ApplyError, Op};
 use super::stored::{Chunk, Record, StoredError, decode};
-use super::tables::Tables;
-use crate::model::{AgentId, JobKey, ScheduledTask, TaskConfig};
-use std::collections::{BTreeMap, HashSet};
-use std::sync::Arc;
+use super::tables::{Loader, Tables};
 use thiserror::Error;
 
 /// The reason why entries cannot be replayed.
@@ -51,65 +48,12 @@ pub enum ReplayError {
     Stored(#[from] StoredError),
 }
 
-/// Shares equal descriptions and machine names between the tasks of a snapshot. Each chunk brings its own
-/// copies, which would take memory and be compared word by word.
-#[derive(Debug, Default)]
-struct ConfigInterner {
-    agents: HashSet<AgentId>,
-    hosts: HashSet<Arc<str>>,
-    by_job: BTreeMap<JobKey, Vec<Arc<TaskConfig>>>,
-    /// The last description that came, and the one that is used in its place.
-    last: Option<(Arc<TaskConfig>, Arc<TaskConfig>)>,
-}
-
-impl ConfigInterner {
-    fn share(&mut self, mut task: Arc<ScheduledTask>) -> Arc<ScheduledTask> {
-        let shared = match &self.last {
-            Some((came, shared)) if Arc::ptr_eq(came, &task.config) => Arc::clone(shared),
-            _ => self.find(&task.config),
-        };
-        let own = Arc::make_mut(&mut task);
-        own.config = shared;
-        if let Some(agent) = &mut own.agent {
-            if let Some(known) = self.agents.get(agent) {
-                *agent = known.clone();
-            } else {
-                self.agents.insert(agent.clone());
-            }
-        }
-        if let Some(host) = &mut own.host {
-            if let Some(known) = self.hosts.get(host) {
-                *host = Arc::clone(known);
-            } else {
-                self.hosts.insert(Arc::clone(host));
-            }
-        }
-        task
-    }
-
-    fn find(&mut self, came: &Arc<TaskConfig>) -> Arc<TaskConfig> {
-        let known = self.by_job.entry(came.job.clone()).or_default();
-        let shared = match known.iter().find(|known| *known == came) {
-            Some(shared) => Arc::clone(shared),
-            None => {
-                known.push(Arc::clone(came));
-                Arc::clone(came)
-            }
-        };
-        self.last = Some((Arc::clone(came), Arc::clone(&shared)));
-        shared
-    }
-}
-
 #[derive(Debug)]
 struct Partial {
-    interner: ConfigInterner,
     version: u64,
     attempt: u64,
     next: u32,
-    tables: Tables,
-    /// Its tasks so far. They are entered together.
-    tasks: Vec<Arc<ScheduledTask>>,
+    loader: Loader,
 }
 
 #[derive(Debug)]
@@ -140,6 +84,12 @@ impl Replay {
     /// The tables so far.
     pub fn tables(&self) -> &Tables {
         &self.tables
+    }
+
+    /// Returns the number of tasks in memory, with those of a snapshot that is not whole yet.
+    pub fn task_count(&self) -> usize {
+        let loading = self.partial.as_ref().map(|it| it.loader.task_count());
+        self.tables.task_count() + loading.unwrap_or(0)
     }
 
     /// Takes the next entry. Empty ones mean nothing.
@@ -221,9 +171,7 @@ impl Replay {
                 version: chunk.version,
                 attempt: chunk.attempt,
                 next: 0,
-                tables: Tables::default(),
-                interner: ConfigInterner::default(),
-                tasks: Vec::new(),
+                loader: Loader::default(),
             },
             _ => return Ok(()),
         };
@@ -232,19 +180,15 @@ impl Replay {
             source,
         };
         for op in chunk.ops {
-            match op {
-                Op::RestoreTask(task) => partial.tasks.push(partial.interner.share(task)),
-                op => partial.tables.apply(&op).map_err(failed)?,
-            }
+            partial.loader.apply(op).map_err(failed)?;
         }
         partial.next += 1;
         if !chunk.last {
             self.partial = Some(partial);
             return Ok(());
         }
-        partial.tables.enter_all(partial.tasks).map_err(failed)?;
-        partial.tables.set_version(partial.version);
-        self.tables = partial.tables;
+        self.tables = partial.loader.finish();
+        self.tables.set_version(partial.version);
         for changes in std::mem::take(&mut self.waiting) {
             if changes.version > self.tables.version() {
                 self.changes(changes)?;

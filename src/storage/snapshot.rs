@@ -1,8 +1,7 @@
 //! Snapshots: the tables of one moment, cut into chunks that fit between other entries.
 //!
 //! The engine proposes one chunk at a time, and the next when the log has learned it, so that a change never
-//! waits behind more than one. A snapshot of 200,000 tasks delays changes no more than the disk does at other
-//! times (`cargo bench --bench storage`).
+//! waits behind more than one. `cargo bench --bench storage` measures that wait.
 
 use super::op::Op;
 use super::stored::Chunk;

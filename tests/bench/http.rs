@@ -2,7 +2,8 @@
 //!
 //! Figures: `http_health_rps` (GET /health through codec, routes and statistics) and, measured in turn
 //! with it, `http_bare_loop_rps` (one thread, one epoll loop, a fixed answer to whatever comes: the most
-//! that the machine and this client give). `http_login_cost_percent` is what a login adds to a request for a small
+//! that the machine and this client give), and one by the other, `http_health_times_the_bare_loop`.
+//! `http_login_cost_percent` is what a login adds to a request for a small
 //! table, `/quotas`, once it is known (`http_table_rps` without one).
 //! `http_page_10k_instances_first_byte_ms`, `..._ms` and `..._kb` are the times until the first and the last byte of
 //! the page of a job with 10,000 instances are there, and its size as sent. Medians of the rounds.
@@ -135,7 +136,7 @@ fn large() -> Idle {
     let view = View {
         lifecycle: Lifecycle::Active,
         pending: vec![group],
-        agents: (0..MACHINES).map(machine).collect(),
+        agents: (0..MACHINES).map(machine).collect::<Vec<_>>().into(),
         ..View::default()
     };
     Idle {
@@ -303,6 +304,7 @@ fn take_answer(one: &mut Asking<'_>) -> bool {
 }
 
 fn main() {
+    let mut report = figures::Report::new("http");
     let connections = usize::try_from(figures::argument("connections", 32)).unwrap();
     let duration = Duration::from_secs(figures::argument("seconds", 3));
     let rounds = figures::argument("rounds", 5);
@@ -324,7 +326,13 @@ fn main() {
             all.push(one);
         }
     }
-    let mut report = figures::Report::new("http");
+    let pairs = ours_rps.iter().zip(&bare_rps);
+    let mut shares: Vec<f64> = pairs.map(|(ours, bare)| ours / bare).collect();
+    report.figure(
+        "http_health_times_the_bare_loop",
+        figures::median(&mut shares),
+        "times",
+    );
     report.figure("http_health_rps", figures::median(&mut ours_rps), "req/s");
     report.figure(
         "http_bare_loop_rps",

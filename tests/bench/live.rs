@@ -24,6 +24,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+/// As in the program.
+#[global_allocator]
+static ALLOCATOR: rt::Allocator = rt::Allocator;
+
 /// A directory that is gone in the end.
 #[derive(Debug)]
 pub struct Place(pub PathBuf);

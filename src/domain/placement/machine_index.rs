@@ -21,7 +21,9 @@ use super::veto::{Demand, Host, Limits, NearestFit, VetoKind, evaluate};
 use crate::model::{
     AgentId, AgentSession, Attribute, ConstraintKind, MaintenanceMode, Ports, Resources, TaskConfig,
 };
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use foldhash::HashMap;
+use imbl::OrdMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The most machines that [`MachineIndex::only`] names.
@@ -55,11 +57,11 @@ pub struct Machine {
 #[derive(Clone, Debug, Default)]
 pub struct MachineIndex {
     /// In the order in which they came. None is ever forgotten: that would give its place to another.
-    machines: Vec<(Changed, Machine)>,
+    machines: Vec<(Changed, Arc<Machine>)>,
     /// By hash, as each task that is placed looks its machine up several times.
     places: HashMap<AgentId, usize>,
-    /// The same in order.
-    by_agent: BTreeMap<AgentId, usize>,
+    /// The same in order, in a map that is cheap to clone.
+    by_agent: OrdMap<AgentId, Arc<Machine>>,
     /// The connected ones by when they last changed, with when that was for the better.
     by_change: BTreeMap<u64, (u64, usize)>,
     /// The connected ones by when they last changed in another way than by being given a task.
@@ -148,6 +150,8 @@ impl MachineIndex {
             self.index_attributes(&agent, &machine.attributes, true);
         }
         let host = Arc::clone(&machine.host);
+        let machine = Arc::new(machine);
+        self.by_agent.insert(agent.clone(), Arc::clone(&machine));
         let entry = (Changed::default(), machine);
         if let Some(place) = self.places.get(&agent) {
             let (at, old) = std::mem::replace(&mut self.machines[*place], entry);
@@ -163,7 +167,6 @@ impl MachineIndex {
             }
         } else {
             self.places.insert(agent.clone(), self.machines.len());
-            self.by_agent.insert(agent.clone(), self.machines.len());
             self.machines.push(entry);
         }
         self.by_host.entry(host).or_default().insert(agent.clone());
@@ -172,19 +175,34 @@ impl MachineIndex {
 
     /// The machine of an agent.
     pub fn get(&self, agent: &AgentId) -> Option<&Machine> {
-        self.places.get(agent).map(|place| &self.machines[*place].1)
+        self.places
+            .get(agent)
+            .map(|place| &*self.machines[*place].1)
     }
 
     /// All machines by agent.
     pub fn iter(&self) -> impl Iterator<Item = &Machine> {
-        self.by_agent.values().map(|place| &self.machines[*place].1)
+        self.by_agent.values().map(|machine| &**machine)
+    }
+
+    /// All machines as they are now, to be looked at later. Nothing is copied.
+    pub fn frozen(&self) -> OrdMap<AgentId, Arc<Machine>> {
+        self.by_agent.clone()
+    }
+
+    /// Replaces a machine by a changed copy.
+    fn change(&mut self, place: usize, change: impl FnOnce(&mut Machine)) {
+        let machine = &mut self.machines[place].1;
+        change(Arc::make_mut(machine));
+        self.by_agent
+            .insert(machine.agent.clone(), Arc::clone(machine));
     }
 
     /// Marks a machine as no longer connected: it is not offered, but its data stay.
     pub fn disconnect(&mut self, agent: &AgentId) {
-        if let Some(place) = self.places.get(agent) {
-            let (at, machine) = &mut self.machines[*place];
-            machine.connected = false;
+        if let Some(&place) = self.places.get(agent) {
+            self.change(place, |machine| machine.connected = false);
+            let at = &mut self.machines[place].0;
             self.by_change.remove(&at.last);
             self.by_better.remove(&at.better);
             *at = Changed::default();
@@ -196,7 +214,7 @@ impl MachineIndex {
         let agents = self.by_host.get(host).cloned().unwrap_or_default();
         for agent in &agents {
             if let Some(place) = self.places.get(agent) {
-                self.machines[*place].1.mode = mode;
+                self.change(*place, |machine| machine.mode = mode);
             }
         }
         agents.iter().for_each(|agent| self.touch(agent));
@@ -244,7 +262,7 @@ impl MachineIndex {
             _ => better
                 .take(FEW_CHANGES + 1)
                 .map(get)
-                .map(|(at, machine)| (at.last, machine))
+                .map(|(at, machine)| (at.last, &**machine))
                 .collect(),
         };
         let are_few = refused > 0 && few.len() <= FEW_CHANGES;
@@ -256,9 +274,15 @@ impl MachineIndex {
         }
         let all = self.by_change.range(seen + 1..);
         let open = all.filter(move |(_, (better, _))| *better > refused);
-        let open = open.map(move |(at, (_, place))| (*at, &get(place).1));
+        let open = open.map(move |(at, (_, place))| (*at, &*get(place).1));
         few.into_iter()
             .chain((!are_few).then_some(open).into_iter().flatten())
+    }
+
+    /// Whether a connected machine has changed for the better after the change of this number.
+    pub fn is_any_better(&self, since: u64) -> bool {
+        let last = self.by_better.last_key_value();
+        last.is_some_and(|(at, _)| *at > since)
     }
 
     /// The number of the latest change.

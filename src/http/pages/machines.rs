@@ -38,7 +38,7 @@ pub(super) fn absent(context: &Context) -> Vec<Absent> {
     let count = |agent: &AgentView| {
         tables
             .load(&agent.agent)
-            .map_or(0, |load| load.tasks().count())
+            .map_or(0, |load| load.task_count())
     };
     let of = |agent: &AgentView| {
         let here = text::count(count(agent), "task", "tasks");
@@ -155,7 +155,7 @@ fn agent_table(context: &Context, agents: &[&AgentView], sort: &str) -> Markup {
                 th { "Attributes" }
             } }
             tbody { @for agent in agents {
-                @let tasks = context.tables.tasks_on_agent(&agent.agent).count();
+                @let tasks = context.tables.load(&agent.agent).map_or(0, |load| load.task_count());
                 tr data-key=(agent.agent) {
                     th scope="row" { (context.host_link(&agent.host)) }
                     td data-label="State" { (connection(agent)) " " (mode(agent.mode)) }

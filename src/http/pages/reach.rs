@@ -22,7 +22,7 @@ pub(super) struct Reach {
 impl Reach {
     pub(super) fn new(view: &View, usual: u16) -> Self {
         let mut machines = HashMap::new();
-        for agent in &view.agents {
+        for agent in view.agents.iter() {
             let named = agent.attributes.iter().find(|a| a.name == OBSERVER_PORT);
             let port = named.and_then(|attribute| attribute.values.first());
             let pages = match port {

@@ -18,7 +18,7 @@ pub(super) fn tag_of(tables: &Tables, view: &View, now: Timestamp) -> String {
     for group in &view.pending {
         (&group.config.job, group.tasks.len(), &group.reasons).hash(out);
     }
-    for agent in &view.agents {
+    for agent in view.agents.iter() {
         (
             &agent.host,
             agent.agent.as_str(),

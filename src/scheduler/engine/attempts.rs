@@ -12,7 +12,7 @@ use super::timers::Timer;
 use super::{Engine, MachineIndex};
 use crate::base::clock::{Instant, Now};
 use crate::domain::placement::{Demand, Limits, Machine, NearestFit, Scan, Search, assign_ports};
-use crate::model::{InstanceKey, NamedPorts, ScheduleStatus, ScheduledTask, TaskConfig, TaskId};
+use crate::model::{InstanceKey, NamedPorts, ScheduleStatus, ScheduledTask, TaskConfig};
 use crate::storage::Tables;
 use std::sync::Arc;
 use std::time::Duration;
@@ -146,17 +146,20 @@ impl<'e> Places<'e> {
 impl Engine {
     /// Places the first tasks of a group, as many as one attempt may and machines allow.
     pub(super) fn attempt(&mut self, now: Now, id: u64) {
+        if self.skip_attempt(now, id) {
+            return;
+        }
         let options = Arc::clone(&self.context.options);
         let Some(group) = self.pending.get(id) else {
             return;
         };
         let config = Arc::clone(&group.config);
-        let first = group.tasks.values().take(options.max_tasks_per_attempt);
-        let tasks: Vec<TaskId> = first.cloned().collect();
+        let tasks = group.tasks.values().take(options.max_tasks_per_attempt);
+        let tried = tasks.len();
         let mut search = GroupSearch::resume(now, id, group, &config, &self.head, &options);
         let mut placed: Vec<InstanceKey> = Vec::new();
-        let mut step = Step::new(now, &mut self.context, &self.head);
-        for task in &tasks {
+        let mut step = Step::in_place(now, &mut self.context, &mut self.head);
+        for task in tasks {
             let task = step.tables.task(task);
             let task = task.filter(|task| task.status == ScheduleStatus::Pending);
             let Some(task) = task.cloned() else {
@@ -192,7 +195,40 @@ impl Engine {
             placed.push((config.job.clone(), task.instance));
         }
         let done = step.done();
-        self.end_attempt(now, search, tasks.len(), &placed, done);
+        self.end_attempt(now, search, tried, &placed, done);
+    }
+
+    /// Counts an attempt as failed without a search, if every machine has refused the group and nothing that could
+    /// change that has happened since. Returns whether it has.
+    fn skip_attempt(&mut self, now: Now, id: u64) -> bool {
+        let is_stuck = |group: &&Group| {
+            group.limits.is_none()
+                && now.mono.since(group.scanned) < REASONS_LAST
+                && !self.machines.is_any_better(group.refused)
+                && self.affinity.len() == 0
+        };
+        let Some(group) = self.pending.get(id).filter(is_stuck) else {
+            return false;
+        };
+        let tried = group
+            .tasks
+            .len()
+            .min(self.context.options.max_tasks_per_attempt);
+        self.postpone(now, id, &Scan::default(), tried, 0);
+        self.tell_update(now, id);
+        true
+    }
+
+    /// Counts an attempt, and lets its group wait for the next.
+    fn postpone(&mut self, now: Now, id: u64, scan: &Scan, tried: usize, placed: usize) {
+        let last = self.pending.get(id).map(|g| g.penalty).unwrap_or_default();
+        self.count_attempt(scan, last, tried, placed);
+        let options = &self.context.options;
+        let penalty = match placed {
+            0 => options.schedule_penalty.next(last, &mut self.context.rng),
+            _ => options.first_schedule_delay,
+        };
+        self.pending.postpone(now.mono, id, penalty);
     }
 
     /// Keeps the step of an attempt that has tried so many tasks, and lets the group wait for the next.
@@ -205,15 +241,7 @@ impl Engine {
         done: Done,
     ) {
         let id = search.group;
-        let last = self.pending.get(id).map(|g| g.penalty).unwrap_or_default();
-        self.count_attempt(&search.scan, last, tried, placed.len());
-        let options = &self.context.options;
-        let penalty = if placed.is_empty() {
-            options.schedule_penalty.next(last, &mut self.context.rng)
-        } else {
-            options.first_schedule_delay
-        };
-        self.pending.postpone(now.mono, id, penalty);
+        self.postpone(now, id, &search.scan, tried, placed.len());
         if let Some(group) = self.pending.get_mut(id) {
             (group.seen, group.refused) = (search.scan.seen, search.scan.refused);
             (group.scanned, group.nearest) = (search.scanned, search.nearest);

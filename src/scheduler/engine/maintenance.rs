@@ -139,8 +139,7 @@ pub(super) fn drain(
 
 /// Whether no task holds any resources of a machine.
 fn is_empty(tables: &Tables, host: &HostAttributes) -> bool {
-    let holds = |task: &Arc<ScheduledTask>| task.status.is_assigned();
-    tables.load(&host.agent).is_none() && !tables.tasks_on_host(&host.host).any(holds)
+    tables.load(&host.agent).is_none() && !tables.is_host_loaded(&host.host)
 }
 
 /// Makes a draining machine DRAINED once its last task has left.

@@ -264,6 +264,12 @@ impl Engine {
         &self.committed
     }
 
+    /// Returns the number of tasks in memory, whether it leads or replays.
+    pub fn task_count(&self) -> usize {
+        let replayed = self.replay.as_ref().map(Replay::task_count);
+        replayed.unwrap_or(self.head.task_count())
+    }
+
     /// Begins to lead: all that the log holds has been replayed.
     ///
     /// # Errors

@@ -192,7 +192,7 @@ impl Engine {
 
     pub(super) fn status(&mut self, now: Now, agent: &AgentId, report: &TaskReport) {
         let before = self.head.task(&report.task).cloned();
-        let mut step = Step::new(now, &mut self.context, &self.head);
+        let mut step = Step::in_place(now, &mut self.context, &mut self.head);
         take_report(&mut step, agent, report);
         let done = step.done();
         if let Some(before) = before.filter(|task| task.agent.as_ref() == Some(agent)) {

@@ -13,7 +13,7 @@ use super::options::{EngineOptions, RevocableRules};
 use crate::domain::placement::Machine;
 use crate::model::{AgentId, Attribute, MilliCpus, Resources, TaskConfig};
 use crate::storage::Tables;
-use std::collections::BTreeMap;
+use imbl::OrdMap;
 
 /// The attribute by which machines offer revocable resources.
 const ATTRIBUTE: &str = "revocable";
@@ -44,10 +44,10 @@ impl Left {
     }
 }
 
-/// The machines that offer revocable resources, and how much.
-#[derive(Debug, Default)]
+/// The machines that offer revocable resources, and how much. Cheap to clone.
+#[derive(Clone, Debug, Default)]
 pub(super) struct Revocable {
-    offered: BTreeMap<AgentId, Resources>,
+    offered: OrdMap<AgentId, Resources>,
 }
 
 impl Revocable {

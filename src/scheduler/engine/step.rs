@@ -12,8 +12,9 @@ use crate::scheduler::admin::SlaRequest;
 use crate::scheduler::changes::TaskChange;
 use crate::scheduler::handle::{Reply, SubmitError};
 use crate::storage::{Op, Tables};
+use foldhash::HashMap;
 use std::borrow::Cow;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -106,11 +107,21 @@ pub(super) struct Done {
 
 impl<'a> Step<'a> {
     pub(super) fn new(now: Now, context: &'a mut StepContext, head: &Tables) -> Self {
+        Self::on(now, context, head.clone())
+    }
+
+    /// Begins a step that is kept in any case. It takes the head away until then, so that what earlier steps of the
+    /// batch have copied is changed in place.
+    pub(super) fn in_place(now: Now, context: &'a mut StepContext, head: &mut Tables) -> Self {
+        Self::on(now, context, std::mem::take(head))
+    }
+
+    fn on(now: Now, context: &'a mut StepContext, tables: Tables) -> Self {
         context.see(now);
         Self {
             now,
             context,
-            tables: head.clone(),
+            tables,
             ops: Vec::new(),
             outbox: Vec::new(),
             changes: Vec::new(),
@@ -128,9 +139,22 @@ impl<'a> Step<'a> {
 
     /// Makes a change that fits the step's tables.
     pub(super) fn apply(&mut self, op: Op) {
-        let applied = self.tables.apply(&op);
+        let mut left = None;
+        let applied = self.tables.apply_observed(&op, &mut |before, after| {
+            let there = |task: &&Arc<ScheduledTask>| task.status.is_assigned();
+            if after.as_ref().filter(there).is_none() {
+                left = before
+                    .as_ref()
+                    .filter(there)
+                    .and_then(|task| task.host.clone());
+            }
+            self.changes.push(TaskChange { before, after });
+        });
         applied.expect("a step makes only changes that fit the tables it looked at");
         self.ops.push(op);
+        if let Some(host) = left {
+            maintenance::left(self, &host);
+        }
     }
 
     /// The age of a stored time.
@@ -171,16 +195,12 @@ impl<'a> Step<'a> {
     ) {
         let fresh = |i| (i, TaskId::fresh(&config.job, i, &mut self.context.rng));
         let tasks: Vec<_> = instances.map(fresh).collect();
-        let ids: Vec<TaskId> = tasks.iter().map(|(_, id)| id.clone()).collect();
         let event = self.event(None, ScheduleStatus::Pending, why);
         self.apply(Op::AddTasks {
             config: Arc::clone(config),
             tasks,
             event,
         });
-        for id in ids {
-            self.changed(None, &id);
-        }
     }
 
     /// Gives a pending task to an agent.
@@ -199,7 +219,6 @@ impl<'a> Step<'a> {
             ports,
             event,
         });
-        self.changed(Some(Arc::clone(task)), &task.id);
         let task = task.id.clone();
         self.outbox.push(Outgoing::Launch { task });
     }
@@ -245,7 +264,6 @@ impl<'a> Step<'a> {
         self.apply(Op::RemoveTask {
             task: task.id.clone(),
         });
-        self.changed(Some(Arc::clone(task)), &task.id);
     }
 
     /// Adds an event to a task that stays in its state, such as the progress of its start. None if it is the last one.
@@ -270,7 +288,6 @@ impl<'a> Step<'a> {
             event,
             failed,
         });
-        self.changed(Some(Arc::clone(before)), &before.id);
     }
 
     /// Tells the task's agent to kill it, if it has one.
@@ -298,24 +315,8 @@ impl<'a> Step<'a> {
         let event = self.event(Some(&ended), status, Some(message));
         self.apply(Op::ReplaceTask {
             ancestor: ended.id.clone(),
-            task: task.clone(),
+            task,
             event,
         });
-        self.changed(None, &task);
-    }
-
-    fn changed(&mut self, before: Option<Arc<ScheduledTask>>, id: &TaskId) {
-        let after = self.tables.task(id).cloned();
-        let there = |task: &&Arc<ScheduledTask>| task.status.is_assigned();
-        let was = before.as_ref().filter(there);
-        let is = after.as_ref().filter(there);
-        let left = match is {
-            Some(_) => None,
-            None => was.and_then(|task| task.host.clone()),
-        };
-        self.changes.push(TaskChange { before, after });
-        if let Some(host) = left {
-            maintenance::left(self, &host);
-        }
     }
 }

@@ -1,8 +1,9 @@
 //! A hash map by task id.
 
 use crate::model::TaskId;
+use foldhash::quality::FixedState;
 use std::collections::HashMap;
-use std::hash::{BuildHasherDefault, Hasher};
+use std::hash::{BuildHasher, BuildHasherDefault, Hasher};
 
 /// How many parts a map has. They grow one by one: growing a single map of a million entries would
 /// be a long pause.
@@ -60,15 +61,7 @@ struct Key(u64, TaskId);
 
 impl Key {
     fn of(task: &TaskId) -> Self {
-        const ODD: u64 = 0x9e37_79b9_7f4a_7c15;
-        let number = task.as_str().as_bytes().chunks(8).fold(0, |sum, chunk| {
-            let mut word = [0; 8];
-            word[..chunk.len()].copy_from_slice(chunk);
-            (sum ^ u64::from_le_bytes(word))
-                .wrapping_mul(ODD)
-                .rotate_left(29)
-        });
-        Self(number, task.clone())
+        Self(FixedState::default().hash_one(task), task.clone())
     }
 
     /// The part of the map, by other bits of the hash than the part itself uses.

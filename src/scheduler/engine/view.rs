@@ -5,8 +5,10 @@ use super::pending::Group;
 use super::updates;
 use crate::base::clock::Now;
 use crate::model::ScheduleStatus;
+use crate::scheduler::agent_views::AgentViews;
 use crate::scheduler::handle::{AgentView, PendingGroup, View};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// How many machines a reason names.
 const NAMED: usize = 3;
@@ -14,35 +16,42 @@ const NAMED: usize = 3;
 impl Engine {
     /// Pending groups, machines and counters; the rest is left to the loop.
     pub fn view(&self) -> View {
-        let options = &self.context.options;
         let pending = self.pending.groups().map(|group| PendingGroup {
             config: group.config.clone(),
             tasks: group.tasks.values().cloned().collect(),
             penalty: group.penalty,
             reasons: self.reasons(group, self.seen_at),
         });
-        let agents = self.machines.iter().map(|machine| {
-            let left = self.revocable.left(&self.head, machine, options);
-            AgentView {
-                agent: machine.agent.clone(),
-                session: machine.session,
-                host: machine.host.to_string(),
-                connected: machine.connected,
-                attributes: machine.attributes.clone(),
-                mode: machine.mode,
-                total: machine.total,
-                ports: machine.ports.clone(),
-                free: left.own,
-                revocable: left.revocable,
-            }
-        });
         View {
             pending: pending.collect(),
-            agents: agents.collect(),
+            agents: self.agent_views(),
             unknown_tasks: self.context.unknown_tasks.clone(),
             counters: self.counters(),
             ..View::default()
         }
+    }
+
+    fn agent_views(&self) -> AgentViews {
+        let (machines, revocable) = (self.machines.frozen(), self.revocable.clone());
+        let (tables, options) = (self.head.clone(), Arc::clone(&self.context.options));
+        AgentViews::lazy(self.machines.connected(), move || {
+            let views = machines.values().map(|machine| {
+                let left = revocable.left(&tables, machine, &options);
+                AgentView {
+                    agent: machine.agent.clone(),
+                    session: machine.session,
+                    host: machine.host.to_string(),
+                    connected: machine.connected,
+                    attributes: machine.attributes.clone(),
+                    mode: machine.mode,
+                    total: machine.total,
+                    ports: machine.ports.clone(),
+                    free: left.own,
+                    revocable: left.revocable,
+                }
+            });
+            views.collect()
+        })
     }
 
     /// The reasons why a group waits.

@@ -1,9 +1,7 @@
-//! Faster replay: a second thread decodes part of the entries ahead of the loop, which decodes the
-//! rest and applies all.
+//! Faster replay: a second thread decodes the entries ahead of the loop, which applies them.
 //!
-//! A start with a million tasks consists of decoding and applying, and decoding takes longer
-//! (`cargo bench --bench storage`, `restart_1m_s`). A leader decodes nothing, as it has the tables
-//! already.
+//! A start with a million tasks consists of these two, in about equal parts (`cargo bench --bench storage`,
+//! `restart_1m_s`). A leader decodes nothing, as it has the tables already.
 
 use super::{Input, Loop, RunError};
 use crate::replog::LogEvent;
@@ -17,14 +15,6 @@ use std::thread;
 const WORTH_A_THREAD: usize = 128 << 10;
 /// How many entries are decoded ahead.
 const AHEAD: usize = 4;
-/// The second thread decodes five of every eight entries, as the loop also has to apply them.
-const ROW: usize = 8;
-const OF_A_ROW: usize = 5;
-
-/// Whether the second thread decodes the entry at this index.
-fn is_decoded_ahead(place: usize) -> bool {
-    place % ROW < OF_A_ROW
-}
 
 impl<L: LogPort> Loop<L> {
     /// Takes events of the log in their order.
@@ -42,9 +32,8 @@ impl<L: LogPort> Loop<L> {
         }
         thread::scope(|scope| {
             let (tell, decoded) = sync_channel(AHEAD);
-            let entries = entries.into_iter().enumerate();
             let work = move || {
-                for (_, entry) in entries.filter(|(place, _)| is_decoded_ahead(*place)) {
+                for entry in entries {
                     if tell.send(decode(&entry)).is_err() {
                         return;
                     }
@@ -64,17 +53,22 @@ impl<L: LogPort> Loop<L> {
         events: Vec<LogEvent>,
         decoded: Option<&Receiver<Result<Record, StoredError>>>,
     ) -> Result<(), RunError> {
-        let mut place = 0;
         for event in events {
             let record = match (entry_of(&event), decoded) {
-                (Some(_), Some(decoded)) if is_decoded_ahead(place) => decoded.recv().ok(),
+                (Some(_), Some(decoded)) => decoded.recv().ok(),
                 _ => None,
             };
-            place += usize::from(entry_of(&event).is_some());
             match (event, record) {
                 // An earlier one of these events may have made this scheduler the leader.
-                (LogEvent::Learned { position, .. }, Some(record)) if self.term.is_none() => {
+                (
+                    LogEvent::Learned {
+                        position, payload, ..
+                    },
+                    Some(record),
+                ) if self.term.is_none() => {
+                    self.metrics.read(payload.len());
                     self.follow(position, record)?;
+                    self.look_at_size();
                     self.stale = true;
                 }
                 (event, _) => self.take(Input::Log(event))?,

@@ -72,7 +72,7 @@ impl<L: LogPort> Loop<L> {
             ballot.round,
             tables.task_count()
         );
-        self.handle.publish_tables(Arc::clone(tables));
+        self.publish_tables(Arc::clone(tables));
         self.handle.set_ready(true);
         self.handle.wake_followers();
         Ok(())
@@ -83,6 +83,7 @@ impl<L: LogPort> Loop<L> {
         self.handle.set_ready(false);
         self.term = None;
         self.engine.handle_discarded();
+        self.reclaimer.free(self.snapshot.take());
         self.latency.give_up();
         self.driver.stand_down();
         self.reads.fail_all();

@@ -9,7 +9,7 @@
 //! - `agents_key` keeps a scheduler that the agents would refuse from leading.
 //! - `decode_ahead` speeds up replay, `feature_level` is about logs that newer programs write.
 //! - `leading` begins, limits and hands over a term, and knows who leads instead.
-//! - `reads` confirms reads by a quorum, `publish` makes the view.
+//! - `reads` confirms reads by a quorum, `publish` makes the view, `reclaim` frees old ones.
 
 mod agents_key;
 mod decode_ahead;
@@ -20,6 +20,7 @@ mod leading;
 mod loop_metrics;
 mod publish;
 mod reads;
+mod reclaim;
 mod registration;
 #[cfg(test)]
 mod tests;
@@ -36,7 +37,7 @@ use crate::base::rng::Rng;
 use crate::driver::{Driver, DriverEvent};
 use crate::replog::{AppendError, Ballot, LogEvent, Position};
 use crate::rt::{self, Fiber, Shutdown};
-use crate::storage::{Leader, ReplayError};
+use crate::storage::{Leader, ReplayError, Tables};
 use agents_key::KeyCheck;
 pub use agents_key::{AgentsKey, SaveKey};
 use async_channel::{Receiver, Sender, bounded};
@@ -45,6 +46,7 @@ use latency::Latency;
 use leading::Term;
 use loop_metrics::{Kind, LoopMetrics};
 use reads::Reads;
+use reclaim::Reclaimer;
 pub use registration::framework_id;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -67,9 +69,12 @@ const LOOK_FOR_LEADER: Duration = Duration::from_millis(100);
 
 /// The shortest time between two views.
 const VIEW_INTERVAL: Duration = Duration::from_millis(100);
-/// Views may take one part in this many of the loop's time. A view lists every machine and every
-/// pending task: that is quick for a few, and slow for a hundred thousand.
+/// Views may take one part in this many of the loop's time. A view lists every pending task:
+/// that is quick for a few, and slow for a hundred thousand.
 const VIEW_SHARE: u32 = 20;
+
+/// From so many tasks on, speed is worth another thread and a few megabytes.
+const MANY_TASKS: usize = 10_000;
 
 /// How long a stop waits for entries that are on their way to the log.
 const LAST_WORDS: Duration = Duration::from_secs(2);
@@ -203,6 +208,8 @@ pub fn start<L: LogPort>(
         latency: Latency::default(),
         metrics: LoopMetrics::default(),
         changes: Vec::new(),
+        reclaimer: Reclaimer::default(),
+        snapshot: None,
         next_token: 0,
         published_at: Instant::ZERO,
         view_pause: VIEW_INTERVAL,
@@ -247,6 +254,9 @@ struct Loop<L> {
     metrics: LoopMetrics,
     /// Changes of tasks that the log has learned in this turn.
     changes: Vec<TaskChange>,
+    reclaimer: Reclaimer,
+    /// The tables of the snapshot under way, held so that the engine is not the one to free them.
+    snapshot: Option<Arc<Tables>>,
     next_token: u64,
     /// When the view was last published.
     published_at: Instant,
@@ -486,10 +496,18 @@ impl<L: LogPort> Loop<L> {
         }
     }
 
+    fn look_at_size(&mut self) {
+        if self.engine.task_count() >= MANY_TASKS {
+            rt::Allocator::expect_many();
+            self.reclaimer.start();
+        }
+    }
+
     /// Lets the engine do what is due and carries out its effects.
     fn act(&mut self) -> Result<(), RunError> {
         let now = clock::both();
         self.stale |= self.engine.deadline() <= now.mono;
+        self.look_at_size();
         self.look_at_level();
         self.look_at_key(now.mono)?;
         self.do_what_is_due(now);
@@ -526,7 +544,7 @@ impl<L: LogPort> Loop<L> {
             Effect::Ask(question) => self.ask(*question),
             Effect::Changed(change) => self.changes.push(change),
             Effect::Driver(command) => self.driver.command(command),
-            Effect::Publish(tables) => self.handle.publish_tables(tables),
+            Effect::Publish(tables) => self.publish_tables(tables),
             Effect::Reply { token, result } => {
                 if let Some(reply) = self.replies.remove(&token)
                     && reply.try_send(result).is_err()
@@ -537,12 +555,14 @@ impl<L: LogPort> Loop<L> {
             Effect::Restored => return Err(RunError::Restored),
             Effect::Snapshot(tables) => {
                 self.metrics.snapshot_begins();
+                self.snapshot = Some(Arc::clone(&tables));
                 if let Some(backups) = &self.options.backups {
                     backups.offer(tables);
                 }
             }
             Effect::Truncate { position } => {
                 self.metrics.snapshot_ends();
+                self.reclaimer.free(self.snapshot.take());
                 if let Some(ballot) = self.ballot() {
                     let to = Position(position + 1);
                     self.write(Write::Truncate { ballot, to })?;

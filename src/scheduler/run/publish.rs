@@ -4,23 +4,28 @@ use super::{Loop, VIEW_INTERVAL, VIEW_SHARE};
 use crate::base::clock;
 use crate::scheduler::handle::Lifecycle;
 use crate::scheduler::port::LogPort;
+use crate::storage::Tables;
 use std::sync::Arc;
 
 impl<L: LogPort> Loop<L> {
     /// Publishes the view and, while another scheduler leads, the tables as far as they have been
     /// followed.
     ///
-    /// Freeing the tables that were published before may take long. The longer it takes, the longer
-    /// is the pause until the next time.
+    /// The longer it takes, the longer is the pause until the next time.
     pub(super) fn publish(&mut self) {
         let began = clock::now();
         self.publish_view();
         if let Some(tables) = self.engine.followed() {
-            self.handle.publish_tables(Arc::new(tables.clone()));
+            self.publish_tables(Arc::new(tables.clone()));
         }
         self.published_at = clock::now();
         self.view_pause = VIEW_INTERVAL.max(self.published_at.since(began) * VIEW_SHARE);
         self.stale = false;
+    }
+
+    /// Shows these tables to readers.
+    pub(super) fn publish_tables(&self, tables: Arc<Tables>) {
+        self.reclaimer.free(self.handle.publish_tables(tables));
     }
 
     /// Publishes only the view. It tells clients who leads, and whether this scheduler serves them.
@@ -54,6 +59,6 @@ impl<L: LogPort> Loop<L> {
                 self.unknown_tasks
             );
         }
-        self.handle.publish_view(view);
+        self.reclaimer.free(self.handle.publish_view(view));
     }
 }

@@ -11,6 +11,9 @@ use crate::storage::answer::Answer;
 use crate::storage::op::{ApplyError, Op};
 use std::sync::Arc;
 
+/// Is told of a task that was made, changed or removed: as it was, and as it is.
+type Observer<'a> = &'a mut dyn FnMut(Option<Arc<ScheduledTask>>, Option<Arc<ScheduledTask>>);
+
 impl Tables {
     /// Counts one more log entry.
     pub fn advance(&mut self) {
@@ -28,19 +31,28 @@ impl Tables {
     ///
     /// The operation does not fit; the tables stay as they were.
     pub fn apply(&mut self, op: &Op) -> Result<(), ApplyError> {
+        self.apply_observed(op, &mut |_, _| {})
+    }
+
+    /// Applies one operation, and tells `observer` of each task that it touches.
+    ///
+    /// # Errors
+    ///
+    /// As of [`Tables::apply`].
+    pub fn apply_observed(&mut self, op: &Op, observer: Observer<'_>) -> Result<(), ApplyError> {
         match op {
             Op::AddTasks {
                 config,
                 tasks,
                 event,
-            } => self.add_tasks(config, tasks, event)?,
+            } => self.add_tasks(config, tasks, event, observer)?,
             Op::Assign {
                 task,
                 agent,
                 host,
                 ports,
                 event,
-            } => self.change(task, |task| {
+            } => self.change(task, observer, |task| {
                 task.agent = Some(agent.clone());
                 task.host = Some(Arc::clone(host));
                 task.ports.clone_from(ports);
@@ -51,13 +63,16 @@ impl Tables {
             Op::RemoveCronJob { job } => {
                 self.cron_jobs.remove(job);
             }
-            Op::RemoveTask { task } => self.remove_task(task)?,
+            Op::RemoveTask { task } => self.remove_task(task, observer)?,
             Op::ReplaceTask {
                 ancestor,
                 task,
                 event,
-            } => self.replace_task(ancestor, task, event)?,
-            Op::RestoreTask(task) => self.put_new(Arc::clone(task))?,
+            } => self.replace_task(ancestor, task, event, observer)?,
+            Op::RestoreTask(task) => {
+                self.unknown(&task.id)?;
+                self.put(Arc::clone(task), observer);
+            }
             Op::SetAnswer { request, answer } => self.set_answer(request, answer),
             Op::SetCronJob(job) => {
                 self.cron_jobs.insert(job.job.key.clone(), Arc::clone(job));
@@ -74,7 +89,7 @@ impl Tables {
                 task,
                 event,
                 failed,
-            } => self.change(task, |task| {
+            } => self.change(task, observer, |task| {
                 task.failure_count = task.failure_count.saturating_add(i32::from(*failed));
                 record(task, event);
             })?,
@@ -95,20 +110,25 @@ impl Tables {
         config: &Arc<TaskConfig>,
         tasks: &[(InstanceId, TaskId)],
         event: &TaskEvent,
+        observer: Observer<'_>,
     ) -> Result<(), ApplyError> {
         for (_, id) in tasks {
             self.unknown(id)?;
         }
         for (instance, id) in tasks {
-            self.put(Arc::new(fresh(id.clone(), config, *instance, event)));
+            self.put(
+                Arc::new(fresh(id.clone(), config, *instance, event)),
+                observer,
+            );
         }
         Ok(())
     }
 
-    fn remove_task(&mut self, id: &TaskId) -> Result<(), ApplyError> {
+    fn remove_task(&mut self, id: &TaskId, observer: Observer<'_>) -> Result<(), ApplyError> {
         self.known(id)?;
         let old = self.tasks.remove(id);
         self.index(old.as_deref(), None);
+        observer(old, None);
         Ok(())
     }
 
@@ -117,13 +137,14 @@ impl Tables {
         ancestor: &TaskId,
         id: &TaskId,
         event: &TaskEvent,
+        observer: Observer<'_>,
     ) -> Result<(), ApplyError> {
         self.unknown(id)?;
         let old = self.known(ancestor)?;
         let mut new = fresh(id.clone(), &old.config, old.instance, event);
         new.failure_count = old.failure_count;
         new.ancestor = Some(ancestor.clone());
-        self.put(Arc::new(new));
+        self.put(Arc::new(new), observer);
         Ok(())
     }
 
@@ -179,6 +200,7 @@ impl Tables {
     fn change(
         &mut self,
         id: &TaskId,
+        observer: Observer<'_>,
         change: impl FnOnce(&mut ScheduledTask),
     ) -> Result<(), ApplyError> {
         let unknown = || ApplyError::UnknownTask(id.clone());
@@ -188,24 +210,15 @@ impl Tables {
         let new = Arc::new(new);
         let old = std::mem::replace(place, Arc::clone(&new));
         self.index(Some(&old), Some(&new));
-        Ok(())
-    }
-
-    /// Stores a new task. Inserting it at once saves a second walk down the map.
-    pub(super) fn put_new(&mut self, task: Arc<ScheduledTask>) -> Result<(), ApplyError> {
-        if let Some(old) = self.tasks.insert(task.id.clone(), Arc::clone(&task)) {
-            let id = task.id.clone();
-            self.tasks.insert(id.clone(), old);
-            return Err(ApplyError::TaskExists(id));
-        }
-        self.index(None, Some(&task));
+        observer(Some(old), Some(new));
         Ok(())
     }
 
     /// Stores a task, new or changed, and updates every index.
-    fn put(&mut self, task: Arc<ScheduledTask>) {
+    fn put(&mut self, task: Arc<ScheduledTask>, observer: Observer<'_>) {
         let old = self.tasks.insert(task.id.clone(), Arc::clone(&task));
         self.index(old.as_deref(), Some(&task));
+        observer(old, Some(task));
     }
 
     /// Moves a task from its old places in the indexes to its new ones. A place that stays the same is not
@@ -242,7 +255,7 @@ impl Tables {
         }
     }
 
-    fn enter_job(&mut self, task: &ScheduledTask) {
+    pub(super) fn enter_job(&mut self, task: &ScheduledTask) {
         let job = match self.jobs.get_mut(task.job()) {
             Some(job) => job,
             None => self.jobs.entry(task.job().clone()).or_default(),

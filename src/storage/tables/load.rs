@@ -1,119 +1,99 @@
-//! Enters all tasks of a snapshot at once.
+//! Makes tables of the operations of a snapshot.
 //!
-//! A million tasks, entered one by one, make a start more than a second longer (`cargo bench --bench storage`):
-//! each looks up its job and its machine in memory that has long left the caches. Here the tasks are first
-//! grouped by job and by machine, in the order of the maps. Then each map is built from one end to the other,
-//! on two processors if there are many tasks.
+//! Each task is entered as soon as it is decoded, while it is in the caches. Tasks come in the order of their ids,
+//! which is no order of their machines: so machines are looked up by hash here, and put in order at the end.
+//!
+//! Each chunk brings its own copies of descriptions and of the names of machines. They would take memory and be
+//! compared word by word, so tasks are made to share them.
 
-use super::{AgentLoad, JobTasks, Tables};
-use crate::model::{AgentId, JobKey, ScheduledTask, TaskId};
-use crate::storage::op::ApplyError;
-use imbl::{OrdMap, OrdSet};
-use std::collections::{BTreeMap, HashMap};
+use super::{AgentLoad, Tables};
+use crate::model::{AgentId, JobKey, ScheduledTask, TaskConfig};
+use crate::storage::op::{ApplyError, Op};
+use foldhash::HashMap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::thread;
 
-/// With fewer tasks a thread costs more than it saves.
-const WORTH_A_THREAD: usize = 20_000;
+/// Tables in the making.
+#[derive(Debug, Default)]
+pub struct Loader {
+    /// Without the indexes by machine.
+    tables: Tables,
+    agents: HashMap<AgentId, (AgentId, AgentLoad)>,
+    configs: BTreeMap<JobKey, Vec<Arc<TaskConfig>>>,
+    /// The last description that came, and the one that is used in its place.
+    last: Option<(Arc<TaskConfig>, Arc<TaskConfig>)>,
+}
 
-impl Tables {
-    /// Enters tasks into tables that have none, as [`Op::RestoreTask`] of each does, in this order.
-    ///
-    /// [`Op::RestoreTask`]: crate::storage::Op::RestoreTask
+impl Loader {
+    /// Takes the next operation, with the result of [`Tables::apply`].
     ///
     /// # Errors
     ///
-    /// A task is there twice.
-    pub fn enter_all(&mut self, tasks: Vec<Arc<ScheduledTask>>) -> Result<(), ApplyError> {
-        let is_ordered = tasks.is_sorted_by(|a, b| a.id < b.id);
-        if !is_ordered || !self.tasks.is_empty() {
-            // No snapshot of ours is like that, but the program must survive one that is.
-            return tasks.into_iter().try_for_each(|task| self.put_new(task));
-        }
-        for task in &tasks {
-            self.counts[task.status as usize] += 1;
-            if task.status.is_terminal() {
-                let at = task.last_event_at().unwrap_or_default();
-                self.ended.insert((at, task.id.clone()));
+    /// It does not fit, or changes a task, which no snapshot does. The loader is of no use then.
+    pub fn apply(&mut self, op: Op) -> Result<(), ApplyError> {
+        match op {
+            Op::RestoreTask(task) => self.restore(task),
+            Op::Assign { task, .. } | Op::RemoveTask { task } | Op::SetStatus { task, .. } => {
+                Err(ApplyError::UnknownTask(task))
             }
+            op => self.tables.apply(&op),
         }
-        thread::scope(|scope| {
-            let started = (tasks.len() >= WORTH_A_THREAD).then(|| {
-                let work = || agents_of(&tasks);
-                let thread = thread::Builder::new().name("loader".to_owned());
-                thread.spawn_scoped(scope, work)
-            });
-            self.tasks = tasks.iter().map(entry).collect();
-            self.jobs = jobs_of(&tasks);
-            let there = match started {
-                Some(Ok(thread)) => thread.join().ok(),
-                Some(Err(_)) | None => None,
-            };
-            (self.agents, self.by_host) = there.unwrap_or_else(|| agents_of(&tasks));
-        });
-        Ok(())
     }
-}
 
-fn entry(task: &Arc<ScheduledTask>) -> (TaskId, Arc<ScheduledTask>) {
-    (task.id.clone(), Arc::clone(task))
-}
-
-/// Groups tasks by job. The tasks of a job are neighbours, except for jobs whose names begin alike.
-fn jobs_of(tasks: &[Arc<ScheduledTask>]) -> OrdMap<JobKey, Arc<JobTasks>> {
-    let mut by_job: BTreeMap<&JobKey, Vec<&ScheduledTask>> = BTreeMap::new();
-    let neighbours = tasks.chunk_by(|a, b| a.job() == b.job());
-    for of_job in neighbours {
-        let all = by_job.entry(of_job[0].job()).or_default();
-        all.extend(of_job.iter().map(|task| &**task));
+    /// Returns the number of tasks so far.
+    pub fn task_count(&self) -> usize {
+        self.tables.task_count()
     }
-    let made = by_job.into_iter().map(|(job, mut of_job)| {
-        // The sort keeps the order within an instance: the later task displaces the earlier one.
-        of_job.sort_by_key(|task| task.instance);
-        let mut entered = JobTasks::default();
-        let mut last: Option<&ScheduledTask> = None;
-        for task in of_job {
-            entered.enter(task, |_| last);
-            last = (!task.status.is_terminal()).then_some(task).or(last);
-        }
-        (job.clone(), Arc::new(entered))
-    });
-    made.collect()
-}
 
-type Agents = OrdMap<AgentId, Arc<AgentLoad>>;
-type Hosts = OrdMap<Arc<str>, OrdSet<AgentId>>;
-
-/// Groups tasks by agent, and agents by host.
-fn agents_of(tasks: &[Arc<ScheduledTask>]) -> (Agents, Hosts) {
-    let mut places: HashMap<&AgentId, usize> = HashMap::new();
-    let mut by_agent: Vec<(&AgentId, Vec<&ScheduledTask>)> = Vec::new();
-    for task in tasks {
-        if let Some(agent) = &task.agent {
-            let place = *places.entry(agent).or_insert(by_agent.len());
-            if place == by_agent.len() {
-                by_agent.push((agent, Vec::new()));
+    /// Returns the tables.
+    pub fn finish(self) -> Tables {
+        let mut tables = self.tables;
+        for (agent, load) in self.agents.into_values() {
+            for host in load.names() {
+                let agents = tables.by_host.entry(Arc::clone(host)).or_default();
+                agents.insert(agent.clone());
             }
-            by_agent[place].1.push(task);
+            tables.agents.insert(agent, Arc::new(load));
+        }
+        tables
+    }
+
+    fn restore(&mut self, mut task: Arc<ScheduledTask>) -> Result<(), ApplyError> {
+        let own = Arc::make_mut(&mut task);
+        own.config = self.shared(&own.config);
+        if own.host.is_some()
+            && let Some(agent) = own.agent.take()
+        {
+            let fresh = |agent: &AgentId| (agent.clone(), AgentLoad::default());
+            let (agent, load) = self.agents.entry(agent).or_insert_with_key(fresh);
+            load.enter(own);
+            (own.agent, own.host) = (Some(agent.clone()), load.host.clone());
+        }
+        self.tables.counts[task.status as usize] += 1;
+        self.tables.enter_job(&task);
+        match self.tables.tasks.insert(task.id.clone(), task) {
+            Some(twin) => Err(ApplyError::TaskExists(twin.id.clone())),
+            None => Ok(()),
         }
     }
-    drop(places);
-    by_agent.sort_unstable_by_key(|(agent, _)| *agent);
-    let mut hosts = Hosts::default();
-    let mut agents = Agents::default();
-    for (agent, of_agent) in by_agent {
-        let mut load = AgentLoad::default();
-        for task in of_agent {
-            if let Some(host) = load.enter(task) {
-                let of_host = hosts.entry(host).or_default();
-                of_host.insert(agent.clone());
+
+    fn shared(&mut self, came: &Arc<TaskConfig>) -> Arc<TaskConfig> {
+        if let Some((last, shared)) = &self.last
+            && Arc::ptr_eq(last, came)
+        {
+            return Arc::clone(shared);
+        }
+        let known = self.configs.entry(came.job.clone()).or_default();
+        let shared = match known.iter().find(|known| *known == came) {
+            Some(shared) => Arc::clone(shared),
+            None => {
+                known.push(Arc::clone(came));
+                Arc::clone(came)
             }
-        }
-        if load.host.is_some() {
-            agents.insert(agent.clone(), Arc::new(load));
-        }
+        };
+        self.last = Some((Arc::clone(came), Arc::clone(&shared)));
+        shared
     }
-    (agents, hosts)
 }
 
 #[cfg(test)]
@@ -121,8 +101,7 @@ mod tests {
     use super::*;
     use crate::base::rng::Rng;
     use crate::domain::fixture;
-    use crate::model::ScheduleStatus as S;
-    use crate::storage::Op;
+    use crate::model::{ScheduleStatus as S, TaskId};
 
     /// Tasks as a snapshot of a cluster with a history may hold them: several of one instance, ended ones,
     /// machines that have had other names, ports.
@@ -163,14 +142,39 @@ mod tests {
     }
 
     fn at_once(tasks: &[Arc<ScheduledTask>]) -> Result<Tables, ApplyError> {
-        let mut tables = Tables::default();
-        tables.enter_all(tasks.to_vec())?;
-        Ok(tables)
+        let mut loader = Loader::default();
+        for task in tasks {
+            loader.apply(Op::RestoreTask(Arc::clone(task)))?;
+        }
+        Ok(loader.finish())
+    }
+
+    #[test]
+    fn tasks_share_their_descriptions_and_the_names_of_their_agents() {
+        let tables = at_once(&random(&mut Rng::from_seed(1), 200)).unwrap();
+        let placed = || tables.tasks().filter(|task| task.host.is_some());
+        let name = |task: &ScheduledTask| task.agent.as_ref().map(|it| it.as_str().as_ptr());
+        for (a, b) in placed().zip(placed().skip(1)) {
+            assert_eq!(a.config == b.config, Arc::ptr_eq(&a.config, &b.config));
+            assert_eq!(a.agent == b.agent, name(a) == name(b));
+        }
+    }
+
+    #[test]
+    fn a_host_is_loaded_by_the_tasks_that_came_under_its_name() {
+        for seed in 0..200 {
+            let tables = at_once(&random(&mut Rng::from_seed(seed), 10)).unwrap();
+            for host in ["h0", "h1", "h9"] {
+                let mut there = tables.tasks().filter(|it| it.host.as_deref() == Some(host));
+                let is_loaded = there.any(|task| task.status.is_assigned());
+                assert_eq!(tables.is_host_loaded(host), is_loaded, "seed {seed}");
+            }
+        }
     }
 
     #[test]
     fn tasks_that_come_at_once_make_the_tables_of_those_that_come_one_by_one() {
-        let sizes = (0..60).chain([WORTH_A_THREAD + 1]);
+        let sizes = (0..60).chain([2_000]);
         for (seed, count) in (0..).zip(sizes) {
             let tasks = random(&mut Rng::from_seed(seed), count);
             let (one, all) = (one_by_one(&tasks).unwrap(), at_once(&tasks).unwrap());

@@ -3,14 +3,18 @@
 //! **Cost.** A change of a task walks down the map of tasks once, and touches only the indexes in which the
 //! task's place changes: a report that a task runs touches none. Values in a map are small or behind an `Arc`,
 //! since a change copies a leaf with up to sixteen of them. The usage of a job is summed as its tasks come and
-//! go, or adding a job would look at every task of its role. A task takes about 800 bytes (`cargo bench --bench
-//! storage`), most of them for its events, so the list of events has no spare capacity.
+//! go, or adding a job would look at every task of its role. There may be millions of tasks, so a list of events has
+//! no spare capacity.
 //!
-//! `change` applies operations, `task` changes single tasks, and `load` enters all tasks of a snapshot at once.
+//! `change` applies operations, `task` changes single tasks, `task_set` holds those of a machine, and `load` makes
+//! tables of a snapshot.
 
 mod change;
 mod load;
 mod task;
+mod task_set;
+
+pub(super) use load::Loader;
 
 use super::answer::Answer;
 use super::op::Leader;
@@ -24,6 +28,7 @@ use crate::model::{
 use imbl::{OrdMap, OrdSet};
 use std::ops::Bound;
 use std::sync::Arc;
+use task_set::TaskSet;
 
 /// The state of the cluster at one moment. A clone is cheap and does not change.
 #[derive(Clone, Debug, Default)]
@@ -125,9 +130,9 @@ pub struct AgentLoad {
     host: Option<Arc<str>>,
     /// Its other names since it was last without a task. There are hardly any.
     earlier: Vec<Arc<str>>,
-    tasks: OrdSet<TaskId>,
+    tasks: TaskSet,
     /// Its tasks that have ended.
-    ended: OrdSet<TaskId>,
+    ended: TaskSet,
     used: Resources,
     executors: u32,
     ports: OrdSet<u16>,
@@ -159,17 +164,22 @@ impl AgentLoad {
         self.tasks.iter()
     }
 
+    /// Returns how many tasks hold its resources.
+    pub fn task_count(&self) -> usize {
+        self.tasks.len()
+    }
+
     /// Enters a task that was assigned to it. Returns the machine's name if it is a new one: after a renaming,
     /// the agent is found under both names.
     fn enter(&mut self, task: &ScheduledTask) -> Option<Arc<str>> {
         let host = task.host.as_ref()?;
         if task.status.is_assigned() {
-            self.tasks.insert(task.id.clone());
+            self.tasks.insert(&task.id);
             self.used = self.used.plus(task.config.resources);
             self.executors += u32::from(task.config.executor.is_some());
             self.ports.extend(task.ports.values().copied());
         } else {
-            self.ended.insert(task.id.clone());
+            self.ended.insert(&task.id);
         }
         let is_known = self.host.as_ref() == Some(host);
         if is_known {
@@ -253,7 +263,7 @@ impl Tables {
     ) -> impl Iterator<Item = &'a Arc<ScheduledTask>> {
         let agents = self.by_host.get(host).into_iter().flatten();
         let loads = agents.filter_map(|agent| self.agents.get(agent));
-        let ids = loads.flat_map(|load| load.tasks.iter().chain(&load.ended));
+        let ids = loads.flat_map(|load| load.tasks.iter().chain(load.ended.iter()));
         let tasks = ids.filter_map(|id| self.tasks.get(id));
         // An agent may have had its tasks under another name of its machine.
         tasks.filter(move |task| task.host.as_deref() == Some(host))
@@ -267,6 +277,18 @@ impl Tables {
             .into_iter()
             .flat_map(|a| a.tasks.iter());
         ids.filter_map(|id| self.tasks.get(id))
+    }
+
+    /// Returns whether any task holds resources of a machine of this name.
+    pub fn is_host_loaded(&self, host: &str) -> bool {
+        let mut agents = self.by_host.get(host).into_iter().flatten();
+        agents.any(|agent| match self.load(agent) {
+            None => false,
+            Some(load) if load.earlier.is_empty() => true,
+            Some(_) => self
+                .tasks_on_agent(agent)
+                .any(|task| task.host.as_deref() == Some(host)),
+        })
     }
 
     /// The tasks of an agent, and the resources that they hold; `None` if it has no task.

@@ -62,6 +62,41 @@ fn vetoes_are_counted_one_by_one_and_their_groups_by_machine() {
 }
 
 #[test]
+fn a_view_that_is_read_late_shows_the_machines_as_they_were() {
+    let mut world = World::new(6);
+    world.agent_up("a");
+    let before = world.engine.view();
+    world.command(None, &create(sized("one", "preemptible", 990), 1));
+    world.run_all();
+    world.agent_down("a");
+    for (view, connected, cpus) in [(before, 1, 4_000), (world.engine.view(), 0, 3_000)] {
+        assert_eq!(view.agents.connected(), connected);
+        assert_eq!(usize::from(view.agents[0].connected), connected);
+        assert_eq!(view.agents[0].free.cpus, MilliCpus(cpus));
+    }
+}
+
+#[test]
+fn a_group_that_all_have_refused_counts_its_attempts_until_a_machine_comes() {
+    let mut world = World::new(6);
+    world.agent_up("a");
+    world.command(None, &create(sized("large", "preemptible", 2_990), 2));
+    world.run_all();
+    let before = world.engine.counted("schedule_attempts_no_match");
+    world.pass(std::time::Duration::from_secs(61));
+    world.turn();
+    assert_eq!(
+        world.engine.counted("schedule_attempts_no_match"),
+        before + 1
+    );
+    assert_eq!(reasons(&world, "large"), ["Insufficient: CPU"]);
+    world.agent_up("b");
+    world.pass(std::time::Duration::from_secs(61));
+    world.run_all();
+    assert_eq!(count(&world, "large", S::Running), 2);
+}
+
+#[test]
 fn revocable_tiers_use_what_may_be_taken_back_and_nobody_else_does() {
     let mut world = with_revocable(|options| options.revocable.receive = true);
     world.command(None, &create(sized("firm", "preemptible", 990), 5));

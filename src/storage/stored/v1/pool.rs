@@ -3,21 +3,28 @@
 use super::config::TaskConfigV1;
 use crate::model::{JobKey, TaskConfig};
 use crate::storage::stored::StoredError;
+use foldhash::HashMap;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, HashMap};
+use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Texts and descriptions that the ops of a record refer to.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct PoolV1 {
-    pub(super) texts: Vec<String>,
-    pub(super) configs: Vec<TaskConfigV1>,
+pub(super) struct PoolV1<'a> {
+    #[serde(borrow)]
+    texts: Vec<TextV1<'a>>,
+    configs: Vec<TaskConfigV1>,
 }
+
+/// Stored as a string is, and read without a copy.
+#[derive(Debug, Serialize, Deserialize)]
+struct TextV1<'a>(#[serde(borrow)] Cow<'a, str>);
 
 /// Collects a pool while a record is written.
 #[derive(Default)]
 pub(super) struct Writer {
-    pub(super) pool: PoolV1,
+    pub(super) pool: PoolV1<'static>,
     texts: HashMap<String, u32>,
     configs: BTreeMap<JobKey, Vec<(Arc<TaskConfig>, u32)>>,
 }
@@ -34,7 +41,7 @@ impl Writer {
             return *number;
         }
         let number = count(self.pool.texts.len());
-        self.pool.texts.push(text.to_owned());
+        self.pool.texts.push(TextV1(text.to_owned().into()));
         self.texts.insert(text.to_owned(), number);
         number
     }
@@ -64,14 +71,14 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    pub(super) fn new(pool: PoolV1) -> Result<Self, StoredError> {
+    pub(super) fn new(pool: PoolV1<'_>) -> Result<Self, StoredError> {
         let configs: Result<_, _> = pool
             .configs
             .into_iter()
             .map(|config| config.into_model().map(Arc::new))
             .collect();
         Ok(Self {
-            texts: pool.texts.into_iter().map(Into::into).collect(),
+            texts: pool.texts.into_iter().map(|text| text.0.into()).collect(),
             configs: configs?,
         })
     }

@@ -19,7 +19,8 @@ use std::sync::Arc;
 #[derive(Debug, Serialize, Deserialize)]
 pub(in crate::storage::stored) struct RecordV1<'a> {
     kind: KindV1,
-    pool: PoolV1,
+    #[serde(borrow)]
+    pool: PoolV1<'a>,
     #[serde(borrow)]
     ops: Vec<OpV1<'a>>,
 }
@@ -164,8 +165,7 @@ pub(in crate::storage::stored) fn encode(record: &Record) -> RecordV1<'_> {
 
 pub(in crate::storage::stored) fn decode(record: RecordV1<'_>) -> Result<Record, StoredError> {
     let reader = Reader::new(record.pool)?;
-    let ops: Result<Vec<Op>, _> = record.ops.into_iter().map(|op| reader.op(op)).collect();
-    let ops = ops?;
+    let ops = convert_all(record.ops, |op| reader.op(op))?;
     Ok(match record.kind {
         KindV1::Ops { term, version } => Record::Ops { term, version, ops },
         KindV1::Snapshot {
@@ -181,6 +181,18 @@ pub(in crate::storage::stored) fn decode(record: RecordV1<'_>) -> Result<Record,
             ops,
         }),
     })
+}
+
+/// Converts into a list without spare capacity, which `collect` does not do for results.
+fn convert_all<S, T>(
+    stored: Vec<S>,
+    convert: impl Fn(S) -> Result<T, StoredError>,
+) -> Result<Vec<T>, StoredError> {
+    let mut all = Vec::with_capacity(stored.len());
+    for one in stored {
+        all.push(convert(one)?);
+    }
+    Ok(all)
 }
 
 impl Writer {
@@ -306,7 +318,6 @@ impl Reader {
     }
 
     fn task(&self, task: TaskV1<'_>) -> Result<ScheduledTask, StoredError> {
-        let events: Result<_, _> = task.events.into_iter().map(|e| self.event(e)).collect();
         Ok(ScheduledTask {
             id: TaskId::new(task.id),
             config: self.config(task.config)?,
@@ -318,7 +329,7 @@ impl Reader {
             agent: self.optional(task.agent)?.map(AgentId::from),
             host: self.optional(task.host)?,
             ports: task.ports.into_iter().collect(),
-            events: events?,
+            events: convert_all(task.events, |event| self.event(event))?,
         })
     }
 

@@ -1,0 +1,65 @@
+//! Frees old tables and views on another thread.
+//!
+//! What only they still hold has long left the caches. In a large cluster, freeing it takes a good part of the loop's
+//! time, and at the end of a snapshot all of it comes at once.
+
+use std::sync::mpsc::{SyncSender, sync_channel};
+use std::thread;
+
+/// With more than this waiting, the loop frees by itself.
+const WAITING_MAX: usize = 32;
+
+/// Frees in place until it is started. Its thread ends with it.
+#[derive(Default)]
+pub(super) struct Reclaimer(Option<SyncSender<Box<dyn Send>>>);
+
+impl Reclaimer {
+    /// Starts the thread, once.
+    pub(super) fn start(&mut self) {
+        self.0.get_or_insert_with(|| {
+            let (sender, garbage) = sync_channel(WAITING_MAX);
+            let thread = thread::Builder::new().name("reclaimer".to_owned());
+            if let Err(error) = thread.spawn(move || garbage.into_iter().for_each(drop)) {
+                log::warn!("old tables have no thread to free them: {error}");
+            }
+            sender
+        });
+    }
+
+    /// Drops `garbage`, and never waits for the thread.
+    pub(super) fn free(&self, garbage: impl Send + 'static) {
+        if let Some(sender) = &self.0 {
+            drop(sender.try_send(Box::new(garbage)));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::Arc;
+
+    /// Holds up the thread that drops it until two words are taken from it.
+    struct Slow(SyncSender<()>);
+
+    impl Drop for Slow {
+        fn drop(&mut self) {
+            assert_eq!(thread::current().name(), Some("reclaimer"));
+            (0..2).for_each(|_| self.0.send(()).unwrap());
+        }
+    }
+
+    #[test]
+    fn only_so_much_waits_for_a_thread_that_is_behind() {
+        let (mut reclaimer, garbage) = (Reclaimer::default(), Arc::new(()));
+        reclaimer.free(Arc::clone(&garbage));
+        assert_eq!(Arc::strong_count(&garbage), 1);
+        reclaimer.start();
+        let (tell, told) = sync_channel(0);
+        reclaimer.free(Slow(tell));
+        told.recv().unwrap();
+        (0..3 * WAITING_MAX).for_each(|_| reclaimer.free(Arc::clone(&garbage)));
+        assert_eq!(Arc::strong_count(&garbage), 1 + WAITING_MAX);
+        told.recv().unwrap();
+    }
+}

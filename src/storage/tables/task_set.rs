@@ -1,0 +1,130 @@
+//! The tasks of one machine: a persistent set that is cheap to change and costs a sort to read.
+//!
+//! Tasks go to the machines in turn, so nearly every change meets a set that older tables still share. A tree would
+//! copy a path then, and count up and later down some thirty ids that have long left the caches. Here a change is one
+//! new link in front of the earlier ones.
+
+use crate::model::TaskId;
+use std::fmt;
+use std::sync::Arc;
+
+/// Links beyond twice the tasks at which the list is made anew.
+const SLACK: usize = 8;
+
+/// A set of task ids. A clone is cheap and does not change.
+#[derive(Clone, Default)]
+pub(super) struct TaskSet {
+    newest: Option<Arc<Link>>,
+    links: usize,
+    len: usize,
+}
+
+/// A task has come or gone.
+struct Link {
+    task: TaskId,
+    has_come: bool,
+    older: Option<Arc<Link>>,
+}
+
+impl Drop for Link {
+    /// In a loop: a long list would overflow the stack.
+    fn drop(&mut self) {
+        let mut older = self.older.take();
+        while let Some(mut link) = older.and_then(Arc::into_inner) {
+            older = link.older.take();
+        }
+    }
+}
+
+impl TaskSet {
+    pub(super) fn len(&self) -> usize {
+        self.len
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    /// Adds a task that is not in the set.
+    pub(super) fn insert(&mut self, task: &TaskId) {
+        self.len += 1;
+        self.link(task, true);
+    }
+
+    /// Removes a task that is in the set.
+    pub(super) fn remove(&mut self, task: &TaskId) {
+        self.len -= 1;
+        self.link(task, false);
+        if self.links > 2 * self.len + SLACK {
+            let mut compact = Self::default();
+            self.iter().for_each(|task| compact.insert(task));
+            *self = compact;
+        }
+    }
+
+    fn link(&mut self, task: &TaskId, has_come: bool) {
+        self.links += 1;
+        self.newest = Some(Arc::new(Link {
+            task: task.clone(),
+            has_come,
+            older: self.newest.take(),
+        }));
+    }
+
+    /// The tasks, ordered by id.
+    pub(super) fn iter(&self) -> impl Iterator<Item = &TaskId> {
+        let mut links = Vec::with_capacity(self.links);
+        let newest = self.newest.as_deref();
+        links.extend(std::iter::successors(newest, |link| link.older.as_deref()));
+        // The sort is stable: of each task the newest link is kept.
+        links.sort_by(|a, b| a.task.cmp(&b.task));
+        links.dedup_by(|a, b| a.task == b.task);
+        let present = links.into_iter().filter(|link| link.has_come);
+        present.map(|link| &link.task)
+    }
+}
+
+impl fmt::Debug for TaskSet {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_set().entries(self.iter()).finish()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::rng::Rng;
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn every_clone_stays_the_set_that_it_was_and_no_history_piles_up() {
+        let mut rng = Rng::from_seed(1);
+        let (mut set, mut model) = (TaskSet::default(), BTreeSet::new());
+        let mut kept = Vec::new();
+        for _ in 0..3_000 {
+            let task = TaskId::new(&rng.below(60).to_string());
+            if model.remove(&task) {
+                set.remove(&task);
+            } else {
+                set.insert(&task);
+                model.insert(task);
+            }
+            kept.push((set.clone(), model.clone()));
+        }
+        for (set, model) in kept {
+            assert!(set.iter().eq(&model), "{set:?} {model:?}");
+            assert_eq!(set.len(), model.len());
+            assert!(set.links <= 2 * model.len() + SLACK);
+        }
+    }
+
+    #[test]
+    fn a_long_list_is_dropped_up_to_what_a_clone_holds() {
+        let mut set = TaskSet::default();
+        set.insert(&TaskId::new("first"));
+        let clone = set.clone();
+        (0..200_000).for_each(|number| set.insert(&TaskId::new(&number.to_string())));
+        drop(set);
+        assert_eq!(format!("{clone:?}"), "{first}");
+    }
+}
