@@ -83,16 +83,20 @@ pub(super) fn response_head(
 pub(super) fn check(headers: &HeaderList) -> Result<(), EncodeError> {
     const OWN: [&str; 4] = ["connection", "content-length", "date", "transfer-encoding"];
     for (name, value) in headers {
-        let token = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
+        let token = |byte: u8| {
+            byte.is_ascii_alphanumeric() || byte == b'-' || b"!#$%&'*+.^_`|~".contains(&byte)
+        };
         if name.is_empty()
             || !name.bytes().all(token)
             || OWN.iter().any(|own| name.eq_ignore_ascii_case(own))
         {
             return Err(EncodeError::Name(name.clone().into_owned()));
         }
+        let is_control = |byte: u8| (byte < b' ' && byte != b'\t') || byte == 0x7f;
+        // Without an early end, many bytes are looked at at once.
         if value
             .bytes()
-            .any(|byte| (byte < b' ' && byte != b'\t') || byte == 0x7f)
+            .fold(false, |any, byte| any | is_control(byte))
         {
             return Err(EncodeError::Value(name.clone().into_owned()));
         }
@@ -116,7 +120,10 @@ pub(super) fn chunk_head(length: usize, out: &mut Vec<u8>) {
 }
 
 fn number(value: usize, out: &mut Vec<u8>) {
-    write!(out, "{value}").expect("a vector takes every write");
+    if value >= 10 {
+        number(value / 10, out);
+    }
+    out.push(b"0123456789"[value % 10]);
 }
 
 /// Returns the usual phrase for a status.
