@@ -17,6 +17,7 @@
 mod calls;
 mod ensemble;
 mod figures;
+mod program;
 
 use aurora::agent::TaskRunner;
 use aurora::agent::host::{HostError, LaunchError, UnknownTask};

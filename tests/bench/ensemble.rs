@@ -1,14 +1,13 @@
 //! Three real schedulers with a log between them, which benchmarks start, ask and kill.
 
 use super::calls::{free_ports, get};
-use super::figures;
+use super::{figures, program};
 use std::fs;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::thread::sleep;
 use std::time::Duration;
 
-pub const AURORA: &str = env!("CARGO_BIN_EXE_aurora");
 /// How many schedulers there are.
 const SIZE: usize = 3;
 
@@ -70,7 +69,7 @@ impl Ensemble {
         };
         for index in 0..SIZE {
             let path = format!("--path={}", ensemble.disk(index).display());
-            let made = Command::new(AURORA)
+            let made = program::command()
                 .args(["log", "initialize", &path])
                 .output();
             assert!(made.unwrap().status.success());
@@ -97,7 +96,7 @@ impl Ensemble {
         let log = self.dir.join(format!("{index}.log"));
         let log = fs::File::options().append(true).create(true).open(log);
         let log = log.unwrap();
-        let child = Command::new(AURORA)
+        let child = program::command()
             .arg("scheduler")
             .arg("-cluster_name=bench")
             .arg("-ip=127.0.0.1")

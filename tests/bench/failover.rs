@@ -8,7 +8,7 @@
 //! With `--quiet-hour=SECONDS`, before any kill, jobs come and go for so long; `false_elections` counts the
 //! terms that began meanwhile, and `changes_per_s` what was acknowledged.
 //! Arguments: `--tasks=N` (live tasks), `--kills=N`, `--agents=N`, `--quiet-hour=SECONDS`, `--keep=1` (leaves
-//! the disks and the schedulers' logs).
+//! the disks and the schedulers' logs), `--program=PATH` (another build).
 #![expect(
     clippy::unwrap_used,
     clippy::print_stdout,
@@ -18,14 +18,14 @@
 mod calls;
 mod ensemble;
 mod figures;
+mod program;
 mod puppet;
 
 use aurora::thrift::service::{KillTasks, Request};
 use calls::{call, create, job_key};
-use ensemble::{AURORA, Ensemble};
+use ensemble::Ensemble;
 use puppet::Counts;
 use std::fs;
-use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread::sleep;
@@ -114,7 +114,7 @@ fn kill_all(ensemble: &Ensemble, counts: &Counts) -> f64 {
         sleep(Duration::from_millis(10));
     }
     let begun = figures::now();
-    let done = Command::new(AURORA)
+    let done = program::command()
         .args(["job", "killall", "bench/bench/prod/large"])
         .env("AURORA_CONFIG_ROOT", &ensemble.dir)
         .output()
@@ -149,6 +149,7 @@ fn kill_leader(ensemble: &mut Ensemble, name: &str) -> (usize, f64) {
 }
 
 fn main() {
+    let mut report = figures::Report::new("failover");
     let tasks = figures::argument("tasks", 20_000);
     let kills = figures::argument("kills", 10);
     let agents = figures::argument("agents", 100);
@@ -158,7 +159,6 @@ fn main() {
     puppet::start(&ensemble.peers(), &ensemble.dir, agents, &counts);
     fill(ensemble.members[leader].http, tasks, &counts);
 
-    let mut report = figures::Report::new("failover");
     report.figure("killall_10k_s", kill_all(&ensemble, &counts), "s");
     let quiet = figures::argument("quiet-hour", 0);
     if quiet > 0 {

@@ -50,12 +50,16 @@ pub struct Report {
 }
 
 impl Report {
-    /// A report without figures.
+    /// A report that begins with the machine's load of the last minute.
     pub fn new(bench: &'static str) -> Self {
-        Self {
+        let mut report = Self {
             bench,
             lines: Vec::new(),
-        }
+        };
+        let load = fs::read_to_string("/proc/loadavg").unwrap();
+        let minute = load.split(' ').next().unwrap().parse().unwrap();
+        report.figure("load_before", minute, "processes");
+        report
     }
 
     /// Prints a figure and keeps it.

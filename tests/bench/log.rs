@@ -5,22 +5,21 @@
 //! 256 B and 4 KiB, and 1, 64 and 1,000 in flight `append_..._per_s`, `..._p50_ms`, `..._p99_ms`;
 //! `append_sequential_p50_ms` is that of 3 replicas, 256 B, 1 in flight. `fdatasync_probe_p50_ms` is a
 //! bare write of 4 KiB and `fdatasync` on the same file system, measured between the cases.
+//! `bare_quorum_p50_ms` is a sequential append without any of our code: three such syncs, and the messages.
 //! Where etcd or ZooKeeper is installed, three of its servers take writes in turn with the case of 3 replicas,
 //! 256 B and 1,000 in flight, and one after the other: `etcd_3_256b_1000_inflight_per_s`,
 //! `etcd_sequential_mean_ms`, `zookeeper_...`, and ours in relation to the better of them:
 //! `append_times_the_better_reference`, `sequential_times_faster_than_the_better_reference`.
 //!
-//! Where the time of 3 replicas on two cores goes, 256 B and 1,000 in flight (perf, by thread): fibers 30 %, of
-//! which ChaCha20 and Poly1305 are a quarter; the writers 18 %, half of it the kernel's writing and syncing;
-//! fjall's worker 15 %, flushing; idle 10 %. Latency of one in flight is that of three syncs at once on one disk
-//! and of some ten wake-ups of threads on two cores (18 us each between two threads that do nothing else).
+//! The latency of one in flight is that of three syncs at once on one disk, and of the wake-ups of threads.
 //! Commits go to a file that has its full length from the beginning. In one that grows with each, three syncs at
 //! once take 0.24 ms instead of 0.13 (a machine whose probe is 0.09), as growing takes the file system a commit of
 //! its own. Tried and slower by a tenth: peers are sent to before the leader's own writer is woken (its sync is one
-//! of the quorum's two, and is done first), with heartbeats of what is learned a millisecond later.
+//! of the quorum's two, and is done first).
 //!
 //! Arguments: `--seconds=N` for each case; `--rounds=N` of which each figure is the median;
 //! `--only=1000` for one number in flight; `--reference=0` leaves the others out;
+//! `--compared=1` runs only the two cases that have references; `--program=PATH` measures another build;
 //! `--kills=N` measures instead how long the references are without a leader (`etcd_kill_to_ack_p50_ms`,
 //! ...; ours: `--bench failover`);
 //! `--rss_appends=10000000` measures `rss_per_replica_after_10m_mb` alone (with 3 replicas, and
@@ -32,7 +31,9 @@
     reason = "a benchmark measures by the real clock and may stop at the first surprise"
 )]
 
+mod bare_quorum;
 mod figures;
+mod program;
 mod reference;
 
 use figures::Report;
@@ -40,9 +41,7 @@ use std::fs::{self, File};
 use std::net::TcpListener;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-
-const AURORA: &str = env!("CARGO_BIN_EXE_aurora");
+use std::process::{Child, Stdio};
 
 /// Processes that end with the benchmark, however it ends.
 struct Running(Vec<Child>);
@@ -100,7 +99,7 @@ fn rss_mb(pid: u32) -> f64 {
 
 fn initialize(dir: &Path, index: usize) {
     let path = format!("--path={}", dir.join(format!("db{index}")).display());
-    let made = Command::new(AURORA)
+    let made = program::command()
         .args(["log", "initialize", &path])
         .output()
         .unwrap();
@@ -131,7 +130,7 @@ fn run(dir: &Path, case: &Case) -> Outcome {
     }
     let mut running = Running(Vec::new());
     for index in 1..case.replicas {
-        let replica = Command::new(AURORA)
+        let replica = program::command()
             .args(["log", "replica"])
             .args(args(index))
             .stdin(Stdio::null())
@@ -140,7 +139,7 @@ fn run(dir: &Path, case: &Case) -> Outcome {
             .spawn();
         running.0.push(replica.unwrap());
     }
-    let done = Command::new(AURORA)
+    let done = program::command()
         .args(["log", "benchmark"])
         .args(args(0))
         .arg(format!("--size={}B", case.bytes))
@@ -257,10 +256,12 @@ fn cases(dir: &Path, report: &mut Report) {
 fn round(dir: &Path, all: &mut Rounds, probed: &mut Vec<f64>) {
     let seconds = figures::argument("seconds", 3);
     let only = figures::argument("only", 0);
+    let only_compared = figures::argument("compared", 0) == 1;
     for replicas in [1, 3] {
         for bytes in [256, 4096] {
             for in_flight in [1, 64, 1000] {
-                if only != 0 && only != in_flight {
+                let is_compared = (replicas, bytes) == (3, 256) && in_flight != 64;
+                if (only != 0 && only != in_flight) || (only_compared && !is_compared) {
                     continue;
                 }
                 let case = Case {
@@ -282,11 +283,16 @@ fn round(dir: &Path, all: &mut Rounds, probed: &mut Vec<f64>) {
                 if (replicas, bytes, in_flight) == (3, 256, 1) {
                     let p50 = outcome.value("p50_ms");
                     all.add("append_sequential_p50_ms".to_owned(), p50, "ms");
+                    all.add(
+                        "bare_quorum_p50_ms".to_owned(),
+                        bare_quorum::p50_ms(dir),
+                        "ms",
+                    );
                     let mean = 1_000.0 / outcome.value("appends_per_s");
                     all.add("append_sequential_mean_ms".to_owned(), mean, "ms");
                 }
                 probe(dir, probed);
-                if (replicas, bytes) == (3, 256) && in_flight != 64 {
+                if is_compared {
                     references(dir, in_flight, seconds, all);
                 }
             }

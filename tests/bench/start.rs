@@ -1,7 +1,8 @@
 //! How long the programs take to serve, and what they hold when idle.
 //!
 //! Figures: `ready_ms` (from the start of the scheduler's process to the first 200 of `/leaderhealth`),
-//! `rss_idle_mb` (scheduler and agent together, resident, when nothing runs), each the median of the runs.
+//! `rss_idle_mb` (scheduler and agent together, resident, when nothing runs) and `private_idle_mb` (the same
+//! without pages of files, which they share), each the median of the runs.
 //! Arguments: `--runs=N`, `--program=PATH` (another build of the program, such as that of the packages).
 #![expect(
     clippy::unwrap_used,
@@ -9,21 +10,15 @@
 )]
 
 mod figures;
+mod program;
 
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::thread::sleep;
 use std::time::Duration;
-
-const AURORA: &str = env!("CARGO_BIN_EXE_aurora");
-
-fn program() -> String {
-    let given = std::env::args().find_map(|a| a.strip_prefix("--program=").map(str::to_owned));
-    given.unwrap_or_else(|| AURORA.to_owned())
-}
 
 /// Processes that end with the benchmark, however it ends.
 struct Running(Vec<Child>);
@@ -56,15 +51,15 @@ fn serves(port: u16, path: &str) -> bool {
         && answer.starts_with("HTTP/1.1 200")
 }
 
-fn rss_mb(pid: u32) -> f64 {
+fn status_mb(pid: u32, field: &str) -> f64 {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
-    let line = status.lines().find(|l| l.starts_with("VmRSS:")).unwrap();
+    let line = status.lines().find(|l| l.starts_with(field)).unwrap();
     let kb: f64 = line.split_whitespace().nth(1).unwrap().parse().unwrap();
     kb / 1024.0
 }
 
 fn start(args: &[String]) -> Child {
-    Command::new(program())
+    program::command()
         .args(args)
         .stdin(Stdio::null())
         .stdout(Stdio::null())
@@ -83,13 +78,13 @@ fn wait(what: &str, ready: impl Fn() -> bool) {
     panic!("{what} did not serve within a minute");
 }
 
-/// Milliseconds until the scheduler led, and megabytes of both when idle.
-fn run(dir: &Path) -> (f64, f64) {
+/// Milliseconds until the scheduler led, and megabytes of both when idle: all, and the private ones.
+fn run(dir: &Path) -> [f64; 3] {
     let (http, peer, observer) = (free_port(), free_port(), free_port());
     drop(fs::remove_dir_all(dir));
     fs::create_dir_all(dir).unwrap();
     let path = format!("--path={}", dir.join("db").display());
-    let made = Command::new(program())
+    let made = program::command()
         .args(["log", "initialize", &path])
         .output()
         .unwrap();
@@ -122,23 +117,25 @@ fn run(dir: &Path) -> (f64, f64) {
     wait("the agent", || serves(observer, "/health"));
     // Until the first exchanges are over.
     sleep(Duration::from_secs(2));
-    let rss = running.0.iter().map(|c| rss_mb(c.id())).sum();
-    (ready_ms, rss)
+    let sum = |field| running.0.iter().map(|c| status_mb(c.id(), field)).sum();
+    [ready_ms, sum("VmRSS:"), sum("RssAnon:")]
 }
 
 fn main() {
     let runs = figures::argument("runs", 5);
     let dir: PathBuf =
         std::env::temp_dir().join(format!("aurora-bench-start-{}", std::process::id()));
-    let (mut ready, mut rss) = (Vec::new(), Vec::new());
-    for _ in 0..runs {
-        let (ms, mb) = run(&dir);
-        ready.push(ms);
-        rss.push(mb);
-    }
-    drop(fs::remove_dir_all(&dir));
     let mut report = figures::Report::new("start");
-    report.figure("ready_ms", figures::median(&mut ready), "ms");
-    report.figure("rss_idle_mb", figures::median(&mut rss), "MB");
+    let all: Vec<[f64; 3]> = (0..runs).map(|_| run(&dir)).collect();
+    drop(fs::remove_dir_all(&dir));
+    let names = [
+        ("ready_ms", "ms"),
+        ("rss_idle_mb", "MB"),
+        ("private_idle_mb", "MB"),
+    ];
+    for (place, (name, unit)) in names.into_iter().enumerate() {
+        let mut values: Vec<f64> = all.iter().map(|run| run[place]).collect();
+        report.figure(name, figures::median(&mut values), unit);
+    }
     report.finish();
 }

@@ -3,9 +3,10 @@
 //! A scheduler in this process, over a log that syncs and machines that are played, as in `million`.
 //!
 //! - `snapshot_1m_pause_ms`: with that many tasks, small changes (a job of one task) are asked for one after
-//!   the other, first without and then while a snapshot is taken. The figure is the longest wait during the
-//!   snapshot less the median without; the longest wait without is given beside it, as a disk may stall by
-//!   itself. `snapshot_1m_s` is how long the snapshot took, `snapshot_1m_bytes_per_task` what it wrote.
+//!   the other, while a snapshot is taken, and then as many without. The figure is the longest wait during the
+//!   snapshot less the median without. A disk may stall by itself, so `snapshot_1m_extra_wait_ms` is the same less
+//!   the longest wait without. Medians of five snapshots.
+//!   `snapshot_1m_s` is how long the snapshot took, `snapshot_1m_bytes_per_task` what it wrote.
 //! - `restart_1m_s`: the scheduler is stopped and started again on that log, from opening the files until a
 //!   read is answered: proving the log, replaying it, leading.
 //! - `rss_100k_tasks_mb`: memory of a process of its own that has started on a log with so many tasks.
@@ -109,9 +110,12 @@ fn longest(waits: &[f64]) -> f64 {
     waits.iter().copied().fold(0.0, f64::max)
 }
 
-fn measure_snapshot(report: &mut figures::Report, live: &Arc<Live>, tasks: u64, name: &str) {
-    let mut before = small_changes(live, "before", |n| n >= 500);
-    let (usual, stall) = (figures::median(&mut before), longest(&before));
+/// The figures of one snapshot: the end of each name, value and unit.
+fn one_snapshot(
+    live: &Arc<Live>,
+    tasks: u64,
+    round: u64,
+) -> [(&'static str, f64, &'static str); 7] {
     let written = live.log.stats().append_bytes;
     let done = Arc::new(AtomicBool::new(false));
     let taking = {
@@ -123,28 +127,40 @@ fn measure_snapshot(report: &mut figures::Report, live: &Arc<Live>, tasks: u64, 
             start.elapsed().as_secs_f64()
         })
     };
-    let during = small_changes(live, "during", |_| done.load(Ordering::Relaxed));
+    let during = small_changes(live, &format!("during{round}"), |_| {
+        done.load(Ordering::Relaxed)
+    });
     let took = taking.join().unwrap();
     let written = live.log.stats().append_bytes - written;
-    report.figure(
-        &format!("snapshot_{name}_pause_ms"),
-        longest(&during) - usual,
-        "ms",
-    );
-    report.figure(&format!("snapshot_{name}_usual_wait_ms"), usual, "ms");
-    report.figure(
-        &format!("snapshot_{name}_longest_wait_without_ms"),
-        stall,
-        "ms",
-    );
-    report.figure(
-        &format!("snapshot_{name}_changes_meanwhile"),
-        during.len() as f64,
-        "changes",
-    );
-    report.figure(&format!("snapshot_{name}_s"), took, "s");
-    let each = written as f64 / tasks as f64;
-    report.figure(&format!("snapshot_{name}_bytes_per_task"), each, "B");
+    wait_for_rest(live);
+    let mut without = small_changes(live, &format!("without{round}"), |n| n > during.len());
+    let (usual, stall) = (figures::median(&mut without), longest(&without));
+    [
+        ("pause_ms", longest(&during) - usual, "ms"),
+        ("extra_wait_ms", longest(&during) - stall, "ms"),
+        ("usual_wait_ms", usual, "ms"),
+        ("longest_wait_without_ms", stall, "ms"),
+        ("changes_meanwhile", during.len() as f64, "changes"),
+        ("s", took, "s"),
+        ("bytes_per_task", written as f64 / tasks as f64, "B"),
+    ]
+}
+
+/// Waits until the log has deleted what a snapshot has replaced: that belongs to no run without one.
+fn wait_for_rest(live: &Live) {
+    let mut before = 0;
+    while before != live.log.stats().disk_bytes {
+        before = live.log.stats().disk_bytes;
+        std::thread::sleep(Duration::from_millis(1_500));
+    }
+}
+
+fn measure_snapshot(report: &mut figures::Report, live: &Arc<Live>, tasks: u64, name: &str) {
+    let rounds = [0, 1, 2, 3, 4].map(|round| one_snapshot(live, tasks, round));
+    for (place, (what, _, unit)) in rounds[0].into_iter().enumerate() {
+        let value = figures::median(&mut rounds.map(|round| round[place].1));
+        report.figure(&format!("snapshot_{name}_{what}"), value, unit);
+    }
 }
 
 /// In a process of its own: starts on the log in `path` and tells seconds and megabytes.
@@ -189,7 +205,7 @@ fn measure(report: &mut figures::Report, tasks: u64) -> f64 {
     measure_snapshot(report, &live, tasks, &name);
     Arc::into_inner(live).unwrap().stop();
     let (mut seconds, mut megabytes) = (Vec::new(), Vec::new());
-    for _ in 0..3 {
+    for _ in 0..5 {
         let (took, held) = restart(&db, tasks);
         seconds.push(took);
         megabytes.push(held);

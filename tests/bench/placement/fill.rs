@@ -94,14 +94,19 @@ pub fn crowd(report: &mut Report) {
     }
     let waiting = with.engine.tables().count(ScheduleStatus::Pending);
     assert_eq!(waiting, 100_000, "not all of the crowd wait");
-    let portion = (hosts / 20).min(10_000);
-    let (mut slow, mut fast) = (Vec::new(), Vec::new());
+    // Many short turns: the speed of a machine changes by more than what is looked for.
+    let portion = (hosts / 100).max(TASKS);
+    let mut costs = Vec::new();
     for round in 0..7 {
-        fast.push(fill(&mut without, portion, &format!("fill-{round}")));
-        slow.push(fill(&mut with, portion, &format!("fill-{round}")));
+        let mut seconds = [0.0; 2];
+        for turn in 0..5 {
+            for (world, seconds) in [&mut without, &mut with].into_iter().zip(&mut seconds) {
+                *seconds += portion as f64 / fill(world, portion, &format!("fill-{round}-{turn}"));
+            }
+        }
+        costs.push((1.0 - seconds[0] / seconds[1]) * 100.0);
     }
-    let (fast, slow) = (figures::median(&mut fast), figures::median(&mut slow));
-    let cost = (1.0 - slow / fast) * 100.0;
+    let cost = figures::median(&mut costs);
     report.figure("unschedulable_100k_cost_percent", cost, "%");
 }
 
