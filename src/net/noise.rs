@@ -318,7 +318,10 @@ mod tests {
     /// They have another implementation of the cipher.
     #[test]
     fn older_programs_understand_this_one() {
-        let (key, resolver) = (key(1), Box::new(snow::resolvers::DefaultResolver));
+        use snow::resolvers::{DefaultResolver, FallbackResolver, RingResolver};
+        // Of ring only the randomness is taken.
+        let resolver = FallbackResolver::new(Box::new(DefaultResolver), Box::new(RingResolver));
+        let (key, resolver) = (key(1), Box::new(resolver));
         let older = Builder::with_resolver(PATTERN.parse().unwrap(), resolver);
         let older = older.psk(0, key.bytes()).unwrap();
         let older = older.prologue(Protocol::Agent.preamble()).unwrap();

@@ -69,10 +69,7 @@ impl Tables {
                 task,
                 event,
             } => self.replace_task(ancestor, task, event, observer)?,
-            Op::RestoreTask(task) => {
-                self.unknown(&task.id)?;
-                self.put(Arc::clone(task), observer);
-            }
+            Op::RestoreTask(task) => self.put_new(Arc::clone(task), observer)?,
             Op::SetAnswer { request, answer } => self.set_answer(request, answer),
             Op::SetCronJob(job) => {
                 self.cron_jobs.insert(job.job.key.clone(), Arc::clone(job));
@@ -211,6 +208,22 @@ impl Tables {
         let old = std::mem::replace(place, Arc::clone(&new));
         self.index(Some(&old), Some(&new));
         observer(Some(old), Some(new));
+        Ok(())
+    }
+
+    /// Stores a new task. Inserting it at once saves a second walk down the map.
+    fn put_new(
+        &mut self,
+        task: Arc<ScheduledTask>,
+        observer: Observer<'_>,
+    ) -> Result<(), ApplyError> {
+        if let Some(old) = self.tasks.insert(task.id.clone(), Arc::clone(&task)) {
+            let id = task.id.clone();
+            self.tasks.insert(id.clone(), old);
+            return Err(ApplyError::TaskExists(id));
+        }
+        self.index(None, Some(&task));
+        observer(None, Some(task));
         Ok(())
     }
 
