@@ -526,13 +526,18 @@ fn a_full_disk_ends_the_scheduler_with_status_70_and_loses_nothing() {
         let job = serde_json::json!({"9": key, "8": {"i32": 1}, "6": {"rec": task}});
         serde_json::json!([1, "createJob", 1, 1, {"1": {"rec": job}}]).to_string()
     };
-    let mut acknowledged = Vec::new();
+    let (mut acknowledged, mut refused) = (Vec::new(), None);
     for number in 0..500 {
         let name = format!("job{number}");
         let Ok((200, answer)) = world.post("/api", &json, create(&name).as_bytes()) else {
             break;
         };
         let answer = String::from_utf8(answer).unwrap();
+        // The database meets the full disk in the background, which may be between two calls.
+        if answer.contains("Storage is not READY") {
+            refused = Some(name);
+            break;
+        }
         assert!(answer.contains(r#""1":{"i32":1}"#), "{answer}");
         acknowledged.push(name);
     }
@@ -551,5 +556,6 @@ fn a_full_disk_ends_the_scheduler_with_status_70_and_loses_nothing() {
     for name in acknowledged {
         assert!(jobs.contains(&format!(r#""{name}""#)), "{name} is lost");
     }
+    assert!(refused.is_none_or(|name| !jobs.contains(&format!(r#""{name}""#))));
     world.kill_scheduler();
 }
