@@ -18,11 +18,13 @@ use super::store::{self, Batch, Changes, Store, StoreError, Usage, Visit};
 use super::stored::META_KEY;
 use super::torn::Torn;
 use crate::base::advice;
-use fjall::{AbstractTree, Database, Keyspace, KeyspaceCreateOptions, PersistMode};
+use fjall::compaction::Leveled;
+use fjall::{AbstractTree, Database, Keyspace, KeyspaceCreateOptions, PersistMode, SeqNo};
 use std::error::Error as _;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Small, since everything is read only once: when a replica starts, catches up, or sweeps.
@@ -35,6 +37,10 @@ const META_MEMTABLE_BYTES: u64 = 256 << 10;
 const JOURNAL_BYTES: u64 = 64 << 20;
 /// Changes are written as a table from this size on.
 const TABLE_BYTES: usize = 256 << 10;
+/// The size of the tables that compactions write. Each is synced at once, and the disk lets commits wait for that.
+const COMPACTED_BYTES: u64 = 4 << 20;
+/// For the same reason, a table of new runs is synced whenever it has grown by so much.
+const UNSYNCED_BYTES: usize = 256 << 10;
 /// Full memtables and new tables at which a commit waits for fjall's thread. fjall itself would
 /// wait at 4 and 30; one commit adds less than the difference.
 const SEALED_BUSY: usize = 2;
@@ -162,8 +168,12 @@ impl FjallStore {
             .worker_threads(1)
             .open()?;
         let open = |name, memtable_bytes| {
-            let options = || KeyspaceCreateOptions::default().max_memtable_size(memtable_bytes);
-            database.keyspace(name, options)
+            let strategy = Leveled::default().with_table_target_size(COMPACTED_BYTES);
+            let options = KeyspaceCreateOptions::default()
+                .max_memtable_size(memtable_bytes)
+                .compaction_strategy(Arc::new(strategy));
+            // A keyspace keeps the options that it was made with.
+            database.keyspace(name, || options)
         };
         let runs = open("log", RUNS_MEMTABLE_BYTES)?;
         let meta = open("meta", META_MEMTABLE_BYTES)?;
@@ -205,6 +215,48 @@ impl FjallStore {
         })
     }
 
+    /// The file of the next table of runs. fjall does not promise this name, and nothing but speed depends on it.
+    pub(super) fn next_table(&self) -> PathBuf {
+        let id = self.runs.tree.next_table_id();
+        self.runs.path().join("tables").join(id.to_string())
+    }
+
+    /// Writes the changes of runs as a table.
+    fn ingest(&self, changes: &Changes) -> fjall::Result<()> {
+        self.wait_for_room()?;
+        let path = self.next_table();
+        let mut table = self.runs.start_ingestion()?;
+        let (file, mut unsynced) = (File::open(path), 0);
+        for (key, value) in changes.iter().filter(|(key, _)| *key != META_KEY) {
+            match value {
+                Some(value) => table.write(key.as_slice(), value.as_slice())?,
+                None => table.write_tombstone(key.as_slice())?,
+            }
+            unsynced += value.as_ref().map_or(0, |value| value.len());
+            if unsynced >= UNSYNCED_BYTES
+                && let Ok(file) = &file
+            {
+                file.sync_data()?;
+                unsynced = 0;
+            }
+        }
+        table.finish()
+    }
+
+    /// Rewrites the tables without what is deleted, and deletes the old ones.
+    ///
+    /// fjall's own call for this has no say in the size of the tables. And it leaves the old ones until some later
+    /// write, which then deletes them all while it keeps everybody out.
+    fn rewrite(&self, keyspace: &Keyspace) -> fjall::Result<()> {
+        self.flush(keyspace)?;
+        let old = keyspace.tree.current_version();
+        // Nothing is kept for fjall's snapshots, as we take none. A scan under way holds its own tables.
+        keyspace.tree.major_compact(COMPACTED_BYTES, SeqNo::MAX)?;
+        // The old tables go here, outside of every lock.
+        drop(old);
+        Ok(())
+    }
+
     fn flush(&self, keyspace: &Keyspace) -> fjall::Result<()> {
         if keyspace.rotate_memtable()? {
             self.wait_while(|| keyspace.sealed_memtable_count() > 0)?;
@@ -237,18 +289,8 @@ impl Store for FjallStore {
         if values.map(|value| value.len()).sum::<usize>() < TABLE_BYTES {
             return self.commit(Batch::of(changes));
         }
-        let ingest = || {
-            self.wait_for_room()?;
-            let mut table = self.runs.start_ingestion()?;
-            for (key, value) in changes.iter().filter(|(key, _)| *key != META_KEY) {
-                match value {
-                    Some(value) => table.write(key.as_slice(), value.as_slice())?,
-                    None => table.write_tombstone(key.as_slice())?,
-                }
-            }
-            table.finish()
-        };
-        ingest().map_err(self.failed("writing the log's tables"))?;
+        self.ingest(changes)
+            .map_err(self.failed("writing the log's tables"))?;
         // ORDER: the meta record counts what is there already.
         let meta = changes.get_key_value(META_KEY);
         self.commit(Batch::of(
@@ -282,7 +324,7 @@ impl Store for FjallStore {
 
     fn compact(&self) -> Result<(), StoreError> {
         for keyspace in [&self.meta, &self.runs] {
-            let compacted = self.flush(keyspace).and_then(|()| keyspace.major_compact());
+            let compacted = self.rewrite(keyspace);
             compacted.map_err(self.failed("compacting the log"))?;
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! The thread that owns the disk: all jobs that have queued up become one commit, with one sync.
+//! The thread that owns the disk: jobs that have queued up become one commit, with one sync.
 //!
 //! It waits on a plain channel. A wait with a time limit on a channel for fibers would set a timer,
 //! and wake the reactor's thread, with every commit.
@@ -21,6 +21,8 @@ pub struct Job {
     pub ticket: Ticket,
     /// The records.
     pub records: Vec<Record>,
+    /// Their approximate size.
+    pub bytes: usize,
 }
 
 /// A report of the thread.
@@ -43,6 +45,9 @@ pub enum Done {
 pub const JOBS_MAX: usize = 1024;
 /// Most records made durable by one commit.
 const GROUP_RECORDS: usize = 4096;
+/// No job is added to a commit of so many bytes. A backlog would otherwise be in memory three times, and too long for
+/// the write-ahead file.
+const GROUP_BYTES: usize = 1 << 20;
 /// The evidence of a group follows after this long while more groups come...
 const ATTEST_WITHIN: Duration = Duration::from_millis(10);
 /// ... and after this long when none comes.
@@ -96,14 +101,9 @@ fn write(
         Some(job) => Some(job),
         None => next_job(&mut disk, jobs, &mut meter).map_err(failed)?,
     } {
-        let mut ticket = job.ticket;
-        let mut records = job.records;
-        while records.len() < GROUP_RECORDS
-            && let Ok(job) = jobs.try_recv()
-        {
-            ticket = job.ticket;
-            records.extend(job.records);
-        }
+        let Job {
+            ticket, records, ..
+        } = group(job, jobs);
         let committed = disk.commit(merged(records)).map_err(failed)?;
         tell(done, Done::Persisted { ticket, committed });
         let now = clock::now();
@@ -126,6 +126,19 @@ fn write(
         aside.compact(&mut disk, done);
     }
     Ok(())
+}
+
+/// Joins the jobs that wait to a first one.
+fn group(mut group: Job, jobs: &Receiver<Job>) -> Job {
+    while group.records.len() < GROUP_RECORDS
+        && group.bytes < GROUP_BYTES
+        && let Ok(job) = jobs.try_recv()
+    {
+        group.ticket = job.ticket;
+        group.records.extend(job.records);
+        group.bytes += job.bytes;
+    }
+    group
 }
 
 /// Leaves everything in the database, where older programs look for it.
@@ -230,7 +243,9 @@ fn is_compaction_due(disk: &mut Disk) -> bool {
     if disk.swept_bytes() < COMPACT_BYTES {
         return false;
     }
-    let part = disk.store().usage().disk_bytes / COMPACT_PART;
+    // What is about to be deleted would be rewritten in vain. But truncations may never pause.
+    let parts = if disk.needs_sweep() { 2 } else { 1 };
+    let part = disk.store().usage().disk_bytes / COMPACT_PART * parts;
     disk.take_swept_bytes(COMPACT_BYTES.max(part)).is_some()
 }
 
@@ -336,5 +351,26 @@ fn tell(done: &Sender<Done>, news: Done) {
 pub fn join(thread: JoinHandle<()>) {
     if thread.join().is_err() {
         log::error!("a thread of the log panicked");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_backlog_becomes_several_commits_that_each_name_their_last_job() {
+        let (sender, jobs) = std::sync::mpsc::sync_channel(10);
+        for number in 1..=10 {
+            let job = Job {
+                ticket: Ticket(number),
+                records: vec![Record::NeedsIncarnation],
+                bytes: GROUP_BYTES / 4,
+            };
+            sender.send(job).unwrap();
+        }
+        let groups = jobs.try_iter().map(|first| group(first, &jobs));
+        let groups: Vec<_> = groups.map(|it| (it.ticket.0, it.records.len())).collect();
+        assert_eq!(groups, [(4, 4), (8, 4), (10, 2)]);
     }
 }

@@ -33,7 +33,12 @@ impl Runner {
                     let bytes = records.iter().map(record_bytes).sum();
                     self.at_writer.push_back((ticket, bytes));
                     self.at_writer_bytes += bytes;
-                    if !self.hand_to_writer(Job { ticket, records }).await {
+                    let job = Job {
+                        ticket,
+                        records,
+                        bytes,
+                    };
+                    if !self.hand_to_writer(job).await {
                         return Some(self.writer_failed());
                     }
                 }

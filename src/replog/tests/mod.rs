@@ -9,6 +9,7 @@ mod ensemble;
 mod faults;
 mod full;
 mod hostile;
+mod keyspace;
 mod kill;
 mod older;
 mod repair;
