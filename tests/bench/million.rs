@@ -14,6 +14,9 @@
 //! (`..._rate_drop_percent`), the log's bytes per task and the memory at the end.
 //! Arguments: `--tasks=N --hosts=N` for one run of that size in place of both, `--batch=N`, `--running=1` to
 //! have machines report that tasks run and to wait for that, `--validate=0`.
+//!
+//! Jobs are made faster than they are placed, so the first quarter pays for making many of the others. With
+//! `--backlog=N` no job is made while N tasks are ahead of it: then all quarters do the same work.
 #![expect(
     clippy::unwrap_used,
     clippy::print_stdout,
@@ -127,6 +130,11 @@ fn options() -> EngineOptions {
     }
 }
 
+fn placed(live: &Live) -> u64 {
+    let tables = live.handle.tables();
+    tables.task_count() as u64 - tables.count(ScheduleStatus::Pending).unsigned_abs()
+}
+
 fn place(path: &Path, tasks: u64, hosts: u64) -> Run {
     let offers = (0..hosts).map(|n| cluster::offer(n, total())).collect();
     let running = figures::argument("running", 0) == 1;
@@ -134,6 +142,7 @@ fn place(path: &Path, tasks: u64, hosts: u64) -> Run {
     rt::block_on(allow(&live, tasks));
     let start = figures::now();
     let next = Arc::new(AtomicU64::new(0));
+    let backlog = figures::argument("backlog", tasks);
     let calling = (0..CALLERS).map(|_| {
         let (live, next) = (Arc::clone(&live), Arc::clone(&next));
         std::thread::spawn(move || {
@@ -143,6 +152,7 @@ fn place(path: &Path, tasks: u64, hosts: u64) -> Run {
                 if instances == 0 {
                     return;
                 }
+                live.wait_until(|live| number * JOB < placed(live) + backlog);
                 rt::block_on(create(&live, number, instances));
             }
         })
