@@ -128,7 +128,7 @@ impl Reader {
             Some(TaskEvent {
                 at: Timestamp(event.timestamp),
                 status: convert::schedule_status(event.status?),
-                message: event.message.clone(),
+                message: event.message.clone().map(Into::into),
                 scheduler: event.scheduler.as_deref().map(Into::into),
             })
         };

@@ -6,6 +6,7 @@
 use super::ports::{Announcement, resolve};
 use crate::base::sync::Mutex;
 use crate::model::{InstanceId, JobKey, ScheduleStatus, ScheduledTask, TaskConfig, TaskId};
+use arcstr::ArcStr;
 use async_channel::{Receiver, Sender, bounded};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +19,7 @@ pub struct Endpoint {
     /// Its instance.
     pub instance: InstanceId,
     /// The name of its machine.
-    pub host: Arc<str>,
+    pub host: ArcStr,
     /// Its primary port; `None` if the job names one that it does not have.
     pub port: Option<u16>,
     /// All its ports by name.

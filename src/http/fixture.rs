@@ -116,7 +116,7 @@ fn event(status: ScheduleStatus, message: Option<&str>) -> TaskEvent {
     TaskEvent {
         at: Timestamp(clock::wall().as_ms() - 60_000),
         status,
-        message: message.map(str::to_owned),
+        message: message.map(Into::into),
         scheduler: Some("here".into()),
     }
 }

@@ -2,13 +2,13 @@
 
 use super::task::SlaPolicy;
 use crate::base::clock::Timestamp;
+use arcstr::ArcStr;
 use std::collections::BTreeSet;
 use std::fmt;
-use std::sync::Arc;
 
 /// The id of an agent, which lasts as long as its work directory. Cheap to clone.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct AgentId(Arc<str>);
+pub struct AgentId(ArcStr);
 
 impl AgentId {
     /// The id with this text.
@@ -22,8 +22,8 @@ impl AgentId {
     }
 }
 
-impl From<Arc<str>> for AgentId {
-    fn from(text: Arc<str>) -> Self {
+impl From<ArcStr> for AgentId {
+    fn from(text: ArcStr) -> Self {
         Self(text)
     }
 }

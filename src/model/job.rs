@@ -36,6 +36,11 @@ impl JobKey {
         })))
     }
 
+    /// A text that sorts as the key does, and begins with the role.
+    pub fn sort_key(&self) -> &str {
+        &self.0.text
+    }
+
     fn part(&self, from: usize, to: usize) -> &str {
         // Cut where it was joined.
         self.0.text.get(from..to).unwrap_or_default()

@@ -8,13 +8,14 @@ use super::resources::{NamedPorts, Resources};
 use super::status::ScheduleStatus;
 use crate::base::clock::Timestamp;
 use crate::base::rng::Rng;
+use arcstr::ArcStr;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
 /// The id of a task, never given to another: `role-env-name-instance-uuid`. Cheap to clone.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct TaskId(Arc<str>);
+pub struct TaskId(ArcStr);
 
 impl TaskId {
     /// A fresh id for an instance of a job; characters outside `[A-Za-z0-9_-]` become `-`.
@@ -192,12 +193,12 @@ pub struct TaskEvent {
     /// The state it took.
     pub status: ScheduleStatus,
     /// Why, for people.
-    pub message: Option<String>,
+    pub message: Option<ArcStr>,
     /// The host of the scheduler that recorded it.
-    pub scheduler: Option<Arc<str>>,
+    pub scheduler: Option<ArcStr>,
 }
 
-/// A task as the scheduler stores it.
+/// A task as the scheduler stores it. There may be millions, so its texts are shared and take one word each.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScheduledTask {
     /// Its id.
@@ -217,7 +218,7 @@ pub struct ScheduledTask {
     /// The agent it was given to.
     pub agent: Option<AgentId>,
     /// That agent's host.
-    pub host: Option<Arc<str>>,
+    pub host: Option<ArcStr>,
     /// The ports it was given.
     pub ports: NamedPorts,
     /// Its history, oldest event first.

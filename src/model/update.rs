@@ -3,6 +3,7 @@
 use super::job::JobKey;
 use super::task::{InstanceId, Metadata, TaskConfig};
 use crate::base::clock::Timestamp;
+use arcstr::ArcStr;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
@@ -351,9 +352,9 @@ pub struct UpdateEvent {
     /// The new state.
     pub status: UpdateStatus,
     /// Who asked for it.
-    pub user: Option<Arc<str>>,
+    pub user: Option<ArcStr>,
     /// Why.
-    pub message: Option<Arc<str>>,
+    pub message: Option<ArcStr>,
 }
 
 /// An event of an instance in an update.
@@ -366,7 +367,7 @@ pub struct InstanceUpdateEvent {
     /// The event.
     pub action: UpdateAction,
     /// More about it.
-    pub message: Option<Arc<str>>,
+    pub message: Option<ArcStr>,
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use crate::model::{
     AgentId, CronJob, CronRun, HostAttributes, InstanceId, JobKey, MaintenanceRequest, NamedPorts,
     Quota, ScheduledTask, TaskConfig, TaskEvent, TaskId, UpdateKey,
 };
+use arcstr::ArcStr;
 use std::sync::Arc;
 use thiserror::Error;
 
@@ -29,7 +30,7 @@ pub enum Op {
         /// The agent.
         agent: AgentId,
         /// The agent's host.
-        host: Arc<str>,
+        host: ArcStr,
         /// The ports it gets.
         ports: NamedPorts,
         /// The event; its status becomes the task's.

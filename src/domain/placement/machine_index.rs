@@ -21,6 +21,7 @@ use super::veto::{Demand, Host, Limits, NearestFit, VetoKind, evaluate};
 use crate::model::{
     AgentId, AgentSession, Attribute, ConstraintKind, MaintenanceMode, Ports, Resources, TaskConfig,
 };
+use arcstr::ArcStr;
 use foldhash::HashMap;
 use imbl::OrdMap;
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,7 +41,7 @@ pub struct Machine {
     /// The agent's present run.
     pub session: AgentSession,
     /// Its name.
-    pub host: Arc<str>,
+    pub host: ArcStr,
     /// All that it offers to tasks.
     pub total: Resources,
     /// The ports it gives out.
@@ -68,7 +69,7 @@ pub struct MachineIndex {
     by_better: BTreeMap<u64, usize>,
     changes: u64,
     /// The agents of each machine by its name.
-    by_host: BTreeMap<Arc<str>, BTreeSet<AgentId>>,
+    by_host: BTreeMap<ArcStr, BTreeSet<AgentId>>,
     /// The machines with each value of each attribute.
     by_attribute: BTreeMap<String, BTreeMap<String, BTreeSet<AgentId>>>,
 }
@@ -149,7 +150,7 @@ impl MachineIndex {
             self.index_attributes(&agent, &old, false);
             self.index_attributes(&agent, &machine.attributes, true);
         }
-        let host = Arc::clone(&machine.host);
+        let host = machine.host.clone();
         let machine = Arc::new(machine);
         self.by_agent.insert(agent.clone(), Arc::clone(&machine));
         let entry = (Changed::default(), machine);

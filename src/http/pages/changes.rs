@@ -9,6 +9,7 @@ use crate::access::Entry;
 use crate::base::clock::Timestamp;
 use crate::model::{CronTrigger, JobKey, ScheduleStatus, TaskEvent, UpdateStatus};
 use crate::storage::{Tables, UpdateRecord};
+use arcstr::ArcStr;
 use maud::{Markup, html};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -38,7 +39,7 @@ struct Change {
     /// What else is known of it.
     said: String,
     /// The scheduler that carried it out.
-    scheduler: Option<Arc<str>>,
+    scheduler: Option<ArcStr>,
 }
 
 /// Who wanted an event, by which method, and what they said.
@@ -227,7 +228,7 @@ mod tests {
             let event = TaskEvent {
                 at: Timestamp(1),
                 status,
-                message: Some(message.to_owned()),
+                message: Some(message.into()),
                 scheduler: None,
             };
             let found = wanted(&event);

@@ -32,7 +32,7 @@ fn rows(
     only_failed: bool,
 ) -> (Vec<Row>, Option<Timestamp>) {
     let mut rows: Vec<Row> = Vec::new();
-    let mut known: HashMap<(InstanceId, ScheduleStatus, Option<String>), usize> = HashMap::new();
+    let mut known: HashMap<(InstanceId, ScheduleStatus, Option<&str>), usize> = HashMap::new();
     let tables = &context.tables;
     let ended = tables
         .job(key)
@@ -48,7 +48,10 @@ fn rows(
         if looked_at >= SCANNED || rows.len() >= ROWS {
             return (rows, Some(*at));
         }
-        let said = task.events.last().and_then(|event| event.message.clone());
+        let said = task
+            .events
+            .last()
+            .and_then(|event| event.message.as_deref());
         let index = *known
             .entry((task.instance, task.status, said))
             .or_insert(rows.len());

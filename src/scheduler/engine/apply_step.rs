@@ -62,7 +62,7 @@ impl Engine {
             }
             if is(before, pending)
                 && !is(after, pending)
-                && let Some(group) = self.pending.remove(&task.id)
+                && let Some(group) = self.pending.remove(task)
             {
                 let agent = after.as_ref().and_then(|task| task.agent.as_ref());
                 self.waits_no_more(now, group, agent);

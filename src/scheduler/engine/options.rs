@@ -6,6 +6,7 @@ use crate::domain::placement::OfferOrder;
 use crate::domain::sla::SlaRules;
 use crate::domain::tier::Tiers;
 use crate::model::{ExecutorSetup, MilliCpus, Resources};
+use arcstr::ArcStr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ pub struct EngineOptions {
     /// The cluster's name, for statistics of single instances.
     pub cluster: Arc<str>,
     /// Our host's name, for the history of tasks.
-    pub scheduler: Arc<str>,
+    pub scheduler: ArcStr,
     /// The resources that an executor takes besides its task. Ours is small; upstream's took 0.25
     /// cores and 128 MB.
     pub executor_overhead: Resources,

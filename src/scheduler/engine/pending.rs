@@ -1,11 +1,11 @@
 //! Task groups: equal tasks that wait for machines, tried together.
 
 use super::capacity::count_limits;
-use super::task_map::TaskMap;
 use crate::base::clock::Instant;
 use crate::domain::placement::{Limits, NearestFit};
 use crate::model::{JobKey, ScheduledTask, TaskConfig, TaskId};
 use crate::storage::Tables;
+use foldhash::HashMap;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,12 +43,19 @@ impl Group {
     }
 }
 
+/// The pending tasks of one job. They come and go together, so their small map stays in the caches.
+#[derive(Debug, Default)]
+struct OfJob {
+    groups: Vec<u64>,
+    /// The group of each task, and its place there.
+    places: HashMap<TaskId, (u64, u64)>,
+}
+
 /// All tasks that wait for machines.
 #[derive(Debug)]
 pub(super) struct Pending {
     groups: BTreeMap<u64, Group>,
-    by_job: BTreeMap<JobKey, Vec<u64>>,
-    places: TaskMap<(u64, u64)>,
+    by_job: HashMap<JobKey, OfJob>,
     due: BTreeSet<(Instant, u64)>,
     next: u64,
     bucket: Bucket,
@@ -61,8 +68,7 @@ impl Pending {
     pub(super) fn new(attempts_per_sec: u32) -> Self {
         Self {
             groups: BTreeMap::new(),
-            by_job: BTreeMap::new(),
-            places: TaskMap::default(),
+            by_job: HashMap::default(),
             due: BTreeSet::new(),
             next: 0,
             bucket: Bucket::new(attempts_per_sec),
@@ -89,9 +95,9 @@ impl Pending {
         };
         self.next += 1;
         let place = self.next;
-        let id = of_job.iter().find(alike).copied().unwrap_or(place);
+        let id = of_job.groups.iter().find(alike).copied().unwrap_or(place);
         if id == place {
-            of_job.push(id);
+            of_job.groups.push(id);
             let group = Group {
                 config: Arc::clone(&task.config),
                 tasks: BTreeMap::new(),
@@ -109,33 +115,32 @@ impl Pending {
         }
         if let Some(group) = self.groups.get_mut(&id) {
             group.tasks.insert(place, task.id.clone());
-            self.places.insert(&task.id, (id, place));
+            of_job.places.insert(task.id.clone(), (id, place));
         }
     }
 
     /// Removes a task and returns its group, which is gone if this was its last task.
-    pub(super) fn remove(&mut self, task: &TaskId) -> Option<u64> {
-        let (id, place) = self.places.remove(task)?;
+    pub(super) fn remove(&mut self, task: &ScheduledTask) -> Option<u64> {
+        let of_job = self.by_job.get_mut(task.job())?;
+        let (id, place) = of_job.places.remove(&task.id)?;
         let group = self.groups.get_mut(&id)?;
         group.tasks.remove(&place);
         if !group.tasks.is_empty() {
             return Some(id);
         }
         self.due.remove(&(group.due, id));
-        let config = Arc::clone(&group.config);
         self.groups.remove(&id);
-        if let Some(of_job) = self.by_job.get_mut(&config.job) {
-            of_job.retain(|other| *other != id);
-            if of_job.is_empty() {
-                self.by_job.remove(&config.job);
-            }
+        of_job.groups.retain(|other| *other != id);
+        if of_job.groups.is_empty() {
+            self.by_job.remove(task.job());
         }
         Some(id)
     }
 
     /// Whether a task waits here.
-    pub(super) fn has(&self, task: &TaskId) -> bool {
-        self.places.has(task)
+    pub(super) fn has(&self, task: &ScheduledTask) -> bool {
+        let of_job = self.by_job.get(task.job());
+        of_job.is_some_and(|of_job| of_job.places.contains_key(&task.id))
     }
 
     /// All groups with their numbers.

@@ -80,7 +80,7 @@ impl Engine {
         };
         if task.status == ScheduleStatus::Pending {
             // It may have left this state and come back.
-            if self.pending.has(&task.id) {
+            if self.pending.has(&task) {
                 return;
             }
             let options = &self.context.options;

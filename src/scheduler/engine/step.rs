@@ -12,6 +12,7 @@ use crate::scheduler::admin::SlaRequest;
 use crate::scheduler::changes::TaskChange;
 use crate::scheduler::handle::{Reply, SubmitError};
 use crate::storage::{Op, Tables};
+use arcstr::ArcStr;
 use foldhash::HashMap;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -181,8 +182,8 @@ impl<'a> Step<'a> {
         TaskEvent {
             at,
             status,
-            message,
-            scheduler: Some(Arc::clone(&self.context.options.scheduler)),
+            message: message.map(ArcStr::from),
+            scheduler: Some(self.context.options.scheduler.clone()),
         }
     }
 
@@ -208,14 +209,14 @@ impl<'a> Step<'a> {
         &mut self,
         task: &Arc<ScheduledTask>,
         agent: &AgentId,
-        host: &Arc<str>,
+        host: &ArcStr,
         ports: NamedPorts,
     ) {
         let event = self.event(Some(task), ScheduleStatus::Assigned, None);
         self.apply(Op::Assign {
             task: task.id.clone(),
             agent: agent.clone(),
-            host: Arc::clone(host),
+            host: host.clone(),
             ports,
             event,
         });
@@ -268,8 +269,11 @@ impl<'a> Step<'a> {
 
     /// Adds an event to a task that stays in its state, such as the progress of its start. None if it is the last one.
     pub(super) fn note(&mut self, task: &Arc<ScheduledTask>, message: Option<String>) {
-        let last = task.events.last().and_then(|event| event.message.as_ref());
-        if message.is_some() && message.as_ref() != last {
+        let last = task
+            .events
+            .last()
+            .and_then(|event| event.message.as_deref());
+        if message.is_some() && message.as_deref() != last {
             self.save(task, task.status, message, false);
         }
     }

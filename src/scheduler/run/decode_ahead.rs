@@ -6,7 +6,7 @@
 use super::{Input, Loop, RunError};
 use crate::replog::LogEvent;
 use crate::scheduler::port::LogPort;
-use crate::storage::stored::{Record, StoredError, decode};
+use crate::storage::stored::{Record, StoredError, decode_with};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::thread;
@@ -30,11 +30,13 @@ impl<L: LogPort> Loop<L> {
             }
             return Ok(());
         }
-        thread::scope(|scope| {
+        let mut interner = std::mem::take(&mut self.interner);
+        let taken = thread::scope(|scope| {
+            let interner = &mut interner;
             let (tell, decoded) = sync_channel(AHEAD);
             let work = move || {
                 for entry in entries {
-                    if tell.send(decode(&entry)).is_err() {
+                    if tell.send(decode_with(&entry, interner)).is_err() {
                         return;
                     }
                 }
@@ -43,7 +45,9 @@ impl<L: LogPort> Loop<L> {
                 .name("decoder".to_owned())
                 .spawn_scoped(scope, work);
             self.take_decoded(events, started.is_ok().then_some(&decoded))
-        })
+        });
+        self.interner = interner;
+        taken
     }
 
     /// Takes events, with the entries that the second thread decodes; `None` if it could not be

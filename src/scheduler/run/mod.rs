@@ -37,6 +37,7 @@ use crate::base::rng::Rng;
 use crate::driver::{Driver, DriverEvent};
 use crate::replog::{AppendError, Ballot, LogEvent, Position};
 use crate::rt::{self, Fiber, Shutdown};
+use crate::storage::stored::Interner;
 use crate::storage::{Leader, ReplayError, Tables};
 use agents_key::KeyCheck;
 pub use agents_key::{AgentsKey, SaveKey};
@@ -208,6 +209,7 @@ pub fn start<L: LogPort>(
         latency: Latency::default(),
         metrics: LoopMetrics::default(),
         changes: Vec::new(),
+        interner: Interner::default(),
         reclaimer: Reclaimer::default(),
         snapshot: None,
         next_token: 0,
@@ -254,6 +256,7 @@ struct Loop<L> {
     metrics: LoopMetrics,
     /// Changes of tasks that the log has learned in this turn.
     changes: Vec<TaskChange>,
+    interner: Interner,
     reclaimer: Reclaimer,
     /// The tables of the snapshot under way, held so that the engine is not the one to free them.
     snapshot: Option<Arc<Tables>>,

@@ -4,9 +4,12 @@
 //! version has types of its own, frozen for ever, because postcard misreads changed structs without an error. A
 //! record of a later version is refused by name, not guessed at.
 
+mod interner;
 #[cfg(test)]
 pub(in crate::storage) mod tests;
 mod v1;
+
+pub use interner::Interner;
 
 use super::op::Op;
 use crate::base::{frame, stamp};
@@ -118,11 +121,24 @@ pub fn encode_at(record: &Record, level: u32) -> Vec<u8> {
 ///
 /// Anything that is not exactly one whole record of a known version.
 pub fn decode(bytes: &[u8]) -> Result<Record, StoredError> {
-    decode_up_to(bytes, stamp::feature_level())
+    decode_up_to(bytes, stamp::feature_level(), None)
+}
+
+/// Decodes one of many records.
+///
+/// # Errors
+///
+/// As of [`decode`].
+pub fn decode_with(bytes: &[u8], interner: &mut Interner) -> Result<Record, StoredError> {
+    decode_up_to(bytes, stamp::feature_level(), Some(interner))
 }
 
 /// Decodes a record in a program that knows versions up to `known`.
-fn decode_up_to(bytes: &[u8], known: u32) -> Result<Record, StoredError> {
+fn decode_up_to(
+    bytes: &[u8],
+    known: u32,
+    interner: Option<&mut Interner>,
+) -> Result<Record, StoredError> {
     let length = StoredError::Length { have: bytes.len() };
     let Some((payload, end)) = frame::decode(bytes, 0, MAX_RECORD_BYTES)? else {
         return Err(length);
@@ -144,5 +160,5 @@ fn decode_up_to(bytes: &[u8], known: u32) -> Result<Record, StoredError> {
             postcard::Error::DeserializeBadEncoding,
         ));
     }
-    v1::decode(record)
+    v1::decode(record, interner)
 }

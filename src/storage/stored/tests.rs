@@ -513,13 +513,13 @@ fn a_record_is_written_in_the_version_of_the_logs_level_and_read_by_programs_of_
         let bytes = encode_at(&record, 2);
         let (version, known) = (2, 1);
         let unread = Err(StoredError::Version { version, known });
-        assert_eq!(decode_up_to(&bytes, 1), unread);
-        assert_eq!(decode_up_to(&bytes, 2).as_ref(), Ok(&record));
-        assert_eq!(decode_up_to(&encode(&record), 2), Ok(record));
+        assert_eq!(decode_up_to(&bytes, 1, None), unread);
+        assert_eq!(decode_up_to(&bytes, 2, None).as_ref(), Ok(&record));
+        assert_eq!(decode_up_to(&encode(&record), 2, None), Ok(record));
     }
     let record = records().remove(0);
     assert_eq!(encode_at(&record, 0), encode(&record));
-    assert!(decode_up_to(&encode_at(&record, 1000), 1000).is_ok());
+    assert!(decode_up_to(&encode_at(&record, 1000), 1000, None).is_ok());
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Operations on the tables, and what they change in the indexes.
 
-use super::Tables;
 use super::task::{fresh, record, with_room};
+use super::{AgentLoad, JobTasks, Tables};
 use crate::base::clock::Timestamp;
 use crate::model::{
     AgentId, CronJob, CronRun, InstanceId, JobKey, NamedPorts, ScheduledTask, TaskConfig,
@@ -9,6 +9,7 @@ use crate::model::{
 };
 use crate::storage::answer::Answer;
 use crate::storage::op::{ApplyError, Op};
+use arcstr::ArcStr;
 use std::sync::Arc;
 
 /// Is told of a task that was made, changed or removed: as it was, and as it is.
@@ -54,7 +55,7 @@ impl Tables {
                 event,
             } => self.change(task, observer, |task| {
                 task.agent = Some(agent.clone());
-                task.host = Some(Arc::clone(host));
+                task.host = Some(host.clone());
                 task.ports.clone_from(ports);
                 record(task, event);
             })?,
@@ -77,7 +78,7 @@ impl Tables {
             Op::SetFrameworkId(id) => self.framework_id = Some(id.as_str().into()),
             Op::SetLeader(leader) => self.leader = Some(Arc::new(leader.clone())),
             Op::SetHost(host) => {
-                self.hosts.insert(host.host.clone(), Arc::clone(host));
+                self.hosts.insert(Arc::clone(host));
             }
             Op::SetQuota { role, quota } => {
                 self.quotas.insert(role.clone(), *quota);
@@ -123,7 +124,7 @@ impl Tables {
 
     fn remove_task(&mut self, id: &TaskId, observer: Observer<'_>) -> Result<(), ApplyError> {
         self.known(id)?;
-        let old = self.tasks.remove(id);
+        let old = self.tasks.remove(id.as_str());
         self.index(old.as_deref(), None);
         observer(old, None);
         Ok(())
@@ -181,12 +182,12 @@ impl Tables {
     }
 
     fn known(&self, id: &TaskId) -> Result<&Arc<ScheduledTask>, ApplyError> {
-        let task = self.tasks.get(id);
+        let task = self.task(id);
         task.ok_or_else(|| ApplyError::UnknownTask(id.clone()))
     }
 
     fn unknown(&self, id: &TaskId) -> Result<(), ApplyError> {
-        if self.tasks.contains_key(id) {
+        if self.task(id).is_some() {
             Err(ApplyError::TaskExists(id.clone()))
         } else {
             Ok(())
@@ -201,7 +202,7 @@ impl Tables {
         change: impl FnOnce(&mut ScheduledTask),
     ) -> Result<(), ApplyError> {
         let unknown = || ApplyError::UnknownTask(id.clone());
-        let place = self.tasks.get_mut(id).ok_or_else(unknown)?;
+        let place = self.tasks.get_mut(id.as_str()).ok_or_else(unknown)?;
         let mut new = with_room(place);
         change(&mut new);
         let new = Arc::new(new);
@@ -217,9 +218,9 @@ impl Tables {
         task: Arc<ScheduledTask>,
         observer: Observer<'_>,
     ) -> Result<(), ApplyError> {
-        if let Some(old) = self.tasks.insert(task.id.clone(), Arc::clone(&task)) {
+        if let Some(old) = self.tasks.insert(Arc::clone(&task)) {
             let id = task.id.clone();
-            self.tasks.insert(id.clone(), old);
+            self.tasks.insert(old);
             return Err(ApplyError::TaskExists(id));
         }
         self.index(None, Some(&task));
@@ -229,7 +230,7 @@ impl Tables {
 
     /// Stores a task, new or changed, and updates every index.
     fn put(&mut self, task: Arc<ScheduledTask>, observer: Observer<'_>) {
-        let old = self.tasks.insert(task.id.clone(), Arc::clone(&task));
+        let old = self.tasks.insert(Arc::clone(&task));
         self.index(old.as_deref(), Some(&task));
         observer(old, Some(task));
     }
@@ -262,29 +263,25 @@ impl Tables {
             }
         }
         if let Some(job) = old.filter(|_| new.is_none()).map(ScheduledTask::job)
-            && self.jobs.get(job).is_some_and(|job| job.is_empty())
+            && self.job(job).is_some_and(JobTasks::is_empty)
         {
-            self.jobs.remove(job);
+            self.jobs.remove(job.sort_key());
         }
     }
 
     pub(super) fn enter_job(&mut self, task: &ScheduledTask) {
-        let job = match self.jobs.get_mut(task.job()) {
-            Some(job) => job,
-            None => self.jobs.entry(task.job().clone()).or_default(),
-        };
-        let job = Arc::make_mut(job);
         if task.status.is_terminal() {
             let at = task.last_event_at().unwrap_or_default();
             self.ended.insert((at, task.id.clone()));
         }
-        let tasks = &self.tasks;
-        job.enter(task, |other| tasks.get(other).map(|other| &**other));
+        let find = |other: &TaskId| self.tasks.get(other.as_str()).map(|other| &**other);
+        let (key, fresh) = (task.job().sort_key(), || JobTasks::new(task.job()));
+        self.jobs.upsert(key, fresh, |job| job.enter(task, find));
     }
 
     fn leave_job(&mut self, task: &ScheduledTask) {
         let id = &task.id;
-        let Some(job) = self.jobs.get_mut(task.job()).map(Arc::make_mut) else {
+        let Some(job) = self.jobs.get_mut(task.job().sort_key()).map(Arc::make_mut) else {
             return;
         };
         if task.status.is_terminal() {
@@ -303,11 +300,8 @@ impl Tables {
         let Some(agent) = task.agent.as_ref().filter(|_| task.host.is_some()) else {
             return;
         };
-        let load = match self.agents.get_mut(agent) {
-            Some(load) => load,
-            None => self.agents.entry(agent.clone()).or_default(),
-        };
-        if let Some(host) = Arc::make_mut(load).enter(task) {
+        let (key, fresh) = (agent.as_str(), || AgentLoad::new(agent));
+        if let Some(host) = self.agents.upsert(key, fresh, |load| load.enter(task)) {
             let agents = self.by_host.entry(host).or_default();
             agents.insert(agent.clone());
         }
@@ -317,7 +311,7 @@ impl Tables {
         let Some(agent) = task.agent.as_ref().filter(|_| task.host.is_some()) else {
             return;
         };
-        let Some(load) = self.agents.get_mut(agent).map(Arc::make_mut) else {
+        let Some(load) = self.agents.get_mut(agent.as_str()).map(Arc::make_mut) else {
             return;
         };
         if task.status.is_assigned() {
@@ -339,7 +333,7 @@ impl Tables {
                     }
                 }
             }
-            self.agents.remove(agent);
+            self.agents.remove(agent.as_str());
         }
     }
 }
@@ -365,7 +359,7 @@ impl JobPlace {
 #[derive(PartialEq)]
 struct AgentPlace<'a> {
     agent: &'a AgentId,
-    host: Option<&'a Arc<str>>,
+    host: Option<&'a ArcStr>,
     holds: bool,
     ports: &'a NamedPorts,
 }

@@ -3,8 +3,8 @@
 //! Each task is entered as soon as it is decoded, while it is in the caches. Tasks come in the order of their ids,
 //! which is no order of their machines: so machines are looked up by hash here, and put in order at the end.
 //!
-//! Each chunk brings its own copies of descriptions and of the names of machines. They would take memory and be
-//! compared word by word, so tasks are made to share them.
+//! Each chunk brings its own copies of descriptions, and may do so of the names of machines. They would take memory
+//! and be compared word by word, so tasks are made to share them.
 
 use super::{AgentLoad, Tables};
 use crate::model::{AgentId, JobKey, ScheduledTask, TaskConfig};
@@ -18,7 +18,12 @@ use std::sync::Arc;
 pub struct Loader {
     /// Without the indexes by machine.
     tables: Tables,
-    agents: HashMap<AgentId, (AgentId, AgentLoad)>,
+    loads: Vec<AgentLoad>,
+    /// The place of each agent in `loads`.
+    by_agent: HashMap<AgentId, usize>,
+    /// The same by the address of the id that its load holds. Reading an id that the decoder shares would take it out
+    /// of that thread's cache.
+    by_address: HashMap<usize, usize>,
     configs: BTreeMap<JobKey, Vec<Arc<TaskConfig>>>,
     /// The last description that came, and the one that is used in its place.
     last: Option<(Arc<TaskConfig>, Arc<TaskConfig>)>,
@@ -48,12 +53,12 @@ impl Loader {
     /// Returns the tables.
     pub fn finish(self) -> Tables {
         let mut tables = self.tables;
-        for (agent, load) in self.agents.into_values() {
+        for load in self.loads {
             for host in load.names() {
-                let agents = tables.by_host.entry(Arc::clone(host)).or_default();
-                agents.insert(agent.clone());
+                let agents = tables.by_host.entry(host.clone()).or_default();
+                agents.insert(load.agent.clone());
             }
-            tables.agents.insert(agent, Arc::new(load));
+            tables.agents.insert(Arc::new(load));
         }
         tables
     }
@@ -61,20 +66,32 @@ impl Loader {
     fn restore(&mut self, mut task: Arc<ScheduledTask>) -> Result<(), ApplyError> {
         let own = Arc::make_mut(&mut task);
         own.config = self.shared(&own.config);
-        if own.host.is_some()
-            && let Some(agent) = own.agent.take()
-        {
-            let fresh = |agent: &AgentId| (agent.clone(), AgentLoad::default());
-            let (agent, load) = self.agents.entry(agent).or_insert_with_key(fresh);
-            load.enter(own);
-            (own.agent, own.host) = (Some(agent.clone()), load.host.clone());
-        }
+        self.enter_agent(own);
         self.tables.counts[task.status as usize] += 1;
         self.tables.enter_job(&task);
-        match self.tables.tasks.insert(task.id.clone(), task) {
+        match self.tables.tasks.insert(task) {
             Some(twin) => Err(ApplyError::TaskExists(twin.id.clone())),
             None => Ok(()),
         }
+    }
+
+    fn enter_agent(&mut self, task: &mut ScheduledTask) {
+        let (Some(agent), Some(_)) = (&task.agent, &task.host) else {
+            return;
+        };
+        let address = agent.as_str().as_ptr().addr();
+        if let Some(place) = self.by_address.get(&address) {
+            self.loads[*place].enter(task);
+            return;
+        }
+        let place = *self.by_agent.entry(agent.clone()).or_insert_with(|| {
+            self.by_address.insert(address, self.loads.len());
+            self.loads.push(AgentLoad::new(agent));
+            self.loads.len() - 1
+        });
+        let load = &mut self.loads[place];
+        load.enter(task);
+        (task.agent, task.host) = (Some(load.agent.clone()), load.host.clone());
     }
 
     fn shared(&mut self, came: &Arc<TaskConfig>) -> Arc<TaskConfig> {
@@ -106,6 +123,7 @@ mod tests {
     /// Tasks as a snapshot of a cluster with a history may hold them: several of one instance, ended ones,
     /// machines that have had other names, ports.
     fn random(rng: &mut Rng, count: usize) -> Vec<Arc<ScheduledTask>> {
+        let shared = [0, 1, 2, 3, 4].map(|agent| AgentId::new(&format!("a{agent}")));
         let mut tasks: Vec<_> = (0..count)
             .map(|number| {
                 let status = [S::Pending, S::Running, S::Assigned, S::Failed, S::Killing];
@@ -119,9 +137,10 @@ mod tests {
                 let own = Arc::make_mut(&mut task);
                 own.id = TaskId::new(&format!("r-e-{name}-{}-{number}", own.instance));
                 if status != S::Pending {
-                    let agent = rng.below(5);
+                    let agent = rng.index(5);
                     let host = format!("h{}", if rng.one_in(9) { 9 } else { agent });
-                    own.agent = Some(AgentId::new(&format!("a{agent}")));
+                    let copy = rng.one_in(3).then(|| AgentId::new(shared[agent].as_str()));
+                    own.agent = copy.or(Some(shared[agent].clone()));
                     own.host = (!rng.one_in(20)).then(|| host.into());
                     own.ports
                         .insert("http".into(), u16::try_from(number % 999).unwrap());

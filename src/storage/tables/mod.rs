@@ -2,17 +2,18 @@
 //!
 //! **Cost.** A change of a task walks down the map of tasks once, and touches only the indexes in which the
 //! task's place changes: a report that a task runs touches none. Values in a map are small or behind an `Arc`,
-//! since a change copies a leaf with up to sixteen of them. The usage of a job is summed as its tasks come and
+//! since a change copies the node that holds them. The usage of a job is summed as its tasks come and
 //! go, or adding a job would look at every task of its role. There may be millions of tasks, so a list of events has
 //! no spare capacity.
 //!
-//! `change` applies operations, `task` changes single tasks, `task_set` holds those of a machine, and `load` makes
-//! tables of a snapshot.
+//! `change` applies operations, `task` changes single tasks, `task_set` holds those of a machine, `trie` is the map of
+//! the large tables, and `load` makes tables of a snapshot.
 
 mod change;
 mod load;
 mod task;
 mod task_set;
+mod trie;
 
 pub(super) use load::Loader;
 
@@ -25,39 +26,66 @@ use crate::model::{
     AgentId, CronJob, HostAttributes, InstanceId, JobKey, MaintenanceRequest, Quota, Resources,
     ScheduleStatus, ScheduledTask, TaskId,
 };
+use arcstr::ArcStr;
 use imbl::{OrdMap, OrdSet};
 use std::ops::Bound;
 use std::sync::Arc;
 use task_set::TaskSet;
+use trie::{Keyed, Trie};
 
 /// The state of the cluster at one moment. A clone is cheap and does not change.
 #[derive(Clone, Debug, Default)]
 pub struct Tables {
     /// Number of log entries that made these tables.
     version: u64,
-    tasks: OrdMap<TaskId, Arc<ScheduledTask>>,
-    jobs: OrdMap<JobKey, Arc<JobTasks>>,
-    agents: OrdMap<AgentId, Arc<AgentLoad>>,
+    tasks: Trie<ScheduledTask>,
+    jobs: Trie<JobTasks>,
+    agents: Trie<AgentLoad>,
     /// Agents with any task, ended or not, by the name of their machine. If a machine was renamed, its agent
     /// stands under every name that it had since it was last without tasks.
-    by_host: OrdMap<Arc<str>, OrdSet<AgentId>>,
+    by_host: OrdMap<ArcStr, OrdSet<AgentId>>,
     /// Tasks that ended, oldest last event first.
     ended: OrdSet<(Timestamp, TaskId)>,
     counts: [i64; 19],
     quotas: OrdMap<String, Quota>,
     cron_jobs: OrdMap<JobKey, Arc<CronJob>>,
-    hosts: OrdMap<String, Arc<HostAttributes>>,
+    hosts: Trie<HostAttributes>,
     answers: OrdMap<String, Arc<Answer>>,
     answer_ages: OrdSet<(Timestamp, String)>,
-    framework_id: Option<Arc<str>>,
+    framework_id: Option<ArcStr>,
     leader: Option<Arc<Leader>>,
     maintenance: OrdMap<String, Arc<MaintenanceRequest>>,
     updates: Updates,
 }
 
+impl Keyed for ScheduledTask {
+    fn key(&self) -> &str {
+        self.id.as_str()
+    }
+}
+
+impl Keyed for JobTasks {
+    fn key(&self) -> &str {
+        self.job.sort_key()
+    }
+}
+
+impl Keyed for AgentLoad {
+    fn key(&self) -> &str {
+        self.agent.as_str()
+    }
+}
+
+impl Keyed for HostAttributes {
+    fn key(&self) -> &str {
+        &self.host
+    }
+}
+
 /// The tasks of one job, with indexes.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct JobTasks {
+    job: JobKey,
     active: OrdMap<InstanceId, TaskId>,
     ended: OrdSet<(Timestamp, TaskId)>,
     /// Active tasks whose instance was given to another one. There are hardly any.
@@ -67,6 +95,16 @@ pub struct JobTasks {
 }
 
 impl JobTasks {
+    fn new(job: &JobKey) -> Self {
+        Self {
+            job: job.clone(),
+            active: OrdMap::new(),
+            ended: OrdSet::new(),
+            displaced: OrdSet::new(),
+            usage: Consumption::default(),
+        }
+    }
+
     fn ids(&self) -> impl Iterator<Item = &TaskId> {
         let ended = self.ended.iter().map(|(_, id)| id);
         self.active.values().chain(ended).chain(&self.displaced)
@@ -124,12 +162,13 @@ impl JobTasks {
 }
 
 /// The tasks of an agent, and the resources that they hold.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct AgentLoad {
+    agent: AgentId,
     /// The machine's name when it was last given a task.
-    host: Option<Arc<str>>,
+    host: Option<ArcStr>,
     /// Its other names since it was last without a task. There are hardly any.
-    earlier: Vec<Arc<str>>,
+    earlier: Vec<ArcStr>,
     tasks: TaskSet,
     /// Its tasks that have ended.
     ended: TaskSet,
@@ -139,6 +178,19 @@ pub struct AgentLoad {
 }
 
 impl AgentLoad {
+    fn new(agent: &AgentId) -> Self {
+        Self {
+            agent: agent.clone(),
+            host: None,
+            earlier: Vec::new(),
+            tasks: TaskSet::default(),
+            ended: TaskSet::default(),
+            used: Resources::default(),
+            executors: 0,
+            ports: OrdSet::new(),
+        }
+    }
+
     /// Returns the resources that its tasks need, without executors.
     pub fn used(&self) -> Resources {
         self.used
@@ -171,7 +223,7 @@ impl AgentLoad {
 
     /// Enters a task that was assigned to it. Returns the machine's name if it is a new one: after a renaming,
     /// the agent is found under both names.
-    fn enter(&mut self, task: &ScheduledTask) -> Option<Arc<str>> {
+    fn enter(&mut self, task: &ScheduledTask) -> Option<ArcStr> {
         let host = task.host.as_ref()?;
         if task.status.is_assigned() {
             self.tasks.insert(&task.id);
@@ -186,12 +238,12 @@ impl AgentLoad {
             return None;
         }
         self.earlier.retain(|earlier| earlier != host);
-        self.earlier.extend(self.host.replace(Arc::clone(host)));
-        Some(Arc::clone(host))
+        self.earlier.extend(self.host.replace(host.clone()));
+        Some(host.clone())
     }
 
     /// The names under which it is found.
-    fn names(&self) -> impl Iterator<Item = &Arc<str>> {
+    fn names(&self) -> impl Iterator<Item = &ArcStr> {
         self.host.iter().chain(&self.earlier)
     }
 }
@@ -204,20 +256,17 @@ impl Tables {
 
     /// The task of this id.
     pub fn task(&self, id: &TaskId) -> Option<&Arc<ScheduledTask>> {
-        self.tasks.get(id)
+        self.tasks.get(id.as_str())
     }
 
     /// All tasks, ended ones among them, ordered by id.
     pub fn tasks(&self) -> impl Iterator<Item = &Arc<ScheduledTask>> {
-        self.tasks.values()
+        self.tasks.iter()
     }
 
     /// The tasks after this id, ordered by id; all of them without one.
     pub fn tasks_after(&self, id: Option<&TaskId>) -> impl Iterator<Item = &Arc<ScheduledTask>> {
-        let from = id.map_or(Bound::Unbounded, |id| Bound::Excluded(id.clone()));
-        self.tasks
-            .range((from, Bound::Unbounded))
-            .map(|(_, task)| task)
+        self.tasks.iter_after(id.map(TaskId::as_str))
     }
 
     /// Returns whether no job of any kind is stored, not even one that ended.
@@ -232,18 +281,22 @@ impl Tables {
 
     /// The tasks of a job, ended ones among them: active ones by instance, then ended ones, oldest first.
     pub fn tasks_of_job(&self, job: &JobKey) -> impl Iterator<Item = &Arc<ScheduledTask>> {
-        let ids = self.jobs.get(job).into_iter().flat_map(|job| job.ids());
-        ids.filter_map(|id| self.tasks.get(id))
+        let ids = self
+            .jobs
+            .get(job.sort_key())
+            .into_iter()
+            .flat_map(|job| job.ids());
+        ids.filter_map(|id| self.task(id))
     }
 
     /// The active tasks of a job, ordered by instance.
     pub fn active_tasks_of_job(&self, job: &JobKey) -> impl Iterator<Item = &Arc<ScheduledTask>> {
         let ids = self
             .jobs
-            .get(job)
+            .get(job.sort_key())
             .into_iter()
             .flat_map(|j| j.active.values());
-        ids.filter_map(|id| self.tasks.get(id))
+        ids.filter_map(|id| self.task(id))
     }
 
     /// The active task of one instance.
@@ -252,8 +305,8 @@ impl Tables {
         job: &JobKey,
         instance: InstanceId,
     ) -> Option<&Arc<ScheduledTask>> {
-        let id = self.jobs.get(job)?.active.get(&instance)?;
-        self.tasks.get(id)
+        let id = self.jobs.get(job.sort_key())?.active.get(&instance)?;
+        self.task(id)
     }
 
     /// The tasks that were assigned to a machine of this name, ended ones among them.
@@ -262,9 +315,9 @@ impl Tables {
         host: &'a str,
     ) -> impl Iterator<Item = &'a Arc<ScheduledTask>> {
         let agents = self.by_host.get(host).into_iter().flatten();
-        let loads = agents.filter_map(|agent| self.agents.get(agent));
+        let loads = agents.filter_map(|agent| self.agents.get(agent.as_str()));
         let ids = loads.flat_map(|load| load.tasks.iter().chain(load.ended.iter()));
-        let tasks = ids.filter_map(|id| self.tasks.get(id));
+        let tasks = ids.filter_map(|id| self.task(id));
         // An agent may have had its tasks under another name of its machine.
         tasks.filter(move |task| task.host.as_deref() == Some(host))
     }
@@ -273,10 +326,10 @@ impl Tables {
     pub fn tasks_on_agent(&self, agent: &AgentId) -> impl Iterator<Item = &Arc<ScheduledTask>> {
         let ids = self
             .agents
-            .get(agent)
+            .get(agent.as_str())
             .into_iter()
             .flat_map(|a| a.tasks.iter());
-        ids.filter_map(|id| self.tasks.get(id))
+        ids.filter_map(|id| self.task(id))
     }
 
     /// Returns whether any task holds resources of a machine of this name.
@@ -293,29 +346,25 @@ impl Tables {
 
     /// The tasks of an agent, and the resources that they hold; `None` if it has no task.
     pub fn load(&self, agent: &AgentId) -> Option<&AgentLoad> {
-        let load = self.agents.get(agent).map(|load| &**load);
+        let load = self.agents.get(agent.as_str()).map(|load| &**load);
         load.filter(|load| !load.tasks.is_empty())
     }
 
     /// The agents that hold tasks.
     pub fn loaded_agents(&self) -> impl Iterator<Item = &AgentId> {
-        let loaded = self
-            .agents
-            .iter()
-            .filter(|(_, load)| !load.tasks.is_empty());
-        loaded.map(|(agent, _)| agent)
+        let loaded = self.agents.iter().filter(|load| !load.tasks.is_empty());
+        loaded.map(|load| &load.agent)
     }
 
     /// The jobs that have any task, ended or not, in order. Cron jobs without one are not among them.
     pub fn jobs(&self) -> impl Iterator<Item = &JobKey> {
-        self.jobs.keys()
+        self.jobs.iter().map(|tasks| &tasks.job)
     }
 
     /// The jobs that have any task, with their tasks, in order, from `first` on.
     pub fn jobs_from(&self, first: Option<&JobKey>) -> impl Iterator<Item = (&JobKey, &JobTasks)> {
-        let first = first.map_or(Bound::Unbounded, Bound::Included);
-        let jobs = self.jobs.range::<_, JobKey>((first, Bound::Unbounded));
-        jobs.map(|(key, job)| (key, &**job))
+        let jobs = self.jobs.iter_from(first.map_or("", JobKey::sort_key));
+        jobs.map(|tasks| (&tasks.job, &**tasks))
     }
 
     /// The jobs of a role that have any task, in order.
@@ -328,18 +377,16 @@ impl Tables {
         &'a self,
         role: &'a str,
     ) -> impl Iterator<Item = (&'a JobKey, &'a JobTasks)> + 'a {
-        // No identifier is smaller than "-".
-        let first = JobKey::new(role, "-", "-").ok();
-        first.into_iter().flat_map(move |first| {
-            let from = self.jobs.range(first..);
-            let of_role = from.take_while(move |(job, _)| job.role() == role);
-            of_role.map(|(job, tasks)| (job, &**tasks))
-        })
+        let jobs = self
+            .jobs
+            .iter_from(role)
+            .map(|tasks| (&tasks.job, &**tasks));
+        jobs.take_while(move |(job, _)| job.role() == role)
     }
 
     /// The tasks of a job, with indexes.
     pub fn job(&self, job: &JobKey) -> Option<&JobTasks> {
-        self.jobs.get(job).map(|job| &**job)
+        self.jobs.get(job.sort_key()).map(|job| &**job)
     }
 
     /// All tasks that ended, with the time of their last event, oldest first.
@@ -388,14 +435,12 @@ impl Tables {
 
     /// All machines, by name.
     pub fn hosts(&self) -> impl Iterator<Item = &Arc<HostAttributes>> {
-        self.hosts.values()
+        self.hosts.iter()
     }
 
     /// The machines after this one by name; all of them without one.
     pub fn hosts_after(&self, host: Option<&str>) -> impl Iterator<Item = &Arc<HostAttributes>> {
-        let from = host.map_or(Bound::Unbounded, Bound::Excluded);
-        let hosts = self.hosts.range::<_, str>((from, Bound::Unbounded));
-        hosts.map(|(_, host)| host)
+        self.hosts.iter_after(host)
     }
 
     /// The order to drain a machine; there is one exactly as long as the machine is DRAINING.

@@ -72,7 +72,7 @@ fn task_event(event: &model::TaskEvent) -> api::TaskEvent {
     api::TaskEvent {
         timestamp: event.at.as_ms(),
         status: Some(status_to_wire(event.status)),
-        message: event.message.clone(),
+        message: event.message.as_deref().map(str::to_owned),
         scheduler: event.scheduler.as_deref().map(str::to_owned),
     }
 }

@@ -32,7 +32,7 @@ fn assert_said(world: &World, status: S, message: &str) {
         .tasks_of_job(&job)
         .flat_map(|task| task.events.clone());
     let said: BTreeSet<(S, String)> = events
-        .map(|event| (event.status, event.message.unwrap_or_default()))
+        .map(|event| (event.status, event.message.unwrap_or_default().to_string()))
         .collect();
     assert!(
         said.contains(&(status, message.to_owned())),
@@ -108,7 +108,7 @@ fn whoever_makes_tasks_is_named_if_anybody_is_asked_for_a_name() {
     };
     world.command(None, &add);
     world.run_all();
-    let said = ["Created by jane", "Added by jim"].map(|it| Some(it.to_owned()));
+    let said = ["Created by jane", "Added by jim"].map(|it| Some(it.into()));
     assert_eq!(first(&world), said);
 }
 

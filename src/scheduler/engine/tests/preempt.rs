@@ -74,7 +74,7 @@ fn production_work_takes_the_place_of_preemptible_work_after_a_while() {
     let told = tables.tasks_of_job(&low).filter(|task| {
         task.events
             .iter()
-            .any(|e| e.status == S::Preempting && e.message.as_ref() == Some(&why))
+            .any(|e| e.status == S::Preempting && e.message.as_deref() == Some(&why))
     });
     assert_eq!(told.count(), 2);
     let counters = world.engine.view().counters;

@@ -22,7 +22,6 @@ use crate::scheduler::handle::Reply;
 use crate::scheduler::update::UpdateCommand;
 use crate::storage::{Op, UpdateOp};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// When updates were last vouched for. In memory only; see [`recovered`] for what a new leader assumes.
@@ -86,8 +85,8 @@ fn set_status(
     let event = UpdateEvent {
         at: step.now.wall.max(last + Duration::from_millis(1)),
         status,
-        user: user.map(Arc::from),
-        message: message.map(Arc::from),
+        user: user.map(Into::into),
+        message: message.map(Into::into),
     };
     let key = key.clone();
     step.context.count(transition_counter(status), 1);

@@ -40,7 +40,7 @@ pub(super) fn start(
         at: step.now.wall,
         status,
         user: Some(user.into()),
-        message: message.map(Arc::from),
+        message: message.map(Into::into),
     };
     let key = update.key.clone();
     step.apply(Op::Update(UpdateOp::Start { update, event }));

@@ -177,7 +177,7 @@ pub(super) fn event(
         instance,
         at: step.now.wall.max(last.unwrap_or_default()),
         action,
-        message: message.map(Arc::from),
+        message: message.map(Into::into),
     }
 }
 

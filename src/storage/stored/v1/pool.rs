@@ -2,7 +2,8 @@
 
 use super::config::TaskConfigV1;
 use crate::model::{JobKey, TaskConfig};
-use crate::storage::stored::StoredError;
+use crate::storage::stored::{Interner, StoredError};
+use arcstr::ArcStr;
 use foldhash::HashMap;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
@@ -66,29 +67,36 @@ fn count(len: usize) -> u32 {
 
 /// Looks texts and descriptions up while a record is read.
 pub(super) struct Reader {
-    texts: Vec<Arc<str>>,
+    texts: Vec<ArcStr>,
     configs: Vec<Arc<TaskConfig>>,
 }
 
 impl Reader {
-    pub(super) fn new(pool: PoolV1<'_>) -> Result<Self, StoredError> {
+    pub(super) fn new(
+        pool: PoolV1<'_>,
+        interner: Option<&mut Interner>,
+    ) -> Result<Self, StoredError> {
         let configs: Result<_, _> = pool
             .configs
             .into_iter()
             .map(|config| config.into_model().map(Arc::new))
             .collect();
+        let texts = pool.texts.iter().map(|text| &*text.0);
         Ok(Self {
-            texts: pool.texts.into_iter().map(|text| text.0.into()).collect(),
+            texts: match interner {
+                Some(interner) => texts.map(|text| interner.intern(text)).collect(),
+                None => texts.map(ArcStr::from).collect(),
+            },
             configs: configs?,
         })
     }
 
-    pub(super) fn text(&self, number: u32) -> Result<Arc<str>, StoredError> {
+    pub(super) fn text(&self, number: u32) -> Result<ArcStr, StoredError> {
         let text = self.texts.get(number as usize).cloned();
         text.ok_or_else(|| impossible("number of a text", number))
     }
 
-    pub(super) fn optional(&self, number: u32) -> Result<Option<Arc<str>>, StoredError> {
+    pub(super) fn optional(&self, number: u32) -> Result<Option<ArcStr>, StoredError> {
         number.checked_sub(1).map(|n| self.text(n)).transpose()
     }
 

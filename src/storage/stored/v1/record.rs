@@ -12,7 +12,7 @@ use crate::model::{
 };
 use crate::storage::answer::{Answer, Reply, ReplyCode};
 use crate::storage::op::{Leader, Op};
-use crate::storage::stored::{Chunk, Record, StoredError};
+use crate::storage::stored::{Chunk, Interner, Record, StoredError};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -163,8 +163,11 @@ pub(in crate::storage::stored) fn encode(record: &Record) -> RecordV1<'_> {
     }
 }
 
-pub(in crate::storage::stored) fn decode(record: RecordV1<'_>) -> Result<Record, StoredError> {
-    let reader = Reader::new(record.pool)?;
+pub(in crate::storage::stored) fn decode(
+    record: RecordV1<'_>,
+    interner: Option<&mut Interner>,
+) -> Result<Record, StoredError> {
+    let reader = Reader::new(record.pool, interner)?;
     let ops = convert_all(record.ops, |op| reader.op(op))?;
     Ok(match record.kind {
         KindV1::Ops { term, version } => Record::Ops { term, version, ops },
@@ -312,7 +315,7 @@ impl Reader {
         Ok(TaskEvent {
             at: Timestamp(event.at_ms),
             status: status(event.status)?,
-            message: self.optional(event.message)?.map(|m| m.to_string()),
+            message: self.optional(event.message)?,
             scheduler: self.optional(event.scheduler)?,
         })
     }

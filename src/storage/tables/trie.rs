@@ -1,0 +1,357 @@
+//! A persistent set of records in the order of their keys: a Patricia trie over bytes.
+//!
+//! Ids of tasks have long beginnings in common and lie all over the memory. A tree that compares keys reads some twenty
+//! of them for each look-up among a million. Here a branch names the one byte by which its children differ, so only
+//! the key that is found is read, and the way to a task is no longer for the tasks that other jobs have.
+//!
+//! No way down is longer than the key at its end.
+
+use std::fmt;
+use std::slice;
+use std::sync::Arc;
+
+/// A record that holds its key.
+pub(super) trait Keyed {
+    /// Must stay the same while the record is in a trie.
+    fn key(&self) -> &str;
+}
+
+/// Records by key. A clone is cheap and does not change.
+#[derive(Clone)]
+pub(super) struct Trie<V> {
+    root: Option<Node<V>>,
+    len: usize,
+}
+
+/// A byte of a key. The end of the key, `None`, comes before all of them.
+type Label = Option<u8>;
+
+/// The label is what the keys of a node have at the offset of its parent.
+#[derive(Clone)]
+enum Node<V> {
+    Leaf(Label, Arc<V>),
+    Branch(Label, Arc<Branch<V>>),
+}
+
+#[derive(Clone)]
+struct Branch<V> {
+    /// Where the keys below first differ.
+    offset: usize,
+    /// Two or more, by label.
+    children: Vec<Node<V>>,
+}
+
+/// Where a key leaves those of a trie.
+#[derive(Clone, Copy)]
+struct Fork {
+    offset: usize,
+    /// What the nearest of them has there.
+    other: Label,
+}
+
+fn label(key: &str, offset: usize) -> Label {
+    key.as_bytes().get(offset).copied()
+}
+
+/// The length of the beginning that two keys have in common.
+fn common_length(a: &[u8], b: &[u8]) -> usize {
+    fn equal<T: PartialEq>(a: &[T], b: &[T]) -> usize {
+        a.iter().zip(b).take_while(|(a, b)| a == b).count()
+    }
+    let words = 8 * equal(a.as_chunks::<8>().0, b.as_chunks::<8>().0);
+    words + equal(&a[words..], &b[words..])
+}
+
+fn has_key(record: &impl Keyed, key: &str) -> bool {
+    // Most keys are clones of the record's own.
+    std::ptr::eq(record.key(), key) || record.key() == key
+}
+
+impl<V: Keyed + Clone> Trie<V> {
+    pub(super) fn len(&self) -> usize {
+        self.len
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    pub(super) fn get(&self, key: &str) -> Option<&Arc<V>> {
+        let mut node = self.root.as_ref()?;
+        loop {
+            match node {
+                Node::Leaf(_, record) => return has_key(&**record, key).then_some(record),
+                Node::Branch(_, branch) => node = &branch.children[branch.search(key).ok()?],
+            }
+        }
+    }
+
+    /// The place of a record. Clones may still share the record itself.
+    pub(super) fn get_mut(&mut self, key: &str) -> Option<&mut Arc<V>> {
+        let mut node = self.root.as_mut()?;
+        loop {
+            match node {
+                Node::Leaf(_, record) => return has_key(&**record, key).then_some(record),
+                Node::Branch(_, branch) => {
+                    let index = branch.search(key).ok()?;
+                    node = &mut Arc::make_mut(branch).children[index];
+                }
+            }
+        }
+    }
+
+    /// Changes the record of a key, which is `fresh` if there was none.
+    pub(super) fn upsert<T>(
+        &mut self,
+        key: &str,
+        fresh: impl FnOnce() -> V,
+        change: impl FnOnce(&mut V) -> T,
+    ) -> T {
+        if let Some(record) = self.get_mut(key) {
+            return change(Arc::make_mut(record));
+        }
+        let mut record = fresh();
+        let result = change(&mut record);
+        self.insert(Arc::new(record));
+        result
+    }
+
+    /// Returns the record that had the key before.
+    pub(super) fn insert(&mut self, record: Arc<V>) -> Option<Arc<V>> {
+        match &mut self.root {
+            None => self.root = Some(Node::Leaf(None, record)),
+            Some(root) => match root.fork(record.key()) {
+                Some(fork) => root.insert(record, fork),
+                None => return Some(std::mem::replace(self.get_mut(record.key())?, record)),
+            },
+        }
+        self.len += 1;
+        None
+    }
+
+    pub(super) fn remove(&mut self, key: &str) -> Option<Arc<V>> {
+        let record = Arc::clone(self.get(key)?);
+        self.root.take_if(|root| root.remove(key));
+        self.len -= 1;
+        Some(record)
+    }
+
+    pub(super) fn iter(&self) -> Iter<'_, V> {
+        Iter(vec![self.root.as_slice().iter()])
+    }
+
+    /// The records from this key on.
+    pub(super) fn iter_from(&self, key: &str) -> Iter<'_, V> {
+        let fork = self.root.as_ref().and_then(|root| root.fork(key));
+        let (mut above, mut nodes) = (Vec::new(), self.root.as_slice());
+        while let Some((node, later)) = nodes.split_first() {
+            if let Node::Branch(_, branch) = node
+                && fork.is_none_or(|fork| branch.offset <= fork.offset)
+            {
+                above.push(later.iter());
+                let found = branch.search(key);
+                nodes = &branch.children[found.unwrap_or_else(|next| next)..];
+                if found.is_ok() {
+                    continue;
+                }
+            } else if fork.is_some_and(|fork| fork.other < label(key, fork.offset)) {
+                nodes = later;
+            }
+            break;
+        }
+        above.push(nodes.iter());
+        Iter(above)
+    }
+
+    /// The records after this key; all of them without one.
+    pub(super) fn iter_after(&self, key: Option<&str>) -> Iter<'_, V> {
+        key.map_or_else(|| self.iter(), |key| self.iter_from(&format!("{key}\0")))
+    }
+}
+
+impl<V> Branch<V> {
+    /// The child that a key leads to, or the place for one.
+    fn search(&self, key: &str) -> Result<usize, usize> {
+        let label = label(key, self.offset);
+        self.children.binary_search_by_key(&label, Node::label)
+    }
+}
+
+impl<V> Node<V> {
+    fn label(&self) -> Label {
+        let (Self::Leaf(label, _) | Self::Branch(label, _)) = self;
+        *label
+    }
+
+    fn labelled(&self, label: Label) -> Self {
+        match self {
+            Self::Leaf(_, record) => Self::Leaf(label, Arc::clone(record)),
+            Self::Branch(_, branch) => Self::Branch(label, Arc::clone(branch)),
+        }
+    }
+}
+
+impl<V: Keyed + Clone> Node<V> {
+    /// `None` if the key is there.
+    fn fork(&self, key: &str) -> Option<Fork> {
+        let mut node = self;
+        let nearest = loop {
+            match node {
+                Self::Leaf(_, record) => break record.key(),
+                // Where none fits, any will do. Keys often come in order: the one before is in the caches then.
+                Self::Branch(_, branch) => {
+                    let before = |next: usize| next.saturating_sub(1);
+                    node = &branch.children[branch.search(key).unwrap_or_else(before)];
+                }
+            }
+        };
+        let offset = common_length(key.as_bytes(), nearest.as_bytes());
+        let other = label(nearest, offset);
+        (other != label(key, offset)).then_some(Fork { offset, other })
+    }
+
+    fn insert(&mut self, record: Arc<V>, fork: Fork) {
+        let leaf = |record: Arc<V>| Self::Leaf(label(record.key(), fork.offset), record);
+        if let Self::Branch(_, branch) = self
+            && branch.offset <= fork.offset
+        {
+            let branch = Arc::make_mut(branch);
+            return match branch.search(record.key()) {
+                Ok(index) => branch.children[index].insert(record, fork),
+                Err(index) => branch.children.insert(index, leaf(record)),
+            };
+        }
+        let mut children = vec![self.labelled(fork.other), leaf(record)];
+        children.sort_unstable_by_key(Self::label);
+        let offset = fork.offset;
+        *self = Self::Branch(self.label(), Arc::new(Branch { offset, children }));
+    }
+
+    /// Removes a key that is there. Returns whether this node has to go with it.
+    fn remove(&mut self, key: &str) -> bool {
+        let Self::Branch(label, branch) = self else {
+            return true;
+        };
+        let branch = Arc::make_mut(branch);
+        if let Ok(index) = branch.search(key)
+            && branch.children[index].remove(key)
+        {
+            branch.children.remove(index);
+        }
+        if let [only] = branch.children.as_slice() {
+            *self = only.labelled(*label);
+        }
+        false
+    }
+}
+
+/// Records in order. Holds what is left of each branch on the way down.
+pub(super) struct Iter<'a, V>(Vec<slice::Iter<'a, Node<V>>>);
+
+impl<'a, V> Iterator for Iter<'a, V> {
+    type Item = &'a Arc<V>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        loop {
+            match self.0.last_mut()?.next() {
+                Some(Node::Leaf(_, record)) => return Some(record),
+                Some(Node::Branch(_, branch)) => self.0.push(branch.children.iter()),
+                None => drop(self.0.pop()),
+            }
+        }
+    }
+}
+
+impl<V> Default for Trie<V> {
+    fn default() -> Self {
+        Self { root: None, len: 0 }
+    }
+}
+
+impl<V: Keyed + Clone + fmt::Debug> fmt::Debug for Trie<V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_set().entries(self.iter()).finish()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::rng::Rng;
+    use std::collections::BTreeMap;
+
+    type Record = (String, u32);
+
+    impl Keyed for Record {
+        fn key(&self) -> &str {
+            &self.0
+        }
+    }
+
+    /// Keys that are empty, begin with each other, and differ within a character.
+    fn any_key(rng: &mut Rng) -> String {
+        let pieces = ["\0", "a", "ab", "job-1", "job-2", "é", "è"];
+        let count = rng.index(4);
+        (0..count)
+            .map(|_| pieces[rng.index(pieces.len())])
+            .collect()
+    }
+
+    fn branches(node: &Node<Record>) -> usize {
+        match node {
+            Node::Leaf(..) => 0,
+            Node::Branch(_, branch) => 1 + branch.children.iter().map(branches).sum::<usize>(),
+        }
+    }
+
+    fn check(trie: &Trie<Record>, model: &BTreeMap<String, Arc<Record>>, key: &str) {
+        assert_eq!((trie.len(), trie.get(key)), (model.len(), model.get(key)));
+        assert!(trie.iter_after(None).eq(model.values()));
+        let from = model.values().filter(|record| record.key() >= key);
+        assert!(trie.iter_from(key).eq(from), "{key:?} {trie:?}");
+        let after = model.values().filter(|record| record.key() > key);
+        assert!(trie.iter_after(Some(key)).eq(after), "{key:?} {trie:?}");
+        assert!(trie.root.iter().all(|root| branches(root) < trie.len()));
+    }
+
+    #[test]
+    fn it_is_an_ordered_map_and_every_clone_stays_what_it_was() {
+        for seed in 0..60 {
+            let mut rng = Rng::from_seed(seed);
+            let keys: Vec<_> = (0..=2 * seed).map(|_| any_key(&mut rng)).collect();
+            let (mut trie, mut model, mut kept) = (Trie::default(), BTreeMap::new(), Vec::new());
+            for step in 0..400 {
+                let key = &keys[rng.index(keys.len())];
+                let record = Arc::new((key.clone(), step));
+                match rng.below(4) {
+                    0 => assert_eq!(
+                        trie.insert(record.clone()),
+                        model.insert(key.clone(), record)
+                    ),
+                    1 => {
+                        trie.upsert(key, || (key.clone(), step), |record| record.1 += 1);
+                        Arc::make_mut(model.entry(key.clone()).or_insert(record)).1 += 1;
+                    }
+                    _ => assert_eq!(trie.remove(key), model.remove(key)),
+                }
+                check(&trie, &model, key);
+                if rng.one_in(3) {
+                    kept.push((trie.clone(), model.clone()));
+                }
+            }
+            for (trie, model) in kept {
+                check(&trie, &model, &any_key(&mut rng));
+            }
+        }
+    }
+
+    #[test]
+    fn keys_of_every_length_that_an_agent_takes_may_begin_with_each_other() {
+        let (mut trie, longest) = (Trie::default(), "a".repeat(1_024));
+        for length in 0..=longest.len() {
+            trie.insert(Arc::new((longest[..length].to_owned(), 0)));
+        }
+        assert!(trie.clone().remove(&longest).is_some());
+        assert!(trie.iter().map(|it| it.0.len()).eq(0..=longest.len()));
+    }
+}
