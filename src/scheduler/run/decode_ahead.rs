@@ -13,8 +13,8 @@ use std::thread;
 
 /// With fewer bytes of entries a thread costs more than it saves.
 const WORTH_A_THREAD: usize = 128 << 10;
-/// How many entries are decoded ahead.
-const AHEAD: usize = 4;
+/// How many entries are decoded ahead: enough that neither thread waits when the other is held up briefly.
+const AHEAD: usize = 32;
 
 impl<L: LogPort> Loop<L> {
     /// Takes events of the log in their order.

@@ -515,6 +515,8 @@ fn a_record_is_written_in_the_version_of_the_logs_level_and_read_by_programs_of_
         let unread = Err(StoredError::Version { version, known });
         assert_eq!(decode_up_to(&bytes, 1, None), unread);
         assert_eq!(decode_up_to(&bytes, 2, None).as_ref(), Ok(&record));
+        let interned = decode_with(&encode(&record), &mut Interner::default());
+        assert_eq!(interned.as_ref(), Ok(&record));
         assert_eq!(decode_up_to(&encode(&record), 2, None), Ok(record));
     }
     let record = records().remove(0);

@@ -281,21 +281,13 @@ impl Tables {
 
     /// The tasks of a job, ended ones among them: active ones by instance, then ended ones, oldest first.
     pub fn tasks_of_job(&self, job: &JobKey) -> impl Iterator<Item = &Arc<ScheduledTask>> {
-        let ids = self
-            .jobs
-            .get(job.sort_key())
-            .into_iter()
-            .flat_map(|job| job.ids());
+        let ids = self.job(job).into_iter().flat_map(|job| job.ids());
         ids.filter_map(|id| self.task(id))
     }
 
     /// The active tasks of a job, ordered by instance.
     pub fn active_tasks_of_job(&self, job: &JobKey) -> impl Iterator<Item = &Arc<ScheduledTask>> {
-        let ids = self
-            .jobs
-            .get(job.sort_key())
-            .into_iter()
-            .flat_map(|j| j.active.values());
+        let ids = self.job(job).into_iter().flat_map(|j| j.active.values());
         ids.filter_map(|id| self.task(id))
     }
 
@@ -305,7 +297,7 @@ impl Tables {
         job: &JobKey,
         instance: InstanceId,
     ) -> Option<&Arc<ScheduledTask>> {
-        let id = self.jobs.get(job.sort_key())?.active.get(&instance)?;
+        let id = self.job(job)?.active.get(&instance)?;
         self.task(id)
     }
 
