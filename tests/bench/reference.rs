@@ -113,33 +113,50 @@ impl Store {
         cluster
     }
 
+    /// Measures three fresh servers in `dir`. Now and then they stop answering, which should not cost the whole run.
+    fn measure(self, dir: &Path, measure: impl Fn(&Cluster) -> io::Result<f64>) -> f64 {
+        for _ in 0..3 {
+            match measure(&self.start(dir)) {
+                Ok(figure) => return figure,
+                Err(error) => println!("{} has failed, which is not counted: {error}", self.name()),
+            }
+        }
+        panic!(
+            "{} fails each time: see its logs in {}",
+            self.name(),
+            dir.display()
+        );
+    }
+
     /// Writes a second of three servers in `dir`, with so many in flight.
     pub fn writes_per_s(self, dir: &Path, bytes: usize, in_flight: u64, seconds: u64) -> f64 {
-        let cluster = self.start(dir);
         let connections = in_flight.min(CONNECTIONS);
         let window = in_flight / connections;
-        let begun = figures::now();
-        let end = begun + Duration::from_secs(seconds);
-        let done: u64 = std::thread::scope(|scope| {
-            let clients: Vec<_> = (0..connections)
-                .map(|index| {
-                    let port = cluster.clients[index as usize % SERVERS];
-                    scope.spawn(move || self.write(port, index, bytes, window, end).unwrap())
-                })
-                .collect();
-            clients.into_iter().map(|c| c.join().unwrap()).sum()
-        });
-        done as f64 / begun.elapsed().as_secs_f64()
+        self.measure(dir, |cluster| {
+            let begun = figures::now();
+            let end = begun + Duration::from_secs(seconds);
+            let done: io::Result<u64> = std::thread::scope(|scope| {
+                let clients: Vec<_> = (0..connections)
+                    .map(|index| {
+                        let port = cluster.clients[index as usize % SERVERS];
+                        scope.spawn(move || self.write(port, index, bytes, window, end))
+                    })
+                    .collect();
+                clients.into_iter().map(|c| c.join().unwrap()).sum()
+            });
+            Ok(done? as f64 / begun.elapsed().as_secs_f64())
+        })
     }
 
     /// Milliseconds of one write after the other, on average, asked of the leader of three servers in `dir`.
     pub fn write_ms(self, dir: &Path, bytes: usize, seconds: u64) -> f64 {
-        let cluster = self.start(dir);
-        let port = cluster.clients[self.leader_of(&cluster)];
-        let begun = figures::now();
-        let end = begun + Duration::from_secs(seconds);
-        let done = self.write(port, 1, bytes, 1, end).unwrap();
-        begun.elapsed().as_secs_f64() * 1_000.0 / done as f64
+        self.measure(dir, |cluster| {
+            let port = cluster.clients[self.leader_of(cluster)];
+            let begun = figures::now();
+            let end = begun + Duration::from_secs(seconds);
+            let done = self.write(port, 1, bytes, 1, end)?;
+            Ok(begun.elapsed().as_secs_f64() * 1_000.0 / done as f64)
+        })
     }
 
     fn write(
