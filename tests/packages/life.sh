@@ -265,6 +265,7 @@ if [ "$family" = deb ]; then
         [ -s "$root/var/log/aurora/aurora-scheduler.log.1" ] && [ -s "$root/var/log/thermos/aurora-agent.log.1" ]
     }
     check "logrotate takes both files" rotates
+    check "logrotate leaves the audit log alone" noted
     check "and the scheduler does not notice" answers /leaderhealth 200
 fi
 
