@@ -88,6 +88,9 @@ fi
 :
 
 %pre scheduler
+if [ "$1" -gt 1 ]; then
+%include %{aurora_source}/packaging/bin/migrate-protected-mode
+fi
 if ! getent group aurora >/dev/null 2>&1; then
     groupadd --system aurora >/dev/null 2>&1 || :
 fi
@@ -98,6 +101,10 @@ fi
 :
 
 %post scheduler
+# The log's directory may be a new disk that was mounted before the installation.
+has_no_log() {
+    [ -z "$(ls -A -I lost+found /var/lib/aurora/scheduler/db 2>/dev/null)" ]
+}
 # A system whose user database was not there before has it now.
 if ! getent passwd aurora >/dev/null 2>&1 && command -v systemd-sysusers >/dev/null 2>&1; then
     systemd-sysusers aurora-scheduler.conf || :
@@ -105,10 +112,9 @@ fi
 if [ "$1" = 1 ] && getent passwd aurora >/dev/null 2>&1; then
     chown aurora:aurora /var/lib/aurora/scheduler /var/log/aurora
     # Only for a new machine: a log whose key is lost needs that one, and no other.
-    if [ ! -e /var/lib/aurora/scheduler/db ]; then
+    if has_no_log; then
         %{lib_dir}/aurora/make-keys /var/lib/aurora/scheduler aurora
-        # Changes from this machine only, until its owner says otherwise.
-        : > /var/lib/aurora/scheduler/protected
+        [ ! -d /var/lib/aurora/scheduler/db ] || chown -h aurora:aurora /var/lib/aurora/scheduler/db
     fi
 fi
 if [ -d /run/systemd/system ]; then
@@ -117,7 +123,7 @@ fi
 if [ "$1" = 1 ] && command -v systemctl >/dev/null 2>&1; then
     systemctl preset aurora-scheduler.service >/dev/null 2>&1 || :
 fi
-if [ "$1" = 1 ] && [ ! -e /var/lib/aurora/scheduler/db ]; then
+if [ "$1" = 1 ] && has_no_log; then
     cat <<END
 
 The Aurora scheduler waits for its replicated log to be initialized. If this machine is a new
@@ -131,6 +137,7 @@ fi
 :
 
 %preun scheduler
+%include %{aurora_source}/packaging/bin/prepare-downgrade
 if [ "$1" = 0 ]; then
     if [ -d /run/systemd/system ]; then
         systemctl disable --now aurora-scheduler.service >/dev/null 2>&1 || :
@@ -240,6 +247,7 @@ fi
 %doc /usr/share/doc/aurora-scheduler/README.md
 %config(noreplace) /etc/sysconfig/aurora-scheduler
 %config(noreplace) /etc/logrotate.d/aurora-scheduler
+%ghost %attr(0644, root, root) /etc/aurora/unprotected
 /etc/init.d/aurora-scheduler
 /usr/bin/aurora-scheduler-startup
 %{unit_dir}/aurora-scheduler.service
@@ -247,6 +255,7 @@ fi
 %{lib_dir}/sysusers.d/aurora-scheduler.conf
 %{lib_dir}/tmpfiles.d/aurora-scheduler.conf
 /usr/share/aurora/monit/aurora-scheduler
+/usr/share/aurora/protected-by-default
 /usr/share/aurora/supervisor/aurora-scheduler.conf
 /usr/share/aurora/supervisor/health.py
 %doc /usr/share/man/man8/aurora-scheduler-startup.8.gz

@@ -362,6 +362,30 @@ check "$family: both daemons are new again" restarted
 must "$family: RUNNING after the downgrade" until_ok 60 is_running
 check "$family: it is the same task after the downgrade" same_task
 
+# --- protected mode across upgrades
+
+marker=$root/var/lib/aurora/scheduler/protected
+exception=$root/etc/aurora/unprotected
+is_open() { curl -s --max-time 5 -d '{}' http://127.0.0.1:8081/apibeta/snapshot | grep -q '"responseCode":"OK"'; }
+# Changes the version as if the installed package were an older one, which relied on the marker and never wrote it
+# during an upgrade. rpm runs the old package's scripts last, so they do not interfere.
+from_older_package() {
+    rm -f "$root/usr/share/aurora/protected-by-default" "$root/var/lib/dpkg/info/aurora-scheduler.prerm"
+    to_version "$1"
+}
+check "$family: a downgrade leaves the marker that older packages need" test -e "$marker"
+must "$family: upgrade of an older protected installation" from_older_package "$second"
+check "$family: it stays protected" until_ok 30 by_port
+rm "$marker"
+must "$family: version change after the data directory lost the marker" to_version "$first"
+check "$family: it stays protected without the marker" until_ok 30 by_port
+rm "$marker"
+must "$family: upgrade of an older open installation" from_older_package "$second"
+check "$family: it stays open" until_ok 30 is_open
+check "$family: the exception is a file in /etc" rm "$exception"
+must "$family: version change after the exception was deleted" to_version "$first"
+check "$family: it is protected again" until_ok 30 by_port
+
 # --- a log that only the newer version reads
 
 # The new version takes its time before it writes what the old one cannot read, unless it is told not to.
