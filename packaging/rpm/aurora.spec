@@ -184,7 +184,7 @@ everything:
 END
     fi
     if [ -d /run/systemd/system ]; then
-        systemctl disable --now aurora-agent.service >/dev/null 2>&1 || :
+        systemctl disable --now aurora-agent.service aurora-tasks.service >/dev/null 2>&1 || :
     else
         /etc/init.d/aurora-agent stop >/dev/null 2>&1 || :
     fi
@@ -227,6 +227,7 @@ fi
 %{lib_dir}/aurora/init-functions
 %{lib_dir}/aurora/make-keys
 %{lib_dir}/aurora/package-flags
+%{lib_dir}/aurora/stop-tasks-at-shutdown
 %dir /usr/share/aurora
 /usr/share/aurora/bin
 %dir /usr/share/aurora/monit
@@ -271,6 +272,9 @@ fi
 /etc/init.d/aurora-agent
 /usr/bin/aurora-agent-startup
 %{unit_dir}/aurora-agent.service
+%{unit_dir}/aurora-tasks.service
+%dir %{unit_dir}/mount.d
+%{unit_dir}/mount.d/aurora-tasks.conf
 %{unit_dir}/thermos.service
 %{lib_dir}/tmpfiles.d/aurora-executor.conf
 /usr/share/aurora/monit/aurora-agent

@@ -5,15 +5,15 @@ use super::host::{HostConfig, HostError, TaskHost};
 use super::observe::{self, Observer};
 use super::resources::{self, ResourceSpec};
 use super::session::{self, Drain, SessionConfig, SessionStatus, Timing};
+use super::stop;
 use crate::access::Access;
-use crate::base::clock;
 use crate::base::rng::Rng;
 use crate::model::{AgentSession, Attribute, OBSERVER_PORT};
 use crate::net::http1::Listeners;
 use crate::net::keys::SecretKey;
 use crate::net::tls::ServerTls;
 use crate::rt::{self, Shutdown};
-use futures_lite::FutureExt;
+use futures_lite::{FutureExt, future};
 use std::collections::BTreeSet;
 use std::fs;
 use std::io;
@@ -23,9 +23,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use thiserror::Error;
-
-/// Interval between checks whether killed tasks have ended.
-const KILL_PAUSE: Duration = Duration::from_millis(50);
 
 /// The port of the observer's pages where no flag names another.
 const USUAL_PORT: u16 = 1338;
@@ -84,15 +81,15 @@ fn with_cause(error: &HostError) -> String {
     cause.map_or_else(|| error.to_string(), |cause| format!("{error}: {cause}"))
 }
 
-/// Runs an agent until `shutdown`. Its tasks run on, unless the options say otherwise. Calls `ready` with a status
-/// line once the agent knows its tasks and takes orders.
+/// Runs an agent until `exit`. Its tasks keep running, unless the host shuts down or the options require otherwise.
+/// Calls `ready` with a status line once the agent knows its tasks and takes orders.
 ///
 /// # Errors
 ///
 /// The work directory is unusable or in use.
 pub async fn run(
     options: AgentOptions,
-    shutdown: Shutdown,
+    exit: Shutdown,
     ready: impl FnOnce(&str),
 ) -> Result<(), AgentError> {
     let work_dir = options.host.work_dir.clone();
@@ -126,7 +123,8 @@ pub async fn run(
     if options.drain.is_on() {
         log::warn!("this machine drains: it offers nothing until it is told otherwise by SIGUSR2");
     }
-    let status = SessionStatus::new(options.drain, host.room());
+    let status = SessionStatus::new(options.drain.clone(), host.room());
+    let (trigger, shutdown) = Shutdown::new();
     let pages = options.observer.map(|address| {
         let observer = Observer::new(work_dir.clone(), hostname.clone(), status.clone());
         let observer = observer.with_access(options.access);
@@ -146,14 +144,13 @@ pub async fn run(
     let answering = rt::spawn("task calls", answering);
     let running = host.reports().len();
     ready(&format!("Taking orders; {running} tasks found"));
-    session::run(host.clone(), reports.clone(), config, status, shutdown).await;
+    let session = session::run(host.clone(), reports.clone(), config, status, shutdown);
+    let stopping = stop::before_exit(exit, &options.drain, &host, kill_limit, trigger);
+    future::zip(session, stopping).await;
     answering.join().await;
     if options.kill_tasks_on_exit {
-        let drain = async { while reports.recv().await.is_ok() {} };
-        let killing = rt::timeout(kill_limit, kill_all(&host).or(drain)).await;
-        if let Err(late) = killing {
-            log::error!("killing all tasks {late}; some may run on");
-        }
+        let discard = async { while reports.recv().await.is_ok() {} };
+        stop::kill_all(&host, kill_limit).or(discard).await;
     }
     if let Some(pages) = pages {
         pages.join().await;
@@ -226,27 +223,4 @@ fn place(work_dir: &Path) -> Result<String, AgentError> {
     })?;
     let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
     Ok(format!("{}/{}/{}", boot.trim(), meta.dev(), meta.ino()))
-}
-
-/// Kills all tasks and waits until they have ended. The host limits how long that takes.
-async fn kill_all(host: &TaskHost) {
-    let started = clock::now();
-    let mut killed = 0;
-    loop {
-        let reports = host.reports();
-        let alive: Vec<_> = reports.iter().filter(|r| !r.state.is_terminal()).collect();
-        if alive.is_empty() {
-            break;
-        }
-        if killed == 0 {
-            killed = alive.len();
-            for report in alive {
-                if let Err(error) = host.kill(&report.task).await {
-                    log::debug!("{error}");
-                }
-            }
-        }
-        rt::sleep(KILL_PAUSE).await;
-    }
-    log::info!("killed {killed} tasks in {:?}", clock::now().since(started));
 }

@@ -38,6 +38,7 @@ pub fn run_as_first(args: &[String]) -> io::Result<u8> {
         Signal::SIGCHLD,
         Signal::SIGHUP,
         Signal::SIGINT,
+        Signal::SIGPWR,
         Signal::SIGTERM,
         Signal::SIGUSR1,
         Signal::SIGUSR2,

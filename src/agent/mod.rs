@@ -20,6 +20,7 @@ pub mod proto;
 pub mod resources;
 mod runner;
 pub mod session;
+mod stop;
 
 pub use daemon::{AgentError, AgentOptions, run};
 pub use first::{is_below_first, is_first, run_as_first};

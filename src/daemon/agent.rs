@@ -37,7 +37,7 @@ pub fn run(args: &[String], out: &mut dyn Write) -> Result<(), Failure> {
         log_level,
         ends_with_parent,
     } = AgentPlan::new(&flags)?;
-    let signals = signals::listen_also(&[Signal::SIGUSR1, Signal::SIGUSR2])?;
+    let signals = signals::listen_also(&[Signal::SIGPWR, Signal::SIGUSR1, Signal::SIGUSR2])?;
     logging::start(log_level)?;
     log::info!(
         "aurora-agent {} starts; its files are in {}",
@@ -66,6 +66,13 @@ pub fn run(args: &[String], out: &mut dyn Write) -> Result<(), Failure> {
                 Signal::SIGHUP => {}
                 Signal::SIGUSR1 => turn(&drain, true),
                 Signal::SIGUSR2 => turn(&drain, false),
+                // No STOPPING notification: it would start systemd's stop timeout, which is too short for tasks.
+                Signal::SIGPWR => {
+                    log::info!("{signal}: the host is shutting down; stopping all tasks");
+                    leaving.status("Stopping all tasks");
+                    drain.begin_host_shutdown();
+                    trigger.fire();
+                }
                 _ => {
                     log::info!("{signal}: the agent stops");
                     leaving.stopping();

@@ -106,7 +106,7 @@ executors() {
     done
 }
 status_of_job() { at runuser -u worker -- aurora job status local/worker/devel/hello_world; }
-is_running() { status_of_job 2>> "$log" | grep -q RUNNING; }
+is_running() { status_of_job 2>> "$log" | grep -q 'status: RUNNING'; }
 files() {
     (cd "$root" && find . -xdev \( -path ./proc -o -path ./sys -o -path ./dev -o -path ./run -o -path ./tmp \
         -o -path ./repository -o -path ./var/cache -o -path ./var/lib/apt -o -path ./var/lib/dpkg \
@@ -238,6 +238,17 @@ check "$family: start is 0" gives 0 init aurora-agent start
 must "$family: RUNNING again" until_ok 60 is_running
 same_task() { [ "$(executors)" = "$task" ]; }
 check "$family: it is the same task" same_task
+
+# --- host shutdown without systemd
+
+check "$family: stop in runlevel 6 is 0" quietly at env RUNLEVEL=6 /etc/init.d/aurora-agent stop
+no_task() { [ -z "$(executors)" ]; }
+check "$family: it stops the task" no_task
+was_reported() { status_of_job 2>> "$log" | grep -q 'status: KILLED'; }
+check "$family: and notifies the scheduler" was_reported
+init aurora-agent start
+must "$family: a replacement runs after the next start" until_ok 60 is_running
+task=$(executors)
 
 # --- a configuration that was edited on another system, and stays so
 

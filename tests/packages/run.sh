@@ -68,8 +68,8 @@ else
     mkdir -p "$unit_tree"
     # The programs that the units name have to exist somewhere.
     verify() {
-        for unit in aurora-scheduler aurora-agent; do
-            sed "s,^ExecStart=.*,ExecStart=/bin/true,; /^Documentation=/d" "systemd/$unit.service" \
+        for unit in aurora-scheduler aurora-agent aurora-tasks; do
+            sed -E "s,^(ExecStart|ExecStop)=.*,\1=/bin/true,; /^Documentation=/d" "systemd/$unit.service" \
                 > "$unit_tree/$unit.service"
         done
         said=$(systemd-analyze verify "$unit_tree"/*.service 2>&1 | grep -F "$unit_tree")

@@ -19,6 +19,7 @@ pub struct Drain(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     is_on: AtomicBool,
+    is_host_shutting_down: AtomicBool,
     file: Mutex<Option<PathBuf>>,
     wake: Sender<()>,
     woken: Receiver<()>,
@@ -29,6 +30,7 @@ impl Default for Drain {
         let (wake, woken) = async_channel::bounded(1);
         Self(Arc::new(Inner {
             is_on: AtomicBool::new(false),
+            is_host_shutting_down: AtomicBool::new(false),
             file: Mutex::new(None),
             wake,
             woken,
@@ -48,7 +50,18 @@ impl Drain {
 
     /// Whether the machine offers nothing.
     pub fn is_on(&self) -> bool {
-        self.0.is_on.load(Ordering::Acquire)
+        self.0.is_on.load(Ordering::Acquire) || self.is_host_shutting_down()
+    }
+
+    /// Drains until the agent exits, and makes it stop its tasks first. Not stored: the host accepts tasks again
+    /// after it boots.
+    pub fn begin_host_shutdown(&self) {
+        self.0.is_host_shutting_down.store(true, Ordering::Release);
+        self.0.wake.try_send(()).unwrap_or_default();
+    }
+
+    pub(in crate::agent) fn is_host_shutting_down(&self) -> bool {
+        self.0.is_host_shutting_down.load(Ordering::Acquire)
     }
 
     /// Turns draining on or off. It takes effect even if it cannot be stored.

@@ -1,0 +1,67 @@
+//! Stops all tasks before the agent exits.
+
+use super::host::TaskHost;
+use super::session::Drain;
+use crate::base::clock;
+use crate::rt::{self, Shutdown, ShutdownTrigger};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Covers a reconnect or a failover. It is short because the whole cluster may be shutting down.
+const ACKNOWLEDGEMENT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Closes the session after `exit`. At host shutdown, first stops all tasks and lets the session report them.
+pub(super) async fn before_exit(
+    exit: Shutdown,
+    drain: &Drain,
+    host: &TaskHost,
+    kill_timeout: Duration,
+    session: ShutdownTrigger,
+) {
+    exit.wait().await;
+    if drain.is_host_shutting_down() {
+        kill_all(host, kill_timeout).await;
+        // The host forgets a task once the scheduler has stored its terminal state.
+        let acknowledged = async {
+            while !host.reports().is_empty() {
+                rt::sleep(POLL_INTERVAL).await;
+            }
+        };
+        if rt::timeout(ACKNOWLEDGEMENT_TIMEOUT, acknowledged)
+            .await
+            .is_err()
+        {
+            log::warn!(
+                "no scheduler acknowledged the stopped tasks; they are reported after the next start"
+            );
+        }
+    }
+    session.fire();
+}
+
+/// Kills all tasks, including those that arrive meanwhile, and waits until they have exited.
+pub(super) async fn kill_all(host: &TaskHost, timeout: Duration) {
+    let started = clock::now();
+    let mut killed = BTreeSet::new();
+    loop {
+        let mut alive = host.reports();
+        alive.retain(|report| !report.state.is_terminal());
+        let elapsed = clock::now().since(started);
+        if alive.is_empty() {
+            return log::info!("killed {} tasks in {elapsed:?}", killed.len());
+        }
+        if elapsed > timeout {
+            return log::error!("{} tasks did not exit within {timeout:?}", alive.len());
+        }
+        for report in alive {
+            if killed.insert(report.task.clone())
+                && let Err(error) = host.kill(&report.task).await
+            {
+                log::debug!("{error}");
+            }
+        }
+        rt::sleep(POLL_INTERVAL).await;
+    }
+}
