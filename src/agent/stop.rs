@@ -22,6 +22,9 @@ pub(super) async fn before_exit(
 ) {
     exit.wait().await;
     if drain.is_host_shutting_down() {
+        for report in host.reports() {
+            host.set_kill_reason(&report.task, "The host is shutting down.");
+        }
         kill_all(host, kill_timeout).await;
         // The host forgets a task once the scheduler has stored its terminal state.
         let acknowledged = async {

@@ -343,6 +343,12 @@ impl TaskHost {
         Ok(())
     }
 
+    /// Sets the message that a task reports when it is killed. It is not stored.
+    pub(in crate::agent) fn set_kill_reason(&self, task: &TaskId, reason: &'static str) {
+        self.shared
+            .with(task, |entry| entry.kill_reason = Some(reason));
+    }
+
     /// The latest report of every task that is known and not yet forgotten.
     ///
     /// A task that was accepted and has not reported yet is `Starting` with sequence 0.

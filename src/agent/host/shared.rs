@@ -31,6 +31,8 @@ pub(super) struct Entry {
     pub(super) report: TaskReport,
     /// When the scheduler asked for its end.
     pub(super) killed_at: Option<Instant>,
+    /// Replaces the message of its KILLED report, because the executor does not know why it is killed.
+    pub(super) kill_reason: Option<&'static str>,
     /// When and why it was marked as failed.
     pub(super) failed: Option<(Instant, String)>,
     /// Wakes the fiber that watches it.
@@ -143,6 +145,7 @@ impl Shared {
             directory: directory.clone(),
             report,
             killed_at: None,
+            kill_reason: None,
             failed: None,
             wake,
         };
@@ -183,7 +186,12 @@ impl Shared {
     }
 
     /// Enters a report into the table and sends it to the session.
-    pub(super) async fn publish(&self, report: TaskReport) {
+    pub(super) async fn publish(&self, mut report: TaskReport) {
+        if report.state == TaskState::Killed
+            && let Some(Some(reason)) = self.with(&report.task, |entry| entry.kill_reason)
+        {
+            report.message = Some(reason.to_owned());
+        }
         if self.enter_report(&report) {
             // Without a receiver the agent is going down; the table of the next one has the report.
             drop(self.reports.send(report).await);
