@@ -19,6 +19,9 @@ pub const KILL_LIMIT: Duration = Duration::from_secs(254);
 /// Time before the scheduler is asked why tasks are pending.
 const ASK_WHY: Duration = Duration::from_secs(3);
 
+/// How long an agent may take to accept or reject a new task before the client stops watching.
+const LAUNCH_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// The state to wait for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Goal {
@@ -73,29 +76,86 @@ pub fn wait(
                 text.push_str(&format!(" ({})", reasons.join("; ")));
             }
         }
+        if let Some(message) = launch_failure(&tasks) {
+            text.push_str(&format!(" (last launch failed: {message})"));
+        }
         progress.show(session.world, &text);
         time.sleep(pause);
         pause = (pause * 2).min(LAST_PAUSE);
     }
 }
 
+/// Waits briefly for the first launch of a new job. Returns the agent's message if it rejects the task.
+///
+/// # Errors
+///
+/// The scheduler does not respond, or rejects the query (status 10).
+pub fn first_launch_failure(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+) -> Result<Option<String>, CommandError> {
+    let time = session.world.time();
+    let start = time.now();
+    loop {
+        let tasks = session.tasks(key, &[], Some(&BTreeSet::from([0])), Exit::Api)?;
+        let failure = launch_failure(&tasks);
+        let is_launching = newest_states(&tasks)
+            .values()
+            .any(|status| matches!(status, ScheduleStatus::Pending | ScheduleStatus::Assigned));
+        if failure.is_some() || !is_launching || time.now().since(start) >= LAUNCH_TIMEOUT {
+            return Ok(failure.map(str::to_owned));
+        }
+        time.sleep(FIRST_PAUSE);
+    }
+}
+
+/// Returns the agent's message if an instance's latest launch failed before the task started.
+fn launch_failure(tasks: &[ScheduledTask]) -> Option<&str> {
+    let failures: BTreeMap<&String, &str> = tasks
+        .iter()
+        .filter_map(|task| match task.task_events.as_slice() {
+            [.., before, last]
+                if before.status == Some(ScheduleStatus::Assigned)
+                    && last.status == Some(ScheduleStatus::Failed) =>
+            {
+                id_of(task).zip(last.message.as_deref())
+            }
+            _ => None,
+        })
+        .collect();
+    newest_tasks(tasks).find_map(|(_, task)| {
+        let attempt = match task.status? {
+            ScheduleStatus::Pending | ScheduleStatus::Throttled => task.ancestor_id.as_ref(),
+            _ => id_of(task),
+        };
+        failures.get(attempt?).copied()
+    })
+}
+
+fn id_of(task: &ScheduledTask) -> Option<&String> {
+    task.assigned_task.as_ref()?.task_id.as_ref()
+}
+
 /// Returns the state of each instance's newest task.
 fn newest_states(tasks: &[ScheduledTask]) -> BTreeMap<u32, ScheduleStatus> {
-    let mut newest: BTreeMap<u32, (i64, ScheduleStatus)> = BTreeMap::new();
+    newest_tasks(tasks)
+        .filter_map(|(instance, task)| Some((instance, task.status?)))
+        .collect()
+}
+
+fn newest_tasks(tasks: &[ScheduledTask]) -> impl Iterator<Item = (u32, &ScheduledTask)> {
+    let mut newest: BTreeMap<u32, (i64, &ScheduledTask)> = BTreeMap::new();
     for task in tasks {
-        let (Some(instance), Some(status)) = (instance_of(task), task.status) else {
+        let Some(instance) = instance_of(task) else {
             continue;
         };
         let born = task.task_events.first().map_or(i64::MIN, |e| e.timestamp);
-        let entry = newest.entry(instance).or_insert((born, status));
+        let entry = newest.entry(instance).or_insert((born, task));
         if born >= entry.0 {
-            *entry = (born, status);
+            *entry = (born, task);
         }
     }
-    newest
-        .into_iter()
-        .map(|(i, (_, status))| (i, status))
-        .collect()
+    newest.into_iter().map(|(i, (_, task))| (i, task))
 }
 
 /// Counts instances by state, such as `2 PENDING, 3 RUNNING`.
@@ -143,6 +203,36 @@ mod tests {
         assert_eq!(states[&0], ScheduleStatus::Running);
         assert_eq!(states[&1], ScheduleStatus::Pending);
         assert_eq!(summary(&states), "1 PENDING, 1 RUNNING");
+    }
+
+    #[test]
+    fn launch_failure_is_that_of_the_latest_attempt() {
+        use ScheduleStatus::{Assigned, Failed, Running, Throttled};
+        let failed_after = |status| {
+            let mut failed = task(0, 1, Failed);
+            failed.assigned_task.as_mut().unwrap().task_id = Some("first".to_owned());
+            failed.task_events[0].status = Some(status);
+            failed.task_events.push(TaskEvent {
+                status: Some(Failed),
+                message: Some("no such user".to_owned()),
+                ..TaskEvent::default()
+            });
+            failed
+        };
+        let retry = |status| ScheduledTask {
+            ancestor_id: Some("first".to_owned()),
+            ..task(0, 2, status)
+        };
+        let rejected = || failed_after(Assigned);
+        assert_eq!(launch_failure(&[rejected()]), Some("no such user"));
+        assert_eq!(
+            launch_failure(&[rejected(), retry(Throttled)]),
+            Some("no such user")
+        );
+        assert_eq!(launch_failure(&[rejected(), retry(Running)]), None);
+        assert_eq!(launch_failure(&[failed_after(Running)]), None);
+        // The job was killed and created again.
+        assert_eq!(launch_failure(&[rejected(), task(0, 2, Throttled)]), None);
     }
 
     #[test]

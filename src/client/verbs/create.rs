@@ -7,10 +7,13 @@ use crate::client::hooks::Hooked;
 use crate::client::key::ClusterJob;
 use crate::client::scheduler::Repeat;
 use crate::client::session::{JobSource, Session};
-use crate::client::wait::{Goal, wait};
+use crate::client::wait::{Goal, first_launch_failure, wait};
 use crate::thrift::service::{CreateJob, Request};
 use serde_json::json;
 use std::collections::BTreeSet;
+
+/// Roles that agents reject by default: root, and the packages' scheduler user.
+const PRIVILEGED_ROLES: [&str; 2] = ["root", "aurora"];
 
 /// Creates a job from its file, and waits if asked to.
 pub fn create(session: &mut Session<'_, '_>, args: &Create) -> Outcome {
@@ -46,6 +49,18 @@ pub fn create(session: &mut Session<'_, '_>, args: &Create) -> Outcome {
     session.world.report("job", key.to_string());
     session.world.report("url", url.as_str());
     session.open_job_page(key, args.open_browser)?;
+    if PRIVILEGED_ROLES.contains(&key.job.role())
+        && let Some(message) = first_launch_failure(session, key)?
+    {
+        return Err(CommandError::new(
+            Exit::CommandFailure,
+            format!(
+                "{key} was created, but its task cannot start: {message}\n\
+                 A job runs as the user that its role names. To use an unprivileged user instead, run \
+                 \"aurora job killall {key}\" and create the job with that role."
+            ),
+        ));
+    }
     wait_until(session, key, None, args.wait_until)?;
     if session.tasks(key, &[], None, Exit::Api)?.is_empty() {
         return Err(CommandError::new(
