@@ -109,7 +109,7 @@ if lacks shellcheck; then
 else
     check "shellcheck: scripts" shellcheck -S warning -e SC1090,SC1091,SC2034,SC2069,SC2154 packaging/build \
         packaging/generate packaging/install packaging/repo packaging/bin/* packaging/init.d/aurora-* debian/*.p* \
-        tests/packages/*.sh
+        tests/packages/*.sh tests/deployment/run
 fi
 variables() {
     # shellcheck disable=SC2013

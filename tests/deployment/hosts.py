@@ -1,0 +1,126 @@
+"""Booted Debian hosts on a private bridge. The test process is on that bridge too, as the outside world."""
+
+import subprocess
+import time
+from pathlib import Path
+
+PROJECT = Path(__file__).resolve().parents[2]
+NAMES = ["one", "two", "three"]
+ENVIRONMENT = ["PATH=/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root", "USER=root", "DEBIAN_FRONTEND=noninteractive"]
+
+
+def shell(command, cwd=None):
+    result = subprocess.run(["sh", "-ec", command], cwd=cwd, capture_output=True, text=True)
+    assert result.returncode == 0, f"{command}\n{result.stderr}"
+    return result.stdout.strip()
+
+
+def wait_for(what, condition, timeout=180):
+    """Polls until `condition` returns a true value without failing, and returns that value."""
+    deadline = time.monotonic() + timeout
+    while True:
+        try:
+            last = condition()
+            if last:
+                return last
+        except (AssertionError, OSError) as error:
+            last = error
+        assert time.monotonic() < deadline, f"timed out waiting for {what}: {last}"
+        time.sleep(0.5)
+
+
+def documented(page, text):
+    """Returns the first code block of a Markdown page that contains `text`."""
+    blocks = (PROJECT / page).read_text().split("```")[1::2]
+    block = next(block for block in blocks if text in block)
+    return "".join(line.strip() + "\n" for line in block.splitlines()[1:])
+
+
+class Network:
+    def __init__(self, work, name, number):
+        self.work, self.name = work, name
+        self.addresses = {host: f"10.81.{number}.{index}" for index, host in enumerate(NAMES, 1)}
+        self.hosts = []
+        shell(f"ip link add br-{name} up type bridge; ip address add 10.81.{number}.254/24 dev br-{name}")
+
+    def add_host(self, name):
+        self.hosts.append(Host(self, name))
+        return self.hosts[-1]
+
+
+class Host:
+    def __init__(self, network, name):
+        self.name, self.address = name, network.addresses[name]
+        self.id = f"{network.name}-{name}"
+        self.logs = network.work / "logs"
+        self.root = network.work / "hosts" / self.id / "root"
+        self.system = None
+        self.root.mkdir(parents=True)
+        shell(
+            f"""
+            mkdir upper work
+            mount -t overlay -o lowerdir=../../image,upperdir=upper,workdir=work overlay root
+            cp -r ../../packages root/srv/packages
+            rm -f root/etc/apt/sources.list root/etc/resolv.conf root/var/lib/dbus/machine-id
+            ln -sf /dev/null root/etc/systemd/system/postgresql.service
+            ip netns add {self.id}
+            ip link add {self.id} up master br-{network.name} type veth peer name eth0 netns {self.id}
+            """,
+            cwd=self.root.parent,
+        )
+        names = "".join(f"{address} {host}\n" for host, address in network.addresses.items())
+        self.write("/etc/hosts", "127.0.0.1 localhost\n" + names)
+        self.write("/etc/hostname", name + "\n")
+        self.write("/etc/machine-id", "")
+        self.write("/etc/apt/apt.conf.d/yes", 'APT::Get::Assume-Yes "true";\n')
+        # The host configures its own address, so it really loses the network at shutdown.
+        self.write("/etc/network/interfaces", f"auto eth0\niface eth0 inet static\naddress {self.address}/24\n")
+
+    def path(self, path):
+        """A file on the host's root disk, also while the host is down."""
+        return self.root / path.lstrip("/")
+
+    def write(self, path, text):
+        self.path(path).parent.mkdir(parents=True, exist_ok=True)
+        self.path(path).write_text(text)
+
+    def append(self, path, text):
+        self.write(path, self.path(path).read_text() + text)
+
+    def boot(self):
+        command = ["nsenter", f"--net=/run/netns/{self.id}", "sh", PROJECT / "tests/packages/boot.sh", self.root]
+        with open(self.logs / f"{self.id}.console", "a") as console:
+            self.system = subprocess.Popen(command, stdout=console, stderr=console)
+        self.init = wait_for("systemd", lambda: shell(f"pgrep -x systemd -P $(pgrep -P {self.system.pid})"))
+        wait_for("the boot", lambda: self.run("systemctl is-system-running --wait || :") in ("running", "degraded"))
+
+    def shut_down(self):
+        # The shutdown may kill the command before it returns.
+        self.attempt("systemctl poweroff")
+        self.system.wait(timeout=300)
+
+    def attempt(self, script, user=None):
+        """Runs a shell script as root, or in a login shell of `user`."""
+        command = ["runuser", "-l", user, "-c", f"set -e; {script}"] if user else ["sh", "-ec", f"cd; {script}"]
+        result = subprocess.run(
+            ["nsenter", "--all", "--target", self.init, "env", "-i", *ENVIRONMENT, *command],
+            stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=300,
+        )
+        with open(self.logs / f"{self.id}.commands", "a") as log:
+            log.write(f"{time.strftime('%T')} {user or 'root'}$ {script}\n{result.stdout}{result.stderr}")
+        return result
+
+    def run(self, script, user=None):
+        result = self.attempt(script, user)
+        assert result.returncode == 0, f"{self.name}: {script}\n{result.stdout}{result.stderr}"
+        return result.stdout.strip()
+
+    def main_pid(self, unit):
+        return int(self.run(f"systemctl show --value -p MainPID {unit}"))
+
+    def destroy(self):
+        if self.system and self.system.poll() is None:
+            self.system.terminate()
+            self.system.wait()
+        with open(self.logs / f"{self.id}.journal", "w") as journal:
+            subprocess.run(["chroot", self.root, "journalctl", "-D/var/log/journal"], stdout=journal, stderr=journal)

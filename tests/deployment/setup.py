@@ -1,0 +1,88 @@
+"""Steps that install three hosts as the manual describes."""
+
+import json
+import shutil
+import ssl
+
+from hosts import NAMES, PROJECT, documented, shell
+
+STATE = "/var/lib/aurora/scheduler"
+USERS = ["dba", "shop"]
+
+
+def write_clusters_file(host, scheme, **options):
+    uris = ",".join(f"{scheme}://{name}:8081" for name in NAMES)
+    host.write("/etc/aurora/clusters.json", json.dumps([{"name": "main", "scheduler_uri": uris, **options}]))
+
+
+def restart_daemons(cluster):
+    for host in cluster.hosts:
+        host.run("systemctl stop aurora-scheduler aurora-agent")
+    for host in cluster.hosts:
+        host.run("systemctl start --no-block aurora-scheduler aurora-agent")
+    for host in cluster.hosts:
+        # Returns when the start is complete.
+        host.run("systemctl start aurora-scheduler aurora-agent")
+    cluster.wait_for_members()
+
+
+def boot_three_hosts(cluster):
+    for name in NAMES:
+        host = cluster.network.add_host(name)
+        shutil.copytree(PROJECT / "tests/deployment/shop", host.path("/opt/shop"))
+        # Data disks. systemd unmounts one with nofail as early as it can.
+        host.write("/etc/fstab", "/disks/data /srv/data none bind\n/disks/archive /srv/archive none bind,nofail\n")
+        for disk in "data", "archive":
+            host.path(f"/disks/{disk}").mkdir(parents=True)
+        host.boot()
+        for user in USERS:
+            host.run(f"useradd --create-home {user}")
+        host.run("chown dba /disks/*; chmod -R a+rX /opt/shop")
+
+
+def install_ensemble(cluster):
+    manual = "packaging/manual/ensemble.md"
+    for host in cluster.hosts:
+        host.run("sudo apt install /srv/packages/current/*.deb")
+        for key in f"{STATE}/agent.key", f"{STATE}/replica.key":
+            host.write(key, cluster.hosts[0].path(key).read_text())
+        host.run(documented(manual, "aurora-log initialize"))
+        host.append("/etc/default/aurora-scheduler", documented(manual, "QUORUM_SIZE=2"))
+        host.append("/etc/default/thermos", "SCHEDULERS=one:8083,two:8083,three:8083\n")
+        write_clusters_file(host, "http")
+    restart_daemons(cluster)
+
+
+def enable_tls_and_authentication(cluster):
+    manual = "packaging/manual/security.md"
+    tls = documented(manual, "-tls_certificate_file").strip()
+    basic = documented(manual, "-http_authentication_mechanism=BASIC").strip()
+    ca = cluster.network.work / "hosts" / "ca"
+    certify = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
+    shell(f"{certify} -subj /CN=CA -addext keyUsage=keyCertSign -keyout '{ca}.key' -out '{ca}.pem'")
+    users = "".join(f"{user} = {user}-password, {user}\n" for user in [*USERS, "root"])
+    roles = "".join(f"{user} = thrift.AuroraSchedulerManager:*:{user}\n" for user in USERS)
+    for host in cluster.hosts:
+        shell(
+            f"cp '{ca}.pem' .; {certify} -CA ca.pem -CAkey '{ca}.key' -keyout scheduler.key -out scheduler.pem"
+            f" -subj /CN={host.name} -addext basicConstraints=CA:FALSE"
+            f" -addext subjectAltName=DNS:{host.name},IP:{host.address}",
+            cwd=host.path("/etc/aurora"),
+        )
+        host.write("/etc/aurora/security.ini", f"[users]\n{users}[roles]\nroot = *\n{roles}")
+        host.run("cd /etc/aurora; chown root:aurora security.ini scheduler.key; chmod 0640 security.ini scheduler.key")
+        host.append("/etc/default/aurora-scheduler", f'EXTRA_SCHEDULER_ARGS="$EXTRA_SCHEDULER_ARGS {tls} {basic}"\n')
+        host.append("/etc/default/thermos", f'EXTRA_THERMOS_OBSERVER_ARGS="{tls}"\n')
+        write_clusters_file(host, "https", ca_file="ca.pem")
+        for user in [*USERS, "root"]:
+            netrc = "".join(f"machine {name} login {user} password {user}-password\n" for name in NAMES)
+            host.run(f"umask 077; echo '{netrc}' > .netrc", user)
+    cluster.tls = ssl.create_default_context(cafile=f"{ca}.pem")
+    restart_daemons(cluster)
+
+
+def enable_monit(cluster):
+    for host in cluster.hosts:
+        # Shorter cycles and the control socket; the recipes are unedited.
+        host.append("/etc/monit/monitrc", "set daemon 4\nset httpd unixsocket /run/monit.sock allow admin:monit\n")
+        host.run(documented("packaging/manual/watch.md", "monit reload"))

@@ -1,0 +1,64 @@
+"""Steps on a fresh server with only root and no sudo."""
+
+from hosts import documented, wait_for
+
+EXAMPLE = "/usr/share/doc/aurora-tools/examples/hello_world.aurora"
+
+
+def running_task(cluster):
+    [task] = wait_for("the job", lambda: cluster.tasks("hello_world", "RUNNING"))
+    return task
+
+
+def readme_commands_work_for_root(cluster):
+    host = cluster.network.add_host("one")
+    host.path("/usr/bin/sudo").unlink()
+    # The log gets its own disk, mounted before the installation.
+    host.path("/disks/log/lost+found").mkdir(parents=True)
+    host.write("/etc/fstab", "/disks/log /var/lib/aurora/scheduler/db none bind\n")
+    host.boot()
+    host.run("mkdir target; mv /srv/packages/current target/packages")
+    host.run(documented("README.md", "apt install"))
+    wait_for("its output", lambda: "Hello world" in host.run("aurora task logs local/nobody/devel/hello_world"))
+
+
+def privileged_roles_are_rejected_with_the_reason(cluster):
+    [host] = cluster.hosts
+    for role, options in ("root", ""), ("aurora", "--wait-until=RUNNING"):
+        key = f"local/{role}/devel/hello_world"
+        result = host.attempt(f"USER={role} aurora job create {options} {key} {EXAMPLE}")
+        assert result.returncode != 0 and "succeeded" not in result.stdout and "-allow_" in result.stderr, result
+        host.run(f"aurora job killall --no-batching {key}")
+
+
+def stopping_the_units_keeps_tasks(cluster):
+    [host] = cluster.hosts
+    executor = host.run("pgrep aurora-executor")
+    host.run("systemctl stop aurora-tasks aurora-agent")
+    # As on distributions whose init scripts are not redirected to systemd.
+    host.run("SYSTEMCTL_SKIP_REDIRECT=1 /etc/init.d/aurora-agent start")
+    assert host.run("systemctl is-active aurora-agent") == "active"
+    cluster.wait_for_members()
+    assert host.run("pgrep aurora-executor") == executor
+
+
+def reboot_notifies_the_local_scheduler(cluster):
+    [host] = cluster.hosts
+    task = running_task(cluster)
+    # Without an agent after the boot, the scheduler knows only what it stored during the shutdown.
+    host.run("systemctl disable aurora-agent")
+    host.shut_down()
+    host.boot()
+    assert "shutting down" in cluster.tasks("hello_world", "KILLED")[task]["taskEvents"][-1]["message"]
+    host.run("systemctl enable --now aurora-agent")
+    assert running_task(cluster) != task
+
+
+def reboot_stops_tasks_of_a_stopped_agent(cluster):
+    [host] = cluster.hosts
+    task = running_task(cluster)
+    host.run("systemctl stop aurora-agent")
+    host.shut_down()
+    host.boot()
+    assert "Ending the tasks that run on this machine: 1," in host.run("journalctl -u aurora-tasks")
+    wait_for("a replacement", lambda: running_task(cluster) != task)
