@@ -103,7 +103,7 @@ impl Ahead {
     ///
     /// # Errors
     ///
-    /// If one of them cannot be read, or a newer program has written the file.
+    /// If one of them cannot be read or synced, or a newer program has written the file.
     pub fn open(
         database: Arc<dyn Store>,
         file: Box<dyn RawFile>,
@@ -133,6 +133,14 @@ impl Ahead {
             waiting.add(batch);
         }
         waiting.seal();
+        if waiting.sealed().is_some() {
+            // DURABILITY: a killed process may have left its last record in the page cache only.
+            // It is attested next, and the evidence must never be ahead of the disk.
+            file.sync().map_err(|error| StoreError {
+                is_refused: true,
+                ..failed("syncing the write-ahead file", &log, &error)
+            })?;
+        }
         let writer = Writer {
             is_whole,
             file,

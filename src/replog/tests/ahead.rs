@@ -4,13 +4,16 @@ use super::Scratch;
 use super::disk::Memory;
 use crate::base::rng::Rng;
 use crate::replog::ahead::Ahead;
+use crate::replog::disk::DiskError;
+use crate::replog::raw_file::RawFile;
 use crate::replog::store::{Batch, Store};
 use crate::replog::stored::META_KEY;
 use std::collections::BTreeMap;
 use std::fs::File;
+use std::io;
 use std::ops::ControlFlow;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 
 const LENGTH: usize = 16 << 10;
 
@@ -189,4 +192,51 @@ fn a_database_that_has_failed_is_not_asked_again() {
         .insert(META_KEY.to_vec(), vec![0]);
     let store = open(&scratch, &database);
     assert_eq!(scanned(&store, b"r", usize::MAX).len() as u64, number - 1);
+}
+
+/// A file whose writes survive a power cut only once they are synced.
+struct CachedFile {
+    cache: Arc<Mutex<Vec<u8>>>,
+    disk: Arc<Mutex<Vec<u8>>>,
+    can_sync: bool,
+}
+
+impl RawFile for CachedFile {
+    fn read(&self, offset: usize, most: usize) -> io::Result<Vec<u8>> {
+        Ok(self.cache.lock().unwrap()[offset..][..most].to_vec())
+    }
+
+    fn write(&self, bytes: &[u8], offset: usize) -> io::Result<()> {
+        self.cache.lock().unwrap()[offset..][..bytes.len()].copy_from_slice(bytes);
+        Ok(())
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        if !self.can_sync {
+            return Err(io::Error::other("interrupted"));
+        }
+        *self.disk.lock().unwrap() = self.cache.lock().unwrap().clone();
+        Ok(())
+    }
+}
+
+#[test]
+fn recovered_record_survives_a_power_cut() {
+    let [cache, disk] = [(); 2].map(|()| Arc::new(Mutex::new(vec![0; LENGTH])));
+    let open = |can_sync| {
+        let (cache, disk) = (Arc::clone(&cache), Arc::clone(&disk));
+        let file = Box::new(CachedFile {
+            cache,
+            disk,
+            can_sync,
+        });
+        Ahead::open(database(), file, LENGTH, "log".into())
+    };
+    let unsynced = batch(1, &[(1, Some(vec![7]))]);
+    open(false).unwrap().commit(unsynced).unwrap_err();
+    assert_eq!(open(true).unwrap().value(b"r\x01"), Ok(Some(vec![7])));
+    *cache.lock().unwrap() = disk.lock().unwrap().clone();
+    assert_eq!(open(true).unwrap().value(b"r\x01"), Ok(Some(vec![7])));
+    // A failed sync is not corruption.
+    assert!(matches!(open(false), Err(DiskError::Store(error)) if error.is_refused));
 }
