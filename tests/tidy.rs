@@ -112,6 +112,7 @@ const CRATES: &[(&str, &[&str])] = &[
     ("http_types", &["http"]),
     ("async_std", &["http"]),
     ("fjall", &["replog"]),
+    ("lsm_tree", &["replog"]),
     (
         "smol",
         &["access", "rt", "net", "replog", "agent", "driver", "http"],

@@ -14,6 +14,7 @@
 //! full disk. Within fjall a commit would then wait for that thread for ever. So commits wait here,
 //! where its end is seen.
 
+use super::integrity;
 use super::store::{self, Batch, Changes, Store, StoreError, Usage, Visit};
 use super::stored::META_KEY;
 use super::torn::Torn;
@@ -70,7 +71,7 @@ impl std::fmt::Debug for FjallStore {
 fn failed(doing: &'static str, path: &Path) -> impl Fn(fjall::Error) -> StoreError {
     move |error| StoreError {
         doing,
-        is_refused: matches!(error, fjall::Error::Locked)
+        is_refused: matches!(error, fjall::Error::Locked | fjall::Error::Poisoned)
             || io_error(&error).is_some_and(advice::is_refusal),
         cause: match &error {
             fjall::Error::Locked => "it is in use by another process".to_owned(),
@@ -119,8 +120,15 @@ impl FjallStore {
     ///
     /// # Errors
     ///
-    /// If it is in use, or cannot be read.
+    /// If it is in use, corrupt, or cannot be read.
     pub fn open(path: &Path) -> Result<Self, StoreError> {
+        if integrity::verify(path)?.is_some() {
+            return Err(StoreError {
+                doing: "opening the database",
+                cause: "its journal has an invalid value length".to_owned(),
+                is_refused: false,
+            });
+        }
         let log = store::log_path(path);
         Self::try_open(path).map_err(failed("opening the database", log))
     }
@@ -135,28 +143,27 @@ impl FjallStore {
         path: &Path,
         may_cut: impl FnOnce(&Torn) -> bool,
     ) -> Result<(Self, Option<Torn>), StoreError> {
-        let error = match Self::try_open(path) {
-            Ok(store) => return Ok((store, None)),
-            Err(error) => error,
-        };
-        let torn = match error {
-            fjall::Error::JournalRecovery(_) => Torn::cut(path, may_cut).ok().flatten(),
-            _ => None,
-        };
-        let error = failed("opening the database", store::log_path(path))(error);
-        let Some(torn) = torn else {
-            return Err(error);
+        let failed = failed("opening the database", store::log_path(path));
+        let failed_io = |error| failed(fjall::Error::Io(error));
+        let torn = match integrity::verify(path)? {
+            // fjall drops such a batch too, but only after it has allocated the length it claims.
+            Some(offset) => Torn::cut(path, Some(offset), |_| true).map_err(failed_io)?,
+            None => match Self::try_open(path) {
+                Ok(store) => return Ok((store, None)),
+                Err(error @ fjall::Error::JournalRecovery(_)) => {
+                    let torn = Torn::cut(path, None, may_cut).map_err(failed_io)?;
+                    Some(torn.ok_or_else(|| failed(error))?)
+                }
+                Err(error) => return Err(failed(error)),
+            },
         };
         match Self::try_open(path) {
-            Ok(store) => Ok((store, Some(torn))),
-            // The damage is not at the end.
-            Err(_) => {
-                torn.put_back().map_err(|cause| StoreError {
-                    doing: "restoring the journal",
-                    cause: cause.to_string(),
-                    is_refused: false,
-                })?;
-                Err(error)
+            Ok(store) => Ok((store, torn)),
+            Err(error) => {
+                if let Some(Err(error)) = torn.as_ref().map(Torn::put_back) {
+                    log::warn!("cannot restore the end of the journal: {error}");
+                }
+                Err(failed(error))
             }
         }
     }

@@ -28,9 +28,11 @@ use std::path::{Path, PathBuf};
 const REPLICA: &str = "replica";
 const UNFINISHED: &str = ".initializing";
 const ASIDE: &str = "replica.unproven";
-const EVIDENCE: &str = "evidence";
+/// The evidence file in a replica directory.
+pub const EVIDENCE: &str = "evidence";
 const AHEAD: &str = "ahead";
-const STORE: &str = "store";
+/// The database in a replica directory.
+pub const STORE: &str = "store";
 
 /// The content of a path.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,6 +74,16 @@ pub fn inspect(path: &Path) -> io::Result<Holding> {
     Ok(foreign.map_or(Holding::Empty, Holding::Foreign))
 }
 
+/// The directory of the replica in `path`.
+pub fn replica_path(path: &Path) -> PathBuf {
+    path.join(REPLICA)
+}
+
+/// The directory of the replica that was set aside in `path`.
+pub fn aside_path(path: &Path) -> PathBuf {
+    path.join(ASIDE)
+}
+
 /// The evidence file of the replica in `path`.
 pub fn evidence_path(path: &Path) -> PathBuf {
     path.join(REPLICA).join(EVIDENCE)
@@ -82,22 +94,21 @@ pub fn store_path(path: &Path) -> PathBuf {
     path.join(REPLICA).join(STORE)
 }
 
-/// Opens the write-ahead file of the replica in `path`. Makes an empty one if there is none: an older program has
+/// Opens the write-ahead file in a replica directory. Makes an empty one if there is none: an older program has
 /// made the log then.
 ///
 /// # Errors
 ///
 /// If the file system refuses.
-pub fn open_ahead(path: &Path) -> io::Result<File> {
-    let directory = path.join(REPLICA);
+pub fn open_ahead(directory: &Path) -> io::Result<File> {
     let name = directory.join(AHEAD);
     let open = || File::options().read(true).write(true).open(&name);
     match open() {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             File::create_new(&name)?;
-            give(&name, &fs::metadata(&directory)?)?;
+            give(&name, &fs::metadata(directory)?)?;
             // DURABILITY: what is synced into a file without a name is lost.
-            File::open(&directory)?.sync_all()?;
+            File::open(directory)?.sync_all()?;
             open()
         }
         opened => opened,
@@ -195,6 +206,31 @@ pub fn set_aside(path: &Path, me: Option<Member>) -> io::Result<PathBuf> {
         publish_replica(path, &directory, &owner, InitialState::joining(me, true))?;
     }
     Ok(aside)
+}
+
+/// Replaces the replica in `path` by the one that was set aside. Both must be closed.
+///
+/// # Errors
+///
+/// If the file system refuses.
+pub fn restore_aside(path: &Path) -> io::Result<()> {
+    use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
+    let (aside, replica) = (aside_path(path), replica_path(path));
+    let flags = RenameFlags::RENAME_EXCHANGE;
+    let replaced = match renameat2(AT_FDCWD, &aside, AT_FDCWD, &replica, flags) {
+        // No atomic exchange on this file system. A crash between the renames leaves no replica,
+        // but keeps the one that was set aside.
+        Err(nix::errno::Errno::EINVAL) => {
+            let unfinished = path.join(UNFINISHED);
+            fs::rename(&replica, &unfinished)?;
+            fs::rename(&aside, &replica)?;
+            unfinished
+        }
+        exchanged => exchanged.map(|()| aside)?,
+    };
+    // DURABILITY: the swap must be on disk before the replica votes.
+    File::open(path)?.sync_all()?;
+    fs::remove_dir_all(replaced)
 }
 
 fn refuse_unless_empty(path: &Path) -> Result<(), InitializeError> {

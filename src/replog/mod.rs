@@ -6,7 +6,7 @@
 //! A fiber drives the core; a thread of its own owns the disk and turns whatever has queued up into
 //! one commit with its syncs (`writer`, `disk`). The core withholds whatever is not durable yet.
 //! The store behind the disk is a seam (`store`): a write-ahead file (`ahead`) in front of a database. fjall is
-//! named in `keyspace` and nowhere else.
+//! named in `keyspace` and nowhere else; `integrity` verifies its files before it opens them.
 //!
 //! **Durability.** An entry is acknowledged after the write-ahead file has synced it; in a log of one
 //! replica, also after the evidence file has synced what the store should hold. A write or sync that
@@ -23,12 +23,14 @@ mod disk;
 mod error;
 mod evidence;
 mod handle;
+mod integrity;
 mod keyspace;
 mod layout;
 mod named;
 mod open;
 mod peers;
 mod raw_file;
+mod reinstate;
 mod report;
 mod run;
 mod store;

@@ -9,6 +9,7 @@ use super::handle::{Command, Commands, LogEvent, LogHandle, ReplicaStatus, Share
 use super::keyspace::FjallStore;
 use super::layout::{self, Holding};
 use super::peers::{Network, NetworkOptions};
+use super::reinstate::reinstate;
 use super::run::{Empty, Inlets, Members, Runner, Transport};
 use super::store::{Store, StoreError};
 use super::stored::{Evidence, StoredError};
@@ -22,10 +23,8 @@ use crate::net::listener::Incoming;
 use crate::paxos::{Incarnation, Member, Options, Recovered, ReplicaId, Timing};
 use crate::rt::Worker;
 use async_channel::{Receiver, Sender};
-use std::cell::RefCell;
-use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Once};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Most commands waiting for the run loop.
@@ -87,7 +86,7 @@ pub fn open(
         Ok(Holding::Foreign(found)) => return Err(OpenError::Foreign { path, found }),
         Ok(Holding::NotADirectory) => return Err(OpenError::NotADirectory { path }),
         Ok(Holding::Replica) => match open_disk(&path) {
-            Ok(opened) => Some(opened),
+            Ok(opened) => Some(reinstate(&path, opened)?),
             Err(OpenError::Unproven { cause, .. }) if options.peers.len() > 1 => {
                 recover_from_peers(&path, cause)?
             }
@@ -168,12 +167,8 @@ pub(super) fn recover_from_peers(
 
 /// Whether what can still be read of a replica says that its ensemble has no other members.
 fn was_alone(path: &Path, evidence: Option<Evidence>) -> bool {
-    // A panic of fjall on a damaged database must not end the process here.
-    let opened = std::panic::catch_unwind(|| {
-        let database = FjallStore::open(&layout::store_path(path)).ok()?;
-        put_ahead(path, database).ok()
-    });
-    let store = opened.ok().flatten();
+    let database = FjallStore::open(&layout::store_path(path)).ok();
+    let store = database.and_then(|it| put_ahead(path, &layout::replica_path(path), it).ok());
     Disk::was_alone(store.as_ref().map(|store| store as &dyn Store), evidence)
 }
 
@@ -188,62 +183,67 @@ pub(super) fn make_joining(path: &Path, me: Member) -> Result<(Disk, Recovered),
 
 /// Opens and proves the replica in `path`, which holds one.
 pub(super) fn open_disk(path: &Path) -> Result<(Disk, Recovered), OpenError> {
-    let path_buf = || path.to_path_buf();
-    let unproven = |cause: DiskError| OpenError::Unproven {
-        path: path_buf(),
-        cause,
-    };
-    let evidence = match EvidenceFile::open(&layout::evidence_path(path)) {
-        Ok(evidence) => evidence,
-        Err(EvidenceOpenError::InUse) => return Err(OpenError::InUse { path: path_buf() }),
-        Err(EvidenceOpenError::Io(error)) if error.kind() == std::io::ErrorKind::NotFound => {
-            let cause = "the evidence file is missing".to_owned();
-            return Err(unproven(DiskError::Unproven(cause)));
-        }
-        Err(EvidenceOpenError::Io(cause)) => {
-            return Err(OpenError::Io {
-                path: path_buf(),
-                cause,
-            });
-        }
-    };
-    // The store is opened only if it exists: a missing one must not be made anew.
-    let store_path = layout::store_path(path);
-    if !store_path.is_dir() {
-        let cause = "the database is missing".to_owned();
-        return Err(unproven(DiskError::Unproven(cause)));
-    }
-    let cause = "the database cannot be read: its library gave up (see the panic above or below)";
-    let refusal = unproven(DiskError::Unproven(cause.to_owned()));
-    explained(refusal.to_string(), || {
-        open_proven(path, evidence).map_err(|cause| match cause {
+    open_directory(path, &layout::replica_path(path))
+}
+
+/// Opens and proves a replica directory of the log in `path`.
+pub(super) fn open_directory(
+    path: &Path,
+    directory: &Path,
+) -> Result<(Disk, Recovered), OpenError> {
+    let evidence = lock(path, directory)?;
+    open_proven(path, directory, evidence).map_err(|cause| {
+        let path = path.to_path_buf();
+        match cause {
             // The stored data is fine, and nobody may set it aside.
             DiskError::Evidence(_)
             | DiskError::Store(StoreError {
                 is_refused: true, ..
             })
             | DiskError::Stored(StoredError::Newer { .. }) => OpenError::Io {
-                path: path_buf(),
+                path,
                 cause: std::io::Error::other(cause.to_string()),
             },
-            cause => unproven(cause),
-        })
+            cause => OpenError::Unproven { path, cause },
+        }
+    })
+}
+
+/// Opens the evidence file of a replica directory, which locks the replica.
+pub(super) fn lock(path: &Path, directory: &Path) -> Result<EvidenceFile, OpenError> {
+    let path = path.to_path_buf();
+    EvidenceFile::open(&directory.join(layout::EVIDENCE)).map_err(|error| match error {
+        EvidenceOpenError::InUse => OpenError::InUse { path },
+        EvidenceOpenError::Io(error) if error.kind() == std::io::ErrorKind::NotFound => {
+            let cause = DiskError::Unproven("the evidence file is missing".to_owned());
+            OpenError::Unproven { path, cause }
+        }
+        EvidenceOpenError::Io(cause) => OpenError::Io { path, cause },
     })
 }
 
 /// Opens a database that the evidence proves, even if a power cut has torn its last write.
-fn open_proven(path: &Path, evidence: EvidenceFile) -> Result<(Disk, Recovered), DiskError> {
+fn open_proven(
+    path: &Path,
+    directory: &Path,
+    evidence: EvidenceFile,
+) -> Result<(Disk, Recovered), DiskError> {
+    // fjall would create a missing database.
+    let store_path = directory.join(layout::STORE);
+    if !store_path.is_dir() {
+        return Err(DiskError::Unproven("the database is missing".to_owned()));
+    }
     // A lone replica acknowledges nothing before its evidence is written. Where evidence may be
     // deferred, only a write that never reached the disk was surely not acknowledged.
     let is_alone = evidence.newest()?.members == Some(1);
     let may_cut = |torn: &Torn| is_alone || torn.lacks_a_part();
-    let (database, torn) = FjallStore::open_torn(&layout::store_path(path), may_cut)?;
-    let store = put_ahead(path, database);
+    let (database, torn) = FjallStore::open_torn(&store_path, may_cut)?;
+    let store = put_ahead(path, directory, database);
     let opened = store.and_then(|store| Disk::open(Arc::new(store), evidence));
     if let Some(torn) = torn {
         match &opened {
             Ok((disk, _)) => log::warn!(
-                "the last write before a crash or power cut had not reached the disk whole (the error above): \
+                "the last write before a crash or power cut had not reached the disk whole: \
                  its {} bytes are dropped. Nothing acknowledged is lost: the log ends with commit {}, as it \
                  should",
                 torn.byte_count(),
@@ -259,9 +259,9 @@ fn open_proven(path: &Path, evidence: EvidenceFile) -> Result<(Disk, Recovered),
     opened
 }
 
-/// Puts the write-ahead file of the replica in `path` before its database.
-fn put_ahead(path: &Path, database: FjallStore) -> Result<Ahead, DiskError> {
-    let file = layout::open_ahead(path).map_err(|error| StoreError {
+/// Puts the write-ahead file of a replica directory before its database.
+fn put_ahead(path: &Path, directory: &Path, database: FjallStore) -> Result<Ahead, DiskError> {
+    let file = layout::open_ahead(directory).map_err(|error| StoreError {
         doing: "opening the write-ahead file",
         cause: advice::explain(path, &error),
         is_refused: true,
@@ -272,34 +272,6 @@ fn put_ahead(path: &Path, database: FjallStore) -> Result<Ahead, DiskError> {
         ahead::FILE_BYTES,
         path.to_path_buf(),
     )
-}
-
-thread_local! {
-    /// The text to print if this thread panics now.
-    static EXPLANATION: RefCell<Option<String>> = const { RefCell::new(None) };
-}
-
-/// Does `work`, and prints `explanation` first if it panics.
-///
-/// fjall panics on some damaged files. The process ends then, as it must, but the operator has to
-/// be told what it means and what to do.
-fn explained<T>(explanation: String, work: impl FnOnce() -> T) -> T {
-    static INSTALLED: Once = Once::new();
-    INSTALLED.call_once(|| {
-        let previous = std::panic::take_hook();
-        std::panic::set_hook(Box::new(move |info| {
-            if let Some(text) = EXPLANATION.with(|explanation| explanation.take()) {
-                // The logger may not live long enough to write it. Without a stream, nobody is
-                // there to read.
-                writeln!(std::io::stderr(), "{text}").ok();
-            }
-            previous(info);
-        }));
-    });
-    EXPLANATION.set(Some(explanation));
-    let result = work();
-    EXPLANATION.set(None);
-    result
 }
 
 fn check_quorum(options: &LogOptions, recovered: &Recovered) -> Result<(), OpenError> {

@@ -24,20 +24,24 @@ pub struct Torn {
 }
 
 impl Torn {
-    /// Cuts the last batch off the newest journal of the database in `store`. Returns `None`, and
-    /// changes nothing, if there is none or `may_cut` refuses.
+    /// Cuts the newest journal of the database in `store` at `offset`, or else before its last
+    /// batch. Returns `None`, and changes nothing, if there is none or `may_cut` refuses.
     ///
     /// # Errors
     ///
     /// If a file cannot be read or written.
-    pub fn cut(store: &Path, may_cut: impl FnOnce(&Self) -> bool) -> io::Result<Option<Self>> {
+    pub fn cut(
+        store: &Path,
+        offset: Option<u64>,
+        may_cut: impl FnOnce(&Self) -> bool,
+    ) -> io::Result<Option<Self>> {
         let Some(journal) = newest_journal(store)? else {
             return Ok(None);
         };
         let mut bytes = fs::read(&journal)?;
         let used = bytes.iter().rposition(|byte| *byte != 0);
         bytes.truncate(used.map_or(0, |last| last + 1));
-        let at = last_batch(&bytes);
+        let at = offset.map_or_else(|| last_batch(&bytes), |at| bytes.len().min(at as usize));
         let torn = Self {
             journal,
             at,
@@ -82,7 +86,8 @@ impl Torn {
     }
 }
 
-fn newest_journal(store: &Path) -> io::Result<Option<PathBuf>> {
+/// The journal that the database in `store` appends to.
+pub(super) fn newest_journal(store: &Path) -> io::Result<Option<PathBuf>> {
     let mut newest = None;
     for entry in fs::read_dir(store)? {
         let path = entry?.path();

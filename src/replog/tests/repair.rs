@@ -1,7 +1,7 @@
 //! Bytes flipped and files cut, all over the disk of a replica in an ensemble: what it gives afterwards is
-//! everything that had been acknowledged, repaired from its peers; or it refuses to start.
+//! everything that had been acknowledged, repaired from its peers; or they refuse it as rolled back.
 //!
-//! The replica under test runs in a process of its own, since fjall may panic on damaged files. It goes on
+//! The replica under test runs in a process of its own, and a crash of it fails the test. It goes on
 //! with the disk that it has repaired, so that later damage meets journals, tables and files set aside of
 //! many lives. `AURORA_LOG_SWEEP=all` damages ten times as much. (Every byte and every length: `sweep`.)
 
@@ -50,9 +50,7 @@ fn a_child_runs_a_replica_until_it_holds_everything() {
     let peers: Vec<String> = variable(PEERS).split(',').map(str::to_owned).collect();
     let answer = rt::block_on(async {
         let mut nodes = [Node::at(root.clone(), port)];
-        if let Err(error) = nodes[0].try_start(&peers, 2).await {
-            return format!("refused {error}");
-        }
+        nodes[0].start(&peers, 2).await;
         until(&mut nodes, "it votes and holds everything", |nodes| {
             let log = nodes[0].log();
             let has_ended = nodes[0].ended.is_some();
@@ -118,9 +116,7 @@ async fn run_child(nodes: &mut [Node], victim: usize, end: u64, last: &str) -> O
         String::from_utf8_lossy(&output.stderr)
     );
     let Ok(answer) = fs::read_to_string(answer_path(&root)) else {
-        // Even then the operator is told what it means.
-        assert!(said.contains("cannot prove that it still holds"), "{said}");
-        return Outcome::Refused(said);
+        panic!("the replica crashed: {said}");
     };
     match answer.split_once(' ') {
         Some(("held", entries)) => Outcome::Held(entries.to_owned()),

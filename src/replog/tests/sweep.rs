@@ -9,8 +9,8 @@
 //! A last write that a power cut has torn is tried with every choice of its pages lost: dropped if it was never
 //! acknowledged, and refused if it was.
 //!
-//! A process of its own opens what was damaged, since fjall may panic on damaged files, and again while
-//! it cleans up, which no process survives. It takes one case after the other until it dies.
+//! A child process opens the damaged logs, so that an abort is reported with its case. Any panic, abort or
+//! hang fails the test. A log that opens must also accept a commit and a compaction.
 
 use super::older::open_as_version_1;
 use super::{Scratch, leading, learned, opened};
@@ -175,8 +175,6 @@ const ROOT_VARIABLE: &str = "AURORA_TEST_SWEEP_ROOT";
 const LIST_VARIABLE: &str = "AURORA_TEST_SWEEP_LIST";
 /// No damage keeps an open waiting for longer.
 const TIMEOUT: Duration = Duration::from_secs(60);
-const EXPLANATION: &str = "cannot prove that it still holds";
-const OUT_OF_MEMORY: &str = "memory allocation of";
 
 /// What an opened replica holds: its last commit and every appended payload. `None` if it cannot be read.
 pub(super) fn held(disk: &Disk, recovered: &Recovered) -> Option<(u64, Vec<String>)> {
@@ -208,10 +206,13 @@ pub(super) fn held(disk: &Disk, recovered: &Recovered) -> Option<(u64, Vec<Strin
 /// Opens a replica as a starting process does; says what has come of it.
 fn answer(path: &Path, is_member: bool) -> String {
     match open_disk(path) {
-        Ok((disk, recovered)) => match held(&disk, &recovered) {
-            Some((sequence, payloads)) => format!("held {sequence} {}", payloads.join(",")),
-            None => "refused".to_owned(),
-        },
+        Ok((mut disk, recovered)) => {
+            let (sequence, payloads) = held(&disk, &recovered).unwrap();
+            // Damage that surfaces only now would stop the log after every restart.
+            disk.commit([Record::Learned(recovered.learned)]).unwrap();
+            disk.store().compact().unwrap();
+            format!("held {sequence} {}", payloads.join(","))
+        }
         Err(OpenError::Unproven { cause, .. }) if is_member => {
             match recover_from_peers(path, cause) {
                 Ok(Some((_, recovered))) => {
@@ -222,10 +223,11 @@ fn answer(path: &Path, is_member: bool) -> String {
                 }
                 // Under a new name, once it is invited.
                 Ok(None) => "nameless".to_owned(),
-                Err(_) => "refused".to_owned(),
+                Err(error) => format!("not recovered: {error}"),
             }
         }
-        Err(_) => "refused".to_owned(),
+        Err(OpenError::Unproven { .. }) => "refused".to_owned(),
+        Err(error) => format!("no remedy: {error}"),
     }
 }
 
@@ -244,6 +246,11 @@ fn a_child_says_what_replicas_hold() {
         files
     });
     let place = list.with_extension("place");
+    // As in a release build, and also for fjall's threads.
+    std::panic::set_hook(Box::new(|panic| {
+        writeln!(std::io::stderr(), "{panic}").ok();
+        std::process::abort();
+    }));
     static DONE: AtomicUsize = AtomicUsize::new(0);
     std::thread::spawn(|| {
         let mut seen = 0;
@@ -259,15 +266,13 @@ fn a_child_says_what_replicas_hold() {
     });
     for line in fs::read_to_string(&list).unwrap().lines() {
         let case: Case = line.parse().unwrap();
-        // A place of its own: what a panic has left open keeps its locks.
         let path = place.join(DONE.fetch_add(1, Ordering::Relaxed).to_string());
         restore(&path, &logs[case.log]);
         let file = path.join(&case.file);
         case.damage.strike(&file);
         let is_member = matches!(case.log, 1 | 2 | 5 | 8);
         let struck = matches!(case.damage, Damage::Torn { .. }).then(|| fs::read(&file).unwrap());
-        let answer = std::panic::catch_unwind(|| answer(&path, is_member));
-        let mut answer = answer.unwrap_or_else(|_| "panicked".to_owned());
+        let mut answer = answer(&path, is_member);
         if struck.is_some_and(|struck| answer == "refused" && fs::read(&file).unwrap() == struck) {
             answer.push_str(" untouched");
         }
@@ -277,7 +282,7 @@ fn a_child_says_what_replicas_hold() {
 }
 
 /// A replica of which everything is known.
-struct Log {
+pub(super) struct Log {
     name: &'static str,
     /// Its last commit, and everything it holds.
     sequence: u64,
@@ -312,7 +317,7 @@ fn payloads(count: u64) -> Vec<String> {
 
 /// A replica alone with a few dozen entries, some of them in tables, some in the journal, and the newest in the
 /// write-ahead file alone.
-fn lone(path: &Path) -> Log {
+pub(super) fn lone(path: &Path) -> Log {
     crate::replog::initialize(path, &mut Rng::from_seed(3)).unwrap();
     let wanted = payloads(35);
     rt::block_on(async {
@@ -354,7 +359,7 @@ fn lone(path: &Path) -> Log {
 }
 
 /// A member of an ensemble of three, the evidence of whose last commits may be under way still.
-fn member(path: &Path, is_behind: bool) -> Log {
+pub(super) fn member(path: &Path, is_behind: bool) -> Log {
     crate::replog::initialize(path, &mut Rng::from_seed(5)).unwrap();
     let (mut disk, recovered) = open_disk(path).unwrap();
     let seat = |number: u8| Seat {
@@ -560,8 +565,6 @@ struct Sum {
     /// Of those refused for their last write: left as they were, for people to look at. The database's library
     /// itself cuts off what lacks its end.
     untouched: usize,
-    /// Of those refused: by a panic of the database's library, which the process may not survive.
-    panicked: usize,
     /// As new incarnations, and under new names.
     renewed: usize,
     nameless: usize,
@@ -591,13 +594,13 @@ fn judge(root: &Path, name: &str, logs: &[Log], cases: &[Case], sum: &Mutex<Sum>
             .unwrap();
         fs::remove_dir_all(list.with_extension("place")).ok();
         let answers = fs::read_to_string(list.with_extension("answers")).unwrap_or_default();
+        let crash = format!("crashed: {}", String::from_utf8_lossy(&child.stderr));
         let mut answers: Vec<&str> = answers.lines().collect();
         if answers.len() < portion.len() {
             assert!(!child.status.success(), "{answers:?}");
-            answers.push("panicked");
+            answers.push(&crash);
         }
         let mut sum = sum.lock().unwrap();
-        let mut panicked = 0;
         for (answer, case) in answers.iter().zip(portion) {
             let words: Vec<&str> = answer.split(' ').collect();
             let log = &logs[case.log];
@@ -613,11 +616,6 @@ fn judge(root: &Path, name: &str, logs: &[Log], cases: &[Case], sum: &Mutex<Sum>
                 }
                 ["renewed"] => sum.renewed += 1,
                 ["nameless"] => sum.nameless += 1,
-                ["panicked"] => {
-                    panicked += 1;
-                    sum.refused += 1;
-                    sum.panicked += 1;
-                }
                 ["held", sequence, held] => {
                     let sequence = sequence.parse().unwrap();
                     if !log.is_faithful(sequence, held) {
@@ -632,12 +630,6 @@ fn judge(root: &Path, name: &str, logs: &[Log], cases: &[Case], sum: &Mutex<Sum>
                 _ => sum.wrong.push(format!("{}: {case}: {answer}", log.name)),
             }
         }
-        drop(sum);
-        // Even then the operator is told what it means; where the database's library believes a damaged
-        // length that is more than the machine has, by the standard library's words alone.
-        let said = String::from_utf8_lossy(&child.stderr);
-        let explained = said.matches(EXPLANATION).count() + said.matches(OUT_OF_MEMORY).count();
-        assert!(explained >= panicked, "{panicked} panics: {said}");
         next += answers.len();
     }
 }

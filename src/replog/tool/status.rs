@@ -1,6 +1,6 @@
 //! `aurora-log status`.
 
-use super::verify::describe;
+use super::verify::{describe, explain};
 use super::{Failure, args};
 use crate::replog::OpenError;
 use crate::replog::layout::{self, Holding};
@@ -36,7 +36,7 @@ pub(super) fn run(options: &args::Status, out: &mut dyn Write) -> Result<(), Fai
                 writeln!(out, "Its numbers are at /vars of the scheduler.")?;
                 Ok(())
             }
-            Err(error) => Err(Failure(error.to_string())),
+            Err(error) => Err(Failure(explain(&error))),
         },
         Err(error) => Err(Failure(format!("{shown}: {error}"))),
     }

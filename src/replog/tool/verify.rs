@@ -4,6 +4,7 @@ use super::{Failure, args};
 use crate::paxos::{Position, Recovered, Run};
 use crate::replog::OpenError;
 use crate::replog::disk::Disk;
+use crate::replog::evidence::EvidenceFile;
 use crate::replog::layout::{self, Holding};
 use crate::replog::open::open_disk;
 use std::io::Write;
@@ -28,7 +29,7 @@ pub(super) fn stopped_replica(path: &Path) -> Result<(Disk, Recovered), Failure>
             OpenError::InUse { .. } => Failure(format!(
                 "Failed to recover the log: {error}; stop the scheduler first"
             )),
-            error => Failure(format!("Failed to recover the log: {error}")),
+            error => Failure(format!("Failed to recover the log: {}", explain(&error))),
         }),
         Ok(Holding::Empty) => Err(Failure(format!(
             "Failed to recover the log: {path} holds no replica; to make one, run: \
@@ -48,6 +49,22 @@ pub(super) fn stopped_replica(path: &Path) -> Result<(Disk, Recovered), Failure>
             path.display()
         ))),
     }
+}
+
+/// Formats an error. A damaged ensemble member needs another remedy than a lone replica.
+pub(super) fn explain(error: &OpenError) -> String {
+    if let OpenError::Unproven { path, cause } = error
+        && let Ok(file) = EvidenceFile::open(&layout::evidence_path(path))
+        && file.newest().is_ok_and(|it| it.members > Some(1))
+    {
+        return format!(
+            "the replica in {} cannot prove that it still holds everything it has acknowledged: \
+             {cause}. It is a member of an ensemble: check the disk, then start it with \
+             -native_log_peers and it recovers from the other members",
+            path.display()
+        );
+    }
+    error.to_string()
 }
 
 /// Prints the identity of the replica, and how far it has come.

@@ -1,0 +1,64 @@
+//! Reinstates an intact replica from `replica.unproven`.
+//!
+//! A release that predates the write-ahead file cannot prove a log that was not closed. It sets
+//! the replica aside and creates a placeholder, which waits for a leader to assign it a new
+//! incarnation. If that happens to a majority, there is never a leader again.
+//!
+//! **Safety.** Paxos requires that an acceptor remembers every promise and accepted entry. The
+//! replica that was set aside does, if it passes the same proof as at any start and nothing has
+//! acted under its id since. A placeholder that still needs an incarnation has never voted, and an
+//! empty one has not reported any entry as learned. Swapping them back is then the same as a
+//! restart after a long outage. If the ensemble has given the seat away meanwhile, the votes of
+//! the old incarnation no longer count, as for any member that was down.
+//!
+//! Without such a placeholder, what happened since is unknown, and nothing is reinstated.
+
+use super::disk::Disk;
+use super::error::OpenError;
+use super::layout;
+use super::open::{lock, open_directory, open_disk};
+use crate::paxos::{Ballot, Position, Recovered};
+use std::path::Path;
+
+/// Returns the replica that was set aside in `path` if it may replace `opened`, or else `opened`.
+pub(super) fn reinstate(
+    path: &Path,
+    opened: (Disk, Recovered),
+) -> Result<(Disk, Recovered), OpenError> {
+    let (aside, placeholder) = (layout::aside_path(path), &opened.1);
+    if !is_unused_placeholder(placeholder) || !aside.is_dir() {
+        return Ok(opened);
+    }
+    let original = match open_directory(path, &aside) {
+        Ok((_, original)) => original,
+        Err(OpenError::Unproven { .. }) => return Ok(opened),
+        Err(error) => {
+            let aside = aside.display();
+            log::warn!("cannot check whether {aside} is intact; the next start retries: {error}");
+            return Ok(opened);
+        }
+    };
+    if original.me.id != placeholder.me.id || original.me.incarnation < placeholder.me.incarnation {
+        return Ok(opened);
+    }
+    // ORDER: fjall writes by path in the background, so both databases are closed before the swap.
+    drop(opened);
+    let locked = lock(path, &layout::replica_path(path))?;
+    layout::restore_aside(path).map_err(|cause| OpenError::Io {
+        path: path.to_path_buf(),
+        cause,
+    })?;
+    drop(locked);
+    log::warn!(
+        "reinstated the replica from {}: it is intact, and its replacement never joined the ensemble",
+        aside.display()
+    );
+    open_disk(path)
+}
+
+fn is_unused_placeholder(replica: &Recovered) -> bool {
+    replica.needs_incarnation
+        && replica.promised == Ballot::ZERO
+        && replica.learned == Position::ZERO
+        && replica.accepted.is_empty()
+}
