@@ -29,7 +29,7 @@ const FAULTS_MAX: usize = 20;
 /// Where a task may go from each state, besides being forgotten.
 fn next(from: S) -> &'static [S] {
     match from {
-        S::Pending => &[S::Assigned],
+        S::Pending => &[S::Pending, S::Assigned],
         S::Throttled => &[S::Pending],
         S::Assigned => &[
             S::Starting,
@@ -224,7 +224,10 @@ impl Validator {
                 ports,
                 event,
                 ..
-            } => self.assign(&task, &host, ports.into_values().collect(), &event),
+            } => {
+                self.reinstate(&task, &host, &event);
+                self.assign(&task, &host, ports.into_values().collect(), &event);
+            }
             Op::SetStatus { task, event, .. } => self.transition(&task, &event),
             Op::RemoveTask { task } => self.forget(&task),
             Op::ReplaceTask {
@@ -292,6 +295,22 @@ impl Validator {
         let used = self.production.get(role).copied().unwrap_or_default();
         if used.cpus > quota.cpus || used.ram_mb > quota.ram_mb || used.disk_mb > quota.disk_mb {
             self.fault(format!("{role} uses {used:?} of its quota {quota:?}"));
+        }
+    }
+
+    /// Lets a LOST task resume on its own host, subject to all checks of a new placement.
+    fn reinstate(&mut self, id: &TaskId, host: &str, event: &TaskEvent) {
+        let is_lost = |task: &Task| task.status == S::Lost && task.machine.as_deref() == Some(host);
+        if event.status == S::Running
+            && self.tasks.get(id).is_some_and(is_lost)
+            && let Some(task) = self.tasks.remove(id)
+        {
+            let with = |status| TaskEvent {
+                status,
+                ..event.clone()
+            };
+            self.make(id.clone(), task.config, task.instance, &with(S::Pending));
+            self.transition(id, &with(S::Assigned));
         }
     }
 

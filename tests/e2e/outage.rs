@@ -8,6 +8,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::collections::BTreeMap;
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 
 fn of_job(world: &World, job: &str) -> Vec<ScheduledTask> {
     let all = tasks(world).unwrap_or_default();
@@ -162,4 +163,58 @@ fn a_machine_that_loses_every_process_at_once_runs_its_jobs_again_under_new_ids(
     assert_eq!(ids(&world, "done", ScheduleStatus::Finished).len(), 2);
     assert_eq!(of_job(&world, "done").len(), 2, "a finished task ran again");
     assert!(start_counts(&world).values().all(|count| *count == 1));
+}
+
+#[test]
+fn late_agent_keeps_its_task_or_stops_it_before_the_replacement_starts() {
+    let mut world = World::new("late-agent");
+    let mut args = world.scheduler_args();
+    args.retain(|arg| !arg.starts_with("-unreachable_agent_grace"));
+    args.push("-unreachable_agent_grace=1secs".to_owned());
+    world.start_scheduler_as(&args);
+    world.start_agent();
+    world.wait_for_leader();
+    let starts = |job: &str| fs::read_to_string(world.path(job)).unwrap();
+    let service = |job: &str| {
+        let file = world.path(job);
+        fs::write(&file, "").unwrap();
+        fs::set_permissions(&file, fs::Permissions::from_mode(0o666)).unwrap();
+        let line = format!(
+            "trap 'sleep 2; exit' TERM; exec 9>>{}; flock -n 9 && echo alone >&9 || echo twice >&9; \
+             while :; do sleep 0.2; done",
+            file.display()
+        );
+        create(job, 1, true, &line)
+    };
+    let recreated = service("recreated");
+    insist(&world, &service("kept"), "kept");
+    insist(&world, &recreated, "recreated");
+    let jobs = ["kept", "recreated"];
+    let all_have =
+        |world: &World, status| jobs.iter().all(|job| ids(world, job, status).len() == 1);
+    wait("both tasks", || {
+        all_have(&world, ScheduleStatus::Running) && jobs.map(starts) == ["alone\n"; 2]
+    });
+    let kept = ids(&world, "kept", ScheduleStatus::Running);
+
+    world.kill_agent();
+    wait("the grace period", || {
+        all_have(&world, ScheduleStatus::Lost)
+    });
+    insist(&world, &crate::job::kill("recreated"), "kill");
+    insist(&world, &recreated, "again");
+    world.kill_scheduler();
+    world.start_scheduler_as(&args);
+    let mut renamed = world.agent_args();
+    renamed.retain(|arg| !arg.starts_with("-hostname"));
+    renamed.push("-hostname=localhost".to_owned());
+    world.start_agent_as(renamed);
+    let starts = |job: &str| fs::read_to_string(world.path(job)).unwrap();
+    wait("the replacement", || {
+        starts("recreated").lines().count() == 2
+    });
+    assert_eq!(jobs.map(starts), ["alone\n", "alone\nalone\n"]);
+    assert_eq!(ids(&world, "kept", ScheduleStatus::Running), kept);
+    let task = of_job(&world, "kept").remove(0).assigned_task.unwrap();
+    assert_eq!(task.slave_host.as_deref(), Some("localhost"));
 }

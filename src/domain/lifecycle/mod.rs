@@ -74,6 +74,17 @@ impl Facts {
     }
 }
 
+/// Whether a task is LOST only because its agent stopped responding, and nobody has asked to stop it.
+///
+/// The scheduler may reinstate such a task, which is the only way out of a terminal state.
+pub fn is_presumed_lost(task: &ScheduledTask) -> bool {
+    use ScheduleStatus::{Assigned, Draining, Killing, Lost, Partitioned, Preempting, Restarting};
+    let mut history = task.events.iter().rev().map(|event| event.status);
+    history.next() == Some(Lost)
+        && matches!(history.next(), Some(Assigned | Partitioned))
+        && !history.any(|status| matches!(status, Draining | Killing | Preempting | Restarting))
+}
+
 /// Decides whether a task may go from state `from` to state `to`, and what follows. `None` stands for a task that
 /// does not exist.
 pub fn decide(from: Option<ScheduleStatus>, to: Option<ScheduleStatus>, facts: Facts) -> Verdict {

@@ -8,6 +8,7 @@ use super::pending::Group;
 use super::preempt::Preemption;
 use super::revocable::Revocable;
 use super::step::{Done, Step};
+use super::strays::Strays;
 use super::timers::Timer;
 use super::{Engine, MachineIndex};
 use crate::base::clock::{Instant, Now};
@@ -91,6 +92,7 @@ struct Places<'e> {
     machines: &'e MachineIndex,
     affinity: &'e Affinity,
     failing: &'e Failing,
+    strays: &'e Strays,
     preemption: &'e Preemption,
     revocable: &'e Revocable,
 }
@@ -109,10 +111,17 @@ impl<'e> Places<'e> {
             (left.own, left.revocable)
         };
         let is_revocable = search.is_revocable;
-        let free = |machine: &Machine| left(machine).seen_by(is_revocable, self.options.revocable);
+        let free = |machine: &Machine| {
+            let held = self
+                .strays
+                .held(&machine.agent, self.options.executor_overhead);
+            let left = left(machine).seen_by(is_revocable, self.options.revocable);
+            left.minus(held)
+        };
         let is_closed = |machine: &Machine| {
             let config = demand.config;
             self.failing.is_closed(&machine.agent, config, self.now)
+                || self.strays.blocks(&machine.agent, &config.job)
         };
         match self
             .affinity
@@ -171,6 +180,7 @@ impl Engine {
                 machines: &self.machines,
                 affinity: &self.affinity,
                 failing: &self.failing,
+                strays: &self.strays,
                 preemption: &self.preemption,
                 revocable: &self.revocable,
             };
@@ -179,7 +189,7 @@ impl Engine {
                 Place::Later => continue,
                 Place::Nowhere => break,
             };
-            let Some(ports) = free_ports(&mut step, &config, machine) else {
+            let Some(ports) = free_ports(&mut step, &config, machine, &self.strays) else {
                 step.context.count("schedule_attempts_failed", 1);
                 break;
             };
@@ -277,12 +287,19 @@ impl Engine {
 }
 
 /// Free ports of a machine for a task's names; `None` if there are too few.
-fn free_ports(step: &mut Step<'_>, config: &TaskConfig, machine: &Machine) -> Option<NamedPorts> {
+fn free_ports(
+    step: &mut Step<'_>,
+    config: &TaskConfig,
+    machine: &Machine,
+    strays: &Strays,
+) -> Option<NamedPorts> {
     if config.port_names.is_empty() {
         return Some(NamedPorts::new());
     }
     let load = step.tables.load(&machine.agent);
-    let taken = |port| load.is_some_and(|load| load.has_port(port));
+    let taken = |port| {
+        load.is_some_and(|load| load.has_port(port)) || strays.has_port(&machine.agent, port)
+    };
     let rng = &mut step.context.rng;
     assign_ports(&config.port_names, &machine.ports, taken, rng)
 }

@@ -3,6 +3,7 @@
 use super::admin;
 use super::cron_runs;
 use super::step::Step;
+use super::strays;
 use super::updates;
 use crate::domain::lifecycle::Outcome;
 use crate::domain::quota;
@@ -153,6 +154,11 @@ fn restart_shards(
     }
     for task in tasks {
         let text = format!("Restarted by {user}");
+        if strays::yields_to_ancestor(&step.tables, &task) {
+            // The event keeps the old process from being reinstated.
+            step.note(&task, Some(text));
+            continue;
+        }
         // After a repair a task need not wait out its penalty.
         let to = match task.status {
             ScheduleStatus::Throttled => ScheduleStatus::Pending,

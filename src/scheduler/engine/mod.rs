@@ -31,11 +31,13 @@ mod options;
 mod outbox;
 mod pending;
 mod preempt;
+mod rename;
 mod reports;
 mod restore;
 mod resume_tasks;
 mod revocable;
 mod step;
+mod strays;
 mod task_map;
 mod term;
 #[cfg(test)]
@@ -63,12 +65,14 @@ use failing::Failing;
 use maintenance::Coordination;
 use pending::Pending;
 use preempt::Preemption;
+use rename::HostNames;
 use restore::Restoring;
 use resume_tasks::ResumeTasks;
 use revocable::Revocable;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use step::{Outgoing, Step, StepContext};
+use strays::Strays;
 use timers::Timers;
 use updates::ActiveUpdates;
 
@@ -196,6 +200,8 @@ pub struct Engine {
     preemption: Preemption,
     affinity: Affinity,
     failing: Failing,
+    strays: Strays,
+    host_names: HostNames,
     revocable: Revocable,
     /// The job at which the search for long histories goes on, if it has not ended.
     prune_cursor: Option<JobKey>,
@@ -243,6 +249,8 @@ impl Engine {
             preemption: Preemption::default(),
             affinity: Affinity::default(),
             failing: Failing::default(),
+            strays: Strays::default(),
+            host_names: HostNames::default(),
             revocable: Revocable::default(),
             prune_cursor: None,
             seen_at: Now::default(),

@@ -41,7 +41,12 @@ impl Engine {
                 Outgoing::Ask(question) => Some(Effect::Ask(question)),
                 Outgoing::Changed(change) => Some(Effect::Changed(change)),
                 Outgoing::Kill { agent, task } => {
-                    Some(Effect::Driver(DriverCommand::Kill { agent, task }))
+                    // The task may have been reinstated while this order waited for the log.
+                    let is_wanted = self.head.task(&task).is_some_and(|task| {
+                        task.status == ScheduleStatus::Running
+                            && task.agent.as_ref() == Some(&agent)
+                    });
+                    (!is_wanted).then_some(Effect::Driver(DriverCommand::Kill { agent, task }))
                 }
                 Outgoing::Launch { task } => self.launch(&task),
                 Outgoing::Reply { token, result } => Some(Effect::Reply { token, result }),

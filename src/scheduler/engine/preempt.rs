@@ -277,6 +277,7 @@ impl Engine {
                     && !self.preemption.reservations.contains_key(agent)
                     && !self.affinity.is_reserved(agent)
                     && !self.failing.is_closed(agent, config, now)
+                    && !self.strays.blocks(agent, &config.job)
             });
             let Some(machine) = machine else {
                 continue;

@@ -8,8 +8,10 @@
 
 use super::Engine;
 use super::capacity::{is_revocable, needs};
+use super::rename;
 use super::revocable::Revocable;
 use super::step::{Done, Outgoing, Step};
+use super::strays::{self, AgentStrays};
 use super::timers::Timer;
 use crate::base::clock::Now;
 use crate::domain::placement::Machine;
@@ -51,20 +53,29 @@ impl Engine {
     }
 
     pub(super) fn agent_up(&mut self, now: Now, offer: AgentOffer, reports: &[TaskReport]) {
-        let machine = self.machine(offer);
-        let agent = &machine.agent;
+        let mut machine = self.machine(offer);
         let mut step = Step::new(now, &mut self.context, &self.head);
+        self.host_names
+            .connect(&mut step, &self.machines, &mut machine);
         store_host(&mut step, &machine);
+        let agent = &machine.agent;
         let missing = missing_tasks(&self.head, agent, reports);
-        let may_be_revocable = take_reports(&mut step, agent, reports) || !missing.is_empty();
+        let (needs_review, strays) = take_reports(&mut step, &machine, reports);
+        let needs_review = needs_review || !missing.is_empty();
+        if needs_review {
+            rename::move_tasks(&mut step, &machine);
+        }
         let rules = step.context.options.revocable;
         self.revocable.set(agent, &machine.attributes, rules);
+        let strays = take_strays(&mut step, &self.revocable, &machine, &strays);
+        self.strays.set(agent, strays);
         let left = self
             .revocable
             .left(&step.tables, &machine, &step.context.options);
         let ports = step.tables.load(agent).map_or(0, |load| load.used().ports);
         let has_room = left.is_sound() && ports <= machine.total.ports;
         for task in missing {
+            let has_room = has_room && !self.strays.blocks(agent, task.job());
             if !recover(&mut step, &machine, &task, has_room) {
                 continue;
             }
@@ -74,7 +85,7 @@ impl Engine {
                 step.outbox.push(Outgoing::Launch { task });
             }
         }
-        if may_be_revocable {
+        if needs_review {
             take_back(&mut step, &self.revocable, &machine);
         }
         let done = step.done();
@@ -199,6 +210,9 @@ impl Engine {
             self.judge_machine(now, &before, report);
         }
         self.apply_step(now, done);
+        if report.state.is_terminal() {
+            self.release_stray(now, agent, &report.task);
+        }
     }
 }
 
@@ -214,26 +228,53 @@ fn missing_tasks(
     missing.filter_map(|id| tables.task(id).cloned()).collect()
 }
 
-/// Takes the reports of an agent that has come. Returns whether any of them may be about a revocable task.
+/// Takes the reports of an agent that has come. Returns whether any task may be revocable or have another
+/// host name, and the reports of strays, which are left to [`take_strays`].
 ///
 /// After a change of leaders all agents come at once, each with thousands of tasks that are known. So each
 /// task is looked up once, which is nearly all that it costs.
-fn take_reports(step: &mut Step<'_>, agent: &AgentId, reports: &[TaskReport]) -> bool {
-    let mut known = 0;
-    let mut may_be_revocable = false;
+fn take_reports<'r>(
+    step: &mut Step<'_>,
+    machine: &Machine,
+    reports: &'r [TaskReport],
+) -> (bool, Vec<&'r TaskReport>) {
+    let agent = &machine.agent;
+    let (mut known, mut needs_review, mut strays) = (0, false, Vec::new());
     for report in reports {
         if let Some(task) = known_by(&step.tables, agent, report) {
             known += 1;
-            may_be_revocable =
-                may_be_revocable || is_revocable(&task.config, &step.context.options);
+            needs_review = needs_review
+                || is_revocable(&task.config, &step.context.options)
+                || task.host.as_ref() != Some(&machine.host);
             step.outbox.push(acknowledgement(agent, report));
+        } else if strays::is_stray(&step.tables, agent, report) {
+            strays.push(report);
         } else {
-            may_be_revocable = true;
+            needs_review = true;
             take_report(step, agent, report);
         }
     }
     step.context.count("scheduler_status_update", known);
-    may_be_revocable
+    (needs_review, strays)
+}
+
+/// Reinstates or kills each stray, and returns those that were killed.
+fn take_strays(
+    step: &mut Step<'_>,
+    revocable: &Revocable,
+    machine: &Machine,
+    reports: &[&TaskReport],
+) -> AgentStrays {
+    let mut killed = AgentStrays::new();
+    for report in reports {
+        strays::reinstate(step, revocable, machine, report);
+        take_report(step, &machine.agent, report);
+        let is_spared = step.context.unknown_tasks.contains_key(&report.task);
+        if !is_spared && strays::is_stray(&step.tables, &machine.agent, report) {
+            killed.insert(report.task.clone(), step.tables.task(&report.task).cloned());
+        }
+    }
+    killed
 }
 
 /// Decides about a task that its agent does not know. Returns whether it is to be launched again; otherwise

@@ -6,7 +6,7 @@ use super::pending::Pending;
 use super::preempt::Preemption;
 use super::restore::Restoring;
 use super::timers::{Timer, Timers};
-use super::{Affinity, Coordination, Effect, Engine, Failing, Revocable};
+use super::{Affinity, Coordination, Effect, Engine, Failing, HostNames, Revocable, Strays};
 use crate::base::clock::Now;
 use crate::domain::age::Ages;
 use crate::domain::placement::MachineIndex;
@@ -22,6 +22,7 @@ impl Engine {
         let options = Arc::clone(&self.context.options);
         self.context.ages = Ages::default();
         self.context.see(now);
+        self.host_names = HostNames::of(&tables);
         self.begin_resuming(now);
         for agent in tables.loaded_agents() {
             self.watch_agent(now, agent.clone(), None);
@@ -84,6 +85,7 @@ impl Engine {
         self.preemption = Preemption::default();
         self.affinity = Affinity::default();
         self.failing = Failing::default();
+        self.strays = Strays::default();
         self.revocable = Revocable::default();
     }
 }

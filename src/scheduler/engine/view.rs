@@ -65,7 +65,12 @@ impl Engine {
             let host = &machine.host;
             format!("Host {host} pauses: it lost what was last started there")
         });
-        group.nearest.reasons().into_iter().chain(paused).collect()
+        let blocked = self.strays.blocked(&group.config.job);
+        let hosts = blocked.filter_map(|agent| self.machines.get(agent));
+        let hosts = hosts.filter(|machine| machine.connected).take(NAMED);
+        let stopping = hosts.map(|it| format!("Host {} is still stopping a lost task", it.host));
+        let reasons = group.nearest.reasons().into_iter();
+        reasons.chain(paused).chain(stopping).collect()
     }
 
     fn counters(&self) -> BTreeMap<String, i64> {

@@ -14,7 +14,7 @@ fn hosts(names: &[&str]) -> BTreeSet<String> {
     names.iter().map(|name| (*name).to_owned()).collect()
 }
 
-fn drain(names: &[&str], timeout_secs: i64) -> Command {
+pub(super) fn drain(names: &[&str], timeout_secs: i64) -> Command {
     Command::Admin(AdminCommand::DrainHosts {
         hosts: hosts(names),
         default_policy: SlaPolicy::Percentage {
@@ -31,12 +31,12 @@ fn end(names: &[&str]) -> Command {
     })
 }
 
-fn mode(world: &World, host: &str) -> MaintenanceMode {
+pub(super) fn mode(world: &World, host: &str) -> MaintenanceMode {
     world.tables().host(host).unwrap().mode
 }
 
 /// How many tasks of the job hold something of the machine.
-fn on(world: &World, host: &str) -> usize {
+pub(super) fn on(world: &World, host: &str) -> usize {
     let tables = world.tables();
     let tasks = tables.tasks_on_host(host);
     tasks.filter(|task| task.status.is_assigned()).count()
@@ -57,7 +57,7 @@ fn world(instances: u32, change: impl FnOnce(&mut TaskConfig)) -> World {
     world
 }
 
-fn run_all(world: &mut World) {
+pub(super) fn run_all(world: &mut World) {
     world.calm();
     world.all_go(TaskState::Starting, TaskState::Running);
     world.calm();

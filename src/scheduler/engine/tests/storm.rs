@@ -68,6 +68,13 @@ impl Judge {
             assert_eq!(active, *instances as usize, "instances of {name}");
         }
         check_tables(&tables);
+        for (agent, fake) in &world.agents {
+            let mut instances = BTreeSet::new();
+            for task in fake.resources.keys().filter_map(|id| tables.task(id)) {
+                let is_alone = instances.insert((task.job(), task.instance));
+                assert!(is_alone, "{} runs twice on {agent}", task.id);
+            }
+        }
         for (task, starts) in &world.started {
             assert_eq!(starts.len(), 1, "{task} was started on {starts:?}");
         }
@@ -128,7 +135,13 @@ fn check_history(task: &ScheduledTask) {
         "{statuses:?}"
     );
     assert_eq!(statuses.last(), Some(&task.status));
-    for pair in statuses.windows(2) {
+    for (at, pair) in statuses.windows(2).enumerate() {
+        // A reinstated task, or a restart request that prevents one.
+        if let [.., S::Assigned | S::Partitioned, S::Lost, S::Running] | [S::Pending, S::Pending] =
+            statuses[..at + 2]
+        {
+            continue;
+        }
         let verdict = decide(Some(pair[0]), Some(pair[1]), Facts::default());
         assert_eq!(verdict.outcome, Outcome::Success, "{statuses:?}");
     }

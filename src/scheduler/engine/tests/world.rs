@@ -22,6 +22,10 @@ use std::time::Duration;
 pub(super) struct FakeAgent {
     pub(super) session: u64,
     pub(super) connected: bool,
+    /// The host name, if it differs from the agent's id.
+    pub(super) host: Option<String>,
+    /// If set, killed tasks are collected here and keep running until the test ends them.
+    pub(super) stopping: Option<BTreeSet<TaskId>>,
     pub(super) attributes: Vec<Attribute>,
     /// Latest report of each task that it has not forgotten.
     pub(super) tasks: BTreeMap<TaskId, TaskReport>,
@@ -185,7 +189,7 @@ impl World {
         let offer = AgentOffer {
             agent: id,
             session: AgentSession(agent.session),
-            host: name.to_owned(),
+            host: agent.host.as_deref().unwrap_or(name).to_owned(),
             total: total(),
             ports: Ports(vec![PortRange {
                 first: 100,
@@ -232,7 +236,10 @@ impl World {
                 }
             }
             DriverCommand::Kill { task, .. } => match fake.tasks.get(&task) {
-                Some(report) if !report.state.is_terminal() => news.push((task, TaskState::Killed)),
+                Some(report) if !report.state.is_terminal() => match &mut fake.stopping {
+                    Some(stopping) => stopping.extend([task]),
+                    None => news.push((task, TaskState::Killed)),
+                },
                 Some(_) => {}
                 None => news.push((task, TaskState::Lost)),
             },
