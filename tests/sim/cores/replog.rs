@@ -10,13 +10,9 @@ pub mod cursor;
 pub mod disk;
 #[path = "../../../src/replog/evidence.rs"]
 pub mod evidence;
-#[path = "../../../src/replog/keyspace.rs"]
-pub mod keyspace;
 #[path = "../../../src/replog/raw_file.rs"]
 pub mod raw_file;
 #[path = "../../../src/replog/store.rs"]
 pub mod store;
 #[path = "../../../src/replog/stored.rs"]
 pub mod stored;
-#[path = "../../../src/replog/torn.rs"]
-pub mod torn;
