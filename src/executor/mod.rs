@@ -16,6 +16,7 @@
 mod announcer;
 mod answer;
 pub mod checkpoint;
+pub mod confined;
 pub mod confinement;
 pub mod container;
 pub mod control;
