@@ -91,7 +91,9 @@ fn is_same(one: &str, other: &str) -> bool {
     let is_own = |host: &str| {
         host == "localhost"
             || host.ends_with(".localhost")
-            || host.starts_with("127.")
+            || host
+                .parse()
+                .is_ok_and(|ip: std::net::Ipv4Addr| ip.is_loopback())
             || host == "[::1]"
     };
     one.eq_ignore_ascii_case(other) || (is_own(one) && is_own(other))

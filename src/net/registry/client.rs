@@ -9,10 +9,11 @@ use crate::net::web::{Web, explain};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 use std::io::{self, Read};
+use std::net::IpAddr;
 use std::time::Duration;
 use thiserror::Error;
 use ureq::Body;
-use ureq::http::Response;
+use ureq::http::{Response, Uri};
 
 const CONNECT: Duration = Duration::from_secs(15);
 const ANSWER: Duration = Duration::from_secs(60);
@@ -90,10 +91,18 @@ pub fn escape(text: &str) -> String {
     text.bytes().map(escaped).collect()
 }
 
-/// Whether a registry is on this machine: such ones may do without TLS, as for Docker.
-fn is_local(registry: &str) -> bool {
-    let host = registry.rsplit_once(':').map_or(registry, |(host, _)| host);
-    host == "localhost" || host == "[::1]" || host.starts_with("127.")
+/// Whether a URL names a loopback host, which may do without TLS. Uses the parser that the request will use.
+fn is_local(url: &str) -> bool {
+    let uri: Uri = url.parse().unwrap_or_default();
+    let host = uri.host().unwrap_or_default();
+    let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
+    host == "localhost" || address.is_ok_and(|it| it.is_loopback())
+}
+
+/// Whether the registry at `base` may direct credentials to the token server at `realm`.
+fn is_allowed_realm(base: &str, realm: &str) -> bool {
+    // Only explicit configuration selects plain HTTP for a remote registry.
+    realm.starts_with("https:") || base.starts_with("http:") && (is_local(realm) || !is_local(base))
 }
 
 fn digest_of(bytes: &[u8]) -> String {
@@ -124,7 +133,8 @@ impl<'a> Registry<'a> {
             name if name == DOCKER_HUB.0 => DOCKER_HUB.1,
             name => name,
         };
-        let scheme = if is_local(host) { "http" } else { "https" };
+        let is_local = is_local(&format!("http://{host}"));
+        let scheme = if is_local { "http" } else { "https" };
         Self::at(&format!("{scheme}://{host}"), image, login)
     }
 
@@ -200,7 +210,7 @@ impl<'a> Registry<'a> {
             rest[start..].split('"').next()
         };
         let realm = value("realm").ok_or(RegistryError::Malformed("it names no token server"))?;
-        if self.base.starts_with("https:") && !realm.starts_with("https:") {
+        if !is_allowed_realm(&self.base, realm) {
             return Err(RegistryError::Malformed("its token server has no TLS"));
         }
         let sign = if realm.contains('?') { '&' } else { '?' };
@@ -377,8 +387,16 @@ mod tests {
             ("[::1]:5000", true),
             ("r.example:5000", false),
             ("localhost.example", false),
+            ("127.9.9.9", true),
+            ("[::1]", true),
+            ("127.example.com", false),
+            ("127.example.com:5000", false),
+            ("127.0.0.1.example.com", false),
+            ("[::2]:5000", false),
         ] {
-            assert_eq!(is_local(registry), local, "{registry}");
+            let image = Reference::parse(&format!("{registry}/app")).unwrap();
+            let base = Registry::new(&image, None).base;
+            assert_eq!(base.starts_with("http:"), local, "{base}");
         }
     }
 
@@ -390,6 +408,25 @@ mod tests {
         assert_eq!(manifest.layers[0].bytes, 3);
         for bad in ["sha256:../../etc", "md5:00", ""] {
             assert!(read_manifest("d".to_owned(), &with(bad)).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn token_server_cannot_downgrade_to_plain_http() {
+        for (base, realm, is_allowed) in [
+            ("https://r.example", "https://t.example", true),
+            ("https://r.example", "http://t.example", false),
+            ("https://r.example", "http://127.0.0.1", false),
+            ("http://127.0.0.1:5000", "http://localhost:5001/token", true),
+            ("http://127.0.0.1:5000", "http://127.example.com", false),
+            (
+                "http://127.0.0.1:5000",
+                "http://localhost:1@t.example",
+                false,
+            ),
+            ("http://r.example", "http://r.example/token", true),
+        ] {
+            assert_eq!(is_allowed_realm(base, realm), is_allowed, "{base} {realm}");
         }
     }
 }

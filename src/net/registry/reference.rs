@@ -1,6 +1,7 @@
 //! Names of images: `registry:port/path:tag@digest`, where all but the path may be missing.
 
 use std::fmt;
+use std::net::Ipv6Addr;
 use thiserror::Error;
 
 /// The registry of images that name none.
@@ -55,7 +56,6 @@ impl Reference {
             part.starts_with(is_letter)
                 && part.chars().all(|it| is_letter(it) || "._-".contains(it))
         };
-        let is_host = |it: char| it.is_ascii_alphanumeric() || ".:-[]".contains(it);
         let is_version = |text: &str| {
             text.starts_with(|it: char| it.is_ascii_alphanumeric() || it == '_')
                 && text
@@ -68,8 +68,7 @@ impl Reference {
         };
         let is_good = text.len() <= NAME_BYTES_MAX
             && path.split('/').all(is_part)
-            && registry.starts_with(|it: char| it.is_ascii_alphanumeric() || it == '[')
-            && registry.chars().all(is_host)
+            && is_authority(registry)
             && tag.is_none_or(is_version)
             && digest.is_none_or(is_digest);
         if !is_good {
@@ -91,6 +90,20 @@ impl Reference {
     pub fn repository(&self) -> String {
         format!("{}/{}", self.registry, self.path)
     }
+}
+
+/// Whether a text is a host name or an IP address, with an optional port.
+fn is_authority(text: &str) -> bool {
+    let is_port = |port: &str| !port.starts_with('+') && port.parse::<u16>().is_ok();
+    let with_port = text.rsplit_once(':').filter(|(_, port)| is_port(port));
+    let host = with_port.map_or(text, |(host, _)| host);
+    if let Some(address) = host.strip_prefix('[').and_then(|it| it.strip_suffix(']')) {
+        return address.parse::<Ipv6Addr>().is_ok();
+    }
+    host.starts_with(|it: char| it.is_ascii_alphanumeric())
+        && host
+            .chars()
+            .all(|it| it.is_ascii_alphanumeric() || ".-".contains(it))
 }
 
 impl fmt::Display for Reference {
@@ -137,5 +150,55 @@ mod tests {
         ] {
             assert!(Reference::parse(text).is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn random_references_round_trip_and_stay_in_their_repository() {
+        let digest = format!("@sha256:{}", "a".repeat(64));
+        let usual = [
+            "a",
+            "b/",
+            "/c",
+            "r.example",
+            "127.",
+            "localhost",
+            "[::1]",
+            ":5000",
+            &digest,
+        ];
+        let odd = [
+            "/", ".", "..", ":", "@", "[", "]", "?", "#", "%2e", "\\", " ", "\n", "\0", "é", "A",
+        ];
+        let mut accepted = 0;
+        for seed in 0..20_000 {
+            let mut rng = crate::base::rng::Rng::from_seed(seed);
+            let mut text = String::new();
+            for _ in 0..rng.below(8) {
+                let pieces: &[&str] = if rng.one_in(4) { &odd } else { &usual };
+                text.push_str(pieces[rng.index(pieces.len())]);
+            }
+            let Ok(image) = Reference::parse(&text) else {
+                continue;
+            };
+            accepted += 1;
+            let context = format!("seed {seed}: {text:?}");
+            assert_eq!(
+                Reference::parse(&image.to_string()),
+                Ok(image.clone()),
+                "{context}"
+            );
+            let path = format!("/v2/{}/manifests/{}", image.path, image.version);
+            let url = format!("https://{}{path}", image.registry);
+            let url: ureq::http::Uri = url.parse().expect(&context);
+            let port = url.port().map(|port| format!(":{}", port.as_str()));
+            let authority = format!("{}{}", url.host().unwrap(), port.unwrap_or_default());
+            assert_eq!(
+                (authority, url.path()),
+                (image.registry, &*path),
+                "{context}"
+            );
+            assert!(!path.contains("/.") && !path.contains("//"), "{context}");
+        }
+        assert!(accepted > 1_000, "{accepted}");
     }
 }
