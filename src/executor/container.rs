@@ -158,11 +158,6 @@ impl ContainerSpec {
     pub fn of(order: &Order) -> Option<Self> {
         Self::find(&order.metadata)
     }
-
-    /// Whether the task has a file system of its own.
-    pub fn has_image(&self) -> bool {
-        self.docker.is_some() || self.image.is_some()
-    }
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use super::confinement;
 use super::container::ContainerSpec;
 use super::environment::Inherited;
 use super::flags::ExecutorFlags;
-use super::main::{close_inherited, shell};
+use super::main::{close_inherited, enter_directory, shell};
 use super::order::Order;
 use super::os::{Namespaces, Visitor, become_visitor, take_streams};
 use super::paths;
@@ -54,7 +54,7 @@ pub(super) fn enter_container(arguments: &[String]) -> ExitCode {
         return ExitCode::from(NOT_RUNNABLE);
     };
     let directory = Path::new(directory);
-    let connected = std::env::set_current_dir(directory).and_then(|()| {
+    let connected = enter_directory(directory).and_then(|()| {
         let stream = UnixStream::connect(socket)?;
         take_streams(&stream)?;
         Ok(stream)
@@ -98,6 +98,7 @@ fn wait(command: &mut Command) -> io::Result<u8> {
 /// Where the command runs.
 struct Place {
     sandbox: PathBuf,
+    shell: PathBuf,
     environment: Vec<(String, String)>,
     /// Whether this process itself stays outside.
     is_parent: bool,
@@ -107,12 +108,11 @@ impl Place {
     /// Makes this process one of the task's, in these namespaces.
     fn take(directory: &Path, namespaces: Namespaces) -> io::Result<Self> {
         // As the executor does, for the file that describes the file system.
-        std::env::set_current_dir(directory)?;
+        enter_directory(directory)?;
         let order = std::fs::read(paths::ORDER)?;
         let order = Order::decode(&order).map_err(io::Error::other)?;
         let flags = ExecutorFlags::of_text(&order.flags).map_err(io::Error::other)?;
         let image = RootSpec::read()?.and_then(|it| it.image);
-        let container = ContainerSpec::of(&order).unwrap_or_default();
         let inherited = Inherited::read(&flags, image);
         let terminal = std::env::var("TERM").ok();
         confinement::enter()?;
@@ -122,15 +122,16 @@ impl Place {
             oom_score: super::runner::oom_score(&order),
             namespaces,
         })?;
-        if container.has_image() {
-            // As for the task: what the image gives to root alone stays out of reach.
+        if ContainerSpec::of(&order).is_some() {
+            // As for the task: a setuid program would trust the job's image or volumes.
             set_no_new_privs()?;
         }
         let sandbox = directory.join(paths::SANDBOX);
-        let mut environment = inherited.complete(&sandbox, &order.identity.user);
+        let mut environment = inherited.complete(&sandbox, &order.identity);
         environment.extend(terminal.map(|name| ("TERM".to_owned(), name)));
         Ok(Self {
             sandbox,
+            shell: shell(&order.identity),
             environment,
             is_parent,
         })
@@ -138,7 +139,7 @@ impl Place {
 
     fn run(self, words: &[String]) -> Result<u8, (u8, String)> {
         let (program, words) = match words {
-            [] => (shell().into_os_string(), [].as_slice()),
+            [] => (self.shell.into_os_string(), [].as_slice()),
             [program, words @ ..] => (OsString::from(program), words),
         };
         let mut command = Command::new(&program);

@@ -1,6 +1,8 @@
 //! The environment of a task's processes: small, and the same on every machine.
 
+use super::confined::exists_for;
 use super::flags::ExecutorFlags;
+use super::order::Identity;
 use super::paths;
 use super::root::ImageSpec;
 use std::path::Path;
@@ -62,17 +64,17 @@ impl Inherited {
     }
 
     /// The environment of a process of `user` whose home is the sandbox. The last of equal names counts.
-    pub(super) fn complete(&self, sandbox: &Path, user: &str) -> Vec<(String, String)> {
+    pub(super) fn complete(&self, sandbox: &Path, user: &Identity) -> Vec<(String, String)> {
         let home = sandbox.display().to_string();
         let mut environment = self.0.clone();
         let mut set = |name: &str, value: &str| {
             environment.push((name.to_owned(), value.to_owned()));
         };
         set("HOME", &home);
-        set("LOGNAME", user);
-        set("USER", user);
+        set("LOGNAME", &user.user);
+        set("USER", &user.user);
         let profile = sandbox.join(PROFILE_FILE);
-        if profile.exists() {
+        if exists_for(user, &profile) {
             set("BASH_ENV", &profile.display().to_string());
         }
         environment

@@ -6,6 +6,7 @@
 //!
 //! The task's user can replace the files by links. So all work on them is done with that user's file permissions.
 
+use super::confined::as_user;
 use super::journal;
 use super::log_file::{LogFile, News, Rotation};
 use super::logger::{Destination, Logger};
@@ -14,7 +15,6 @@ use super::paths::CONSOLE;
 use crate::base::clock::{self, Instant};
 use crate::supervise::Run;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
-use nix::unistd::{Gid, Uid, setfsgid, setfsuid};
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -53,34 +53,12 @@ struct Stream {
 #[derive(Debug)]
 pub(super) struct Logs {
     directory: PathBuf,
-    user: Option<(Uid, Gid)>,
+    user: Identity,
     streams: Vec<Stream>,
     consoles: [LogFile; 2],
     buffer: Vec<u8>,
     /// The stream whose turn it is.
     turn: usize,
-}
-
-/// Holds the user's file permissions until it is dropped. The program has one thread.
-struct FileRights(bool);
-
-impl FileRights {
-    fn of(user: Option<(Uid, Gid)>) -> Self {
-        if let Some((uid, gid)) = user {
-            setfsgid(gid);
-            setfsuid(uid);
-        }
-        Self(user.is_some())
-    }
-}
-
-impl Drop for FileRights {
-    fn drop(&mut self) {
-        if self.0 {
-            setfsuid(Uid::effective());
-            setfsgid(Gid::effective());
-        }
-    }
 }
 
 impl Logs {
@@ -92,10 +70,9 @@ impl Logs {
             LogFile::new(path, Some(shared))
         };
         let consoles = NAMES.map(console);
-        let user = (Uid::from_raw(identity.uid), Gid::from_raw(identity.gid));
         Self {
             directory,
-            user: identity.is_switched.then_some(user),
+            user: identity.clone(),
             streams: Vec::new(),
             consoles,
             buffer: Vec::new(),
@@ -118,23 +95,18 @@ impl Logs {
         let own = self.directory.join(process).join(run.number.to_string());
         let is_shared = logger.destination != Destination::File;
         let has_file = logger.destination != Destination::Console;
-        {
-            let _rights = FileRights::of(self.user);
-            if has_file {
-                make_directory(&own);
-            }
-            if is_shared {
-                make_directory(&self.directory.join(CONSOLE));
-            }
+        if has_file {
+            make_directory(&own, &self.user);
+        }
+        if is_shared {
+            make_directory(&self.directory.join(CONSOLE), &self.user);
         }
         let rotation = logger.rotates.then(|| logger.rotation());
         for (which, pipe) in pipes.into_iter().enumerate() {
             fcntl(&pipe, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
             let mut file = has_file.then(|| LogFile::new(own.join(NAMES[which]), rotation));
             if let Some(file) = &mut file {
-                let _rights = FileRights::of(self.user);
-                let news = file.write(clock::now(), &[]);
-                note(file.path(), news);
+                write(file, &[], &self.user, clock::now());
             }
             self.streams.push(Stream {
                 run,
@@ -251,10 +223,8 @@ impl Logs {
         let bytes = &self.buffer[..count];
         let before = clock::now();
         let console = stream.is_shared.then_some(&mut self.consoles[stream.which]);
-        let _rights = FileRights::of(self.user);
         for file in stream.file.iter_mut().chain(console) {
-            let news = file.write(before, bytes);
-            note(file.path(), news);
+            write(file, bytes, &self.user, before);
         }
         let after = clock::now();
         let took = after.since(before);
@@ -272,15 +242,16 @@ enum Carried {
 }
 
 /// Makes a directory. A failure shows again when a file in it is opened.
-fn make_directory(path: &Path) {
-    if let Err(error) = fs::create_dir_all(path) {
+fn make_directory(path: &Path, user: &Identity) {
+    if let Err(error) = as_user(user, || fs::create_dir_all(path)) {
         journal::note(format_args!("cannot make {}: {error}", path.display()));
     }
 }
 
-fn note(path: &Path, news: Option<News>) {
-    let path = path.display();
-    match news {
+fn write(file: &mut LogFile, bytes: &[u8], user: &Identity, now: Instant) {
+    let news = as_user(user, || Ok(file.write(now, bytes)));
+    let path = file.path().display();
+    match news.unwrap_or_else(|error| Some(News::Stopped(error))) {
         Some(News::Resumed(dropped)) => journal::note(format_args!(
             "{path} is written again; {dropped} bytes are lost"
         )),

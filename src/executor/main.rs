@@ -2,6 +2,7 @@
 
 use super::announcer::{Announcer, read_access};
 use super::checkpoint::{self, Header, Record, Tail, TaskRecord, TaskStateRecord, Writer};
+use super::confined::{Root, exists_for};
 use super::confinement;
 use super::container::last_report_of_agent;
 use super::definition::Definition;
@@ -12,7 +13,7 @@ use super::journal;
 use super::listener::Listener;
 use super::memory::MemoryGroup;
 use super::mesos::{self, AgentLink, EnvironmentError};
-use super::order::Order;
+use super::order::{Identity, Order};
 use super::os::{Detached, Ready, Spaces, detach, hear_of_children, proc};
 use super::paths;
 use super::root::RootSpec;
@@ -25,8 +26,11 @@ use nix::sys::prctl::set_child_subreaper;
 use nix::sys::signal::{SigSet, Signal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::sys::stat::{Mode, umask};
+use nix::sys::statfs::{CGROUP_SUPER_MAGIC, CGROUP2_SUPER_MAGIC, fstatfs};
+use rustix::fs::OFlags;
 use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions};
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -101,7 +105,7 @@ fn take() -> Result<ExitCode, TakeError> {
     // Where an image's own command starts.
     let started_in = std::env::current_dir().unwrap_or_else(|_| PathBuf::from("/"));
     // Relative names from here on: sockets have short ones.
-    std::env::set_current_dir(directory).map_err(TakeError::Directory)?;
+    enter_directory(Path::new(&directory)).map_err(TakeError::Directory)?;
     umask(Mode::from_bits_truncate(0o077));
     close_inherited();
     let is_first = std::env::var_os(paths::ENGINE_VARIABLE).is_some();
@@ -221,6 +225,19 @@ fn serve_mesos(flags: &ExecutorFlags) -> Result<ExitCode, TakeError> {
     Ok(ExitCode::SUCCESS)
 }
 
+/// Makes the task directory the current one. Root accesses the executor's files only relative to it.
+pub(super) fn enter_directory(directory: &Path) -> std::io::Result<()> {
+    let private = std::env::var_os(paths::PRIVATE_DIR_VARIABLE);
+    std::env::set_current_dir(private.as_ref().map_or(directory, Path::new))
+}
+
+/// The path of the task directory for the task's processes.
+fn public_directory() -> std::io::Result<PathBuf> {
+    let private = std::env::var_os(paths::PRIVATE_DIR_VARIABLE);
+    let public = private.and(std::env::var_os(paths::TASK_DIR_VARIABLE));
+    public.map_or_else(std::env::current_dir, |path| Ok(path.into()))
+}
+
 fn private() -> OpenOptions {
     let mut options = OpenOptions::new();
     options.read(true).write(true).create(true).truncate(false);
@@ -242,9 +259,9 @@ pub(super) fn close_inherited() {
     }
 }
 
-pub(super) fn shell() -> PathBuf {
+pub(super) fn shell(user: &Identity) -> PathBuf {
     let bash = Path::new("/bin/bash");
-    if bash.exists() {
+    if exists_for(user, bash) {
         bash.to_owned()
     } else {
         PathBuf::from("/bin/sh")
@@ -281,7 +298,7 @@ fn prepare(
     mask.thread_block()?;
     let signals = SignalFd::with_flags(&mask, SfdFlags::SFD_CLOEXEC | SfdFlags::SFD_NONBLOCK)?;
     let listener = Listener::bind(Path::new(paths::CONTROL)).map_err(file_error(paths::CONTROL))?;
-    let directory = std::env::current_dir().map_err(TakeError::Directory)?;
+    let directory = public_directory().map_err(TakeError::Directory)?;
     let mut writer = Writer::create(checkpoint).map_err(file_error(paths::CHECKPOINT))?;
     writer.push(&Record::Header(header(&order)));
     let supervisor = Definition::parse(&order, flags.logger)
@@ -297,10 +314,10 @@ fn prepare(
         });
     match supervisor {
         Ok((definition, supervisor, announcer)) => Ok(Ok(Start {
+            shell: shell(&order.identity),
             order,
             definition,
             sandbox: directory.join(paths::SANDBOX),
-            shell: shell(),
             started_in: place.started_in,
             inherited: place.inherited,
             writer,
@@ -338,23 +355,28 @@ fn push_failure(order: &Order, writer: &mut Writer, why: &str) -> Result<(), Tak
 
 /// The counters of the control group that the agent has put this process into, if it has.
 fn memory_group() -> Option<MemoryGroup> {
-    let directory = match std::env::var_os(paths::MEMORY_VARIABLE) {
-        Some(directory) => PathBuf::from(directory),
-        // An engine shows a container its own group.
-        None if std::env::var_os(paths::ENGINE_VARIABLE).is_some() => {
-            let groups = Path::new("/sys/fs/cgroup");
-            let old = groups.join("memory");
-            if old.exists() { old } else { groups.to_owned() }
-        }
-        None => return None,
+    let group = if std::env::var_os(paths::ENGINE_VARIABLE).is_some() {
+        container_memory_group()
+    } else {
+        MemoryGroup::open_first(Path::new(&std::env::var_os(paths::MEMORY_VARIABLE)?))
     };
-    match MemoryGroup::open_first(&directory) {
+    match group {
         Ok(group) => Some(group),
         Err(error) => {
             journal::note(format_args!("cannot see what memory is used: {error}"));
             None
         }
     }
+}
+
+/// Opens the cgroup that an engine mounts into a container, unless the image has covered it with a volume.
+fn container_memory_group() -> std::io::Result<MemoryGroup> {
+    let open = |path: &str| Root::system()?.open(Path::new(path), OFlags::PATH);
+    let group = open("/sys/fs/cgroup/memory").or_else(|_| open("/sys/fs/cgroup"))?;
+    if ![CGROUP_SUPER_MAGIC, CGROUP2_SUPER_MAGIC].contains(&fstatfs(&group)?.filesystem_type()) {
+        return Err(std::io::Error::other("/sys/fs/cgroup is not a cgroup"));
+    }
+    MemoryGroup::open_first(Path::new(&format!("/proc/self/fd/{}", group.as_raw_fd())))
 }
 
 fn header(order: &Order) -> Header {

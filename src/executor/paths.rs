@@ -51,14 +51,18 @@ pub const MEMORY_VARIABLE: &str = "AURORA_MEMORY_CGROUP";
 pub const ENGINE_VARIABLE: &str = "AURORA_ENGINE";
 /// Holds the image's own command as a list in JSON, for tasks without processes; set by the agent.
 pub const COMMAND_VARIABLE: &str = "AURORA_COMMAND";
+/// Names a second mount of the task directory in a Docker container, at a path that the image cannot predict or
+/// redirect; set by the agent.
+pub const PRIVATE_DIR_VARIABLE: &str = "AURORA_PRIVATE_DIR";
 /// The variables between agent and executor, which no task gets.
-pub const OWN_VARIABLES: [&str; 7] = [
+pub const OWN_VARIABLES: [&str; 8] = [
     CGROUP_VARIABLE,
     COMMAND_VARIABLE,
     DOORS_VARIABLE,
     ENGINE_VARIABLE,
     LIMITS_VARIABLE,
     MEMORY_VARIABLE,
+    PRIVATE_DIR_VARIABLE,
     TASK_DIR_VARIABLE,
 ];
 /// Names the task's directory in the environment of an executor.

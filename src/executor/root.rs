@@ -1,24 +1,29 @@
 //! The file system of a task that does not live in the machine's: an image, volumes, or both.
 //!
 //! The agent puts the layers of an image on the disk and writes what is to be seen. The executor, in namespaces of its
-//! own by then, builds it and moves into it with the task. So nothing has to be taken down when the task ends, and
-//! what an image holds is never looked up by a name from outside of it: a link in it leads nowhere else.
+//! own by then, builds it and moves into it with the task. So nothing has to be taken down when the task ends.
+//!
+//! The job chooses the image's symlinks and the paths of volumes. Root therefore creates files only in the container's
+//! own file systems, mounts by descriptor, and lets no mount hide a path that the executor uses later.
 
+use super::confined::{Root, as_user};
 use super::order::Identity;
 use super::os::{Spaces, Tree};
 use super::paths;
-use nix::fcntl::{OFlag, open};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::prctl::set_no_new_privs;
-use nix::sys::stat::Mode;
-use nix::unistd::{Gid, Uid, chdir, pivot_root, setfsgid, setfsuid, setgroups};
+use nix::unistd::{chdir, fchdir, pivot_root};
+use rustix::fs::{Mode, OFlags, open};
 use serde::{Deserialize, Serialize};
-use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
-use std::io::{self, ErrorKind, Write};
-use std::os::fd::OwnedFd;
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt, symlink};
+use std::fs::{self, DirBuilder, File, Permissions};
+use std::io::{self, ErrorKind, Read, Write};
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
+/// Size limit of an image's `/etc/passwd` and `/etc/group`.
+const ACCOUNTS_BYTES_MAX: u64 = 4 << 20;
+const UNPRIVILEGED: MsFlags = MsFlags::MS_NOSUID.union(MsFlags::MS_NODEV);
 /// Where Mesos puts the sandbox in a container; images and job files may rely on it.
 const USUAL_SANDBOX: &str = "/mnt/mesos/sandbox";
 /// Files of the machine that say who is who in the network.
@@ -97,123 +102,108 @@ impl RootSpec {
         for volume in &self.volumes {
             volumes.push((volume, volume.take(user)?));
         }
-        match &self.image {
-            Some(image) => image.enter(&task, user)?,
-            None => chdir(&task)?,
+        if let Some(image) = &self.image {
+            image.enter(&task, &self.volumes, user)?;
         }
         for (volume, tree) in volumes {
-            let place = volume.place(&task, user, self.image.is_some())?;
-            tree.put(&place).map_err(named(&place))?;
-            restrict(&place, volume.is_read_only).map_err(named(&place))?;
+            let target = volume.mount_point(user, self.image.is_some());
+            let mounted = target.and_then(|target| attach(tree, target));
+            mounted.map_err(named(&volume.inside))?;
         }
-        if let Some(image) = &self.image {
-            image.close()?;
-            // What the image gives to root alone stays out of reach.
-            set_no_new_privs()?;
+        if self.image.as_ref().is_some_and(|image| image.is_read_only) {
+            let flags = MsFlags::MS_BIND | MsFlags::MS_REMOUNT | MsFlags::MS_RDONLY | UNPRIVILEGED;
+            mount(None::<&str>, "/", None::<&str>, flags, None::<&str>)?;
         }
-        chdir(&task)?;
-        Ok(())
+        // A setuid program would take the job's files for the system's configuration.
+        Ok(set_no_new_privs()?)
     }
 }
 
-/// Nothing in a mounted directory makes anybody more than they are.
-fn restrict(place: &Path, is_read_only: bool) -> io::Result<()> {
-    let mut flags = MsFlags::MS_BIND | MsFlags::MS_REMOUNT | MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
-    if is_read_only {
-        flags |= MsFlags::MS_RDONLY;
+/// Mounts a tree, unless it would hide `/proc`, `/dev` or the task directory, which is the current one.
+fn attach(tree: Tree, target: impl AsFd) -> io::Result<OwnedFd> {
+    let real = fs::read_link(format!("/proc/self/fd/{}", target.as_fd().as_raw_fd()))?;
+    let is_reserved = real.starts_with("/proc")
+        || real == Path::new("/dev")
+        || std::env::current_dir()?.starts_with(&real);
+    if is_reserved {
+        return Err(io::Error::other(format!(
+            "cannot mount on {}: the executor needs /proc, /dev and the task directory; choose another path",
+            real.display()
+        )));
     }
-    Ok(mount(
-        None::<&str>,
-        place,
-        None::<&str>,
-        flags,
-        None::<&str>,
-    )?)
+    tree.put(target)
 }
 
-fn open_place(path: &Path) -> io::Result<OwnedFd> {
-    let flags = OFlag::O_PATH | OFlag::O_CLOEXEC;
-    open(path, flags, Mode::empty()).map_err(named(path))
-}
-
-/// Works on files as the task's user would.
-fn with_rights_of<T>(user: &Identity, work: impl FnOnce() -> T) -> io::Result<T> {
-    if !user.is_switched {
-        return Ok(work());
-    }
-    let own = nix::unistd::getgroups()?;
-    let groups: Vec<Gid> = user.groups.iter().copied().map(Gid::from_raw).collect();
-    setgroups(&groups)?;
-    setfsgid(Gid::from_raw(user.gid));
-    setfsuid(Uid::from_raw(user.uid));
-    let done = work();
-    setfsuid(Uid::effective());
-    setfsgid(Gid::effective());
-    setgroups(&own)?;
-    Ok(done)
-}
-
+/// Clones a trusted path of the host.
 fn take(path: &Path) -> io::Result<Tree> {
-    Tree::take(&open_place(path)?).map_err(named(path))
+    let opened = open(path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty());
+    Tree::take(opened.map_err(named(path))?).map_err(named(path))
 }
 
 impl MountSpec {
     /// Takes the directory with the rights of the user, who may have put a link on the way to another one.
     fn take(&self, user: &Identity) -> io::Result<Tree> {
-        if self.is_trusted {
-            return take(&self.outside);
-        }
-        let opened = with_rights_of(user, || open_place(&self.outside))?;
-        let opened = opened.map_err(|error| {
-            let why = format!("user '{}' cannot mount it: {error}", user.user);
-            io::Error::new(error.kind(), why)
-        })?;
-        Tree::take(&opened).map_err(named(&self.outside))
+        let tree = if self.is_trusted {
+            take(&self.outside)?
+        } else {
+            let opened = as_user(user, || Root::system()?.open(&self.outside, OFlags::PATH));
+            let opened = opened.map_err(named(&self.outside)).map_err(|error| {
+                let why = format!("user '{}' cannot mount it: {error}", user.user);
+                io::Error::new(error.kind(), why)
+            })?;
+            Tree::take(opened).map_err(named(&self.outside))?
+        };
+        tree.restrict(self.is_read_only)
     }
 
-    /// The place for the mount: made in an image and in the sandbox, and there already on the machine.
-    fn place(&self, task: &Path, user: &Identity, is_image: bool) -> io::Result<PathBuf> {
-        let place = task.join(paths::SANDBOX).join(&self.inside);
-        if self.inside.is_relative() {
-            with_rights_of(user, || make_directory(&place))??;
-        } else if is_image {
-            make_directory(&place)?;
-        } else if !place.is_dir() {
-            let hint = "a volume of a task without an image needs a directory that is there";
-            return Err(io::Error::other(format!("{}: {hint}", place.display())));
+    /// Opens the mount point. It is created in an image or the sandbox, and must exist on the host.
+    fn mount_point(&self, user: &Identity, has_image: bool) -> io::Result<OwnedFd> {
+        let path = &self.inside;
+        if path.is_relative() {
+            let path = std::env::current_dir()?.join(paths::SANDBOX).join(path);
+            return as_user(user, || Root::system()?.create_directories(&path));
         }
-        Ok(place)
+        if !has_image {
+            let flags = OFlags::PATH | OFlags::DIRECTORY;
+            return as_user(user, || Root::system()?.open(path, flags)).map_err(|error| {
+                let hint = "a volume of a task without an image needs a directory that is there";
+                io::Error::other(format!("{hint}: {error}"))
+            });
+        }
+        match image_root()?.create_directories(path) {
+            // Other mounts may contain the host's files.
+            Err(error) if error.kind() == ErrorKind::CrossesDevices => {
+                as_user(user, || Root::system()?.create_directories(path))
+            }
+            created => created,
+        }
     }
 }
 
-fn make_directory(path: &Path) -> io::Result<()> {
-    let mut builder = DirBuilder::new();
-    // The executor's mask would close it.
-    let missing: Vec<&Path> = path.ancestors().take_while(|it| !it.exists()).collect();
-    builder.recursive(true).create(path).map_err(named(path))?;
-    for path in missing {
-        fs::set_permissions(path, Permissions::from_mode(0o755))?;
-    }
-    Ok(())
+/// The image without anything that is mounted in it. Valid after `pivot_root`.
+fn image_root() -> io::Result<Root> {
+    Ok(Root::system()?.one_file_system())
 }
 
-fn make_file(path: &Path) -> io::Result<()> {
-    path.parent().map_or(Ok(()), make_directory)?;
-    let mut options = OpenOptions::new();
-    match options.write(true).create_new(true).mode(0o644).open(path) {
-        Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(named(path)(error)),
-        Ok(_) | Err(_) => Ok(()),
-    }
+/// Mounts a new file system on a top-level directory of the image, which replaces a symlink of that name.
+fn mount_new(path: &str, kind: &str, flags: MsFlags, options: Option<&str>) -> io::Result<()> {
+    let path = Path::new(path);
+    image_root()?
+        .entry(path)?
+        .create_directory()
+        .map_err(named(path))?;
+    mount(Some(kind), path, Some(kind), flags, options).map_err(named(path))
 }
 
 impl ImageSpec {
     /// Mounts the image, makes it the root, and leaves the machine's file system behind.
-    fn enter(&self, task: &Path, user: &Identity) -> io::Result<()> {
+    fn enter(&self, task: &Path, volumes: &[MountSpec], user: &Identity) -> io::Result<()> {
         let sandbox = task.join(paths::SANDBOX);
-        let (own, usual) = (take(task)?, take(&sandbox)?);
+        let own = take(task)?.restrict(false)?;
+        let usual = take(&sandbox)?.restrict(false)?;
         let names = NAMES.iter().map(Path::new).filter(|it| it.is_file());
         let names: Vec<_> = names
-            .map(|it| Ok((it, take(it)?)))
+            .map(|it| Ok((it, take(it)?.restrict(true)?)))
             .collect::<io::Result<_>>()?;
         let device = |name: &&'static str| Ok((*name, take(&Path::new("/dev").join(name))?));
         let devices: Vec<_> = DEVICES.iter().map(device).collect::<io::Result<_>>()?;
@@ -221,30 +211,43 @@ impl ImageSpec {
         pivot_root(".", ".")?;
         umount2(".", MntFlags::MNT_DETACH)?;
         chdir("/")?;
+        let flags = UNPRIVILEGED | MsFlags::MS_NOEXEC;
+        mount_new("/proc", "proc", flags, None)?;
+        mount_new("/sys", "sysfs", flags | MsFlags::MS_RDONLY, None)?;
         make_devices(devices)?;
-        for (path, kind, flags) in [
-            ("/proc", "proc", MsFlags::empty()),
-            ("/sys", "sysfs", MsFlags::MS_RDONLY),
-        ] {
-            make_directory(Path::new(path))?;
-            let flags = flags | MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
-            mount(Some(kind), path, Some(kind), flags, None::<&str>)?;
+        let mut file_systems = vec!["/dev"];
+        if self.is_read_only {
+            mount_new("/tmp", "tmpfs", UNPRIVILEGED, Some("mode=1777"))?;
+            file_systems.push("/tmp");
         }
+        add_user(user, &sandbox)?;
         for (path, tree) in names {
-            if path.is_symlink() {
-                // To a place that only exists where the image was made.
-                fs::remove_file(path)?;
-            }
-            make_file(path)?;
-            tree.put(path).map_err(named(path))?;
-            restrict(path, true)?;
+            let entry = image_root()?.entry_with_parents(path);
+            let file = entry.and_then(|entry| entry.create_file(0o644));
+            file.and_then(|file| tree.put(file)).map_err(named(path))?;
         }
-        for (path, tree) in [(task, own), (Path::new(USUAL_SANDBOX), usual)] {
-            make_directory(path)?;
-            tree.put(path).map_err(named(path))?;
-            restrict(path, false)?;
+        // ORDER: before any directory of the host is mounted, so that these paths still name our own file systems.
+        let create = |path: &Path| {
+            let top = file_systems.iter().find(|top| path.starts_with(top));
+            let top = Path::new(top.unwrap_or(&"/"));
+            let root = Root::chroot(top)?.one_file_system();
+            root.create_directories(path.strip_prefix(top).unwrap_or(path))
+        };
+        for volume in volumes.iter().filter(|it| it.inside.starts_with("/dev")) {
+            // `mount_point` retries as the user and reports the error.
+            drop(create(&volume.inside));
         }
-        add_user(user, &sandbox).map_err(named(Path::new("/etc/passwd")))
+        let alias = Path::new(USUAL_SANDBOX);
+        let (own_target, usual_target) = (create(task), create(alias));
+        fchdir(
+            own_target
+                .and_then(|it| attach(own, it))
+                .map_err(named(task))?,
+        )?;
+        usual_target
+            .and_then(|it| attach(usual, it))
+            .map_err(named(alias))?;
+        Ok(())
     }
 
     /// Mounts the layers, with one for the task's own changes on top, and goes there.
@@ -269,12 +272,11 @@ impl ImageSpec {
         let place = layer.display();
         let options = format!("lowerdir={layers},upperdir={place}/upper,workdir={place}/work");
         let all = layer.join("all");
-        let none = MsFlags::empty();
         let mounted = mount(
             Some("overlay"),
             &all,
             Some("overlay"),
-            none,
+            UNPRIVILEGED,
             Some(options.as_str()),
         );
         mounted.map_err(|error| {
@@ -283,48 +285,23 @@ impl ImageSpec {
         })?;
         Ok(chdir(&all)?)
     }
-
-    /// Makes the image read only, if the task wants that, once everything has its place.
-    fn close(&self) -> io::Result<()> {
-        if !self.is_read_only {
-            return Ok(());
-        }
-        make_directory(Path::new("/tmp"))?;
-        let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
-        mount(
-            Some("tmpfs"),
-            "/tmp",
-            Some("tmpfs"),
-            flags,
-            Some("mode=1777"),
-        )?;
-        let flags = MsFlags::MS_BIND | MsFlags::MS_REMOUNT | MsFlags::MS_RDONLY;
-        Ok(mount(None::<&str>, "/", None::<&str>, flags, None::<&str>)?)
-    }
 }
 
 fn make_devices(devices: Vec<(&'static str, Tree)>) -> io::Result<()> {
     let dev = Path::new("/dev");
-    make_directory(dev)?;
     let safe = MsFlags::MS_NOSUID | MsFlags::MS_NOEXEC;
-    mount(
-        Some("tmpfs"),
-        dev,
-        Some("tmpfs"),
-        safe,
-        Some("mode=755,size=65536k"),
-    )?;
+    mount_new("/dev", "tmpfs", safe, Some("mode=755,size=65536k"))?;
+    // The new file system is empty, so plain paths are safe in it.
     for (name, tree) in devices {
         let path = dev.join(name);
-        drop(File::create(&path)?);
-        tree.put(&path).map_err(named(&path))?;
+        tree.put(File::create(&path)?).map_err(named(&path))?;
     }
     for (name, kind, options) in [
         ("pts", "devpts", "newinstance,ptmxmode=0666,mode=0620"),
         ("shm", "tmpfs", "mode=1777"),
     ] {
         let path = dev.join(name);
-        make_directory(&path)?;
+        fs::create_dir(&path)?;
         mount(Some(kind), &path, Some(kind), safe, Some(options))?;
     }
     for (target, name) in [
@@ -351,18 +328,31 @@ fn add_user(user: &Identity, home: &Path) -> io::Result<()> {
         ),
         ("/etc/group", gid, format!("{name}:x:{gid}:\n")),
     ] {
-        let text = fs::read_to_string(path).unwrap_or_default();
-        let id = id.to_string();
-        if text.lines().any(|line| line.split(':').nth(2) == Some(&id)) {
-            continue;
-        }
-        make_file(Path::new(path))?;
-        let mut file = OpenOptions::new().append(true).open(path)?;
-        if !text.is_empty() && !text.ends_with('\n') {
-            file.write_all(b"\n")?;
-        }
-        file.write_all(line.as_bytes())?;
-        file.set_permissions(Permissions::from_mode(0o644))?;
+        let path = Path::new(path);
+        add_account(path, id, &line).map_err(named(path))?;
     }
     Ok(())
+}
+
+/// Replaces the file instead of appending to it, because it may be a link.
+fn add_account(path: &Path, id: u32, line: &str) -> io::Result<()> {
+    let root = image_root()?;
+    let mut bytes = Vec::new();
+    if let Ok(mut file) = root.open_file(path) {
+        if file.metadata()?.len() > ACCOUNTS_BYTES_MAX {
+            return Err(io::Error::other("the file exceeds the limit of 4 MiB"));
+        }
+        file.read_to_end(&mut bytes)?;
+    }
+    let (text, id) = (String::from_utf8_lossy(&bytes), id.to_string());
+    if text.lines().any(|line| line.split(':').nth(2) == Some(&id)) {
+        return Ok(());
+    }
+    if bytes.last().is_some_and(|last| *last != b'\n') {
+        bytes.push(b'\n');
+    }
+    bytes.extend(line.as_bytes());
+    root.entry_with_parents(path)?
+        .create_file(0o644)?
+        .write_all(&bytes)
 }

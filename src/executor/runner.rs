@@ -2,6 +2,7 @@
 
 use super::announcer::Announcer;
 use super::checkpoint::{self, ProcessEvent, ProcessRecord, Record, TaskRecord, Writer};
+use super::confined::exists_for;
 use super::container::last_report_of_agent;
 use super::control::Command;
 use super::definition::{Definition, HealthProbe};
@@ -497,7 +498,7 @@ impl Runner {
 
     fn spawn<'a>(&'a self, cmdline: &'a str, output: Output) -> Spawn<'a> {
         let start = &self.start;
-        let user = &start.order.identity.user;
+        let user = &start.order.identity;
         let own_command = start.definition.own_command.as_deref();
         Spawn {
             program: match own_command {
@@ -521,7 +522,8 @@ impl Runner {
         let Some(definition) = self.start.definition.probes.get(check.0) else {
             return supervisor.handle_checked(now, check, None);
         };
-        if definition.can_snooze && self.start.sandbox.join(SNOOZE_FILE).exists() {
+        let snooze = self.start.sandbox.join(SNOOZE_FILE);
+        if definition.can_snooze && exists_for(&self.start.order.identity, &snooze) {
             return supervisor.handle_checked(now, check, None);
         }
         let deadline = now + definition.timeout;

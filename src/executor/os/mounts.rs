@@ -1,50 +1,63 @@
-//! Copies of directories with what is mounted in them, which can be put to another place.
+//! Recursive bind mounts between descriptors.
 
 use nix::errno::Errno;
 use nix::libc;
-use std::ffi::CString;
+use rustix::mount::{MoveMountFlags, OpenTreeFlags, move_mount, open_tree};
 use std::io;
-use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
-use std::os::unix::ffi::OsStrExt;
-use std::path::Path;
-
-const OPEN_TREE_CLONE: libc::c_uint = 1;
-const MOVE_MOUNT_F_EMPTY_PATH: libc::c_uint = 4;
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 
 /// A directory or file, held for a mount. It leads to where it led when it was taken, whatever becomes of its name.
 #[derive(Debug)]
 pub(in crate::executor) struct Tree(OwnedFd);
 
 impl Tree {
-    /// Takes what `opened` is.
-    pub(in crate::executor) fn take(opened: &OwnedFd) -> io::Result<Self> {
-        let flags = OPEN_TREE_CLONE
-            | libc::AT_EMPTY_PATH.unsigned_abs()
-            | libc::AT_RECURSIVE.unsigned_abs()
-            | libc::O_CLOEXEC.unsigned_abs();
-        // SAFETY: the name is an empty text that ends with a zero byte.
-        let fd =
-            unsafe { libc::syscall(libc::SYS_open_tree, opened.as_raw_fd(), c"".as_ptr(), flags) };
-        let fd = i32::try_from(Errno::result(fd)?).map_err(io::Error::other)?;
-        // SAFETY: the kernel has just made it for this process.
-        Ok(Self(unsafe { OwnedFd::from_raw_fd(fd) }))
+    /// Clones `opened` and all mounts below it.
+    pub(in crate::executor) fn take(opened: impl AsFd) -> io::Result<Self> {
+        let flags = OpenTreeFlags::OPEN_TREE_CLONE
+            | OpenTreeFlags::OPEN_TREE_CLOEXEC
+            | OpenTreeFlags::AT_EMPTY_PATH
+            | OpenTreeFlags::AT_RECURSIVE;
+        Ok(Self(open_tree(opened, "", flags)?))
     }
 
-    /// Mounts it at `path`, which exists.
-    pub(in crate::executor) fn put(self, path: &Path) -> io::Result<()> {
-        let path = CString::new(path.as_os_str().as_bytes())?;
-        // SAFETY: both names are texts that end with a zero byte.
-        let done = unsafe {
+    /// Adds `nosuid`, `nodev` and optionally `ro` to every mount in it. Unlike a remount, this clears no flag.
+    pub(in crate::executor) fn restrict(self, is_read_only: bool) -> io::Result<Self> {
+        let read_only = if is_read_only {
+            libc::MOUNT_ATTR_RDONLY
+        } else {
+            0
+        };
+        // The fields of `struct mount_attr`: attr_set, attr_clr, propagation, userns_fd.
+        let attributes = [
+            libc::MOUNT_ATTR_NOSUID | libc::MOUNT_ATTR_NODEV | read_only,
+            0,
+            0,
+            0_u64,
+        ];
+        // SAFETY: the path is a C string, and the kernel only reads `attributes`, whose size is passed.
+        let result = unsafe {
             libc::syscall(
-                libc::SYS_move_mount,
+                libc::SYS_mount_setattr,
                 self.0.as_raw_fd(),
                 c"".as_ptr(),
-                libc::AT_FDCWD,
-                path.as_ptr(),
-                MOVE_MOUNT_F_EMPTY_PATH,
+                libc::AT_EMPTY_PATH | libc::AT_RECURSIVE,
+                attributes.as_ptr(),
+                size_of_val(&attributes),
             )
         };
-        Errno::result(done)?;
-        Ok(())
+        Errno::result(result).map_err(|error| {
+            io::Error::other(format!(
+                "mount_setattr failed (it needs Linux 5.12): {error}"
+            ))
+        })?;
+        Ok(self)
+    }
+
+    /// Mounts it on `target`, and returns the root of the new mount.
+    pub(in crate::executor) fn put(self, target: impl AsFd) -> io::Result<OwnedFd> {
+        let flags =
+            MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH | MoveMountFlags::MOVE_MOUNT_T_EMPTY_PATH;
+        move_mount(&self.0, "", target, "", flags)?;
+        Ok(self.0)
     }
 }

@@ -1,5 +1,6 @@
 //! Starts the shell of one process: own session, own user, own log files.
 
+use crate::executor::confined::as_user;
 use crate::executor::order::Identity;
 use nix::fcntl::{FcntlArg, OFlag, fcntl, open};
 use nix::sys::prctl::set_pdeathsig;
@@ -12,7 +13,7 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 /// Where a process writes.
 pub(in crate::executor) enum Output {
@@ -73,6 +74,7 @@ pub(in crate::executor) struct Spawned {
 /// The child's preparations before it becomes the shell.
 struct Preparation {
     parent: Pid,
+    directory: PathBuf,
     oom_score: i32,
     user: Option<(Vec<Gid>, Gid, Uid)>,
     logs: Option<Vec<PathBuf>>,
@@ -86,6 +88,7 @@ impl Spawn<'_> {
     pub(in crate::executor) fn start(self) -> io::Result<Spawned> {
         let preparation = Preparation {
             parent: nix::unistd::getpid(),
+            directory: self.directory.to_owned(),
             oom_score: self.oom_score,
             user: self.identity.is_switched.then(|| switch(self.identity)),
             logs: match &self.output {
@@ -93,15 +96,18 @@ impl Spawn<'_> {
                 Output::Nothing | Output::Pipe | Output::Pipes => None,
             },
         };
+        // A Docker image can replace /dev with a volume.
+        let null = as_user(self.identity, || {
+            File::options().read(true).write(true).open("/dev/null")
+        })?;
         let mut command = self.program.command();
         command
-            .current_dir(self.directory)
             .env_clear()
             .envs(self.environment)
-            .stdin(Stdio::null());
+            .stdin(null.try_clone()?);
         let pipes = match self.output {
             Output::Logs(_) | Output::Nothing => {
-                command.stdout(Stdio::null()).stderr(Stdio::null());
+                command.stdout(null.try_clone()?).stderr(null);
                 Vec::new()
             }
             Output::Pipe => {
@@ -166,6 +172,8 @@ impl Preparation {
             setresgid(*gid, *gid, *gid)?;
             setresuid(*uid, *uid, *uid)?;
         }
+        // ORDER: as the user, because an image chooses where this path leads.
+        std::env::set_current_dir(&self.directory)?;
         // After the change of user, which clears it. The shell does not outlive its executor unseen.
         set_pdeathsig(Signal::SIGKILL)?;
         if getppid() != self.parent {
