@@ -26,5 +26,6 @@ mod settings;
 mod tests;
 
 pub use group::TaskGroup;
+pub(super) use mounts::mount_points;
 pub use root::{Cgroups, Unusable};
 pub use settings::Allowance;

@@ -43,6 +43,12 @@ pub(super) fn hierarchies(mountinfo: &str) -> Vec<Hierarchy> {
     mountinfo.lines().filter_map(hierarchy).collect()
 }
 
+/// All mount points in the content of `/proc/self/mountinfo`.
+pub(in crate::agent) fn mount_points(mountinfo: &str) -> impl Iterator<Item = PathBuf> {
+    let fields = mountinfo.lines().filter_map(|line| line.split(' ').nth(4));
+    fields.map(|field| unescape(field).into())
+}
+
 fn hierarchy(line: &str) -> Option<Hierarchy> {
     let (mount, system) = line.split_once(" - ")?;
     let mut mount = mount.split(' ').skip(3);
@@ -62,9 +68,12 @@ fn hierarchy(line: &str) -> Option<Hierarchy> {
     })
 }
 
-/// Replaces the escapes for spaces and backslashes.
+/// Replaces the escapes for whitespace and backslashes.
 fn unescape(text: &str) -> String {
-    text.replace("\\040", " ").replace("\\134", "\\")
+    text.replace("\\040", " ")
+        .replace("\\011", "\t")
+        .replace("\\012", "\n")
+        .replace("\\134", "\\")
 }
 
 #[cfg(test)]

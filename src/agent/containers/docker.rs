@@ -4,12 +4,17 @@
 //! own path, and the sandbox, where Mesos has it. As for any task, it changes to the task's user for the processes;
 //! what an image would let them become more than that is turned off.
 //!
+//! The executor runs as root, while the image's symlinks and volumes can redirect any path that the image can predict.
+//! So the executor's program and files are reached through a mount with a random name.
+//!
 //! A container's name follows from its task. So one that an earlier agent was about to start is found again.
 
 use super::engine::{Engine, EngineError};
 use super::parameters::Request;
-use super::{ContainerConfig, credentials, holds_socket};
+use super::{ContainerConfig, credentials, holds_socket, linkage};
+use crate::agent::cgroup::mount_points;
 use crate::agent::limits::LimitConfig;
+use crate::base::rng::Rng;
 use crate::executor::confinement::{self, ProcessLimits};
 use crate::executor::container::ContainerSpec;
 use crate::executor::order::Order;
@@ -18,11 +23,16 @@ use crate::net::http1::Method;
 use crate::net::registry::{Reference, escape};
 use nix::unistd::{Gid, Uid};
 use serde_json::{Map, Value, json};
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use thiserror::Error;
 
-/// Where a container has the executor.
-const EXECUTOR: &str = "/aurora-executor";
+/// File name of the executor in a container.
+const EXECUTOR: &str = "aurora-executor";
+/// Start of the random path of the executor's own mount.
+const PRIVATE_PREFIX: &str = "/.aurora-";
 /// Where Mesos puts the sandbox in a container; images and job files may rely on it.
 const USUAL_SANDBOX: &str = "/mnt/mesos/sandbox";
 /// What the executor needs of root, if a job takes away capabilities.
@@ -192,7 +202,9 @@ impl Docker {
         words: &[String],
         environment: &[String],
     ) -> Result<String, EngineError> {
-        let command = [&[EXECUTOR.to_owned()], words].concat();
+        let target = format!("/containers/{}/json", escape(name));
+        let container = self.engine.call(Method::Get, &target, None).await?;
+        let command = [&[executor_in(&container)], words].concat();
         let request = json!({"Cmd": command, "Env": environment});
         let target = format!("/containers/{}/exec", escape(name));
         let made = self.engine.call(Method::Post, &target, Some(&request));
@@ -268,7 +280,8 @@ impl Docker {
             // It would keep the container from the task's directory, which the agent and its pages use too.
             add(&mut host, "SecurityOpt", &["label=disable"]);
         }
-        host.insert("Mounts".to_owned(), mounts(start, spec));
+        let private = PathBuf::from(format!("{PRIVATE_PREFIX}{}", Rng::from_os().uuid()));
+        host.insert("Mounts".to_owned(), mounts(start, spec, &private));
         self.keep_socket_out(&host)?;
         for (name, value) in defaults(start) {
             host.entry(name).or_insert(value);
@@ -277,13 +290,14 @@ impl Docker {
         let mut environment = vec![
             format!("{}=1", paths::ENGINE_VARIABLE),
             format!("{}={directory}", paths::TASK_DIR_VARIABLE),
+            format!("{}={}", paths::PRIVATE_DIR_VARIABLE, private.display()),
+            // Overrides the image's value: root writes to the files that it lists.
+            format!("{}=", paths::DOORS_VARIABLE),
         ];
         environment.extend(limits(start));
         environment.extend(command.map(|it| format!("{}={it}", paths::COMMAND_VARIABLE)));
-        let mut program = PathBuf::from(EXECUTOR);
-        if let Some(wrapper) = &start.order.wrapper {
+        if start.order.wrapper.is_some() {
             let place = start.directory.join(paths::WRAPPER);
-            program = place.join(Path::new(wrapper).file_name().unwrap_or_default());
             let named = |name: &str| format!("{name}={}", place.display());
             environment.extend(["HOME", "MESOS_DIRECTORY", "MESOS_SANDBOX"].map(named));
         }
@@ -293,7 +307,9 @@ impl Docker {
         words.push(format!("--task-dir={directory}"));
         let own = [
             ("Image", json!(image)),
-            ("Entrypoint", json!([program])),
+            ("Entrypoint", json!([entrypoint(start, &private)])),
+            // The engine would run the image's HEALTHCHECK as the container's user, which is root.
+            ("Healthcheck", json!({"Test": ["NONE"]})),
             ("Cmd", json!(words)),
             (
                 "User",
@@ -333,13 +349,65 @@ fn add(map: &mut Map<String, Value>, name: &str, texts: &[&str]) {
     }
 }
 
-fn mounts(start: &Start<'_>, spec: &ContainerSpec) -> Value {
+/// The container's first program. Logs a warning if it would run code from the image as root.
+fn entrypoint(start: &Start<'_>, private: &Path) -> PathBuf {
+    let wrapper = start.order.wrapper.as_deref().map(Path::new);
+    let mut programs = wrapper.into_iter().chain([start.executor]);
+    if let Some(program) = programs.find(|it| !linkage::is_static(it)) {
+        log::warn!(
+            "task {}: {} is not a static executable, so the image's interpreter or libraries run with the agent's \
+             privileges; use the packaged executor without a wrapper script unless all images are trusted",
+            start.order.task,
+            program.display()
+        );
+    }
+    match wrapper.and_then(Path::file_name) {
+        Some(name) => private.join(paths::WRAPPER).join(name),
+        None => private.join(EXECUTOR),
+    }
+}
+
+/// The executor's path in an inspected container. Older releases mounted it in `/`.
+fn executor_in(container: &Value) -> String {
+    let mounts = container["Mounts"].as_array().into_iter().flatten();
+    // An image can declare volumes, but no bind mounts.
+    let binds = mounts.filter(|mount| mount["Type"] == "bind");
+    let mut paths = binds.filter_map(|mount| mount["Destination"].as_str());
+    let path = paths.find(|it| it.starts_with(PRIVATE_PREFIX) && it.ends_with(EXECUTOR));
+    path.map_or_else(|| format!("/{EXECUTOR}"), str::to_owned)
+}
+
+/// The mount points below a directory of the host, relative to it. The engine resolves them by name, so those
+/// that a job might redirect are omitted.
+fn submounts(directory: &Path) -> Vec<PathBuf> {
+    let real = directory
+        .canonicalize()
+        .unwrap_or_else(|_| directory.to_owned());
+    let mountinfo = fs::read("/proc/self/mountinfo").unwrap_or_default();
+    let is_protected = |parent: &Path| {
+        let parent = real.join(parent).symlink_metadata();
+        parent.is_ok_and(|it| it.uid() == 0 && it.mode() & 0o022 == 0)
+    };
+    mount_points(&String::from_utf8_lossy(&mountinfo))
+        .filter_map(|point| Some(point.strip_prefix(&real).ok()?.to_owned()))
+        .filter(|below| {
+            below
+                .parent()
+                .is_some_and(|it| it.ancestors().all(is_protected))
+        })
+        .filter(|below| real.join(below).exists())
+        .collect()
+}
+
+fn mounts(start: &Start<'_>, spec: &ContainerSpec, private: &Path) -> Value {
     let mount = |outside: &Path, inside: &Path, is_read_only: bool| {
         json!({
             "Type": "bind",
             "Source": outside,
             "Target": inside,
             "ReadOnly": is_read_only,
+            // Before version 25, Docker would leave the submounts writable. They are listed separately instead.
+            "BindOptions": {"NonRecursive": is_read_only},
         })
     };
     let directory = start.directory;
@@ -347,13 +415,24 @@ fn mounts(start: &Start<'_>, spec: &ContainerSpec) -> Value {
     let mut all = vec![
         mount(directory, directory, false),
         mount(&sandbox, Path::new(USUAL_SANDBOX), false),
-        mount(start.executor, Path::new(EXECUTOR), true),
+        mount(directory, private, false),
+        mount(start.executor, &private.join(EXECUTOR), true),
     ];
-    let volumes = spec.mounts.iter().map(|it| {
-        let (outside, inside) = (Path::new(&it.outside), Path::new(&it.inside));
-        mount(outside, inside, it.is_read_only)
-    });
-    all.extend(volumes);
+    let mut volumes = BTreeMap::new();
+    for volume in &spec.mounts {
+        let (outside, inside) = (Path::new(&volume.outside), Path::new(&volume.inside));
+        volumes.insert(
+            inside.to_owned(),
+            mount(outside, inside, volume.is_read_only),
+        );
+        if volume.is_read_only {
+            for below in submounts(outside) {
+                let submount = mount(&outside.join(&below), &inside.join(&below), true);
+                volumes.entry(inside.join(below)).or_insert(submount);
+            }
+        }
+    }
+    all.extend(volumes.into_values());
     Value::Array(all)
 }
 
@@ -397,4 +476,20 @@ fn defaults(start: &Start<'_>) -> Vec<(&'static str, Value)> {
         all.push(("PidsLimit", json!(limits.pids)));
     }
     all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn executor_is_found_in_old_and_new_containers_but_not_in_image_volumes() {
+        for path in ["/aurora-executor", "/.aurora-1/aurora-executor"] {
+            let container = json!({"Mounts": [
+                {"Type": "volume", "Destination": "/.aurora-0/aurora-executor"},
+                {"Type": "bind", "Destination": path},
+            ]});
+            assert_eq!(executor_in(&container), path);
+        }
+    }
 }

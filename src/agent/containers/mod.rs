@@ -14,6 +14,7 @@ mod credentials;
 mod docker;
 mod engine;
 mod layer;
+mod linkage;
 mod parameters;
 mod store;
 mod zstd;
