@@ -3,183 +3,125 @@
 //! A layer says by a name what it removes from those below. Links are followed as the image's own programs would follow
 //! them: none leads out of the directory.
 
-use crate::agent::os;
-use std::ffi::{OsStr, OsString};
-use std::fs::{self, DirBuilder, Permissions};
-use std::io::{self, ErrorKind, Read};
+use crate::agent::fetch::{TarMember, read_tar};
+use crate::executor::confined::Root;
+use rustix::fs::{FileType, OFlags, XattrFlags, fsetxattr};
+use std::ffi::OsStr;
+use std::fs::{File, Permissions};
+use std::io::{self, Read};
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt, lchown};
-use std::path::{Component, Path, PathBuf};
-use tar::{Archive, Entry, EntryType};
+use std::os::unix::fs::{PermissionsExt, fchown};
+use std::path::Path;
+use tar::{EntryType, Header};
 
 /// Names that begin so remove what has the rest of the name.
 const REMOVES: &[u8] = b".wh.";
 /// Removes everything in its directory.
 const REMOVES_ALL: &[u8] = b".wh..wh..opq";
-/// Links followed for one path, as many as the kernel does.
-const LINKS_MAX: u32 = 40;
 const MEMBERS_MAX: u64 = 2_000_000;
 /// What a file or a directory takes at least.
 const MEMBER_BYTES: u64 = 512;
 
-fn wrong(name: &Path, why: &str) -> io::Error {
-    io::Error::other(format!("'{}' in a layer: {why}", name.display()))
-}
-
-/// Resolves a path as if `root` were the root. Makes directories that are missing. Only this program is there.
-fn resolve(root: &Path, name: &Path) -> io::Result<PathBuf> {
-    let mut path = root.to_owned();
-    let parts = |path: &Path| -> Vec<OsString> {
-        let parts = path.components().rev();
-        parts.map(|it| it.as_os_str().to_owned()).collect()
-    };
-    let mut ahead = parts(name);
-    let mut links = 0;
-    while let Some(part) = ahead.pop() {
-        match Path::new(&part).components().next() {
-            Some(Component::Normal(_)) => {}
-            Some(Component::ParentDir) => {
-                if path != root {
-                    path.pop();
-                }
-                continue;
-            }
-            Some(Component::RootDir) => {
-                root.clone_into(&mut path);
-                continue;
-            }
-            Some(Component::CurDir | Component::Prefix(_)) | None => continue,
-        }
-        path.push(&part);
-        match path.symlink_metadata() {
-            Ok(meta) if meta.is_dir() => {}
-            Ok(meta) if meta.is_symlink() => {
-                links += 1;
-                if links > LINKS_MAX {
-                    return Err(wrong(name, "it is behind too many links"));
-                }
-                ahead.extend(parts(&fs::read_link(&path)?));
-                path.pop();
-            }
-            Ok(_) => return Err(wrong(name, "a file is in its way")),
-            Err(error) if error.kind() == ErrorKind::NotFound => make_directory(&path)?,
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(path)
-}
-
-fn make_directory(path: &Path) -> io::Result<()> {
-    DirBuilder::new().mode(0o755).create(path)?;
-    fs::set_permissions(path, Permissions::from_mode(0o755))
-}
-
-/// The place of a member, with all links before its last part followed. None for the root itself.
-fn place(root: &Path, name: &Path) -> io::Result<Option<PathBuf>> {
-    let Some(last) = name.file_name() else {
-        if name.components().any(|it| it == Component::ParentDir) {
-            return Err(wrong(name, "its name has no end"));
-        }
-        return Ok(None);
-    };
-    let parent = name.parent().unwrap_or(Path::new(""));
-    Ok(Some(resolve(root, parent)?.join(last)))
-}
-
-fn clear(path: &Path) -> io::Result<()> {
-    match path.symlink_metadata() {
-        Ok(meta) if meta.is_dir() => fs::remove_dir_all(path),
-        Ok(_) => fs::remove_file(path),
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        Err(error) => Err(error),
-    }
-}
-
 /// Unpacks a tar archive into `root`, which is empty. Returns how many bytes that are, which are at most `bytes_max`.
 pub(super) fn unpack(archive: impl Read, root: &Path, bytes_max: u64) -> io::Result<u64> {
-    let mut archive = Archive::new(archive);
-    archive.set_preserve_permissions(true);
-    archive.set_preserve_ownerships(true);
+    let root = Root::chroot(root)?;
     let (mut bytes, mut members) = (0_u64, 0);
-    for entry in archive.entries()? {
-        let entry = entry?;
+    read_tar(archive, |member| {
         members += 1;
-        bytes = bytes.saturating_add(entry.size().saturating_add(MEMBER_BYTES));
+        bytes = bytes.saturating_add(member.size().saturating_add(MEMBER_BYTES));
         if bytes > bytes_max || members > MEMBERS_MAX {
             let text = "the image is larger than -image_store_size allows";
             return Err(io::Error::other(text));
         }
-        unpack_member(entry, root)?;
-    }
+        let path = member.path()?.into_owned();
+        unpack_member(member, &path, &root).map_err(|error| {
+            io::Error::other(format!(
+                "'{:.200}' in a layer: {error}",
+                path.to_string_lossy()
+            ))
+        })
+    })?;
     Ok(bytes)
 }
 
-fn unpack_member<R: Read>(mut entry: Entry<'_, R>, root: &Path) -> io::Result<()> {
-    let name = entry.path()?.into_owned();
-    let kind = entry.header().entry_type();
+fn unpack_member(member: &mut TarMember<'_, '_>, path: &Path, root: &Root) -> io::Result<()> {
+    let header = member.header().clone();
+    let kind = header.entry_type();
     if kind.is_pax_global_extensions() {
         return Ok(());
     }
-    let Some(path) = place(root, &name)? else {
-        return own(&entry, root);
-    };
-    let last = path.file_name().unwrap_or_default().as_bytes();
-    if last == REMOVES_ALL {
-        return os::hide_below(path.parent().unwrap_or(root));
+    if path.iter().all(|name| name == "." || name == "/") {
+        return set_access(&root.open(path, OFlags::DIRECTORY)?.into(), &header);
     }
-    if let Some(removed) = last.strip_prefix(REMOVES) {
-        let path = path.with_file_name(OsStr::from_bytes(removed));
-        clear(&path)?;
-        return os::hide(&path);
+    let entry = root.entry_with_parents(path)?;
+    let name = path.file_name().unwrap_or_default().as_bytes();
+    if name == REMOVES_ALL {
+        let parent = entry.open_parent()?;
+        return Ok(fsetxattr(
+            parent,
+            "trusted.overlay.opaque",
+            b"y",
+            XattrFlags::empty(),
+        )?);
     }
+    if let Some(removed) = name.strip_prefix(REMOVES) {
+        let removed = entry.sibling(OsStr::from_bytes(removed))?;
+        removed.remove()?;
+        return removed.create_whiteout();
+    }
+    // Old tar formats mark a directory only by its trailing slash.
+    if kind.is_dir() || kind.is_file() && member.path_bytes().ends_with(b"/") {
+        return set_access(&entry.create_directory()?, &header);
+    }
+    if entry.file_type() == Some(FileType::Directory) {
+        entry.remove()?;
+    }
+    let target = member.link_name()?.unwrap_or_default().into_owned();
     match kind {
-        EntryType::Directory => {
-            if !path.symlink_metadata().is_ok_and(|meta| meta.is_dir()) {
-                clear(&path)?;
-                make_directory(&path)?;
-            }
-            own(&entry, &path)
+        EntryType::Link => return entry.create_hard_link(&root.entry(&target)?),
+        EntryType::Symlink => {
+            entry.create_symlink(&target)?;
+            entry.set_owner(id(header.uid()), id(header.gid()))?;
         }
-        EntryType::Link => {
-            let target = entry.link_name()?;
-            let target = target.ok_or_else(|| wrong(&name, "it links to nothing"))?;
-            let target =
-                place(root, &target)?.ok_or_else(|| wrong(&name, "it links to nothing"))?;
-            if target != path {
-                clear(&path)?;
-                fs::hard_link(target, path)?;
+        EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
+            let mut file = entry.create_file(0o600)?;
+            if io::copy(member, &mut file)? != member.size() {
+                return Err(io::ErrorKind::UnexpectedEof.into());
             }
-            Ok(())
-        }
-        EntryType::Regular | EntryType::Continuous | EntryType::Symlink => {
-            clear(&path)?;
-            entry.unpack(&path).map(drop)
+            set_access(&file, &header)?;
         }
         // Devices come from the machine, and a pipe without its programs is of no use.
-        _ => Ok(()),
+        _ => return Ok(()),
     }
+    entry.set_times(header.mtime().unwrap_or(0).try_into().unwrap_or(0))
 }
 
-/// Gives a directory its owner and mode.
-fn own<R: Read>(entry: &Entry<'_, R>, path: &Path) -> io::Result<()> {
-    let header = entry.header();
-    let id = |id: io::Result<u64>| Some(u32::try_from(id.unwrap_or(0)).unwrap_or(0));
-    lchown(path, id(header.uid()), id(header.gid()))?;
-    let mode = header.mode()? & 0o7777;
-    fs::set_permissions(path, Permissions::from_mode(mode))
+/// A user or group ID from a header; root if it is blank or invalid.
+fn id(field: io::Result<u64>) -> u32 {
+    let id = field.ok().and_then(|id| u32::try_from(id).ok());
+    id.filter(|id| *id != u32::MAX).unwrap_or(0)
+}
+
+fn set_access(file: &File, header: &Header) -> io::Result<()> {
+    // ORDER: chown clears the setuid and setgid bits.
+    fchown(file, Some(id(header.uid())), Some(id(header.gid())))?;
+    file.set_permissions(Permissions::from_mode(header.mode()? & 0o7777))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::os::unix::fs::{FileTypeExt, symlink};
-    use tar::{Builder, Header};
+    use crate::base::rng::Rng;
+    use crate::executor::confined::fixture::{Arena, archive, corrupt, is_root};
+    use std::fs;
+    use std::os::unix::fs::{FileTypeExt, MetadataExt, symlink};
+    use std::path::PathBuf;
 
     struct Scratch(PathBuf);
 
     impl Scratch {
         fn new(name: &str) -> Self {
-            let id = crate::base::rng::Rng::from_os().uuid();
+            let id = Rng::from_os().uuid();
             let path = std::env::temp_dir().join(format!("aurora-layer-{name}-{id}"));
             fs::create_dir(&path).unwrap();
             Self(path)
@@ -190,30 +132,6 @@ mod tests {
         fn drop(&mut self) {
             fs::remove_dir_all(&self.0).unwrap();
         }
-    }
-
-    fn archive(members: &[(&str, EntryType, &str)]) -> Vec<u8> {
-        let mut builder = Builder::new(Vec::new());
-        for (name, kind, content) in members {
-            let mut header = Header::new_gnu();
-            header.set_entry_type(*kind);
-            header.set_mode(0o755);
-            let is_link = matches!(kind, EntryType::Link | EntryType::Symlink);
-            let own = nix::unistd::Uid::effective().as_raw();
-            header.set_uid(own.into());
-            header.set_gid(nix::unistd::Gid::effective().as_raw().into());
-            header.set_size(if is_link { 0 } else { content.len() as u64 });
-            // Written as they are, as the builder would refuse some.
-            let bytes = header.as_old_mut();
-            bytes.name[..name.len()].copy_from_slice(name.as_bytes());
-            if is_link {
-                bytes.linkname[..content.len()].copy_from_slice(content.as_bytes());
-            }
-            header.set_cksum();
-            let content = if is_link { "" } else { content };
-            builder.append(&header, content.as_bytes()).unwrap();
-        }
-        builder.into_inner().unwrap()
     }
 
     const FILE: EntryType = EntryType::Regular;
@@ -256,7 +174,7 @@ mod tests {
 
     #[test]
     fn what_a_layer_removes_is_marked_and_a_link_without_end_is_refused() {
-        if !nix::unistd::Uid::effective().is_root() {
+        if !is_root() {
             return;
         }
         let scratch = Scratch::new("removes");
@@ -267,7 +185,7 @@ mod tests {
         assert!(scratch.0.join("e").is_dir());
         symlink("loop", scratch.0.join("loop")).unwrap();
         let refused = unpack(&archive(&[("loop/a", FILE, "")])[..], &scratch.0, 1 << 20);
-        assert!(refused.unwrap_err().to_string().contains("too many links"));
+        assert!(refused.unwrap_err().to_string().contains("symbolic links"));
     }
 
     #[test]
@@ -276,5 +194,64 @@ mod tests {
         let bytes = archive(&[("a", FILE, "12345")]);
         let error = unpack(&bytes[..], &scratch.0, 512).unwrap_err();
         assert!(error.to_string().contains("-image_store_size"), "{error}");
+    }
+
+    #[test]
+    fn whiteout_of_a_directory_itself_or_its_parent_is_rejected() {
+        let arena = Arena::new();
+        for name in [".wh...", ".wh..", ".wh.", "a/.wh...", "a/../.wh..."] {
+            let bytes = archive(&[(name, FILE, "")]);
+            let result = arena.check(name, |root| unpack(&bytes[..], root, 1 << 20));
+            let error = result.unwrap_err().to_string();
+            assert!(error.contains("not a valid file name"), "{name}: {error}");
+        }
+    }
+
+    #[test]
+    fn files_keep_their_mode_and_time_and_replace_directories() {
+        let scratch = Scratch::new("metadata");
+        let bytes = archive(&[
+            ("a/b", FILE, ""),
+            ("a", FILE, "x"),
+            ("a", EntryType::Link, "a"),
+        ]);
+        unpack(&bytes[..], &scratch.0, 1 << 20).unwrap();
+        let file = scratch.0.join("a").metadata().unwrap();
+        assert_eq!(
+            (file.mode(), file.mtime(), file.len()),
+            (0o106_755, 1_000, 1)
+        );
+    }
+
+    #[test]
+    fn headers_are_limited_but_contents_are_not() {
+        let scratch = Scratch::new("headers");
+        let large = "x".repeat(2 << 20);
+        let unpack = |kind| {
+            let bytes = archive(&[("a", kind, large.as_str()), ("b", FILE, "")]);
+            unpack(&bytes[..], &scratch.0, 1 << 30)
+        };
+        unpack(FILE).unwrap();
+        for kind in [EntryType::GNULongName, EntryType::XHeader] {
+            assert!(
+                unpack(kind)
+                    .unwrap_err()
+                    .to_string()
+                    .contains("limit is 1 MiB")
+            );
+        }
+    }
+
+    #[test]
+    fn random_layers_change_nothing_outside() {
+        let arena = Arena::new();
+        let mut unpacked = 0;
+        for seed in 0..1_500 {
+            let mut rng = Rng::from_seed(seed);
+            let bytes = corrupt(archive(&arena.members(&mut rng)), &mut rng);
+            let result = arena.check(seed, |root| unpack(&bytes[..], root, 1 << 20));
+            unpacked += u32::from(result.is_ok());
+        }
+        assert!(unpacked > 150, "{unpacked}");
     }
 }

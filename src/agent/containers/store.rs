@@ -16,6 +16,7 @@ use super::{credentials, layer};
 use crate::base::clock;
 use crate::base::rng::Rng;
 use crate::base::sync::Mutex;
+use crate::executor::confined::remove_tree;
 use crate::executor::paths;
 use crate::executor::root::{ImageSpec, RootSpec};
 use crate::net::registry::{Login, Part, Reference, Registry, RegistryError};
@@ -211,7 +212,11 @@ impl ImageStore {
         };
         let mut registry = Registry::new(image, login);
         let manifest = registry.manifest().map_err(failed)?;
-        let all: u64 = manifest.layers.iter().map(|it| it.bytes).sum();
+        let all = manifest
+            .layers
+            .iter()
+            .map(|it| it.bytes)
+            .fold(0, u64::saturating_add);
         if all > self.bytes_max || manifest.layers.len() > LAYERS_MAX {
             return Err(cannot(
                 image,
@@ -254,11 +259,14 @@ impl ImageStore {
         place: &Path,
         tell: &mut dyn FnMut(u64) -> bool,
     ) -> io::Result<()> {
-        let new = self
+        let blob = registry.blob(part).map_err(io::Error::other)?;
+        let staging = self
             .directory
             .join(format!("{NEW}{:x}", Rng::from_os().next_u64()));
+        // A layer sets the mode of its own root and may contain setuid programs, so it needs a private parent.
+        DirBuilder::new().mode(0o700).create(&staging)?;
+        let new = staging.join("layer");
         DirBuilder::new().mode(0o755).create(&new)?;
-        let blob = registry.blob(part).map_err(io::Error::other)?;
         let mut blob = BufReader::new(Counted {
             reader: blob,
             bytes: 0,
@@ -266,18 +274,18 @@ impl ImageStore {
         });
         let unpacked = unpack(&mut blob, part, &new, self.bytes_max);
         let size = self.directory.join(SIZES).join(directory_of(part));
-        let noted = unpacked.and_then(|bytes| fs::write(size, bytes.to_string()));
-        let checked = noted.and_then(|()| blob.into_inner().reader.finish(part));
+        let checked = unpacked.and_then(|bytes| {
+            blob.into_inner().reader.finish(part)?;
+            fs::write(size, bytes.to_string())
+        });
         // Without it, a layer could be there after a power failure and its files empty.
         let checked = checked.and_then(|()| Ok(syncfs(File::open(&new)?)?));
         let done = checked.and_then(|()| match fs::rename(&new, place) {
             // Another image with the same layer was faster.
-            Err(_) if place.is_dir() => fs::remove_dir_all(&new),
+            Err(_) if place.is_dir() => Ok(()),
             renamed => renamed,
         });
-        if done.is_err() {
-            fs::remove_dir_all(&new).unwrap_or_default();
-        }
+        remove_tree(&staging).unwrap_or_default();
         done
     }
 
@@ -313,7 +321,7 @@ impl ImageStore {
             let is_kept = |name: &String| kept.contains(name) || used.contains(name);
             let gone: Vec<String> = sizes.keys().filter(|it| !is_kept(it)).cloned().collect();
             for name in gone {
-                fs::remove_dir_all(self.directory.join(LAYERS).join(&name))?;
+                remove_tree(&self.directory.join(LAYERS).join(&name))?;
                 fs::remove_file(self.directory.join(SIZES).join(&name)).unwrap_or_default();
                 sizes.remove(&name);
             }
@@ -331,7 +339,7 @@ impl ImageStore {
     pub(in crate::agent) fn clean(&self) {
         for entry in read_directory(&self.directory).unwrap_or_default() {
             if entry.file_name().to_string_lossy().starts_with(NEW) {
-                fs::remove_dir_all(entry.path()).unwrap_or_default();
+                remove_tree(&entry.path()).unwrap_or_default();
             }
         }
     }

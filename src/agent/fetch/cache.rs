@@ -11,6 +11,7 @@
 use super::error::Cause;
 use super::extract::Guard;
 use crate::base::sync::Mutex;
+use crate::executor::confined::remove_tree;
 use crate::executor::order::Identity;
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File, OpenOptions};
@@ -109,10 +110,7 @@ impl Cache {
             return Err(io::Error::other(text));
         }
         let directory = directory.join(agent);
-        match fs::remove_dir_all(&directory) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            Ok(()) | Err(_) => {}
-        }
+        remove_tree(&directory)?;
         // Fails if somebody else was faster and made it.
         DirBuilder::new().mode(0o700).create(&directory)?;
         Ok(Self {
@@ -142,11 +140,10 @@ impl Cache {
                     Ok(file) => {
                         entry.readers += 1;
                         entry.used_at = now;
-                        let (key, path) = (key.clone(), entry.path.clone());
+                        let key = key.clone();
                         return Ok(Found::Here(Lease {
                             cache: self,
                             key,
-                            path,
                             file,
                         }));
                     }
@@ -307,14 +304,12 @@ impl<'a> Arrival<'a> {
         let file = File::open(&entry.path)?;
         entry.is_whole = true;
         entry.readers = 1;
-        let path = entry.path.clone();
         self.is_finished = true;
         drop(state);
         cache.changed.notify_all();
         Ok(Lease {
             cache,
             key: self.key.clone(),
-            path,
             file,
         })
     }
@@ -334,7 +329,6 @@ impl Drop for Arrival<'_> {
 pub(super) struct Lease<'a> {
     cache: &'a Cache,
     key: Key,
-    pub(super) path: PathBuf,
     pub(super) file: File,
 }
 

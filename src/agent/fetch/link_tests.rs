@@ -1,6 +1,8 @@
 //! Links and names in archives: what they may, and that they never lead a write out of the sandbox.
 
-use super::tests::{Scratch, tar, uri};
+use super::tests::{Scratch, tar, uri, zip};
+use crate::base::rng::Rng;
+use crate::executor::confined::fixture::{Arena, corrupt, stranger};
 use crate::executor::order::Uri;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -135,4 +137,42 @@ fn tree(top: &Path) -> Vec<(PathBuf, String)> {
     }
     found.sort();
     found
+}
+
+#[test]
+fn random_archives_change_nothing_outside() {
+    let (scratch, arena) = (Scratch::new(), Arena::new());
+    let mode = |kind| match kind {
+        EntryType::Directory => 0o040_755,
+        EntryType::Symlink => 0o120_777,
+        _ => 0o106_755,
+    };
+    let mut unpacked = 0;
+    for seed in 0..1_500 {
+        let mut rng = Rng::from_seed(seed);
+        let members = arena.members(&mut rng);
+        let (name, bytes) = if rng.one_in(2) {
+            ("a.tar", tar(&members))
+        } else {
+            let members = members.iter().map(|it| (&*it.0, mode(it.1), &*it.2));
+            ("a.zip", zip(&members.collect::<Vec<_>>(), rng.one_in(8)))
+        };
+        let first = uri(&scratch.put(name, &corrupt(bytes, &mut rng)));
+        let second = Uri {
+            output_file: Some(arena.path(&mut rng)),
+            extract: false,
+            ..first.clone()
+        };
+        let mut job = scratch.job(vec![first, second]);
+        // As root, this also covers the final change of ownership.
+        if nix::unistd::geteuid().is_root() {
+            job.identity = stranger();
+        }
+        let result = arena.check(seed, |root| {
+            job.sandbox = root.to_owned();
+            super::fetch(&job)
+        });
+        unpacked += u32::from(result.is_ok());
+    }
+    assert!(unpacked > 75, "{unpacked}");
 }

@@ -7,7 +7,7 @@
 //! Files that a URI marks for it go through a cache. That saves requests, not disk space: each task has its own
 //! copy.
 //!
-//! A local file is read only if the task's user may read it.
+//! A local file is opened as the task's user, so the kernel checks the permissions.
 
 mod archive;
 mod cache;
@@ -21,6 +21,7 @@ mod format_tests;
 mod link_tests;
 mod sandbox;
 mod source;
+mod tar_reader;
 #[cfg(test)]
 mod tests;
 mod unpacker;
@@ -28,3 +29,4 @@ mod zip;
 
 pub(super) use cache::Cache;
 pub(super) use sandbox::{FetchJob, RETRY_PAUSE, fetch};
+pub(super) use tar_reader::{TarMember, read_tar};

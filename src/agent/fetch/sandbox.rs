@@ -7,8 +7,9 @@ use super::extract::{self, Guard};
 use super::source::{self, Source};
 use crate::base::clock::{self, Instant};
 use crate::base::secret::hide;
+use crate::executor::confined::{Entry, Root, remove_tree};
 use crate::executor::order::{Identity, Uri};
-use std::fs::{self, DirBuilder};
+use std::fs::{self, DirBuilder, File};
 use std::io::{self, Read};
 use std::os::unix::fs::{DirBuilderExt, lchown};
 use std::path::{Path, PathBuf};
@@ -53,7 +54,7 @@ pub(in crate::agent) struct FetchJob {
 /// Place of a fetched file.
 enum Brought<'a> {
     InCache(Lease<'a>),
-    InSandbox,
+    InSandbox(File),
 }
 
 struct Budget<'a> {
@@ -99,10 +100,7 @@ impl Guard for Budget<'_> {
 /// The error names the URI. The sandbox still belongs to the agent, with anything in it.
 pub(in crate::agent) fn fetch(job: &FetchJob) -> Result<(), FetchError> {
     // Left by an interrupted fetch.
-    match fs::remove_dir_all(&job.sandbox) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error.into()),
-        Ok(()) | Err(_) => {}
-    }
+    remove_tree(&job.sandbox)?;
     DirBuilder::new().mode(0o700).create(&job.sandbox)?;
     let mib = match u64::try_from(job.disk_mb) {
         Ok(0) | Err(_) => DEFAULT_MIB,
@@ -130,21 +128,24 @@ fn fetch_one(job: &FetchJob, uri: &Uri, budget: &mut Budget<'_>) -> Result<(), C
     let own = last_part(&uri.value);
     let name = uri.output_file.as_deref().unwrap_or(own);
     let bad = || Cause::Name(name.to_owned());
-    let parts = extract::plain_parts(Path::new(name)).ok_or_else(bad)?;
-    let (last, parents) = parts.split_last().ok_or_else(bad)?;
+    let path = Path::new(name);
+    if !extract::is_plain(path) {
+        return Err(bad());
+    }
     // The name in the URI tells the format, whatever the file is called here.
     let kind = if uri.extract {
         Kind::of_name(own)
     } else {
         Kind::Plain
     };
-    let path = extract::make_directories(&job.sandbox, parents)?.join(last);
+    let root = Root::beneath(&job.sandbox)?;
+    let entry = extract::place(&root, path)?.ok_or_else(bad)?;
     let mut pause = job.retry_pause;
     let mut tries = TRIES_MAX;
     loop {
         let room = budget.left;
         tries -= 1;
-        let brought = match bring(job, uri, &path, budget) {
+        let brought = match bring(job, uri, &entry, budget) {
             Err(cause) if tries > 0 && source::is_remote(&uri.value) && cause.is_passing() => {
                 log::info!("'{}': {cause}; tried again in {pause:?}", uri.value);
                 budget.left = room;
@@ -155,33 +156,24 @@ fn fetch_one(job: &FetchJob, uri: &Uri, budget: &mut Budget<'_>) -> Result<(), C
             Err(cause) => return Err(cause),
             Ok(brought) => brought,
         };
-        return match (&brought, kind) {
-            (Brought::InSandbox, _) => unpack(&path, &path, kind, job, budget),
-            (Brought::InCache(lease), Kind::Plain) => {
-                let mut file = extract::create(&path, FILE_MODE)?;
-                extract::copy(&mut &lease.file, &mut file, budget)
+        let file = match &brought {
+            Brought::InSandbox(file) => file,
+            Brought::InCache(lease) if kind == Kind::Plain => {
+                let mut file = entry.create_file(FILE_MODE)?;
+                return extract::copy(&mut &lease.file, &mut file, budget);
             }
             // As with Mesos, the archive itself is not in the sandbox then.
-            (Brought::InCache(lease), _) => unpack(&lease.path, &path, kind, job, budget),
+            Brought::InCache(lease) => &lease.file,
         };
+        return archive::unpack(file, path, kind, &root, &job.identity, budget);
     }
-}
-
-fn unpack(
-    from: &Path,
-    name: &Path,
-    kind: Kind,
-    job: &FetchJob,
-    budget: &mut Budget<'_>,
-) -> Result<(), Cause> {
-    archive::unpack(from, name, kind, &job.sandbox, &job.identity, budget)
 }
 
 /// Makes one attempt to get a file: out of the cache, through it, or past it.
 fn bring<'a>(
     job: &'a FetchJob,
     uri: &Uri,
-    path: &Path,
+    entry: &Entry,
     budget: &mut Budget<'_>,
 ) -> Result<Brought<'a>, Cause> {
     let found = match job.cache.as_deref().filter(|_| uri.is_cached) {
@@ -206,9 +198,9 @@ fn bring<'a>(
         }
         log::info!("'{}' has no place in the cache of fetched files", uri.value);
     }
-    let mut file = extract::create(path, FILE_MODE)?;
+    let mut file = entry.create_file(FILE_MODE)?;
     extract::copy(&mut from.reader, &mut file, budget)?;
-    Ok(Brought::InSandbox)
+    Ok(Brought::InSandbox(file))
 }
 
 /// Result of reading a file into the cache.

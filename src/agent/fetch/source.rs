@@ -1,14 +1,13 @@
 //! Sources of files: this machine, and HTTP servers.
 
 use super::error::Cause;
+use crate::executor::confined::{Root, as_user};
 use crate::executor::order::Identity;
 use crate::net::web::Web;
-use nix::fcntl::{OFlag, open, openat};
-use nix::sys::stat::{FileStat, Mode, fstat};
-use std::fs::{self, File};
-use std::io::Read;
-use std::os::fd::OwnedFd;
-use std::path::{Component, Path};
+use rustix::fs::{PROC_SUPER_MAGIC, fstatfs};
+use std::fs::File;
+use std::io::{self, ErrorKind, Read};
+use std::path::Path;
 use std::time::Duration;
 
 const CONNECT: Duration = Duration::from_secs(30);
@@ -73,54 +72,17 @@ fn local_path(uri: &str) -> Option<&str> {
     path.starts_with('/').then_some(path)
 }
 
-/// Opens a local file with the rights of the user. Each directory on the way is opened and checked, so that the
-/// file that was checked is the one that is read.
+/// Opens a local file as the task's user.
 fn open_local(path: &Path, identity: &Identity) -> Result<File, Cause> {
-    // Resolves links once. None is followed below.
-    let path = fs::canonicalize(path)?;
-    let mut names = path.components().filter_map(|it| match it {
-        Component::Normal(name) => Some(name),
-        Component::CurDir | Component::ParentDir | Component::Prefix(_) | Component::RootDir => {
-            None
-        }
-    });
-    let directory = OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC;
-    let mut at: OwnedFd = open("/", directory, Mode::empty()).map_err(std::io::Error::from)?;
-    let last = names.next_back().ok_or(Cause::NotReadable)?;
-    let may =
-        |stat: &FileStat, right: u32| !identity.is_switched || has_right(stat, identity, right);
-    for name in names {
-        let flags = directory | OFlag::O_NOFOLLOW;
-        at = openat(&at, name, flags, Mode::empty()).map_err(std::io::Error::from)?;
-        if !may(&fstat(&at).map_err(std::io::Error::from)?, 1) {
+    let file = match as_user(identity, || Root::system()?.open_file(path)) {
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => {
             return Err(Cause::NotReadable);
         }
-    }
-    // A pipe must not block the agent.
-    let flags = OFlag::O_RDONLY | OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK | OFlag::O_CLOEXEC;
-    let file = openat(&at, last, flags, Mode::empty()).map_err(std::io::Error::from)?;
-    let file = File::from(file);
-    let stat = fstat(&file).map_err(std::io::Error::from)?;
-    if !file.metadata()?.is_file() {
-        return Err(std::io::Error::other("it is not a file").into());
-    }
-    if !may(&stat, 4) {
-        return Err(Cause::NotReadable);
+        opened => opened?,
+    };
+    // Whatever its user, a process may read about itself in /proc, and this process is the agent.
+    if fstatfs(&file).map_err(io::Error::from)?.f_type == PROC_SUPER_MAGIC {
+        return Err(io::Error::other("files in /proc cannot be fetched").into());
     }
     Ok(file)
-}
-
-/// Whether the user has a right: 4 to read, 2 to write, 1 to execute.
-fn has_right(stat: &FileStat, identity: &Identity, right: u32) -> bool {
-    let is_in_group = identity.gid == stat.st_gid || identity.groups.contains(&stat.st_gid);
-    let shift = if identity.uid == 0 {
-        return true;
-    } else if identity.uid == stat.st_uid {
-        6
-    } else if is_in_group {
-        3
-    } else {
-        0
-    };
-    stat.st_mode >> shift & right != 0
 }

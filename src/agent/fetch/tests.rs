@@ -2,6 +2,8 @@
 
 use super::{FetchJob, fetch};
 use crate::base::rng::Rng;
+pub(super) use crate::executor::confined::fixture::archive as tar;
+use crate::executor::confined::fixture::{is_root, set_acl, stranger};
 use crate::executor::order::{Identity, Uri};
 use flate2::Compression;
 use flate2::write::{DeflateEncoder, GzEncoder};
@@ -15,7 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
-use tar::{Builder, EntryType, Header};
+use tar::EntryType;
 
 pub(super) struct Scratch(pub(super) PathBuf);
 
@@ -78,30 +80,6 @@ pub(super) fn uri(value: &str) -> Uri {
         output_file: None,
         is_cached: false,
     }
-}
-
-/// A member with any name, however bad; links have `content` as their target.
-fn add(archive: &mut Builder<Vec<u8>>, name: &str, kind: EntryType, content: &str) {
-    let mut header = Header::new_gnu();
-    header.as_old_mut().name[..name.len()].copy_from_slice(name.as_bytes());
-    header.set_entry_type(kind);
-    header.set_mode(0o6755);
-    let is_link = matches!(kind, EntryType::Symlink | EntryType::Link);
-    if is_link {
-        header.as_old_mut().linkname[..content.len()].copy_from_slice(content.as_bytes());
-    }
-    let bytes = if is_link { "" } else { content };
-    header.set_size(bytes.len() as u64);
-    header.set_cksum();
-    archive.append(&header, bytes.as_bytes()).unwrap();
-}
-
-pub(super) fn tar(members: &[(&str, EntryType, &str)]) -> Vec<u8> {
-    let mut archive = Builder::new(Vec::new());
-    for (name, kind, content) in members {
-        add(&mut archive, name, *kind, content);
-    }
-    archive.into_inner().unwrap()
 }
 
 #[test]
@@ -477,4 +455,31 @@ fn a_fetch_begins_with_an_empty_sandbox_and_stops_when_nobody_waits() {
     let job = scratch.job(vec![uri(&path)]);
     job.is_cancelled.store(true, Ordering::Relaxed);
     assert!(fetch(&job).unwrap_err().to_string().contains("was killed"));
+}
+
+#[test]
+fn local_files_obey_acls_and_do_not_expose_the_agent() {
+    if !is_root() {
+        return;
+    }
+    let scratch = Scratch::new();
+    let fetch = |path: &str| {
+        let mut job = scratch.job(vec![uri(path)]);
+        job.identity = stranger();
+        fetch(&job).map_err(|error| error.to_string())
+    };
+    let path = scratch.put("file", b"1");
+    set_acl(Path::new(&path), 0, 4);
+    assert!(fetch(&path).unwrap_err().contains("may not read it"));
+    set_acl(Path::new(&path), 4, 0);
+    fetch(&path).unwrap();
+    let file = fs::File::open(&path).unwrap();
+    set_acl(&scratch.0, 0, 5);
+    // The error must not reveal whether the file exists.
+    for path in [&path, &format!("{path}-missing")] {
+        assert!(fetch(path).unwrap_err().contains("may not read it"));
+    }
+    let descriptor = std::os::fd::AsRawFd::as_raw_fd(&file);
+    assert!(fetch(&format!("/proc/self/fd/{descriptor}")).is_err());
+    assert!(fetch("/proc/self/maps").is_err());
 }

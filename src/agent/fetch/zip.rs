@@ -3,6 +3,7 @@
 
 use super::error::Cause;
 use super::extract::{self, Guard, member};
+use crate::executor::confined::Root;
 use flate2::Crc;
 use flate2::read::DeflateDecoder;
 use std::ffi::OsStr;
@@ -156,10 +157,9 @@ fn read_entry(from: &mut dyn Read) -> Result<Member, Cause> {
     Ok(member)
 }
 
-/// Unpacks the zip archive `path` into `root`.
-pub(super) fn unpack(path: &Path, root: &Path, guard: &mut dyn Guard) -> Result<(), Cause> {
-    let file = File::open(path)?;
-    let (begin, count) = find_directory(&file)?;
+/// Unpacks a zip archive into `root`.
+pub(super) fn unpack(file: &File, root: &Root, guard: &mut dyn Guard) -> Result<(), Cause> {
+    let (begin, count) = find_directory(file)?;
     if count > extract::MEMBERS_MAX as u64 {
         return Err(member(Path::new("?"), "it is one of too many"));
     }
@@ -169,7 +169,7 @@ pub(super) fn unpack(path: &Path, root: &Path, guard: &mut dyn Guard) -> Result<
         let member = read_entry(&mut directory)?;
         // Both handles share one position in the file, which is restored for the directory.
         let at = directory.stream_position()?;
-        unpack_member(&member, &file, root, guard)?;
+        unpack_member(&member, file, root, guard)?;
         directory.seek(SeekFrom::Start(at))?;
     }
     Ok(())
@@ -239,31 +239,29 @@ fn copy(
 fn unpack_member(
     found: &Member,
     file: &File,
-    root: &Path,
+    root: &Root,
     guard: &mut dyn Guard,
 ) -> Result<(), Cause> {
     let name = &found.name;
     guard.check(extract::MEMBER_BYTES)?;
     let kind = found.mode & KIND;
-    if kind == DIRECTORY {
-        return extract::place_directory(root, name);
-    }
-    let Some(path) = extract::place(root, name)? else {
+    let Some(entry) = extract::place(root, name)? else {
         return Ok(());
     };
     match kind {
+        DIRECTORY => Ok(entry.create_directory().map(drop)?),
         LINK if found.size <= TARGET_BYTES_MAX => {
             let mut target = Vec::new();
             copy(found, file, &mut target, guard)?;
             let target = Path::new(OsStr::from_bytes(&target));
-            extract::place_link(name, target, &path)
+            extract::place_link(name, target, &entry)
         }
         0 | FILE => {
             let mode = match found.mode & 0o777 {
                 0 => 0o644,
                 mode => mode | 0o600,
             };
-            let mut to = extract::create(&path, mode)?;
+            let mut to = entry.create_file(mode)?;
             copy(found, file, &mut to, guard)
         }
         _ => Err(member(name, "it is neither file, directory nor link")),

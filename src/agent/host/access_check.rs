@@ -1,23 +1,56 @@
-//! Checks of the work directory: the users of tasks must reach their sandboxes, and must be able to run programs
-//! there.
+//! Permission checks for the users of tasks: they must reach their sandboxes and run programs there, and must not
+//! have access to the cluster's keys.
 
-use crate::agent::os::may_pass;
+use crate::executor::confined::as_user;
 use crate::executor::order::Identity;
 use nix::sys::statvfs::{FsFlags, statvfs};
-use std::path::Path;
+use std::fs::File;
+use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 
-/// The first directory on the way to `directory` that `user`, or any other user if none is given, may not enter.
-fn closed<'a>(directory: &'a Path, user: Option<&Identity>) -> Option<&'a Path> {
-    let mut way: Vec<&Path> = directory.ancestors().collect();
-    way.reverse();
-    let is_closed = |it: &&Path| may_pass(it, user).is_ok_and(|may| !may);
-    way.into_iter().find(is_closed)
+/// User and group ID of `nobody`.
+const NOBODY: u32 = 65_534;
+
+/// The first directory on the way to `directory` that `user` may not enter.
+fn closed<'a>(directory: &'a Path, user: &Identity) -> Option<&'a Path> {
+    let is_closed = |it: &&Path| {
+        let inside = it.join(".").metadata();
+        inside.is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
+    };
+    as_user(user, || Ok(directory.ancestors().filter(is_closed).last())).ok()?
+}
+
+/// Rejects a user who owns or can read a key, and could therefore run tasks as any role.
+pub(super) fn check_keys(keys: &[PathBuf], user: &Identity) -> Result<(), String> {
+    // Root has a flag of its own, and an agent that is not root has no other user to offer.
+    if !user.is_switched || user.uid == 0 {
+        return Ok(());
+    }
+    let name = &user.user;
+    for key in keys {
+        // An owner can change the mode.
+        let is_owner = key.metadata().is_ok_and(|it| it.uid() == user.uid);
+        let is_reader = as_user(user, || match File::open(key) {
+            Err(error) if error.kind() == ErrorKind::PermissionDenied || !key.exists() => Ok(false),
+            opened => opened.map(|_| true),
+        });
+        let key = key.display();
+        let failed = |error| format!("Cannot check whether user '{name}' can read {key}: {error}");
+        if is_owner || is_reader.map_err(failed)? {
+            return Err(format!(
+                "User '{name}' owns or can read the cluster key {key}. Use another role, revoke that access, or \
+                 start the agent with -allow_key_access_tasks=true."
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Says why a task of `user` cannot use a sandbox below `directory`, and what to do about it.
 pub(super) fn obstacle(directory: &Path, user: &Identity) -> Option<String> {
     let switched = user.is_switched.then_some(user)?;
-    let closed = closed(directory, Some(switched))?.display();
+    let closed = closed(directory, switched)?.display();
     let user = &user.user;
     Some(format!(
         "User '{user}' cannot reach the sandbox: {closed} lets '{user}' not pass. On that machine: chmod o+x {closed}, \
@@ -28,7 +61,15 @@ pub(super) fn obstacle(directory: &Path, user: &Identity) -> Option<String> {
 /// Warnings for the operator, before the first task fails.
 pub(super) fn warnings(directory: &Path, is_root: bool) -> Vec<String> {
     let mut all = Vec::new();
-    if is_root && let Some(closed) = closed(directory, None) {
+    let nobody = Identity {
+        user: "nobody".to_owned(),
+        uid: NOBODY,
+        gid: NOBODY,
+        groups: Vec::new(),
+        home: "/".to_owned(),
+        is_switched: true,
+    };
+    if is_root && let Some(closed) = closed(directory, &nobody) {
         let closed = closed.display();
         all.push(format!(
             "tasks of most users will fail: their sandboxes are below {closed}, which lets no other user pass; \
@@ -49,11 +90,15 @@ pub(super) fn warnings(directory: &Path, is_root: bool) -> Vec<String> {
 mod tests {
     use super::super::tests::Scratch;
     use super::*;
+    use crate::executor::confined::fixture::{is_root, set_acl, stranger};
     use std::fs::{self, Permissions};
-    use std::os::unix::fs::PermissionsExt;
+    use std::os::unix::fs::{PermissionsExt, chown};
 
     #[test]
     fn a_closed_directory_on_the_way_is_named_with_the_cure() {
+        if !is_root() {
+            return;
+        }
         let scratch = Scratch::new("access");
         let (home, tasks) = (scratch.0.join("home"), scratch.0.join("home/agent/tasks"));
         fs::create_dir_all(&tasks).unwrap();
@@ -84,5 +129,39 @@ mod tests {
         );
         fs::set_permissions(&home, Permissions::from_mode(0o711)).unwrap();
         assert_eq!(obstacle(&tasks, &user), None);
+    }
+
+    #[test]
+    fn key_access_by_owner_group_or_acl_is_rejected() {
+        if !is_root() {
+            return;
+        }
+        let (scratch, user) = (Scratch::new("keys"), stranger());
+        let key = scratch.0.join("replica.key");
+        let keys = [scratch.0.join("missing"), key.clone()];
+        fs::write(&key, "").unwrap();
+        for (uid, gid, mode, is_allowed) in [
+            (user.uid, 0, 0o000, false),
+            (0, user.gid, 0o640, false),
+            (0, user.groups[0], 0o640, false),
+            (0, user.gid, 0o600, true),
+            (0, 0, 0o640, true),
+        ] {
+            chown(&key, Some(uid), Some(gid)).unwrap();
+            fs::set_permissions(&key, Permissions::from_mode(mode)).unwrap();
+            let result = check_keys(&keys, &user);
+            assert_eq!(result.is_ok(), is_allowed, "{uid}:{gid} {mode:o}");
+        }
+        set_acl(&key, 4, 0);
+        assert!(
+            check_keys(&keys, &user)
+                .unwrap_err()
+                .contains("replica.key")
+        );
+        let unswitched = Identity {
+            is_switched: false,
+            ..user
+        };
+        assert_eq!(check_keys(&keys, &unswitched), Ok(()));
     }
 }

@@ -16,6 +16,8 @@ pub struct HostConfig {
     pub hostname: String,
     /// Whether tasks may run as root when the agent does.
     pub allow_root_tasks: bool,
+    /// Key files that the user of a task must neither own nor be able to read. They need not exist.
+    pub protected_keys: Vec<PathBuf>,
     /// How long the processes of a killed task may take to end by themselves after SIGTERM.
     pub kill_wait: Duration,
     /// After this long a kill stops waiting for the executor and kills the executor itself.
@@ -47,6 +49,7 @@ impl HostConfig {
             executor_path,
             hostname: hostname.to_owned(),
             allow_root_tasks: false,
+            protected_keys: Vec::new(),
             kill_wait: Duration::from_secs(60),
             stop_timeout: Duration::from_secs(120),
             sandbox_age_max: Duration::from_secs(7 * 86_400),

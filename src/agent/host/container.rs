@@ -6,6 +6,7 @@ use super::shared::Shared;
 use crate::agent::containers::{DockerError, Start, holds_socket, name_of};
 use crate::base::clock;
 use crate::base::sync::Mutex;
+use crate::executor::confined::{Root, remove_tree};
 use crate::executor::container::{AGENT_REPORTS_MAX, ContainerSpec};
 use crate::executor::order::Order;
 use crate::executor::paths;
@@ -14,7 +15,7 @@ use crate::model::{TaskReport, TaskState};
 use crate::rt;
 use futures_lite::FutureExt;
 use std::fs;
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
@@ -126,7 +127,10 @@ pub(super) async fn prepare(task: &LocalTask, order: &Order) -> Option<Prepared>
         });
     }
     let text = serde_json::to_vec(&root).expect("plain values are JSON");
-    let written = fs::write(task.directory.path().join(paths::ROOT), text);
+    // Private, because it contains the image's environment.
+    let written = Root::beneath(task.directory.path())
+        .and_then(|it| it.entry(Path::new(paths::ROOT))?.create_file(0o600))
+        .and_then(|mut file| file.write_all(&text));
     written.err().map(|error| Prepared::Lost(error.to_string()))
 }
 
@@ -252,11 +256,8 @@ fn not_begun(task: &LocalTask) -> String {
 pub(super) fn clean_up(shared: &Arc<Shared>, directory: &Path) {
     shared.images.release(directory);
     let layer = directory.join(paths::LAYER);
-    match fs::remove_dir_all(&layer) {
-        Err(error) if error.kind() != ErrorKind::NotFound => {
-            log::warn!("{}: {error}", layer.display());
-        }
-        Ok(()) | Err(_) => {}
+    if let Err(error) = remove_tree(&layer) {
+        log::warn!("{}: {error}", layer.display());
     }
     remove(shared, directory);
 }

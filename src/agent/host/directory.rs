@@ -3,19 +3,22 @@
 use super::durable;
 use crate::base::clock::{self, Timestamp};
 use crate::executor::checkpoint::{self, Header, ProcessEvent, Record, Tail, TaskRecord};
+use crate::executor::confined::{Root, remove_tree};
 use crate::executor::order::{Identity, Order};
 use crate::executor::{os::proc, paths, states};
 use crate::model::{TaskId, TaskReport, TaskState};
 use nix::unistd::{Gid, Uid, chown};
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions, TryLockError};
-use std::io;
+use std::io::{self, Read};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 /// Distance from the last sequence number that was read to that of a verdict: the executor may have sent reports
 /// whose records were lost with the power.
 const VERDICT_DISTANCE: u64 = 1_000;
+/// More than any valid order or verdict.
+const FILE_BYTES_MAX: u64 = 32 << 20;
 /// Longest name that file systems allow.
 const NAME_BYTES_MAX: usize = 255;
 
@@ -169,10 +172,26 @@ impl TaskDirectory {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(error),
         }
-        match fs::remove_dir_all(&self.path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            Ok(()) | Err(_) => Ok(()),
+        remove_tree(&self.path)
+    }
+
+    /// Opens one of the executor's files, if it exists. Under Mesos, a job can put links and FIFOs in their place.
+    pub(in crate::agent) fn open_file(&self, name: &str) -> io::Result<Option<File>> {
+        // The directory itself is trusted, and may be named by a symlink.
+        let root = Root::beneath(&self.path.join("."));
+        match root.and_then(|root| root.open_file(Path::new(name))) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            opened => opened.map(Some),
         }
+    }
+
+    /// Reads one of the executor's files; a missing one is empty.
+    fn read_file(&self, name: &str) -> io::Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        if let Some(file) = self.open_file(name)? {
+            file.take(FILE_BYTES_MAX).read_to_end(&mut bytes)?;
+        }
+        Ok(bytes)
     }
 
     pub(super) fn has_order(&self) -> bool {
@@ -181,13 +200,12 @@ impl TaskDirectory {
 
     /// Reads the order; returns `None` if it is missing or damaged.
     pub(in crate::agent) fn read_order(&self) -> io::Result<Option<Order>> {
-        let bytes = durable::read(&self.path.join(paths::ORDER))?;
-        Ok(bytes.and_then(|bytes| Order::decode(&bytes).ok()))
+        Ok(Order::decode(&self.read_file(paths::ORDER)?).ok())
     }
 
     /// Reads the verdict, if there is one: an end that the agent has decided.
     pub(in crate::agent) fn read_verdict(&self) -> io::Result<Option<TaskRecord>> {
-        let bytes = durable::read(&self.path.join(paths::VERDICT))?.unwrap_or_default();
+        let bytes = self.read_file(paths::VERDICT)?;
         Ok(match Record::decode(&bytes, 0) {
             Some((Record::Task(record), _)) => Some(record),
             Some((Record::Header(_) | Record::Process(_), _)) | None => None,

@@ -2,12 +2,12 @@
 
 use super::follow::{self, CHUNK, Part, Place};
 use super::pages::{Visit, badge, below, link, result, show};
+use super::sandbox::open_file;
 use super::target::Target;
 use super::tasks::{Process, Run, RunState, TaskView};
 use crate::net::http1::Response;
 use maud::{Markup, html};
 use serde_json::json;
-use std::fs;
 
 /// How many runs of a process are linked, the latest first.
 const RUNS: usize = 10;
@@ -51,9 +51,9 @@ pub(super) fn most_telling(task: &TaskView) -> Option<String> {
         RunState::Success => 0,
     };
     let (process, run) = runs.max_by_key(|(_, run)| (weight(run), run.stop_ms, run.start_ms))?;
-    let errors = task.sandbox.join(".logs").join(process);
-    let errors = errors.join(run.number.to_string()).join("stderr");
-    let has_errors = fs::symlink_metadata(errors).is_ok_and(|meta| meta.len() > 0);
+    let errors = format!(".logs/{process}/{}/stderr", run.number);
+    let errors = open_file(&task.sandbox, &errors).and_then(|file| file.metadata());
+    let has_errors = errors.is_ok_and(|meta| meta.len() > 0);
     let stream = Stream {
         process,
         run: run.number,

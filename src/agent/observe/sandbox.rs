@@ -1,11 +1,9 @@
 //! Access to the files of a sandbox, and to nothing else: its owner may fill it with links that lead out.
 
-use nix::errno::Errno;
-use nix::fcntl::{OFlag, OpenHow, ResolveFlag, open, openat, openat2};
-use nix::sys::stat::Mode;
+use crate::executor::confined::open_as_owner;
 use std::fs::{self, File, Metadata};
 use std::io;
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileExt;
 use std::path::{Component, Path, PathBuf};
 
@@ -30,40 +28,13 @@ pub(in crate::agent) enum Opened {
     File(File),
 }
 
-/// Opens `path` below `root`. Links are followed only if they stay below.
+/// Opens `path` below `root`, as its owner. Links are followed only if they stay below.
 ///
 /// # Errors
 ///
 /// The path does not exist, leads outside, or is neither a regular file nor a directory.
 pub(in crate::agent) fn open_below(root: &Path, path: &str) -> io::Result<Opened> {
-    let path = clean(path)?;
-    // Non-blocking, as opening a pipe would hang. Pipes are refused below.
-    let flags = OFlag::O_RDONLY | OFlag::O_CLOEXEC | OFlag::O_NONBLOCK | OFlag::O_NOCTTY;
-    let directory = flags | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW;
-    let root = open(root, directory, Mode::empty())?;
-    let how = OpenHow::new()
-        .flags(flags)
-        .resolve(ResolveFlag::RESOLVE_BENEATH | ResolveFlag::RESOLVE_NO_MAGICLINKS);
-    let opened = match openat2(&root, &path, how) {
-        // Old kernels and some containers lack this call.
-        Err(Errno::ENOSYS | Errno::EPERM) => walk(root, &path, flags)?,
-        result => result?,
-    };
-    look(opened)
-}
-
-/// Opens a path without the kernel's help: one component after the other, and without following links.
-fn walk(root: OwnedFd, path: &Path, flags: OFlag) -> io::Result<OwnedFd> {
-    let mut at = root;
-    for part in path.components() {
-        at = openat(
-            &at,
-            part.as_os_str(),
-            flags | OFlag::O_NOFOLLOW,
-            Mode::empty(),
-        )?;
-    }
-    Ok(at)
+    look(open_as_owner(root, &clean(path)?)?)
 }
 
 /// Normalises a path. Refuses absolute paths and `..`.
@@ -81,8 +52,7 @@ fn clean(path: &str) -> io::Result<PathBuf> {
     Ok(clean)
 }
 
-fn look(opened: OwnedFd) -> io::Result<Opened> {
-    let file = File::from(opened);
+fn look(file: File) -> io::Result<Opened> {
     let meta = file.metadata()?;
     if meta.is_file() {
         return Ok(Opened::File(file));
@@ -144,6 +114,7 @@ pub(in crate::agent) fn read_part(
 mod tests {
     use super::*;
     use crate::base::rng::Rng;
+    use nix::sys::stat::Mode;
     use std::os::unix::fs::symlink;
 
     fn sandbox() -> PathBuf {
@@ -186,23 +157,6 @@ mod tests {
             "a\0b",
         ] {
             assert!(open_file(&root, bad).is_err(), "{bad}");
-        }
-    }
-
-    #[test]
-    fn the_walk_without_the_kernels_help_is_as_strict() {
-        let root = sandbox();
-        let flags = OFlag::O_RDONLY | OFlag::O_NONBLOCK;
-        let top = || open(&root, flags | OFlag::O_DIRECTORY, Mode::empty()).unwrap();
-        assert!(walk(top(), Path::new("./dir/file"), flags).is_ok());
-        for bad in [
-            "outside",
-            "absolute",
-            "up/secret",
-            "magic/etc/passwd",
-            "none",
-        ] {
-            assert!(walk(top(), Path::new(bad), flags).is_err(), "{bad}");
         }
     }
 

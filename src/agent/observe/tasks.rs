@@ -9,7 +9,7 @@ use crate::executor::order::Order;
 use crate::executor::paths;
 use crate::model::TaskId;
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -147,14 +147,9 @@ fn read(directory: &TaskDirectory) -> io::Result<Option<TaskView>> {
         sandbox: directory.sandbox(),
         header: None,
     };
-    let checkpoint = File::open(directory.path().join(paths::CHECKPOINT));
-    match checkpoint {
-        Ok(file) => {
-            let records = Tail::default().poll(&file)?;
-            records.into_iter().for_each(|r| apply_record(&mut view, r));
-        }
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        Err(error) => return Err(error),
+    if let Some(file) = directory.open_file(paths::CHECKPOINT)? {
+        let records = Tail::default().poll(&file)?;
+        records.into_iter().for_each(|r| apply_record(&mut view, r));
     }
     // The agent's verdict, for a task whose executor left none.
     view.states.extend(directory.read_verdict()?);

@@ -4,16 +4,12 @@
     reason = "what a child does before it becomes its program has no safe interface"
 )]
 
-mod access;
 mod confine;
 mod orphans;
-mod overlay;
 mod terminal;
 mod users;
 
-pub(super) use access::may_pass;
 pub(super) use confine::confine;
 pub(super) use orphans::OrphanProcesses;
-pub(super) use overlay::{hide, hide_below};
 pub(super) use terminal::Terminal;
 pub(super) use users::identity_of;

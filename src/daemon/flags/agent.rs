@@ -10,6 +10,7 @@ use crate::agent::limits::LimitConfig;
 use crate::agent::resources;
 use crate::agent::session::{Drain, Timing};
 use crate::daemon::exit::Failure;
+use crate::daemon::log_tool::REPLICA_KEY;
 use crate::model::Attribute;
 use crate::net::keys::{self, KeyKind};
 use log::LevelFilter;
@@ -28,6 +29,8 @@ table! {
     AGENT_FLAGS
     agent_key_file: Text = "", works,
         "The key shared with the scheduler; see aurora-log initialize";
+    allow_key_access_tasks: Bool = "false", works,
+        "Runs jobs of roles that own or can read agent.key or replica.key, such as the scheduler's user; refused otherwise";
     allow_root_tasks: Bool = "false", works,
         "Runs jobs of the role root as root; refused otherwise";
     attributes: Text = "", works,
@@ -135,13 +138,16 @@ fn options(flags: &Values) -> Result<AgentOptions, Failure> {
     let hostname = hostname(flags, "hostname")?;
     let work_dir = std::path::absolute(flags.required("work_dir")?)?;
     let executor = executor(flags, &work_dir)?;
-    let host = host_config(flags, HostConfig::new(work_dir, executor, &hostname))?;
+    let mut host = host_config(flags, HostConfig::new(work_dir, executor, &hostname))?;
     let key_file = flags.text("agent_key_file").unwrap_or(DEFAULT_KEY);
     let key = keys::load(Path::new(key_file), KeyKind::Agent).map_err(|e| {
         Failure::new(format!(
             "{e}; name the scheduler's key with -agent_key_file=FILE"
         ))
     })?;
+    if !flags.is_on("allow_key_access_tasks") {
+        host.protected_keys = key_files(Path::new(key_file))?;
+    }
     let schedulers: Vec<String> = flags
         .required("scheduler")?
         .split(',')
@@ -168,6 +174,17 @@ fn options(flags: &Values) -> Result<AgentOptions, Failure> {
         drain: Drain::default(),
         timing: Timing::default(),
     })
+}
+
+/// The agent's key, that of a packaged scheduler on this host, and the replica key beside each.
+fn key_files(own: &Path) -> Result<Vec<PathBuf>, Failure> {
+    let named = std::path::absolute(own)?;
+    // A user may reach the target of a symlink, but not the symlink.
+    let real = own.canonicalize().unwrap_or_else(|_| named.clone());
+    let mut keys = vec![named, real, DEFAULT_KEY.into()];
+    keys.dedup();
+    let with_replica_key = |key: &PathBuf| [key.clone(), key.with_file_name(REPLICA_KEY)];
+    Ok(keys.iter().flat_map(with_replica_key).collect())
 }
 
 /// Adds the options for running tasks to `host`.
