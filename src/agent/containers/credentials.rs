@@ -2,7 +2,7 @@
 
 use crate::net::registry::{Login, Reference};
 use nix::libc;
-use std::fs::OpenOptions;
+use std::fs::{File, OpenOptions};
 use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
@@ -22,7 +22,8 @@ pub(super) fn find(
     own: Option<&Path>,
 ) -> Result<Option<Login>, String> {
     // A link in the sandbox may lead to somebody else's file.
-    let fetched = read(&sandbox.join(OWN_FILE), libc::O_NOFOLLOW).unwrap_or_default();
+    let fetched = crate::executor::confined::open_as_owner(sandbox, Path::new(OWN_FILE));
+    let fetched = read(fetched).unwrap_or_default();
     if let Some(login) = fetched.and_then(|text| Login::find(image, &text)) {
         return Ok(Some(login));
     }
@@ -30,17 +31,20 @@ pub(super) fn find(
         return Ok(None);
     };
     let wrong = |why: String| format!("-docker_config={}: {why}", path.display());
-    let text = read(path, 0).map_err(|error| wrong(error.to_string()))?;
+    let text = read(open(path)).map_err(|error| wrong(error.to_string()))?;
     let text = text.ok_or_else(|| wrong("no such file".to_owned()))?;
     Ok(Login::find(image, &text))
 }
 
-/// Reads a small plain file; none if there is none.
-fn read(path: &Path, flags: i32) -> io::Result<Option<String>> {
+fn open(path: &Path) -> io::Result<File> {
     let mut options = OpenOptions::new();
     // A pipe must not hold up the agent.
-    options.read(true).custom_flags(flags | libc::O_NONBLOCK);
-    let file = match options.open(path) {
+    options.read(true).custom_flags(libc::O_NONBLOCK).open(path)
+}
+
+/// Reads a small plain file; none if there is none.
+fn read(opened: io::Result<File>) -> io::Result<Option<String>> {
+    let file = match opened {
         Ok(file) => file,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(error),
