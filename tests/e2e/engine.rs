@@ -2,6 +2,7 @@
 
 use crate::world::{free_ports, kill_all_below, wait};
 use ruzstd::encoding::{CompressionLevel, compress_to_vec};
+use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
 use std::fs;
@@ -292,20 +293,41 @@ impl Engine {
         let archive = fs::read(self.dir.join("root.tar")).unwrap();
         let layer = compress_to_vec(archive.as_slice(), CompressionLevel::Fastest);
         let config = br#"{"architecture":"amd64","os":"linux","config":{"Env":["KIND=image"]}}"#;
+        self.push("zstd", config, "layer.v1.tar+zstd", &[&layer]);
+        "zstd"
+    }
+
+    /// Pushes the image with an additional uncompressed layer and its own configuration.
+    pub fn push_with_layer(&self, tag: &str, layer: &[u8], config: &Value) {
+        let base = fs::read(self.dir.join("root.tar")).unwrap();
+        let layers = [base.as_slice(), layer];
+        let digests = layers.map(|it| format!("sha256:{:x}", Sha256::digest(it)));
+        let rootfs = json!({"type": "layers", "diff_ids": digests});
+        let config =
+            json!({"architecture": "amd64", "os": "linux", "config": config, "rootfs": rootfs});
+        self.push(tag, config.to_string().as_bytes(), "layer.v1.tar", &layers);
+    }
+
+    fn push(&self, tag: &str, config: &[u8], layer_kind: &str, layers: &[&[u8]]) {
         let part = |kind: &str, bytes: &[u8]| {
             let (digest, size) = (self.upload(bytes), bytes.len());
             let kind = format!("application/vnd.oci.image.{kind}");
             format!(r#"{{"mediaType": "{kind}", "digest": "{digest}", "size": {size}}}"#)
         };
+        let layers: Vec<_> = layers.iter().map(|it| part(layer_kind, it)).collect();
         let kind = "application/vnd.oci.image.manifest.v1+json";
         let manifest = format!(
             r#"{{"schemaVersion": 2, "mediaType": "{kind}", "config": {}, "layers": [{}]}}"#,
             part("config.v1+json", config),
-            part("layer.v1.tar+zstd", &layer)
+            layers.join(",")
         );
-        let put = self.ask("PUT", "manifests/zstd", kind, manifest.as_bytes());
+        let put = self.ask(
+            "PUT",
+            &format!("manifests/{tag}"),
+            kind,
+            manifest.as_bytes(),
+        );
         assert_eq!(put.0, 201, "{}", String::from_utf8_lossy(&put.2));
-        "zstd"
     }
 
     /// Gives the image's tag to another image.
