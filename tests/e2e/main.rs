@@ -10,6 +10,7 @@ mod answers;
 mod backup;
 mod beside;
 mod chaos;
+mod confinement;
 mod containers;
 mod cron;
 mod daemons;
