@@ -8,6 +8,7 @@
 mod agent_link;
 mod assignment;
 mod event_stream;
+mod run_directory;
 mod users;
 
 pub(super) use agent_link::{AgentLink, AgentOrder, EnvironmentError};
@@ -19,17 +20,13 @@ use crate::base::clock;
 use crate::model::TaskState;
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use nix::unistd::{Gid, Uid, chown};
-use std::fs::{self, DirBuilder};
+use std::fs;
 use std::io;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 use std::time::Duration;
 
 /// The variable that a Mesos agent sets for its executors.
 pub(super) const VARIABLE: &str = "MESOS_AGENT_ENDPOINT";
-/// Files of the agent in the task's directory, which stay where they are.
-const OF_AGENT: [&str; 2] = ["stdout", "stderr"];
 
 /// Waits for one of the link's sockets.
 fn wait(link: &AgentLink) {
@@ -62,7 +59,7 @@ pub(super) fn take_order(link: &mut AgentLink, flags: &ExecutorFlags) -> io::Res
                 AgentOrder::Kill | AgentOrder::ShutDown => return Ok(None),
                 AgentOrder::Launch(info) => match assignment::order(&info, &machine, flags) {
                     Ok(order) => {
-                        make_sandbox(&order, &info)?;
+                        run_directory::prepare(Path::new("."), &order.identity, &info)?;
                         fs::write(paths::ORDER, order.encode())?;
                         return Ok(Some(order));
                     }
@@ -86,49 +83,4 @@ pub(super) fn finish(link: &mut AgentLink) {
             wait(link);
         }
     }
-}
-
-/// Makes the directory in which the task's processes live, and moves into it what the agent has fetched for them.
-fn make_sandbox(order: &Order, info: &serde_json::Value) -> io::Result<()> {
-    let sandbox = Path::new(paths::SANDBOX);
-    DirBuilder::new().mode(0o700).create(sandbox)?;
-    let uris = info["executor"]["command"]["uris"].as_array();
-    let uris = uris.into_iter().flatten();
-    let own = uris.filter(|uri| uri["executable"] == true);
-    let own = own.filter_map(|uri| uri["value"].as_str()?.rsplit('/').next());
-    let own: Vec<&str> = own.chain(OF_AGENT).collect();
-    let identity = &order.identity;
-    let give = |path: &Path| {
-        let (uid, gid) = (Uid::from_raw(identity.uid), Gid::from_raw(identity.gid));
-        let given = identity
-            .is_switched
-            .then(|| chown(path, Some(uid), Some(gid)));
-        given.unwrap_or(Ok(())).map_err(io::Error::from)
-    };
-    give(sandbox)?;
-    for entry in fs::read_dir(".")? {
-        let name = entry?.file_name();
-        let stays = own.iter().any(|own| name == *own) || !paths::is_free(&name);
-        if !stays {
-            let to = sandbox.join(&name);
-            fs::rename(&name, &to)?;
-            give_all(&to, &give)?;
-        }
-    }
-    Ok(())
-}
-
-/// Gives a file, or a directory with all that is in it, to the task's user. Links are not followed.
-fn give_all(path: &Path, give: &impl Fn(&Path) -> io::Result<()>) -> io::Result<()> {
-    let kind = fs::symlink_metadata(path)?.file_type();
-    if kind.is_symlink() {
-        return Ok(());
-    }
-    give(path)?;
-    if kind.is_dir() {
-        for entry in fs::read_dir(path)? {
-            give_all(&entry?.path(), give)?;
-        }
-    }
-    Ok(())
 }
