@@ -1,7 +1,5 @@
 //! The names in a task's directory.
 
-use std::ffi::OsStr;
-
 /// The order, written by the agent before the executor starts.
 pub const ORDER: &str = "order";
 /// The checkpoint, written by the executor.
@@ -30,14 +28,6 @@ pub const SANDBOX: &str = "sandbox";
 pub const LOGS: &str = ".logs";
 /// The folder in it with the output that processes share, beside those of the processes, which cannot have this name.
 pub const CONSOLE: &str = ".console";
-/// Whether a name in a task's directory is not one of these.
-pub fn is_free(name: &OsStr) -> bool {
-    let own = [
-        ORDER, CHECKPOINT, LOCK, CONTROL, JOURNAL, VERDICT, FETCHED, CONTAINER, WRAPPER, ROOT,
-        LAYER, SANDBOX,
-    ];
-    own.iter().all(|own| name != *own)
-}
 
 /// Names the control group that the executor has to be in, of version 2; set by the agent.
 pub const CGROUP_VARIABLE: &str = "AURORA_CGROUP";
