@@ -1,6 +1,6 @@
 //! The executor alone: orders, processes, ends.
 
-use crate::fixture::{Directory, Task, processes_of, until};
+use crate::fixture::{Directory, Task, chown_to_task, processes_of, until};
 use aurora::executor::checkpoint::{ProcessEvent, Record, TaskStateRecord};
 use std::fs;
 
@@ -163,6 +163,7 @@ fn a_task_that_the_machine_has_no_memory_for_is_lost_and_one_killed_by_hand_has_
             ("memory.peak", "4096\n"),
         ] {
             fs::write(group.join(file), text).unwrap();
+            chown_to_task(&group.join(file));
         }
         let mut task = Task::prepare(&group, &one(&script), |_| {});
         let variable = group.display().to_string();

@@ -10,6 +10,7 @@ use aurora::executor::{flags, os::proc, paths};
 use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io::{Read, Write};
+use std::os::unix::fs::chown;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
@@ -112,6 +113,28 @@ pub fn own_identity() -> Identity {
     }
 }
 
+/// The default user of tasks: unprivileged even if the tests run as root.
+fn task_identity() -> Identity {
+    const NOBODY: u32 = 65_534;
+    let own = own_identity();
+    if own.uid != 0 {
+        return own;
+    }
+    Identity {
+        uid: NOBODY,
+        gid: NOBODY,
+        groups: vec![NOBODY],
+        is_switched: true,
+        ..own
+    }
+}
+
+/// Gives a file that the test created to the default user of tasks.
+pub fn chown_to_task(path: &Path) {
+    let Identity { uid, gid, .. } = task_identity();
+    chown(path, Some(uid), Some(gid)).unwrap();
+}
+
 impl Task {
     pub fn prepare(root: &Path, data: &str, change: impl FnOnce(&mut Order)) -> Self {
         let directory = root.join("task");
@@ -131,7 +154,7 @@ impl Task {
             ports: vec![("http".to_owned(), 31_337)],
             metadata: Vec::new(),
             hostname: "one.example".to_owned(),
-            identity: own_identity(),
+            identity: task_identity(),
             kill_wait_ms: 60_000,
             taken_at_ms: 0,
             flags: String::new(),
@@ -140,6 +163,8 @@ impl Task {
             uris: Vec::new(),
         };
         change(&mut order);
+        let Identity { uid, gid, .. } = order.identity;
+        chown(directory.join(paths::SANDBOX), Some(uid), Some(gid)).unwrap();
         fs::write(directory.join(paths::ORDER), order.encode()).unwrap();
         Self {
             directory,

@@ -1,6 +1,6 @@
 //! What processes write, and where it goes.
 
-use crate::fixture::{Directory, Task, processes_of, until};
+use crate::fixture::{Directory, Task, chown_to_task, processes_of, until};
 use aurora::base::clock;
 use aurora::executor::checkpoint::TaskStateRecord;
 use aurora::executor::order::Order;
@@ -154,6 +154,7 @@ fn a_log_that_cannot_be_written_stops_the_log_and_not_the_task() {
     let mut task = Task::prepare(&directory.0, &one("yes | head -c 300000", ROTATE), |_| {});
     let logs = task.sandbox().join(".logs/main/0");
     fs::create_dir_all(&logs).unwrap();
+    logs.ancestors().take(3).for_each(chown_to_task);
     symlink("/dev/full", logs.join("stdout")).unwrap();
     assert!(task.start().status.success());
     task.wait_for(TaskStateRecord::Finished);

@@ -1,6 +1,6 @@
 //! Seeing into tasks, and working beside their processes, without ssh.
 
-use crate::world::{AURORA, World, text, wait};
+use crate::world::{AURORA, World, create_shared_dir, role, text, wait};
 use nix::pty::{Winsize, openpty};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -39,9 +39,8 @@ impl Desk {
     fn new(name: &str) -> Self {
         let mut world = World::new(name);
         world.start_all();
-        fs::create_dir(world.path("counts")).unwrap();
-        let user = nix::unistd::User::from_uid(nix::unistd::Uid::effective());
-        let role = user.unwrap().unwrap().name;
+        create_shared_dir(&world.path("counts"));
+        let role = role();
         let job = format!("local/{role}/devel/web");
         Self { world, job }
     }
@@ -202,7 +201,8 @@ fn commands_and_copies_work_beside_the_processes_of_a_task() {
             .ends_with("/sandbox")
     );
     assert_eq!(split.stderr, b"bad\n");
-    let missing = desk.exec(&["no-such-program"], b"");
+    // Not by PATH: a search that meets a directory closed to the role ends with 126.
+    let missing = desk.exec(&["./no-such-program"], b"");
     assert_eq!(missing.status.code(), Some(127), "{}", text(&missing));
     // Copies, both ways, of files and directories.
     let task = |path: &str| format!("{}/0:{path}", desk.job);

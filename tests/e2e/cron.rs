@@ -2,7 +2,7 @@
 //!
 //! Runs are started by hand, as no test waits for a full minute. The engine's simulation tests schedules.
 
-use crate::world::{World, wait};
+use crate::world::{World, role, wait};
 use std::fs;
 use std::process::Output;
 
@@ -36,8 +36,7 @@ impl Desk {
     fn new() -> Self {
         let mut world = World::new("cron");
         world.start_all();
-        let user = nix::unistd::User::from_uid(nix::unistd::Uid::effective());
-        let role = user.unwrap().unwrap().name;
+        let role = role();
         let jobs = JOBS.replace("'ROLE'", &format!("'{role}'"));
         fs::write(world.path("jobs.aurora"), jobs).unwrap();
         Self { world, role }

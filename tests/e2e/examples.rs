@@ -1,6 +1,6 @@
 //! Every example that is installed runs as its own comments say.
 
-use crate::world::{World, text};
+use crate::world::{World, role, text};
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -74,8 +74,7 @@ fn every_installed_example_runs() {
     assert_eq!(files, tried, "each example has a trial here");
     let mut world = World::new("examples");
     world.start_all();
-    let uid = nix::unistd::Uid::effective();
-    let user = nix::unistd::User::from_uid(uid).unwrap().unwrap().name;
+    let user = role();
     for (file, job, commands) in TRIALS {
         let file = Path::new(EXAMPLES).join(format!("{file}.aurora"));
         let file = file.display().to_string();

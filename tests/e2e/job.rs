@@ -1,6 +1,6 @@
 //! Jobs and calls for the tests, over the real wire.
 
-use crate::world::{World, wait};
+use crate::world::{World, role, wait};
 use aurora::thrift::api::*;
 use aurora::thrift::service::{CreateJob, GetTasksStatus, KillTasks, Request};
 use aurora::thrift::{Protocol, message};
@@ -45,12 +45,8 @@ pub fn is_transient(response: &Response) -> bool {
 }
 
 pub fn key(name: &str) -> JobKey {
-    let user = nix::unistd::User::from_uid(nix::unistd::Uid::effective())
-        .unwrap()
-        .unwrap()
-        .name;
     JobKey {
-        role: Some(user),
+        role: Some(role()),
         environment: Some("devel".into()),
         name: Some(name.into()),
     }

@@ -1,7 +1,7 @@
 //! Follows the manual's pages for beginners to the letter: saves their files where the page says, and runs their
 //! commands in a shell, block by block.
 
-use crate::world::{AURORA, World, exchange, text, wait};
+use crate::world::{AURORA, World, exchange, role, text, wait};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
@@ -31,8 +31,7 @@ impl Reader {
         let program = world.path("aurora");
         fs::write(&program, PROGRAM).unwrap();
         fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
-        let uid = nix::unistd::Uid::effective();
-        let user = nix::unistd::User::from_uid(uid).unwrap().unwrap().name;
+        let user = role();
         Self { world, home, user }
     }
 
@@ -70,7 +69,7 @@ impl Reader {
             world.http_port, world.peer_port
         );
         let agent = format!(
-            "{here} -observer_port={} -scheduler=127.0.0.1:{} -allow_root_tasks=true",
+            "{here} -observer_port={} -scheduler=127.0.0.1:{}",
             world.observer_port, world.peer_port
         );
         let path = std::env::var("PATH").unwrap();
@@ -80,6 +79,7 @@ impl Reader {
             .env("PATH", format!("{}:{path}", world.dir.display()))
             .env("HOME", &self.home)
             .env("USER", &self.user)
+            .env("LOGNAME", &self.user)
             .env("AURORA_CONFIG_ROOT", world.path("nothing"))
             .env("AURORA", AURORA)
             .env("WORLD", &world.dir)

@@ -1,6 +1,6 @@
 //! The programs, as newcomers and operators use them.
 
-use crate::world::{AURORA, World, exchange, processes_below, text, wait};
+use crate::world::{AURORA, World, exchange, processes_below, role, text, wait};
 use std::fs;
 use std::net::TcpListener;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
@@ -437,7 +437,7 @@ fn apache_thrift_drives_the_api_in_every_protocol() {
                 "--url",
                 &format!("http://127.0.0.1:{}/api", world.http_port),
             ])
-            .args(["--protocol", protocol])
+            .args(["--protocol", protocol, "--role", &role()])
             .output()
             .unwrap();
         assert!(output.status.success(), "{protocol}: {}", text(&output));

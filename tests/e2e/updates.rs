@@ -1,7 +1,7 @@
 //! Job updates, as the guides have them started and followed.
 
 use crate::job::{job_of, status_of, tasks};
-use crate::world::{AURORA, World, text, wait};
+use crate::world::{AURORA, World, role, text, wait};
 use aurora::thrift::api::{ScheduleStatus, ScheduledTask};
 use std::fs;
 use std::process::{Command, Output, Stdio};
@@ -27,8 +27,7 @@ impl Desk {
     fn new(name: &str) -> Self {
         let mut world = World::new(name);
         world.start_all();
-        let user = nix::unistd::User::from_uid(nix::unistd::Uid::effective());
-        let role = user.unwrap().unwrap().name;
+        let role = role();
         let job = format!("local/{role}/devel/web");
         let desk = Self { world, job };
         let file = desk.file("exec sleep 86401", 1);

@@ -1,6 +1,6 @@
 //! The client's verbs as the guides write them, against a real scheduler and agent.
 
-use crate::world::World;
+use crate::world::{World, role};
 use std::fs;
 use std::process::Output;
 
@@ -34,8 +34,7 @@ impl Desk {
     fn new(name: &str) -> Self {
         let mut world = World::new(name);
         world.start_all();
-        let user = nix::unistd::User::from_uid(nix::unistd::Uid::effective());
-        let role = user.unwrap().unwrap().name;
+        let role = role();
         fs::write(
             world.path("jobs.aurora"),
             JOBS.replace("'ROLE'", &format!("'{role}'")),

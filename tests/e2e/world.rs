@@ -1,8 +1,10 @@
 //! A scheduler and an agent as real processes, with a directory of their own.
 
+use aurora::net::http1::chunked::Decoder;
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -43,7 +45,7 @@ impl World {
     pub fn uninitialised(name: &str) -> Self {
         let dir = std::env::temp_dir().join(format!("aurora-e2e-{name}-{}", std::process::id()));
         drop(fs::remove_dir_all(&dir));
-        fs::create_dir_all(&dir).unwrap();
+        create_shared_dir(&dir);
         let [http_port, peer_port, observer_port] = free_ports();
         let world = Self {
             dir,
@@ -83,6 +85,8 @@ impl World {
             .args(args)
             .env("AURORA_CONFIG_ROOT", &self.dir)
             .env("HOME", &self.dir)
+            // The examples take their role from it.
+            .env("LOGNAME", role())
             .stdin(Stdio::null());
         command.output().unwrap()
     }
@@ -120,7 +124,6 @@ impl World {
             format!("-work_dir={}", self.path("agent").display()),
             format!("-agent_key_file={}", self.path("agent.key").display()),
             "-resources=cpus:256;mem:65536;disk:65536;ports:[31000-32000]".to_owned(),
-            "-allow_root_tasks=true".to_owned(),
             "-exit_with_parent=true".to_owned(),
         ]
     }
@@ -319,6 +322,28 @@ impl Drop for World {
     }
 }
 
+/// The role of test jobs. Under root it is an unprivileged account that all distributions have, as root would pass
+/// every permission check. Other users can run tasks only as themselves.
+pub fn role() -> String {
+    if nix::unistd::Uid::effective().is_root() {
+        "games".to_owned()
+    } else {
+        current_user()
+    }
+}
+
+/// The user that runs the tests and the daemons.
+pub fn current_user() -> String {
+    let user = nix::unistd::User::from_uid(nix::unistd::Uid::effective());
+    user.unwrap().unwrap().name
+}
+
+/// Creates a directory in which tasks of any role can create files.
+pub fn create_shared_dir(path: &Path) {
+    fs::create_dir_all(path).unwrap();
+    fs::set_permissions(path, fs::Permissions::from_mode(0o1777)).unwrap();
+}
+
 /// Both streams of a program as text.
 pub fn text(output: &Output) -> String {
     let (out, err) = (&output.stdout, &output.stderr);
@@ -392,7 +417,14 @@ pub fn exchange(port: u16, request: &[u8]) -> std::io::Result<(u16, String, Vec<
         .nth(1)
         .and_then(|s| s.parse().ok())
         .ok_or_else(cut)?;
-    let body = answer[end + 4..].to_vec();
+    let mut body = answer[end + 4..].to_vec();
+    if head.contains("transfer-encoding: chunked") {
+        let mut decoder = Decoder::new(usize::MAX);
+        let chunks = std::mem::take(&mut body);
+        if decoder.decode(&chunks, &mut body).is_err() || !decoder.is_done() {
+            return Err(cut());
+        }
+    }
     let length = head.lines().find_map(|l| {
         let (name, value) = l.split_once(':')?;
         name.eq_ignore_ascii_case("content-length")

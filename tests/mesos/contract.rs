@@ -1,7 +1,7 @@
 //! The contract of drivers, on real machines of both kinds. The scheduler relies on nothing else.
 
 use crate::cluster::Mesos;
-use crate::world::{World, free_ports};
+use crate::world::{World, current_user, free_ports, role};
 use async_channel::Receiver;
 use aurora::driver::embedded::{EmbeddedDriver, EmbeddedOptions};
 use aurora::driver::mesos::{
@@ -94,11 +94,6 @@ impl Side<'_> {
         self.driver
             .command(DriverCommand::Reconcile { agent, tasks });
     }
-}
-
-fn role() -> String {
-    let user = nix::unistd::User::from_uid(nix::unistd::Uid::effective());
-    user.unwrap().unwrap().name
 }
 
 fn task(name: &str, offer: &AgentOffer) -> Arc<ScheduledTask> {
@@ -274,7 +269,7 @@ fn the_mesos_driver_keeps_the_contract() {
     let (driver, events) = MesosDriver::new(MesosOptions {
         master: format!("127.0.0.1:{}", mesos.master),
         framework: serde_json::json!({
-            "name": "contract", "user": role(), "checkpoint": true, "failover_timeout": 60.0,
+            "name": "contract", "user": current_user(), "checkpoint": true, "failover_timeout": 60.0,
         }),
         login: None,
         infos: TaskInfos {

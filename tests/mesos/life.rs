@@ -2,7 +2,7 @@
 
 use crate::cluster::{Mesos, arguments, start_scheduler, wait_until_registered};
 use crate::job::{self, Outcome, call, create, is_ok, kill, status_of};
-use crate::world::{AURORA, World, exchange, wait};
+use crate::world::{AURORA, World, exchange, role, wait};
 use aurora::thrift::Value as _;
 use aurora::thrift::api::{
     AssignedTask, ExecutorConfig, Hosts, MaintenanceMode, ResponseResult, ScheduleStatus as S,
@@ -220,4 +220,35 @@ fn an_executor_of_somebody_else_gets_the_whole_task() {
     let got = AssignedTask::read(&mut BinaryInput::new(&bytes)).unwrap();
     let task = job::tasks(&world).unwrap().pop().unwrap();
     assert_eq!(Some(got), task.assigned_task);
+}
+
+#[test]
+fn task_runs_as_its_role_without_access_to_executor_files() {
+    if !nix::unistd::Uid::effective().is_root() {
+        println!("skipped: task_runs_as_its_role_without_access_to_executor_files: not root");
+        return;
+    }
+    let mut world = World::new("mesos-role");
+    let Some(mesos) = Mesos::start(&world) else {
+        return;
+    };
+    start_scheduler(&mut world, &mesos);
+    let script = format!(
+        r#"exec > {} 2>&1
+        id -un
+        touch "$HOME/file"
+        stat -c '%U %a' ..
+        for name in . order checkpoint lock control stdout stderr run-executor; do
+            test -e ../$name || echo missing $name
+            if test -r ../$name || test -w ../$name; then echo accessible $name; fi
+        done"#,
+        world.path("report").display()
+    );
+    ask(&world, &create("who", 1, false, &script));
+    wait("the task to finish", || {
+        assert_eq!(count(&world, "who", S::Failed), 0);
+        count(&world, "who", S::Finished) == 1
+    });
+    let report = fs::read_to_string(world.path("report")).unwrap();
+    assert_eq!(report, format!("{}\nroot 710\n", role()));
 }
