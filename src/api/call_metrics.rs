@@ -108,8 +108,9 @@ pub(super) fn call(
     registry
         .sliding(&format!("scheduler_thrift_{method}"), "nanos")
         .record_nanos(took);
-    let response = match outcome {
-        Outcome::Answer(response) => response,
+    let (response, streamed) = match outcome {
+        Outcome::Answer(response) => (response, 0),
+        Outcome::Listing(response, rows) => (response, rows.count()),
         Outcome::Refused(refusal) => {
             log::info!("{title} by {user} at {}: {refusal}", caller.peer());
             return ("LOGIN_REQUIRED".to_owned(), refusal.to_string());
@@ -126,7 +127,7 @@ pub(super) fn call(
     if let Some(work) = workload(response) {
         registry
             .counter(&format!("scheduler_thrift_workload_{method}"))
-            .add(work as u64);
+            .add((work + streamed) as u64);
     }
     let level = match scope {
         Scope::Open => log::Level::Debug,

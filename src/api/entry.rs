@@ -5,17 +5,20 @@ use crate::access::{Caller, Refusal};
 use crate::thrift::api::{Response, ResponseCode};
 use crate::thrift::message::{ApplicationException, encode_exception, encode_reply};
 use crate::thrift::protocol::plain_json::{self, PlainJsonInput};
+use crate::thrift::stream::Chunks;
 use crate::thrift::{Protocol, Request, message};
 
 /// An answer to send over HTTP.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub struct ApiReply {
     /// The HTTP status.
     pub status: u16,
     /// The media type of the body.
     pub content_type: &'static str,
-    /// The body.
+    /// The body, or its first chunk.
     pub body: Vec<u8>,
+    /// The remaining chunks of a large listing, encoded on demand.
+    pub rest: Option<Chunks>,
     /// Closes the connection without an answer: the outcome of a change is unknown, and any answer could
     /// make the caller repeat or abandon it.
     pub close: bool,
@@ -27,6 +30,7 @@ impl ApiReply {
             status,
             content_type: "text/plain",
             body: text.into_bytes(),
+            rest: None,
             close: false,
         }
     }
@@ -36,6 +40,17 @@ impl ApiReply {
             status: 200,
             content_type: media::name(protocol),
             body,
+            rest: None,
+            close: false,
+        }
+    }
+
+    fn listing(content_type: &'static str, mut chunks: Chunks) -> Self {
+        Self {
+            status: 200,
+            content_type,
+            body: chunks.next().unwrap_or_default(),
+            rest: (!chunks.is_finished()).then_some(chunks),
             close: false,
         }
     }
@@ -45,6 +60,7 @@ impl ApiReply {
             status,
             content_type: "application/json",
             body: plain_json::to_bytes(response),
+            rest: None,
             close: false,
         }
     }
@@ -59,35 +75,29 @@ impl ApiReply {
             status: 500,
             content_type: "text/plain",
             body: Vec::new(),
+            rest: None,
             close: true,
         }
     }
 }
 
 impl Api {
-    /// The answer to a call; `None` if its outcome is unknown and it must not get one.
-    ///
-    /// # Errors
-    ///
-    /// The caller has to log in first.
-    ///
-    /// A call with a request id is then asked to try again: the repeat gets the first answer, and nothing
-    /// is done twice.
+    /// Runs a call. If its outcome is unknown and it has a request id, the response is a transient error: the
+    /// retry gets the first response, and nothing is done twice.
     async fn response(
         &self,
         caller: &Caller,
         request_id: Option<&str>,
         request: Request,
-    ) -> Result<Option<Response>, Refusal> {
+    ) -> Outcome {
         let request_id = request_id.filter(|id| !id.is_empty());
-        Ok(match self.call(caller, request_id, request).await {
-            Outcome::Answer(response) => Some(*response),
-            Outcome::Refused(refusal) => return Err(refusal),
-            Outcome::Unknown => request_id.map(|_| Response {
+        match self.call(caller, request_id, request).await {
+            Outcome::Unknown if request_id.is_some() => Outcome::Answer(Box::new(Response {
                 server_info: Some(self.server_info()),
                 ..*respond::transient("the outcome is not known yet").0
-            }),
-        })
+            })),
+            outcome => outcome,
+        }
     }
 
     /// Answers a Thrift message: `POST` (or `GET`) `/api`, with the headers Content-Type, Accept and
@@ -115,12 +125,16 @@ impl Api {
             return ApiReply::thrift(outgoing, body);
         };
         match self.response(caller, request_id, request).await {
-            Ok(Some(response)) => {
+            Outcome::Listing(response, rows) => {
+                let chunks = Chunks::reply(outgoing, &call.method, call.seqid, &response, rows);
+                ApiReply::listing(media::name(outgoing), chunks)
+            }
+            Outcome::Answer(response) => {
                 let body = encode_reply(outgoing, &call.method, call.seqid, &response);
                 ApiReply::thrift(outgoing, body)
             }
-            Ok(None) => ApiReply::unknown(),
-            Err(refusal) => ApiReply::refused(&refusal),
+            Outcome::Unknown => ApiReply::unknown(),
+            Outcome::Refused(refusal) => ApiReply::refused(&refusal),
         }
     }
 
@@ -157,9 +171,12 @@ impl Api {
             }
         };
         match self.response(caller, request_id, request).await {
-            Ok(Some(response)) => ApiReply::json(200, &response),
-            Ok(None) => ApiReply::unknown(),
-            Err(refusal) => ApiReply::refused(&refusal),
+            Outcome::Listing(response, rows) => {
+                ApiReply::listing("application/json", Chunks::plain_json(&response, rows))
+            }
+            Outcome::Answer(response) => ApiReply::json(200, &response),
+            Outcome::Unknown => ApiReply::unknown(),
+            Outcome::Refused(refusal) => ApiReply::refused(&refusal),
         }
     }
 }

@@ -31,6 +31,7 @@ use crate::scheduler::update::UpdateChange;
 use crate::scheduler::{Backups, Handle, request_of};
 use crate::thrift::api::{Response, ResponseCode, ServerInfo};
 use crate::thrift::service::Scope;
+use crate::thrift::stream::Rows;
 use crate::thrift::{Protocol, Request, message};
 use std::sync::Arc;
 
@@ -77,6 +78,8 @@ impl Origin<'_> {
 pub enum Outcome {
     /// An answer.
     Answer(Box<Response>),
+    /// A successful response whose list is left empty, and the rows to stream into it.
+    Listing(Box<Response>, Rows),
     /// Nobody knows who calls, and the method is not for everybody. Over HTTP this is no answer of Thrift's.
     Refused(Refusal),
     /// A change was submitted and may or may not have been made: any answer could be wrong.
@@ -89,6 +92,15 @@ impl From<respond::Answer> for Outcome {
             Ok(response) => Box::new(response),
             Err(respond::Refusal(response)) => response,
         })
+    }
+}
+
+impl From<respond::Listing> for Outcome {
+    fn from(listing: respond::Listing) -> Self {
+        match listing {
+            Ok((result, rows)) => Self::Listing(Box::new(respond::found(result)), rows),
+            Err(respond::Refusal(response)) => Self::Answer(response),
+        }
     }
 }
 
@@ -164,6 +176,10 @@ impl Api {
                 response.server_info = Some(self.server_info());
                 Outcome::Answer(response)
             }
+            Outcome::Listing(mut response, rows) => {
+                response.server_info = Some(self.server_info());
+                Outcome::Listing(response, rows)
+            }
             other => other,
         }
     }
@@ -182,9 +198,9 @@ impl Api {
             R::GetQuota(args) => self.get_quota(&args).await.into(),
             R::PopulateJobConfig(args) => self.populate_job_config(&args).into(),
             R::GetJobUpdateSummaries(args) => self.get_job_update_summaries(&args).await.into(),
-            R::GetJobUpdateDetails(args) => self.get_job_update_details(&args).await.into(),
+            R::GetJobUpdateDetails(args) => self.get_job_update_details(&args).await,
             R::GetJobUpdateDiff(args) => self.get_job_update_diff(&args).await.into(),
-            R::GetTierConfigs(_) => Ok(self.get_tier_configs()).into(),
+            R::GetTierConfigs(_) => Outcome::Answer(Box::new(self.get_tier_configs())),
             R::CreateJob(args) => self.create_job(by, *args).await,
             R::ScheduleCronJob(args) => self.schedule_cron_job(by, args.description, false).await,
             R::DescheduleCronJob(args) => self.deschedule_cron_job(by, *args).await,

@@ -1,7 +1,7 @@
 //! Methods that read tasks, quotas and tiers.
 
 use super::query::{fetch, show, task_query};
-use super::respond::{self, Answer};
+use super::respond::{self, Answer, Listing};
 use super::{Api, validate};
 use crate::model::{Quota, ScheduleStatus, ScheduledTask};
 use crate::thrift::api::*;
@@ -9,29 +9,29 @@ use crate::thrift::convert::{quota_to_wire, scheduled_task_to_wire, task_config_
 use crate::thrift::service::{
     GetPendingReason, GetQuota, GetTasksStatus, GetTasksWithoutConfigs, PopulateJobConfig,
 };
+use crate::thrift::stream::Rows;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-fn tasks(tasks: impl Iterator<Item = crate::thrift::api::ScheduledTask>) -> Response {
-    respond::found(ResponseResult::ScheduleStatusResult(ScheduleStatusResult {
-        tasks: tasks.collect(),
-    }))
+fn tasks(rows: Rows) -> Listing {
+    let empty = ScheduleStatusResult::default();
+    Ok((ResponseResult::ScheduleStatusResult(empty), rows))
 }
 
 impl Api {
-    pub(super) async fn get_tasks_status(&self, args: &GetTasksStatus) -> Answer {
+    pub(super) async fn get_tasks_status(&self, args: &GetTasksStatus) -> Listing {
         let query = task_query(args.query.as_ref())?;
         let found = fetch(&query, &*self.scheduler.read().await?);
-        Ok(tasks(found.iter().map(|task| scheduled_task_to_wire(task))))
+        tasks(Rows::new(found, |task| scheduled_task_to_wire(task)))
     }
 
-    pub(super) async fn get_tasks_without_configs(&self, args: &GetTasksWithoutConfigs) -> Answer {
+    pub(super) async fn get_tasks_without_configs(&self, args: &GetTasksWithoutConfigs) -> Listing {
         let query = task_query(args.query.as_ref())?;
         let found = fetch(&query, &*self.scheduler.read().await?);
-        Ok(tasks(found.iter().map(|task| without_data(task))))
+        tasks(Rows::new(found, |task| without_data(task)))
     }
 
-    pub(super) async fn get_pending_reason(&self, args: &GetPendingReason) -> Answer {
+    pub(super) async fn get_pending_reason(&self, args: &GetPendingReason) -> Listing {
         let mut query = task_query(args.query.as_ref())?;
         let given = || args.query.as_ref().map(show).unwrap_or_default();
         if !query.hosts.is_empty() {
@@ -48,19 +48,18 @@ impl Api {
         // Tasks of one configuration share a reason, and there may be very many of them.
         let waiting = view.pending_reasons();
         let mut reasons = BTreeMap::new();
-        let reason = |task: &Arc<ScheduledTask>| PendingReason {
-            task_id: Some(task.id.as_str().to_owned()),
-            reason: Some(
-                reasons
-                    .entry(Arc::as_ptr(&task.config))
-                    .or_insert_with(|| waiting.of(task))
-                    .clone(),
-            ),
+        let with_reason = |task: &Arc<ScheduledTask>| {
+            let entry = reasons.entry(Arc::as_ptr(&task.config));
+            let reason = entry.or_insert_with(|| Arc::<str>::from(waiting.of(task)));
+            (task.id.clone(), Arc::clone(reason))
         };
-        let reasons = found.iter().map(reason).collect();
-        Ok(respond::found(ResponseResult::GetPendingReasonResult(
-            GetPendingReasonResult { reasons },
-        )))
+        let found: Vec<_> = found.iter().map(with_reason).collect();
+        let rows = Rows::new(found, |(id, reason)| PendingReason {
+            task_id: Some(id.as_str().to_owned()),
+            reason: Some(reason.to_string()),
+        });
+        let empty = GetPendingReasonResult::default();
+        Ok((ResponseResult::GetPendingReasonResult(empty), rows))
     }
 
     pub(super) async fn get_quota(&self, args: &GetQuota) -> Answer {

@@ -15,6 +15,7 @@ use crate::thrift::api::{
 };
 use crate::thrift::convert;
 use crate::thrift::service::{DeleteRecoveryTasks, QueryRecovery, StageRecovery};
+use crate::thrift::stream::Rows;
 use std::path::Path;
 
 /// The most tasks that an answer names.
@@ -129,16 +130,12 @@ impl Api {
         Ok(respond::with(ResponseCode::Ok, unknown))
     }
 
-    pub(super) fn query_recovery(&self, args: &QueryRecovery) -> Answer {
+    pub(super) fn query_recovery(&self, args: &QueryRecovery) -> respond::Listing {
         let query = task_query(args.query.as_ref())?;
         let tasks = self.backups()?.staged_tasks(&query)?;
-        let tasks = tasks
-            .iter()
-            .map(|task| convert::scheduled_task_to_wire(task));
-        let result = QueryRecoveryResult {
-            tasks: tasks.collect(),
-        };
-        Ok(respond::found(ResponseResult::QueryRecoveryResult(result)))
+        let rows = Rows::new(tasks, |task| convert::scheduled_task_to_wire(task));
+        let empty = QueryRecoveryResult::default();
+        Ok((ResponseResult::QueryRecoveryResult(empty), rows))
     }
 
     pub(super) fn delete_recovery_tasks(&self, args: &DeleteRecoveryTasks) -> Answer {

@@ -206,7 +206,7 @@ fn a_repeated_commit_gets_the_answer_that_the_recovery_brought_along() {
     let api = api.with_backups(place.backups());
     let ok = |id| match block_on(api.call(&Caller::default(), Some(id), plain("commit"))) {
         Outcome::Answer(response) => response.response_code == Some(ResponseCode::Ok),
-        Outcome::Refused(_) | Outcome::Unknown => false,
+        Outcome::Listing(..) | Outcome::Refused(_) | Outcome::Unknown => false,
     };
     assert!(ok("once"));
     assert!(!ok("twice"));

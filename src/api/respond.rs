@@ -8,6 +8,7 @@ use crate::thrift::api::{
     JobKey, JobUpdateKey, Response, ResponseCode, ResponseDetail, ResponseResult,
 };
 use crate::thrift::convert::{self, ConvertError};
+use crate::thrift::stream::Rows;
 
 /// An answer that refuses a request, with the reason.
 #[derive(Debug)]
@@ -15,6 +16,9 @@ pub(super) struct Refusal(pub(super) Box<Response>);
 
 /// The answer to a request that only reads, or its refusal.
 pub(super) type Answer = Result<Response, Refusal>;
+
+/// A result whose list is left empty, with the rows to stream into it; or a refusal.
+pub(super) type Listing = Result<(ResponseResult, Rows), Refusal>;
 
 /// A response with these messages and no payload.
 pub(super) fn with(code: ResponseCode, messages: impl IntoIterator<Item = String>) -> Response {

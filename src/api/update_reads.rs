@@ -1,7 +1,7 @@
 //! Methods that read job updates.
 
-use super::Api;
-use super::respond::{self, Answer, Refusal};
+use super::respond::{self, Answer, Listing, Refusal};
+use super::{Api, Outcome};
 use crate::base::{clock, stats};
 use crate::domain::update::{diff, group};
 use crate::model::{InstanceConfig, InstanceId, JobKey, TaskConfig, UpdateKey, UpdateStatus};
@@ -9,6 +9,7 @@ use crate::storage::{Tables, UpdateRecord};
 use crate::thrift::api::*;
 use crate::thrift::convert;
 use crate::thrift::service::{GetJobUpdateDetails, GetJobUpdateDiff, GetJobUpdateSummaries};
+use crate::thrift::stream::Rows;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -111,18 +112,21 @@ impl Api {
         )))
     }
 
-    pub(super) async fn get_job_update_details(&self, args: &GetJobUpdateDetails) -> Answer {
-        if let Some(query) = &args.query {
-            let query = Query::new(query)?;
-            let found = query.run(&*self.scheduler.read().await?);
-            let details_list = found.iter().map(|record| details(record)).collect();
-            let result = GetJobUpdateDetailsResult {
-                details: None,
-                details_list,
-            };
-            let result = ResponseResult::GetJobUpdateDetailsResult(result);
-            return Ok(respond::found(result));
+    pub(super) async fn get_job_update_details(&self, args: &GetJobUpdateDetails) -> Outcome {
+        match &args.query {
+            Some(query) => self.update_details_by_query(query).await.into(),
+            None => self.update_details_by_key(args).await.into(),
         }
+    }
+
+    async fn update_details_by_query(&self, query: &JobUpdateQuery) -> Listing {
+        let found = Query::new(query)?.run(&*self.scheduler.read().await?);
+        let rows = Rows::new(found, |record| details(record));
+        let empty = GetJobUpdateDetailsResult::default();
+        Ok((ResponseResult::GetJobUpdateDetailsResult(empty), rows))
+    }
+
+    async fn update_details_by_key(&self, args: &GetJobUpdateDetails) -> Answer {
         if args.key.is_none() {
             return Err(respond::error("Either key or query must be set."));
         }

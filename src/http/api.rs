@@ -130,7 +130,7 @@ fn answer(app: &Shared, reply: ApiReply) -> Response {
         response.insert_ext(Hangup);
         return response;
     }
-    response.set_body(reply.body);
+    super::stream::set_body(&mut response, reply.body, reply.rest);
     response.insert_header("content-type", reply.content_type);
     access::challenge(&app.config.access, &mut response);
     // Tells clients that they may repeat an interrupted change under the same id.

@@ -1,13 +1,14 @@
 //! The endpoints of running tasks: `/endpoints` for scripts, `/http_sd` for Prometheus.
 
-use super::path;
 use super::state::Shared;
 use super::vars::json_response;
+use super::{path, stream, tide_adapter};
 use crate::base::clock;
 use crate::base::frame;
 use crate::discovery::live::{Endpoint, Endpoints, Scope};
 use crate::model::JobKey;
 use crate::rt;
+use futures_lite::FutureExt;
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,12 +18,13 @@ use tide::{Request, Response, StatusCode};
 const WAIT_MAX: u64 = 300;
 
 /// The list of endpoints by job. With `wait` and the `version` that the reader has, the answer comes when the list
-/// differs from that version, or when that many seconds are over.
+/// differs from that version, or when that many seconds are over. A disconnect ends the wait.
 pub(super) async fn endpoints(request: Request<Shared>) -> tide::Result {
     let scope = scope(&request)?;
     let wait = wait(&request)?;
     let known = path::query(&request, "version");
-    let until = clock::now() + wait;
+    let incoming = tide_adapter::incoming(&request);
+    let mut until = clock::now() + wait;
     loop {
         let Some((found, changed)) = request.state().config.live.read(&scope) else {
             return Ok(not_leading());
@@ -33,9 +35,14 @@ pub(super) async fn endpoints(request: Request<Shared>) -> tide::Result {
         if known.as_ref() != Some(&version) || left.is_zero() {
             return json_response(&request, &json!({"version": version, "jobs": jobs}));
         }
-        if rt::timeout(left, changed.recv()).await.is_err() {
-            log::debug!("a reader has waited for {wait:?} without a change");
-        }
+        // Thousands of waiting clients must not hold a copy of the list each.
+        drop((found, jobs));
+        let change = async { changed.recv().await.unwrap_or_default() };
+        let disconnect = async {
+            incoming.disconnect.wait().await;
+            until = clock::now();
+        };
+        change.or(disconnect).or(rt::sleep(left)).await;
     }
 }
 
@@ -47,17 +54,15 @@ pub(super) async fn http_sd(request: Request<Shared>) -> tide::Result {
         // Prometheus keeps its last list.
         return Ok(not_leading());
     };
-    let mut groups = Vec::new();
-    for (job, endpoints) in &found {
-        for endpoint in endpoints {
-            let port = match &port {
-                Some(name) => endpoint.ports.get(name).copied(),
-                None => endpoint.port,
-            };
-            groups.extend(port.map(|port| group(job, endpoint, port)));
-        }
-    }
-    json_response(&request, &Value::Array(groups))
+    // Streamed, because every target repeats the metadata of its job.
+    let groups = found.into_values().flatten().filter_map(move |endpoint| {
+        let port = match &port {
+            Some(name) => endpoint.ports.get(name).copied(),
+            None => endpoint.port,
+        };
+        Some(group(&endpoint.config.job, &endpoint, port?))
+    });
+    Ok(stream::json_array(&request, groups))
 }
 
 fn not_leading() -> Response {
@@ -134,6 +139,9 @@ fn group(job: &JobKey, endpoint: &Endpoint, port: u16) -> Value {
 mod tests {
     use super::super::fixture::{cluster, site, site_with};
     use crate::discovery::live::Live;
+    use crate::model::{Metadata, ScheduledTask, TaskId};
+    use crate::net::http1::{Answer, Body, Method, Response};
+    use futures_lite::AsyncReadExt;
     use serde_json::Value;
     use std::sync::Arc;
     use std::thread;
@@ -166,6 +174,39 @@ mod tests {
         assert_eq!(groups[0]["labels"]["aurora_job"], "web");
         assert_eq!(groups[0]["labels"]["aurora_instance"], "0");
         assert_eq!(json(site.get("/http_sd?port=admin")), serde_json::json!([]));
+    }
+
+    #[test]
+    fn large_target_list_is_streamed() {
+        let source = cluster();
+        let mut task = ScheduledTask::clone(source.tables.task(&TaskId::new("web-0")).unwrap());
+        let (key, value) = ("large".to_owned(), "x\n".repeat(8_000));
+        Arc::make_mut(&mut task.config)
+            .metadata
+            .insert(Metadata { key, value });
+        let copy = |instance| {
+            Arc::new(ScheduledTask {
+                instance,
+                ..task.clone()
+            })
+        };
+        let tasks: Vec<_> = (0..30).map(copy).collect();
+        let site = site_with(source, |state| state.live.renew(tasks.iter()));
+        let [compact, pretty] = ["/http_sd", "/http_sd?pretty=true"].map(|target| {
+            let Answer::Reply(Response {
+                body: Body::Stream(mut body),
+                ..
+            }) = site.ask(Method::Get, target, &[], b"")
+            else {
+                panic!("not streamed");
+            };
+            let mut text = String::new();
+            crate::rt::block_on(body.read_to_string(&mut text)).unwrap();
+            text
+        });
+        let groups: Value = serde_json::from_str(&compact).unwrap();
+        assert_eq!(groups.as_array().unwrap().len(), 30);
+        assert!(pretty == format!("{groups:#}"));
     }
 
     #[test]

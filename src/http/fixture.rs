@@ -49,6 +49,7 @@ fn reply(text: String, close: bool) -> ApiReply {
         status: 200,
         content_type: "application/x-test",
         body: text.into_bytes(),
+        rest: None,
         close,
     }
 }
@@ -270,6 +271,7 @@ impl Site {
             headers: Headers::from_parts(text, entries),
             body: body.to_vec(),
             peer: Peer::from(SocketAddr::from(([127, 0, 0, 1], 1))),
+            disconnect: Default::default(),
         };
         rt::block_on(self.door.handle(request))
     }

@@ -1,11 +1,12 @@
 //! Gzip for clients that accept it.
 
+use super::stream::LazyBody;
 use crate::net::http1::{Body, Response};
 use crate::rt;
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use std::borrow::Cow;
 use std::io::Write;
+use std::{iter, mem};
 
 /// Smaller responses are not compressed.
 const BYTES_MIN: usize = 1024;
@@ -63,13 +64,29 @@ fn compress(response: &mut Response) {
     let packed = packed.expect("writing to memory does not fail");
     if packed.len() < plain.len() {
         response.body = Body::Bytes(packed);
-        let mut put = |name: &'static str, value: &'static str| {
-            response
-                .headers
-                .push((Cow::Borrowed(name), Cow::Borrowed(value)));
+        add_headers(response);
+    }
+}
+
+/// Compresses the lazy body of `response` chunk by chunk.
+pub(super) fn pack_lazy(response: &mut Response, mut body: LazyBody) -> LazyBody {
+    add_headers(response);
+    let mut open = Some(GzEncoder::new(Vec::new(), Compression::fast()));
+    LazyBody(Box::new(iter::from_fn(move || {
+        let encoder = open.as_mut()?;
+        let packed = match body.0.next() {
+            Some(plain) => encoder
+                .write_all(&plain)
+                .map(|()| mem::take(encoder.get_mut())),
+            None => open.take()?.finish(),
         };
-        put("content-encoding", "gzip");
-        put("vary", "accept-encoding");
+        Some(packed.expect("writing to memory does not fail"))
+    })))
+}
+
+fn add_headers(response: &mut Response) {
+    for (name, value) in [("content-encoding", "gzip"), ("vary", "accept-encoding")] {
+        response.headers.push((name.into(), value.into()));
     }
 }
 

@@ -27,6 +27,7 @@ mod process;
 mod routes;
 mod startup;
 mod state;
+mod stream;
 mod tables;
 mod tasks;
 mod threads;

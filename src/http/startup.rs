@@ -44,6 +44,10 @@ impl Handler for StartupHandler {
         true
     }
 
+    fn is_probe(&self, path: &str) -> bool {
+        super::routes::is_probe(path)
+    }
+
     fn answered(&self, _: u16, _: Duration) {}
 }
 

@@ -2,6 +2,7 @@
 
 use super::routes::{self, Routes};
 use super::state::{App, HttpState, Leadership, Shared};
+use super::stream::LazyBody;
 use super::{graph, gzip, probe};
 use crate::base::clock::{self, Instant};
 use crate::base::stats::{Registry, Sliding};
@@ -74,14 +75,16 @@ pub async fn serve(
     drained
 }
 
-/// Lowers the connection cap to half of the files that this process may open, so that the log never runs out
-/// of them.
+/// Lowers the connection cap, reserves included, to half of the files that this process may open, so that the
+/// log never runs out of them.
 fn within_files(mut limits: Limits) -> Limits {
     if let Ok((soft, _)) = getrlimit(Resource::RLIMIT_NOFILE) {
         let half = usize::try_from(soft / 2).unwrap_or(usize::MAX).max(1);
-        if half < limits.connections_max {
-            log::info!("at most {half} HTTP connections: this process may open {soft} files");
-            limits.connections_max = half;
+        limits.connections_reserved = limits.connections_reserved.min(half / 8);
+        let general = half - 2 * limits.connections_reserved;
+        if general < limits.connections_max {
+            log::info!("at most {general} HTTP connections: this process may open {soft} files");
+            limits.connections_max = general;
         }
     }
     limits
@@ -181,7 +184,8 @@ impl Handler for TideAdapter {
         let Some(inner) = inner_request(&request) else {
             return http1::Response::text(400, "malformed target\n").into();
         };
-        let answer = respond(Arc::clone(&self.routes), request, inner, takes_gzip);
+        let (routes, worker) = (Arc::clone(&self.routes), self.worker.clone());
+        let answer = respond(routes, worker, request, inner, takes_gzip);
         if is_probe {
             return answer.await;
         }
@@ -192,6 +196,10 @@ impl Handler for TideAdapter {
         routes::is_probe(request.path())
     }
 
+    fn is_probe(&self, path: &str) -> bool {
+        routes::is_probe(path)
+    }
+
     fn answered(&self, status: u16, took: Duration) {
         self.statuses.record(status, took);
     }
@@ -199,6 +207,7 @@ impl Handler for TideAdapter {
 
 async fn respond(
     routes: Arc<Routes>,
+    worker: Worker,
     request: Incoming,
     inner: http_types::Request,
     takes_gzip: bool,
@@ -207,19 +216,28 @@ async fn respond(
         .server
         .respond::<_, http_types::Response>(inner)
         .await;
-    match routed {
-        Ok(response) => match outer_response(response).await {
-            Answer::Reply(response) if response.status == 405 => response
-                .with("allow", routes.allowed(request.path()))
-                .into(),
-            Answer::Reply(response) if takes_gzip => gzip::pack(response).await.into(),
-            answer => answer,
-        },
+    let mut routed = match routed {
+        Ok(response) => response,
         Err(error) => {
             log::error!("a route failed: {error}");
-            http1::Response::text(500, "internal error\n").into()
+            return http1::Response::text(500, "internal error\n").into();
         }
+    };
+    let lazy = routed.ext_mut().remove::<LazyBody>();
+    let Answer::Reply(mut response) = outer_response(routed).await else {
+        return Answer::Hangup;
+    };
+    if let Some(mut body) = lazy {
+        if takes_gzip {
+            body = gzip::pack_lazy(&mut response, body);
+        }
+        response.body = body.spawn(&worker);
+    } else if response.status == 405 {
+        response = response.with("allow", routes.allowed(request.path()));
+    } else if takes_gzip {
+        response = gzip::pack(response).await;
     }
+    response.into()
 }
 
 /// The request that the codec read.

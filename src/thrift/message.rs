@@ -165,10 +165,14 @@ pub fn encode_call(protocol: Protocol, seqid: i32, request: &Request) -> Vec<u8>
 /// The reply of `method` to the call numbered `seqid`.
 pub fn encode_reply(protocol: Protocol, method: &str, seqid: i32, response: &Response) -> Vec<u8> {
     encode(protocol, (method, MessageKind::Reply, seqid), |out| {
-        out.struct_begin();
-        super::shape::plain::write(response, 0, "success", out);
-        out.struct_end();
+        write_result(response, out)
     })
+}
+
+pub(super) fn write_result(response: &Response, out: &mut dyn Output) {
+    out.struct_begin();
+    super::shape::plain::write(response, 0, "success", out);
+    out.struct_end();
 }
 
 /// The failure of the call of `method` numbered `seqid`.
@@ -214,7 +218,7 @@ fn decode<T>(
     }
 }
 
-fn encode(
+pub(super) fn encode(
     protocol: Protocol,
     (name, kind, seqid): (&str, MessageKind, i32),
     body: impl FnOnce(&mut dyn Output),

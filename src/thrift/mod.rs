@@ -17,6 +17,7 @@ pub mod protocol;
 pub mod service;
 mod shape;
 pub mod storage;
+pub mod stream;
 mod value;
 
 pub use error::ThriftError;

@@ -98,6 +98,8 @@ pub struct FieldHead {
 
 /// Something that values are written to. Writing cannot fail: the bytes go to memory.
 pub trait Output {
+    /// The bytes written so far. They may be taken out between any two calls.
+    fn buffer(&mut self) -> &mut Vec<u8>;
     /// Starts a struct or union.
     fn struct_begin(&mut self);
     /// Ends it.

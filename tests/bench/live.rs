@@ -223,9 +223,12 @@ impl Live {
 pub async fn call(api: &Api, request: Request) -> Response {
     let name = request.name();
     let body = message::encode_call(Protocol::Binary, 1, &request);
-    let reply = api
+    let mut reply = api
         .serve(&Caller::default(), Some(BINARY), Some(BINARY), None, &body)
         .await;
+    for chunk in reply.rest.into_iter().flatten() {
+        reply.body.extend(chunk);
+    }
     let reply = message::decode_reply(Protocol::Binary, &reply.body).unwrap();
     let response = reply.outcome.unwrap();
     if response.response_code != Some(ResponseCode::Ok) {

@@ -16,6 +16,7 @@ use crate::thrift::api::*;
 use crate::thrift::message::{decode_reply, encode_call};
 use crate::thrift::protocol::plain_json;
 use crate::thrift::service::*;
+use crate::thrift::stream::Chunks;
 use crate::thrift::{Protocol, convert};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -110,6 +111,10 @@ pub(super) fn services(
 pub(super) fn ask(api: &Api, request: Request) -> Response {
     match block_on(api.call(&Caller::default(), None, request)) {
         Outcome::Answer(response) => *response,
+        Outcome::Listing(response, rows) => {
+            let bytes: Vec<u8> = Chunks::plain_json(&response, rows).flatten().collect();
+            plain_json::from_bytes(&bytes).expect("a response")
+        }
         other => panic!("{other:?}"),
     }
 }

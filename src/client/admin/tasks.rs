@@ -11,7 +11,8 @@ use crate::thrift::api::{
 };
 use crate::thrift::protocol::plain_json;
 use crate::thrift::service::{
-    GetTasksStatus, NoArguments, PruneTasks, Request, TriggerExplicitTaskReconciliation,
+    GetTasksStatus, GetTasksWithoutConfigs, NoArguments, PruneTasks, Request,
+    TriggerExplicitTaskReconciliation,
 };
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
@@ -75,20 +76,24 @@ pub(super) fn query(admin: &mut Admin<'_, '_>, given: &Given) -> Ran {
         number.map_err(|_| fail(format!("--shards: {text} is not an instance")))
     };
     let shards = listed(given.option("shards").unwrap_or_default());
-    let request = Request::GetTasksStatus(Box::new(GetTasksStatus {
-        query: Some(TaskQuery {
-            role,
-            job_name: job,
-            statuses: states,
-            instance_ids: shards.into_iter().map(shard).collect::<Result<_, _>>()?,
-            ..TaskQuery::default()
-        }),
-    }));
+    let query = Some(TaskQuery {
+        role,
+        job_name: job,
+        statuses: states,
+        instance_ids: shards.into_iter().map(shard).collect::<Result<_, _>>()?,
+        ..TaskQuery::default()
+    });
+    let format = given.option("listformat").unwrap_or(FORMAT);
+    // Executor data can be a megabyte per task.
+    let request = if format.contains("%data%") {
+        Request::GetTasksStatus(Box::new(GetTasksStatus { query }))
+    } else {
+        Request::GetTasksWithoutConfigs(Box::new(GetTasksWithoutConfigs { query }))
+    };
     let tasks = match admin.call(&request, Repeat::Always)? {
         Some(ResponseResult::ScheduleStatusResult(found)) => found.tasks,
         _ => Vec::new(),
     };
-    let format = given.option("listformat").unwrap_or(FORMAT);
     for task in &tasks {
         let line = show(format, &flat(task)).map_err(fail)?;
         admin.print(&line);

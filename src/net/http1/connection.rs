@@ -1,6 +1,7 @@
 //! One connection of the server: requests in, answers out, in order.
 
 use super::chunked::{ChunkError, Decoder};
+use super::disconnect::DisconnectWatcher;
 use super::encode::{self, Delimit, EncodeError, Frame};
 use super::head::{self, Framing, RequestHead, Scan};
 use super::message::{Answer, Body, Handler, Method, Request, Response, Version};
@@ -10,7 +11,7 @@ use super::wire::{Fill, Stop, Wire};
 use crate::base::clock::{self, Instant};
 use crate::rt::Shutdown;
 use futures_lite::future::yield_now;
-use futures_lite::{AsyncRead, AsyncReadExt, AsyncWrite};
+use futures_lite::{AsyncRead, AsyncReadExt, AsyncWrite, FutureExt};
 use std::io;
 
 const CONTINUE: &[u8] = b"HTTP/1.1 100 Continue\r\n\r\n";
@@ -59,6 +60,8 @@ pub(super) struct Connection<'a, S, H> {
     out: Vec<u8>,
     /// When the last answer was written.
     answered: Instant,
+    disconnect: DisconnectWatcher,
+    is_probe_only: bool,
 }
 
 impl<'a, S, H> Connection<'a, S, H>
@@ -76,6 +79,16 @@ where
             shutdown: shutdown.clone(),
             out: Vec::new(),
             answered: Instant::ZERO,
+            disconnect: DisconnectWatcher::new(),
+            is_probe_only: false,
+        }
+    }
+
+    /// Restricts the connection to a single health probe; any other request gets 503.
+    pub(super) fn probe_only(self, is_probe_only: bool) -> Self {
+        Self {
+            is_probe_only,
+            ..self
         }
     }
 
@@ -133,7 +146,10 @@ where
             } else {
                 *head_until.get_or_insert_with(|| clock::now() + limits.head_timeout)
             };
-            let until = if bare {
+            let until = if bare && self.is_probe_only {
+                // A probe needs no headers, and could be evicted while waiting for them.
+                clock::now()
+            } else if bare {
                 until.min(clock::now() + limits.line_grace)
             } else {
                 until
@@ -179,8 +195,15 @@ where
     async fn exchange(&mut self, arrived: Arrived) -> io::Result<After> {
         let began = clock::now();
         let Arrived { head, bare } = arrived;
+        let path = || head.target.split('?').next().unwrap_or_default();
+        if self.is_probe_only && !self.shared.handler.is_probe(path()) {
+            let limit = self.shared.limits.connections_max;
+            let text = format!("too many connections: the limit is {limit}; retry later");
+            return self.halt(Halt::Refuse(503, text), began).await;
+        }
         let mut budget = Budget {
             shared: self.shared,
+            is_local: self.peer.uid.is_some(),
             held: 0,
         };
         let body = match self.read_body(&head, &mut budget).await {
@@ -196,12 +219,16 @@ where
             headers: head.headers,
             body,
             peer: self.peer,
+            disconnect: self.disconnect.signal.clone(),
         };
-        let response = match self.shared.handler.handle(request).await {
+        let closed = self.wire.closed(self.shared.limits.head_bytes_max);
+        let watching = self.disconnect.watch(closed);
+        let response = match self.shared.handler.handle(request).or(watching).await {
             Answer::Reply(response) => response,
             Answer::Hangup => return Ok(After::Close),
         };
-        let keep_alive = keep_alive && !response.close && !self.shutdown.is_fired();
+        let keep_alive =
+            keep_alive && !response.close && !self.is_probe_only && !self.shutdown.is_fired();
         let after = match (keep_alive, bare) {
             (_, true) => After::Linger,
             (true, false) => After::Next,
@@ -368,6 +395,8 @@ where
                     if count == 0 {
                         return Ok(());
                     }
+                    // A fast reader of a large body must not delay other connections.
+                    yield_now().await;
                 }
             }
         }
@@ -398,6 +427,7 @@ fn chunk_refused(error: ChunkError) -> Halt {
 /// One request's share of the memory for bodies; released on drop.
 struct Budget<'a, H> {
     shared: &'a Shared<H>,
+    is_local: bool,
     held: usize,
 }
 
@@ -408,7 +438,7 @@ impl<H> Budget<'_, H> {
         if more == 0 {
             return true;
         }
-        let granted = self.shared.take_body_bytes(more);
+        let granted = self.shared.take_body_bytes(more, self.is_local);
         if granted {
             self.held += more;
         }

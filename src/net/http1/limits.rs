@@ -5,13 +5,15 @@ use std::time::Duration;
 /// Sizes in bytes and durations that bound what one peer, and all peers together, may take.
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// Open connections; one more gets 503 and is closed.
+    /// Open connections; one more gets 503 and is closed, unless it qualifies for a reserve.
     pub connections_max: usize,
+    /// Size of each of two reserves beyond `connections_max`: one for the Unix socket, one for health probes.
+    pub connections_reserved: usize,
     /// Request line and headers of one request; more gets 431.
     pub head_bytes_max: usize,
     /// One request's body; more gets 413.
     pub body_bytes_max: usize,
-    /// All bodies that are being read or handled; more gets 503.
+    /// All bodies that are being read or handled; more gets 503. The Unix socket has room for one more body.
     pub bodies_bytes_max: usize,
     /// From a request's first byte to the end of its head; longer gets 408. Also the time that a new
     /// connection may stay silent.
@@ -35,6 +37,7 @@ impl Default for Limits {
     fn default() -> Self {
         Self {
             connections_max: 4096,
+            connections_reserved: 64,
             head_bytes_max: 32 * 1024,
             body_bytes_max: 8 * 1024 * 1024,
             bodies_bytes_max: 256 * 1024 * 1024,

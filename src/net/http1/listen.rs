@@ -161,6 +161,10 @@ impl<H: Handler> Handler for PlainRefusal<H> {
         response.into()
     }
 
+    fn is_probe(&self, path: &str) -> bool {
+        self.0.is_probe(path)
+    }
+
     fn answered(&self, status: u16, took: Duration) {
         self.0.answered(status, took);
     }

@@ -17,6 +17,9 @@ struct Scheme;
 
 impl Handler for Scheme {
     async fn handle(&self, request: Request) -> Answer {
+        if request.path() == "/poll" {
+            request.disconnect.wait().await;
+        }
         let scheme = match request.peer {
             Peer { tls: true, .. } => "https".to_owned(),
             Peer {
@@ -25,6 +28,10 @@ impl Handler for Scheme {
             Peer { .. } => "http".to_owned(),
         };
         Response::text(200, format!("{scheme} {}\n", request.body.len())).into()
+    }
+
+    fn is_probe(&self, path: &str) -> bool {
+        path == "/public"
     }
 
     fn is_public(&self, request: &Request) -> bool {
@@ -155,4 +162,58 @@ fn the_kernel_names_the_user_at_a_unix_socket() {
         "http://localhost/",
     ];
     assert_eq!(curl(&rig, &args), format!("{:?} 3\n", Some(uid)));
+}
+
+#[test]
+fn probes_and_the_unix_socket_have_reserved_connections() {
+    let limits = Limits {
+        connections_max: 1,
+        connections_reserved: 4,
+        bodies_bytes_max: 0,
+        head_timeout: Duration::from_secs(600),
+        ..Limits::default()
+    };
+    let rig = start(RSA, limits);
+    let silent = [(); 10].map(|()| TcpStream::connect(("127.0.0.1", rig.port)).unwrap());
+    for scheme in ["https", "http"] {
+        let uri = format!("{scheme}://localhost:{}/", rig.port);
+        assert!(curl(&rig, &[&uri]).starts_with("too many connections"));
+        let probe = curl(&rig, &["--http1.0", "--no-alpn", &format!("{uri}public")]);
+        assert_eq!(probe, format!("{scheme} 0\n"));
+    }
+    let socket = rig.authority.path("socket").display().to_string();
+    let local = curl(
+        &rig,
+        &["--unix-socket", &socket, "-d", "x=y", "http://localhost/"],
+    );
+    assert!(local.ends_with(" 3\n"), "{local}");
+    let mut evicted = &silent[1];
+    evicted
+        .set_read_timeout(Some(Duration::from_secs(20)))
+        .unwrap();
+    assert_eq!(evicted.read(&mut [0]).unwrap(), 0);
+}
+
+#[test]
+fn abandoned_long_polls_free_their_connection_over_tls_and_the_unix_socket() {
+    let rig = start(
+        RSA,
+        Limits {
+            connections_max: 1,
+            ..Limits::default()
+        },
+    );
+    let uri = format!("https://localhost:{}/", rig.port);
+    let socket = rig.authority.path("socket").display().to_string();
+    for args in [
+        &["--insecure", &format!("{uri}poll")][..],
+        &["--unix-socket", &socket, "http://localhost/poll"],
+    ] {
+        let polled = Command::new("curl")
+            .args(["-s", "--max-time", "1"])
+            .args(args)
+            .status();
+        assert_eq!(polled.unwrap().code(), Some(28), "curl times out");
+        assert_eq!(curl(&rig, &["--fail", "--retry", "3", &uri]), "https 0\n");
+    }
 }

@@ -1,5 +1,6 @@
 //! Requests and answers as values.
 
+use super::disconnect::Disconnect;
 use super::peer::Peer;
 use futures_lite::AsyncRead;
 use std::borrow::Cow;
@@ -138,6 +139,8 @@ pub struct Request {
     pub body: Vec<u8>,
     /// Its sender.
     pub peer: Peer,
+    /// Lets a long poll end early when its client disconnects.
+    pub disconnect: Disconnect,
 }
 
 impl Request {
@@ -249,6 +252,12 @@ pub trait Handler: Send + Sync + 'static {
     /// Whether a request may be answered though it came in plain HTTP to a port with TLS. Monitors send such.
     fn is_public(&self, request: &Request) -> bool {
         let _ = request;
+        false
+    }
+
+    /// Whether `path` is a health probe, which is served even at the connection limit. It must never wait.
+    fn is_probe(&self, path: &str) -> bool {
+        let _ = path;
         false
     }
 

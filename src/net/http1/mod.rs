@@ -21,6 +21,7 @@ pub mod chunked;
 pub mod client;
 mod connection;
 mod date;
+mod disconnect;
 mod encode;
 pub mod head;
 mod limits;
@@ -28,6 +29,7 @@ mod listen;
 mod message;
 mod peer;
 mod server;
+mod slots;
 mod socket;
 mod wire;
 
@@ -42,6 +44,7 @@ mod pipe;
 #[cfg(test)]
 mod server_tests;
 
+pub use disconnect::Disconnect;
 pub use encode::{EncodeError, reason};
 pub use limits::Limits;
 pub use listen::Listeners;

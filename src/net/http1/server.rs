@@ -2,24 +2,21 @@
 
 use super::connection::Connection;
 use super::date::DateCache;
-use super::encode::{self, Delimit, Frame};
 use super::limits::Limits;
 use super::listen::{Listener, Listeners, Opened, Secure};
-use super::message::{Handler, Version};
+use super::message::Handler;
 use super::peer::Peer;
+use super::slots::Slots;
 use super::socket::Socket;
-use super::wire::Wire;
-use crate::base::clock;
 use crate::rt::{self, Shutdown};
 use async_channel::Sender;
-use futures_lite::{AsyncRead, AsyncWrite, FutureExt};
+use futures_lite::FutureExt;
+use futures_lite::future::yield_now;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-/// Most connections over the cap that are answered at the same time; more are dropped without a word.
-const REFUSALS_MAX: usize = 64;
 /// After a failed accept (out of file descriptors, mostly), wait this long.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -42,9 +39,14 @@ impl<H> Shared<H> {
     }
 
     /// Reserves `count` bytes of the memory for bodies. Returns false if there is not enough.
-    pub(super) fn take_body_bytes(&self, count: usize) -> bool {
+    pub(super) fn take_body_bytes(&self, count: usize, is_local: bool) -> bool {
+        let reserve = if is_local {
+            self.limits.body_bytes_max
+        } else {
+            0
+        };
         let before = self.body_bytes.fetch_add(count, Ordering::Relaxed);
-        let granted = before.saturating_add(count) <= self.limits.bodies_bytes_max;
+        let granted = before.saturating_add(count) <= self.limits.bodies_bytes_max + reserve;
         if !granted {
             self.give_body_bytes(count);
         }
@@ -61,23 +63,6 @@ impl<H> Shared<H> {
 pub struct Drained {
     /// Connections that were cut because their requests did not finish within the drain limit.
     pub cut: usize,
-}
-
-/// Counts a connection for as long as it lives.
-struct Slot(Arc<AtomicUsize>);
-
-impl Slot {
-    fn take(count: &Arc<AtomicUsize>, max: usize) -> Option<Self> {
-        let before = count.fetch_add(1, Ordering::Relaxed);
-        let slot = Self(Arc::clone(count));
-        (before < max).then_some(slot)
-    }
-}
-
-impl Drop for Slot {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
-    }
 }
 
 /// Serves `listeners` until `shutdown` is fired, then drains: no new connections, idle ones are closed,
@@ -105,11 +90,10 @@ pub async fn serve<H: Handler>(
     let (alive, ended) = async_channel::bounded::<()>(1);
     let server = Arc::new(Server {
         secure: tls.map(|tls| Secure::new(tls, Arc::clone(&handler), &limits)),
+        slots: Slots::new(&limits),
         shared: Shared::new(handler, limits),
         shutdown: shutdown.clone(),
         cut,
-        open: Arc::default(),
-        refusals: Arc::default(),
     });
     let accepting = listeners.into_iter().map(|listener| {
         let accepting = accept(listener, Arc::clone(&server), alive.clone());
@@ -123,7 +107,7 @@ pub async fn serve<H: Handler>(
     drop((alive, renewing));
     let left = match rt::timeout(drain_timeout, ended.recv()).await {
         Ok(_) => 0,
-        Err(_) => server.open.load(Ordering::Relaxed),
+        Err(_) => server.slots.open(),
     };
     cutter.fire();
     Ok(Drained { cut: left })
@@ -136,18 +120,17 @@ async fn accept<H: Handler>(listener: Listener, server: Arc<Server<H>>, alive: S
             continue;
         };
         let (server, alive) = (Arc::clone(&server), alive.clone());
-        if let Some(slot) = Slot::take(&server.open, server.shared.limits.connections_max) {
-            rt::spawn("http connection", async move {
-                server.attend(stream, peer).or(server.cut.wait()).await;
-                drop((slot, alive));
-            })
-            .detach();
-        } else if let Some(slot) = Slot::take(&server.refusals, REFUSALS_MAX) {
-            rt::spawn("http refusal", async move {
-                server.refuse(stream, peer).or(server.cut.wait()).await;
-                drop((slot, alive));
-            })
-            .detach();
+        let slot = server.slots.take(peer);
+        let is_probe_only = slot.is_probe_only();
+        rt::spawn("http connection", async move {
+            let serving = server.attend(stream, peer, is_probe_only);
+            serving.or(slot.evicted()).or(server.cut.wait()).await;
+            drop((slot, alive));
+        })
+        .detach();
+        if is_probe_only {
+            // Lets it read its request, and an evicted one close its socket, before the rest of a burst.
+            yield_now().await;
         }
     }
 }
@@ -186,8 +169,7 @@ struct Server<H> {
     shutdown: Shutdown,
     /// Fired when the drain limit has passed.
     cut: Shutdown,
-    open: Arc<AtomicUsize>,
-    refusals: Arc<AtomicUsize>,
+    slots: Arc<Slots>,
 }
 
 impl<H: Handler> Server<H> {
@@ -196,14 +178,14 @@ impl<H: Handler> Server<H> {
         self.secure.as_ref().filter(|_| peer.address.is_some())
     }
 
-    async fn attend(&self, stream: Socket, peer: Peer) {
+    async fn attend(&self, stream: Socket, peer: Peer, is_probe_only: bool) {
         let ended = match self.secure_for(peer) {
             None => {
                 let connection = Connection::new(stream, peer, &self.shared, &self.shutdown);
-                connection.run().await
+                connection.probe_only(is_probe_only).run().await
             }
             // In a box: the fibers of plain connections stay small.
-            Some(secure) => Box::pin(self.attend_secure(secure, stream, peer)).await,
+            Some(secure) => Box::pin(self.attend_secure(secure, stream, peer, is_probe_only)).await,
         };
         if let Err(error) = ended {
             log::debug!("{peer}: connection ended: {error}");
@@ -215,6 +197,7 @@ impl<H: Handler> Server<H> {
         secure: &Secure<H>,
         stream: Socket,
         peer: Peer,
+        is_probe_only: bool,
     ) -> io::Result<()> {
         let shutdown = &self.shutdown;
         let stopped = async {
@@ -225,49 +208,13 @@ impl<H: Handler> Server<H> {
         match opening.or(stopped).await? {
             Opened::Plain(stream) => {
                 let connection = Connection::new(stream, peer, &secure.plain, shutdown);
-                connection.run().await
+                connection.probe_only(is_probe_only).run().await
             }
             Opened::Secure(stream) => {
                 let peer = Peer { tls: true, ..peer };
                 let connection = Connection::new(stream, peer, &self.shared, shutdown);
-                connection.run().await
+                connection.probe_only(is_probe_only).run().await
             }
         }
-    }
-
-    /// Answers a connection over the cap with 503.
-    async fn refuse(&self, stream: Socket, peer: Peer) {
-        let told = match self.secure_for(peer) {
-            None => self.tell_crowded(stream).await,
-            Some(secure) => match secure.open(stream, self.shared.limits.linger).await {
-                Ok(Opened::Plain(stream)) => self.tell_crowded(stream).await,
-                Ok(Opened::Secure(stream)) => self.tell_crowded(stream).await,
-                Err(error) => Err(error),
-            },
-        };
-        match told {
-            Ok(()) => self.shared.handler.answered(503, Duration::ZERO),
-            Err(error) => log::debug!("{peer}: refusal not delivered: {error}"),
-        }
-    }
-
-    async fn tell_crowded(
-        &self,
-        stream: impl AsyncRead + AsyncWrite + Unpin + Send,
-    ) -> io::Result<()> {
-        let limit = self.shared.limits.linger;
-        let frame = Frame {
-            version: Version::Http11,
-            keep_alive: false,
-            delimit: Delimit::Length(0),
-            now: clock::wall(),
-            date: &self.shared.date,
-        };
-        let mut out = Vec::new();
-        encode::response_head(503, &[], &frame, &mut out)
-            .expect("an answer without headers has no bad header");
-        let mut wire = Wire::new(stream);
-        wire.write_all(&out, limit).await?;
-        wire.linger(limit).await
     }
 }

@@ -44,6 +44,11 @@ impl Handler for Echo {
             }
             "/big" => Response::bytes(200, "text/plain", vec![b'x'; 32 << 20]).into(),
             "/nothing" => Response::empty(204).into(),
+            "/poll" => {
+                self.entered.send(()).await.unwrap();
+                request.disconnect.wait().await;
+                Response::text(200, "released\n").into()
+            }
             "/slow" => {
                 self.entered.send(()).await.unwrap();
                 self.gate.recv().await.unwrap();
@@ -517,4 +522,24 @@ fn what_does_not_finish_within_the_drain_limit_is_cut() {
     rig.trigger.fire();
     assert_eq!(rt::block_on(rig.server.join()).unwrap(), Drained { cut: 1 });
     assert_eq!(read_to_end(&busy), "");
+}
+
+#[test]
+fn half_close_releases_a_long_poll_and_cancels_nothing() {
+    let rig = start(patient());
+    let mut stream = connect(&rig);
+    stream
+        .write_all(b"GET /poll HTTP/1.1\r\nHost: a\r\n\r\n")
+        .unwrap();
+    rig.entered.recv_blocking().unwrap();
+    stream
+        .write_all(b"POST /slow HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n\r\n")
+        .unwrap();
+    stream.shutdown(Half::Write).unwrap();
+    assert!(read_answer(&stream).ends_with("released\n"));
+    rt::block_on(rt::timeout(PATIENCE, rig.entered.recv()))
+        .unwrap()
+        .unwrap();
+    rig.open.try_send(()).unwrap();
+    assert!(read_to_end(&stream).ends_with("slow\n"));
 }

@@ -100,6 +100,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         .await
     }
 
+    /// Waits until the peer closes its side or the stream fails. Pipelined requests stay in the buffer. Also
+    /// returns when that holds `bytes_max`, because a close behind unread bytes would go unnoticed.
+    pub(super) async fn closed(&mut self, bytes_max: usize) {
+        while self.buf.len() < bytes_max {
+            if let Ok(0) | Err(_) = poll_fn(|cx| self.poll_read(cx)).await {
+                return;
+            }
+        }
+    }
+
     fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         SCRATCH.with_borrow_mut(|scratch| {
             let count = ready!(Pin::new(&mut self.stream).poll_read(cx, scratch))?;

@@ -42,6 +42,10 @@ impl BinaryOutput {
 }
 
 impl Output for BinaryOutput {
+    fn buffer(&mut self) -> &mut Vec<u8> {
+        &mut self.bytes
+    }
+
     fn struct_begin(&mut self) {}
 
     fn struct_end(&mut self) {

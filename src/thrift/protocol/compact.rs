@@ -97,6 +97,10 @@ impl CompactOutput {
 }
 
 impl Output for CompactOutput {
+    fn buffer(&mut self) -> &mut Vec<u8> {
+        &mut self.bytes
+    }
+
     fn struct_begin(&mut self) {
         self.last_ids.push(0);
     }

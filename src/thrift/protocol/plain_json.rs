@@ -139,6 +139,10 @@ impl PlainJsonOutput {
 }
 
 impl Output for PlainJsonOutput {
+    fn buffer(&mut self) -> &mut Vec<u8> {
+        &mut self.bytes
+    }
+
     fn struct_begin(&mut self) {
         self.open(b'{');
         if self.style == Style::Java {

@@ -84,6 +84,10 @@ impl TaggedJsonOutput {
 }
 
 impl Output for TaggedJsonOutput {
+    fn buffer(&mut self) -> &mut Vec<u8> {
+        &mut self.bytes
+    }
+
     fn struct_begin(&mut self) {
         self.text("{");
         self.comma = false;

@@ -5,6 +5,7 @@ use crate::figures::Report;
 use crate::live::{self, Live, Place, call};
 use crate::world::{World, create, task};
 use aurora::access::Caller;
+use aurora::api::Outcome;
 use aurora::base::clock::Timestamp;
 use aurora::base::rng::Rng;
 use aurora::model::{
@@ -17,8 +18,10 @@ use aurora::rt;
 use aurora::scheduler::EngineOptions;
 use aurora::storage::stored::{Record, encode};
 use aurora::storage::{Op, Tables, TaskQuery, UpdateOp};
+use aurora::thrift::Protocol;
 use aurora::thrift::convert::update_key_to_wire;
 use aurora::thrift::service::{GetJobUpdateDetails, GetTasksStatus, NoArguments, Request};
+use aurora::thrift::stream::Chunks;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
@@ -213,10 +216,15 @@ fn seed(path: &Path, entries: Vec<Vec<Op>>) {
 }
 
 /// How often a request is answered in a second: the call alone, as upstream measures it, without bytes.
+/// Listings are also encoded, because their rows are not built until then.
 fn calls(live: &Live, request: &Request) -> f64 {
     crate::rate(1.0, || {
         let answer = rt::block_on(live.api.call(&Caller::default(), None, request.clone()));
-        assert!(matches!(answer, aurora::api::Outcome::Answer(_)));
+        if let Outcome::Listing(response, rows) = answer {
+            assert!(Chunks::reply(Protocol::Binary, "", 0, &response, rows).count() > 0);
+        } else {
+            assert!(matches!(answer, Outcome::Answer(_)));
+        }
         0.0
     })
 }

@@ -1,0 +1,113 @@
+//! Response bodies that are produced only as fast as the client reads them.
+
+use super::path;
+use super::state::Shared;
+use crate::net::http1::Body;
+use crate::rt::{Fiber, Worker};
+use crate::thrift::stream::CHUNK_BYTES;
+use async_channel::{Receiver, bounded};
+use futures_lite::future::yield_now;
+use futures_lite::{AsyncRead, Stream};
+use serde_json::Value;
+use std::io::{self, Cursor, Read};
+use std::iter;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use tide::{Request, Response};
+
+/// A response extension that replaces the body.
+pub(super) struct LazyBody(pub(super) Box<dyn Iterator<Item = Vec<u8>> + Send + Sync>);
+
+impl LazyBody {
+    /// Produces the chunks on `worker`, so that encoding does not delay the thread that serves probes.
+    pub(super) fn spawn(self, worker: &Worker) -> Body {
+        let (sender, chunks) = bounded(1);
+        let producer = worker.spawn("http stream", async move {
+            for chunk in self.0 {
+                if sender.send(chunk).await.is_err() {
+                    return;
+                }
+                yield_now().await;
+            }
+        });
+        Body::Stream(Box::pin(ChunkReader {
+            chunks: Box::pin(chunks),
+            current: Cursor::default(),
+            _producer: producer,
+        }))
+    }
+}
+
+/// Sets the body to `first`, followed by `rest`. Without a rest it is sent with a `Content-Length`.
+pub(super) fn set_body(
+    response: &mut Response,
+    first: Vec<u8>,
+    rest: Option<impl Iterator<Item = Vec<u8>> + Send + Sync + 'static>,
+) {
+    match rest {
+        None => response.set_body(first),
+        Some(rest) => response.insert_ext(LazyBody(Box::new(iter::once(first).chain(rest)))),
+    }
+}
+
+/// Responds with a JSON array, streamed if it is large.
+pub(super) fn json_array(
+    request: &Request<Shared>,
+    items: impl Iterator<Item = Value> + Send + Sync + 'static,
+) -> Response {
+    let is_pretty = path::query(request, "pretty").as_deref() == Some("true");
+    let mut items = items.enumerate().peekable();
+    let end = match items.peek() {
+        None => "[]",
+        Some(_) if is_pretty => "\n]",
+        Some(_) => "]",
+    };
+    let parts = items.map(move |(index, item)| {
+        let separator = if index == 0 { '[' } else { ',' };
+        if is_pretty {
+            format!("{separator}\n{item:#}").replace('\n', "\n  ")
+        } else {
+            format!("{separator}{item}")
+        }
+    });
+    let mut parts = parts.chain([end.to_owned()]);
+    let mut chunks = iter::from_fn(move || {
+        let mut chunk = parts.next()?;
+        while chunk.len() < CHUNK_BYTES
+            && let Some(part) = parts.next()
+        {
+            chunk.push_str(&part);
+        }
+        Some(chunk.into_bytes())
+    });
+    let first = chunks.next().unwrap_or_default();
+    let rest = (first.len() >= CHUNK_BYTES).then_some(chunks);
+    let mut response = Response::new(200);
+    set_body(&mut response, first, rest);
+    response.insert_header("content-type", "application/json");
+    response.insert_header("cache-control", "no-store");
+    response
+}
+
+struct ChunkReader {
+    chunks: Pin<Box<Receiver<Vec<u8>>>>,
+    current: Cursor<Vec<u8>>,
+    /// Cancelled when the connection drops the body.
+    _producer: Fiber<()>,
+}
+
+impl AsyncRead for ChunkReader {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut [u8],
+    ) -> Poll<io::Result<usize>> {
+        while self.current.position() == self.current.get_ref().len() as u64 {
+            match ready!(self.chunks.as_mut().poll_next(cx)) {
+                Some(chunk) => self.current = Cursor::new(chunk),
+                None => break,
+            }
+        }
+        Poll::Ready(self.current.read(buf))
+    }
+}
