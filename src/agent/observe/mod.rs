@@ -139,6 +139,10 @@ impl Handler for Observer {
         let response = rt::unblock(move || route::respond(&inner, &request)).await;
         guard(response).into()
     }
+
+    fn is_probe(&self, path: &str) -> bool {
+        path.trim_end_matches('/') == "/health"
+    }
 }
 
 /// Adds headers that stop a browser from running what a task wrote.

@@ -121,6 +121,7 @@ fn get_as(observer: &Observer, target: &str, headers: Headers) -> (u16, String) 
         headers,
         body: Vec::new(),
         peer: Peer::default(),
+        disconnect: Default::default(),
     };
     rt::block_on(async {
         let Answer::Reply(response) = observer.handle(request).await else {
