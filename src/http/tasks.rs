@@ -39,9 +39,21 @@ pub(super) async fn call(request: Request<Shared>) -> tide::Result {
         Ok(caller) => caller,
         Err(refused) => return Ok(refused),
     };
-    let answer = match call {
-        TaskCall::Logs(query) => TaskAnswer::Logs(logs(request.state(), query).await),
-        TaskCall::Command(call) => command(request.state(), &caller, call).await,
+    let is_long_poll = is_long_poll(&call);
+    let forwarded = async {
+        match call {
+            TaskCall::Logs(query) => TaskAnswer::Logs(logs(request.state(), query).await),
+            TaskCall::Command(call) => command(request.state(), &caller, call).await,
+        }
+    };
+    let abandoned = async {
+        incoming.disconnect.wait().await;
+        TaskAnswer::Away("the client closed the connection".to_owned())
+    };
+    let answer = if is_long_poll {
+        futures_lite::future::or(forwarded, abandoned).await
+    } else {
+        forwarded.await
     };
     let mut response = Response::new(200);
     response.set_body(answer.encode());
@@ -123,6 +135,19 @@ async fn logs(app: &Shared, query: LogQuery) -> Vec<TaskLog> {
         found.extend(logs);
     }
     found
+}
+
+/// Whether the call only waits for output, so that cancelling it loses nothing.
+fn is_long_poll(call: &TaskCall) -> bool {
+    match call {
+        TaskCall::Logs(query) => query.wait_ms > 0,
+        TaskCall::Command(call) => {
+            call.wait_ms > 0
+                && call.work == Work::GoOn
+                && call.input.is_none()
+                && call.signal.is_none()
+        }
+    }
 }
 
 fn limit(wait_ms: u32) -> Duration {
