@@ -106,6 +106,11 @@ pub struct ExecutorConfig {
     pub data: Option<String>,
 }
 
+impl ExecutorConfig {
+    /// The largest `data` that a scheduler accepts, in bytes.
+    pub const DATA_BYTES_MAX: usize = 1 << 20;
+}
+
 /// The policy for a task whose machine cannot be reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct PartitionPolicy {

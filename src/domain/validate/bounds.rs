@@ -2,7 +2,7 @@
 //! everybody.
 
 use super::{Invalid, refuse};
-use crate::model::{ConstraintKind, Container, Metadata, TaskConfig};
+use crate::model::{ConstraintKind, Container, ExecutorConfig, Metadata, TaskConfig};
 use std::collections::BTreeSet;
 
 /// How many ports, constraints, links, files, volumes, parameters or pieces of metadata a task may name.
@@ -12,7 +12,7 @@ const NAME_MAX: usize = 255;
 /// How long any other text may be, in bytes.
 const TEXT_MAX: usize = 16 << 10;
 /// How long the executor's data may be, in bytes.
-const DATA_MAX: usize = 1 << 20;
+const DATA_MAX: usize = ExecutorConfig::DATA_BYTES_MAX;
 
 /// Checks lengths, counts and the form of names.
 ///

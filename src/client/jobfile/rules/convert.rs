@@ -34,7 +34,17 @@ fn int32(job: &Value, name: &str, lowest: i32) -> Result<i32, Misfit> {
     i32::try_from(value)
         .ok()
         .filter(|value| *value >= lowest)
-        .ok_or_else(|| Misfit::new(format!(".{name}"), format!("{value} is out of range")))
+        .ok_or_else(|| {
+            let message = format!("{value} is out of range: expected {lowest} to {}", i32::MAX);
+            Misfit::new(format!(".{name}"), message)
+        })
+}
+
+fn instance_count(job: &Value) -> Result<i32, Misfit> {
+    int32(job, "instances", 1).map_err(|mut misfit| {
+        misfit.message += ", and at most the scheduler's -max_tasks_per_job (4000 by default)";
+        misfit
+    })
 }
 
 /// Converts a checked job. `ports` are those that it requests.
@@ -43,7 +53,7 @@ pub(super) fn config(job: &Value, user: &str, ports: &[String]) -> Result<JobCon
         owner: user.to_owned(),
         cron_schedule: optional_text(&job["cron_schedule"]),
         cron_collision_policy: collision_policy(&job["cron_collision_policy"])?,
-        instance_count: int32(job, "instances", 1)?,
+        instance_count: instance_count(job)?,
         task_config: JobTask {
             is_service: job["service"] == true,
             priority: int32(job, "priority", -i32::MAX)?,

@@ -12,6 +12,7 @@ mod pyjson;
 mod refs;
 mod render;
 mod schema;
+mod sizes;
 mod update;
 
 #[cfg(test)]
@@ -226,6 +227,7 @@ impl JobFile {
             .map_err(|message| wrong(Misfit::new(".announce.portmap", message)))?;
         let ports = ports::requested(&referenced, &ends);
         let config = convert::config(&whole, user, &ports).map_err(wrong)?;
+        sizes::check(&whole, &config.task_config.executor_config).map_err(wrong)?;
         checks::check_announce(&whole, &referenced, &ends, warnings).map_err(wrong)?;
         let update = update::settings(&whole["update_config"])
             .map_err(|misfit| self.said(job, &misfit.inside(".update_config")));
