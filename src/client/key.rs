@@ -9,6 +9,9 @@ use thiserror::Error;
 /// Text that is not a valid key, instance list or binding.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum KeyError {
+    /// An instance list is too large to expand.
+    #[error("too many instances in the list: the limit is {MAX_INSTANCES}")]
+    TooManyInstances,
     /// The wrong number of parts.
     #[error("'{text}' is not {wanted}")]
     Shape {
@@ -41,7 +44,7 @@ fn shape(text: &str, wanted: &'static str) -> KeyError {
 }
 
 /// Largest number of instances in a list. Every scheduler has a lower limit.
-const MAX_INSTANCES: usize = 1_000_000;
+pub const MAX_INSTANCES: usize = 1_000_000;
 
 /// A job and its cluster: `CLUSTER/ROLE/ENV/NAME`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -127,7 +130,7 @@ fn parse_instances(text: &str) -> Result<BTreeSet<u32>, KeyError> {
         let last = number(part.rsplit('-').next().unwrap_or_default())?;
         let size = last.checked_sub(first).ok_or_else(bad)?;
         if found.len() + size as usize >= MAX_INSTANCES {
-            return Err(bad());
+            return Err(KeyError::TooManyInstances);
         }
         found.extend(first..=last);
     }
