@@ -23,6 +23,8 @@ pub async fn publish_sla(handle: Handle, wanted: Wanted, interval: Duration) {
         rt::sleep(interval).await;
         let Ok(tables) = handle.read().await else {
             ages = Ages::default();
+            // A former leader would otherwise export the metrics of pruned jobs forever.
+            stats::global().sheet("sla", Default::default());
             continue;
         };
         let now = clock::both();

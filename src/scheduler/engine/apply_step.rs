@@ -103,7 +103,7 @@ impl Engine {
             return;
         }
         let name = format!("tasks_{status}_{}", task.job());
-        self.context.count_for(name, 1);
+        self.context.count_job(task.job(), name, 1);
         if status == ScheduleStatus::Failed {
             return;
         }

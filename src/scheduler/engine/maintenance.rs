@@ -12,6 +12,7 @@ use super::timers::Timer;
 use super::{Engine, StepContext};
 use crate::base::clock::Now;
 use crate::base::rng::Rng;
+use crate::base::stats::clean_name;
 use crate::domain::maintenance::{may_drain, remaining_ms};
 use crate::domain::sla::Permit;
 use crate::model::{
@@ -53,7 +54,7 @@ impl Coordination {
                 let (job, instance) = (question.task.job(), question.task.instance);
                 let key = format!("{}/{job}/{instance}", context.options.cluster);
                 context.count("sla_coordinator_lock_starvation", 1);
-                context.count_for(format!("sla_coordinator_lock_starvation_{key}"), 1);
+                context.count_job(job, format!("sla_coordinator_lock_starvation_{key}"), 1);
             }
             return false;
         }
@@ -241,6 +242,13 @@ impl Engine {
             SlaDecision::Unreachable => "sla_coordinator_errors",
         };
         self.context.count(counter, 1);
+        if let SlaDecision::Malformed | SlaDecision::Unreachable = answered.decision
+            && let Some(task) = self.head.task(&answered.task)
+        {
+            let (cluster, job) = (&self.context.options.cluster, task.job());
+            let name = clean_name(&format!("{counter}_{cluster}/{job}/{}", task.instance));
+            self.context.count_job(job, name, 1);
+        }
         if answered.decision == SlaDecision::Granted {
             let mut step = Step::new(now, &mut self.context, &self.head);
             let task = step.tables.task(&answered.task);

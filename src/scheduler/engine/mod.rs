@@ -26,6 +26,7 @@ mod expiry;
 mod failing;
 mod framework;
 mod history;
+mod job_counters;
 mod maintenance;
 mod options;
 mod outbox;
@@ -216,6 +217,7 @@ impl Engine {
                 unknown_tasks: Default::default(),
                 ends_unknown: false,
                 counters: Default::default(),
+                job_counters: Default::default(),
                 ages: Default::default(),
                 set_back: None,
             },

@@ -91,8 +91,8 @@ fn kind(config: &TaskConfig) -> &'static str {
 fn count(step: &mut Step<'_>, name: &str, infix: &str, config: &TaskConfig, by: u64) {
     let kind = kind(config);
     step.context.count_for(format!("{name}_{infix}{kind}"), by);
-    step.context
-        .count_for(format!("{name}_{infix}{}", config.job), by);
+    let name = format!("{name}_{infix}{}", config.job);
+    step.context.count_job(&config.job, name, by);
 }
 
 /// Counts a search that found room for so many of the tasks that wait.
@@ -101,7 +101,7 @@ fn count_search(step: &mut Step<'_>, config: &TaskConfig, found: usize, waiting:
     let name = format!("preemptor_slot_search_attempts_for_{}", kind(config));
     step.context.count_for(name, 1);
     let name = format!("preemption_slot_search_attempts_for_{}", config.job);
-    step.context.count_for(name, 1);
+    step.context.count_job(&config.job, name, 1);
     let unmatched = waiting.saturating_sub(found) as u64;
     let (good, bad) = (found as u64, u64::from(unmatched > 0));
     let name = "preemptor_slot_search_successful";
@@ -110,7 +110,7 @@ fn count_search(step: &mut Step<'_>, config: &TaskConfig, found: usize, waiting:
     step.context
         .count("preemptor_slot_validation_successful", good);
     let name = format!("preemptor_slot_validation_successful_for_{}", config.job);
-    step.context.count_for(name, good);
+    step.context.count_job(&config.job, name, good);
     step.context.count("preemptor_unmatched_tasks", unmatched);
 }
 
@@ -381,5 +381,6 @@ fn preempt(
         count(step, "preemptor_tasks_preempted", "", &victim.config, 1);
     }
     let name = format!("preemptor_task_preemptor_{}", config.job);
-    step.context.count_for(name, victims.len() as u64);
+    step.context
+        .count_job(&config.job, name, victims.len() as u64);
 }

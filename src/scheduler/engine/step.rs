@@ -1,5 +1,6 @@
 //! One step: changes made on a clone of the head, kept or dropped as a whole.
 
+use super::job_counters::JobCounters;
 use super::maintenance;
 use super::options::EngineOptions;
 use super::updates::Pulses;
@@ -59,6 +60,7 @@ pub(super) struct StepContext {
     /// Whether an operator has ordered that unknown tasks end.
     pub(super) ends_unknown: bool,
     pub(super) counters: HashMap<Cow<'static, str>, i64>,
+    pub(super) job_counters: JobCounters,
     /// Tells the age of stored times.
     pub(super) ages: Ages,
     /// How far the wall clock was set back, until cron has dealt with it.
@@ -75,7 +77,7 @@ impl StepContext {
         self.add(Cow::Borrowed(counter), by);
     }
 
-    /// Counts under a name that is made at run time, such as one of a job.
+    /// Counts under a name that is made at run time, such as one of a rack. Jobs use `count_job`.
     pub(super) fn count_for(&mut self, counter: String, by: u64) {
         self.add(Cow::Owned(counter), by);
     }

@@ -76,6 +76,9 @@ impl Engine {
         for (name, value) in &self.context.counters {
             all.insert(name.to_string(), *value);
         }
+        for (name, value) in self.context.job_counters.values().flatten() {
+            all.insert(name.clone(), *value);
+        }
         for status in ScheduleStatus::ALL {
             let name = format!("task_store_{status}");
             all.insert(name, self.committed.count(status));
@@ -104,7 +107,7 @@ impl Engine {
         all
     }
 
-    /// The value of a counter.
+    /// The value of a counter that does not belong to a job.
     pub fn counted(&self, name: &str) -> u64 {
         let count = self.context.counters.get(name).copied().unwrap_or(0);
         u64::try_from(count).unwrap_or(0)

@@ -31,6 +31,7 @@ impl<L: LogPort> Loop<L> {
     /// Publishes only the view. It tells clients who leads, and whether this scheduler serves them.
     pub(super) fn publish_view(&mut self) {
         self.urgent = false;
+        self.engine.prune_job_counters();
         let mut view = self.engine.view();
         view.lifecycle = self.lifecycle;
         (view.replica, view.obstacle) = self.replica_state();

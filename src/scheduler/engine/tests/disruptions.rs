@@ -85,11 +85,11 @@ fn whoever_is_lost_or_fails_is_counted_once() {
     };
     world.command(None, &Command::Admin(lose));
     world.run_all();
-    assert_eq!(world.engine.counted("tasks_LOST_role/prod/j"), 1);
+    assert_eq!(world.engine.view().counters["tasks_LOST_role/prod/j"], 1);
     assert_eq!(world.engine.counted("tasks_lost_rack_r_1"), 1);
     world.all_go(TaskState::Running, TaskState::Failed);
     world.run_all();
-    assert_eq!(world.engine.counted("tasks_FAILED_role/prod/j"), 1);
+    assert_eq!(world.engine.view().counters["tasks_FAILED_role/prod/j"], 1);
     // By way of PARTITIONED: asked to restart while it is cut off, it is lost in the same step.
     world.pass(20 * MINUTE);
     world.run_all();
@@ -103,7 +103,7 @@ fn whoever_is_lost_or_fails_is_counted_once() {
         world.command(None, &Command::Admin(force));
     }
     world.calm();
-    assert_eq!(world.engine.counted("tasks_LOST_role/prod/j"), 2);
+    assert_eq!(world.engine.view().counters["tasks_LOST_role/prod/j"], 2);
 }
 
 #[test]

@@ -187,7 +187,12 @@ fn a_coordinator_decides_task_by_task_and_is_asked_again_at_the_next_poll() {
     let starved = |world: &World| {
         let of = |instance| {
             let name = format!("sla_coordinator_lock_starvation_cluster/role/prod/j/{instance}");
-            world.engine.counted(&name)
+            world
+                .engine
+                .view()
+                .counters
+                .get(&name)
+                .map_or(0, |it| it.unsigned_abs())
         };
         let all = world.engine.counted("sla_coordinator_lock_starvation");
         assert_eq!((0..3).map(of).sum::<u64>(), all);
@@ -198,6 +203,9 @@ fn a_coordinator_decides_task_by_task_and_is_asked_again_at_the_next_poll() {
     answer(&mut world, SlaDecision::Granted);
     answer(&mut world, SlaDecision::Unreachable);
     assert_eq!(starved(&world), 2, "each of those that wait counts once");
+    let names = world.engine.view().counters.into_keys();
+    let errors = names.filter(|it| it.starts_with("sla_coordinator_errors_cluster/role/prod/j/"));
+    assert_eq!(errors.count(), 1);
     assert!(world.questions.is_empty());
     assert_eq!(on(&world, "a"), 2);
     world.pass(Duration::from_secs(61));

@@ -104,7 +104,7 @@ fn ask(step: &mut Step<'_>, coordination: &mut Coordination, asked: Vec<SlaReque
 /// Counts attempts to kill an instance that an SLA policy protects.
 fn count(step: &mut Step<'_>, what: &str, task: &ScheduledTask) {
     let name = format!("updates_sla_kill_{what}_{}", task.job());
-    step.context.count_for(name, 1);
+    step.context.count_job(task.job(), name, 1);
 }
 
 /// Carries out the decisions of a turn and stores its events.
