@@ -4,7 +4,7 @@
 //! boolean from the response; anything else counts as no.
 
 use super::lenient;
-use crate::base::{clock, stats};
+use crate::base::clock;
 use crate::net::http1::Method;
 use crate::net::http1::client::{ClientError, ClientLimits, Outgoing, connect};
 use crate::rt;
@@ -52,27 +52,23 @@ async fn serve(
     }
 }
 
-/// Asks one question, and records the outcome in the log and the statistics.
+/// Asks one question, and records the outcome in the log.
 async fn ask(cluster: &str, limit: Duration, question: &SlaRequest) -> SlaDecision {
     let (job, instance) = (question.task.job(), question.task.instance);
     let key = format!("{cluster}/{job}/{instance}");
     let start = clock::now();
     let answer = rt::timeout(limit, post(&key, question)).await;
     let answer = answer.unwrap_or_else(|late| Err(Failure::Unreachable(late.to_string())));
-    let (ruling, counter, why) = match answer {
-        Ok(true) => (SlaDecision::Granted, None, "yes".to_owned()),
-        Ok(false) => (SlaDecision::Denied, None, "no".to_owned()),
-        Err(Failure::Malformed(why)) => (SlaDecision::Malformed, Some("user_errors"), why),
-        Err(Failure::Unreachable(why)) => (SlaDecision::Unreachable, Some("errors"), why),
+    let (ruling, why) = match answer {
+        Ok(true) => (SlaDecision::Granted, "yes".to_owned()),
+        Ok(false) => (SlaDecision::Denied, "no".to_owned()),
+        Err(Failure::Malformed(why)) => (SlaDecision::Malformed, why),
+        Err(Failure::Unreachable(why)) => (SlaDecision::Unreachable, why),
     };
-    if let Some(counter) = counter {
-        let name = stats::clean_name(&format!("sla_coordinator_{counter}_{key}"));
-        stats::global().counter(&name).increment();
-    }
     let ms = clock::now().since(start).as_millis();
-    let level = match counter {
-        Some(_) => log::Level::Warn,
-        None => log::Level::Info,
+    let level = match ruling {
+        SlaDecision::Malformed | SlaDecision::Unreachable => log::Level::Warn,
+        SlaDecision::Granted | SlaDecision::Denied => log::Level::Info,
     };
     log::log!(
         level,
