@@ -22,6 +22,7 @@ mod https;
 mod job;
 mod kerberos;
 mod keys;
+mod limits;
 mod lone;
 mod machine;
 mod maintenance;
