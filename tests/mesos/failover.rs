@@ -92,6 +92,9 @@ fn another_scheduler_takes_the_framework_over_and_one_that_was_away_never_fights
     wait("the old one to give up", || !leads(member));
     member.kill_scheduler();
     member.start_scheduler_as(&*args);
+    wait("the old one to follow", || {
+        member.get("/leaderhealth").is_some_and(|it| it.0 == 503)
+    });
     let third = SIZE - first - second;
     all[third].0.kill_scheduler();
     run_one(&all[second].0, "together");
