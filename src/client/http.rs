@@ -6,7 +6,7 @@ use super::scheduler::{Reply, Transport, TransportError};
 use super::world::Settings;
 use crate::base::secret::hide;
 use crate::net::web::{self, Web};
-use crate::thrift::api::Response;
+use crate::thrift::api::{Response, ResponseCode};
 use crate::thrift::message::{self, Protocol};
 use crate::thrift::service::Request;
 use std::io::{self, Read};
@@ -46,8 +46,18 @@ pub struct HttpTransport {
     current: usize,
     settings: Settings,
     sequence: i32,
-    /// The reason if no call can be made at all.
+    /// The reason if no call can be made over the network.
     unusable: Option<String>,
+    default_login: DefaultLogin,
+}
+
+/// Use of the `default` entry of `.netrc` on the local socket. The entry is often meant for other servers, so it is
+/// only a fallback for requests that the Unix user may not make.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum DefaultLogin {
+    Unused,
+    Withheld,
+    Sent,
 }
 
 impl HttpTransport {
@@ -67,26 +77,40 @@ impl HttpTransport {
             settings: settings.clone(),
             sequence: 0,
             unusable,
+            default_login: DefaultLogin::Unused,
         }
     }
 
     fn post(
-        &self,
+        &mut self,
         url: &str,
         login: &Login,
         message: &Message<'_>,
     ) -> Result<http::Response<ureq::Body>, TransportError> {
         let trusted = self.settings.ca_bundle.as_deref();
         if let Some(local) = &self.local
-            && matches!(login, Login::Nobody)
             && local::is_here(url)
         {
+            let withholds =
+                matches!(login, Login::Default(_)) && self.default_login != DefaultLogin::Sent;
+            let login = if withholds { &Login::Nobody } else { login };
             match self.post_by(local, url, login, message) {
                 // Nobody listens at the socket, or not the scheduler of this port.
                 Err(ureq::Error::ConnectionFailed) => {}
                 Ok(response) if response.status() == StatusCode::MISDIRECTED_REQUEST => {}
-                result => return result.map_err(|error| classify(&error, trusted)),
+                result => {
+                    let is_final = result
+                        .as_ref()
+                        .is_ok_and(|it| !it.status().is_redirection());
+                    if withholds && is_final {
+                        self.default_login = DefaultLogin::Withheld;
+                    }
+                    return result.map_err(|error| classify(&error, trusted));
+                }
             }
+        }
+        if let Some(reason) = &self.unusable {
+            return Err(TransportError::Refused(reason.clone()));
         }
         let lasting = self.lasting.as_ref().filter(|_| message.is_repeatable);
         let result = self.post_by(lasting.unwrap_or(&self.agent), url, login, message);
@@ -268,12 +292,37 @@ struct Answer {
     keeps_ids: bool,
 }
 
-impl HttpTransport {
-    /// Sends a message to the schedulers in turn until one takes it.
-    fn send(&mut self, message: &Message<'_>) -> Result<Answer, TransportError> {
-        if let Some(reason) = &self.unusable {
-            return Err(TransportError::Refused(reason.clone()));
+/// Whether the scheduler denied the request for lack of a permission.
+fn is_denied(message: &Message<'_>, result: &Result<Answer, TransportError>) -> bool {
+    /// A denial is short; large replies are not decoded twice.
+    const DENIAL_MAX: usize = 8 << 10;
+    match result {
+        Ok(answer) if message.media == BINARY && answer.body.len() < DENIAL_MAX => {
+            let reply = message::decode_reply(Protocol::Binary, &answer.body).ok();
+            reply.and_then(|it| it.outcome.ok()?.response_code) == Some(ResponseCode::AuthFailed)
         }
+        other => matches!(other, Err(TransportError::Denied(_))),
+    }
+}
+
+impl HttpTransport {
+    /// Sends a message, and retries it with the [`DefaultLogin`] if it was denied without.
+    fn send(&mut self, message: &Message<'_>) -> Result<Answer, TransportError> {
+        let first = self.send_to_any(message);
+        if self.default_login != DefaultLogin::Withheld || !is_denied(message, &first) {
+            return first;
+        }
+        self.default_login = DefaultLogin::Sent;
+        let second = self.send_to_any(message);
+        if is_denied(message, &second) {
+            self.default_login = DefaultLogin::Unused;
+            return first;
+        }
+        second
+    }
+
+    /// Sends a message to the schedulers in turn until one takes it.
+    fn send_to_any(&mut self, message: &Message<'_>) -> Result<Answer, TransportError> {
         let mut last = None;
         for _ in 0..self.endpoints.len() {
             match self.follow(message) {
@@ -294,7 +343,7 @@ impl HttpTransport {
     }
 
     /// Calls the current scheduler and follows its redirects.
-    fn follow(&self, message: &Message<'_>) -> Result<Answer, TransportError> {
+    fn follow(&mut self, message: &Message<'_>) -> Result<Answer, TransportError> {
         let mut url = format!("{}{}", self.endpoints[self.current], message.path);
         for _ in 0..=MAX_REDIRECTS {
             let host = host_of(&url).unwrap_or_default();

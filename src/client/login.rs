@@ -2,17 +2,22 @@
 
 use super::netrc;
 use super::world::Settings;
-use crate::net::gssapi::{self, KerberosError};
+use crate::base::{base64, config_file};
+use crate::net::gssapi;
+use std::io::ErrorKind;
+use std::path::Path;
 
 /// The login for one request.
 #[derive(Debug)]
 pub enum Login {
     /// A ticket for the scheduler.
     Ticket(String),
-    /// No ticket. Reading may be open to everybody, so the request is sent without one.
-    NoTicket(KerberosError),
+    /// Why there is no ticket, or `.netrc` is unusable. The request is still sent: it may need no credentials.
+    Unavailable(String),
     /// Name and password.
     Password(String),
+    /// Name and password from the `default` entry of `.netrc`.
+    Default(String),
     /// None is known.
     Nobody,
 }
@@ -20,19 +25,40 @@ pub enum Login {
 impl Login {
     /// Finds the login for the scheduler on `host`.
     pub fn find(settings: &Settings, host: &str) -> Self {
-        if settings.is_kerberos {
-            return gssapi::login(host).map_or_else(Self::NoTicket, Self::Ticket);
-        }
-        netrc::login(settings, host).map_or(Self::Nobody, |login| {
-            Self::Password(format!("Basic {login}"))
-        })
+        let found = if settings.is_kerberos {
+            gssapi::login(host)
+                .map(Self::Ticket)
+                .map_err(|error| error.to_string())
+        } else if let Some(path) = &settings.netrc {
+            Self::from_netrc(path, host).map_err(|error| format!("{}: {error}", path.display()))
+        } else {
+            Ok(Self::Nobody)
+        };
+        found.unwrap_or_else(Self::Unavailable)
+    }
+
+    fn from_netrc(path: &Path, host: &str) -> Result<Self, Box<dyn std::error::Error>> {
+        let text = match config_file::read_lossy(path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Self::Nobody),
+            text => text?,
+        };
+        let Some(entry) = netrc::find(&text, host)? else {
+            return Ok(Self::Nobody);
+        };
+        let token = base64::encode(format!("{}:{}", entry.user, entry.password).as_bytes());
+        let kind = if entry.is_default {
+            Self::Default
+        } else {
+            Self::Password
+        };
+        Ok(kind(format!("Basic {token}")))
     }
 
     /// Returns the value of `Authorization`.
     pub fn header(&self) -> Option<&str> {
         match self {
-            Self::Ticket(header) | Self::Password(header) => Some(header),
-            Self::NoTicket(_) | Self::Nobody => None,
+            Self::Ticket(header) | Self::Password(header) | Self::Default(header) => Some(header),
+            Self::Unavailable(_) | Self::Nobody => None,
         }
     }
 
@@ -43,11 +69,14 @@ impl Login {
         let netrc = netrc.display();
         match self {
             Self::Ticket(_) => "it does not accept your Kerberos ticket; klist shows it".to_owned(),
-            Self::NoTicket(error) => error.to_string(),
-            Self::Nobody | Self::Password(_) if challenge.starts_with(gssapi::SCHEME) => {
+            Self::Unavailable(reason) => reason.clone(),
+            _ if challenge.starts_with(gssapi::SCHEME) => {
                 "it wants Kerberos: set auth_mechanism to KERBEROS in clusters.json".to_owned()
             }
             Self::Password(_) => format!("it does not accept the login for {host} in {netrc}"),
+            Self::Default(_) => format!(
+                "the default entry in {netrc} was rejected; add: machine {host} login NAME password PASSWORD"
+            ),
             Self::Nobody => {
                 format!("write into {netrc}: machine {host} login NAME password PASSWORD")
             }
