@@ -1,13 +1,12 @@
 //! The files of a certificate, and all that can be wrong with them.
 
-use super::expiry;
-use crate::base::{advice, frame};
+use super::x509;
+use crate::base::{advice, config_file, frame};
 use futures_rustls::pki_types::pem::{self, PemObject};
 use futures_rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use futures_rustls::rustls::crypto::{CryptoProvider, ring};
 use futures_rustls::rustls::sign::CertifiedKey;
 use futures_rustls::rustls::{self, InconsistentKeys};
-use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -113,7 +112,9 @@ impl TlsFiles {
         let key = read(&self.key)?;
         let checksum = frame::checksum_on(frame::checksum(&certificate), &key);
         let chain = chain(&self.certificate, &certificate)?;
-        let expires = chain.first().and_then(|first| expiry::of(first));
+        let expires = chain
+            .first()
+            .and_then(|first| Some(x509::parse(first)?.not_after));
         let key = self.certify(chain, private_key(&self.key, &key)?)?;
         Ok(Loaded {
             key: Arc::new(key),
@@ -162,7 +163,8 @@ impl TlsFiles {
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
-    fs::read(path).map_err(|source| TlsError::Io {
+    let text = config_file::read_lossy(path);
+    text.map(String::into_bytes).map_err(|source| TlsError::Io {
         path: path.to_owned(),
         source,
     })

@@ -3,10 +3,11 @@
 //! Programs that renew certificates write one file after the other, and not always at once. So a pair that
 //! cannot be used is looked at again before anything is said, and the old pair stays in force meanwhile.
 
-mod expiry;
+pub(super) mod client;
 mod files;
 #[cfg(test)]
 pub(in crate::net) mod tests;
+mod x509;
 
 pub use files::{TlsError, TlsFiles};
 

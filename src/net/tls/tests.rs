@@ -36,7 +36,7 @@ impl Authority {
         }
     }
 
-    fn openssl(&self, args: &str) {
+    pub(super) fn openssl(&self, args: &str) {
         let mut command = Command::new("openssl");
         command.args(args.split(' ')).current_dir(&self.0);
         let done = command.stdin(Stdio::null()).output().unwrap();

@@ -3,16 +3,17 @@
 use super::Web;
 use super::forward::{Addition, Forward};
 use super::socket::Socket;
+use super::tls::TlsTransport;
 use crate::base::base64;
-use std::io::ErrorKind;
+use crate::net::tls;
+use futures_rustls::rustls::ClientConfig;
 use std::sync::{Arc, OnceLock};
 use ureq::config::Config;
 use ureq::http::Uri;
-use ureq::tls::TlsConfig;
 use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver};
 use ureq::unversioned::transport::{
-    ConnectProxyConnector, ConnectionDetails, Connector, NextTimeout, RustlsConnector,
-    SocksConnector, TcpConnector, Transport,
+    ConnectProxyConnector, ConnectionDetails, Connector, NextTimeout, SocksConnector, TcpConnector,
+    Transport,
 };
 use ureq::{Agent, Error, Proxy, ProxyProtocol};
 
@@ -61,7 +62,6 @@ impl Connect {
         let line = Arc::new(Line {
             web: web.clone(),
             config: OnceLock::new(),
-            tls: RustlsConnector::default(),
         });
         Self { web, line }
     }
@@ -97,8 +97,7 @@ fn is_forwarded(details: &ConnectionDetails<'_>, proxy: &Proxy) -> bool {
 struct Line {
     web: Arc<Web>,
     /// Holds the authorities; made for the first connection that needs them.
-    config: OnceLock<Config>,
-    tls: RustlsConnector,
+    config: OnceLock<Arc<ClientConfig>>,
 }
 
 impl std::fmt::Debug for Line {
@@ -149,21 +148,15 @@ impl Line {
             None => {
                 let roots = self.web.trust.read();
                 let roots = roots.map_err(|why| Error::Other(why.into()))?;
-                let tls = TlsConfig::builder().root_certs(roots).build();
-                let made = Agent::config_builder().proxy(None).tls_config(tls).build();
-                self.config.get_or_init(|| made)
+                let made = tls::client::config(roots)?;
+                self.config.get_or_init(|| Arc::new(made))
             }
         };
-        let details = details_of(details, details.uri, details.addrs.clone(), config);
-        match self.tls.connect(&details, Some(connection)) {
-            Ok(Some(secured)) => Ok(Box::new(secured)),
-            Ok(None) => Err(Error::ConnectionFailed),
-            // No failure of the network: another try would fail as well.
-            Err(Error::Io(error)) if error.kind() == ErrorKind::InvalidData => {
-                Err(Error::Other(error.into()))
-            }
-            Err(error) => Err(error),
-        }
+        Ok(Box::new(TlsTransport::connect(
+            Arc::clone(config),
+            details,
+            connection,
+        )?))
     }
 
     /// Opens a connection to the proxy and tells it the whole address.

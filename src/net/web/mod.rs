@@ -11,6 +11,7 @@ mod socket;
 mod spared;
 #[cfg(test)]
 mod tests;
+mod tls;
 mod trust;
 
 use connect::{Connect, Names};
@@ -92,8 +93,10 @@ pub fn explain(error: &ureq::Error, only: Option<&Path>) -> String {
         ureq::Error::Io(error) => error.to_string(),
         other => other.to_string(),
     };
+    // rustls reports an untrusted self-signed certificate as a misused CA.
+    let is_untrusted = text.contains("UnknownIssuer") || text.contains("CaUsedAsEndEntity");
     match only {
-        _ if !text.contains("UnknownIssuer") => text,
+        _ if !is_untrusted => text,
         Some(only) => format!(
             "{text}; only the authorities in {} are trusted, and the issuer is not among them",
             only.display()

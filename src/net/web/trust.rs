@@ -1,10 +1,11 @@
 //! Certificate authorities that are trusted. They are read from where OpenSSL looks for them.
 
+use crate::base::config_file;
 use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use ureq::tls::{Certificate, PemItem, RootCerts, parse_pem};
+use ureq::tls::{PemItem, parse_pem};
 
 /// Files in which distributions keep all authorities.
 const SYSTEM: [&str; 5] = [
@@ -43,12 +44,12 @@ impl Trust {
         }
     }
 
-    /// Reads the certificates.
+    /// Reads the certificates, as DER.
     ///
     /// # Errors
     ///
     /// A file that was named cannot be read or has no certificate.
-    pub(super) fn read(&self) -> Result<RootCerts, String> {
+    pub(super) fn read(&self) -> Result<BTreeSet<Vec<u8>>, String> {
         let mut found = BTreeSet::new();
         match self {
             Self::Only(place) => add(place, &mut found)?,
@@ -67,15 +68,7 @@ impl Trust {
                 }
             }
         }
-        if found.is_empty() {
-            // This system has none, as in a small container.
-            return Ok(RootCerts::WebPki);
-        }
-        let certificates: Vec<_> = found
-            .iter()
-            .map(|der| Certificate::from_der(der).to_owned())
-            .collect();
-        Ok(RootCerts::new_with_certs(&certificates))
+        Ok(found)
     }
 }
 
@@ -89,13 +82,13 @@ fn add(place: &Path, found: &mut BTreeSet<Vec<u8>>) -> Result<(), String> {
     };
     let mut count = 0;
     for file in &files {
-        let pem = match fs::read(file) {
+        let pem = match config_file::read_lossy(file) {
             Ok(pem) => pem,
             // A dangling link, in a directory of hundreds.
             Err(_) if place != file => continue,
             Err(error) => return Err(named(error.to_string())),
         };
-        for item in parse_pem(&pem) {
+        for item in parse_pem(pem.as_bytes()) {
             match item {
                 Ok(PemItem::Certificate(certificate)) => {
                     count += 1;

@@ -1,4 +1,4 @@
-//! The end of a certificate's validity, for the log. Clients judge it; nothing here depends on it.
+//! The fields of an X.509 certificate (RFC 5280) that rustls does not expose.
 
 use jiff::Timestamp;
 use jiff::civil::DateTime;
@@ -6,9 +6,19 @@ use jiff::tz::TimeZone;
 
 const VERSION: u8 = 0xa0;
 const UTC_TIME: u8 = 0x17;
+/// Object identifier 2.5.4.3.
+const COMMON_NAME: &[u8] = &[0x55, 4, 3];
 
-/// Returns when the certificate ends, or `None` if it is not built as RFC 5280 says.
-pub(super) fn of(mut certificate: &[u8]) -> Option<Timestamp> {
+/// Validity period and subject of a certificate.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Fields<'d> {
+    pub(super) not_before: Timestamp,
+    pub(super) not_after: Timestamp,
+    pub(super) common_name: Option<&'d str>,
+}
+
+/// Parses a DER certificate; `None` if it is malformed.
+pub(super) fn parse(mut certificate: &[u8]) -> Option<Fields<'_>> {
     let (_, mut signed) = take(&mut certificate)?;
     let (_, mut fields) = take(&mut signed)?;
     if fields.first() == Some(&VERSION) {
@@ -18,9 +28,27 @@ pub(super) fn of(mut certificate: &[u8]) -> Option<Timestamp> {
         take(&mut fields)?;
     }
     let (_, mut validity) = take(&mut fields)?;
-    take(&mut validity)?;
-    let (tag, end) = take(&mut validity)?;
-    time(tag, std::str::from_utf8(end).ok()?)
+    let mut next_time = || {
+        let (tag, text) = take(&mut validity)?;
+        time(tag, std::str::from_utf8(text).ok()?)
+    };
+    Some(Fields {
+        not_before: next_time()?,
+        not_after: next_time()?,
+        common_name: common_name(take(&mut fields)?.1),
+    })
+}
+
+/// Returns the last, most specific, common name of a subject.
+fn common_name(mut subject: &[u8]) -> Option<&str> {
+    let mut name = None;
+    while let Some((_, mut set)) = take(&mut subject) {
+        let (_, mut attribute) = take(&mut set)?;
+        if take(&mut attribute)?.1 == COMMON_NAME {
+            name = std::str::from_utf8(take(&mut attribute)?.1).ok();
+        }
+    }
+    name
 }
 
 /// Takes the next element of DER off `rest`: its tag and its content.
@@ -76,7 +104,7 @@ mod tests {
             &[0x30, 0xff, 1],
             &[0x30, 0x84, 255, 255, 255, 255],
         ] {
-            assert_eq!(of(bytes), None);
+            assert_eq!(parse(bytes), None);
         }
     }
 }

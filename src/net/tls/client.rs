@@ -1,0 +1,187 @@
+//! Verification of server certificates.
+//!
+//! rustls rejects a server certificate that is marked as a CA, which `openssl req -x509` does by default. Like curl,
+//! we accept a certificate that is itself in the trust store, if it is valid now and for the host.
+
+use super::x509;
+use futures_rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use futures_rustls::rustls::client::danger::{
+    HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
+};
+use futures_rustls::rustls::client::{
+    verify_server_cert_signed_by_trust_anchor, verify_server_name,
+};
+use futures_rustls::rustls::crypto::{self, WebPkiSupportedAlgorithms, ring};
+use futures_rustls::rustls::server::ParsedCertificate;
+use futures_rustls::rustls::{
+    CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
+};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// Returns a client configuration that trusts these DER certificates, or Mozilla's roots if there are none.
+pub(in crate::net) fn config(trusted: BTreeSet<Vec<u8>>) -> Result<ClientConfig, Error> {
+    Ok(
+        ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+            .with_safe_default_protocol_versions()?
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(Verifier::new(trusted)))
+            .with_no_client_auth(),
+    )
+}
+
+#[derive(Debug)]
+struct Verifier {
+    trusted: BTreeSet<Vec<u8>>,
+    roots: RootCertStore,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl Verifier {
+    fn new(trusted: BTreeSet<Vec<u8>>) -> Self {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(trusted.iter().map(|der| der[..].into()));
+        if trusted.is_empty() {
+            // Small containers have no system store.
+            roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
+        }
+        Self {
+            trusted,
+            roots,
+            algorithms: ring::default_provider().signature_verification_algorithms,
+        }
+    }
+}
+
+/// Checks validity period and name of a certificate that needs no issuer.
+fn verify_trusted(
+    certificate: &CertificateDer<'_>,
+    host: &ServerName<'_>,
+    now: UnixTime,
+) -> Result<(), Error> {
+    let fields = x509::parse(certificate).ok_or(CertificateError::BadEncoding)?;
+    let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
+    if now < fields.not_before.as_second() {
+        return Err(CertificateError::NotValidYet.into());
+    }
+    if now > fields.not_after.as_second() {
+        return Err(CertificateError::Expired.into());
+    }
+    let is_common_name = fields
+        .common_name
+        .is_some_and(|name| name.eq_ignore_ascii_case(&host.to_str()));
+    match verify_server_name(&certificate.try_into()?, host) {
+        // The common name counts only if there is no subjectAltName (RFC 6125, section 6.4.4).
+        Err(Error::InvalidCertificate(CertificateError::NotValidForNameContext {
+            presented,
+            ..
+        })) if presented.is_empty() && is_common_name => Ok(()),
+        result => result,
+    }
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        host: &ServerName<'_>,
+        _ocsp_response: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        if self.trusted.contains(&certificate[..]) {
+            verify_trusted(certificate, host, now)?;
+        } else {
+            let parsed = ParsedCertificate::try_from(certificate)?;
+            verify_server_cert_signed_by_trust_anchor(
+                &parsed,
+                &self.roots,
+                intermediates,
+                now,
+                self.algorithms.all,
+            )?;
+            verify_server_name(&parsed, host)?;
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        crypto::verify_tls12_signature(message, certificate, signature, &self.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        crypto::verify_tls13_signature(message, certificate, signature, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::{Authority, RSA};
+    use super::*;
+    use futures_rustls::pki_types::pem::PemObject;
+    use std::time::Duration;
+
+    /// Verifies the chain in `served` against the certificate in `trusted`, `days` from now.
+    fn accepts(files: &Authority, [trusted, served]: [&str; 2], host: &str, days: i64) -> bool {
+        let load = |name: &str| -> Vec<_> {
+            let all = CertificateDer::pem_file_iter(files.path(&format!("{name}.pem")));
+            all.unwrap().map(Result::unwrap).collect()
+        };
+        let verifier = Verifier::new([load(trusted)[0].to_vec()].into());
+        let seconds = UnixTime::now()
+            .as_secs()
+            .saturating_add_signed(days * 86_400);
+        let now = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
+        let (chain, host) = (load(served), host.try_into().unwrap());
+        verifier
+            .verify_server_cert(&chain[0], &chain[1..], &host, &[], now)
+            .is_ok()
+    }
+
+    #[test]
+    fn certificate_must_be_trusted_current_and_for_the_host() {
+        let files = Authority::new();
+        let names = " -addext subjectAltName=DNS:localhost,IP:127.0.0.1";
+        for (file, names) in [("own", names), ("twin", names), ("bare", "")] {
+            files.openssl(&format!(
+                "req -x509 -newkey ed25519 -nodes -days 30 -subj /O=x/CN=common -keyout key -out {file}.pem{names}"
+            ));
+        }
+        files.issue("issued", RSA);
+        for (pair, host, days, expected) in [
+            (["own", "own"], "localhost", 0, true),
+            (["own", "own"], "127.0.0.1", 0, true),
+            (["own", "own"], "other", 0, false),
+            (["own", "own"], "common", 0, false),
+            (["own", "own"], "localhost", 31, false),
+            (["own", "own"], "localhost", -1, false),
+            (["own", "twin"], "localhost", 0, false),
+            (["bare", "bare"], "common", 0, true),
+            (["bare", "bare"], "localhost", 0, false),
+            (["root", "issued"], "localhost", 0, true),
+            (["root", "issued"], "other", 0, false),
+            (["root", "issued"], "localhost", 31, false),
+            (["own", "issued"], "localhost", 0, false),
+        ] {
+            assert_eq!(
+                accepts(&files, pair, host, days),
+                expected,
+                "{pair:?} {host} {days}"
+            );
+        }
+    }
+}
