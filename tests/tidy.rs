@@ -134,6 +134,7 @@ const CRATES: &[(&str, &[&str])] = &[
             "net/registry",
             "net/web",
             "discovery/webhook",
+            "http/coordinator.rs",
         ],
     ),
     ("argh", &["client", "replog/tool", "daemon"]),
@@ -151,6 +152,7 @@ const CRATES: &[(&str, &[&str])] = &[
         "serde_json",
         &[
             "access",
+            "base/config_file",
             "thrift",
             "discovery",
             "executor",
