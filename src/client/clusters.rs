@@ -1,8 +1,8 @@
 //! The clusters that the client knows: `clusters.json`.
 
-use super::text;
 use super::world::Settings;
 use super::zookeeper;
+use crate::base::config_file::{self, Json};
 use crate::base::secret::hide;
 use crate::discovery::zookeeper::Ensemble;
 use serde_json::{Map, Value};
@@ -54,6 +54,8 @@ pub struct Cluster {
     pub name: String,
     /// All properties in the file, unknown ones included.
     pub properties: Map<String, Value>,
+    /// File and line of its definition.
+    location: String,
 }
 
 impl Cluster {
@@ -163,7 +165,7 @@ impl Cluster {
     fn wrong(&self, reason: String) -> ClusterError {
         ClusterError::Property {
             name: self.name.clone(),
-            reason,
+            reason: format!("{reason} (defined in {})", self.location),
         }
     }
 }
@@ -187,7 +189,7 @@ impl Clusters {
             files: files.to_vec(),
         };
         for path in files {
-            match text::read(path) {
+            match config_file::read(path) {
                 Ok(text) => clusters.add(path, &text)?,
                 Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
                 Err(error) => {
@@ -206,26 +208,30 @@ impl Clusters {
             path: path.to_owned(),
             reason,
         };
-        let document =
-            serde_json::from_str(&text::plain_json(text)).map_err(|e| malformed(e.to_string()))?;
-        let entries: Vec<Value> = match document {
-            Value::Array(entries) => entries,
-            Value::Object(entries) => entries.into_iter().map(|(_, entry)| entry).collect(),
-            _ => return Err(malformed("must be a list of clusters".to_owned())),
+        let json = Json::new(text);
+        let invalid = |at: &[&str], reason: &str| malformed(json.error(at, reason).to_string());
+        let document = json.parse().map_err(|e| malformed(e.to_string()))?;
+        let entries: Vec<(String, Value)> = match document {
+            Value::Array(entries) => (0_usize..)
+                .map(|index| index.to_string())
+                .zip(entries)
+                .collect(),
+            Value::Object(entries) => entries.into_iter().collect(),
+            _ => return Err(invalid(&[], "must be a list of clusters")),
         };
-        for entry in entries {
+        for (key, entry) in entries {
             let Value::Object(mut properties) = entry else {
-                return Err(malformed(format!(
-                    "a cluster must be an object, not {entry}"
-                )));
+                return Err(invalid(
+                    &[&key],
+                    &format!("a cluster must be an object, not {entry}"),
+                ));
             };
             let name = match properties.get("name") {
                 Some(Value::String(name)) => name.clone(),
                 None => continue,
                 Some(other) => {
-                    return Err(malformed(format!(
-                        "a cluster's name must be a string, not {other}"
-                    )));
+                    let reason = format!("a cluster's name must be a string, not {other}");
+                    return Err(invalid(&[&key, "name"], &reason));
                 }
             };
             // A file beside the cluster file needs no more than its name.
@@ -234,8 +240,13 @@ impl Clusters {
             {
                 *file = folder.join(&*file).display().to_string();
             }
-            self.known
-                .insert(name.clone(), Cluster { name, properties });
+            let location = format!("{}, line {}", path.display(), json.line(&[&key]));
+            let cluster = Cluster {
+                name,
+                properties,
+                location,
+            };
+            self.known.insert(cluster.name.clone(), cluster);
         }
         Ok(())
     }
@@ -328,10 +339,13 @@ mod tests {
             "unknown cluster 'east'; known clusters: odd, west"
         );
         assert!(error("west").contains("zk needs scheduler_zk_path too"));
-        assert_eq!(error("odd"), "cluster 'odd': zk must be a string, not 1");
+        assert_eq!(
+            error("odd"),
+            "cluster 'odd': zk must be a string, not 1 (defined in clusters.json, line 1)"
+        );
         let text = load("[{").unwrap_err().to_string();
         assert!(
-            text.starts_with("cluster file clusters.json: EOF"),
+            text.starts_with("cluster file clusters.json: line 1: EOF"),
             "{text}"
         );
         assert!(load("3").is_err() && load("[3]").is_err());

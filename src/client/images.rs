@@ -3,8 +3,8 @@
 //! The job then names the image by its content. So all its instances run the same one, whenever they start, and a tag
 //! that has moved is a change of the job.
 
+use crate::base::config_file::{self, Json};
 use crate::net::registry::{Login, Reference, Registry};
-use std::fs;
 use std::path::PathBuf;
 
 /// The registry of clusters that name none. Images leave it out.
@@ -36,22 +36,29 @@ pub(super) fn resolve(
         format!("{prefix}{name}:{tag}")
     };
     let image = Reference::parse(&image).map_err(|error| error.to_string())?;
-    let login = login(&image);
+    // A public image needs no login, so an unusable file matters only if the request fails.
+    let (login, hint) = match login(&image) {
+        Ok(Some(login)) => (Some(login), String::new()),
+        Ok(None) => (
+            None,
+            "; docker login stores one for a private image".to_owned(),
+        ),
+        Err(error) => (None, format!("; {error}")),
+    };
     let digest = Registry::at(address, &image, login.as_ref()).digest();
-    let digest = digest.map_err(|error| {
-        let hint = match login {
-            Some(_) => "",
-            None => "; docker login stores one for a private image",
-        };
-        format!("image {name}:{tag} at {address}: {error}{hint}")
-    })?;
+    let digest =
+        digest.map_err(|error| format!("image {name}:{tag} at {address}: {error}{hint}"))?;
     Ok(format!("{prefix}{name}@{digest}"))
 }
 
 /// The user's own login, where `docker login` stores it.
-fn login(image: &Reference) -> Option<Login> {
+fn login(image: &Reference) -> Result<Option<Login>, String> {
     let own = std::env::var_os("DOCKER_CONFIG").map(PathBuf::from);
     let home = || Some(PathBuf::from(std::env::var_os("HOME")?).join(".docker"));
-    let text = fs::read_to_string(own.or_else(home)?.join("config.json")).ok()?;
-    Login::find(image, &text)
+    let path = own.or_else(home).map(|it| it.join("config.json"));
+    let Some(path) = path.filter(|path| path.exists()) else {
+        return Ok(None);
+    };
+    let file: serde_json::Value = config_file::load(path, |text| Json::new(text).parse())?;
+    Ok(Login::find(image, &file.to_string()))
 }

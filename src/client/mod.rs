@@ -26,7 +26,6 @@ mod progress;
 mod render;
 pub mod scheduler;
 pub mod session;
-mod text;
 mod tty;
 mod uptime;
 mod verbs;

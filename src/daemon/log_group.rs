@@ -6,13 +6,13 @@
 use super::exit::Failure;
 use crate::agent::host::durable;
 use crate::base::clock;
+use crate::base::config_file;
 use crate::discovery::zookeeper::member::{Member, PREFIX, Place};
 use crate::discovery::zookeeper::{
     Access, Ensemble, Keeper, Node, ReadError, Registration, read_children,
 };
 use crate::rt;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::io;
 use std::path::Path;
 use std::time::Duration;
@@ -54,7 +54,7 @@ pub(super) fn join(
         log::debug!("the log's group in ZooKeeper: {notice:?}");
     })?;
     let file = log.with_extension("peers");
-    let peers = match fs::read_to_string(&file) {
+    let peers = match config_file::read(&file) {
         Ok(known) => known.trim().to_owned(),
         Err(_) => {
             let found = find(meeting, 2 * quorum as usize - 1)?;

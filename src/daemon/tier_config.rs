@@ -1,10 +1,28 @@
 //! The file of tiers that `-tier_config` names.
 
 use super::exit::Failure;
+use crate::base::config_file::{self, Json, ParseError};
 use crate::domain::tier::{Tier, Tiers};
-use serde_json::{Map, Value};
+use serde::Deserialize;
 use std::collections::BTreeMap;
-use std::fs;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "an object with default and tiers")]
+struct File {
+    default: String,
+    tiers: BTreeMap<String, Properties>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(
+    default,
+    deny_unknown_fields,
+    expecting = "an object with preemptible and revocable"
+)]
+struct Properties {
+    preemptible: bool,
+    revocable: bool,
+}
 
 /// The tiers of the file at `path`.
 ///
@@ -12,50 +30,26 @@ use std::fs;
 ///
 /// A file that cannot be read, or does not describe tiers.
 pub(super) fn load(path: &str) -> Result<Tiers, Failure> {
-    let wrong = |why: String| Failure::new(format!("-tier_config={path}: {why}"));
-    let text = fs::read_to_string(path).map_err(|error| wrong(error.to_string()))?;
-    parse(&text).map_err(wrong)
+    config_file::load(path, parse).map_err(|error| Failure::new(format!("-tier_config={error}")))
 }
 
-fn parse(text: &str) -> Result<Tiers, String> {
-    // Some editors put this before the first character.
-    let text = text.trim_start_matches('\u{feff}');
-    let value: Value = serde_json::from_str(text).map_err(|error| error.to_string())?;
-    let file = value.as_object().ok_or("expected a JSON object")?;
-    known(file, &["default", "tiers"], "the file")?;
-    let default = file.get("default").and_then(Value::as_str);
-    let default = default.ok_or("expected \"default\", the name of a tier")?;
-    let named = file.get("tiers").and_then(Value::as_object);
-    let named = named.ok_or("expected \"tiers\", an object of tiers by name")?;
-    let mut tiers = BTreeMap::new();
-    for (name, value) in named {
-        let properties = value.as_object();
-        let properties = properties.ok_or_else(|| format!("tier {name} is no object"))?;
-        known(properties, &["preemptible", "revocable"], name)?;
-        let is = |property: &str| match properties.get(property) {
-            None => Ok(false),
-            Some(Value::Bool(value)) => Ok(*value),
-            Some(_) => Err(format!("tier {name}: {property} is neither true nor false")),
-        };
-        let tier = Tier {
-            preemptible: is("preemptible")?,
-            revocable: is("revocable")?,
-        };
-        tiers.insert(name.clone(), tier);
-    }
-    Tiers::new(default, tiers)
-        .ok_or_else(|| format!("the default, {default}, is none of the tiers"))
-}
-
-/// Checks that an object has no properties but these.
-fn known(object: &Map<String, Value>, names: &[&str], whose: &str) -> Result<(), String> {
-    match object.keys().find(|key| !names.contains(&key.as_str())) {
-        Some(key) => Err(format!(
-            "{whose} has a property {key}; known are {}",
-            names.join(" and ")
-        )),
-        None => Ok(()),
-    }
+fn parse(text: &str) -> Result<Tiers, ParseError> {
+    let json = Json::new(text);
+    let File { default, tiers } = json.parse()?;
+    let tier = |it: Properties| Tier {
+        preemptible: it.preemptible,
+        revocable: it.revocable,
+    };
+    let tiers: BTreeMap<_, _> = tiers
+        .into_iter()
+        .map(|(name, it)| (name, tier(it)))
+        .collect();
+    Tiers::new(&default, tiers).ok_or_else(|| {
+        json.error(
+            &["default"],
+            format!("the default, {default}, is none of the tiers"),
+        )
+    })
 }
 
 #[cfg(test)]
@@ -68,8 +62,6 @@ mod tests {
             "gold": {"preemptible": false, "revocable": false},
             "cheap": {"preemptible": true}}}"#;
         let tiers = parse(text).unwrap();
-        let edited = format!("\u{feff}{}\r\n\r\n", text.replace('\n', "\r\n"));
-        assert_eq!(parse(&edited), Ok(tiers.clone()));
         assert_eq!(tiers.default_name(), "cheap");
         assert!(tiers.get("gold").unwrap().is_production());
         let cheap = tiers.get("cheap").unwrap();
@@ -87,7 +79,7 @@ mod tests {
             (r#"{"default": "a", "tiers": {}}"#, "none of the tiers"),
             (
                 r#"{"default": "a", "tiers": {"a": {}}, "x": 1}"#,
-                "property x",
+                "unknown field `x`",
             ),
             (
                 r#"{"default": "a", "tiers": {"a": {"cheap": true}}}"#,
@@ -95,11 +87,14 @@ mod tests {
             ),
             (
                 r#"{"default": "a", "tiers": {"a": {"revocable": 1}}}"#,
-                "revocable",
+                "expected a boolean",
             ),
-            (r#"{"default": "a", "tiers": {"a": true}}"#, "no object"),
+            (
+                r#"{"default": "a", "tiers": {"a": true}}"#,
+                "expected an object",
+            ),
         ] {
-            let why = parse(text).unwrap_err();
+            let why = parse(text).unwrap_err().message;
             assert!(why.contains(part), "{text}: {why}");
         }
     }

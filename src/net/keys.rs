@@ -4,8 +4,8 @@
 //! refused, and so is a file that everyone may read. A byte-order mark, blank lines and line ends of either
 //! kind, which editors add, do no harm.
 
-use crate::base::advice;
 use crate::base::rng::{Rng, secret_bytes};
+use crate::base::{advice, config_file};
 use snow::params::HashChoice;
 use snow::resolvers::{CryptoResolver, DefaultResolver};
 use std::fmt;
@@ -290,15 +290,12 @@ pub fn load(path: &Path, wanted: KeyKind) -> Result<SecretKey, KeyError> {
             mode,
         });
     }
-    let mut text = String::new();
-    file.take(FILE_LIMIT)
-        .read_to_string(&mut text)
-        .map_err(io_error("read", path))?;
+    let text = config_file::read_from(file.take(FILE_LIMIT)).map_err(io_error("read", path))?;
     let malformed = || KeyError::Malformed {
         path: path.to_owned(),
         wanted,
     };
-    let line = text.trim_start_matches('\u{feff}').trim();
+    let line = text.trim();
     let (header, digits) = line.split_once(' ').ok_or_else(malformed)?;
     let found = KeyKind::ALL
         .into_iter()

@@ -656,7 +656,7 @@ fn mistakes_have_one_line_and_their_status() {
         (
             "job list old",
             3,
-            "cluster 'old': zk needs scheduler_zk_path too\n",
+            "cluster 'old': zk needs scheduler_zk_path too (defined in ",
         ),
         (
             "job list a/b/c/d/e",

@@ -1,5 +1,6 @@
 //! The files in which agents find the logins of registries.
 
+use crate::base::config_file::{self, Json};
 use crate::net::registry::{Login, Reference};
 use nix::libc;
 use std::fs::OpenOptions;
@@ -15,7 +16,7 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 ///
 /// # Errors
 ///
-/// The agent's own file cannot be read.
+/// The agent's own file cannot be read, or is not JSON.
 pub(super) fn find(
     image: &Reference,
     sandbox: &Path,
@@ -32,7 +33,13 @@ pub(super) fn find(
     let wrong = |why: String| format!("-docker_config={}: {why}", path.display());
     let text = read(path, 0).map_err(|error| wrong(error.to_string()))?;
     let text = text.ok_or_else(|| wrong("no such file".to_owned()))?;
-    Ok(Login::find(image, &text))
+    let json = Json::new(&text);
+    let syntax = json.parse::<serde::de::IgnoredAny>();
+    // An empty file is a placeholder without logins.
+    if !text.trim().is_empty() {
+        syntax.map_err(|error| wrong(error.to_string()))?;
+    }
+    Ok(Login::find(image, json.as_str()))
 }
 
 /// Reads a small plain file; none if there is none.
@@ -48,7 +55,31 @@ fn read(path: &Path, flags: i32) -> io::Result<Option<String>> {
     if !file.metadata()?.is_file() {
         return Err(io::Error::other("it is not a file"));
     }
-    let mut text = String::new();
-    file.take(FILE_BYTES_MAX).read_to_string(&mut text)?;
-    Ok(Some(text))
+    config_file::read_from(file.take(FILE_BYTES_MAX)).map(Some)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn agent_file_may_have_a_bom_and_errors_name_the_line() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("config.json");
+        let user = |text: &str| {
+            std::fs::write(&path, text).unwrap();
+            let login = find(
+                &Reference::parse("r.example/a").unwrap(),
+                dir.path(),
+                Some(&path),
+            );
+            login.map(|login| login.unwrap().user)
+        };
+        assert_eq!(
+            user("\u{feff}{\"r.example\": {\"auth\": \"aHViOnB3\"}}\r\n").unwrap(),
+            "hub"
+        );
+        let error = user("{\nauths}").unwrap_err();
+        assert!(error.contains("config.json: line 2"), "{error}");
+    }
 }

@@ -1,5 +1,10 @@
 //! The reader of all configuration files. Parsers get UTF-8 with LF line endings, however the file was saved.
 
+mod json;
+
+pub use json::Json;
+
+use super::advice;
 use std::fs::File;
 use std::io::{self, ErrorKind, Read};
 use std::path::Path;
@@ -8,7 +13,7 @@ use thiserror::Error;
 /// Size limit, so that a wrong path such as `/dev/zero` cannot exhaust memory.
 const BYTES_MAX: u64 = 64 << 20;
 
-/// An error in the content of a configuration file. The caller adds the file name.
+/// An error in the content of a configuration file. [`load`] adds the file name.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("line {line}: {message}")]
 pub struct ParseError {
@@ -24,6 +29,21 @@ impl ParseError {
         let message = message.into();
         Self { line, message }
     }
+}
+
+/// [Reads](read) and parses a file.
+///
+/// # Errors
+///
+/// `PATH: CAUSE` for an unreadable file, and `PATH, line N: CAUSE` for invalid content.
+pub fn load<T>(
+    path: impl AsRef<Path>,
+    parse: impl FnOnce(&str) -> Result<T, ParseError>,
+) -> Result<T, String> {
+    let path = path.as_ref();
+    let text = read(path)
+        .map_err(|error| format!("{}: {}", path.display(), advice::explain(path, &error)))?;
+    parse(&text).map_err(|error| format!("{}, {error}", path.display()))
 }
 
 /// Reads a UTF-8 or UTF-16 file, removes its byte order mark and converts its line endings to LF.

@@ -2,10 +2,10 @@
 
 use super::command::Given;
 use super::{Admin, Ran, fail};
+use crate::base::config_file;
 use crate::client::duration::Span;
 use crate::client::exit::CommandError;
 use crate::client::scheduler::Repeat;
-use crate::client::text;
 use crate::thrift::api::{
     HostStatus, Hosts, MaintenanceMode, PercentageSlaPolicy, ResponseResult, SlaPolicy,
 };
@@ -17,7 +17,7 @@ use std::path::Path;
 
 /// Returns the lines of a file, without empty ones.
 pub(super) fn lines(path: &str) -> Result<BTreeSet<String>, CommandError> {
-    let text = text::read(Path::new(path));
+    let text = config_file::read(Path::new(path));
     let text = text.map_err(|error| fail(format!("cannot read {path}: {error}")))?;
     let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
     Ok(lines.map(str::to_owned).collect())

@@ -3,7 +3,7 @@
 use super::places::Places;
 use super::rules::{Binding, Given, JobFile};
 use super::{FileErrorKind, LoadError, LoadRequest};
-use crate::client::text;
+use crate::base::config_file::{self, Json};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 pub(super) fn read(request: &LoadRequest, exports: &Value) -> Result<JobFile, LoadError> {
     let file = request.file.display().to_string();
     let error = |kind, message, line| LoadError::in_file(kind, message, &file, line);
-    let text = text::read(&request.file).map_err(|reason| match reason.kind() {
+    let text = config_file::read(&request.file).map_err(|reason| match reason.kind() {
         ErrorKind::NotFound => {
             let message = "there is no such file".to_owned();
             error(FileErrorKind::NotFound, message, None)
@@ -25,8 +25,8 @@ pub(super) fn read(request: &LoadRequest, exports: &Value) -> Result<JobFile, Lo
             None,
         ),
     })?;
-    let text: Arc<str> = text::plain_json(&text).into();
-    let data: Value = serde_json::from_str(&text).map_err(|reason| {
+    let text = Arc::new(Json::new(&text));
+    let data: Value = serde_json::from_str(text.as_str()).map_err(|reason| {
         let line = u32::try_from(reason.line()).ok();
         error(
             FileErrorKind::Syntax,

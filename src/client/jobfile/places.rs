@@ -1,6 +1,7 @@
 //! The places of a job's fields in its file.
 
 use super::lines;
+use crate::base::config_file::Json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -15,7 +16,7 @@ pub(super) enum Places {
         /// Its name.
         file: String,
         /// Its text.
-        text: Arc<str>,
+        text: Arc<Json>,
         /// The job in it, such as `jobs[0]`.
         root: String,
     },

@@ -1,6 +1,7 @@
 //! The options of the Mesos driver, made of the scheduler's flags.
 
 use super::{Values, containers};
+use crate::base::config_file::{self, Json, ParseError};
 use crate::daemon::exit::Failure;
 use crate::driver::mesos::{
     AURORA_EXECUTOR, Executor, Login, MesosOptions, OfferRules, TaskInfos, aurora_executor, volume,
@@ -165,7 +166,7 @@ fn login(flags: &Values) -> Result<Option<Login>, Failure> {
     let Some(path) = flags.text("framework_authentication_file") else {
         return Ok(None);
     };
-    let text = std::fs::read_to_string(path);
+    let text = config_file::read(path.as_ref());
     let text = text.map_err(|error| wrong(FLAG, &format!("{path}: {error}")))?;
     let value = |name: &str| {
         let lines = text.lines().filter_map(|line| line.split_once(['=', ':']));
@@ -185,12 +186,18 @@ fn custom_executors(flags: &Values) -> Result<BTreeMap<String, Executor>, Failur
     let Some(path) = flags.text("custom_executor_config") else {
         return Ok(BTreeMap::new());
     };
-    let bad = |why: &str| wrong(FLAG, &format!("{path}: {why}"));
-    let text = std::fs::read_to_string(path).map_err(|error| bad(&error.to_string()))?;
-    let list: Value = serde_json::from_str(&text).map_err(|error| bad(&error.to_string()))?;
-    let list = list.as_array().ok_or_else(|| bad("expected a list"))?;
+    config_file::load(path, parse_executors).map_err(|error| wrong(FLAG, &error))
+}
+
+fn parse_executors(text: &str) -> Result<BTreeMap<String, Executor>, ParseError> {
+    let json = Json::new(text);
+    let list: Value = json.parse()?;
+    let list = list
+        .as_array()
+        .ok_or_else(|| json.error(&[], "expected a list"))?;
     let mut executors = BTreeMap::new();
-    for entry in list {
+    for (index, entry) in list.iter().enumerate() {
+        let bad = |why: &str| json.error(&[&index.to_string(), "executor"], why);
         let info = &entry["executor"];
         let name = info["name"].as_str().filter(|name| !name.is_empty());
         let name = name.ok_or_else(|| bad("an executor has no name"))?;

@@ -7,6 +7,7 @@ use super::{Values, containers, zookeeper};
 use crate::access::AccessOptions;
 use crate::api::ApiConfig;
 use crate::base::backoff::Backoff;
+use crate::base::config_file;
 use crate::daemon::advertise::Advertisement;
 use crate::daemon::backups::BackupPlan;
 use crate::daemon::exit::Failure;
@@ -148,9 +149,8 @@ impl SchedulerPlan {
 
 fn webhook(flags: &Values) -> Result<Option<WebhookConfig>, Failure> {
     let read = |path: &str| {
-        let text = std::fs::read_to_string(path).map_err(|error| error.to_string());
-        let config = text.and_then(|text| WebhookConfig::parse(&text));
-        config.map_err(|why| Failure::new(format!("-webhook_config={path}: {why}")))
+        let config = config_file::load(path, WebhookConfig::parse);
+        config.map_err(|error| Failure::new(format!("-webhook_config={error}")))
     };
     flags.text("webhook_config").map(read).transpose()
 }

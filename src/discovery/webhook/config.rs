@@ -1,5 +1,6 @@
 //! The file of `-webhook_config`.
 
+use crate::base::config_file::{Json, ParseError};
 use crate::model::ScheduleStatus;
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,19 +39,29 @@ impl WebhookConfig {
     /// # Errors
     ///
     /// What is wrong in it.
-    pub fn parse(text: &str) -> Result<Self, String> {
-        let file: File = serde_json::from_str(text).map_err(|error| error.to_string())?;
+    pub fn parse(text: &str) -> Result<Self, ParseError> {
+        let json = Json::new(text);
+        let file: File = json.parse()?;
+        let invalid = |field, reason: &str| json.error(&[field], format!("{field}: {reason}"));
         let uri: Uri = file.target_url.parse().unwrap_or_default();
         if !matches!(uri.scheme_str(), Some("http" | "https")) || uri.host().is_none() {
-            return Err("targetURL: expected an address such as http://host:8080/path".to_owned());
+            return Err(invalid(
+                "targetURL",
+                "expected an address such as http://host:8080/path",
+            ));
         }
         if file.timeout_msec == 0 {
-            return Err("timeoutMsec: expected a whole number above zero".to_owned());
+            return Err(invalid("timeoutMsec", "expected a whole number above zero"));
         }
         let mut headers = Vec::new();
         for (name, value) in &file.headers {
             // The value may be a secret.
-            let wrong = || format!("headers: '{name}' is not a valid header");
+            let wrong = || {
+                json.error(
+                    &["headers", name],
+                    format!("headers: '{name}' is not a valid header"),
+                )
+            };
             let name = HeaderName::try_from(name).map_err(|_| wrong())?;
             let value = HeaderValue::try_from(value).map_err(|_| wrong())?;
             headers.push((name, value));
@@ -66,7 +77,7 @@ impl WebhookConfig {
             place,
             headers,
             timeout: Duration::from_millis(file.timeout_msec),
-            statuses: statuses(file.statuses)?,
+            statuses: statuses(file.statuses).map_err(|reason| invalid("statuses", &reason))?,
         })
     }
 
@@ -84,7 +95,7 @@ fn statuses(names: Option<Vec<String>>) -> Result<Option<BTreeSet<ScheduleStatus
     let known = |name: &String| {
         let mut all = ScheduleStatus::ALL.into_iter();
         let found = all.find(|status| status.to_string() == *name);
-        found.ok_or_else(|| format!("statuses: '{name}' is not a state of a task, as RUNNING is"))
+        found.ok_or_else(|| format!("'{name}' is not a state of a task, as RUNNING is"))
     };
     names.iter().map(known).collect::<Result<_, _>>().map(Some)
 }
@@ -134,10 +145,12 @@ mod tests {
             ),
             (r#""targetUrl": "http://a/""#, "unknown field `targetUrl`"),
         ] {
-            let error = WebhookConfig::parse(&with(change)).unwrap_err();
+            let error = WebhookConfig::parse(&with(change)).unwrap_err().message;
             assert!(error.contains(part) && !error.contains("secret"), "{error}");
         }
-        let error = WebhookConfig::parse(r#"{"headers": {}}"#).unwrap_err();
+        let error = WebhookConfig::parse(r#"{"headers": {}}"#)
+            .unwrap_err()
+            .message;
         assert!(error.contains("missing field `targetURL`"), "{error}");
     }
 }

@@ -1,6 +1,7 @@
 //! Logins for ZooKeeper, and who may do what with the nodes that we make.
 
 use crate::base::base64;
+use crate::base::config_file::{Json, ParseError};
 use serde::Deserialize;
 use sha1_smol::Sha1;
 use std::fmt;
@@ -122,17 +123,22 @@ impl Access {
     /// # Errors
     ///
     /// What is wrong in the file.
-    pub fn of_file(text: &str) -> Result<Self, String> {
-        let file: File = serde_json::from_str(text).map_err(|error| error.to_string())?;
+    pub fn of_file(text: &str) -> Result<Self, ParseError> {
+        let json = Json::new(text);
+        let file: File = json.parse()?;
         let login = |it: Credential| Login {
             scheme: it.scheme,
             credential: it.credential,
         };
         let mut rights = Vec::new();
-        for it in file.acl {
+        for (index, it) in file.acl.into_iter().enumerate() {
+            let invalid = || {
+                let path = ["acl", &index.to_string(), "credential"];
+                json.error(&path, "acl: a digest credential is USER:PASSWORD")
+            };
             let digest = (it.scheme == "digest").then(|| hashed(&it.credential));
             let id = match digest {
-                Some(hashed) => hashed.ok_or("acl: a digest credential is USER:PASSWORD")?,
+                Some(hashed) => hashed.ok_or_else(invalid)?,
                 None => it.credential,
             };
             let can = it.permissions;
@@ -198,7 +204,7 @@ mod tests {
                 "USER:PASSWORD",
             ),
         ] {
-            let error = Access::of_file(text).unwrap_err();
+            let error = Access::of_file(text).unwrap_err().message;
             assert!(error.contains(part), "{error}");
         }
         assert!(Access::of_credentials("a:b:c").is_err());
