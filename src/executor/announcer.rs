@@ -11,6 +11,7 @@ use super::order::Order;
 use super::os::Spawned;
 use super::probe::read_output;
 use crate::base::clock::Instant;
+use crate::base::config_file;
 use crate::discovery::ports::Announcement;
 use crate::discovery::zookeeper::member::{Member, PREFIX, Place};
 use crate::discovery::zookeeper::{Access, Node, Notice, Registration, ensemble};
@@ -212,9 +213,8 @@ pub(super) fn read_access(flags: &AnnouncerFlags) -> Result<Access, String> {
     let Some(file) = &flags.access_file else {
         return Ok(Access::default());
     };
-    let text = std::fs::read_to_string(file).map_err(|error| error.to_string());
-    let access = text.and_then(|text| Access::of_file(&text));
-    access.map_err(|why| format!("--announcer-zookeeper-auth-config={file}: {why}"))
+    let access = config_file::load(file, Access::of_file);
+    access.map_err(|error| format!("--announcer-zookeeper-auth-config={error}"))
 }
 
 /// The directory of the task's entry.
