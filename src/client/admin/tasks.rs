@@ -3,6 +3,7 @@
 use super::command::Given;
 use super::hosts::listed;
 use super::{Admin, Ran, fail};
+use crate::base::terminal;
 use crate::client::exit::CommandError;
 use crate::client::scheduler::Repeat;
 use crate::thrift::api::{
@@ -91,7 +92,7 @@ pub(super) fn query(admin: &mut Admin<'_, '_>, given: &Given) -> Ran {
     let format = given.option("listformat").unwrap_or(FORMAT);
     for task in &tasks {
         let line = show(format, &flat(task)).map_err(fail)?;
-        admin.print(&line);
+        admin.session.world.print_raw(&line);
     }
     Ok(())
 }
@@ -162,7 +163,8 @@ fn show(format: &str, values: &BTreeMap<String, String>) -> Result<String, Strin
                 "Unknown format {format}: '{key}' is not one of {known}"
             ));
         };
-        line.push_str(value);
+        // Only values are escaped: the format may use control characters as separators.
+        line.push_str(&terminal::escape(value));
         line.push_str(after);
     }
     Ok(line)
