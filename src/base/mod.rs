@@ -18,4 +18,5 @@ pub mod secret;
 pub mod stamp;
 pub mod stats;
 pub mod sync;
+pub mod terminal;
 pub mod units;

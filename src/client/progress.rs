@@ -1,6 +1,7 @@
 //! The progress of a wait.
 
 use super::world::World;
+use crate::base::terminal;
 use indicatif::{ProgressBar, ProgressStyle};
 use std::time::Duration;
 
@@ -41,7 +42,7 @@ impl Progress {
         text.clone_into(&mut self.last);
         match &self.bar {
             Some(bar) => {
-                bar.set_message(text.to_owned());
+                bar.set_message(terminal::escape(text).into_owned());
                 if is_first {
                     // Not before: an empty line would flash up.
                     bar.enable_steady_tick(TICK);

@@ -2,6 +2,7 @@
 
 use super::local;
 use crate::base::clock::{self, Instant, Timestamp};
+use crate::base::terminal;
 use serde_json::{Map, Value};
 use std::io::{BufRead, Write};
 use std::path::PathBuf;
@@ -180,8 +181,17 @@ impl<'a> World<'a> {
         self.time
     }
 
-    /// Writes `text` and an end of line to the output.
+    /// Writes `text` and an end of line to the output, with control characters escaped.
     pub fn print(&mut self, text: &str) {
+        if self.collects {
+            self.print_raw(text);
+        } else {
+            self.print_raw(&terminal::escape(text));
+        }
+    }
+
+    /// Like [`Self::print`] without escaping, for the output of a program or format that the user chose.
+    pub fn print_raw(&mut self, text: &str) {
         if self.collects {
             self.messages.push(text.into());
             return;
@@ -195,7 +205,7 @@ impl<'a> World<'a> {
     /// Prints the JSON that a command has for programs. There is no report at its end then.
     pub fn answer(&mut self, json: &str) {
         self.collects = false;
-        self.print(json);
+        self.print_raw(&terminal::escape_json(json));
     }
 
     /// Adds a fact to the report for programs.
@@ -241,9 +251,9 @@ impl<'a> World<'a> {
         written.and_then(|()| self.err.flush()).is_ok()
     }
 
-    /// Writes `text` and an end of line to the error stream.
+    /// Writes `text` and an end of line to the error stream, with control characters escaped.
     pub fn complain(&mut self, text: &str) {
-        writeln!(self.err, "{text}")
+        writeln!(self.err, "{}", terminal::escape(text))
             .and_then(|()| self.err.flush())
             .ok();
     }

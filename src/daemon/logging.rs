@@ -5,6 +5,7 @@
 //! thread drops what the real one does not take. A dead or blocked stderr costs lines, not the daemon.
 
 use crate::base::secret::hide;
+use crate::base::terminal;
 use crate::rt::{self, QueueSender};
 use async_channel::{Receiver, TrySendError};
 use log::{Level, LevelFilter, Log, Metadata, Record};
@@ -83,11 +84,11 @@ impl Log for Logger {
 fn one_line(text: &str, failed: bool) -> String {
     // An address may hold a password, whoever logs it.
     let text = hide(text);
-    let mut line = String::with_capacity(text.len());
+    let mut line = String::with_capacity(text.len().min(LINE_BYTES));
     for c in text.chars() {
         match c {
             '\n' => line.push_str("\\n"),
-            c if is_unseen(c) => write!(line, "\\x{:02x}", c as u32).unwrap_or_default(),
+            c if terminal::is_control(c) => write!(line, "\\x{:02x}", c as u32).unwrap_or_default(),
             c => line.push(c),
         }
         if line.len() > LINE_BYTES {
@@ -99,13 +100,6 @@ fn one_line(text: &str, failed: bool) -> String {
         line.push_str(" (message incomplete)");
     }
     line
-}
-
-/// Whether a character is invisible and could garble the line: control characters, separators of lines and
-/// paragraphs, changes of the writing direction.
-fn is_unseen(c: char) -> bool {
-    c.is_control()
-        || matches!(c, '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 /// Starts logging at `level` and returns once lines can be written.

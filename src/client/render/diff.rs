@@ -1,6 +1,7 @@
 //! Formats changes of jobs.
 
 use super::to_json;
+use crate::base::terminal;
 use crate::thrift::api::TaskConfig;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -46,7 +47,8 @@ pub fn dump(config: &TaskConfig) -> String {
         }
     }
     sort_keys(&mut value);
-    serde_json::to_string_pretty(&value).unwrap_or_default() + "\n"
+    let json = serde_json::to_string_pretty(&value).unwrap_or_default();
+    format!("{}\n", terminal::escape_json(&json))
 }
 
 fn sort_keys(value: &mut Value) {

@@ -1,5 +1,6 @@
 //! Writes the logs of many processes as one text: each line under the names of its instance and process.
 
+use crate::base::terminal;
 use crate::client::world::World;
 use crate::net::task_calls::{LogPart, LogPosition, Output};
 use serde_json::json;
@@ -46,11 +47,13 @@ impl Printer {
     /// Says something that is not of a log.
     pub fn note(&mut self, world: &mut World<'_>, text: &str) {
         self.end_line(world);
-        world.complain(&if self.is_dim {
-            format!("\x1b[{DIM}m-- {text}\x1b[0m")
+        let text = terminal::escape(text);
+        let line = if self.is_dim {
+            format!("\x1b[{DIM}m-- {text}\x1b[0m\n")
         } else {
-            format!("-- {text}")
-        });
+            format!("-- {text}\n")
+        };
+        world.write_error(line.as_bytes());
     }
 
     /// Ends a line that was left open.
@@ -114,6 +117,7 @@ impl Printer {
             return String::new();
         }
         let name = names.join(" ");
+        let name = terminal::escape(&name);
         if !self.is_coloured {
             return format!("{name} | ");
         }
@@ -142,7 +146,7 @@ fn print_json(world: &mut World<'_>, instance: u32, part: &LogPart) -> bool {
         });
         text.push_str(&format!("{object}\n"));
     }
-    world.write(text.as_bytes())
+    world.write(terminal::escape_json(&text).as_bytes())
 }
 
 /// What is left of a line that was written over itself again and again, as to show progress.
@@ -177,6 +181,11 @@ fn push_harmless(line: &[u8], out: &mut Vec<u8>) {
             b'\n' | b'\t' => out.push(*byte),
             // The end of a line as other systems write it.
             b'\r' if rest == b"\n" => out.push(*byte),
+            // U+0080 to U+009F, which terminals treat as ESC and a letter.
+            0xc2 if matches!(rest, [0x80..0xa0, ..]) => {
+                out.extend([b'^', b'[', rest[0] - 0x40]);
+                rest = &rest[1..];
+            }
             0..0x20 | 0x7f => out.extend([b'^', byte ^ 0x40]),
             _ => out.push(*byte),
         }
@@ -201,6 +210,7 @@ mod tests {
             ("\x1b[1;31mred\n", "\x1b[1;31mred\x1b[0m\n"),
             ("\x1b[2J\x1b]0;title\x07\x7f", "^[[2J^[]0;title^G^?"),
             ("\x1b", "^["),
+            ("\u{9b}2J\u{a3}", "^[[2J\u{a3}"),
             ("\x1b[31", "^[[31"),
         ] {
             assert_eq!(harmless(line), expected, "{line:?}");

@@ -139,11 +139,12 @@ fn show(
             .world
             .print(&format!("update instances: {}", ranges(instances)));
         session.world.print("with diff:\n");
-        let text = match &viewer {
-            Some(viewer) => compare(viewer, remote, &dump(local))?,
-            None => fields::text(&differences(config, local)).join("\n") + "\n",
-        };
-        session.world.print(&text);
+        let world = &mut session.world;
+        match &viewer {
+            // The viewer may add colours; its input is already escaped.
+            Some(viewer) => world.print_raw(&compare(viewer, remote, &dump(local))?),
+            None => world.print(&(fields::text(&differences(config, local)).join("\n") + "\n")),
+        }
     }
     if !change.unchanged.is_empty() {
         session.world.print(&format!(

@@ -148,8 +148,8 @@ pub fn run(session: &mut Session<'_, '_>, args: &TaskRun) -> Outcome {
         drop(sender);
         for line in lines {
             match line {
-                Ok(line) if session.world.json => session.world.print(&line.json()),
-                Ok(line) => session.world.print(&line.to_string()),
+                Ok(line) if session.world.json => session.world.answer(&line.json()),
+                Ok(line) => session.world.print_raw(&line.to_string()),
                 Err(line) => session.world.warn(&line),
             }
         }

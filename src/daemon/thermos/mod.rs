@@ -5,6 +5,7 @@ mod run;
 
 use super::exit::{FAILED, OK};
 use crate::agent::observe::report::{Tasks, records};
+use crate::base::terminal::Escaping;
 use line::Line;
 use regex_lite::Regex;
 use std::io::Write;
@@ -46,6 +47,7 @@ Options:
 
 /// Runs the command and returns its exit status.
 pub fn run(args: &[String], out: &mut dyn Write, err: &mut dyn Write) -> u8 {
+    let (out, err) = (&mut Escaping(out), &mut Escaping(err));
     let result = Line::parse(args).and_then(|line| match line {
         Some(line) => obey(&line, out, err),
         None => write!(out, "{HELP}").map_err(|error| error.to_string()),

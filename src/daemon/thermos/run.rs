@@ -4,6 +4,7 @@ use super::line::{Line, RunOptions};
 use crate::agent::host::{LoneRun, LoneTask};
 use crate::agent::observe::report::Tasks;
 use crate::base::clock;
+use crate::base::terminal;
 use crate::client::jobfile::{
     self, JobContainer, JobFile, JobResource, LoadRequest, LoadedJob, LoadedKey, Loader,
 };
@@ -112,7 +113,8 @@ pub(super) fn inspect(line: &Line, out: &mut dyn Write, err: &mut dyn Write) -> 
     let mut serializer = serde_json::Serializer::with_formatter(&mut bytes, format);
     serde::Serialize::serialize(&job.job["task"], &mut serializer).map_err(text)?;
     bytes.push(b'\n');
-    out.write_all(&bytes).map_err(text)
+    let json = String::from_utf8_lossy(&bytes);
+    write!(out, "{}", terminal::escape_json(&json)).map_err(text)
 }
 
 /// Runs a task of a file.
