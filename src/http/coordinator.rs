@@ -5,24 +5,22 @@
 
 use super::lenient;
 use crate::base::{clock, stats};
-use crate::net::http1::Method;
-use crate::net::http1::client::{ClientError, ClientLimits, Outgoing, connect};
+use crate::net::web::{self, Web};
 use crate::rt;
 use crate::scheduler::{SlaCoordinators, SlaDecision, SlaReply, SlaRequest};
 use crate::thrift::convert::scheduled_task_to_wire;
 use crate::thrift::protocol::plain_json;
 use async_channel::{Receiver, Sender, bounded};
 use serde_json::Value;
-use std::borrow::Cow;
-use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::Arc;
 use std::time::Duration;
+use ureq::http::Uri;
 
 /// Capacity of the queue of questions; the engine asks far fewer at once.
 const QUEUE: usize = 1_000;
 
 /// Maximum size of a response.
-const ANSWER_MAX: usize = 1 << 20;
+const ANSWER_MAX: u64 = 1 << 20;
 
 /// Starts the fiber that asks coordinators. `limit` covers a whole request (`-sla_coordinator_timeout`).
 pub fn start(cluster: &str, limit: Duration) -> SlaCoordinators {
@@ -57,8 +55,7 @@ async fn ask(cluster: &str, limit: Duration, question: &SlaRequest) -> SlaDecisi
     let (job, instance) = (question.task.job(), question.task.instance);
     let key = format!("{cluster}/{job}/{instance}");
     let start = clock::now();
-    let answer = rt::timeout(limit, post(&key, question)).await;
-    let answer = answer.unwrap_or_else(|late| Err(Failure::Unreachable(late.to_string())));
+    let answer = post(&key, limit, question).await;
     let (ruling, counter, why) = match answer {
         Ok(true) => (SlaDecision::Granted, None, "yes".to_owned()),
         Ok(false) => (SlaDecision::Denied, None, "no".to_owned()),
@@ -88,45 +85,35 @@ enum Failure {
     Unreachable(String),
 }
 
-impl From<ClientError> for Failure {
-    fn from(error: ClientError) -> Self {
-        Self::Unreachable(error.to_string())
+impl From<ureq::Error> for Failure {
+    fn from(error: ureq::Error) -> Self {
+        Self::Unreachable(web::explain(&error, None))
     }
 }
 
-async fn post(key: &str, question: &SlaRequest) -> Result<bool, Failure> {
-    let place = Place::of(&question.url)?;
-    let host = place.authority.clone();
-    let resolved = rt::unblock(move || resolve(&host)).await;
-    let address = resolved.map_err(Failure::Unreachable)?;
-    let separator = if place.target.contains('?') { '&' } else { '?' };
-    let target = format!("{}{separator}task={key}", place.target);
-    let body = body(key, question)?;
-    let json = (
-        Cow::Borrowed("content-type"),
-        Cow::Borrowed("application/json"),
-    );
-    let request = Outgoing {
-        method: Method::Post,
-        authority: &place.authority,
-        target: &target,
-        headers: &[json],
-        body: body.as_bytes(),
-    };
-    // The caller limits the whole request, so that its phases need no limits of their own.
-    let phase = Duration::from_secs(3_600);
-    let limits = ClientLimits {
-        connect_timeout: phase,
-        head_timeout: phase,
-        body_timeout: phase,
-        body_bytes_max: ANSWER_MAX,
-        ..ClientLimits::default()
-    };
-    let answer = connect(address, limits).await?.call(&request).await?;
-    if answer.status != 200 {
-        return Err(Failure::Malformed(format!("HTTP status {}", answer.status)));
+async fn post(key: &str, limit: Duration, question: &SlaRequest) -> Result<bool, Failure> {
+    let (uri, body) = (request_uri(&question.url, key)?, body(key, question)?);
+    let answer = rt::unblock(move || send(uri, &body, limit)).await?;
+    ruling(&answer, &question.status_key)
+}
+
+/// Posts `body` and returns the body of the response. Blocks.
+fn send(uri: Uri, body: &str, limit: Duration) -> Result<Vec<u8>, Failure> {
+    let config = ureq::Agent::config_builder()
+        .timeout_global(Some(limit))
+        .http_status_as_error(false)
+        .max_redirects(0)
+        .user_agent("Aurora");
+    let request = Web::without_proxies().agent(config).post(uri);
+    let mut response = request.content_type("application/json").send(body)?;
+    match response.status().as_u16() {
+        200 => Ok(response
+            .body_mut()
+            .with_config()
+            .limit(ANSWER_MAX)
+            .read_to_vec()?),
+        status => Err(Failure::Malformed(format!("HTTP status {status}"))),
     }
-    ruling(&answer.body, &question.status_key)
 }
 
 fn body(key: &str, question: &SlaRequest) -> Result<String, Failure> {
@@ -162,72 +149,37 @@ fn ruling(body: &[u8], key: &str) -> Result<bool, Failure> {
     }
 }
 
-/// The address of a coordinator.
-#[derive(Debug, PartialEq, Eq)]
-struct Place {
-    authority: String,
-    target: String,
-}
-
-impl Place {
-    fn of(url: &str) -> Result<Self, Failure> {
-        let Some(rest) = url.strip_prefix("http://") else {
-            let why = "its URL does not begin with http://, which is all that is supported";
-            return Err(Failure::Malformed(why.to_owned()));
-        };
-        let rest = rest.split('#').next().unwrap_or_default();
-        let end = rest.find(['/', '?']).unwrap_or(rest.len());
-        let (authority, target) = rest.split_at(end);
-        let target = if target.starts_with('/') {
-            target.to_owned()
-        } else {
-            format!("/{target}")
-        };
-        let plain = |text: &str| text.chars().all(|c| c.is_ascii_graphic());
-        let named = !authority.is_empty() && !authority.contains('@');
-        if !named || !plain(authority) || !plain(&target) {
-            return Err(Failure::Malformed("its URL is malformed".to_owned()));
-        }
-        Ok(Self {
-            authority: authority.to_owned(),
-            target,
-        })
+/// Adds the task's key to the query of a coordinator's URL.
+fn request_uri(url: &str, key: &str) -> Result<Uri, Failure> {
+    let url = url.split('#').next().unwrap_or_default();
+    let separator = if url.contains('?') { '&' } else { '?' };
+    let uri: Uri = format!("{url}{separator}task={key}")
+        .parse()
+        .unwrap_or_default();
+    if !matches!(uri.scheme_str(), Some("http" | "https")) {
+        return Err(Failure::Malformed(
+            "its URL is not a valid http:// or https:// URL".to_owned(),
+        ));
     }
-}
-
-fn resolve(authority: &str) -> Result<SocketAddr, String> {
-    let bracket = authority.rfind(']').unwrap_or(0);
-    let found = if authority[bracket..].contains(':') {
-        authority.to_socket_addrs()
-    } else {
-        (authority.trim_matches(['[', ']']), 80).to_socket_addrs()
-    };
-    let mut found = found.map_err(|error| format!("{authority}: {error}"))?;
-    found
-        .next()
-        .ok_or_else(|| format!("{authority} has no address"))
+    // Formatting adds the path that `http://host?query` lacks.
+    Ok(uri.to_string().parse().unwrap_or(uri))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn place(url: &str) -> Option<(String, String)> {
-        let place = Place::of(url).ok()?;
-        Some((place.authority, place.target))
-    }
-
     #[test]
-    fn urls_are_taken_apart() {
-        let of = |a: &str, t: &str| Some((a.to_owned(), t.to_owned()));
-        assert_eq!(place("http://c:80/a/b?x=1@2#y"), of("c:80", "/a/b?x=1@2"));
-        assert_eq!(place("http://c"), of("c", "/"));
-        assert_eq!(place("http://c?x=1"), of("c", "/?x=1"));
-        for bad in ["https://c/", "c", "http:///x", "http://a b/", "http://u@c/"] {
-            assert_eq!(place(bad), None, "{bad}");
+    fn task_is_added_to_the_query() {
+        let uri = |url| request_uri(url, "a/0").map(|uri| uri.to_string());
+        assert_eq!(
+            uri("http://c:80/b?x=1@2#y").unwrap(),
+            "http://c:80/b?x=1@2&task=a/0"
+        );
+        assert_eq!(uri("https://[::1]").unwrap(), "https://[::1]/?task=a/0");
+        for bad in ["ftp://c/", "c", "http:///x", "http://a b/"] {
+            assert!(uri(bad).is_err(), "{bad}");
         }
-        assert!(resolve("127.0.0.1:81").is_ok_and(|a| a.port() == 81));
-        assert!(resolve("[::1]").is_ok_and(|a| a.port() == 80));
     }
 
     #[test]
@@ -243,5 +195,36 @@ mod tests {
         for bad in ["", "[]", "true", "{}", r#"{"drain": 1}"#, "{drain: null}"] {
             assert_eq!(of(bad, ""), None, "{bad}");
         }
+    }
+
+    #[test]
+    fn plain_http_needs_status_200_within_the_timeout() {
+        use std::io::{BufRead, BufReader, Write};
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let server = std::thread::spawn(move || {
+            for status in [200, 302] {
+                let (mut stream, _) = listener.accept().unwrap();
+                let mut request = Vec::new();
+                BufReader::new(&stream)
+                    .read_until(b'}', &mut request)
+                    .unwrap();
+                assert!(request.starts_with(b"POST /?task=a HTTP/1.1"));
+                let response = format!("HTTP/1.0 {status} X\r\nLocation: /\r\n\r\nyes");
+                stream.write_all(response.as_bytes()).unwrap();
+            }
+            listener
+        });
+        let post = |ms| {
+            send(
+                request_uri(&url, "a").unwrap(),
+                "{}",
+                Duration::from_millis(ms),
+            )
+        };
+        assert_eq!(post(60_000).unwrap(), b"yes");
+        assert!(matches!(post(60_000), Err(Failure::Malformed(_))));
+        let _silent = server.join().unwrap();
+        assert!(matches!(post(50), Err(Failure::Unreachable(_))));
     }
 }

@@ -4,6 +4,8 @@ use crate::job::{self, Outcome};
 use crate::world::{AURORA, PATIENCE, World, free_port, text, wait};
 use aurora::thrift::api::*;
 use aurora::thrift::service::Request;
+use futures_rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
+use futures_rustls::rustls::{ServerConfig, ServerConnection, StreamOwned};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -11,6 +13,8 @@ use std::net::TcpListener;
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
+
+const TLS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/tls");
 
 /// A process that is killed when dropped.
 struct Daemon(Child);
@@ -27,6 +31,7 @@ fn start(world: &World, name: &str, args: &[String]) -> Daemon {
     let mut command = Command::new(AURORA);
     command
         .args(args)
+        .env("SSL_CERT_FILE", format!("{TLS}/authority.pem"))
         .stdin(Stdio::null())
         .stdout(Stdio::null());
     Daemon(command.stderr(log).spawn().unwrap())
@@ -102,7 +107,7 @@ fn json(world: &World, path: &str) -> serde_json::Value {
     serde_json::from_str(&body).unwrap()
 }
 
-/// A coordinator that says no until it is told to say yes.
+/// An HTTPS coordinator that says no until it is told to say yes.
 struct Coordinator {
     url: String,
     allows: Arc<AtomicBool>,
@@ -113,21 +118,31 @@ struct Coordinator {
 impl Coordinator {
     fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let url = format!("http://{}/may-drain", listener.local_addr().unwrap());
+        let url = format!(
+            "https://localhost:{}/may-drain",
+            listener.local_addr().unwrap().port()
+        );
+        let pem = format!("{TLS}/server.pem");
+        let chain = vec![CertificateDer::from_pem_file(&pem).unwrap()];
+        let key = PrivateKeyDer::from_pem_file(&pem).unwrap();
+        let config = ServerConfig::builder().with_no_client_auth();
+        let config = Arc::new(config.with_single_cert(chain, key).unwrap());
         let (allows, asked) = (Arc::new(AtomicBool::new(false)), Arc::default());
         let shared = (Arc::clone(&allows), Arc::clone(&asked));
         std::thread::spawn(move || {
             for stream in listener.incoming() {
-                answer(stream.unwrap(), &shared.0, &shared.1);
+                let stream = stream.unwrap();
+                stream.set_read_timeout(Some(PATIENCE)).unwrap();
+                let session = ServerConnection::new(Arc::clone(&config)).unwrap();
+                answer(StreamOwned::new(session, stream), &shared.0, &shared.1);
             }
         });
         Self { url, allows, asked }
     }
 }
 
-fn answer(stream: std::net::TcpStream, allows: &AtomicBool, asked: &Mutex<Vec<(String, String)>>) {
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
-    let mut reader = BufReader::new(stream.try_clone().unwrap());
+fn answer(stream: impl Read + Write, allows: &AtomicBool, asked: &Mutex<Vec<(String, String)>>) {
+    let mut reader = BufReader::new(stream);
     let (mut first, mut length) = (String::new(), 0);
     reader.read_line(&mut first).unwrap();
     loop {
@@ -150,7 +165,8 @@ fn answer(stream: std::net::TcpStream, allows: &AtomicBool, asked: &Mutex<Vec<(S
         .push((first.trim_end().to_owned(), body));
     let said = format!("{{\"ready\": {}}}", allows.load(Ordering::SeqCst));
     let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n", said.len());
-    (&stream)
+    reader
+        .get_mut()
         .write_all(format!("{head}{said}").as_bytes())
         .unwrap();
 }

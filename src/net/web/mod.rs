@@ -37,6 +37,14 @@ impl Web {
         Self::new(|name| std::env::var(name).ok())
     }
 
+    /// Like [`Self::from_env`], for servers inside the cluster's network.
+    pub fn without_proxies() -> Self {
+        Self {
+            proxies: Proxies::new(&|_| None),
+            ..Self::from_env()
+        }
+    }
+
     fn new(variable: impl Fn(&str) -> Option<String>) -> Self {
         // For curl, too, an empty variable is not set.
         let variable = |name: &str| variable(name).filter(|value| !value.is_empty());
