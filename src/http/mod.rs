@@ -20,6 +20,7 @@ mod inspect;
 mod lenient;
 mod metrics;
 mod operate;
+mod origin;
 mod pages;
 mod path;
 mod probe;

@@ -107,14 +107,6 @@ impl TideAdapter {
         }
     }
 
-    /// Whether a request calls the API from a site that may.
-    fn invites(&self, request: &http1::Request) -> bool {
-        let origin = request.headers.first("origin");
-        let invited = self.app.config.cors_origin.as_deref();
-        let knows = invited.is_some_and(|invited| invited == "*" || Some(invited) == origin);
-        knows && request.path().trim_end_matches('/') == "/api"
-    }
-
     /// Whether a request at the Unix socket is meant for another scheduler on this machine: the client finds the
     /// socket by itself, and knows only the port that it was told.
     fn is_misdirected(&self, request: &http1::Request) -> bool {
@@ -148,17 +140,6 @@ impl TideAdapter {
                 }
                 Leadership::Here | Leadership::Nobody => {}
             }
-        }
-        // A page of another site could make its reader's browser post here, from inside the network.
-        let from_elsewhere = request.headers.first("sec-fetch-site") == Some("cross-site");
-        if from_elsewhere
-            && !matches!(request.method, Method::Get | Method::Head | Method::Options)
-            && !self.invites(request)
-        {
-            return Some(http1::Response::text(
-                403,
-                "requests from other sites are refused\n",
-            ));
         }
         None
     }
