@@ -13,6 +13,8 @@ pub struct Claim<'a> {
     pub authorization: Option<&'a str>,
     /// The header `X-Aurora-Act-For`: the user in whose name it is sent.
     pub acts_for: Option<&'a str>,
+    /// The path of the request, for the audit log.
+    pub path: &'a str,
 }
 
 /// Somebody who asks for something.
@@ -23,6 +25,8 @@ pub struct Caller {
     by: Option<Arc<str>>,
     is_root: bool,
     peer: Peer,
+    /// The `WWW-Authenticate` value that the response must carry after Kerberos authentication.
+    pub final_token: Option<String>,
 }
 
 impl Caller {
@@ -57,6 +61,7 @@ impl Caller {
     pub(super) fn acting_for(self, user: &str) -> Self {
         Self {
             by: self.user,
+            final_token: self.final_token,
             ..Self::named(user, self.peer)
         }
     }

@@ -1,27 +1,13 @@
 //! Users and permissions from the security file, which is read again when it changes.
 
 use super::password::Password;
-use super::security_file::{Mistake, SecurityFile};
-use crate::base::advice;
+use super::security_file::SecurityFile;
+use crate::base::config_file;
 use crate::base::sync::{Mutex, RwLock};
 use std::fs::{self, Metadata};
-use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use thiserror::Error;
-
-/// The largest file that is read.
-const BYTES_MAX: u64 = 16 << 20;
-
-/// The reason why the file cannot be used.
-#[derive(Debug, Error)]
-pub(super) enum FileError {
-    #[error("cannot read {}: {}", .0.display(), advice::explain(.0, .1))]
-    Io(PathBuf, io::Error),
-    #[error("{}, {mistake}", .path.display())]
-    Mistake { path: PathBuf, mistake: Mistake },
-}
 
 /// What tells a version of the file from others: times, inode, length.
 type Stamp = (i64, i64, i64, i64, u64, u64);
@@ -51,7 +37,7 @@ impl FileRealm {
     /// # Errors
     ///
     /// It cannot be read, or has a mistake.
-    pub(super) fn open(path: &Path) -> Result<Self, FileError> {
+    pub(super) fn open(path: &Path) -> Result<Self, String> {
         let seen = fs::metadata(path).ok().as_ref().map(stamp);
         let content = read(path)?;
         Ok(Self {
@@ -104,25 +90,16 @@ impl FileRealm {
     }
 }
 
-fn read(path: &Path) -> Result<SecurityFile, FileError> {
-    let failed = |error| FileError::Io(path.to_owned(), error);
-    let meta = fs::metadata(path).map_err(failed)?;
-    if meta.len() > BYTES_MAX {
-        return Err(failed(io::Error::other("it is too large for this")));
-    }
-    let text = fs::read_to_string(path).map_err(failed)?;
-    let content = SecurityFile::parse(&text);
-    let content = content.map_err(|mistake| FileError::Mistake {
-        path: path.to_owned(),
-        mistake,
-    })?;
+fn read(path: &Path) -> Result<SecurityFile, String> {
+    let content = config_file::load(path, SecurityFile::parse)?;
     for (role, user) in content.undefined_roles() {
         log::warn!(
             "{}: {user} has the role {role}, which is not defined and permits nothing",
             path.display()
         );
     }
-    if meta.mode() & 0o004 != 0 && content.has_plain_passwords() {
+    let is_public = fs::metadata(path).is_ok_and(|it| it.mode() & 0o004 != 0);
+    if is_public && content.has_plain_passwords() {
         log::warn!(
             "{}: everybody on this machine can read the passwords in it; chmod o-r, or use hashes \
              (aurora-scheduler hash-password)",

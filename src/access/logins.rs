@@ -3,6 +3,7 @@
 use crate::base::clock::Instant;
 use crate::base::rng::secret_bytes;
 use crate::base::sync::Mutex;
+use crate::net::http1::Peer;
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -78,7 +79,7 @@ impl Known {
 }
 
 /// Who guesses whose password. Colleagues behind the same address do not wait for each other.
-type Guesser = (Option<IpAddr>, String);
+type Guesser = (Option<IpAddr>, Option<u32>, String);
 
 #[derive(Debug)]
 struct Wrong {
@@ -92,26 +93,43 @@ struct Wrong {
 pub(super) struct Guesses(Mutex<HashMap<Guesser, Wrong>>);
 
 impl Guesses {
-    fn guesser(from: Option<IpAddr>, user: &str) -> Guesser {
-        (from, user.chars().take(100).collect())
+    fn guesser(from: Peer, user: &str) -> Guesser {
+        // A realm program may ignore the case of names.
+        let user = user.trim().chars().take(100).flat_map(char::to_lowercase);
+        (from.address.map(|it| it.ip()), from.uid, user.collect())
     }
 
-    /// How long this guess has to wait; zero if it may be checked now.
-    pub(super) fn wait(&self, from: Option<IpAddr>, user: &str, now: Instant) -> Duration {
-        let wrong = self.0.lock();
-        let before = wrong.get(&Self::guesser(from, user));
-        before.map_or(Duration::ZERO, |it| it.next.since(now))
-    }
-
-    pub(super) fn was_wrong(&self, from: Option<IpAddr>, user: &str, now: Instant) {
+    /// Admits one attempt and returns its `cached` result.
+    ///
+    /// A cache miss counts as a failure until [`Self::was_right`]. Otherwise concurrent or abandoned requests could
+    /// test passwords against the cache without being throttled.
+    ///
+    /// # Errors
+    ///
+    /// The time until the next attempt is admitted.
+    pub(super) fn admit<T>(
+        &self,
+        from: Peer,
+        user: &str,
+        now: Instant,
+        cached: impl FnOnce() -> Option<T>,
+    ) -> Result<Option<T>, Duration> {
+        let guesser = Self::guesser(from, user);
         let mut all = self.0.lock();
+        if let Some(wrong) = all.get(&guesser).filter(|it| now < it.next) {
+            return Err(wrong.next.since(now));
+        }
+        if let Some(result) = cached() {
+            return Ok(Some(result));
+        }
         if all.len() >= ENTRIES_MAX {
-            all.retain(|_, it| now.since(it.last) < FORGOTTEN);
+            // A flood of other names must not lift a throttle.
+            all.retain(|_, it| it.count > FREE && now.since(it.last) < FORGOTTEN);
         }
         if all.len() >= ENTRIES_MAX {
             all.clear();
         }
-        let wrong = all.entry(Self::guesser(from, user)).or_insert(Wrong {
+        let wrong = all.entry(guesser).or_insert(Wrong {
             count: 0,
             last: now,
             next: now,
@@ -122,9 +140,10 @@ impl Guesses {
         wrong.count = wrong.count.saturating_add(1);
         wrong.last = now;
         wrong.next = now + pause_after(wrong.count);
+        Ok(None)
     }
 
-    pub(super) fn was_right(&self, from: Option<IpAddr>, user: &str) {
+    pub(super) fn was_right(&self, from: Peer, user: &str) {
         self.0.lock().remove(&Self::guesser(from, user));
     }
 }
@@ -143,6 +162,7 @@ mod tests {
     use super::*;
 
     const NOW: Instant = Instant::from_nanos(1_000_000_000);
+    const MISS: fn() -> Option<()> = || None;
 
     #[test]
     fn a_right_login_is_known_for_a_while_and_by_nothing_but_itself() {
@@ -162,33 +182,42 @@ mod tests {
     #[test]
     fn wrong_passwords_wait_longer_each_time() {
         let guesses = Guesses::default();
-        let from = Some(IpAddr::from([192, 0, 2, 7]));
+        let from = Peer::from(std::net::SocketAddr::from(([192, 0, 2, 7], 1)));
         let mut now = NOW;
         let mut waits = Vec::new();
         for _ in 0..13 {
-            let wait = guesses.wait(from, "sally", now);
+            // A cached password waits as long as any other, and does not reset the count.
+            let wait = guesses
+                .admit(from, "sally", now, || Some(()))
+                .err()
+                .unwrap_or_default();
             waits.push(wait.as_millis());
             now = now + wait;
-            assert_eq!(guesses.wait(from, "sally", now), Duration::ZERO);
-            guesses.was_wrong(from, "sally", now);
+            assert_eq!(guesses.admit(from, "sally", now, MISS), Ok(None));
         }
         let expected = [0, 0, 0, 0, 0, 0, 250, 500, 1000, 2000, 4000, 8000, 10_000];
         assert_eq!(waits, expected);
-        assert_eq!(guesses.wait(from, "jim", now), Duration::ZERO);
-        assert_eq!(guesses.wait(None, "sally", now), Duration::ZERO);
+        let is_admitted = |from, user| guesses.admit(from, user, now, MISS).is_ok();
+        assert!(!is_admitted(from, "SALLY"));
+        assert!(is_admitted(from, "jim") && is_admitted(Peer::default(), "sally"));
         guesses.was_right(from, "sally");
-        assert_eq!(guesses.wait(from, "sally", now), Duration::ZERO);
+        assert!(is_admitted(from, "sally"));
     }
 
     #[test]
     fn neither_logins_nor_guessers_fill_the_memory() {
         let (known, guesses) = (Known::default(), Guesses::default());
+        let attempt = || guesses.admit(Peer::default(), "sally", NOW, MISS);
+        while attempt().is_ok() {}
         for number in 0..=ENTRIES_MAX {
             let login = known.fingerprint(&number.to_string());
             known.remember(login, "x".into(), NOW);
-            guesses.was_wrong(None, &number.to_string(), NOW);
+            guesses
+                .admit(Peer::default(), &number.to_string(), NOW, MISS)
+                .unwrap();
         }
         assert_eq!(known.users.lock().len(), ENTRIES_MAX);
         assert!(guesses.0.lock().len() <= ENTRIES_MAX);
+        assert!(attempt().is_err());
     }
 }

@@ -7,10 +7,12 @@
 //! This module must not know Thrift, routes, or the state of the cluster.
 
 mod audit;
+mod authenticate;
 mod caller;
 mod file;
 #[cfg(test)]
 pub(crate) mod fixture;
+mod ini;
 mod local_users;
 mod logins;
 mod password;
@@ -24,11 +26,10 @@ pub use audit::{AuditLog, AuditTarget, Entry};
 pub use caller::{Caller, Claim};
 pub use password::hash_password;
 
-use crate::base::base64;
-use crate::base::{clock, stats};
+use crate::base::stats;
 use crate::model::JobKey;
 use crate::net::gssapi::{self, Acceptor, ServerKey};
-use crate::net::http1::{Peer, Response};
+use crate::net::http1::Response;
 use crate::rt::{self, Shutdown};
 use file::FileRealm;
 use futures_lite::FutureExt;
@@ -44,9 +45,6 @@ use thiserror::Error;
 /// Logins that are checked at the same time: a hash takes a processor and up to a gigabyte.
 const CHECKS: usize = 2;
 
-/// The longest time that a login waits because of wrong passwords before.
-const PATIENCE: Duration = Duration::from_secs(20);
-
 /// How often the security file is looked at.
 const LOOK: Duration = Duration::from_secs(1);
 
@@ -55,9 +53,6 @@ const FAILURES: &str = "shiro_authorization_failures";
 
 /// Upstream's name of the number of changes that do not say which job they are about.
 pub const BAD_REQUESTS: &str = "shiro_bad_requests";
-
-/// The permission to act in the name of others: `aurora:actFor:USER`.
-const ACT_FOR: &str = "aurora:actFor";
 
 /// What answering a request takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,8 +91,11 @@ pub enum Refusal {
     #[error("{0}")]
     Malformed(gssapi::Refused),
     /// Too many wrong passwords came from there.
-    #[error("too many wrong passwords; try again in {} seconds", .0.as_secs().max(1))]
+    #[error("too many failed authentication attempts; try again in {} seconds", .0.as_secs().max(1))]
     Later(Duration),
+    /// A realm program failed, and no other realm accepted the request.
+    #[error("the realm program is unavailable, so access cannot be checked; see the server's log")]
+    Unavailable,
 }
 
 impl Refusal {
@@ -108,6 +106,17 @@ impl Refusal {
             Self::Forbidden(_) => 403,
             Self::Malformed(_) => 400,
             Self::Later(_) => 429,
+            Self::Unavailable => 503,
+        }
+    }
+
+    /// The result in the audit log.
+    pub const fn code(&self) -> &'static str {
+        match self {
+            Self::Login | Self::Malformed(_) => "LOGIN_REQUIRED",
+            Self::Forbidden(_) => "AUTH_FAILED",
+            Self::Later(_) => "THROTTLED",
+            Self::Unavailable => "REALM_UNAVAILABLE",
         }
     }
 }
@@ -166,7 +175,7 @@ pub struct Access {
     local_users: LocalUsers,
     known: Known,
     guesses: Guesses,
-    checks: Semaphore,
+    checks: Arc<Semaphore>,
     /// The log of changes.
     pub audit: AuditLog,
 }
@@ -188,7 +197,7 @@ impl Access {
             local_users: LocalUsers::default(),
             known: Known::default(),
             guesses: Guesses::default(),
-            checks: Semaphore::new(CHECKS),
+            checks: Arc::new(Semaphore::new(CHECKS)),
             audit,
         }
     }
@@ -204,9 +213,9 @@ impl Access {
             stats::global().counter(name);
         }
         let realm = |source: &RealmSource| match source {
-            RealmSource::File(path) => FileRealm::open(path)
-                .map(|file| Realm::File(Arc::new(file)))
-                .map_err(|error| error.to_string()),
+            RealmSource::File(path) => {
+                FileRealm::open(path).map(|file| Realm::File(Arc::new(file)))
+            }
             RealmSource::Program(path) => ProgramRealm::new(path, None)
                 .map(Realm::Program)
                 .map_err(|error| format!("the security realm {}: {error}", path.display())),
@@ -216,11 +225,14 @@ impl Access {
             Some(target) => AuditLog::open(target)
                 .map_err(|error| format!("the audit log cannot be opened: {error}"))?,
         };
+        let mut realms: Vec<Realm> = options.realms.iter().map(realm).collect::<Result<_, _>>()?;
+        // Files come first, so that their users never wait for a program.
+        realms.sort_by_key(|realm| matches!(realm, Realm::Program(_)));
         let kerberos = options.kerberos.as_ref().map(Acceptor::open).transpose();
         Ok(Self {
             mechanism: options.mechanism,
             kerberos: kerberos.map_err(|error| error.to_string())?,
-            realms: options.realms.iter().map(realm).collect::<Result<_, _>>()?,
+            realms,
             protects_reads: options.protects_reads,
             ..Self::with(audit)
         })
@@ -274,120 +286,6 @@ impl Access {
     /// Whether everybody may do everything.
     pub fn is_open(&self) -> bool {
         self.mechanism == Mechanism::Open
-    }
-
-    /// Finds out who asks.
-    ///
-    /// # Errors
-    ///
-    /// A login that is wrong, also where none is needed.
-    pub async fn identify(&self, claim: Claim<'_>) -> Result<Caller, Refusal> {
-        let user = match claim.authorization {
-            Some(login) => self.user_of(claim.peer, login).await?,
-            None => None,
-        };
-        let caller = match user {
-            Some(user) => Caller::logged_in(user, claim.peer),
-            None => match claim.peer.uid {
-                Some(uid) => Caller::local(self.local_users.name(uid).await, claim.peer),
-                None => Caller::anonymous(claim.peer),
-            },
-        };
-        match claim.acts_for.filter(|_| !self.is_open()) {
-            Some(user) => self.act_for(caller, user).await,
-            None => Ok(caller),
-        }
-    }
-
-    /// The user with this login, the value of `Authorization`. `None` if it says nothing here.
-    async fn user_of(&self, peer: Peer, login: &str) -> Result<Option<Arc<str>>, Refusal> {
-        if let Some(kerberos) = &self.kerberos {
-            return match kerberos.accept(login).await {
-                Ok(principal) => Ok(Some(principal.user.into())),
-                Err(gssapi::Refused::Token(reason)) => {
-                    log::warn!("{peer}: Kerberos refuses a login: {reason}");
-                    Err(Refusal::Login)
-                }
-                Err(malformed) => Err(Refusal::Malformed(malformed)),
-            };
-        }
-        let parts = login.split_once(' ');
-        match parts.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic")) {
-            Some((_, token)) if self.mechanism == Mechanism::Basic => {
-                self.log_in(peer, token.trim()).await.map(Some)
-            }
-            _ => Ok(None),
-        }
-    }
-
-    async fn act_for(&self, caller: Caller, user: &str) -> Result<Caller, Refusal> {
-        if !is_name(user) {
-            return Err(Refusal::Forbidden("there is no such user".to_owned()));
-        }
-        let wanted = format!("{ACT_FOR}:{user}");
-        self.permit(&caller, &wanted, None).await?;
-        Ok(caller.acting_for(user))
-    }
-
-    /// The user with this login, which is a name and a password in base64.
-    async fn log_in(&self, peer: Peer, token: &str) -> Result<Arc<str>, Refusal> {
-        let fingerprint = self.known.fingerprint(token);
-        if let Some(user) = self.known.find(&fingerprint, clock::now()) {
-            return Ok(user);
-        }
-        let decoded = base64::decode(token).and_then(|bytes| String::from_utf8(bytes).ok());
-        let login = decoded.as_deref().and_then(|text| text.split_once(':'));
-        let (user, password) = login.ok_or(Refusal::Login)?;
-        let from = peer.address.map(|address| address.ip());
-        let begun = clock::now();
-        let _turn = loop {
-            let turn = self.checks.acquire().await;
-            let now = clock::now();
-            // Others may have come with the same login meanwhile.
-            if let Some(user) = self.known.find(&fingerprint, now) {
-                return Ok(user);
-            }
-            let wait = self.guesses.wait(from, user, now);
-            if wait.is_zero() {
-                break turn;
-            }
-            drop(turn);
-            if now.since(begun) + wait > PATIENCE {
-                return Err(Refusal::Later(wait));
-            }
-            rt::sleep(wait).await;
-        };
-        match self.check(user, password).await {
-            Some(name) => {
-                self.guesses.was_right(from, user);
-                self.known
-                    .remember(fingerprint, Arc::clone(&name), clock::now());
-                Ok(name)
-            }
-            None => {
-                self.guesses.was_wrong(from, user, clock::now());
-                log::warn!("{peer}: a login with a wrong name or password");
-                Err(Refusal::Login)
-            }
-        }
-    }
-
-    async fn check(&self, user: &str, password: &str) -> Option<Arc<str>> {
-        for realm in &self.realms {
-            let name = match realm {
-                Realm::File(file) => {
-                    let (file, user) = (Arc::clone(file), user.to_owned());
-                    let password = password.to_owned();
-                    // A hash takes long, on purpose.
-                    rt::unblock(move || file.knows(&user, &password).then_some(user)).await
-                }
-                Realm::Program(program) => program.login(user, password).await,
-            };
-            if let Some(name) = name {
-                return Some(name.into());
-            }
-        }
-        None
     }
 
     /// Decides if `caller` may do what takes `need`.
@@ -453,15 +351,19 @@ impl Access {
         if caller.is_root() || owns {
             return Ok(());
         }
+        let mut failure = Ok(());
         for realm in &self.realms {
             let permits = match realm {
-                Realm::File(file) => file.content().permits(caller.name(), wanted),
+                Realm::File(file) => Ok(file.content().permits(caller.name(), wanted)),
                 Realm::Program(program) => program.permits(caller.name(), wanted).await,
             };
-            if permits {
-                return Ok(());
+            match permits {
+                Ok(true) => return Ok(()),
+                Ok(false) => {}
+                Err(error) => failure = Err(error),
             }
         }
+        failure?;
         stats::global().counter(FAILURES).increment();
         let user = caller.name();
         // COMPAT: upstream says it in two ways, and scripts look for them.

@@ -1,14 +1,16 @@
 //! Users and permissions from a program of the organisation's own (`-shiro_realm_modules=/path/to/program`).
 //!
 //! The program reads questions and writes answers, one JSON object a line. An answer repeats the question's `id`. The
-//! program is started when somebody asks, and stays. Whatever it does but answer in time and in form means no.
+//! program is started when somebody asks, and stays. A crash, timeout or malformed answer is a failure, not a denial.
 //!
 //! | question | answer for yes |
 //! |---|---|
 //! | `{"id":1,"ask":"login","user":"sally","password":"apple"}` | `{"id":1,"user":"sally"}` |
 //! | `{"id":2,"ask":"permission","user":"sally","permission":"x:y"}` | `{"id":2,"permitted":true}` |
 
+use super::Refusal;
 use crate::base::clock::{self, Instant};
+use crate::rt;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use serde_json::{Value, json};
 use std::io::{self, Read, Write};
@@ -41,6 +43,7 @@ struct Question {
 #[derive(Debug)]
 pub(super) struct ProgramRealm {
     questions: async_channel::Sender<Question>,
+    timeout: Duration,
 }
 
 impl ProgramRealm {
@@ -51,10 +54,11 @@ impl ProgramRealm {
     /// The system allows no more threads.
     pub(super) fn new(path: &Path, limit: Option<Duration>) -> io::Result<Self> {
         let (questions, asked) = async_channel::bounded(QUEUE);
+        let timeout = limit.unwrap_or(LIMIT);
         for _ in 0..COPIES {
             let mut copy = Copy {
                 path: path.to_owned(),
-                limit: limit.unwrap_or(LIMIT),
+                limit: timeout,
                 running: None,
                 asked: 0,
                 rests_until: Instant::ZERO,
@@ -63,38 +67,47 @@ impl ProgramRealm {
             let name = "security realm".to_owned();
             std::thread::Builder::new().name(name).spawn(move || {
                 while let Ok(question) = asked.recv_blocking() {
-                    if let Some(answer) = copy.ask(question.content) {
+                    if !question.answer.is_closed()
+                        && let Some(answer) = copy.ask(question.content)
+                    {
                         // Whoever asked may have gone.
                         question.answer.try_send(answer).ok();
                     }
                 }
             })?;
         }
-        Ok(Self { questions })
+        Ok(Self { questions, timeout })
     }
 
-    async fn ask(&self, question: Value) -> Option<Value> {
+    async fn ask(&self, question: Value) -> Result<Value, Refusal> {
         let (answer, answered) = async_channel::bounded(1);
         let question = Question {
             content: question,
             answer,
         };
-        self.questions.send(question).await.ok()?;
-        answered.recv().await.ok()
+        // The timeout includes the time in the queue, which grows while the program hangs.
+        let answer = rt::timeout(self.timeout, async {
+            self.questions.send(question).await.ok()?;
+            answered.recv().await.ok()
+        });
+        answer.await.ok().flatten().ok_or(Refusal::Unavailable)
     }
 
     /// The name of the user with this login, if the program knows it.
-    pub(super) async fn login(&self, user: &str, password: &str) -> Option<String> {
+    pub(super) async fn login(
+        &self,
+        user: &str,
+        password: &str,
+    ) -> Result<Option<String>, Refusal> {
         let question = json!({"ask": "login", "user": user, "password": password});
         let answer = self.ask(question).await?;
-        let name = answer.get("user")?.as_str()?;
-        super::is_name(name).then(|| name.to_owned())
+        let name = answer["user"].as_str().filter(|name| super::is_name(name));
+        Ok(name.map(str::to_owned))
     }
 
-    pub(super) async fn permits(&self, user: &str, permission: &str) -> bool {
+    pub(super) async fn permits(&self, user: &str, permission: &str) -> Result<bool, Refusal> {
         let question = json!({"ask": "permission", "user": user, "permission": permission});
-        let answer = self.ask(question).await;
-        answer.is_some_and(|answer| answer.get("permitted") == Some(&Value::Bool(true)))
+        Ok(self.ask(question).await?["permitted"] == true)
     }
 }
 
@@ -135,7 +148,7 @@ impl Copy {
             Ok(answer) => Some(answer),
             Err(error) => {
                 log::error!(
-                    "the security realm {} answers nothing that can be used, so nobody gets in by it: {error}",
+                    "the realm program {} failed and will be restarted: {error}",
                     self.path.display()
                 );
                 self.running = None;
@@ -146,23 +159,24 @@ impl Copy {
     }
 
     fn try_to_ask(&mut self, line: &str, until: Instant) -> io::Result<Value> {
+        // A program that exited while idle is restarted without failing the request.
+        self.running
+            .take_if(|it| matches!(it.child.try_wait(), Ok(Some(_))));
         let running = match &mut self.running {
             Some(running) => running,
             none => none.insert(start(&self.path)?),
         };
-        running.questions.write_all(line.as_bytes())?;
-        running.questions.flush()?;
+        // A writable pipe takes this much without blocking, even if the program has stopped reading.
+        for piece in line.as_bytes().chunks(nix::libc::PIPE_BUF) {
+            wait_for(&running.questions, PollFlags::POLLOUT, until)?;
+            running.questions.write_all(piece)?;
+        }
         let mut answer = Vec::new();
         while answer.last() != Some(&b'\n') {
-            let left = until.since(clock::now());
-            let left = PollTimeout::try_from(left.as_millis()).unwrap_or(PollTimeout::MAX);
-            let mut readable = [PollFd::new(running.answers.as_fd(), PollFlags::POLLIN)];
-            if poll(&mut readable, left)? == 0 {
-                return Err(io::Error::other("it took too long"));
-            }
+            wait_for(&running.answers, PollFlags::POLLIN, until)?;
             let mut piece = [0; 4096];
             match running.answers.read(&mut piece)? {
-                0 => return Err(io::Error::other("it has ended")),
+                0 => return Err(io::Error::other("it exited without an answer")),
                 count => answer.extend_from_slice(&piece[..count]),
             }
             if answer.len() > ANSWER_MAX {
@@ -178,6 +192,17 @@ impl Copy {
             ));
         }
         Ok(answer)
+    }
+}
+
+fn wait_for(pipe: impl AsFd, event: PollFlags, until: Instant) -> io::Result<()> {
+    let left = PollTimeout::try_from(until.since(clock::now()).as_millis());
+    match poll(
+        &mut [PollFd::new(pipe.as_fd(), event)],
+        left.unwrap_or(PollTimeout::MAX),
+    )? {
+        0 => Err(io::ErrorKind::TimedOut.into()),
+        _ => Ok(()),
     }
 }
 
@@ -226,11 +251,11 @@ mod tests {
                 *) echo "{\"id\":$id}" ;;
             esac"#,
         );
-        let login = |user, password| block_on(realm.login(user, password));
+        let login = |user, password| block_on(realm.login(user, password)).unwrap();
         assert_eq!(login("sally", "apple").as_deref(), Some("sally"));
         assert_eq!(login("sally", "pear"), None);
         assert_eq!(login("jim", "apple"), None);
-        let may = |permission| block_on(realm.permits("sally", permission));
+        let may = |permission| block_on(realm.permits("sally", permission)).unwrap();
         assert!(may("thrift.AuroraAdmin:setQuota"));
         assert!(!may("thrift.AuroraAdmin:snapshot"));
         fs::remove_file(path).unwrap();
@@ -256,11 +281,16 @@ mod tests {
             ("hangs", "exec sleep 60".to_owned()),
         ] {
             let (path, realm) = realm(name, &body);
-            assert_eq!(block_on(realm.login("a", "b")), None, "{name}");
-            assert!(!block_on(realm.permits("a", "b")), "{name}");
+            let expected = match name {
+                "words" | "names" => Ok(false),
+                _ => Err(Refusal::Unavailable),
+            };
+            let login = block_on(realm.login("a", "b"));
+            assert_eq!(login.map(|it| it.is_some()), expected, "{name}");
+            assert_eq!(block_on(realm.permits("a", "b")), expected, "{name}");
             fs::remove_file(path).unwrap();
         }
         let realm = ProgramRealm::new(Path::new("/nowhere/realm"), None).unwrap();
-        assert_eq!(block_on(realm.login("a", "b")), None);
+        assert_eq!(block_on(realm.login("a", "b")), Err(Refusal::Unavailable));
     }
 }

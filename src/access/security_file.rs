@@ -1,22 +1,15 @@
 //! The security file (`-shiro_ini_path`): users with their passwords and roles, roles with their permissions. As INI
 //! in the form of Apache Shiro, or the same as JSON.
 
+use super::ini;
 use super::password::Password;
 use super::permission::Permission;
+use crate::base::config_file::{Json, ParseError};
 use serde::Deserialize;
 use serde::de::{Deserializer, Error as _, MapAccess, Visitor};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::marker::PhantomData;
-use thiserror::Error;
-
-/// A mistake in the file. It never holds a password.
-#[derive(Debug, PartialEq, Eq, Error)]
-#[error("line {line}: {text}")]
-pub(super) struct Mistake {
-    pub(super) line: usize,
-    pub(super) text: String,
-}
 
 #[derive(Debug, Deserialize, PartialEq, Eq)]
 #[serde(deny_unknown_fields)]
@@ -42,12 +35,12 @@ impl SecurityFile {
     /// # Errors
     ///
     /// The first mistake.
-    pub(super) fn parse(text: &str) -> Result<Self, Mistake> {
-        let text = text.trim_start_matches('\u{feff}');
-        if text.trim_start().starts_with('{') {
-            serde_json::from_str(text).map_err(|error| json_mistake(&error))
+    pub(super) fn parse(text: &str) -> Result<Self, ParseError> {
+        let json = Json::new(text);
+        if json.as_str().trim_start().starts_with('{') {
+            json.parse()
         } else {
-            ini(text)
+            parse_ini(text)
         }
     }
 
@@ -95,13 +88,13 @@ enum Section {
     Users,
 }
 
-fn ini(text: &str) -> Result<SecurityFile, Mistake> {
+fn parse_ini(text: &str) -> Result<SecurityFile, ParseError> {
     let mut file = SecurityFile::default();
     let mut section = None;
-    for (line, text) in whole_lines(text) {
-        let wrong = |text: String| Mistake { line, text };
-        if let Some(name) = text.strip_prefix('[').and_then(|it| it.strip_suffix(']')) {
-            section = Some(match name.trim() {
+    for (line, text) in ini::logical_lines(text)? {
+        let wrong = |text: String| ParseError::new(line, text);
+        if let Some(name) = ini::section_name(&text) {
+            section = Some(match name {
                 "roles" => Section::Roles,
                 "users" => Section::Users,
                 other => {
@@ -116,16 +109,24 @@ fn ini(text: &str) -> Result<SecurityFile, Mistake> {
             let text = "expected [users] or [roles] before anything else";
             return Err(wrong(text.to_owned()));
         };
-        let (name, value) = pair(&text).ok_or_else(|| {
+        // A role may be empty: rejecting the file would keep its commented-out permissions in force.
+        let pair = pair(&text).filter(|it| !it.1.is_empty() || matches!(section, Section::Roles));
+        let (name, value) = pair.ok_or_else(|| {
             wrong("expected NAME = VALUE, with something on both sides".to_owned())
         })?;
+        // Otherwise the remaining roles of a commented-out user would define a user and a password.
+        if name.ends_with(',') {
+            return Err(wrong(
+                "list without a name; comment out every line of a definition".to_owned(),
+            ));
+        }
         let was_there = match section {
             Section::Users => {
                 let user = user(value).map_err(|why| wrong(format!("the user {name}: {why}")))?;
                 file.users.insert(name.to_owned(), user).is_some()
             }
             Section::Roles => {
-                let permissions = fields(value).into_iter();
+                let permissions = fields(value).into_iter().filter(|it| !it.is_empty());
                 let permissions = permissions.map(|text| Permission::parse(&text));
                 let permissions: Result<_, _> = permissions.collect();
                 let permissions =
@@ -138,10 +139,10 @@ fn ini(text: &str) -> Result<SecurityFile, Mistake> {
         }
     }
     if section.is_none() {
-        return Err(Mistake {
-            line: 1,
-            text: "the file is empty: it needs a section [users]".to_owned(),
-        });
+        return Err(ParseError::new(
+            1,
+            "the file is empty: it needs a section [users]",
+        ));
     }
     Ok(file)
 }
@@ -153,37 +154,12 @@ fn user(value: &str) -> Result<User, String> {
     Ok(User { password, roles })
 }
 
-/// The lines that say something, with their numbers. A backslash at its end joins a line with the next one.
-fn whole_lines(text: &str) -> Vec<(usize, String)> {
-    let mut lines: Vec<(usize, String)> = Vec::new();
-    let mut is_open = false;
-    for (index, line) in text.lines().enumerate() {
-        let line = line.trim();
-        if !is_open && (line.is_empty() || line.starts_with(['#', ';'])) {
-            continue;
-        }
-        let slashes = line.len() - line.trim_end_matches('\\').len();
-        let goes_on = slashes % 2 == 1;
-        let line = if goes_on {
-            &line[..line.len() - 1]
-        } else {
-            line
-        };
-        match lines.last_mut() {
-            Some((_, before)) if is_open => before.push_str(line),
-            _ => lines.push((index + 1, line.to_owned())),
-        }
-        is_open = goes_on;
-    }
-    lines
-}
-
 /// Parts a line at its first space, `=` or `:`, as Shiro does.
 fn pair(line: &str) -> Option<(&str, &str)> {
     let parts = |c: char| c.is_whitespace() || matches!(c, '=' | ':');
     let (name, value) = line.split_once(parts)?;
     let value = value.trim_start_matches(parts);
-    (!name.is_empty() && !value.is_empty()).then_some((name, value))
+    (!name.is_empty()).then_some((name, value))
 }
 
 /// Parts a value at its commas, except between double quotes.
@@ -253,20 +229,6 @@ fn unique<'de, D: Deserializer<'de>, V: Deserialize<'de>>(
     from.deserialize_map(Unique(PhantomData))
 }
 
-/// A mistake in JSON. What stands in the place of something else is left out: it may be a password.
-fn json_mistake(error: &serde_json::Error) -> Mistake {
-    let text = error.to_string();
-    let text = match text.split_once(", expected ") {
-        Some((_, expected)) if text.starts_with("invalid") => format!("expected {expected}"),
-        _ => text,
-    };
-    let place = format!(" at line {} column {}", error.line(), error.column());
-    Mistake {
-        line: error.line(),
-        text: text.trim_end_matches(&place).to_owned(),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::super::password::tests::HASHES;
@@ -318,7 +280,7 @@ webapp = thrift.AuroraSchedulerManager:*:webapp
     #[test]
     fn values_may_be_quoted_hashed_and_on_several_lines() {
         let text = format!(
-            "\u{feff}; a comment\r\n[users]\r\na: {}, one,two\r\nb \"x, y\", one\\\r\n  ,two\r\n[roles]\n\
+            "; a comment\r\n[users]\r\na: {}, one,two\r\nb \"x, y\", one\\\r\n  ,two\r\n[roles]\n\
              one = \"thrift.AuroraAdmin:setQuota,snapshot\", x:y\ntwo = z",
             HASHES[0]
         );
@@ -344,6 +306,7 @@ webapp = thrift.AuroraSchedulerManager:*:webapp
             ("a = secret", 1, "before anything else"),
             ("[users]\n[main]\na = secret", 2, "[main]"),
             ("[users]\n\nsecret", 3, "NAME = VALUE"),
+            ("[users]\n#a = secret, \\\n b, c, admin", 3, "every line"),
             ("[users]\na =", 2, "NAME = VALUE"),
             ("[users]\na = , admin", 2, "no password"),
             ("[users]\na = $6$secret, admin", 2, "SHA-crypt"),

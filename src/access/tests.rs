@@ -2,7 +2,9 @@
 
 use super::fixture::{basic, local, login};
 use super::*;
+use crate::net::http1::Peer;
 use crate::rt::block_on;
+use futures_lite::future::poll_once;
 use std::net::SocketAddr;
 
 fn web(role: &str) -> JobKey {
@@ -17,7 +19,7 @@ fn identify(access: &Access, authorization: Option<&str>) -> Result<Caller, Refu
     block_on(access.identify(Claim {
         peer: from_afar(),
         authorization,
-        acts_for: None,
+        ..Claim::default()
     }))
 }
 
@@ -124,6 +126,7 @@ fn who_may_acts_for_others_and_both_are_known() {
             peer: from_afar(),
             authorization: Some(&header),
             acts_for: Some(user),
+            path: "/api",
         }))
     };
     let caller = act("sally:apple", "becky").unwrap();
@@ -153,4 +156,65 @@ fn an_open_scheduler_asks_nobody() {
     let caller = identify(&access, Some("Basic nonsense")).unwrap();
     assert_eq!(caller.name(), "UNSECURE");
     assert_eq!(kill(&access, &caller, "www"), Ok(()));
+}
+
+fn claim(authorization: &str) -> Claim<'_> {
+    Claim {
+        peer: from_afar(),
+        authorization: Some(authorization),
+        ..Claim::default()
+    }
+}
+
+#[test]
+fn throttle_applies_to_cached_credentials() {
+    let (access, right) = (basic(false), login("sally:apple"));
+    identify(&access, Some(&right)).unwrap();
+    // Failures dated ahead keep the throttle active however slowly the test runs.
+    let later = crate::base::clock::now() + Duration::from_secs(600);
+    while access
+        .guesses
+        .admit(from_afar(), "sally", later, || None::<()>)
+        .is_ok()
+    {}
+    assert!(matches!(
+        identify(&access, Some(&right)),
+        Err(Refusal::Later(_))
+    ));
+    let elsewhere = Claim {
+        peer: Peer::default(),
+        ..claim(&right)
+    };
+    assert!(block_on(access.identify(elsewhere)).is_ok());
+}
+
+#[test]
+fn hung_realm_program_does_not_block_file_users() {
+    let dir = tempfile::tempdir().unwrap();
+    // `tail` reads every question and prints nothing until its input ends.
+    let (program, ini) = ("tail".into(), dir.path().join("security.ini"));
+    std::fs::write(&ini, "[users]\nsally = apple, admin\n[roles]\nadmin = *").unwrap();
+    let access = Access::open(&AccessOptions {
+        mechanism: Mechanism::Basic,
+        realms: vec![RealmSource::Program(program), RealmSource::File(ini)],
+        ..AccessOptions::default()
+    });
+    let access = Arc::new(access.unwrap());
+    let stalled = [0, 1, 2, 3, 4, 5, 6, 7].map(|index| {
+        let access = Arc::clone(&access);
+        rt::spawn("stalled login", async move {
+            access
+                .identify(claim(&login(&format!("user{index}:x"))))
+                .await
+        })
+    });
+    block_on(rt::sleep(Duration::from_millis(100)));
+    let sally = identify(&access, Some(&login("sally:apple"))).unwrap();
+    assert_eq!(kill(&access, &sally, "www"), Ok(()));
+    for login in stalled {
+        assert!(
+            block_on(poll_once(login.join())).is_none(),
+            "sally waited for the program's timeout"
+        );
+    }
 }

@@ -45,7 +45,7 @@ fn refused(refusal: &Refusal) -> Outcome {
             let response = respond::with(ResponseCode::AuthFailed, [text.clone()]);
             Outcome::Answer(Box::new(response))
         }
-        Refusal::Login | Refusal::Malformed(_) | Refusal::Later(_) => {
+        Refusal::Login | Refusal::Malformed(_) | Refusal::Later(_) | Refusal::Unavailable => {
             Outcome::Refused(refusal.clone())
         }
     }

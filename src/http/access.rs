@@ -1,9 +1,9 @@
 //! Who asks for a route, and whether they may have it. Each entry of the table of routes names its [`Door`].
 
 use super::state::Shared;
-use super::tide_adapter;
+use super::{origin, tide_adapter};
 use crate::access::{Access, Caller, Claim, Entry, Need, Refusal};
-use tide::{Request, Response};
+use tide::{Endpoint, Request, Response};
 
 /// The header with the user in whose name a request is sent.
 const ACTS_FOR: &str = "x-aurora-act-for";
@@ -21,36 +21,64 @@ pub(super) enum Door {
     Inside,
 }
 
-/// Lets a request in to its endpoint, which finds the caller by [`caller`].
-///
-/// # Errors
-///
-/// The answer to those who stay outside.
-pub(super) async fn enter(
+/// Runs `endpoint` if the request passes the origin check, authentication and the route's requirement. The endpoint
+/// finds the caller by [`caller`].
+pub(super) async fn guard(
     mut request: Request<Shared>,
     door: Door,
-) -> Result<Request<Shared>, Response> {
-    let caller = match door {
-        Door::Free => return Ok(request),
-        Door::Read => require(&request, Need::Read).await?,
-        Door::Operate(method) => require(&request, Need::Admin { method }).await?,
-        Door::Inside => identify(&request).await?,
+    endpoint: &dyn Endpoint<Shared>,
+) -> tide::Result {
+    if let Err(refused) = check_origin(&request).await {
+        return Ok(refused);
+    }
+    let need = match door {
+        Door::Free => return endpoint.call(request).await,
+        Door::Read => Need::Read,
+        Door::Operate(method) => Need::Admin { method },
+        Door::Inside => Need::Nothing,
     };
+    let mut caller = match identify(&request).await {
+        Ok(caller) => caller,
+        Err(refused) => return Ok(refused),
+    };
+    let final_token = caller.final_token.take();
     request.set_ext(caller);
-    Ok(request)
+    let mut response = match require(&request, need, |_| {}).await {
+        Ok(()) => endpoint.call(request).await.unwrap_or_else(Response::from),
+        Err(refused) => refused,
+    };
+    if let Some(token) = final_token {
+        response.insert_header("www-authenticate", token);
+    }
+    Ok(response)
 }
 
-/// Who asks, if they may do what takes `need`. A change is noted in the audit log.
+async fn check_origin(request: &Request<Shared>) -> Result<(), Response> {
+    let (incoming, config) = (tide_adapter::incoming(request), &request.state().config);
+    if origin::is_allowed(&incoming, config.cors_origin.as_deref()) {
+        return Ok(());
+    }
+    let origin = incoming.headers.first("origin").unwrap_or("unknown");
+    let refusal = Refusal::Forbidden(format!(
+        "requests from other sites are refused (origin: {origin})"
+    ));
+    let mut entry = Entry::rejected(&caller(request), "checkOrigin", &refusal);
+    incoming.path().clone_into(&mut entry.subject);
+    config.access.audit.record(entry).await;
+    Err(refused(&config.access, &refusal))
+}
+
+/// Authorizes the caller for `need`. A change is recorded in the audit log, with the details that `describe` adds.
 ///
 /// # Errors
 ///
-/// The answer to those who may not.
-pub(super) async fn require(request: &Request<Shared>, need: Need<'_>) -> Result<Caller, Response> {
-    let caller = match request.ext::<Caller>() {
-        Some(caller) => caller.clone(),
-        None => identify(request).await?,
-    };
-    let access = &request.state().config.access;
+/// The response to an unauthorized caller.
+pub(super) async fn require(
+    request: &Request<Shared>,
+    need: Need<'_>,
+    describe: impl FnOnce(&mut Entry),
+) -> Result<(), Response> {
+    let (access, caller) = (&request.state().config.access, caller(request));
     let allowed = access.allow(&caller, need).await;
     let changed = match need {
         Need::Nothing | Need::Read | Need::Output(_) => None,
@@ -58,21 +86,20 @@ pub(super) async fn require(request: &Request<Shared>, need: Need<'_>) -> Result
         Need::Admin { method } => Some((method, None)),
     };
     if let Some((method, job)) = changed {
-        let text = allowed.as_ref().err().map(ToString::to_string);
-        let result = match &text {
-            None => ("OK", ""),
-            Some(text) => ("AUTH_FAILED", text.as_str()),
+        let mut entry = match &allowed {
+            Ok(()) => Entry::new(&caller, method, job, ("OK", "")),
+            Err(refusal) => Entry {
+                job,
+                ..Entry::rejected(&caller, method, refusal)
+            },
         };
-        let entry = Entry::new(&caller, method, job, result);
+        describe(&mut entry);
         access.audit.record(entry).await;
     }
-    match allowed {
-        Ok(()) => Ok(caller),
-        Err(refusal) => Err(refused(access, &refusal)),
-    }
+    allowed.map_err(|refusal| refused(access, &refusal))
 }
 
-/// Who asks, as [`enter`] has found out.
+/// Who asks, as [`guard`] has found out.
 pub(super) fn caller(request: &Request<Shared>) -> Caller {
     let known = request.ext::<Caller>().cloned();
     known.unwrap_or_else(|| Caller::anonymous(tide_adapter::incoming(request).peer))
@@ -85,6 +112,7 @@ async fn identify(request: &Request<Shared>) -> Result<Caller, Response> {
         peer: incoming.peer,
         authorization: incoming.headers.first("authorization"),
         acts_for: incoming.headers.first(ACTS_FOR),
+        path: incoming.path(),
     };
     let caller = access.identify(claim).await;
     caller.map_err(|refusal| refused(access, &refusal))

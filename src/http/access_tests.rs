@@ -87,24 +87,24 @@ fn a_wrong_password_opens_no_method() {
     }
 }
 
+fn command(work: Work) -> TaskCall {
+    TaskCall::Command(CommandCall {
+        task: "web-0".to_owned(),
+        command: "one".to_owned(),
+        work,
+        terminal: None,
+        input: None,
+        output_from: None,
+        signal: None,
+        wait_ms: 0,
+    })
+}
+
 /// What is done inside of tasks, the path of a door that asks for itself.
 #[test]
 fn work_inside_of_tasks_asks_those_who_come() {
-    let task = || "web-0".to_owned();
-    let command = |work| {
-        TaskCall::Command(CommandCall {
-            task: task(),
-            command: "one".to_owned(),
-            work,
-            terminal: None,
-            input: None,
-            output_from: None,
-            signal: None,
-            wait_ms: 0,
-        })
-    };
     let position = TaskPosition {
-        task: task(),
+        task: "web-0".to_owned(),
         positions: Vec::new(),
         begin: LogBegin::default(),
     };
@@ -173,4 +173,86 @@ fn what_changes_something_is_never_open_by_default() {
         "/readyz",
     ];
     assert_eq!(free, expected);
+}
+
+#[test]
+fn every_mutating_route_checks_the_origin() {
+    let site = site_with(cluster(), |state| {
+        state.access = basic(false);
+        state.cors_origin = Some("*".to_owned());
+    });
+    let sally = login("sally:apple");
+    for (pattern, methods, _) in site.routes() {
+        let method = Method::parse(methods.split(',').next().unwrap()).unwrap();
+        for (origin, fetch_site, is_foreign) in [
+            ("http://other.example", None, true),
+            ("http://here:31000", None, true),
+            ("http://here:8081.example", None, true),
+            ("null", None, true),
+            ("http://here:31000", Some("same-site"), true),
+            ("http://other.example", Some("cross-site"), true),
+            ("http://here:8081", None, false),
+            ("https://proxy.example", Some("same-origin"), false),
+        ] {
+            let mut headers = vec![
+                ("Host", "here:8081"),
+                ("Origin", origin),
+                ("Authorization", &sally),
+            ];
+            headers.extend(fetch_site.map(|it| ("Sec-Fetch-Site", it)));
+            let Answer::Reply(response) = site.ask(method, &concrete(pattern), &headers, b"")
+            else {
+                panic!("{pattern} closes the connection");
+            };
+            let expected = is_foreign && !matches!(method, Method::Get | Method::Options);
+            assert_eq!(
+                response.status == 403,
+                expected,
+                "{methods} {pattern} {origin}"
+            );
+        }
+    }
+}
+
+#[test]
+fn exec_and_copy_are_audited_with_instance_program_and_path() {
+    let access = basic(false);
+    let site = site_with(cluster(), |state| state.access = access.clone());
+    let send = |who: &str, work: Work| {
+        let headers = [("Authorization", &*login(who))];
+        site.ask(Method::Post, "/tasks", &headers, &command(work).encode());
+        serde_json::to_string(&access.audit.of_job("www-data/prod/web")[0]).unwrap()
+    };
+    let psql = Work::Run(vec!["psql".to_owned(), "secret".to_owned()]);
+    for (work, details) in [
+        (psql, r#""program":"psql","subject":"exec in"#),
+        (
+            Work::Run(Vec::new()),
+            r#""program":"(shell)","subject":"exec in"#,
+        ),
+        (
+            Work::Pack("a/b".to_owned()),
+            r#""path":"a/b","subject":"copy from"#,
+        ),
+        (
+            Work::Unpack("c".to_owned()),
+            r#""path":"c","subject":"copy to"#,
+        ),
+    ] {
+        for (who, result) in [("sally:apple", "OK"), ("becky:letmein", "AUTH_FAILED")] {
+            let line = send(who, work.clone());
+            let expected = format!(r#""instance":0,{details} web-0","result":"{result}""#);
+            assert!(
+                line.contains(&expected) && !line.contains("secret"),
+                "{line}"
+            );
+            assert_eq!(send("sally:apple", Work::GoOn), line);
+        }
+    }
+    // Rejected requests do not push accepted ones off the job's page.
+    for _ in 0..60 {
+        send("becky:letmein", Work::Run(Vec::new()));
+    }
+    let page = site.get("/scheduler/www-data/prod/web").2;
+    assert!(page.contains("sally") && page.contains("becky"), "{page}");
 }

@@ -128,12 +128,7 @@ impl Place<'_> {
         let (endpoint, door) = (Arc::new(endpoint), self.door);
         let guarded = move |request: Request<Shared>| {
             let endpoint = Arc::clone(&endpoint);
-            async move {
-                match access::enter(request, door).await {
-                    Ok(request) => endpoint.call(request).await,
-                    Err(refused) => Ok(refused),
-                }
-            }
+            async move { access::guard(request, door, &*endpoint).await }
         };
         self.routes.server.at(self.path).method(method, guarded);
         self.routes.table.push((self.path, name, door));

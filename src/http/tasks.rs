@@ -8,13 +8,14 @@ use super::access;
 use super::probe::plain;
 use super::state::{App, Shared};
 use super::tide_adapter;
-use crate::access::{Caller, Need};
-use crate::model::{AgentId, JobKey, TaskId};
+use crate::access::{Caller, Entry, Need};
+use crate::model::{AgentId, InstanceId, JobKey, TaskId};
 use crate::net::task_calls::{
     CommandCall, LOG_BYTES_MAX, LogQuery, LogState, TaskAnswer, TaskCall, TaskLog, TaskPosition,
     WAIT_MS_MAX, Work,
 };
 use crate::rt;
+use futures_lite::FutureExt;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,13 +36,9 @@ pub(super) async fn call(request: Request<Shared>) -> tide::Result {
         Ok(call) => call,
         Err(unknown) => return Ok(plain(400, format!("the scheduler was sent {unknown}\n"))),
     };
-    let caller = match permit(&request, &call).await {
-        Ok(caller) => caller,
+    let answer = match authorize_and_forward(&request, call).await {
+        Ok(answer) => answer,
         Err(refused) => return Ok(refused),
-    };
-    let answer = match call {
-        TaskCall::Logs(query) => TaskAnswer::Logs(logs(request.state(), query).await),
-        TaskCall::Command(call) => command(request.state(), &caller, call).await,
     };
     let mut response = Response::new(200);
     response.set_body(answer.encode());
@@ -49,39 +46,68 @@ pub(super) async fn call(request: Request<Shared>) -> tide::Result {
     Ok(response)
 }
 
-/// Asks whether the caller may see or work in all the tasks.
-async fn permit(request: &Request<Shared>, call: &TaskCall) -> Result<Caller, Response> {
+async fn authorize_and_forward(
+    request: &Request<Shared>,
+    call: TaskCall,
+) -> Result<TaskAnswer, Response> {
     let app = request.state();
-    let job = |task: &str| find(app, task).ok().map(|place| place.job);
-    match call {
+    Ok(match call {
         TaskCall::Logs(query) => {
-            let jobs: BTreeSet<JobKey> =
-                query.tasks.iter().filter_map(|it| job(&it.task)).collect();
+            let places = query.tasks.iter().filter_map(|it| find(app, &it.task).ok());
+            let jobs: BTreeSet<JobKey> = places.map(|place| place.job).collect();
             for job in &jobs {
-                access::require(request, Need::Output(job)).await?;
+                access::require(request, Need::Output(job), |_| {}).await?;
             }
+            TaskAnswer::Logs(logs(app, query).await)
         }
-        TaskCall::Command(call) => {
-            if let Some(job) = &job(&call.task) {
-                let need = |method| Need::Job { method, job };
-                let (exec, copy) = (need("taskExec"), need("taskCopy"));
-                match call.work {
-                    Work::Pack(_) | Work::Unpack(_) => drop(access::require(request, copy).await?),
-                    Work::Run(_) => drop(access::require(request, exec).await?),
-                    // Only who has begun it knows what it is called. It is not noted again and again.
-                    Work::GoOn => {
-                        let (rules, caller) = (&app.config.access, access::caller(request));
-                        if rules.allow(&caller, exec).await.is_err()
-                            && rules.allow(&caller, copy).await.is_err()
-                        {
-                            access::require(request, exec).await?;
-                        }
-                    }
-                }
+        TaskCall::Command(call) => match find(app, &call.task) {
+            Ok(place) => {
+                authorize_command(request, &place, &call).await?;
+                command(app, &access::caller(request), place, call).await
             }
+            Err(why) => TaskAnswer::Refused(why),
+        },
+    })
+}
+
+/// Authorizes a step of an exec or copy, and records the first step in the audit log.
+async fn authorize_command(
+    request: &Request<Shared>,
+    place: &Place,
+    call: &CommandCall,
+) -> Result<(), Response> {
+    let job = &place.job;
+    let [exec, copy] = ["taskExec", "taskCopy"].map(|method| Need::Job { method, job });
+    let (need, action, program, path) = match &call.work {
+        Work::Pack(path) => (copy, "copy from", None, Some(path)),
+        Work::Unpack(path) => (copy, "copy to", None, Some(path)),
+        Work::Run(words) => (
+            exec,
+            "exec in",
+            Some(words.first().map_or("(shell)", String::as_str)),
+            None,
+        ),
+        // Only the client that started the command knows its id, so either permission suffices.
+        Work::GoOn => {
+            let caller = access::caller(request);
+            let allows = |need| request.state().config.access.allow(&caller, need);
+            // Raced first: a permission from the security file must not wait for a realm program.
+            if allows(exec).or(allows(copy)).await.is_ok()
+                || allows(copy).await.is_ok()
+                || allows(exec).await.is_ok()
+            {
+                return Ok(());
+            }
+            (exec, "continue in", None, None)
         }
-    }
-    Ok(access::caller(request))
+    };
+    let describe = |entry: &mut Entry| {
+        entry.instance = Some(place.instance);
+        entry.program = program.map(str::to_owned);
+        entry.path = path.cloned();
+        entry.subject = format!("{action} {}", call.task);
+    };
+    access::require(request, need, describe).await
 }
 
 /// Reads the logs of tasks on all their machines.
@@ -133,6 +159,7 @@ fn limit(wait_ms: u32) -> Duration {
 struct Place {
     agent: AgentId,
     job: JobKey,
+    instance: InstanceId,
     is_active: bool,
 }
 
@@ -144,6 +171,7 @@ fn find(app: &App, task: &str) -> Result<Place, String> {
     Ok(Place {
         agent: agent.ok_or("it was never given to a machine")?,
         job: task.config.job.clone(),
+        instance: task.instance,
         is_active: task.status.is_active(),
     })
 }
@@ -177,11 +205,7 @@ fn absent(app: &App, task: &str) -> LogState {
 }
 
 /// Passes a step of a command on.
-async fn command(app: &App, caller: &Caller, call: CommandCall) -> TaskAnswer {
-    let place = match find(app, &call.task) {
-        Ok(place) => place,
-        Err(why) => return TaskAnswer::Refused(why),
-    };
+async fn command(app: &App, caller: &Caller, place: Place, call: CommandCall) -> TaskAnswer {
     if call.work != Work::GoOn {
         if !place.is_active {
             return TaskAnswer::Refused("it has ended".to_owned());

@@ -1,6 +1,12 @@
 //! A scheduler with a certificate of the company's own authority.
 
 use crate::world::{AURORA, World, text};
+use aurora::client::{
+    self,
+    http::HttpTransport,
+    scheduler::Transport,
+    world::{RealTime, Settings},
+};
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
@@ -72,4 +78,102 @@ fn https_is_spoken_by_all_who_know_the_authority() {
     assert!(by_variable.status.success(), "{}", text(&by_variable));
     let by_cluster = ask(&world, r#", "ca_file": "root.pem""#, &[]);
     assert!(by_cluster.status.success(), "{}", text(&by_cluster));
+}
+
+/// Runs `job killall` as an ordinary user, who is `nobody` if the tests run as root. `role` defaults to that user.
+fn kill_as_user(settings: Settings, role: Option<&'static str>) -> (bool, String) {
+    let client = std::thread::spawn(move || {
+        if nix::unistd::getuid().is_root() {
+            rustix::thread::set_thread_uid(rustix::thread::Uid::from_raw(65_534)).unwrap();
+        }
+        let user = nix::unistd::User::from_uid(nix::unistd::getuid())
+            .unwrap()
+            .unwrap();
+        let job = format!("local/{}/devel/web", role.unwrap_or(&user.name));
+        let args = ["job", "killall", "--no-batching", &job].map(str::to_owned);
+        let (mut out, mut err) = (Vec::new(), Vec::new());
+        let mut streams = client::world::World::new(&mut out, &mut err, &RealTime, settings);
+        let connect = |uri: &str, settings: &Settings| -> Box<dyn Transport> {
+            Box::new(HttpTransport::new(uri, settings))
+        };
+        let status = client::run(&args, &mut streams, &connect);
+        (status == 0, String::from_utf8(err).unwrap())
+    });
+    client.join().unwrap()
+}
+
+/// Starts a scheduler with a self-signed certificate and a local socket, and returns the settings of its clients.
+fn start_self_signed(world: &mut World, flags: &[&str]) -> Settings {
+    let args = "req -x509 -newkey rsa:2048 -nodes -subj /CN=localhost -keyout own.key -out own.pem";
+    let made = Command::new("openssl")
+        .args(args.split(' '))
+        .current_dir(&world.dir)
+        .output()
+        .unwrap();
+    assert!(made.status.success(), "{}", text(&made));
+    let files = [
+        ("tls_certificate_file", "own.pem"),
+        ("tls_key_file", "own.key"),
+        ("local_socket", "socket"),
+    ];
+    let mut args = world.scheduler_args();
+    args.extend(files.map(|(flag, file)| format!("-{flag}={}", world.path(file).display())));
+    args.extend(flags.iter().map(ToString::to_string));
+    world.start_scheduler_as(&args);
+    world.wait_for_leader();
+    let over_tcp = ask(world, r#", "ca_file": "own.pem""#, &[]);
+    assert!(over_tcp.status.success(), "{}", text(&over_tcp));
+    Settings {
+        cluster_files: vec![world.path("clusters.json")],
+        netrc: Some(world.path("netrc")),
+        scheduler_socket: world.path("socket"),
+        ..Settings::from_env()
+    }
+}
+
+#[test]
+fn local_socket_works_with_https_netrc_and_kerberos() {
+    let mut world = World::new("socket");
+    let settings = start_self_signed(&mut world, &["-protected_mode=true"]);
+    let check = |case: &str| {
+        let (is_ok, log) = kill_as_user(settings.clone(), None);
+        assert!(is_ok, "{case}: {log}");
+        let (is_ok, log) = kill_as_user(settings.clone(), Some("other"));
+        assert!(!is_ok && log.contains("is not permitted"), "{case}: {log}");
+    };
+    for netrc in [
+        "",
+        "default login ftp password x",
+        "machine localhost login a password b",
+        "\"",
+    ] {
+        fs::write(world.path("netrc"), netrc).unwrap();
+        check(netrc);
+    }
+    let clusters = fs::read_to_string(world.path("clusters.json")).unwrap();
+    let clusters = clusters.replace('}', r#", "auth_mechanism": "KERBEROS"}"#);
+    fs::write(world.path("clusters.json"), clusters).unwrap();
+    check("Kerberos without a ticket");
+}
+
+#[test]
+fn default_netrc_entry_is_a_fallback_on_the_local_socket() {
+    let mut world = World::new("fallback");
+    let ini = world.path("security.ini");
+    fs::write(&ini, "[users]\nsally = apple, admin\n[roles]\nadmin = *").unwrap();
+    let ini = format!("-shiro_ini_path={}", ini.display());
+    let settings = start_self_signed(&mut world, &["-http_authentication_mechanism=BASIC", &ini]);
+    for (netrc, error) in [
+        ("default login sally password apple", None),
+        ("machine localhost login sally password apple", None),
+        ("default login ftp password x", Some("is not permitted")),
+        ("machine localhost login sally password x", Some("401")),
+    ] {
+        fs::write(world.path("netrc"), netrc).unwrap();
+        let (is_ok, log) = kill_as_user(settings.clone(), Some("www"));
+        assert!(
+            error.map_or(is_ok, |error| !is_ok && log.contains(error)),
+            "{netrc}: {log}"
+        );
+    }
 }

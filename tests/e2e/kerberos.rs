@@ -5,10 +5,10 @@ use std::fs;
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 
-/// The key distribution centre; ends with the test.
-struct Kdc(Child);
+/// A process that ends with the test.
+struct Daemon(Child);
 
-impl Drop for Kdc {
+impl Drop for Daemon {
     fn drop(&mut self) {
         self.0.kill().unwrap_or_default();
         drop(self.0.wait());
@@ -27,7 +27,7 @@ fn is_installed() -> bool {
 }
 
 /// Starts a realm with sally and the service on localhost.
-fn start_realm(world: &World) -> Kdc {
+fn start_realm(world: &World) -> Daemon {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/kerberos/realm.sh");
     let log = fs::File::create(world.path("kdc.log")).unwrap();
     let mut command = Command::new("sh");
@@ -38,7 +38,7 @@ fn start_realm(world: &World) -> Kdc {
     command
         .stdin(Stdio::null())
         .stderr(log.try_clone().unwrap());
-    let mut kdc = Kdc(command.stdout(log).spawn().unwrap());
+    let mut kdc = Daemon(command.stdout(log).spawn().unwrap());
     wait("the realm", || {
         let said = fs::read_to_string(world.path("kdc.log")).unwrap();
         assert!(kdc.0.try_wait().unwrap().is_none(), "{said}");
@@ -57,7 +57,7 @@ fn run(world: &World, program: &str, args: &[&str]) -> Output {
     command.output().unwrap()
 }
 
-fn start_scheduler(world: &mut World) {
+fn start_daemons(world: &mut World) -> Daemon {
     fs::write(
         world.path("security.ini"),
         "[users]\nsally = _, admin\n[roles]\nadmin = *\n",
@@ -79,6 +79,30 @@ fn start_scheduler(world: &mut World) {
     let args = [&program[..], &world.scheduler_args(), &flags].concat();
     world.start_scheduler_by(Path::new("/usr/bin/env"), &args);
     world.wait_for_leader();
+    let flags = flags.into_iter().filter(|it| !it.contains("realm_modules"));
+    let mut args = [&program[..], &world.agent_args()].concat();
+    args.extend(flags.chain(["-require_login_to_read=true".to_owned()]));
+    Daemon(world.spawn(Path::new("/usr/bin/env"), "agent", &args))
+}
+
+/// Clients that require mutual authentication reject a response without the server's token.
+fn assert_final_token(world: &World, port: u16, method: &str, path: &str) {
+    wait("the port", || {
+        std::net::TcpStream::connect(("127.0.0.1", port)).is_ok()
+    });
+    let url = format!("http://localhost:{port}{path}");
+    let output = text(&run(
+        world,
+        "curl",
+        &["-si", "--negotiate", "-u", ":", "-X", method, &url],
+    ));
+    let (_, last) = output.rsplit_once("HTTP/1.1 200").expect(&output);
+    // A SPNEGO NegTokenResp starts with 0xa1, which is "o" in base64.
+    assert!(
+        last.to_lowercase()
+            .contains("www-authenticate: negotiate o"),
+        "{output}"
+    );
 }
 
 #[test]
@@ -88,7 +112,7 @@ fn a_ticket_lets_its_owner_change_things() {
     }
     let mut world = World::new("kerberos");
     let _kdc = start_realm(&world);
-    start_scheduler(&mut world);
+    let _agent = start_daemons(&mut world);
     let uri = format!("http://localhost:{}", world.http_port);
     let clusters =
         format!(r#"[{{"name": "local", "scheduler_uri": "{uri}", "auth_mechanism": "KERBEROS"}}]"#);
@@ -109,6 +133,9 @@ fn a_ticket_lets_its_owner_change_things() {
     assert!(kinit.status.success(), "{}", text(&kinit));
     let done = run(&world, AURORA, &set);
     assert!(done.status.success(), "{}", text(&done));
+
+    assert_final_token(&world, world.http_port, "POST", "/apibeta/snapshot");
+    assert_final_token(&world, world.observer_port, "GET", "/vars");
 
     // Any other program logs in the same way.
     let quit = format!("{uri}/quitquitquit");

@@ -457,3 +457,74 @@ fn the_journal_has_what_was_asked_and_a_page_still_knows_it_after_a_restart() {
     scheduler.kill().unwrap();
     scheduler.wait().unwrap();
 }
+
+#[test]
+fn audit_log_records_failed_authentication_and_tells_it_from_a_realm_failure() {
+    if !has_curl() {
+        return;
+    }
+    let mut world = World::new("failures");
+    let (ini, realm) = (world.path("security.ini"), world.path("realm"));
+    fs::write(&ini, security_ini("www")).unwrap();
+    let program = "#!/usr/bin/env python3\nimport json, sys\nfor line in sys.stdin:\n    \
+                   assert 'crash' not in line\n    print(json.dumps({'id': json.loads(line)['id']}), flush=True)\n";
+    fs::write(&realm, program).unwrap();
+    fs::set_permissions(&realm, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
+    let mut args = world.scheduler_args();
+    args.extend([
+        "-http_authentication_mechanism=BASIC".to_owned(),
+        format!("-shiro_realm_modules={},INI_AUTHNZ", realm.display()),
+        format!("-shiro_ini_path={}", ini.display()),
+        format!("-audit_log={}", world.path("audit.log").display()),
+    ]);
+    world.start_scheduler_as(args);
+    world.wait_for_leader();
+    let url = format!("http://127.0.0.1:{}/quitquitquit", world.http_port);
+    let cases = [
+        (
+            "sally:mistyped",
+            "X: y",
+            401,
+            "UNSECURE sally authenticate LOGIN_REQUIRED",
+        ),
+        (
+            "steve:password",
+            "X-Aurora-Act-For: sally",
+            403,
+            "steve sally actFor AUTH_FAILED",
+        ),
+        (
+            "sally:apple",
+            "Origin: http://other.example",
+            403,
+            "UNSECURE - checkOrigin AUTH_FAILED",
+        ),
+        (
+            "crash:x",
+            "X: y",
+            503,
+            "UNSECURE crash authenticate REALM_UNAVAILABLE",
+        ),
+        ("sally:apple", "X: y", 200, "sally - quitquitquit OK"),
+    ];
+    for (login, header, status, _) in cases {
+        assert_eq!(
+            curl(&["-u", login, "-H", header, "-X", "POST", &url]).0,
+            status,
+            "{login} {header}"
+        );
+    }
+    assert_eq!(world.join_scheduler(), 0);
+    let entries = audit(&world);
+    let fields = ["user", "claimed_user", "method", "result"];
+    let summary = |entry: &Value| fields.map(|it| entry[it].as_str().unwrap_or("-")).join(" ");
+    assert_eq!(
+        entries.iter().map(summary).collect::<Vec<_>>(),
+        cases.map(|it| it.3)
+    );
+    assert_eq!(entries[0]["subject"], "/quitquitquit");
+    assert!(!entries[0].to_string().contains("mistyped"));
+    let log = world.scheduler_log();
+    assert_eq!(log.matches("wrong name or password").count(), 1, "{log}");
+    assert!(log.contains("exited without an answer"), "{log}");
+}

@@ -301,17 +301,9 @@ fn cookie(incoming: &Incoming) -> Option<&str> {
     })
 }
 
-/// Whether a form was sent by a page of this scheduler. A server on another port of this machine shares the cookie,
-/// but not the origin.
+/// Whether a form repeats the cookie's secret. The route guard has already checked its origin.
 fn is_own(incoming: &Incoming, form: &str) -> bool {
-    let headers = &incoming.headers;
-    let site = headers.first("sec-fetch-site");
-    let origin = headers
-        .first("origin")
-        .map(|origin| origin.split_once("://").map(|(_, host)| host));
     cookie(incoming).is_some_and(|known| path::form(form, "secret").as_deref() == Some(known))
-        && site.is_none_or(|site| site == "same-origin")
-        && origin.is_none_or(|host| host.is_some() && host == headers.first("host"))
 }
 
 /// Does what a question's form says, and goes where it can be seen.

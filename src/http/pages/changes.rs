@@ -17,6 +17,8 @@ use std::sync::Arc;
 
 /// How many changes a page shows.
 const SHOWN: usize = 50;
+/// Rejected requests shown in addition, so that they cannot push changes off the page.
+const REJECTED_SHOWN: usize = 10;
 /// How many ended tasks are looked at.
 const SCANNED: usize = 1_000;
 /// The audit log has the time of the answer, which may follow the change by this much.
@@ -153,10 +155,15 @@ pub(super) fn of_job(context: &Context, key: &JobKey) -> Markup {
     let others = unnoted(carried_out(&context.tables, key), &noted);
     // An update that waits for a pulse gets one all the time.
     noted.retain(|it| it.method != "pulseJobUpdate" || it.result != "OK");
-    let noted = noted.iter().map(|it| (it.at(), noted_row(context, it)));
+    let row = |it: &Arc<Entry>| (it.at(), noted_row(context, it));
+    let rejected = noted.iter().filter(|it| !it.is_accepted());
+    let noted = noted.iter().filter(|it| it.is_accepted()).map(row);
     let has_others = !others.is_empty();
     let others = others.iter().map(|it| (it.at, other_row(context, it)));
     let mut rows: Vec<(Timestamp, Markup)> = noted.chain(others).collect();
+    rows.sort_by_key(|(at, _)| Reverse(*at));
+    rows.truncate(SHOWN);
+    rows.extend(rejected.take(REJECTED_SHOWN).map(row));
     rows.sort_by_key(|(at, _)| Reverse(*at));
     html! {
         @if !rows.is_empty() {
@@ -164,7 +171,7 @@ pub(super) fn of_job(context: &Context, key: &JobKey) -> Markup {
             div.scroll {
                 table.stack {
                     thead { tr { th { "Time" } th { "User" } th { "From" } th { "Method" } th { "Result" } } }
-                    tbody { @for (_, row) in rows.iter().take(SHOWN) { (row) } }
+                    tbody { @for (_, row) in &rows { (row) } }
                 }
             }
             @if has_others {

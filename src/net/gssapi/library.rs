@@ -436,12 +436,11 @@ impl Library {
 }
 
 impl Credential {
-    /// Accepts a client's token. Returns the client's principal.
-    pub(super) fn accept(&self, token: &[u8]) -> Result<String, String> {
+    /// Accepts a client's token. Returns the client's principal and the final token, which may be empty.
+    pub(super) fn accept(&self, token: &[u8]) -> Result<(String, Vec<u8>), String> {
         let library = self.0.library;
         let mut context = library.context();
         let mut client = library.owned(library.release_name);
-        // Not sent, as upstream does not: few clients ask the server who it is, and HTTPS says it better.
         let mut reply = library.output();
         let mut mechanism: *const Oid = null();
         let token = Buffer::of(token);
@@ -476,7 +475,8 @@ impl Credential {
         };
         library.check(major, minor)?;
         let principal = String::from_utf8(name.bytes().to_vec());
-        principal.map_err(|_| "the client's name is no text".to_owned())
+        let principal = principal.map_err(|_| "the client's name is no text".to_owned())?;
+        Ok((principal, reply.bytes().to_vec()))
     }
 }
 

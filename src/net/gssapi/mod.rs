@@ -89,6 +89,8 @@ pub struct Principal {
     /// The name for permissions: without the realm if that is the server's own, as `sally`. Another realm's sally
     /// is somebody else and keeps it.
     pub user: String,
+    /// The `WWW-Authenticate` value that completes mutual authentication (RFC 4559, section 5).
+    pub final_token: Option<String>,
 }
 
 /// The server's side: accepts clients by its keytab. Cheap to clone.
@@ -140,9 +142,15 @@ impl Acceptor {
         let token = base64::decode(token).ok_or(Refused::Malformed)?;
         let credential = Arc::clone(&self.credential);
         let accepted = rt::unblock(move || credential.accept(&token)).await;
-        let name = accepted.map_err(Refused::Token)?;
+        let (name, reply) = accepted.map_err(Refused::Token)?;
         let user = name.strip_suffix(&*self.realm).unwrap_or(&name).to_owned();
-        Ok(Principal { name, user })
+        let final_token =
+            (!reply.is_empty()).then(|| format!("{SCHEME} {}", base64::encode(&reply)));
+        Ok(Principal {
+            name,
+            user,
+            final_token,
+        })
     }
 }
 

@@ -1,0 +1,152 @@
+//! Authentication: from the credentials of a request to its [`Caller`].
+
+use super::{Access, Caller, Claim, Entry, Mechanism, Realm, Refusal, is_name};
+use crate::base::{base64, clock};
+use crate::net::gssapi::{Acceptor, Refused};
+use crate::net::http1::Peer;
+use crate::rt;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The longest time that a throttled request waits before it is rejected.
+const THROTTLE_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Interval between checks of a throttled request: a concurrent success lifts the throttle early.
+const THROTTLE_POLL: Duration = Duration::from_millis(250);
+
+impl Access {
+    /// Authenticates a request. Failures are recorded in the audit log.
+    ///
+    /// # Errors
+    ///
+    /// Invalid credentials, even where none are required, or a missing permission to act for another user.
+    pub async fn identify(&self, claim: Claim<'_>) -> Result<Caller, Refusal> {
+        let (refusal, mut entry) = match self.authenticate(claim).await {
+            Ok(caller) => {
+                let Some(user) = claim.acts_for.filter(|_| !self.is_open()) else {
+                    return Ok(caller);
+                };
+                let Err(refusal) = self.permit_acting_for(&caller, user).await else {
+                    return Ok(caller.acting_for(user));
+                };
+                let mut entry = Entry::rejected(&caller, "actFor", &refusal);
+                entry.claimed_user = Some(user.to_owned());
+                (refusal, entry)
+            }
+            Err(refusal) => {
+                let mut entry =
+                    Entry::rejected(&Caller::anonymous(claim.peer), "authenticate", &refusal);
+                let credentials = basic_token(claim).and_then(decode_basic);
+                entry.claimed_user = credentials.map(|(user, _)| user);
+                (refusal, entry)
+            }
+        };
+        claim.path.clone_into(&mut entry.subject);
+        self.audit.record(entry).await;
+        Err(refusal)
+    }
+
+    async fn authenticate(&self, claim: Claim<'_>) -> Result<Caller, Refusal> {
+        let peer = claim.peer;
+        if let (Some(kerberos), Some(header)) = (&self.kerberos, claim.authorization) {
+            return negotiate(kerberos, peer, header).await;
+        }
+        let token = basic_token(claim).filter(|_| self.mechanism == Mechanism::Basic);
+        Ok(match (token, peer.uid) {
+            (Some(token), _) => Caller::logged_in(self.log_in(peer, token).await?, peer),
+            (None, Some(uid)) => Caller::local(self.local_users.name(uid).await, peer),
+            (None, None) => Caller::anonymous(peer),
+        })
+    }
+
+    async fn permit_acting_for(&self, caller: &Caller, user: &str) -> Result<(), Refusal> {
+        if !is_name(user) {
+            return Err(Refusal::Forbidden("there is no such user".to_owned()));
+        }
+        self.permit(caller, &format!("aurora:actFor:{user}"), None)
+            .await
+    }
+
+    /// Returns the user of a Basic token.
+    async fn log_in(&self, peer: Peer, token: &str) -> Result<Arc<str>, Refusal> {
+        let (user, password) = decode_basic(token).ok_or(Refusal::Login)?;
+        let fingerprint = self.known.fingerprint(token);
+        let deadline = clock::now() + THROTTLE_TIMEOUT;
+        loop {
+            let now = clock::now();
+            let cached = || self.known.find(&fingerprint, now);
+            match self.guesses.admit(peer, &user, now, cached) {
+                Ok(Some(name)) => return Ok(name),
+                Ok(None) => break,
+                Err(wait) if now + wait > deadline => return Err(Refusal::Later(wait)),
+                Err(wait) => rt::sleep(wait.min(THROTTLE_POLL)).await,
+            }
+        }
+        let Some(name) = self.check_password(&user, &password).await? else {
+            log::warn!("{peer}: a login with a wrong name or password");
+            return Err(Refusal::Login);
+        };
+        self.known
+            .remember(fingerprint, Arc::clone(&name), clock::now());
+        self.guesses.was_right(peer, &user);
+        Ok(name)
+    }
+
+    /// Returns the user's name from the first realm that accepts the password; `None` if all reject it.
+    async fn check_password(
+        &self,
+        user: &str,
+        password: &str,
+    ) -> Result<Option<Arc<str>>, Refusal> {
+        let mut result = Ok(None);
+        for realm in &self.realms {
+            let name = match realm {
+                Realm::File(file) => {
+                    let (file, user, password) =
+                        (Arc::clone(file), user.to_owned(), password.to_owned());
+                    let permit = self.checks.acquire_arc().await;
+                    let check = move || {
+                        // Hashing continues if the request is cancelled, so the thread holds the permit.
+                        let _permit = permit;
+                        file.knows(&user, &password).then_some(user)
+                    };
+                    Ok(rt::unblock(check).await)
+                }
+                Realm::Program(program) => program.login(user, password).await,
+            };
+            match name {
+                Ok(Some(name)) => return Ok(Some(name.into())),
+                Ok(None) => {}
+                Err(error) => result = Err(error),
+            }
+        }
+        result
+    }
+}
+
+async fn negotiate(kerberos: &Acceptor, peer: Peer, header: &str) -> Result<Caller, Refusal> {
+    match kerberos.accept(header).await {
+        Ok(principal) => {
+            let mut caller = Caller::named(&principal.user, peer);
+            caller.final_token = principal.final_token;
+            Ok(caller)
+        }
+        Err(Refused::Token(reason)) => {
+            log::warn!("{peer}: Kerberos refuses a login: {reason}");
+            Err(Refusal::Login)
+        }
+        Err(malformed) => Err(Refusal::Malformed(malformed)),
+    }
+}
+
+fn basic_token(claim: Claim<'_>) -> Option<&str> {
+    let (scheme, token) = claim.authorization?.split_once(' ')?;
+    scheme.eq_ignore_ascii_case("basic").then(|| token.trim())
+}
+
+/// Returns user and password.
+fn decode_basic(token: &str) -> Option<(String, String)> {
+    let text = String::from_utf8(base64::decode(token)?).ok()?;
+    let (user, password) = text.split_once(':')?;
+    Some((user.to_owned(), password.to_owned()))
+}

@@ -1,0 +1,38 @@
+//! Protection against cross-site request forgery.
+//!
+//! A page of another origin can make a browser post here, with the credentials that the browser has stored. Another
+//! port of the same host is another origin too: any task can listen on one.
+
+use crate::net::http1::{Method, Request};
+
+/// Whether a request may reach its route. `cors_origin` is the value of `-enable_cors_for`.
+pub(super) fn is_allowed(request: &Request, cors_origin: Option<&str>) -> bool {
+    // `/api` also executes the body of a GET.
+    let is_safe = matches!(request.method, Method::Get | Method::Head | Method::Options)
+        && request.body.is_empty();
+    is_safe || is_same_origin(request) || cors_origin.is_some_and(|it| is_cors_call(request, it))
+}
+
+fn is_same_origin(request: &Request) -> bool {
+    let header = |name| request.headers.first(name);
+    match (header("sec-fetch-site"), header("origin")) {
+        // The browser's own verdict also holds behind a proxy that rewrites Host.
+        (Some(site), _) => matches!(site, "same-origin" | "none"),
+        // Over plain HTTP, browsers send only Origin.
+        (None, Some(origin)) => origin.split_once("://").is_some_and(|(scheme, authority)| {
+            header("host").is_some_and(|host| host.eq_ignore_ascii_case(authority))
+                && (scheme == "https" || !request.peer.tls)
+        }),
+        // Not a browser.
+        (None, None) => true,
+    }
+}
+
+fn is_cors_call(request: &Request, allowed: &str) -> bool {
+    let is_allowed = match allowed {
+        // As in CORS itself, the wildcard does not cover requests with credentials.
+        "*" => request.headers.first("authorization").is_none(),
+        origin => request.headers.first("origin") == Some(origin),
+    };
+    is_allowed && request.path().trim_end_matches('/') == "/api"
+}
