@@ -112,7 +112,7 @@ pub(super) fn call(
         Outcome::Answer(response) => response,
         Outcome::Refused(refusal) => {
             log::info!("{title} by {user} at {}: {refusal}", caller.peer());
-            return ("LOGIN_REQUIRED".to_owned(), refusal.to_string());
+            return (refusal.code().to_owned(), refusal.to_string());
         }
         Outcome::Unknown => {
             log::warn!("{title} by {user}: the outcome is unknown");
