@@ -22,11 +22,12 @@ const ABOUT_ALL: [&str; 8] = [
     "favicon.ico",
 ];
 
-/// The answer to those who may not see what they ask for.
+/// The answer to those who may not see what they ask for. Sets `final_token` after Kerberos authentication.
 pub(super) async fn refusal(
     access: &Access,
     inner: &Arc<Inner>,
     request: &Request,
+    final_token: &mut Option<String>,
 ) -> Option<Response> {
     if access.is_open() {
         return None;
@@ -41,9 +42,10 @@ pub(super) async fn refusal(
         peer: request.peer,
         authorization: request.headers.first("authorization"),
         acts_for: None,
+        path: request.path(),
     };
     let task = target.parts.get(1).filter(|_| !ABOUT_ALL.contains(&first));
-    let refusal = check(access, inner, claim, task).await.err()?;
+    let refusal = check(access, inner, claim, task, final_token).await.err()?;
     Some(access.refuse(&refusal))
 }
 
@@ -52,8 +54,10 @@ async fn check(
     inner: &Arc<Inner>,
     claim: Claim<'_>,
     task: Option<&String>,
+    final_token: &mut Option<String>,
 ) -> Result<(), Refusal> {
     let caller = access.identify(claim).await?;
+    final_token.clone_from(&caller.final_token);
     access.allow(&caller, Need::Read).await?;
     if let Some(id) = task {
         let (inner, id) = (Arc::clone(inner), id.clone());

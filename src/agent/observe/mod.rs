@@ -131,12 +131,16 @@ impl Observer {
 
 impl Handler for Observer {
     async fn handle(&self, request: Request) -> Answer {
-        if let Some(refusal) = gate::refusal(&self.access, &self.inner, &request).await {
-            return guard(refusal).into();
+        let (inner, mut final_token) = (Arc::clone(&self.inner), None);
+        let refusal = gate::refusal(&self.access, &inner, &request, &mut final_token).await;
+        let mut response = match refusal {
+            Some(refusal) => refusal,
+            // Reading files blocks, so that it needs a thread of its own.
+            None => rt::unblock(move || route::respond(&inner, &request)).await,
+        };
+        if let Some(token) = final_token {
+            response = response.with("www-authenticate", token);
         }
-        let inner = Arc::clone(&self.inner);
-        // Reading files blocks, so that it needs a thread of its own.
-        let response = rt::unblock(move || route::respond(&inner, &request)).await;
         guard(response).into()
     }
 }
