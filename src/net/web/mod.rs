@@ -11,6 +11,7 @@ mod socket;
 mod spared;
 #[cfg(test)]
 mod tests;
+mod tls;
 mod trust;
 
 use connect::{Connect, Names};
@@ -34,6 +35,14 @@ impl Web {
     /// Reads the environment of this process.
     pub fn from_env() -> Self {
         Self::new(|name| std::env::var(name).ok())
+    }
+
+    /// Like [`Self::from_env`], for servers inside the cluster's network.
+    pub fn without_proxies() -> Self {
+        Self {
+            proxies: Proxies::new(&|_| None),
+            ..Self::from_env()
+        }
     }
 
     fn new(variable: impl Fn(&str) -> Option<String>) -> Self {
@@ -92,8 +101,10 @@ pub fn explain(error: &ureq::Error, only: Option<&Path>) -> String {
         ureq::Error::Io(error) => error.to_string(),
         other => other.to_string(),
     };
+    // rustls reports an untrusted self-signed certificate as a misused CA.
+    let is_untrusted = text.contains("UnknownIssuer") || text.contains("CaUsedAsEndEntity");
     match only {
-        _ if !text.contains("UnknownIssuer") => text,
+        _ if !is_untrusted => text,
         Some(only) => format!(
             "{text}; only the authorities in {} are trusted, and the issuer is not among them",
             only.display()
