@@ -83,25 +83,6 @@ pub struct HostAttributes {
     pub mode: MaintenanceMode,
 }
 
-impl HostAttributes {
-    /// The record of a name that no agent has.
-    pub fn vacant(host: String) -> Self {
-        Self {
-            host,
-            agent: AgentId::new(""),
-            attributes: Vec::new(),
-            mode: MaintenanceMode::None,
-        }
-    }
-
-    /// Whether the record holds nothing but a name.
-    pub fn is_vacant(&self) -> bool {
-        self.agent.as_str().is_empty()
-            && self.attributes.is_empty()
-            && self.mode == MaintenanceMode::None
-    }
-}
-
 /// An operator's request to drain a machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MaintenanceRequest {

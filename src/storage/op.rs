@@ -82,7 +82,7 @@ pub enum Op {
     SetCronJob(Arc<CronJob>),
     /// Stores the id under which a Mesos master knows us.
     SetFrameworkId(String),
-    /// Stores what is known of a machine. A vacant record removes it.
+    /// Stores what is known of a machine.
     SetHost(Arc<HostAttributes>),
     /// Sets a role's quota.
     SetQuota {

@@ -7,6 +7,7 @@
 //! SLA coordinators are asked through the engine's effects, one question at a time for each URL, so
 //! that a coordinator sees the result of its last answer before it gives the next.
 
+use super::rename::is_former_name;
 use super::step::{Outgoing, Step};
 use super::timers::Timer;
 use super::{Engine, StepContext};
@@ -68,7 +69,8 @@ impl Coordination {
 /// The machines among these that are known.
 fn known(tables: &Tables, hosts: &BTreeSet<String>) -> Vec<Arc<HostAttributes>> {
     let known = hosts.iter().filter_map(|host| tables.host(host));
-    known.cloned().collect()
+    let current = known.filter(|host| !is_former_name(tables, host));
+    current.cloned().collect()
 }
 
 fn set_mode(step: &mut Step<'_>, host: &HostAttributes, mode: MaintenanceMode) {

@@ -1,7 +1,8 @@
 //! Hosts whose agent reconnects under another name.
 //!
 //! Limits, endpoints and drains find tasks by host name, so active tasks and the maintenance state
-//! move to the new name. Terminated tasks keep the name they ran under.
+//! move to the new name. Terminated tasks keep the name they ran under. The record of a former name
+//! stays, out of maintenance, because the log has no operation that removes a host.
 
 use super::step::Step;
 use crate::domain::placement::{Machine, MachineIndex};
@@ -27,7 +28,7 @@ pub(super) struct HostNames {
 }
 
 impl HostNames {
-    /// Indexes the stored hosts. Older releases left one record for each name an agent ever had.
+    /// Indexes the stored hosts. An agent has one record for each name that it ever had.
     pub(super) fn of(tables: &Tables) -> Self {
         let mut index = Self::default();
         for host in tables.hosts() {
@@ -66,13 +67,21 @@ impl HostNames {
             }
         }
         if let Some(holder) = step.tables.host(&host) {
-            // A name that is in use keeps its state.
-            if holder.agent == *agent || machines.get(&holder.agent).is_some_and(|it| it.connected)
+            let state = maintenance_of(&step.tables, holder);
+            if holder.agent == *agent {
+                // Tasks under this name show that it is not a return to a former name.
+                let mut tasks = step.tables.tasks_on_agent(agent);
+                let is_current = tasks.any(|task| task.host.as_ref() == Some(&machine.host));
+                carried = carried.filter(|(mode, _)| !is_current && *mode > state.0);
+            } else if machines
+                .get(&holder.agent)
+                .is_some_and(|it| it.connected && it.host == machine.host)
             {
+                // A name that is in use keeps its state.
                 return;
+            } else {
+                self.displaced.insert(holder.agent.clone(), state);
             }
-            self.displaced
-                .insert(holder.agent.clone(), maintenance_of(&step.tables, holder));
         }
         let Some((mode, request)) = carried else {
             return;
@@ -89,7 +98,13 @@ impl HostNames {
     }
 }
 
-/// Removes the record of a former name, or hands it to another agent that shares the name.
+/// Whether the record's agent runs its tasks under another name. Draining it would report success and move nothing.
+pub(super) fn is_former_name(tables: &Tables, record: &HostAttributes) -> bool {
+    let mut tasks = tables.tasks_on_agent(&record.agent).peekable();
+    tasks.peek().is_some() && tasks.all(|task| task.host.as_deref() != Some(record.host.as_str()))
+}
+
+/// Ends the maintenance of a former name, or hands it to another agent that shares the name.
 fn release_name(step: &mut Step<'_>, machines: &MachineIndex, old: &HostAttributes) {
     let mut others = machines
         .iter()
@@ -102,9 +117,14 @@ fn release_name(step: &mut Step<'_>, machines: &MachineIndex, old: &HostAttribut
         }
     } else {
         remove_request(step, &old.host);
-        HostAttributes::vacant(old.host.clone())
+        HostAttributes {
+            mode: MaintenanceMode::None,
+            ..old.clone()
+        }
     };
-    step.apply(Op::SetHost(Arc::new(record)));
+    if record != *old {
+        step.apply(Op::SetHost(Arc::new(record)));
+    }
 }
 
 fn remove_request(step: &mut Step<'_>, host: &str) {

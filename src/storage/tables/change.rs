@@ -77,9 +77,6 @@ impl Tables {
             }
             Op::SetFrameworkId(id) => self.framework_id = Some(id.as_str().into()),
             Op::SetLeader(leader) => self.leader = Some(Arc::new(leader.clone())),
-            Op::SetHost(host) if host.is_vacant() => {
-                self.hosts.remove(&host.host);
-            }
             Op::SetHost(host) => {
                 self.hosts.insert(Arc::clone(host));
             }

@@ -48,7 +48,9 @@ fn tasks_count_for_limits_and_drains_under_the_new_name() {
     let (before, after) = (change.before.unwrap(), change.after.unwrap());
     assert_eq!(after.host.as_deref(), Some("new"));
     assert_eq!(after.last_event_at(), before.last_event_at(), "uptime");
-    assert!(world.tables().host("old").is_none());
+    world.ask(&drain(&["old"], 0));
+    world.calm();
+    assert_eq!((on(&world, "new"), mode(&world, "old")), (1, M::None));
     world.ask(&drain(&["new"], 0));
     world.calm();
     assert_eq!((on(&world, "new"), mode(&world, "new")), (0, M::Drained));
@@ -78,11 +80,18 @@ fn drained_host_stays_drained_through_renames_and_failovers() {
     let mut world = cluster(|_| {});
     world.ask(&drain(&["old"], 0));
     world.calm();
-    for name in ["new", "old", "third"] {
+    for name in ["new", "new", "old", "third"] {
         world.crash(0);
         connect(&mut world, "a", name);
         assert_eq!((on(&world, name), mode(&world, name)), (0, M::Drained));
-        assert_eq!(world.tables().hosts().count(), 1);
+        assert_eq!(
+            world
+                .tables()
+                .hosts()
+                .filter(|it| it.mode != M::None)
+                .count(),
+            1
+        );
     }
     connect(&mut world, "b", "old");
     assert_eq!(on(&world, "old"), 2);
