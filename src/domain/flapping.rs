@@ -29,7 +29,7 @@ enum End {
     Well,
     /// Too soon.
     Flapped,
-    /// Its machine lost it, which says nothing of the task.
+    /// Its machine lost it or shut down, which says nothing of the task.
     Lost,
 }
 
@@ -43,7 +43,12 @@ impl Flapping {
         if task.events.iter().any(|e| wanted(e.status)) {
             return End::Well;
         }
-        if last.status == ScheduleStatus::Lost {
+        let was_preempted = task
+            .events
+            .iter()
+            .any(|e| e.status == ScheduleStatus::Preempting);
+        let was_killed_by_host = last.status == ScheduleStatus::Killed && !was_preempted;
+        if last.status == ScheduleStatus::Lost || was_killed_by_host {
             return End::Lost;
         }
         let active = task.events.iter().rev().find(|e| e.status.is_active());
@@ -204,6 +209,7 @@ mod tests {
         for wanted in [S::Restarting, S::Killing, S::Draining] {
             assert!(!flapped(&[(0, S::Running), (9, wanted), (10, S::Killed)]));
         }
+        assert!(!flapped(&[(0, S::Running), (9, S::Killed)]));
         assert!(!flapped(&[]));
     }
 
