@@ -173,10 +173,6 @@ impl Handler for TideAdapter {
         self.worker.spawn("http answer", answer).join().await
     }
 
-    fn is_public(&self, request: &http1::Request) -> bool {
-        routes::is_probe(request.path())
-    }
-
     fn is_probe(&self, path: &str) -> bool {
         routes::is_probe(path)
     }

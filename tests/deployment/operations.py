@@ -44,6 +44,9 @@ def cron_job_runs_on_schedule(cluster):
 
 def monit_restarts_hung_daemons(cluster):
     host = cluster.follower()
+    for port in 8081, 1338:
+        # monit uses plain HTTP, and would accept a redirect.
+        assert host.run(f"curl -s http://localhost:{port}/health") == "OK"
     for daemon in DAEMONS:
         # A response time shows that monit has found the process and requested /health.
         probe = f"monit -B status {daemon} | grep 'port response time.* ms'"

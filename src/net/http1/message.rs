@@ -251,8 +251,7 @@ pub trait Handler: Send + Sync + 'static {
 
     /// Whether a request may be answered though it came in plain HTTP to a port with TLS. Monitors send such.
     fn is_public(&self, request: &Request) -> bool {
-        let _ = request;
-        false
+        self.is_probe(request.path())
     }
 
     /// Whether `path` is a health probe, which is served even at the connection limit. It must never wait.
