@@ -45,9 +45,14 @@ exec tar -cf - -C "$(dirname -- "$path")" -- "$(basename -- "$path")"
 /// A command, or the reason why it was not started, as soon as that is known.
 type Slot = Arc<OnceCell<Result<Arc<Running>, String>>>;
 
+/// The scheduler authorizes a call by its task, so a command's ID is valid only together with that task.
+fn key(call: &CommandCall) -> (String, String) {
+    (call.task.clone(), call.command.clone())
+}
+
 /// All commands. Cheap to clone; all clones are one.
 #[derive(Clone, Default)]
-pub(super) struct Commands(Arc<Mutex<BTreeMap<String, Slot>>>);
+pub(super) struct Commands(Arc<Mutex<BTreeMap<(String, String), Slot>>>);
 
 impl std::fmt::Debug for Commands {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -74,7 +79,7 @@ impl Commands {
     fn slot(&self, host: &TaskHost, call: &CommandCall) -> Result<Slot, String> {
         let mut all = self.0.lock();
         // The call that starts it may come twice.
-        if let Some(slot) = all.get(&call.command) {
+        if let Some(slot) = all.get(&key(call)) {
             return Ok(Arc::clone(slot));
         }
         if call.work == Work::GoOn {
@@ -88,7 +93,7 @@ impl Commands {
             ));
         }
         let slot = Slot::default();
-        all.insert(call.command.clone(), Arc::clone(&slot));
+        all.insert(key(call), Arc::clone(&slot));
         // Apart from the call, which may be given up and come again while it starts.
         let living = live(self.clone(), Arc::clone(&slot), host.clone(), call.clone());
         rt::spawn("command", living).detach();
@@ -105,7 +110,7 @@ async fn live(commands: Commands, slot: Slot, host: TaskHost, call: CommandCall)
         log::info!("task {task}: a command was started beside its processes");
         watch(&running, &host, &task).await;
     }
-    commands.0.lock().remove(&call.command);
+    commands.0.lock().remove(&key(&call));
 }
 
 async fn start(host: &TaskHost, task: &TaskId, call: &CommandCall) -> io::Result<Arc<Running>> {
