@@ -123,6 +123,16 @@ variables() {
 }
 check "every variable of /etc/default has its effect" variables
 
+reads_config() {
+    for encoding in UTF-8 UTF-16 UTF-16LE UTF-16BE; do
+        printf '# comment\r\nNAME="Zürich"\r\n' | iconv -f UTF-8 -t $encoding > "$work/config"
+        [ "$(packaging/bin/read-config sh "$work/config" | tail -n 1)" = 'NAME="Zürich"' ] || return 1
+    done
+    printf 'A=1\nB=)\n' > "$work/config"
+    ! error=$(packaging/bin/read-config sh "$work/config" 2>&1) && echo "$error" | grep -Eq '/config: (line )?2: '
+}
+check "shell configuration is read in any encoding, and errors name file and line" reads_config
+
 asks_no_proxy() {
     http_proxy=http://127.0.0.1:1 python3 -B - <<'END'
 import http.server, sys, threading, types
