@@ -192,7 +192,7 @@ fn client_names_the_limit_of_an_oversized_job() {
             "-max_tasks_per_job",
         ),
         (
-            "diff",
+            "create",
             "task=task(1), instances=10**6+1",
             "limit is 1000000",
         ),

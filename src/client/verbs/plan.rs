@@ -4,7 +4,7 @@ use crate::base::rng::Rng;
 use crate::client::args::{JobPlan, UpdateStart};
 use crate::client::convert;
 use crate::client::exit::{CommandError, Exit, Outcome};
-use crate::client::key::{Binding, InstanceSpec, MAX_INSTANCES};
+use crate::client::key::{Binding, InstanceSpec};
 use crate::client::plans::{Plan, fingerprint};
 use crate::client::render::diff::ranges;
 use crate::client::render::fields::{self, differences};
@@ -256,20 +256,12 @@ pub fn update_diff(
 ///
 /// # Errors
 ///
-/// There is no answer, the job is refused, or it has too many instances to compare.
+/// There is no answer, or the job is refused.
 pub fn populated(
     session: &mut Session<'_, '_>,
     cluster: &str,
     configuration: JobConfiguration,
 ) -> Result<TaskConfig, CommandError> {
-    let count = configuration.instance_count;
-    if usize::try_from(count).is_ok_and(|count| count > MAX_INSTANCES) {
-        let message = format!(
-            "Cannot compare {count} instances: the limit is {MAX_INSTANCES}. Lower `instances`; the scheduler \
-             accepts at most -max_tasks_per_job (4000 by default)."
-        );
-        return Err(CommandError::new(Exit::InvalidConfiguration, message));
-    }
     let request = Request::PopulateJobConfig(Box::new(PopulateJobConfig {
         description: Some(configuration),
     }));
@@ -291,11 +283,13 @@ pub fn instances(groups: &[ConfigGroup]) -> BTreeSet<u32> {
 }
 
 fn numbers<'r>(ranges: impl IntoIterator<Item = &'r Range>) -> BTreeSet<u32> {
+    /// Replies are bounded by what a scheduler can hold.
+    const MOST: usize = 1_000_000;
     let one = |n: i32| u32::try_from(n).unwrap_or(0);
     let all = ranges
         .into_iter()
         .flat_map(|range| one(range.first)..=one(range.last));
-    all.take(MAX_INSTANCES).collect()
+    all.take(MOST).collect()
 }
 
 /// Shows what updates to the jobs of a file would change, and keeps each as a plan.

@@ -7,6 +7,7 @@ use crate::client::jobfile::config::{
     JobPartitionPolicy, JobResource, JobSlaPolicy, JobTask, JobTaskConstraint, JobVolume,
     VolumeMode,
 };
+use crate::client::key::MAX_INSTANCES;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -41,10 +42,18 @@ fn int32(job: &Value, name: &str, lowest: i32) -> Result<i32, Misfit> {
 }
 
 fn instance_count(job: &Value) -> Result<i32, Misfit> {
-    int32(job, "instances", 1).map_err(|mut misfit| {
-        misfit.message += ", and at most the scheduler's -max_tasks_per_job (4000 by default)";
-        misfit
-    })
+    let count = &job["instances"];
+    if count
+        .as_f64()
+        .is_some_and(|count| count > MAX_INSTANCES as f64)
+    {
+        let message = format!(
+            "{count} is too many: the limit is {MAX_INSTANCES}, and the scheduler accepts at most \
+             -max_tasks_per_job (4000 by default)"
+        );
+        return Err(Misfit::new(".instances", message));
+    }
+    int32(job, "instances", 1)
 }
 
 /// Converts a checked job. `ports` are those that it requests.
