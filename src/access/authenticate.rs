@@ -1,6 +1,6 @@
 //! Authentication: from the credentials of a request to its [`Caller`].
 
-use super::{Access, Caller, Claim, Entry, Mechanism, Realm, Refusal, is_name};
+use super::{Access, AccessError, Caller, Claim, Entry, Mechanism, Realm, is_name};
 use crate::base::{base64, clock};
 use crate::net::gssapi::{Acceptor, Refused};
 use crate::net::http1::Peer;
@@ -20,7 +20,7 @@ impl Access {
     /// # Errors
     ///
     /// Invalid credentials, even where none are required, or a missing permission to act for another user.
-    pub async fn identify(&self, claim: Claim<'_>) -> Result<Caller, Refusal> {
+    pub async fn identify(&self, claim: Claim<'_>) -> Result<Caller, AccessError> {
         let (refusal, mut entry) = match self.authenticate(claim).await {
             Ok(caller) => {
                 let Some(user) = claim.acts_for.filter(|_| !self.is_open()) else {
@@ -46,7 +46,7 @@ impl Access {
         Err(refusal)
     }
 
-    async fn authenticate(&self, claim: Claim<'_>) -> Result<Caller, Refusal> {
+    async fn authenticate(&self, claim: Claim<'_>) -> Result<Caller, AccessError> {
         let peer = claim.peer;
         if let (Some(kerberos), Some(header)) = (&self.kerberos, claim.authorization) {
             return negotiate(kerberos, peer, header).await;
@@ -59,17 +59,17 @@ impl Access {
         })
     }
 
-    async fn permit_acting_for(&self, caller: &Caller, user: &str) -> Result<(), Refusal> {
+    async fn permit_acting_for(&self, caller: &Caller, user: &str) -> Result<(), AccessError> {
         if !is_name(user) {
-            return Err(Refusal::Forbidden("there is no such user".to_owned()));
+            return Err(AccessError::Forbidden("there is no such user".to_owned()));
         }
         self.permit(caller, &format!("aurora:actFor:{user}"), None)
             .await
     }
 
     /// Returns the user of a Basic token.
-    async fn log_in(&self, peer: Peer, token: &str) -> Result<Arc<str>, Refusal> {
-        let (user, password) = decode_basic(token).ok_or(Refusal::Login)?;
+    async fn log_in(&self, peer: Peer, token: &str) -> Result<Arc<str>, AccessError> {
+        let (user, password) = decode_basic(token).ok_or(AccessError::Login)?;
         let fingerprint = self.known.fingerprint(token);
         let deadline = clock::now() + THROTTLE_TIMEOUT;
         loop {
@@ -78,13 +78,13 @@ impl Access {
             match self.guesses.admit(peer, &user, now, cached) {
                 Ok(Some(name)) => return Ok(name),
                 Ok(None) => break,
-                Err(wait) if now + wait > deadline => return Err(Refusal::Later(wait)),
+                Err(wait) if now + wait > deadline => return Err(AccessError::Later(wait)),
                 Err(wait) => rt::sleep(wait.min(THROTTLE_POLL)).await,
             }
         }
         let Some(name) = self.check_password(&user, &password).await? else {
             log::warn!("{peer}: a login with a wrong name or password");
-            return Err(Refusal::Login);
+            return Err(AccessError::Login);
         };
         self.known
             .remember(fingerprint, Arc::clone(&name), clock::now());
@@ -97,7 +97,7 @@ impl Access {
         &self,
         user: &str,
         password: &str,
-    ) -> Result<Option<Arc<str>>, Refusal> {
+    ) -> Result<Option<Arc<str>>, AccessError> {
         let mut result = Ok(None);
         for realm in &self.realms {
             let name = match realm {
@@ -124,7 +124,7 @@ impl Access {
     }
 }
 
-async fn negotiate(kerberos: &Acceptor, peer: Peer, header: &str) -> Result<Caller, Refusal> {
+async fn negotiate(kerberos: &Acceptor, peer: Peer, header: &str) -> Result<Caller, AccessError> {
     match kerberos.accept(header).await {
         Ok(principal) => {
             let mut caller = Caller::named(&principal.user, peer);
@@ -133,9 +133,9 @@ async fn negotiate(kerberos: &Acceptor, peer: Peer, header: &str) -> Result<Call
         }
         Err(Refused::Token(reason)) => {
             log::warn!("{peer}: Kerberos refuses a login: {reason}");
-            Err(Refusal::Login)
+            Err(AccessError::Login)
         }
-        Err(malformed) => Err(Refusal::Malformed(malformed)),
+        Err(malformed) => Err(AccessError::Malformed(malformed)),
     }
 }
 

@@ -10,9 +10,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// What tells a version of the file from others: times, inode, length.
-type Stamp = (i64, i64, i64, i64, u64, u64);
+type FileVersion = (i64, i64, i64, i64, u64, u64);
 
-fn stamp(file: &Metadata) -> Stamp {
+fn stamp(file: &Metadata) -> FileVersion {
     (
         file.mtime(),
         file.mtime_nsec(),
@@ -28,7 +28,7 @@ pub(super) struct FileRealm {
     path: PathBuf,
     content: RwLock<Arc<SecurityFile>>,
     /// The version that was read last, good or not; `None` if it could not be read.
-    seen: Mutex<Option<Stamp>>,
+    seen: Mutex<Option<FileVersion>>,
 }
 
 impl FileRealm {
@@ -114,9 +114,9 @@ mod tests {
     use super::super::password::tests::COMPARED;
     use super::*;
 
-    struct Place(PathBuf);
+    struct TempFile(PathBuf);
 
-    impl Place {
+    impl TempFile {
         fn new(name: &str) -> Self {
             let name = format!("aurora-security-{name}-{}", std::process::id());
             Self(std::env::temp_dir().join(name))
@@ -130,7 +130,7 @@ mod tests {
         }
     }
 
-    impl Drop for Place {
+    impl Drop for TempFile {
         fn drop(&mut self) {
             fs::remove_file(&self.0).ok();
         }
@@ -138,7 +138,7 @@ mod tests {
 
     #[test]
     fn a_changed_file_is_in_force_unless_it_has_a_mistake() {
-        let place = Place::new("change");
+        let place = TempFile::new("change");
         assert!(FileRealm::open(&place.0).is_err());
         place.write("[users]\nsally = apple");
         let realm = FileRealm::open(&place.0).unwrap();
@@ -157,7 +157,7 @@ mod tests {
     /// Otherwise the time of an answer would tell which users there are.
     #[test]
     fn an_unknown_user_takes_as_long_as_a_known_one() {
-        let place = Place::new("time");
+        let place = TempFile::new("time");
         place.write("[users]\nsally = apple\nkerberos = _");
         let realm = FileRealm::open(&place.0).unwrap();
         for user in ["sally", "nobody", "kerberos"] {

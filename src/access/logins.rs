@@ -33,12 +33,12 @@ pub(super) type Fingerprint = [u8; 32];
 
 /// Right logins, by their fingerprints: passwords are not kept.
 #[derive(Debug)]
-pub(super) struct Known {
+pub(super) struct CredentialCache {
     secret: [u8; 32],
     users: Mutex<HashMap<Fingerprint, (Arc<str>, Instant)>>,
 }
 
-impl Default for Known {
+impl Default for CredentialCache {
     fn default() -> Self {
         let mut secret = [0; 32];
         secret_bytes(&mut secret);
@@ -49,7 +49,7 @@ impl Default for Known {
     }
 }
 
-impl Known {
+impl CredentialCache {
     /// The fingerprint of the value of an `Authorization` header.
     pub(super) fn fingerprint(&self, login: &str) -> Fingerprint {
         let digest = Sha256::new_with_prefix(self.secret).chain_update(login);
@@ -79,10 +79,10 @@ impl Known {
 }
 
 /// Who guesses whose password. Colleagues behind the same address do not wait for each other.
-type Guesser = (Option<IpAddr>, Option<u32>, String);
+type RateLimitKey = (Option<IpAddr>, Option<u32>, String);
 
 #[derive(Debug)]
-struct Wrong {
+struct FailedAttempts {
     count: u32,
     last: Instant,
     next: Instant,
@@ -90,10 +90,10 @@ struct Wrong {
 
 /// Wrong passwords of late.
 #[derive(Debug, Default)]
-pub(super) struct Guesses(Mutex<HashMap<Guesser, Wrong>>);
+pub(super) struct RateLimiter(Mutex<HashMap<RateLimitKey, FailedAttempts>>);
 
-impl Guesses {
-    fn guesser(from: Peer, user: &str) -> Guesser {
+impl RateLimiter {
+    fn guesser(from: Peer, user: &str) -> RateLimitKey {
         // A realm program may ignore the case of names.
         let user = user.trim().chars().take(100).flat_map(char::to_lowercase);
         (from.address.map(|it| it.ip()), from.uid, user.collect())
@@ -129,7 +129,7 @@ impl Guesses {
         if all.len() >= ENTRIES_MAX {
             all.clear();
         }
-        let wrong = all.entry(guesser).or_insert(Wrong {
+        let wrong = all.entry(guesser).or_insert(FailedAttempts {
             count: 0,
             last: now,
             next: now,
@@ -166,7 +166,7 @@ mod tests {
 
     #[test]
     fn a_right_login_is_known_for_a_while_and_by_nothing_but_itself() {
-        let known = Known::default();
+        let known = CredentialCache::default();
         let login = known.fingerprint("Basic c2FsbHk6YXBwbGU=");
         assert_eq!(known.find(&login, NOW), None);
         known.remember(login, "sally".into(), NOW);
@@ -176,12 +176,15 @@ mod tests {
         assert_eq!(known.find(&login, NOW + REMEMBERED), None);
         known.forget_all();
         assert_eq!(known.find(&login, NOW), None);
-        assert_ne!(Known::default().fingerprint("a"), known.fingerprint("a"));
+        assert_ne!(
+            CredentialCache::default().fingerprint("a"),
+            known.fingerprint("a")
+        );
     }
 
     #[test]
     fn wrong_passwords_wait_longer_each_time() {
-        let guesses = Guesses::default();
+        let guesses = RateLimiter::default();
         let from = Peer::from(std::net::SocketAddr::from(([192, 0, 2, 7], 1)));
         let mut now = NOW;
         let mut waits = Vec::new();
@@ -206,7 +209,7 @@ mod tests {
 
     #[test]
     fn neither_logins_nor_guessers_fill_the_memory() {
-        let (known, guesses) = (Known::default(), Guesses::default());
+        let (known, guesses) = (CredentialCache::default(), RateLimiter::default());
         let attempt = || guesses.admit(Peer::default(), "sally", NOW, MISS);
         while attempt().is_ok() {}
         for number in 0..=ENTRIES_MAX {

@@ -1,6 +1,6 @@
 //! Who asks, and what they may: the one place that decides it, for every route, page and API method.
 //!
-//! [`Access::identify`] finds the [`Caller`] at the other end of a request. A [`Need`] is what answering the request
+//! [`Access::identify`] finds the [`Caller`] at the other end of a request. A [`Requirement`] is what the request
 //! takes. [`Access::allow`] compares the two. Nothing else in this program asks who somebody is. [`AuditLog`] keeps
 //! what was asked for.
 //!
@@ -34,7 +34,7 @@ use crate::rt::{self, Shutdown};
 use file::FileRealm;
 use futures_lite::FutureExt;
 use local_users::LocalUsers;
-use logins::{Guesses, Known};
+use logins::{CredentialCache, RateLimiter};
 use program::ProgramRealm;
 use smol::lock::Semaphore;
 use std::path::PathBuf;
@@ -56,7 +56,7 @@ pub const BAD_REQUESTS: &str = "shiro_bad_requests";
 
 /// What answering a request takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Need<'a> {
+pub enum Requirement<'a> {
     /// Nothing: probes.
     Nothing,
     /// To see pages, tables and variables.
@@ -80,7 +80,7 @@ pub enum Need<'a> {
 
 /// The reason why somebody may not do something.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum Refusal {
+pub enum AccessError {
     /// Nobody knows who asks: a login is needed, or the one given is wrong.
     #[error("a login is needed, or the one that was given is wrong")]
     Login,
@@ -98,7 +98,7 @@ pub enum Refusal {
     Unavailable,
 }
 
-impl Refusal {
+impl AccessError {
     /// The HTTP status that says it.
     pub const fn status(&self) -> u16 {
         match self {
@@ -173,8 +173,8 @@ pub struct Access {
     kerberos: Option<Acceptor>,
     protects_reads: bool,
     local_users: LocalUsers,
-    known: Known,
-    guesses: Guesses,
+    known: CredentialCache,
+    guesses: RateLimiter,
     checks: Arc<Semaphore>,
     /// The log of changes.
     pub audit: AuditLog,
@@ -195,8 +195,8 @@ impl Access {
             kerberos: None,
             protects_reads: false,
             local_users: LocalUsers::default(),
-            known: Known::default(),
-            guesses: Guesses::default(),
+            known: CredentialCache::default(),
+            guesses: RateLimiter::default(),
             checks: Arc::new(Semaphore::new(CHECKS)),
             audit,
         }
@@ -272,11 +272,11 @@ impl Access {
     }
 
     /// The answer to those who may not do what they ask for.
-    pub fn refuse(&self, refusal: &Refusal) -> Response {
+    pub fn refuse(&self, refusal: &AccessError) -> Response {
         let response = Response::text(refusal.status(), format!("{refusal}\n"));
         match (refusal, self.challenge()) {
-            (Refusal::Login, Some(challenge)) => response.with("www-authenticate", challenge),
-            (Refusal::Later(wait), _) => {
+            (AccessError::Login, Some(challenge)) => response.with("www-authenticate", challenge),
+            (AccessError::Later(wait), _) => {
                 response.with("retry-after", wait.as_secs().max(1).to_string())
             }
             _ => response,
@@ -293,7 +293,7 @@ impl Access {
     /// # Errors
     ///
     /// The reason why not.
-    pub async fn allow(&self, caller: &Caller, need: Need<'_>) -> Result<(), Refusal> {
+    pub async fn allow(&self, caller: &Caller, need: Requirement<'_>) -> Result<(), AccessError> {
         if self.is_open() {
             return Ok(());
         }
@@ -302,18 +302,18 @@ impl Access {
             format!("thrift.AuroraSchedulerManager:{method}:{role}:{environment}:{name}")
         };
         match need {
-            Need::Nothing => Ok(()),
-            Need::Read | Need::Output(_) if !self.protects_reads => Ok(()),
-            Need::Read => self.require_login(caller),
-            Need::Output(job) => {
+            Requirement::Nothing => Ok(()),
+            Requirement::Read | Requirement::Output(_) if !self.protects_reads => Ok(()),
+            Requirement::Read => self.require_login(caller),
+            Requirement::Output(job) => {
                 let wanted = of_job("taskOutput", job);
                 self.permit(caller, &wanted, Some(job.role())).await
             }
-            Need::Job { method, job } => {
+            Requirement::Job { method, job } => {
                 let wanted = of_job(method, job);
                 self.permit(caller, &wanted, Some(job.role())).await
             }
-            Need::Admin { method } => {
+            Requirement::Admin { method } => {
                 let wanted = format!("thrift.AuroraAdmin:{method}");
                 self.permit(caller, &wanted, None).await
             }
@@ -325,12 +325,12 @@ impl Access {
     /// # Errors
     ///
     /// The reason, and what to do.
-    pub fn require_login(&self, caller: &Caller) -> Result<(), Refusal> {
+    pub fn require_login(&self, caller: &Caller) -> Result<(), AccessError> {
         match self.mechanism {
             Mechanism::Open => Ok(()),
             _ if caller.is_known() => Ok(()),
-            Mechanism::Basic | Mechanism::Negotiate => Err(Refusal::Login),
-            Mechanism::Local => Err(Refusal::Forbidden(
+            Mechanism::Basic | Mechanism::Negotiate => Err(AccessError::Login),
+            Mechanism::Local => Err(AccessError::Forbidden(
                 "this scheduler only takes changes from people on its own machine, who reach it by its local \
                  socket. To allow them from elsewhere, let people log in (-http_authentication_mechanism=BASIC), \
                  or let everybody in (-protected_mode=false); security.md explains both"
@@ -345,7 +345,7 @@ impl Access {
         caller: &Caller,
         wanted: &str,
         role: Option<&str>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), AccessError> {
         self.require_login(caller)?;
         let owns = self.mechanism == Mechanism::Local && role == Some(caller.name());
         if caller.is_root() || owns {
@@ -374,7 +374,7 @@ impl Access {
         if self.mechanism == Mechanism::Local {
             text.push_str(" (On this machine, you may change jobs of the role of your own name, and root all.)");
         }
-        Err(Refusal::Forbidden(text))
+        Err(AccessError::Forbidden(text))
     }
 }
 

@@ -8,7 +8,7 @@
 //! | `{"id":1,"ask":"login","user":"sally","password":"apple"}` | `{"id":1,"user":"sally"}` |
 //! | `{"id":2,"ask":"permission","user":"sally","permission":"x:y"}` | `{"id":2,"permitted":true}` |
 
-use super::Refusal;
+use super::AccessError;
 use crate::base::clock::{self, Instant};
 use crate::rt;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -34,7 +34,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// Questions that may wait.
 const QUEUE: usize = 256;
 
-struct Question {
+struct RealmRequest {
     content: Value,
     answer: async_channel::Sender<Value>,
 }
@@ -42,7 +42,7 @@ struct Question {
 /// A program that knows users.
 #[derive(Debug)]
 pub(super) struct ProgramRealm {
-    questions: async_channel::Sender<Question>,
+    questions: async_channel::Sender<RealmRequest>,
     timeout: Duration,
 }
 
@@ -56,14 +56,14 @@ impl ProgramRealm {
         let (questions, asked) = async_channel::bounded(QUEUE);
         let timeout = limit.unwrap_or(LIMIT);
         for _ in 0..COPIES {
-            let mut copy = Copy {
+            let mut copy = RealmWorker {
                 path: path.to_owned(),
                 limit: timeout,
                 running: None,
                 asked: 0,
                 rests_until: Instant::ZERO,
             };
-            let asked: async_channel::Receiver<Question> = asked.clone();
+            let asked: async_channel::Receiver<RealmRequest> = asked.clone();
             let name = "security realm".to_owned();
             std::thread::Builder::new().name(name).spawn(move || {
                 while let Ok(question) = asked.recv_blocking() {
@@ -79,9 +79,9 @@ impl ProgramRealm {
         Ok(Self { questions, timeout })
     }
 
-    async fn ask(&self, question: Value) -> Result<Value, Refusal> {
+    async fn ask(&self, question: Value) -> Result<Value, AccessError> {
         let (answer, answered) = async_channel::bounded(1);
-        let question = Question {
+        let question = RealmRequest {
             content: question,
             answer,
         };
@@ -90,7 +90,7 @@ impl ProgramRealm {
             self.questions.send(question).await.ok()?;
             answered.recv().await.ok()
         });
-        answer.await.ok().flatten().ok_or(Refusal::Unavailable)
+        answer.await.ok().flatten().ok_or(AccessError::Unavailable)
     }
 
     /// The name of the user with this login, if the program knows it.
@@ -98,26 +98,26 @@ impl ProgramRealm {
         &self,
         user: &str,
         password: &str,
-    ) -> Result<Option<String>, Refusal> {
+    ) -> Result<Option<String>, AccessError> {
         let question = json!({"ask": "login", "user": user, "password": password});
         let answer = self.ask(question).await?;
         let name = answer["user"].as_str().filter(|name| super::is_name(name));
         Ok(name.map(str::to_owned))
     }
 
-    pub(super) async fn permits(&self, user: &str, permission: &str) -> Result<bool, Refusal> {
+    pub(super) async fn permits(&self, user: &str, permission: &str) -> Result<bool, AccessError> {
         let question = json!({"ask": "permission", "user": user, "permission": permission});
         Ok(self.ask(question).await?["permitted"] == true)
     }
 }
 
-struct Running {
+struct RealmProcess {
     child: Child,
     questions: ChildStdin,
     answers: ChildStdout,
 }
 
-impl Drop for Running {
+impl Drop for RealmProcess {
     fn drop(&mut self) {
         let ended = self.child.kill().and_then(|()| self.child.wait());
         if let Err(error) = ended {
@@ -126,16 +126,16 @@ impl Drop for Running {
     }
 }
 
-struct Copy {
+struct RealmWorker {
     path: PathBuf,
     limit: Duration,
-    running: Option<Running>,
+    running: Option<RealmProcess>,
     /// The id of the last question.
     asked: u64,
     rests_until: Instant,
 }
 
-impl Copy {
+impl RealmWorker {
     /// Asks and waits. Any failure ends the program, which is started again later.
     fn ask(&mut self, mut question: Value) -> Option<Value> {
         let begun = clock::now();
@@ -206,7 +206,7 @@ fn wait_for(pipe: impl AsFd, event: PollFlags, until: Instant) -> io::Result<()>
     }
 }
 
-fn start(path: &Path) -> io::Result<Running> {
+fn start(path: &Path) -> io::Result<RealmProcess> {
     let mut child = Command::new(path)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -215,7 +215,7 @@ fn start(path: &Path) -> io::Result<Running> {
     let (Some(questions), Some(answers)) = pipes else {
         return Err(io::Error::other("it has no pipes"));
     };
-    Ok(Running {
+    Ok(RealmProcess {
         child,
         questions,
         answers,
@@ -283,7 +283,7 @@ mod tests {
             let (path, realm) = realm(name, &body);
             let expected = match name {
                 "words" | "names" => Ok(false),
-                _ => Err(Refusal::Unavailable),
+                _ => Err(AccessError::Unavailable),
             };
             let login = block_on(realm.login("a", "b"));
             assert_eq!(login.map(|it| it.is_some()), expected, "{name}");
@@ -291,6 +291,9 @@ mod tests {
             fs::remove_file(path).unwrap();
         }
         let realm = ProgramRealm::new(Path::new("/nowhere/realm"), None).unwrap();
-        assert_eq!(block_on(realm.login("a", "b")), Err(Refusal::Unavailable));
+        assert_eq!(
+            block_on(realm.login("a", "b")),
+            Err(AccessError::Unavailable)
+        );
     }
 }

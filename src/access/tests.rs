@@ -15,7 +15,7 @@ fn from_afar() -> Peer {
     Peer::from(SocketAddr::from(([192, 0, 2, 7], 1)))
 }
 
-fn identify(access: &Access, authorization: Option<&str>) -> Result<Caller, Refusal> {
+fn identify(access: &Access, authorization: Option<&str>) -> Result<Caller, AccessError> {
     block_on(access.identify(Claim {
         peer: from_afar(),
         authorization,
@@ -23,10 +23,10 @@ fn identify(access: &Access, authorization: Option<&str>) -> Result<Caller, Refu
     }))
 }
 
-fn kill(access: &Access, caller: &Caller, role: &str) -> Result<(), Refusal> {
+fn kill(access: &Access, caller: &Caller, role: &str) -> Result<(), AccessError> {
     let job = &web(role);
     let method = "killTasks";
-    block_on(access.allow(caller, Need::Job { method, job }))
+    block_on(access.allow(caller, Requirement::Job { method, job }))
 }
 
 #[test]
@@ -42,9 +42,9 @@ fn a_login_is_a_name_and_a_password() {
     let scheme = login("sally:apple").replace("Basic", "BASIC");
     assert_eq!(name(&scheme).as_deref(), Ok("sally"));
     for wrong in ["sally:pear", "sally:", "sally", ":apple", "nobody:apple"] {
-        assert_eq!(name(&login(wrong)), Err(Refusal::Login), "{wrong}");
+        assert_eq!(name(&login(wrong)), Err(AccessError::Login), "{wrong}");
     }
-    assert_eq!(name("Basic c2Fs*"), Err(Refusal::Login));
+    assert_eq!(name("Basic c2Fs*"), Err(AccessError::Login));
     // What is meant for somebody else, such as a proxy, says nothing here.
     assert_eq!(name("Bearer abc").as_deref(), Ok("UNSECURE"));
 }
@@ -60,15 +60,15 @@ fn permissions_decide_and_refusals_name_them() {
                 thrift.AuroraSchedulerManager:killTasks:www:prod:web.";
     assert_eq!(
         kill(&access, &becky, "www"),
-        Err(Refusal::Forbidden(text.to_owned()))
+        Err(AccessError::Forbidden(text.to_owned()))
     );
-    let admin = |caller| block_on(access.allow(caller, Need::Admin { method: "setQuota" }));
+    let admin = |caller| block_on(access.allow(caller, Requirement::Admin { method: "setQuota" }));
     assert_eq!(admin(&sally), Ok(()));
     let text = "Subject becky lacks permission thrift.AuroraAdmin:setQuota";
-    assert_eq!(admin(&becky), Err(Refusal::Forbidden(text.to_owned())));
+    assert_eq!(admin(&becky), Err(AccessError::Forbidden(text.to_owned())));
     let anybody = identify(&access, None).unwrap();
-    assert_eq!(kill(&access, &anybody, "webapp"), Err(Refusal::Login));
-    assert_eq!(block_on(access.allow(&anybody, Need::Read)), Ok(()));
+    assert_eq!(kill(&access, &anybody, "webapp"), Err(AccessError::Login));
+    assert_eq!(block_on(access.allow(&anybody, Requirement::Read)), Ok(()));
 }
 
 #[test]
@@ -80,15 +80,18 @@ fn protected_reads_take_a_login_and_output_a_permission() {
         block_on(access.allow(&caller, need))
     };
     let (own, other) = (web("webapp"), web("www"));
-    assert_eq!(may(None, Need::Nothing), Ok(()));
-    assert_eq!(may(None, Need::Read), Err(Refusal::Login));
-    assert_eq!(may(None, Need::Output(&own)), Err(Refusal::Login));
+    assert_eq!(may(None, Requirement::Nothing), Ok(()));
+    assert_eq!(may(None, Requirement::Read), Err(AccessError::Login));
+    assert_eq!(
+        may(None, Requirement::Output(&own)),
+        Err(AccessError::Login)
+    );
     let becky = Some("becky:letmein");
-    assert_eq!(may(becky, Need::Read), Ok(()));
-    assert_eq!(may(becky, Need::Output(&own)), Ok(()));
+    assert_eq!(may(becky, Requirement::Read), Ok(()));
+    assert_eq!(may(becky, Requirement::Output(&own)), Ok(()));
     assert!(matches!(
-        may(becky, Need::Output(&other)),
-        Err(Refusal::Forbidden(_))
+        may(becky, Requirement::Output(&other)),
+        Err(AccessError::Forbidden(_))
     ));
 }
 
@@ -100,7 +103,7 @@ fn a_protected_scheduler_takes_changes_from_its_own_machine_only() {
     })
     .unwrap();
     let afar = identify(&access, Some("Basic c2FsbHk6YXBwbGU=")).unwrap();
-    assert_eq!(block_on(access.allow(&afar, Need::Read)), Ok(()));
+    assert_eq!(block_on(access.allow(&afar, Requirement::Read)), Ok(()));
     let refused = kill(&access, &afar, "www").unwrap_err().to_string();
     for way in ["BASIC", "-protected_mode=false", "local socket"] {
         assert!(refused.contains(way), "{refused}");
@@ -108,7 +111,7 @@ fn a_protected_scheduler_takes_changes_from_its_own_machine_only() {
     let root = block_on(access.identify(local(0))).unwrap();
     assert_eq!(root.name(), "root");
     assert_eq!(kill(&access, &root, "www"), Ok(()));
-    let need = Need::Admin { method: "snapshot" };
+    let need = Requirement::Admin { method: "snapshot" };
     assert_eq!(block_on(access.allow(&root, need)), Ok(()));
     // A number that no user has is a name as well.
     let user = block_on(access.identify(local(54_321))).unwrap();
@@ -135,7 +138,7 @@ fn who_may_acts_for_others_and_both_are_known() {
     assert!(kill(&access, &caller, "www").is_err());
     assert!(matches!(
         act("becky:letmein", "sally"),
-        Err(Refusal::Forbidden(_))
+        Err(AccessError::Forbidden(_))
     ));
     for bad in ["", "a b", "a:b", "a\nb"] {
         assert!(act("sally:apple", bad).is_err(), "{bad:?}");
@@ -146,7 +149,7 @@ fn who_may_acts_for_others_and_both_are_known() {
     };
     assert_eq!(
         block_on(access.identify(nobody)).unwrap_err(),
-        Refusal::Login
+        AccessError::Login
     );
 }
 
@@ -179,7 +182,7 @@ fn throttle_applies_to_cached_credentials() {
     {}
     assert!(matches!(
         identify(&access, Some(&right)),
-        Err(Refusal::Later(_))
+        Err(AccessError::Later(_))
     ));
     let elsewhere = Claim {
         peer: Peer::default(),

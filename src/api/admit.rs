@@ -1,7 +1,7 @@
 //! Who may make a call.
 
 use super::{Api, Outcome, respond};
-use crate::access::{BAD_REQUESTS, Caller, Need, Refusal};
+use crate::access::{AccessError, BAD_REQUESTS, Caller, Requirement};
 use crate::base::stats;
 use crate::thrift::Request;
 use crate::thrift::api::{JobConfiguration, JobKey, ResponseCode};
@@ -20,8 +20,12 @@ impl Api {
         }
         let method = request.name();
         let allowed = match request.scope() {
-            Scope::Open => self.access.allow(caller, Need::Read).await,
-            Scope::Admin => self.access.allow(caller, Need::Admin { method }).await,
+            Scope::Open => self.access.allow(caller, Requirement::Read).await,
+            Scope::Admin => {
+                self.access
+                    .allow(caller, Requirement::Admin { method })
+                    .await
+            }
             Scope::Job => {
                 self.access
                     .require_login(caller)
@@ -31,7 +35,7 @@ impl Api {
                     let text = "Missing or invalid job key from request.";
                     return Err(Outcome::Answer(respond::invalid(text).0));
                 };
-                let need = Need::Job { method, job: &job };
+                let need = Requirement::Job { method, job: &job };
                 self.access.allow(caller, need).await
             }
         };
@@ -39,15 +43,16 @@ impl Api {
     }
 }
 
-fn refused(refusal: &Refusal) -> Outcome {
+fn refused(refusal: &AccessError) -> Outcome {
     match refusal {
-        Refusal::Forbidden(text) => {
+        AccessError::Forbidden(text) => {
             let response = respond::with(ResponseCode::AuthFailed, [text.clone()]);
             Outcome::Answer(Box::new(response))
         }
-        Refusal::Login | Refusal::Malformed(_) | Refusal::Later(_) | Refusal::Unavailable => {
-            Outcome::Refused(refusal.clone())
-        }
+        AccessError::Login
+        | AccessError::Malformed(_)
+        | AccessError::Later(_)
+        | AccessError::Unavailable => Outcome::Refused(refusal.clone()),
     }
 }
 

@@ -1,7 +1,7 @@
 //! Calls and answers as bytes: `/api` in Thrift's encodings, `/apibeta` in plain JSON.
 
 use super::{Api, Outcome, media, respond};
-use crate::access::{Caller, Refusal};
+use crate::access::{AccessError, Caller};
 use crate::thrift::api::{Response, ResponseCode};
 use crate::thrift::message::{ApplicationException, encode_exception, encode_reply};
 use crate::thrift::protocol::plain_json::{self, PlainJsonInput};
@@ -66,7 +66,7 @@ impl ApiReply {
     }
 
     /// The answer to somebody who has to log in first, in every encoding the same: clients look at the status.
-    fn refused(refusal: &Refusal) -> Self {
+    fn refused(refusal: &AccessError) -> Self {
         Self::text(refusal.status(), format!("{refusal}\n"))
     }
 

@@ -24,7 +24,7 @@ pub use entry::ApiReply;
 pub use media::{BINARY, COMPACT, JSON};
 pub use query::{fetch_host, fetch_hosts};
 
-use crate::access::{Access, Caller, Entry, Refusal};
+use crate::access::{Access, AccessError, Caller, Entry};
 use crate::base::clock;
 use crate::domain::validate::Rules;
 use crate::scheduler::update::UpdateChange;
@@ -81,13 +81,13 @@ pub enum Outcome {
     /// A successful response whose list is left empty, and the rows to stream into it.
     Listing(Box<Response>, Rows),
     /// Nobody knows who calls, and the method is not for everybody. Over HTTP this is no answer of Thrift's.
-    Refused(Refusal),
+    Refused(AccessError),
     /// A change was submitted and may or may not have been made: any answer could be wrong.
     Unknown,
 }
 
-impl From<respond::Answer> for Outcome {
-    fn from(answer: respond::Answer) -> Self {
+impl From<respond::ReadResult> for Outcome {
+    fn from(answer: respond::ReadResult) -> Self {
         Self::Answer(match answer {
             Ok(response) => Box::new(response),
             Err(respond::Refusal(response)) => response,

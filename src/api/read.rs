@@ -1,7 +1,7 @@
 //! Methods that read tasks, quotas and tiers.
 
 use super::query::{fetch, show, task_query};
-use super::respond::{self, Answer, Listing};
+use super::respond::{self, Listing, ReadResult};
 use super::{Api, validate};
 use crate::model::{Quota, ScheduleStatus, ScheduledTask};
 use crate::thrift::api::*;
@@ -62,7 +62,7 @@ impl Api {
         Ok((ResponseResult::GetPendingReasonResult(empty), rows))
     }
 
-    pub(super) async fn get_quota(&self, args: &GetQuota) -> Answer {
+    pub(super) async fn get_quota(&self, args: &GetQuota) -> ReadResult {
         let role = args.owner_role.as_deref().unwrap_or_default();
         if role.trim().is_empty() {
             return Err(respond::error("ownerRole is not set"));
@@ -99,7 +99,7 @@ impl Api {
         }))
     }
 
-    pub(super) fn populate_job_config(&self, args: &PopulateJobConfig) -> Answer {
+    pub(super) fn populate_job_config(&self, args: &PopulateJobConfig) -> ReadResult {
         let Some(description) = &args.description else {
             return Err(respond::error("description is not set"));
         };

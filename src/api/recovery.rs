@@ -1,7 +1,7 @@
 //! Operators' methods for backups and recovery.
 
 use super::query::task_query;
-use super::respond::{self, Answer, Refusal};
+use super::respond::{self, ReadResult, Refusal};
 use super::{Api, Origin, Outcome, upstream_backup};
 use crate::model::TaskId;
 use crate::rt;
@@ -88,7 +88,7 @@ impl Api {
     }
 
     /// Backs up the committed state, and answers once the backup has been written and read back.
-    pub(super) async fn perform_backup(&self) -> Answer {
+    pub(super) async fn perform_backup(&self) -> ReadResult {
         let backups = self.backups()?;
         let tables = self.scheduler.read().await?;
         let path = backups.save(tables).await.map_err(respond::error)?;
@@ -96,7 +96,7 @@ impl Api {
         Ok(ok())
     }
 
-    pub(super) async fn list_backups(&self) -> Answer {
+    pub(super) async fn list_backups(&self) -> ReadResult {
         let backups = self.backups()?;
         let names = backups.names().await.map_err(|error| {
             respond::error(format!(
@@ -109,7 +109,7 @@ impl Api {
     }
 
     /// Reads a backup for a recovery. Only the leader does, as only the leader can commit it.
-    pub(super) async fn stage_recovery(&self, args: &StageRecovery) -> Answer {
+    pub(super) async fn stage_recovery(&self, args: &StageRecovery) -> ReadResult {
         let backups = self.backups()?;
         let id = args.backup_id.as_deref().unwrap_or_default();
         if id.is_empty() {
@@ -138,7 +138,7 @@ impl Api {
         Ok((ResponseResult::QueryRecoveryResult(empty), rows))
     }
 
-    pub(super) fn delete_recovery_tasks(&self, args: &DeleteRecoveryTasks) -> Answer {
+    pub(super) fn delete_recovery_tasks(&self, args: &DeleteRecoveryTasks) -> ReadResult {
         let query: TaskQuery = task_query(args.query.as_ref())?;
         let backups = self.backups()?;
         let staged = backups.staged()?;
@@ -160,7 +160,7 @@ impl Api {
     }
 
     /// COMPAT: it succeeds without a loaded backup too, and says so.
-    pub(super) fn unload_recovery(&self) -> Answer {
+    pub(super) fn unload_recovery(&self) -> ReadResult {
         let unloaded = self.backups()?.unload();
         let none = || RecoveryError::NotStaged.to_string();
         let said = unloaded.is_none().then(none);

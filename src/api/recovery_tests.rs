@@ -14,16 +14,16 @@ use crate::thrift::service::*;
 use std::path::PathBuf;
 use std::time::Duration;
 
-struct Place(PathBuf);
+struct TempDir(PathBuf);
 
-impl Drop for Place {
+impl Drop for TempDir {
     fn drop(&mut self) {
         // Leftovers are in the system's directory for temporary files.
         std::fs::remove_dir_all(&self.0).unwrap_or_default();
     }
 }
 
-impl Place {
+impl TempDir {
     fn new() -> Self {
         let name = format!("aurora-recovery-{}", Rng::from_os().uuid());
         Self(std::env::temp_dir().join(name))
@@ -84,7 +84,7 @@ fn staged_ids(api: &Api, query: TaskQuery) -> Vec<String> {
 
 #[test]
 fn a_backup_is_taken_listed_staged_changed_and_committed() {
-    let place = Place::new();
+    let place = TempDir::new();
     let (api, seen) = services(jobs(), View::default(), Ok(Reply::ok()));
     let api = api.with_backups(place.backups());
     assert_eq!(said(&ask(&api, plain("perform"))).0, ResponseCode::Ok);
@@ -151,7 +151,7 @@ fn a_backup_is_taken_listed_staged_changed_and_committed() {
 
 #[test]
 fn what_is_not_staged_is_not_shown_changed_or_committed() {
-    let place = Place::new();
+    let place = TempDir::new();
     let (api, seen) = services(jobs(), View::default(), Ok(Reply::ok()));
     let api = api.with_backups(place.backups());
     let query = || Some(TaskQuery::default());
@@ -176,7 +176,7 @@ fn what_is_not_staged_is_not_shown_changed_or_committed() {
 
 #[test]
 fn only_a_leader_takes_and_stages_backups() {
-    let place = Place::new();
+    let place = TempDir::new();
     let api = Api::new(Handle::unready(), ApiConfig::default()).with_backups(place.backups());
     for request in [plain("perform"), stage("scheduler-backup-x")] {
         let response = ask(&api, request);
@@ -188,11 +188,11 @@ fn only_a_leader_takes_and_stages_backups() {
 
 #[test]
 fn a_repeated_commit_gets_the_answer_that_the_recovery_brought_along() {
-    let place = Place::new();
+    let place = TempDir::new();
     let mut tables = jobs();
     let request = plain("commit");
     let content = message::encode_call(Protocol::Binary, 0, &request);
-    let answer = crate::storage::Answer {
+    let answer = crate::storage::CachedReply {
         at: clock::Timestamp(0),
         reply: Reply::ok(),
     };

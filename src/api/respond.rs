@@ -15,7 +15,7 @@ use crate::thrift::stream::Rows;
 pub(super) struct Refusal(pub(super) Box<Response>);
 
 /// The answer to a request that only reads, or its refusal.
-pub(super) type Answer = Result<Response, Refusal>;
+pub(super) type ReadResult = Result<Response, Refusal>;
 
 /// A result whose list is left empty, with the rows to stream into it; or a refusal.
 pub(super) type Listing = Result<(ResponseResult, Rows), Refusal>;

@@ -1,7 +1,7 @@
 //! Methods that sum up tasks by job and by role.
 
 use super::Api;
-use super::respond::{self, Answer};
+use super::respond::{self, ReadResult};
 use crate::base::clock;
 use crate::domain::cron;
 use crate::domain::update::by_description;
@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 impl Api {
-    pub(super) async fn get_jobs(&self, args: &GetJobs) -> Answer {
+    pub(super) async fn get_jobs(&self, args: &GetJobs) -> ReadResult {
         let tables = self.scheduler.read().await?;
         let role = restriction(args.owner_role.as_ref());
         let mut configs = BTreeMap::new();
@@ -35,7 +35,7 @@ impl Api {
         )))
     }
 
-    pub(super) async fn get_job_summary(&self, args: &GetJobSummary) -> Answer {
+    pub(super) async fn get_job_summary(&self, args: &GetJobSummary) -> ReadResult {
         let tables = self.scheduler.read().await?;
         let role = restriction(args.role.as_ref());
         let now = clock::wall();
@@ -66,7 +66,7 @@ impl Api {
         )))
     }
 
-    pub(super) async fn get_role_summary(&self) -> Answer {
+    pub(super) async fn get_role_summary(&self) -> ReadResult {
         let tables = self.scheduler.read().await?;
         let mut roles: BTreeMap<&str, (i32, i32)> = BTreeMap::new();
         for job in tables.jobs() {
@@ -87,7 +87,7 @@ impl Api {
         )))
     }
 
-    pub(super) async fn get_config_summary(&self, args: &GetConfigSummary) -> Answer {
+    pub(super) async fn get_config_summary(&self, args: &GetConfigSummary) -> ReadResult {
         let job = respond::asserted_key(args.job.as_ref())?;
         let tables = self.scheduler.read().await?;
         let tasks = tables.active_tasks_of_job(&job);

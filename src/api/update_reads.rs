@@ -1,6 +1,6 @@
 //! Methods that read job updates.
 
-use super::respond::{self, Answer, Listing, Refusal};
+use super::respond::{self, Listing, ReadResult, Refusal};
 use super::{Api, Outcome};
 use crate::base::{clock, stats};
 use crate::domain::update::{diff, group};
@@ -101,7 +101,10 @@ fn details(record: &UpdateRecord) -> JobUpdateDetails {
 }
 
 impl Api {
-    pub(super) async fn get_job_update_summaries(&self, args: &GetJobUpdateSummaries) -> Answer {
+    pub(super) async fn get_job_update_summaries(
+        &self,
+        args: &GetJobUpdateSummaries,
+    ) -> ReadResult {
         let query = args.job_update_query.as_ref();
         let query = query.ok_or_else(|| respond::error("jobUpdateQuery is not set"))?;
         let query = Query::new(query)?;
@@ -126,7 +129,7 @@ impl Api {
         Ok((ResponseResult::GetJobUpdateDetailsResult(empty), rows))
     }
 
-    async fn update_details_by_key(&self, args: &GetJobUpdateDetails) -> Answer {
+    async fn update_details_by_key(&self, args: &GetJobUpdateDetails) -> ReadResult {
         if args.key.is_none() {
             return Err(respond::error("Either key or query must be set."));
         }
@@ -146,7 +149,7 @@ impl Api {
         })
     }
 
-    pub(super) async fn get_job_update_diff(&self, args: &GetJobUpdateDiff) -> Answer {
+    pub(super) async fn get_job_update_diff(&self, args: &GetJobUpdateDiff) -> ReadResult {
         let request = self.update_request(args.request.as_ref(), false)?;
         let tables = self.scheduler.read().await?;
         let job = &request.config.job;

@@ -8,7 +8,7 @@ use thiserror::Error;
 
 /// Whether a flag is followed by a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Takes {
+pub enum Arity {
     /// Always followed by a value, whatever that looks like.
     Value,
     /// On when it is named; `=true`, `=false` and a leading `no_` are understood.
@@ -23,12 +23,12 @@ pub struct Flag {
     /// A letter that may stand for it.
     pub short: Option<char>,
     /// Its shape.
-    pub takes: Takes,
+    pub takes: Arity,
 }
 
 impl Flag {
     /// A flag with no letter.
-    pub fn new(name: &str, takes: Takes) -> Self {
+    pub fn new(name: &str, takes: Arity) -> Self {
         Self {
             name: name.to_owned(),
             short: None,
@@ -148,26 +148,26 @@ impl Table {
         let dashes = if typed.starts_with("--") { 2 } else { 1 };
         let name = plain(&typed[dashes..]);
         let (index, negated) = match self.find(&name, dashes == 2)? {
-            Found::Flag(index) => (index, false),
-            Found::Negated(index) => (index, true),
-            Found::Several(candidates) => {
+            FlagMatch::Flag(index) => (index, false),
+            FlagMatch::Negated(index) => (index, true),
+            FlagMatch::Several(candidates) => {
                 return Err(ArgvError::Ambiguous {
                     typed: typed.to_owned(),
                     candidates,
                 });
             }
-            Found::Nothing if dashes == 1 => return self.parse_letters(arg, rest, out),
-            Found::Nothing => return Err(self.unknown(typed)),
+            FlagMatch::Nothing if dashes == 1 => return self.parse_letters(arg, rest, out),
+            FlagMatch::Nothing => return Err(self.unknown(typed)),
         };
         let value = match self.flags[index].takes {
-            Takes::Value => {
+            Arity::Value => {
                 given
                     .or_else(|| rest.next().cloned())
                     .ok_or_else(|| ArgvError::NoValue {
                         typed: typed.to_owned(),
                     })?
             }
-            Takes::Switch => {
+            Arity::Switch => {
                 let next = rest.as_slice().first().map(String::as_str);
                 let word = match (given, next) {
                     (None, Some(word @ ("true" | "false"))) if self.switch_words => {
@@ -198,11 +198,11 @@ impl Table {
                 return Err(self.unknown(typed));
             };
             match self.flags[index].takes {
-                Takes::Switch => found.push(Arg::Flag {
+                Arity::Switch => found.push(Arg::Flag {
                     index,
                     value: "true".to_owned(),
                 }),
-                Takes::Value => {
+                Arity::Value => {
                     let attached = letters.as_str();
                     let attached = attached.strip_prefix('=').unwrap_or(attached);
                     let value = if letters.as_str().is_empty() {
@@ -221,25 +221,25 @@ impl Table {
         Ok(())
     }
 
-    fn find(&self, name: &str, long: bool) -> Result<Found, ArgvError> {
+    fn find(&self, name: &str, long: bool) -> Result<FlagMatch, ArgvError> {
         let exact = |name: &str| self.flags.iter().position(|f| plain(&f.name) == name);
         if let Some(index) = exact(name) {
-            return Ok(Found::Flag(index));
+            return Ok(FlagMatch::Flag(index));
         }
         if let Some(index) = name.strip_prefix("no-").and_then(exact)
-            && self.flags[index].takes == Takes::Switch
+            && self.flags[index].takes == Arity::Switch
         {
-            return Ok(Found::Negated(index));
+            return Ok(FlagMatch::Negated(index));
         }
         if !self.prefixes || !long || name.is_empty() {
-            return Ok(Found::Nothing);
+            return Ok(FlagMatch::Nothing);
         }
         let begins = |(_, flag): &(usize, &Flag)| plain(&flag.name).starts_with(name);
         let matching: Vec<_> = self.flags.iter().enumerate().filter(begins).collect();
         Ok(match matching.as_slice() {
-            [] => Found::Nothing,
-            [(index, _)] => Found::Flag(*index),
-            several => Found::Several(
+            [] => FlagMatch::Nothing,
+            [(index, _)] => FlagMatch::Flag(*index),
+            several => FlagMatch::Several(
                 several
                     .iter()
                     .map(|(_, f)| format!("--{}", f.name))
@@ -264,7 +264,7 @@ impl Table {
     }
 }
 
-enum Found {
+enum FlagMatch {
     Flag(usize),
     Negated(usize),
     Several(Vec<String>),
@@ -315,15 +315,15 @@ mod tests {
     use super::*;
 
     fn table() -> Table {
-        let mut message = Flag::new("message", Takes::Value);
+        let mut message = Flag::new("message", Arity::Value);
         message.short = Some('m');
-        let mut verbose = Flag::new("verbose", Takes::Switch);
+        let mut verbose = Flag::new("verbose", Arity::Switch);
         verbose.short = Some('v');
         Table {
             flags: vec![
-                Flag::new("batch-size", Takes::Value),
-                Flag::new("no-batching", Takes::Switch),
-                Flag::new("enable_preemptor", Takes::Switch),
+                Flag::new("batch-size", Arity::Value),
+                Flag::new("no-batching", Arity::Switch),
+                Flag::new("enable_preemptor", Arity::Switch),
                 message,
                 verbose,
             ],
@@ -426,7 +426,7 @@ mod tests {
             assert_eq!(parse(line).unwrap_err().to_string(), text, "{line}");
         }
         let mut ambiguous = table();
-        ambiguous.flags.push(Flag::new("batch-wait", Takes::Value));
+        ambiguous.flags.push(Flag::new("batch-wait", Arity::Value));
         let error = ambiguous.parse(&["--bat=1".to_owned()]).unwrap_err();
         assert_eq!(
             error.to_string(),

@@ -3,7 +3,7 @@
 "use strict";
 (() => {
   const PAUSE = 5000;
-  const PATIENCE = 10000;
+  const TIMEOUT = 10000;
   let tag = null;
   let seen = new Date();
   let paused = false;
@@ -79,7 +79,7 @@
 
   async function refresh() {
     const headers = tag ? { "If-None-Match": tag } : {};
-    const signal = AbortSignal.timeout(PATIENCE);
+    const signal = AbortSignal.timeout(TIMEOUT);
     const answer = await fetch(location.href, { headers, signal, cache: "no-store", redirect: "manual" });
     if (answer.type === "opaqueredirect") {
       // Another scheduler leads now; the browser finds the way.

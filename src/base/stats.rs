@@ -200,11 +200,11 @@ enum Entry {
 #[derive(Clone, Debug)]
 pub struct RequestTimer {
     requests: Sliding,
-    latest: Arc<Mutex<Latest>>,
+    latest: Arc<Mutex<RecentLatencies>>,
 }
 
 #[derive(Debug, Default)]
-struct Latest {
+struct RecentLatencies {
     /// Microseconds of the requests since the last sample, up to [`LATEST_MAX`].
     micros: Vec<u64>,
     /// By [`PERCENTILES`], of the last interval.

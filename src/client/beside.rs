@@ -14,8 +14,8 @@ use super::world::Settings;
 use crate::base::clock;
 use crate::base::rng::Rng;
 use crate::net::task_calls::{
-    CommandCall, CommandNews, CommandOutput, Input, Output, STEP_BYTES_MAX, TaskAnswer, TaskCall,
-    Terminal, Work,
+    CommandCall, CommandOutput, CommandProgress, Input, Output, STEP_BYTES_MAX, TaskCall,
+    TaskResponse, Terminal, Work,
 };
 use crate::thrift::api::{ACTIVE_STATES, ScheduledTask};
 use nix::errno::Errno;
@@ -41,7 +41,7 @@ const LOST_MAX: Duration = Duration::from_secs(60);
 const INTERRUPT: u8 = 3;
 
 /// A command to run beside the processes of a task.
-pub struct Beside<'a> {
+pub struct ExecCommand<'a> {
     /// Where.
     pub place: &'a TaskInstance,
     /// What.
@@ -66,7 +66,7 @@ struct Shared {
     is_over: AtomicBool,
 }
 
-impl Beside<'_> {
+impl ExecCommand<'_> {
     /// Runs the command to its end and returns its exit status. `take` gets its output, and returns false if nobody
     /// wants more.
     ///
@@ -99,15 +99,15 @@ impl Beside<'_> {
         let (uri, settings) = session.address(&key.cluster)?;
         let shared = Arc::new(Shared::default());
         let signals = tty::hold_signals().map_err(|error| failure(&error))?;
-        let bringer = Bringer {
-            line: Line::new(&uri, &settings, &shared),
+        let bringer = StdinForwarder {
+            line: ExecConnection::new(&uri, &settings, &shared),
             call: call.clone(),
             input,
             signals,
         };
-        let _raw = call.terminal.is_some().then(tty::Raw::begin);
+        let _raw = call.terminal.is_some().then(tty::RawMode::begin);
         std::thread::spawn(move || bringer.run());
-        let mut line = Line::new(&uri, &settings, &shared);
+        let mut line = ExecConnection::new(&uri, &settings, &shared);
         let mut from = 0;
         loop {
             for CommandOutput { output, bytes } in &news.output {
@@ -152,21 +152,21 @@ fn running_task(
     })
 }
 
-fn news_of(answer: TaskAnswer) -> Result<CommandNews, String> {
+fn news_of(answer: TaskResponse) -> Result<CommandProgress, String> {
     match answer {
-        TaskAnswer::Command(news) => Ok(news),
-        TaskAnswer::Away(why) | TaskAnswer::Refused(why) => Err(why),
-        TaskAnswer::Logs(_) => Err("the scheduler has answered another question".to_owned()),
+        TaskResponse::Command(news) => Ok(news),
+        TaskResponse::Away(why) | TaskResponse::Refused(why) => Err(why),
+        TaskResponse::Logs(_) => Err("the scheduler has answered another question".to_owned()),
     }
 }
 
 /// One side's way to the scheduler.
-struct Line {
+struct ExecConnection {
     transport: HttpTransport,
     shared: Arc<Shared>,
 }
 
-impl Line {
+impl ExecConnection {
     fn new(uri: &str, settings: &Settings, shared: &Arc<Shared>) -> Self {
         Self {
             transport: HttpTransport::new(uri, settings),
@@ -175,14 +175,14 @@ impl Line {
     }
 
     /// Asks until there is an answer.
-    fn ask(&mut self, call: &CommandCall) -> Result<CommandNews, String> {
+    fn ask(&mut self, call: &CommandCall) -> Result<CommandProgress, String> {
         let bytes = TaskCall::Command(call.clone()).encode();
         let since = clock::now();
         loop {
             let answer = self.transport.ask_tasks(&bytes);
-            let answer = answer.map(|answer| TaskAnswer::decode(&answer));
+            let answer = answer.map(|answer| TaskResponse::decode(&answer));
             let why = match answer {
-                Ok(Ok(TaskAnswer::Away(why))) => why,
+                Ok(Ok(TaskResponse::Away(why))) => why,
                 Ok(Ok(answer)) => {
                     self.shared.is_lost.store(false, Ordering::Relaxed);
                     return news_of(answer);
@@ -202,14 +202,14 @@ impl Line {
 }
 
 /// Brings input, signals and the size of the terminal to the command.
-struct Bringer<T> {
-    line: Line,
+struct StdinForwarder<T> {
+    line: ExecConnection,
     call: CommandCall,
     input: T,
     signals: SignalFd,
 }
 
-impl<T: Source> Bringer<T> {
+impl<T: Source> StdinForwarder<T> {
     /// Runs until all input is there, or the program ends.
     fn run(mut self) {
         self.call.output_from = None;

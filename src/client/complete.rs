@@ -2,9 +2,9 @@
 
 use super::exit::{CommandError, Exit};
 use super::http::HttpTransport;
-use super::scheduler::{COMMAND_FAILURE, Repeat, Transport};
+use super::scheduler::{COMMAND_FAILURE, Retry, Transport};
 use super::session::{Session, instance_of, task_query};
-use super::world::{Settings, Time, World};
+use super::world::{Context, Settings, Time};
 use crate::base::clock::{Instant, Timestamp};
 use crate::base::rng::Rng;
 use crate::model::JobKey;
@@ -19,12 +19,12 @@ use std::time::Duration;
 /// The first argument that asks for completions.
 pub const WORD: &str = "--complete";
 /// How long somebody who pressed a key waits for the scheduler.
-const PATIENCE: Duration = Duration::from_secs(2);
+const COMPLETION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A clock on which a pause takes no time, so that nothing is tried twice.
-struct Impatient(Cell<Instant>);
+struct NoWaitClock(Cell<Instant>);
 
-impl Time for Impatient {
+impl Time for NoWaitClock {
     fn now(&self) -> Instant {
         self.0.get()
     }
@@ -44,8 +44,8 @@ pub fn words(word: &str, settings: Settings) -> Vec<String> {
     let word = word.to_owned();
     std::thread::spawn(move || {
         let (mut out, mut err) = (io::sink(), io::sink());
-        let time = Impatient(Cell::new(Instant::from_nanos(0)));
-        let mut world = World::new(&mut out, &mut err, &time, settings);
+        let time = NoWaitClock(Cell::new(Instant::from_nanos(0)));
+        let mut world = Context::new(&mut out, &mut err, &time, settings);
         let connect = |uri: &str, settings: &Settings| -> Box<dyn Transport> {
             Box::new(HttpTransport::new(uri, settings))
         };
@@ -54,7 +54,7 @@ pub fn words(word: &str, settings: Settings) -> Vec<String> {
         // Nobody waits any more if it took too long.
         sender.send(words.unwrap_or_default()).ok();
     });
-    found.recv_timeout(PATIENCE).unwrap_or_default()
+    found.recv_timeout(COMPLETION_TIMEOUT).unwrap_or_default()
 }
 
 /// Returns all words that continue the last part of a key.
@@ -100,7 +100,7 @@ fn jobs(
         owner_role: role.map(str::to_owned),
     }));
     let heading = (Exit::Api, COMMAND_FAILURE);
-    let jobs = match session.demand(cluster, &request, Repeat::Always, heading)? {
+    let jobs = match session.demand(cluster, &request, Retry::Always, heading)? {
         Some(ResponseResult::GetJobsResult(jobs)) => jobs.configs,
         _ => Vec::new(),
     };
@@ -119,7 +119,7 @@ fn instances(
     let request =
         Request::GetTasksWithoutConfigs(Box::new(GetTasksWithoutConfigs { query: Some(query) }));
     let heading = (Exit::Api, COMMAND_FAILURE);
-    let tasks = match session.demand(cluster, &request, Repeat::Always, heading)? {
+    let tasks = match session.demand(cluster, &request, Retry::Always, heading)? {
         Some(ResponseResult::ScheduleStatusResult(result)) => result.tasks,
         _ => Vec::new(),
     };

@@ -5,10 +5,10 @@ use super::exit::{CommandError, Exit, Outcome};
 use super::jobfile::{LoadError, LoadedJob, Loader};
 use super::key::ClusterJob;
 use super::render::to_json;
-use super::scheduler::{Repeat, expect_ok};
+use super::scheduler::{Retry, expect_ok};
 use super::session::Session;
-use super::world::{Settings, World};
-use crate::base::argv::{Flag, Takes};
+use super::world::{Context, Settings};
+use crate::base::argv::{Arity, Flag};
 use crate::thrift::api::{Response, ResponseCode};
 use crate::thrift::service::Request;
 use serde::Deserialize;
@@ -36,14 +36,14 @@ struct HookedJob {
 }
 
 /// A call of the API by the names that upstream gives the method and its arguments.
-pub struct Hooked {
+pub struct HookedCall {
     /// The method.
     pub method: &'static str,
     /// Its arguments except for `config`.
     pub values: Value,
 }
 
-impl Hooked {
+impl HookedCall {
     /// A call whose first argument is a job's key; `more` are the others.
     pub fn on_job(method: &'static str, key: &ClusterJob, more: Value) -> Self {
         let job = &key.job;
@@ -67,7 +67,7 @@ pub struct Dispatched {
 
 /// The answer to everything around a command.
 #[derive(Deserialize)]
-struct Around {
+struct PluginResponse {
     end: Option<i64>,
     said: Option<String>,
     printed: Option<String>,
@@ -115,7 +115,7 @@ fn broken(error: &LoadError) -> CommandError {
 }
 
 /// Ends the command if a plug-in wants that.
-fn ended(world: &mut World<'_>, around: &Around) -> Result<(), CommandError> {
+fn ended(world: &mut Context<'_>, around: &PluginResponse) -> Result<(), CommandError> {
     if let Some(text) = &around.printed {
         world.print(text);
     }
@@ -139,7 +139,7 @@ impl Hooks {
     /// A plug-in is broken (status 3), or ends the command with a status of its own.
     pub fn dispatch(
         &mut self,
-        world: &mut World<'_>,
+        world: &mut Context<'_>,
         args: &[String],
     ) -> Result<Dispatched, CommandError> {
         let files = plugin_files(&world.settings);
@@ -158,9 +158,9 @@ impl Hooks {
             ..Flag::new(
                 &option.name,
                 if option.switch {
-                    Takes::Switch
+                    Arity::Switch
                 } else {
-                    Takes::Value
+                    Arity::Value
                 },
             )
         };
@@ -170,7 +170,7 @@ impl Hooks {
         })
     }
 
-    fn around(&mut self, question: Value) -> Result<Around, CommandError> {
+    fn around(&mut self, question: Value) -> Result<PluginResponse, CommandError> {
         let answer = self.loader.ask(question, None);
         let answer = answer.map_err(|error| broken(&error))?;
         serde_json::from_value(answer).map_err(|error| {
@@ -180,7 +180,7 @@ impl Hooks {
 
     fn begin(
         &mut self,
-        world: &mut World<'_>,
+        world: &mut Context<'_>,
         path: &[String],
         given: &Map<String, Value>,
         args: &[String],
@@ -206,7 +206,7 @@ impl Hooks {
         ended(world, &around)
     }
 
-    fn finish(&mut self, world: &mut World<'_>, status: u8) {
+    fn finish(&mut self, world: &mut Context<'_>, status: u8) {
         if self.plugged
             && let Err(error) = self.around(json!({"do": "finish", "result": status}))
         {
@@ -234,7 +234,12 @@ impl Hooks {
     }
 
     /// Runs the hooks of a call for one event. Returns the names of those that object.
-    fn run(&mut self, hooked: &Hooked, event: &str, more: Value) -> Result<Vec<String>, LoadError> {
+    fn run(
+        &mut self,
+        hooked: &HookedCall,
+        event: &str,
+        more: Value,
+    ) -> Result<Vec<String>, LoadError> {
         let enabled = self.job.as_ref().is_some_and(|job| job.enabled);
         if !enabled && !self.global {
             return Ok(Vec::new());
@@ -300,9 +305,9 @@ impl Session<'_, '_> {
         &mut self,
         cluster: &str,
         request: &Request,
-        repeat: Repeat,
+        repeat: Retry,
         (exit, heading): (Exit, &str),
-        hooked: &Hooked,
+        hooked: &HookedCall,
     ) -> Result<(), CommandError> {
         let response = self.hooked(hooked, |session| session.call(cluster, request, repeat))?;
         expect_ok(self.world, response, exit, heading).map(|_| ())
@@ -316,7 +321,7 @@ impl Session<'_, '_> {
     /// A hook objects (status 1), or the call fails.
     pub fn hooked(
         &mut self,
-        hooked: &Hooked,
+        hooked: &HookedCall,
         work: impl FnOnce(&mut Self) -> Result<Response, CommandError>,
     ) -> Result<Response, CommandError> {
         let method = hooked.method;

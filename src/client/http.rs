@@ -1,7 +1,7 @@
 //! Thrift's binary protocol over HTTP POST, and what else a client asks of schedulers.
 
 use super::local;
-use super::login::Login;
+use super::login::Authentication;
 use super::scheduler::{Reply, Transport, TransportError};
 use super::world::Settings;
 use crate::base::secret::hide;
@@ -48,13 +48,13 @@ pub struct HttpTransport {
     sequence: i32,
     /// The reason if no call can be made over the network.
     unusable: Option<String>,
-    default_login: DefaultLogin,
+    default_login: DefaultCredentials,
 }
 
 /// Use of the `default` entry of `.netrc` on the local socket. The entry is often meant for other servers, so it is
 /// only a fallback for requests that the Unix user may not make.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum DefaultLogin {
+enum DefaultCredentials {
     Unused,
     Withheld,
     Sent,
@@ -77,23 +77,27 @@ impl HttpTransport {
             settings: settings.clone(),
             sequence: 0,
             unusable,
-            default_login: DefaultLogin::Unused,
+            default_login: DefaultCredentials::Unused,
         }
     }
 
     fn post(
         &mut self,
         url: &str,
-        login: &Login,
-        message: &Message<'_>,
+        login: &Authentication,
+        message: &HttpRequest<'_>,
     ) -> Result<http::Response<ureq::Body>, TransportError> {
         let trusted = self.settings.ca_bundle.as_deref();
         if let Some(local) = &self.local
             && local::is_here(url)
         {
-            let withholds =
-                matches!(login, Login::Default(_)) && self.default_login != DefaultLogin::Sent;
-            let login = if withholds { &Login::Nobody } else { login };
+            let withholds = matches!(login, Authentication::Default(_))
+                && self.default_login != DefaultCredentials::Sent;
+            let login = if withholds {
+                &Authentication::Nobody
+            } else {
+                login
+            };
             match self.post_by(local, url, login, message) {
                 // Nobody listens at the socket, or not the scheduler of this port.
                 Err(ureq::Error::ConnectionFailed) => {}
@@ -103,7 +107,7 @@ impl HttpTransport {
                         .as_ref()
                         .is_ok_and(|it| !it.status().is_redirection());
                     if withholds && is_final {
-                        self.default_login = DefaultLogin::Withheld;
+                        self.default_login = DefaultCredentials::Withheld;
                     }
                     return result.map_err(|error| classify(&error, trusted));
                 }
@@ -121,8 +125,8 @@ impl HttpTransport {
         &self,
         agent: &ureq::Agent,
         url: &str,
-        login: &Login,
-        message: &Message<'_>,
+        login: &Authentication,
+        message: &HttpRequest<'_>,
     ) -> Result<http::Response<ureq::Body>, ureq::Error> {
         let mut request = http::Request::builder()
             .uri(url)
@@ -151,7 +155,7 @@ impl HttpTransport {
     fn check(
         &self,
         response: &mut http::Response<ureq::Body>,
-        login: &Login,
+        login: &Authentication,
         host: &str,
     ) -> Result<(), TransportError> {
         let status = response.status();
@@ -205,7 +209,7 @@ impl Transport for HttpTransport {
     fn exchange(&mut self, request: &Request, id: Option<&str>) -> Result<Reply, TransportError> {
         self.sequence = self.sequence.wrapping_add(1);
         let body = message::encode_call(Protocol::Binary, self.sequence, request);
-        let answer = self.send(&Message {
+        let answer = self.send(&HttpRequest {
             path: "api",
             media: BINARY,
             id,
@@ -219,7 +223,7 @@ impl Transport for HttpTransport {
     }
 
     fn ask_tasks(&mut self, call: &[u8]) -> Result<Vec<u8>, TransportError> {
-        let message = Message {
+        let message = HttpRequest {
             path: "tasks",
             media: OCTETS,
             id: None,
@@ -244,7 +248,7 @@ impl Transport for HttpTransport {
     }
 
     fn read_page(&mut self, path: &str) -> Result<Vec<u8>, TransportError> {
-        let message = Message {
+        let message = HttpRequest {
             path,
             media: JSON,
             id: None,
@@ -256,7 +260,7 @@ impl Transport for HttpTransport {
 }
 
 /// What is sent to a scheduler.
-struct Message<'a> {
+struct HttpRequest<'a> {
     /// Where to, below the scheduler's address.
     path: &'a str,
     media: &'static str,
@@ -287,13 +291,13 @@ fn config() -> ConfigBuilder<AgentScope> {
 }
 
 /// What a scheduler answers.
-struct Answer {
+struct HttpResponse {
     body: Vec<u8>,
     keeps_ids: bool,
 }
 
 /// Whether the scheduler denied the request for lack of a permission.
-fn is_denied(message: &Message<'_>, result: &Result<Answer, TransportError>) -> bool {
+fn is_denied(message: &HttpRequest<'_>, result: &Result<HttpResponse, TransportError>) -> bool {
     /// A denial is short; large replies are not decoded twice.
     const DENIAL_MAX: usize = 8 << 10;
     match result {
@@ -306,23 +310,23 @@ fn is_denied(message: &Message<'_>, result: &Result<Answer, TransportError>) -> 
 }
 
 impl HttpTransport {
-    /// Sends a message, and retries it with the [`DefaultLogin`] if it was denied without.
-    fn send(&mut self, message: &Message<'_>) -> Result<Answer, TransportError> {
+    /// Sends a message, and retries it with the [`DefaultCredentials`] if it was denied without.
+    fn send(&mut self, message: &HttpRequest<'_>) -> Result<HttpResponse, TransportError> {
         let first = self.send_to_any(message);
-        if self.default_login != DefaultLogin::Withheld || !is_denied(message, &first) {
+        if self.default_login != DefaultCredentials::Withheld || !is_denied(message, &first) {
             return first;
         }
-        self.default_login = DefaultLogin::Sent;
+        self.default_login = DefaultCredentials::Sent;
         let second = self.send_to_any(message);
         if is_denied(message, &second) {
-            self.default_login = DefaultLogin::Unused;
+            self.default_login = DefaultCredentials::Unused;
             return first;
         }
         second
     }
 
     /// Sends a message to the schedulers in turn until one takes it.
-    fn send_to_any(&mut self, message: &Message<'_>) -> Result<Answer, TransportError> {
+    fn send_to_any(&mut self, message: &HttpRequest<'_>) -> Result<HttpResponse, TransportError> {
         let mut last = None;
         for _ in 0..self.endpoints.len() {
             match self.follow(message) {
@@ -343,11 +347,11 @@ impl HttpTransport {
     }
 
     /// Calls the current scheduler and follows its redirects.
-    fn follow(&mut self, message: &Message<'_>) -> Result<Answer, TransportError> {
+    fn follow(&mut self, message: &HttpRequest<'_>) -> Result<HttpResponse, TransportError> {
         let mut url = format!("{}{}", self.endpoints[self.current], message.path);
         for _ in 0..=MAX_REDIRECTS {
             let host = host_of(&url).unwrap_or_default();
-            let login = Login::find(&self.settings, &host);
+            let login = Authentication::find(&self.settings, &host);
             let mut response = self.post(&url, &login, message)?;
             let status = response.status();
             if status.is_redirection() {
@@ -362,7 +366,7 @@ impl HttpTransport {
                 .limit(MAX_REPLY)
                 .read_to_vec()
                 .map_err(|error| TransportError::Broken(error.to_string()))?;
-            return Ok(Answer { body, keeps_ids });
+            return Ok(HttpResponse { body, keeps_ids });
         }
         Err(TransportError::NotSent(format!(
             "more than {MAX_REDIRECTS} redirections; is a leader being elected?"

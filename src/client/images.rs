@@ -4,7 +4,7 @@
 //! that has moved is a change of the job.
 
 use crate::base::config_file::{self, Json};
-use crate::net::registry::{Login, Reference, Registry};
+use crate::net::registry::{Credentials, Reference, Registry};
 use std::path::PathBuf;
 
 /// The registry of clusters that name none. Images leave it out.
@@ -52,7 +52,7 @@ pub(super) fn resolve(
 }
 
 /// The user's own login, where `docker login` stores it.
-fn login(image: &Reference) -> Result<Option<Login>, String> {
+fn login(image: &Reference) -> Result<Option<Credentials>, String> {
     let own = std::env::var_os("DOCKER_CONFIG").map(PathBuf::from);
     let home = || Some(PathBuf::from(std::env::var_os("HOME")?).join(".docker"));
     let path = own.or_else(home).map(|it| it.join("config.json"));
@@ -60,5 +60,5 @@ fn login(image: &Reference) -> Result<Option<Login>, String> {
         return Ok(None);
     };
     let file: serde_json::Value = config_file::load(path, |text| Json::new(text).parse())?;
-    Ok(Login::find(image, &file.to_string()))
+    Ok(Credentials::find(image, &file.to_string()))
 }

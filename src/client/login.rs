@@ -9,7 +9,7 @@ use std::path::Path;
 
 /// The login for one request.
 #[derive(Debug)]
-pub enum Login {
+pub enum Authentication {
     /// A ticket for the scheduler.
     Ticket(String),
     /// Why there is no ticket, or `.netrc` is unusable. The request is still sent: it may need no credentials.
@@ -22,7 +22,7 @@ pub enum Login {
     Nobody,
 }
 
-impl Login {
+impl Authentication {
     /// Finds the login for the scheduler on `host`.
     pub fn find(settings: &Settings, host: &str) -> Self {
         let found = if settings.is_kerberos {

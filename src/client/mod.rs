@@ -38,12 +38,12 @@ use exit::{CommandError, Outcome};
 use hooks::Hooks;
 use session::{Connect, Session};
 use std::io::Write;
-use world::{RealTime, Settings, World};
+use world::{Context, RealTime, Settings};
 
 /// Runs the client as a program and returns its exit status. `args` does not include the program's
 /// name; everything else comes from the environment.
 pub fn main(args: &[String], out: &mut dyn Write, err: &mut dyn Write) -> u8 {
-    let mut world = World::new(out, err, &RealTime, Settings::from_env());
+    let mut world = Context::new(out, err, &RealTime, Settings::from_env());
     let connect = |uri: &str, settings: &Settings| -> Box<dyn scheduler::Transport> {
         zookeeper::transport(uri, settings)
     };
@@ -51,7 +51,7 @@ pub fn main(args: &[String], out: &mut dyn Write, err: &mut dyn Write) -> u8 {
 }
 
 /// Runs the client in a given world and returns its exit status.
-pub fn run(args: &[String], world: &mut World<'_>, connect: Connect<'_>) -> u8 {
+pub fn run(args: &[String], world: &mut Context<'_>, connect: Connect<'_>) -> u8 {
     match command(args, world, connect) {
         Ok(exit) => {
             world.conclude(exit.code(), None);
@@ -67,7 +67,7 @@ pub fn run(args: &[String], world: &mut World<'_>, connect: Connect<'_>) -> u8 {
     }
 }
 
-fn command(args: &[String], world: &mut World<'_>, connect: Connect<'_>) -> Outcome {
+fn command(args: &[String], world: &mut Context<'_>, connect: Connect<'_>) -> Outcome {
     if let [option, rest @ ..] = args
         && option == complete::WORD
     {

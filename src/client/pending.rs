@@ -3,7 +3,7 @@
 use super::exit::CommandError;
 use super::key::ClusterJob;
 use super::render::diff::ranges;
-use super::scheduler::Repeat;
+use super::scheduler::Retry;
 use super::session::{Session, instance_of, task_query};
 use crate::thrift::api::{ResponseResult, ScheduledTask};
 use crate::thrift::service::{GetPendingReason, Request};
@@ -20,7 +20,7 @@ pub fn reasons(
 ) -> Result<BTreeMap<String, String>, CommandError> {
     let query = task_query(&key.job, &[], None);
     let request = Request::GetPendingReason(Box::new(GetPendingReason { query: Some(query) }));
-    let response = session.call(&key.cluster, &request, Repeat::Always)?;
+    let response = session.call(&key.cluster, &request, Retry::Always)?;
     let Some(ResponseResult::GetPendingReasonResult(result)) = response.result else {
         return Ok(BTreeMap::new());
     };

@@ -1,7 +1,7 @@
 //! Plans: updates that `aurora job plan` has shown, kept until somebody carries them out.
 
 use super::exit::CommandError;
-use super::world::{Settings, World};
+use super::world::{Context, Settings};
 use serde::{Deserialize, Serialize};
 use std::collections::hash_map::DefaultHasher;
 use std::fs::{self, DirBuilder, OpenOptions};
@@ -53,7 +53,7 @@ impl Plan {
 
     /// Keeps the plan, and removes those that are too old. Returns whether that worked; if not, the
     /// user is told.
-    pub fn save(&self, world: &mut World<'_>) -> bool {
+    pub fn save(&self, world: &mut Context<'_>) -> bool {
         let Some(folder) = folder(&world.settings) else {
             return false;
         };

@@ -1,6 +1,6 @@
 //! The progress of a wait.
 
-use super::world::World;
+use super::world::Context;
 use crate::base::terminal;
 use indicatif::{ProgressBar, ProgressStyle};
 use std::time::Duration;
@@ -18,7 +18,7 @@ pub struct Progress {
 impl Progress {
     /// Starts without a text. Without a terminal, changes are logged as details unless `logged` is
     /// set.
-    pub fn new(world: &World<'_>, logged: bool) -> Self {
+    pub fn new(world: &Context<'_>, logged: bool) -> Self {
         let bar = world.settings.interactive.then(|| {
             let bar = ProgressBar::new_spinner();
             if let Ok(style) = ProgressStyle::with_template("{spinner} {msg} ({elapsed})") {
@@ -34,7 +34,7 @@ impl Progress {
     }
 
     /// Shows the current state.
-    pub fn show(&mut self, world: &mut World<'_>, text: &str) {
+    pub fn show(&mut self, world: &mut Context<'_>, text: &str) {
         if text == self.last {
             return;
         }

@@ -6,7 +6,7 @@
 //! certainly not received.
 
 use super::exit::{CommandError, Exit};
-use super::world::World;
+use super::world::Context;
 use crate::base::rng::Rng;
 use crate::base::secret::hide;
 use crate::thrift::api::{Response, ResponseCode, ResponseResult};
@@ -90,7 +90,7 @@ pub trait Transport {
 
 /// Whether to repeat a call after the connection was lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Repeat {
+pub enum Retry {
     /// Repeat it: it only reads, or a second time changes nothing.
     Always,
     /// Repeat it only if the scheduler remembers request ids.
@@ -98,7 +98,7 @@ pub enum Repeat {
 }
 
 /// A problem that may pass.
-struct Trouble {
+struct TransientError {
     /// The problem, in words.
     what: String,
     /// What the client does about it, in words.
@@ -137,9 +137,9 @@ impl Scheduler {
     /// (denied).
     pub fn call(
         &mut self,
-        world: &mut World<'_>,
+        world: &mut Context<'_>,
         request: &Request,
-        repeat: Repeat,
+        repeat: Retry,
     ) -> Result<Response, CommandError> {
         let id = (request.scope() != Scope::Open).then(|| self.rng.uuid());
         self.insist(world, request.name(), |scheduler| {
@@ -164,7 +164,7 @@ impl Scheduler {
     /// As [`Scheduler::call`].
     pub fn ask_tasks(
         &mut self,
-        world: &mut World<'_>,
+        world: &mut Context<'_>,
         call: &[u8],
     ) -> Result<Vec<u8>, CommandError> {
         const METHOD: &str = "a call into tasks";
@@ -174,7 +174,7 @@ impl Scheduler {
                     scheduler.was_there = true;
                     Ok(Ok(answer))
                 }
-                Err(error) => scheduler.judge(METHOD, Repeat::Always, error).map(Err),
+                Err(error) => scheduler.judge(METHOD, Retry::Always, error).map(Err),
             }
         })
     }
@@ -186,13 +186,13 @@ impl Scheduler {
     /// As [`Scheduler::call`].
     pub fn read_page(
         &mut self,
-        world: &mut World<'_>,
+        world: &mut Context<'_>,
         path: &str,
     ) -> Result<Vec<u8>, CommandError> {
         self.insist(world, path, |scheduler| {
             match scheduler.transport.read_page(path) {
                 Ok(page) => Ok(Ok(page)),
-                Err(error) => scheduler.judge(path, Repeat::Always, error).map(Err),
+                Err(error) => scheduler.judge(path, Retry::Always, error).map(Err),
             }
         })
     }
@@ -200,9 +200,9 @@ impl Scheduler {
     /// Tries again and again, as long as there is hope.
     fn insist<T>(
         &mut self,
-        world: &mut World<'_>,
+        world: &mut Context<'_>,
         method: &str,
-        mut attempt: impl FnMut(&mut Self) -> Result<Result<T, Trouble>, CommandError>,
+        mut attempt: impl FnMut(&mut Self) -> Result<Result<T, TransientError>, CommandError>,
     ) -> Result<T, CommandError> {
         let start = world.time().now();
         let mut tries = 0;
@@ -213,7 +213,7 @@ impl Scheduler {
                 Ok(answer) => return Ok(answer),
                 Err(trouble) => trouble,
             };
-            let Trouble { what, hope, limit } = trouble;
+            let TransientError { what, hope, limit } = trouble;
             let minutes = limit.as_secs() / 60;
             if world.time().now().since(start) >= limit {
                 let message = format!("{what}; gave up after {minutes} minutes");
@@ -231,14 +231,14 @@ impl Scheduler {
     }
 
     /// Handles a scheduler that answers but is not ready.
-    fn not_ready(&self, response: &Response) -> Result<Trouble, CommandError> {
+    fn not_ready(&self, response: &Response) -> Result<TransientError, CommandError> {
         let (uri, said) = (&self.uri, details(response));
         if said.contains(UNINITIALIZED) {
             // Only an operator can cure that.
             let message = format!("The scheduler at {uri} cannot work: {said}");
             return Err(CommandError::new(Exit::Api, message));
         }
-        Ok(Trouble {
+        Ok(TransientError {
             what: format!("The scheduler at {uri} is not ready: {said}"),
             hope: "waiting until it has started, or another one leads",
             limit: TRY_FOR,
@@ -249,9 +249,9 @@ impl Scheduler {
     fn judge(
         &mut self,
         method: &str,
-        repeat: Repeat,
+        repeat: Retry,
         error: TransportError,
-    ) -> Result<Trouble, CommandError> {
+    ) -> Result<TransientError, CommandError> {
         let uri = &self.uri;
         let error = match error {
             TransportError::Broken(reason) if LASTING.iter().any(|it| reason.contains(it)) => {
@@ -263,9 +263,9 @@ impl Scheduler {
             TransportError::NotSent(reason) => self.not_reached(&reason),
             TransportError::Broken(reason) if reason.contains(LOOKUP) => self.not_reached(&reason),
             TransportError::Broken(reason)
-                if repeat == Repeat::Always || (repeat == Repeat::ById && self.keeps_ids) =>
+                if repeat == Retry::Always || (repeat == Retry::ById && self.keeps_ids) =>
             {
-                Ok(Trouble {
+                Ok(TransientError {
                     what: format!("Lost the connection to the scheduler at {uri}: {reason}"),
                     hope: "trying again",
                     limit: TRY_FOR,
@@ -291,7 +291,7 @@ impl Scheduler {
     }
 
     /// Handles a call that did not reach a leading scheduler.
-    fn not_reached(&mut self, reason: &str) -> Result<Trouble, CommandError> {
+    fn not_reached(&mut self, reason: &str) -> Result<TransientError, CommandError> {
         let uri = &self.uri;
         let passes = reason.contains("Temporary failure") || reason.contains("Try again");
         let is_unknown = reason.contains("host not found") || reason.contains(LOOKUP);
@@ -303,7 +303,7 @@ impl Scheduler {
         // Something answered and rejected the call.
         if reason.starts_with("HTTP status") || reason.contains("redirections") {
             self.was_there = true;
-            return Ok(Trouble {
+            return Ok(TransientError {
                 what: format!("No scheduler leads at {uri}: {reason}"),
                 hope: "waiting until one does",
                 limit: TRY_FOR,
@@ -311,13 +311,13 @@ impl Scheduler {
         }
         let what = format!("Cannot reach the scheduler at {uri}: {reason}");
         Ok(if self.was_there {
-            Trouble {
+            TransientError {
                 what,
                 hope: "it was there before, so waiting until it is back",
                 limit: TRY_FOR,
             }
         } else {
-            Trouble {
+            TransientError {
                 what,
                 hope: "is it running, and is scheduler_uri in clusters.json right? Trying again, in \
                        case it is being restarted",
@@ -349,7 +349,7 @@ pub fn details(response: &Response) -> String {
 ///
 /// The reply is not OK: status `exit`.
 pub fn expect_ok(
-    world: &mut World<'_>,
+    world: &mut Context<'_>,
     response: Response,
     exit: Exit,
     heading: &str,

@@ -5,14 +5,14 @@ use super::convert;
 use super::exit::{CommandError, Exit};
 use super::hooks::Hooks;
 use super::images;
-use super::jobfile::{self, LoadAnswer, LoadError, LoadRequest, LoadedJob, LoadedKey};
+use super::jobfile::{self, LoadError, LoadRequest, LoadResponse, LoadedJob, LoadedKey};
 use super::key::{Binding, ClusterJob};
-use super::scheduler::{self, COMMAND_FAILURE, Repeat, Scheduler, Transport};
-use super::world::{Settings, World};
+use super::scheduler::{self, COMMAND_FAILURE, Retry, Scheduler, Transport};
+use super::world::{Context, Settings};
 use crate::base::rng::Rng;
 use crate::base::secret::hide;
 use crate::model::JobKey;
-use crate::net::task_calls::{TaskAnswer, TaskCall};
+use crate::net::task_calls::{TaskCall, TaskResponse};
 use crate::thrift::api::{
     ACTIVE_STATES, Response, ResponseResult, ScheduleStatus, ScheduledTask, TaskQuery,
 };
@@ -33,7 +33,7 @@ pub type Connect<'c> = &'c dyn Fn(&str, &Settings) -> Box<dyn Transport>;
 /// A running command.
 pub struct Session<'w, 'a> {
     /// Streams, clock and settings.
-    pub world: &'w mut World<'a>,
+    pub world: &'w mut Context<'a>,
     /// The hooks of the job file, and those of plug-ins.
     pub hooks: Hooks,
     clusters: Clusters,
@@ -60,7 +60,7 @@ impl<'w, 'a> Session<'w, 'a> {
     ///
     /// A cluster file cannot be used: status 3.
     pub fn start(
-        world: &'w mut World<'a>,
+        world: &'w mut Context<'a>,
         connect: Connect<'w>,
         rng: Rng,
     ) -> Result<Self, CommandError> {
@@ -98,7 +98,7 @@ impl<'w, 'a> Session<'w, 'a> {
         &mut self,
         cluster: &str,
         request: &Request,
-        repeat: Repeat,
+        repeat: Retry,
     ) -> Result<Response, CommandError> {
         self.connect(cluster)?;
         let scheduler = self.open.get_mut(cluster).expect("it was just put there");
@@ -114,11 +114,11 @@ impl<'w, 'a> Session<'w, 'a> {
         &mut self,
         cluster: &str,
         call: &TaskCall,
-    ) -> Result<TaskAnswer, CommandError> {
+    ) -> Result<TaskResponse, CommandError> {
         self.connect(cluster)?;
         let scheduler = self.open.get_mut(cluster).expect("it was just put there");
         let answer = scheduler.ask_tasks(self.world, &call.encode())?;
-        let answer = TaskAnswer::decode(&answer);
+        let answer = TaskResponse::decode(&answer);
         answer.map_err(|error| {
             CommandError::new(Exit::Unknown, format!("The scheduler sent {error}"))
         })
@@ -168,7 +168,7 @@ impl<'w, 'a> Session<'w, 'a> {
         &mut self,
         cluster: &str,
         request: &Request,
-        repeat: Repeat,
+        repeat: Retry,
         (exit, heading): (Exit, &str),
     ) -> Result<Option<ResponseResult>, CommandError> {
         let response = self.call(cluster, request, repeat)?;
@@ -193,7 +193,7 @@ impl<'w, 'a> Session<'w, 'a> {
             query: Some(query),
         }));
         let heading = (exit, COMMAND_FAILURE);
-        match self.demand(&key.cluster, &request, Repeat::Always, heading)? {
+        match self.demand(&key.cluster, &request, Retry::Always, heading)? {
             Some(ResponseResult::ScheduleStatusResult(result)) => Ok(result.tasks),
             _ => Ok(Vec::new()),
         }
@@ -292,7 +292,7 @@ impl<'w, 'a> Session<'w, 'a> {
     /// # Errors
     ///
     /// As [`Session::read_job`].
-    pub fn load(&mut self, request: &LoadRequest) -> Result<LoadAnswer, CommandError> {
+    pub fn load(&mut self, request: &LoadRequest) -> Result<LoadResponse, CommandError> {
         let file = jobfile::read(request, &mut self.hooks.loader);
         let mut file = file.map_err(|error| loading(&error))?;
         let select = request.select.as_ref();
@@ -333,7 +333,7 @@ impl<'w, 'a> Session<'w, 'a> {
             "The scheduler does not tell its tiers:",
         );
         let tiers = self
-            .demand(&key.cluster, &request, Repeat::Always, heading)
+            .demand(&key.cluster, &request, Retry::Always, heading)
             .map_err(|error| broken_configuration(&error.message))?;
         if let Some(ResponseResult::GetTierConfigResult(tiers)) = tiers {
             let named = tiers.tiers.into_iter();

@@ -8,9 +8,9 @@ use std::io::{self, IsTerminal};
 use terminal_size::{Height, Width, terminal_size};
 
 /// Sends every key to the program that reads, until it is dropped.
-pub struct Raw(Option<Termios>);
+pub struct RawMode(Option<Termios>);
 
-impl Raw {
+impl RawMode {
     /// Begins, if the input is a terminal.
     pub fn begin() -> Self {
         let Ok(before) = tcgetattr(io::stdin()) else {
@@ -23,7 +23,7 @@ impl Raw {
     }
 }
 
-impl Drop for Raw {
+impl Drop for RawMode {
     fn drop(&mut self) {
         if let Some(before) = &self.0 {
             // A terminal that is gone needs nothing.

@@ -111,7 +111,7 @@ fn user_name(var: impl Fn(&str) -> Option<String>) -> Option<String> {
 }
 
 /// The streams, the clock and the settings of one command.
-pub struct World<'a> {
+pub struct Context<'a> {
     out: &'a mut dyn Write,
     err: &'a mut dyn Write,
     time: &'a dyn Time,
@@ -133,7 +133,7 @@ pub struct World<'a> {
     pub skip_hooks: Option<String>,
 }
 
-impl<'a> World<'a> {
+impl<'a> Context<'a> {
     /// Combines streams, a clock and settings.
     pub fn new(
         out: &'a mut dyn Write,

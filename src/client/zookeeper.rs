@@ -18,7 +18,7 @@ const LIMIT: Duration = Duration::from_secs(10);
 pub(super) fn transport(uri: &str, settings: &Settings) -> Box<dyn Transport> {
     match uri.strip_prefix(SCHEME) {
         None => Box::new(HttpTransport::new(uri, settings)),
-        Some(place) => Box::new(FoundTransport {
+        Some(place) => Box::new(ZooKeeperTransport {
             place: place.to_owned(),
             settings: settings.clone(),
             found: None,
@@ -54,13 +54,13 @@ fn find(place: &str) -> Result<String, String> {
 }
 
 /// A connection to whoever leads. When it breaks, the leader is looked for again.
-struct FoundTransport {
+struct ZooKeeperTransport {
     place: String,
     settings: Settings,
     found: Option<HttpTransport>,
 }
 
-impl FoundTransport {
+impl ZooKeeperTransport {
     fn ask<T>(
         &mut self,
         ask: impl FnOnce(&mut HttpTransport) -> Result<T, TransportError>,
@@ -83,7 +83,7 @@ impl FoundTransport {
     }
 }
 
-impl Transport for FoundTransport {
+impl Transport for ZooKeeperTransport {
     fn exchange(&mut self, request: &Request, id: Option<&str>) -> Result<Reply, TransportError> {
         self.ask(|found| found.exchange(request, id))
     }

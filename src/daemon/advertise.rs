@@ -3,8 +3,10 @@
 //! Who leads is decided by the log alone. A lost session costs the entry for a moment, and nobody their scheduler.
 
 use crate::base::stats;
-use crate::discovery::zookeeper::member::{Member, PREFIX, Place};
-use crate::discovery::zookeeper::{Access, Ensemble, Keeper, Node, Notice, Registration};
+use crate::discovery::zookeeper::member::{Endpoint, Member, PREFIX};
+use crate::discovery::zookeeper::{
+    Access, Ensemble, Node, Registration, RegistrationEvent, RegistrationThread,
+};
 use crate::rt::{self, Shutdown};
 use crate::scheduler::{Handle, Lifecycle};
 use futures_lite::FutureExt;
@@ -38,7 +40,7 @@ pub(super) async fn advertise(
         let leads = handle.view().lifecycle == Lifecycle::Active;
         if leads && keeper.is_none() {
             let registration = registration(&advertisement, &place);
-            keeper = match Keeper::start(registration, tell(&advertisement)) {
+            keeper = match RegistrationThread::start(registration, tell(&advertisement)) {
                 Ok(keeper) => Some(keeper),
                 Err(error) => {
                     log::warn!("cannot publish this scheduler in ZooKeeper: {error}");
@@ -54,7 +56,7 @@ pub(super) async fn advertise(
 }
 
 fn registration(advertisement: &Advertisement, (host, port): &(String, u16)) -> Registration {
-    let place = Place {
+    let place = Endpoint {
         host: host.clone(),
         port: *port,
     };
@@ -80,12 +82,12 @@ fn registration(advertisement: &Advertisement, (host, port): &(String, u16)) -> 
 const STATES: [&str; 5] = ["CONNECTED", "SUSPENDED", "RECONNECTED", "LOST", "READ_ONLY"];
 
 /// Logs what happens, each trouble once, and counts it under upstream's names.
-fn tell(advertisement: &Advertisement) -> impl FnMut(Notice) + Send + 'static {
+fn tell(advertisement: &Advertisement) -> impl FnMut(RegistrationEvent) + Send + 'static {
     let servers = advertisement.ensemble.to_string();
     let mut trouble = String::new();
     move |notice| match notice {
-        Notice::Left => set_state("LOST"),
-        Notice::Registered(path) => {
+        RegistrationEvent::Left => set_state("LOST"),
+        RegistrationEvent::Registered(path) => {
             log::info!("published as the leader in ZooKeeper at {servers}: {path}");
             set_state(if trouble.is_empty() {
                 "CONNECTED"
@@ -94,8 +96,8 @@ fn tell(advertisement: &Advertisement) -> impl FnMut(Notice) + Send + 'static {
             });
             trouble.clear();
         }
-        Notice::Trouble(why) if why == trouble => {}
-        Notice::Trouble(why) => {
+        RegistrationEvent::Trouble(why) if why == trouble => {}
+        RegistrationEvent::Trouble(why) => {
             log::warn!("ZooKeeper at {servers}: {why}; this scheduler leads on");
             set_state("SUSPENDED");
             trouble = why;

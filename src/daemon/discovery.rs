@@ -1,6 +1,6 @@
 //! Hands the changes of tasks on to those who are to know: the list of endpoints, and the webhook.
 
-use crate::discovery::live::Live;
+use crate::discovery::live::EndpointRegistry;
 use crate::discovery::webhook::Webhook;
 use crate::rt::{self, Shutdown};
 use crate::scheduler::Handle;
@@ -19,7 +19,7 @@ const FOR_EVER: Duration = Duration::from_secs(86_400);
 /// Follows the tasks until `shutdown`.
 pub(super) async fn follow(
     handle: Handle,
-    live: Arc<Live>,
+    live: Arc<EndpointRegistry>,
     webhook: Option<Webhook>,
     shutdown: Shutdown,
 ) {
@@ -34,7 +34,7 @@ pub(super) async fn follow(
 }
 
 /// Follows until something was missed.
-async fn follow_on(handle: &Handle, live: &Live, webhook: Option<&Webhook>) {
+async fn follow_on(handle: &Handle, live: &EndpointRegistry, webhook: Option<&Webhook>) {
     let changes = handle.follow_tasks();
     loop {
         if !live.is_open()
@@ -51,7 +51,12 @@ async fn follow_on(handle: &Handle, live: &Live, webhook: Option<&Webhook>) {
     }
 }
 
-fn hand_on(batch: &[TaskChange], tables: &Tables, live: &Live, webhook: Option<&Webhook>) {
+fn hand_on(
+    batch: &[TaskChange],
+    tables: &Tables,
+    live: &EndpointRegistry,
+    webhook: Option<&Webhook>,
+) {
     for change in batch {
         if let (Some(webhook), Some(task)) = (webhook, &change.after) {
             webhook.tell(change.before.as_ref().map(|task| task.status), task);

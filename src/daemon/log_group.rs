@@ -7,9 +7,9 @@ use super::exit::Failure;
 use crate::agent::host::durable;
 use crate::base::clock;
 use crate::base::config_file;
-use crate::discovery::zookeeper::member::{Member, PREFIX, Place};
+use crate::discovery::zookeeper::member::{Endpoint, Member, PREFIX};
 use crate::discovery::zookeeper::{
-    Access, Ensemble, Keeper, Node, ReadError, Registration, read_children,
+    Access, Ensemble, Node, ReadError, Registration, RegistrationThread, read_children,
 };
 use crate::rt;
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,12 +27,12 @@ const LOOK_AGAIN: Duration = Duration::from_millis(200);
 pub(super) struct Group {
     /// As `-native_log_peers` would name them.
     pub(super) peers: String,
-    pub(super) keeper: Keeper,
+    pub(super) keeper: RegistrationThread,
 }
 
 /// A place in ZooKeeper where replicas meet.
 #[derive(Clone, Debug)]
-pub(super) struct Meeting {
+pub(super) struct PeerDiscovery {
     pub(super) ensemble: Ensemble,
     pub(super) access: Access,
     pub(super) session_timeout: Duration,
@@ -45,12 +45,12 @@ pub(super) struct Meeting {
 ///
 /// Too few are there.
 pub(super) fn join(
-    meeting: &Meeting,
+    meeting: &PeerDiscovery,
     own: (&str, u16),
     quorum: u32,
     log: &Path,
 ) -> Result<Group, Failure> {
-    let keeper = Keeper::start(registration(meeting, own), |notice| {
+    let keeper = RegistrationThread::start(registration(meeting, own), |notice| {
         log::debug!("the log's group in ZooKeeper: {notice:?}");
     })?;
     let file = log.with_extension("peers");
@@ -74,9 +74,9 @@ fn keep(file: &Path, peers: &str) -> io::Result<()> {
     durable::write(directory, &name, format!("{peers}\n").as_bytes())
 }
 
-fn registration(meeting: &Meeting, (host, port): (&str, u16)) -> Registration {
+fn registration(meeting: &PeerDiscovery, (host, port): (&str, u16)) -> Registration {
     let member = Member {
-        service_endpoint: Place {
+        service_endpoint: Endpoint {
             host: host.to_owned(),
             port,
         },
@@ -94,7 +94,7 @@ fn registration(meeting: &Meeting, (host, port): (&str, u16)) -> Registration {
 }
 
 /// Waits until as many replicas have named themselves.
-fn find(meeting: &Meeting, count: usize) -> Result<String, Failure> {
+fn find(meeting: &PeerDiscovery, count: usize) -> Result<String, Failure> {
     let until = clock::now() + WAIT;
     loop {
         let members = read_children(&meeting.ensemble, &meeting.path, PREFIX, WAIT);

@@ -3,7 +3,7 @@
 //! One datagram of `NAME=value` lines goes to the UNIX socket that the environment names. Without that
 //! variable nothing is sent. A manager that is gone or slow costs its messages, never the daemon.
 
-use super::waiting::Waiting;
+use super::waiting::AwaitedMembers;
 use crate::base::clock::{self, Instant};
 use crate::rt::{self, Shutdown};
 use crate::scheduler::{Handle, Lifecycle, OUTDATED, View};
@@ -117,7 +117,7 @@ impl Notifier {
         self,
         handle: Handle,
         advice: Advice,
-        waiting: Waiting,
+        waiting: AwaitedMembers,
         shutdown: Shutdown,
     ) {
         if self.socket.is_none() {

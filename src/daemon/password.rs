@@ -36,7 +36,7 @@ pub(super) fn run(
         )));
     }
     let password = if io::stdin().is_terminal() {
-        let hidden = HiddenTyping::start()?;
+        let hidden = NoEchoGuard::start()?;
         let first = ask("Password: ", err)?;
         let second = ask("The same again: ", err)?;
         drop(hidden);
@@ -70,9 +70,9 @@ fn line() -> io::Result<String> {
 }
 
 /// Shows nothing of what is typed until it is dropped.
-struct HiddenTyping(Termios);
+struct NoEchoGuard(Termios);
 
-impl HiddenTyping {
+impl NoEchoGuard {
     fn start() -> io::Result<Self> {
         let before = tcgetattr(io::stdin())?;
         let mut hidden = before.clone();
@@ -82,7 +82,7 @@ impl HiddenTyping {
     }
 }
 
-impl Drop for HiddenTyping {
+impl Drop for NoEchoGuard {
     fn drop(&mut self) {
         if let Err(error) = tcsetattr(io::stdin(), SetArg::TCSANOW, &self.0) {
             log::warn!(

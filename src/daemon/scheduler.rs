@@ -5,13 +5,13 @@ use super::exit::{self, Failure};
 use super::flags::{SCHEDULER_FLAGS, SchedulerPlan, Values, help};
 use super::log_group::Group;
 use super::notify::{Advice, Notifier};
-use super::waiting::Waiting;
+use super::waiting::AwaitedMembers;
 use super::{agents_key, discovery, hardening, local_socket, logging, open_files, signals};
 use crate::access::Access;
 use crate::api::Api;
 use crate::base::rng::Rng;
 use crate::base::{stamp, stats};
-use crate::discovery::live::Live;
+use crate::discovery::live::EndpointRegistry;
 use crate::discovery::webhook::{Counters, Webhook};
 use crate::driver::embedded::{EmbeddedDriver, TaskCalls};
 use crate::driver::mesos::{self, MesosDriver, MesosOptions};
@@ -23,7 +23,7 @@ use crate::net::Protocol;
 use crate::net::http1::{Drained, Limits, Listeners};
 use crate::net::listener::PeerListener;
 use crate::net::tls::ServerTls;
-use crate::replog::{self, LogEvent, LogHandle, Reach};
+use crate::replog::{self, LogEvent, LogHandle, NetworkSetup};
 use crate::rt::{self, Fiber, Shutdown, ShutdownTrigger};
 use crate::scheduler::backups::Backups;
 use crate::scheduler::{self, Handle, RunError};
@@ -147,7 +147,7 @@ async fn serve(mut plan: SchedulerPlan, signals: Receiver<Signal>) -> Result<(),
     announce(&plan);
     let access = super::flags::open_access(&plan.access)?;
     let local = local_socket::open(plan.local_socket.as_deref())?;
-    let reach = plan.replica_key.take().map(|(key, key_file)| Reach {
+    let reach = plan.replica_key.take().map(|(key, key_file)| NetworkSetup {
         key,
         key_file,
         replicas: peers.route(Protocol::Replica),
@@ -289,7 +289,7 @@ fn listeners(
 async fn open_log(
     port: Listeners,
     plan: &SchedulerPlan,
-    reach: Option<Reach>,
+    reach: Option<NetworkSetup>,
 ) -> Result<(LogHandle, Receiver<LogEvent>), Failure> {
     let (opened, is_opened) = Shutdown::new();
     let alive = crate::http::serve_opening(port, is_opened);
@@ -357,7 +357,7 @@ fn watch(
     stats::global().text("agent_key_fingerprint", &agents_key.fingerprint);
     let comparing = agents_key::compare(key, agents_key, handle.clone(), shutdown.clone());
     rt::spawn("agents' key", comparing).detach();
-    let waiting = Waiting::new(log.clone(), plan.log.peers.clone());
+    let waiting = AwaitedMembers::new(log.clone(), plan.log.peers.clone());
     rt::spawn("waiting", waiting.clone().tell(shutdown.clone())).detach();
     let advice = Advice::new(plan.log.path.clone(), waiting.has_peers());
     let following = notifier.follow(handle.clone(), advice, waiting, shutdown.clone());
@@ -371,8 +371,8 @@ fn be_found(
     port: u16,
     handle: &Handle,
     shutdown: &Shutdown,
-) -> (Arc<Live>, Option<Fiber<()>>) {
-    let live = Arc::<Live>::default();
+) -> (Arc<EndpointRegistry>, Option<Fiber<()>>) {
+    let live = Arc::<EndpointRegistry>::default();
     let webhook = plan.webhook.take().map(Webhook::start);
     let following = discovery::follow(handle.clone(), live.clone(), webhook, shutdown.clone());
     rt::spawn_apart("discovery", following).detach();

@@ -15,13 +15,13 @@ const SILENCE: Duration = Duration::from_secs(60);
 
 /// The members that this scheduler may have to wait for.
 #[derive(Clone, Debug)]
-pub struct Waiting {
+pub struct AwaitedMembers {
     log: LogHandle,
     /// The members that the flags name, this scheduler among them; empty if it is alone.
     named: Vec<String>,
 }
 
-impl Waiting {
+impl AwaitedMembers {
     /// The members of this log, `named` by the flags.
     pub fn new(log: LogHandle, named: Vec<String>) -> Self {
         Self { log, named }

@@ -55,12 +55,12 @@ impl Scope {
 /// Endpoints by job, and by instance within it.
 pub type Endpoints = BTreeMap<JobKey, Vec<Arc<Endpoint>>>;
 
-type OfJob = BTreeMap<(InstanceId, TaskId), Arc<Endpoint>>;
+type JobEndpoints = BTreeMap<(InstanceId, TaskId), Arc<Endpoint>>;
 
 #[derive(Debug, Default)]
 struct State {
     /// `None` while this scheduler does not lead.
-    jobs: Option<BTreeMap<JobKey, OfJob>>,
+    jobs: Option<BTreeMap<JobKey, JobEndpoints>>,
     waiting: Vec<(Scope, Sender<()>)>,
     /// The announcement read last: tasks of one job come one after the other.
     read: Option<(Arc<TaskConfig>, Option<Announcement>)>,
@@ -69,13 +69,13 @@ struct State {
 
 /// The list of endpoints.
 #[derive(Debug, Default)]
-pub struct Live(Mutex<State>);
+pub struct EndpointRegistry(Mutex<State>);
 
-impl Live {
+impl EndpointRegistry {
     /// Replaces the list: a term has begun, or changes were missed.
     pub fn renew<'a>(&self, tasks: impl Iterator<Item = &'a Arc<ScheduledTask>>) {
         let mut state = self.0.lock();
-        let mut jobs: BTreeMap<JobKey, OfJob> = BTreeMap::new();
+        let mut jobs: BTreeMap<JobKey, JobEndpoints> = BTreeMap::new();
         for task in tasks {
             if let Some(endpoint) = state.endpoint(task) {
                 let of_job = jobs.entry(task.job().clone()).or_default();
@@ -120,7 +120,8 @@ impl Live {
     pub fn read(&self, scope: &Scope) -> Option<(Endpoints, Receiver<()>)> {
         let mut state = self.0.lock();
         let jobs = state.jobs.as_ref()?;
-        let list = |(job, all): (&JobKey, &OfJob)| (job.clone(), all.values().cloned().collect());
+        let list =
+            |(job, all): (&JobKey, &JobEndpoints)| (job.clone(), all.values().cloned().collect());
         let found = match scope.job() {
             Some(job) => jobs.get_key_value(&job).map(list).into_iter().collect(),
             None => jobs
@@ -139,7 +140,7 @@ impl Live {
 }
 
 #[cfg(test)]
-impl Live {
+impl EndpointRegistry {
     /// How many readers wait.
     pub fn readers(&self) -> usize {
         let mut state = self.0.lock();

@@ -21,7 +21,7 @@ pub type Age<'a> = &'a dyn Fn(Timestamp) -> Duration;
 
 /// A period in which the wall clock ran evenly.
 #[derive(Clone, Copy, Debug)]
-struct Stretch {
+struct ClockInterval {
     from: Now,
     to: Now,
 }
@@ -30,13 +30,13 @@ struct Stretch {
 #[derive(Clone, Debug, Default)]
 pub struct Ages {
     /// Oldest first.
-    stretches: VecDeque<Stretch>,
+    stretches: VecDeque<ClockInterval>,
 }
 
 impl Ages {
     /// Notes the time, at least every few seconds. Returns by how much the clock was set back since the last call.
     pub fn follow(&mut self, now: Now) -> Option<Duration> {
-        let stretch = Stretch { from: now, to: now };
+        let stretch = ClockInterval { from: now, to: now };
         let Some(last) = self.stretches.back_mut() else {
             self.stretches.push_back(stretch);
             return None;
@@ -77,7 +77,7 @@ impl Ages {
     }
 }
 
-impl Stretch {
+impl ClockInterval {
     fn has(&self, at: Timestamp) -> bool {
         self.from.wall <= at && at <= self.to.wall
     }

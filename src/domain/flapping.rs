@@ -24,7 +24,7 @@ pub struct Flapping {
 
 /// How a task ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum End {
+enum Termination {
     /// After a while, or because someone wanted it.
     Well,
     /// Too soon.
@@ -34,14 +34,14 @@ enum End {
 }
 
 impl Flapping {
-    fn end(&self, task: &ScheduledTask, age: Age<'_>) -> End {
+    fn end(&self, task: &ScheduledTask, age: Age<'_>) -> Termination {
         use ScheduleStatus::{Draining, Killing, Restarting};
         let wanted = |s: ScheduleStatus| matches!(s, Restarting | Killing | Draining);
         let Some(last) = task.events.last() else {
-            return End::Well;
+            return Termination::Well;
         };
         if task.events.iter().any(|e| wanted(e.status)) {
-            return End::Well;
+            return Termination::Well;
         }
         let was_preempted = task
             .events
@@ -49,13 +49,13 @@ impl Flapping {
             .any(|e| e.status == ScheduleStatus::Preempting);
         let was_killed_by_host = last.status == ScheduleStatus::Killed && !was_preempted;
         if last.status == ScheduleStatus::Lost || was_killed_by_host {
-            return End::Lost;
+            return Termination::Lost;
         }
         let active = task.events.iter().rev().find(|e| e.status.is_active());
         let lasted = active.map(|active| age(active.at).saturating_sub(age(last.at)));
         match lasted {
-            Some(lasted) if lasted < self.threshold => End::Flapped,
-            _ => End::Well,
+            Some(lasted) if lasted < self.threshold => Termination::Flapped,
+            _ => Termination::Well,
         }
     }
 
@@ -69,7 +69,7 @@ impl Flapping {
         age: Age<'_>,
     ) -> Duration {
         let mut penalty = Duration::ZERO;
-        if self.end(ended, age) != End::Flapped {
+        if self.end(ended, age) != Termination::Flapped {
             return penalty;
         }
         let mut next = ended.ancestor.clone();
@@ -78,9 +78,9 @@ impl Flapping {
                 break;
             };
             match self.end(&ancestor, age) {
-                End::Well => break,
-                End::Lost => {}
-                End::Flapped => {
+                Termination::Well => break,
+                Termination::Lost => {}
+                Termination::Flapped => {
                     let seed = frame::checksum(ancestor.id.as_str().as_bytes());
                     let grown = self.backoff.next(penalty, &mut Rng::from_seed(seed.into()));
                     if grown == penalty {

@@ -66,7 +66,7 @@ const SIZES: [(&str, i64, i64, i64); 4] = [
 
 /// The resources that a machine has left.
 #[derive(Clone, Copy, Debug)]
-pub struct Room<'a> {
+pub struct FreeResources<'a> {
     /// Its properties.
     pub attributes: &'a [Attribute],
     /// Its firm resources.
@@ -79,7 +79,7 @@ pub struct Room<'a> {
 ///
 /// A revocable slot needs revocable processor time. Its disk is the machine's own, and so is its memory if the
 /// machine has no revocable memory.
-pub fn empty_slots<'a>(machines: impl Iterator<Item = Room<'a>>) -> BTreeMap<String, f64> {
+pub fn empty_slots<'a>(machines: impl Iterator<Item = FreeResources<'a>>) -> BTreeMap<String, f64> {
     let mut slots = BTreeMap::new();
     for infix in ["", "dedicated_", "revocable_", "dedicated_revocable_"] {
         for (size, ..) in SIZES {
@@ -173,7 +173,7 @@ mod tests {
             name: "dedicated".into(),
             values: ["r/x".to_owned()].into(),
         }];
-        let room = |attributes, free, cores| Room {
+        let room = |attributes, free, cores| FreeResources {
             attributes,
             free,
             revocable: amount(cores, 0, 0),

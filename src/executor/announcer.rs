@@ -13,8 +13,8 @@ use super::probe::read_output;
 use crate::base::clock::Instant;
 use crate::base::config_file;
 use crate::discovery::ports::Announcement;
-use crate::discovery::zookeeper::member::{Member, PREFIX, Place};
-use crate::discovery::zookeeper::{Access, Node, Notice, Registration, ensemble};
+use crate::discovery::zookeeper::member::{Endpoint, Member, PREFIX};
+use crate::discovery::zookeeper::{Access, Node, Registration, RegistrationEvent, ensemble};
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use std::fs::File;
 use std::net::{IpAddr, SocketAddr};
@@ -71,7 +71,7 @@ impl Announcer {
         let ports = &definition.ports;
         let access = access?;
         let host = flags.hostname.as_ref().unwrap_or(&order.hostname);
-        let place = |port| Place {
+        let place = |port| Endpoint {
             host: host.clone(),
             port,
         };
@@ -109,14 +109,14 @@ impl Announcer {
         }
         while let Some(notice) = self.registration.poll(now) {
             match notice {
-                Notice::Left => {}
-                Notice::Registered(path) => {
+                RegistrationEvent::Left => {}
+                RegistrationEvent::Registered(path) => {
                     (self.due, self.due_at) = (None, Instant::NEVER);
                     self.trouble.clear();
                     journal::note(format_args!("announced as {path}"));
                 }
-                Notice::Trouble(why) if why == self.trouble => {}
-                Notice::Trouble(why) => {
+                RegistrationEvent::Trouble(why) if why == self.trouble => {}
+                RegistrationEvent::Trouble(why) => {
                     journal::note(format_args!("ZooKeeper: {why}"));
                     self.trouble = why;
                 }

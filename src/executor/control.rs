@@ -58,8 +58,11 @@ impl Command {
     }
 
     /// Returns the command at `offset` and the offset after it; none while it is not complete.
-    pub(super) fn decode(bytes: &[u8], offset: usize) -> Result<Option<(Self, usize)>, Damaged> {
-        let frame = frame::decode(bytes, offset, COMMAND_BYTES_MAX).map_err(|_| Damaged)?;
+    pub(super) fn decode(
+        bytes: &[u8],
+        offset: usize,
+    ) -> Result<Option<(Self, usize)>, ProtocolError> {
+        let frame = frame::decode(bytes, offset, COMMAND_BYTES_MAX).map_err(|_| ProtocolError)?;
         let Some((payload, end)) = frame else {
             return Ok(None);
         };
@@ -67,7 +70,7 @@ impl Command {
             Ok((Envelope::V1(V1::Kill), [])) => Self::Kill,
             Ok((Envelope::V1(V1::Ping), [])) => Self::Ping,
             Ok((Envelope::V2(V2::Fail(why)), [])) => Self::Fail(why),
-            Ok(_) | Err(_) => return Err(Damaged),
+            Ok(_) | Err(_) => return Err(ProtocolError),
         };
         Ok(Some((command, end)))
     }
@@ -75,7 +78,7 @@ impl Command {
 
 /// The peer does not speak this protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Damaged;
+pub(super) struct ProtocolError;
 
 #[cfg(test)]
 mod tests {
@@ -97,7 +100,7 @@ mod tests {
             end = next;
         }
         assert_eq!(Command::decode(&bytes, end), Ok(None));
-        assert_eq!(Command::decode(&[0xff; 20], 0), Err(Damaged));
+        assert_eq!(Command::decode(&[0xff; 20], 0), Err(ProtocolError));
     }
 
     #[test]

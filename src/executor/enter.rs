@@ -15,7 +15,7 @@ use super::environment::Inherited;
 use super::flags::ExecutorFlags;
 use super::main::{close_inherited, enter_directory, shell};
 use super::order::Order;
-use super::os::{Namespaces, Visitor, become_visitor, take_streams};
+use super::os::{ExecContext, Namespaces, become_visitor, take_streams};
 use super::paths;
 use super::root::RootSpec;
 use nix::sys::prctl::set_no_new_privs;
@@ -43,7 +43,7 @@ pub(super) fn enter(arguments: &[String]) -> ExitCode {
     let [directory, executor, words @ ..] = arguments else {
         return ExitCode::from(NOT_RUNNABLE);
     };
-    let place = Namespaces::of(executor).and_then(|it| Place::take(Path::new(directory), it));
+    let place = Namespaces::of(executor).and_then(|it| ExecTarget::take(Path::new(directory), it));
     ExitCode::from(run(place, words))
 }
 
@@ -63,7 +63,7 @@ pub(super) fn enter_container(arguments: &[String]) -> ExitCode {
     let Ok(mut stream) = connected else {
         return ExitCode::from(NOT_RUNNABLE);
     };
-    let place = Place::take(directory, Namespaces::default()).map(|mut place| {
+    let place = ExecTarget::take(directory, Namespaces::default()).map(|mut place| {
         place.is_parent = true;
         place
     });
@@ -72,7 +72,7 @@ pub(super) fn enter_container(arguments: &[String]) -> ExitCode {
     ExitCode::from(status)
 }
 
-fn run(place: io::Result<Place>, words: &[String]) -> u8 {
+fn run(place: io::Result<ExecTarget>, words: &[String]) -> u8 {
     let (status, why) = match place {
         Ok(place) => match place.run(words) {
             Ok(status) => return status,
@@ -96,7 +96,7 @@ fn wait(command: &mut Command) -> io::Result<u8> {
 }
 
 /// Where the command runs.
-struct Place {
+struct ExecTarget {
     sandbox: PathBuf,
     shell: PathBuf,
     environment: Vec<(String, String)>,
@@ -104,7 +104,7 @@ struct Place {
     is_parent: bool,
 }
 
-impl Place {
+impl ExecTarget {
     /// Makes this process one of the task's, in these namespaces.
     fn take(directory: &Path, namespaces: Namespaces) -> io::Result<Self> {
         // As the executor does, for the file that describes the file system.
@@ -117,7 +117,7 @@ impl Place {
         let terminal = std::env::var("TERM").ok();
         confinement::enter()?;
         let is_parent = namespaces.has_processes();
-        become_visitor(Visitor {
+        become_visitor(ExecContext {
             identity: &order.identity,
             oom_score: super::runner::oom_score(&order),
             namespaces,

@@ -4,7 +4,7 @@
 //! early; the agent carries out some of them, the executor the rest.
 
 use super::logger::{self, Destination, Logger};
-use crate::base::argv::{Arg, ArgvError, Flag, Table, Takes};
+use crate::base::argv::{Arg, ArgvError, Arity, Flag, Table};
 use crate::discovery::zookeeper::Ensemble;
 use crate::discovery::zookeeper::ensemble::check_path;
 use std::time::Duration;
@@ -25,53 +25,53 @@ const JOURNAL: FlagSupport = FlagSupport::Idle("the executor's own log is execut
 const CONTAINER: FlagSupport = FlagSupport::Idle("containers are made by the agent");
 
 /// Every flag that is known.
-const FLAGS: &[(&str, Takes, FlagSupport)] = &[
+const FLAGS: &[(&str, Arity, FlagSupport)] = &[
     (
         "announcer-allow-custom-serverset-path",
-        Takes::Switch,
+        Arity::Switch,
         FlagSupport::Works,
     ),
-    ("announcer-ensemble", Takes::Value, FlagSupport::Works),
-    ("announcer-hostname", Takes::Value, FlagSupport::Works),
-    ("announcer-serverset-path", Takes::Value, FlagSupport::Works),
+    ("announcer-ensemble", Arity::Value, FlagSupport::Works),
+    ("announcer-hostname", Arity::Value, FlagSupport::Works),
+    ("announcer-serverset-path", Arity::Value, FlagSupport::Works),
     (
         "announcer-zookeeper-auth-config",
-        Takes::Value,
+        Arity::Value,
         FlagSupport::Works,
     ),
-    ("execute-as-user", Takes::Value, FlagSupport::Works),
-    ("log_dir", Takes::Value, JOURNAL),
-    ("log_simple", Takes::Switch, JOURNAL),
-    ("log_to_disk", Takes::Value, JOURNAL),
-    ("log_to_stderr", Takes::Value, JOURNAL),
-    ("mesos-containerizer-path", Takes::Value, CONTAINER),
-    ("no-create-user", Takes::Switch, CONTAINER),
-    ("nosetuid", Takes::Switch, FlagSupport::Works),
+    ("execute-as-user", Arity::Value, FlagSupport::Works),
+    ("log_dir", Arity::Value, JOURNAL),
+    ("log_simple", Arity::Switch, JOURNAL),
+    ("log_to_disk", Arity::Value, JOURNAL),
+    ("log_to_stderr", Arity::Value, JOURNAL),
+    ("mesos-containerizer-path", Arity::Value, CONTAINER),
+    ("no-create-user", Arity::Switch, CONTAINER),
+    ("nosetuid", Arity::Switch, FlagSupport::Works),
     (
         "nosetuid-health-checks",
-        Takes::Switch,
+        Arity::Switch,
         FlagSupport::Refused,
     ),
-    ("preserve_env", Takes::Switch, FlagSupport::Works),
+    ("preserve_env", Arity::Switch, FlagSupport::Works),
     (
         "runner-logger-destination",
-        Takes::Value,
+        Arity::Value,
         FlagSupport::Works,
     ),
-    ("runner-logger-mode", Takes::Value, FlagSupport::Works),
+    ("runner-logger-mode", Arity::Value, FlagSupport::Works),
     (
         "runner-rotate-log-backups",
-        Takes::Value,
+        Arity::Value,
         FlagSupport::Works,
     ),
     (
         "runner-rotate-log-size-mb",
-        Takes::Value,
+        Arity::Value,
         FlagSupport::Works,
     ),
-    ("sandbox-mount-point", Takes::Value, CONTAINER),
-    ("stop_timeout_in_secs", Takes::Value, FlagSupport::Works),
-    ("task-dir", Takes::Value, FlagSupport::Works),
+    ("sandbox-mount-point", Arity::Value, CONTAINER),
+    ("stop_timeout_in_secs", Arity::Value, FlagSupport::Works),
+    ("task-dir", Arity::Value, FlagSupport::Works),
 ];
 
 /// The flags about the task's entry in ZooKeeper.
@@ -189,7 +189,7 @@ impl ExecutorFlags {
     ///
     /// The first word that is not valid.
     pub fn parse(words: &[String]) -> Result<Self, FlagsError> {
-        let flag = |(name, takes, _): &(&str, Takes, FlagSupport)| Flag::new(name, *takes);
+        let flag = |(name, takes, _): &(&str, Arity, FlagSupport)| Flag::new(name, *takes);
         let table = Table {
             flags: FLAGS.iter().map(flag).collect(),
             ..Table::default()

@@ -25,7 +25,7 @@ pub(super) struct Rotation {
 
 /// A change that belongs in the executor's own log.
 #[derive(Debug)]
-pub(super) enum News {
+pub(super) enum LogFileEvent {
     /// Writing has stopped, for this reason.
     Stopped(io::Error),
     /// Writing goes on, after so many bytes were lost.
@@ -89,7 +89,7 @@ impl LogFile {
     }
 
     /// Writes or drops all bytes; without any it only makes the file. Returns what has changed.
-    pub(super) fn write(&mut self, now: Instant, mut bytes: &[u8]) -> Option<News> {
+    pub(super) fn write(&mut self, now: Instant, mut bytes: &[u8]) -> Option<LogFileEvent> {
         let mut news = None;
         if let Some(due) = self.try_again {
             if now < due {
@@ -100,13 +100,13 @@ impl LogFile {
         }
         match self.append(&mut bytes) {
             Ok(()) if self.try_again.take().is_some() => {
-                news = Some(News::Resumed(std::mem::take(&mut self.dropped)));
+                news = Some(LogFileEvent::Resumed(std::mem::take(&mut self.dropped)));
             }
             Ok(()) => {}
             Err(error) => {
                 self.dropped += bytes.len() as u64;
                 if self.try_again.replace(now + TRY_AGAIN).is_none() {
-                    news = Some(News::Stopped(error));
+                    news = Some(LogFileEvent::Stopped(error));
                 }
                 // The next attempt opens it again.
                 self.file = None;
@@ -311,10 +311,10 @@ mod tests {
         assert!(log.write(now, b"one\ntw").is_none());
         log.file = Some(OpenOptions::new().write(true).open("/dev/full").unwrap());
         let news = log.write(now, b"o\nthree\n");
-        assert!(matches!(news, Some(News::Stopped(_))), "{news:?}");
+        assert!(matches!(news, Some(LogFileEvent::Stopped(_))), "{news:?}");
         assert!(log.write(now, b"fo").is_none());
         let news = log.write(now + TRY_AGAIN, b"ur\nfive\n");
-        assert!(matches!(news, Some(News::Resumed(13))), "{news:?}");
+        assert!(matches!(news, Some(LogFileEvent::Resumed(13))), "{news:?}");
         assert_eq!(scratch.read("out"), "one\ntw\nfive\n");
         assert!(log.write(now + TRY_AGAIN, b"six\n").is_none());
         assert_eq!(scratch.read("out"), "one\ntw\nfive\nsix\n");
@@ -337,11 +337,11 @@ mod tests {
         let path = scratch.0.join("out");
         std::os::unix::fs::symlink(scratch.0.join("other"), &path).unwrap();
         let news = LogFile::new(path.clone(), None).write(clock::now(), b"x");
-        assert!(matches!(news, Some(News::Stopped(_))));
+        assert!(matches!(news, Some(LogFileEvent::Stopped(_))));
         fs::remove_file(&path).unwrap();
         nix::unistd::mkfifo(&path, nix::sys::stat::Mode::S_IRWXU).unwrap();
         let news = LogFile::new(path, None).write(clock::now(), b"x");
-        assert!(matches!(news, Some(News::Stopped(_))));
+        assert!(matches!(news, Some(LogFileEvent::Stopped(_))));
         assert!(!scratch.0.join("other").exists());
     }
 }

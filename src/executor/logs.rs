@@ -8,7 +8,7 @@
 
 use super::confined::as_user;
 use super::journal;
-use super::log_file::{LogFile, News, Rotation};
+use super::log_file::{LogFile, LogFileEvent, Rotation};
 use super::logger::{Destination, Logger};
 use super::order::Identity;
 use super::paths::CONSOLE;
@@ -151,15 +151,15 @@ impl Logs {
                 continue;
             }
             match self.carry(at) {
-                Carried::Bytes(_) => {
+                CopyOutcome::Bytes(_) => {
                     idle = 0;
                     self.turn += 1;
                 }
-                Carried::Nothing => {
+                CopyOutcome::Nothing => {
                     idle += 1;
                     self.turn += 1;
                 }
-                Carried::End => {
+                CopyOutcome::End => {
                     self.streams.remove(at);
                 }
             }
@@ -196,9 +196,9 @@ impl Logs {
                     break false;
                 }
                 match self.carry(at) {
-                    Carried::Bytes(count) => left = left.saturating_sub(count),
-                    Carried::Nothing => break false,
-                    Carried::End => break true,
+                    CopyOutcome::Bytes(count) => left = left.saturating_sub(count),
+                    CopyOutcome::Nothing => break false,
+                    CopyOutcome::End => break true,
                 }
             };
             if is_over {
@@ -210,15 +210,15 @@ impl Logs {
     }
 
     /// Reads once, and writes that to the stream's files.
-    fn carry(&mut self, at: usize) -> Carried {
+    fn carry(&mut self, at: usize) -> CopyOutcome {
         self.buffer.resize(READ_BYTES, 0);
         let stream = &mut self.streams[at];
         let count = match stream.pipe.read(&mut self.buffer) {
-            Ok(0) => return Carried::End,
+            Ok(0) => return CopyOutcome::End,
             Ok(count) => count,
-            Err(error) if error.kind() == ErrorKind::WouldBlock => return Carried::Nothing,
-            Err(error) if error.kind() == ErrorKind::Interrupted => return Carried::Bytes(0),
-            Err(_) => return Carried::End,
+            Err(error) if error.kind() == ErrorKind::WouldBlock => return CopyOutcome::Nothing,
+            Err(error) if error.kind() == ErrorKind::Interrupted => return CopyOutcome::Bytes(0),
+            Err(_) => return CopyOutcome::End,
         };
         let bytes = &self.buffer[..count];
         let before = clock::now();
@@ -231,11 +231,11 @@ impl Logs {
         if took >= SLOW_WRITE {
             stream.rests_until = Some(after + took);
         }
-        Carried::Bytes(count)
+        CopyOutcome::Bytes(count)
     }
 }
 
-enum Carried {
+enum CopyOutcome {
     Bytes(usize),
     End,
     Nothing,
@@ -251,11 +251,11 @@ fn make_directory(path: &Path, user: &Identity) {
 fn write(file: &mut LogFile, bytes: &[u8], user: &Identity, now: Instant) {
     let news = as_user(user, || Ok(file.write(now, bytes)));
     let path = file.path().display();
-    match news.unwrap_or_else(|error| Some(News::Stopped(error))) {
-        Some(News::Resumed(dropped)) => journal::note(format_args!(
+    match news.unwrap_or_else(|error| Some(LogFileEvent::Stopped(error))) {
+        Some(LogFileEvent::Resumed(dropped)) => journal::note(format_args!(
             "{path} is written again; {dropped} bytes are lost"
         )),
-        Some(News::Stopped(error)) => journal::note(format_args!(
+        Some(LogFileEvent::Stopped(error)) => journal::note(format_args!(
             "cannot write {path}, the task goes on without it: {error}"
         )),
         None => {}

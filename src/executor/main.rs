@@ -14,7 +14,7 @@ use super::listener::Listener;
 use super::memory::MemoryGroup;
 use super::mesos::{self, AgentLink, EnvironmentError};
 use super::order::{Identity, Order};
-use super::os::{Detached, Ready, Spaces, detach, hear_of_children, proc};
+use super::os::{Detached, Isolation, Ready, detach, hear_of_children, proc};
 use super::paths;
 use super::root::RootSpec;
 use super::runner::{Runner, Start};
@@ -37,7 +37,7 @@ use std::process::ExitCode;
 use thiserror::Error;
 
 #[derive(Debug, Error)]
-enum TakeError {
+enum StartupError {
     #[error("cannot enter its limits: {0}")]
     Confinement(std::io::Error),
     #[error("usage: aurora-executor --task-dir=DIR [FLAGS]")]
@@ -67,8 +67,8 @@ enum TakeError {
     System(#[from] nix::Error),
 }
 
-fn file_error(name: &'static str) -> impl FnOnce(std::io::Error) -> TakeError {
-    move |source| TakeError::File { name, source }
+fn file_error(name: &'static str) -> impl FnOnce(std::io::Error) -> StartupError {
+    move |source| StartupError::File { name, source }
 }
 
 /// Runs the executor. Ends with status 0 when the detached executor has taken the task.
@@ -82,11 +82,11 @@ pub fn main() -> ExitCode {
     }
 }
 
-fn take() -> Result<ExitCode, TakeError> {
+fn take() -> Result<ExitCode, StartupError> {
     let arguments = std::env::args_os().skip(1).map(OsString::into_string);
     let arguments: Vec<String> = arguments
         .collect::<Result<_, _>>()
-        .map_err(|_| TakeError::Usage)?;
+        .map_err(|_| StartupError::Usage)?;
     match arguments.split_first() {
         Some((first, rest)) if first == ENTER => return Ok(enter(rest)),
         Some((first, rest)) if first == ENTER_CONTAINER => return Ok(enter_container(rest)),
@@ -99,13 +99,13 @@ fn take() -> Result<ExitCode, TakeError> {
         None => match std::env::var_os(paths::TASK_DIR_VARIABLE) {
             Some(directory) => directory,
             None if std::env::var_os(mesos::VARIABLE).is_some() => return serve_mesos(&flags),
-            None => return Err(TakeError::Usage),
+            None => return Err(StartupError::Usage),
         },
     };
     // Where an image's own command starts.
     let started_in = std::env::current_dir().unwrap_or_else(|_| PathBuf::from("/"));
     // Relative names from here on: sockets have short ones.
-    enter_directory(Path::new(&directory)).map_err(TakeError::Directory)?;
+    enter_directory(Path::new(&directory)).map_err(StartupError::Directory)?;
     umask(Mode::from_bits_truncate(0o077));
     close_inherited();
     let is_first = std::env::var_os(paths::ENGINE_VARIABLE).is_some();
@@ -116,10 +116,10 @@ fn take() -> Result<ExitCode, TakeError> {
         .open(paths::LOCK)
         .map_err(file_error(paths::LOCK))?;
     // Held until the last copy of the descriptor is closed: the starter's end must not release it.
-    lock.try_lock().map_err(|_| TakeError::Locked)?;
+    lock.try_lock().map_err(|_| StartupError::Locked)?;
     // ORDER: with the lock, under which the agent writes it.
     if Path::new(paths::VERDICT).exists() {
-        return Err(TakeError::GivenUp);
+        return Err(StartupError::GivenUp);
     }
     let order = Order::decode(&fs::read(paths::ORDER).map_err(file_error(paths::ORDER))?)?;
     let checkpoint = private()
@@ -129,17 +129,17 @@ fn take() -> Result<ExitCode, TakeError> {
         .poll(&checkpoint)
         .map_err(file_error(paths::CHECKPOINT))?;
     if !old.is_empty() {
-        return Err(TakeError::StartedBefore);
+        return Err(StartupError::StartedBefore);
     }
-    confinement::enter().map_err(TakeError::Confinement)?;
+    confinement::enter().map_err(StartupError::Confinement)?;
     let root = RootSpec::read().map_err(file_error(paths::ROOT))?;
     let detached = if is_first {
         // The container ends with its first process.
         Detached::Executor(Ready::to_nobody())
     } else {
         let group = std::env::var_os(paths::CGROUP_VARIABLE).map(PathBuf::from);
-        let spaces = root.as_ref().map_or(Spaces::None, RootSpec::spaces);
-        detach(group.as_deref(), spaces).map_err(TakeError::Detach)?
+        let spaces = root.as_ref().map_or(Isolation::None, RootSpec::spaces);
+        detach(group.as_deref(), spaces).map_err(StartupError::Detach)?
     };
     match detached {
         Detached::Starter(code) => Ok(code),
@@ -158,13 +158,13 @@ fn run(
     root: Option<RootSpec>,
     started_in: PathBuf,
     ready: Ready,
-) -> Result<(), TakeError> {
+) -> Result<(), StartupError> {
     // Before the machine's files are out of sight.
     let (memory, access) = (memory_group(), read_access(&flags.announcer));
     let entered = root.as_ref().map_or(Ok(()), |it| it.enter(&order.identity));
     let runner = match entered {
         Ok(()) => {
-            let place = Place {
+            let place = RunContext {
                 memory,
                 access,
                 started_in,
@@ -189,11 +189,11 @@ fn run(
 }
 
 /// Runs the one task that a Mesos agent has for this executor.
-fn serve_mesos(flags: &ExecutorFlags) -> Result<ExitCode, TakeError> {
-    let started_in = std::env::current_dir().map_err(TakeError::Directory)?;
+fn serve_mesos(flags: &ExecutorFlags) -> Result<ExitCode, StartupError> {
+    let started_in = std::env::current_dir().map_err(StartupError::Directory)?;
     umask(Mode::from_bits_truncate(0o077));
     let mut link = AgentLink::from_environment(clock::now())?;
-    let order = mesos::take_order(&mut link, flags).map_err(TakeError::Directory)?;
+    let order = mesos::take_order(&mut link, flags).map_err(StartupError::Directory)?;
     let Some(order) = order else {
         return Ok(ExitCode::SUCCESS);
     };
@@ -201,11 +201,11 @@ fn serve_mesos(flags: &ExecutorFlags) -> Result<ExitCode, TakeError> {
         .open(paths::LOCK)
         .map_err(file_error(paths::LOCK))?;
     // For observers: it shows that the executor lives.
-    lock.try_lock().map_err(|_| TakeError::Locked)?;
+    lock.try_lock().map_err(|_| StartupError::Locked)?;
     let checkpoint = private()
         .open(paths::CHECKPOINT)
         .map_err(file_error(paths::CHECKPOINT))?;
-    let place = Place {
+    let place = RunContext {
         memory: memory_group(),
         access: read_access(&flags.announcer),
         started_in,
@@ -269,7 +269,7 @@ pub(super) fn shell(user: &Identity) -> PathBuf {
 }
 
 /// What the executor has found where it runs.
-struct Place {
+struct RunContext {
     memory: Option<MemoryGroup>,
     /// The way into ZooKeeper.
     access: Result<Access, String>,
@@ -282,8 +282,8 @@ fn prepare(
     order: Order,
     checkpoint: File,
     flags: &ExecutorFlags,
-    place: Place,
-) -> Result<Result<Start, String>, TakeError> {
+    place: RunContext,
+) -> Result<Result<Start, String>, StartupError> {
     hear_of_children()?;
     set_child_subreaper(true)?;
     let mut mask = SigSet::empty();
@@ -298,7 +298,7 @@ fn prepare(
     mask.thread_block()?;
     let signals = SignalFd::with_flags(&mask, SfdFlags::SFD_CLOEXEC | SfdFlags::SFD_NONBLOCK)?;
     let listener = Listener::bind(Path::new(paths::CONTROL)).map_err(file_error(paths::CONTROL))?;
-    let directory = public_directory().map_err(TakeError::Directory)?;
+    let directory = public_directory().map_err(StartupError::Directory)?;
     let mut writer = Writer::create(checkpoint).map_err(file_error(paths::CHECKPOINT))?;
     writer.push(&Record::Header(header(&order)));
     let supervisor = Definition::parse(&order, flags.logger)
@@ -336,13 +336,13 @@ fn prepare(
 }
 
 /// Ends a task that cannot even begin.
-fn fail(order: &Order, checkpoint: File, why: &str) -> Result<(), TakeError> {
+fn fail(order: &Order, checkpoint: File, why: &str) -> Result<(), StartupError> {
     let mut writer = Writer::create(checkpoint).map_err(file_error(paths::CHECKPOINT))?;
     writer.push(&Record::Header(header(order)));
     push_failure(order, &mut writer, why)
 }
 
-fn push_failure(order: &Order, writer: &mut Writer, why: &str) -> Result<(), TakeError> {
+fn push_failure(order: &Order, writer: &mut Writer, why: &str) -> Result<(), StartupError> {
     journal::note(format_args!("cannot run the task: {why}"));
     writer.push(&Record::Task(TaskRecord {
         sequence: last_report_of_agent(order) + 1,

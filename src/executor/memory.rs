@@ -27,7 +27,7 @@ pub enum MemoryGroup {
         /// `memory.max_usage_in_bytes`
         peak: File,
         /// Counts the shortages, which no file does.
-        shortages: Option<Shortages>,
+        shortages: Option<OomCounter>,
     },
     /// Of version 2.
     V2 {
@@ -42,12 +42,12 @@ pub enum MemoryGroup {
 
 /// Counts how often a group of version 1 ran out of memory, as the kernel signals it.
 #[derive(Debug)]
-pub struct Shortages {
+pub struct OomCounter {
     event: EventFd,
     count: Cell<u64>,
 }
 
-impl Shortages {
+impl OomCounter {
     fn listen(directory: &Path, oom_control: &File) -> io::Result<Self> {
         let event = EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK)?;
         let line = format!("{} {}", event.as_raw_fd(), oom_control.as_raw_fd());
@@ -80,7 +80,7 @@ impl MemoryGroup {
         } = &mut new
         {
             // Without that, the files have to be enough.
-            *shortages = Shortages::listen(directory, kills).ok();
+            *shortages = OomCounter::listen(directory, kills).ok();
         }
         Ok(new)
     }
@@ -124,7 +124,7 @@ impl MemoryGroup {
                 shortages,
             } => MemoryCounters {
                 kills: counter(&text(kills)?, "oom_kill").unwrap_or(0),
-                shortages: shortages.as_ref().map(Shortages::count),
+                shortages: shortages.as_ref().map(OomCounter::count),
                 hits: number(hits)?,
                 limit: number(limit)?,
                 peak: number(peak)?,

@@ -12,7 +12,7 @@ const NAMED_MAX: usize = 5;
 
 /// The processes that were told to end.
 #[derive(Debug, Default)]
-pub(super) struct Notice {
+pub(super) struct Terminator {
     /// All that existed when the first was told. What they start after that may be their way to clean up.
     first: Option<Vec<ProcessStat>>,
     told: BTreeSet<(i32, u64)>,
@@ -20,7 +20,7 @@ pub(super) struct Notice {
     has_killed: bool,
 }
 
-impl Notice {
+impl Terminator {
     /// Tells the children of this process to end. As it is the subreaper, orphans are among them. A child that reads
     /// the output of another is told once that one has ended, unless it ends with its pipe.
     pub(super) fn tell_children(&mut self) {

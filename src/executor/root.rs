@@ -8,7 +8,7 @@
 
 use super::confined::{Root, as_user};
 use super::order::Identity;
-use super::os::{Spaces, Tree};
+use super::os::{Isolation, Tree};
 use super::paths;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::prctl::set_no_new_privs;
@@ -85,10 +85,10 @@ impl RootSpec {
         }
     }
 
-    pub(super) fn spaces(&self) -> Spaces {
+    pub(super) fn spaces(&self) -> Isolation {
         match self.image {
-            Some(_) => Spaces::All,
-            None => Spaces::Mounts,
+            Some(_) => Isolation::All,
+            None => Isolation::Mounts,
         }
     }
 

@@ -14,7 +14,7 @@ use super::logger::{Destination, Logger};
 use super::logs::Logs;
 use super::memory::MemoryGroup;
 use super::mesos::{AgentLink, AgentOrder};
-use super::notice::{Notice, has_last_words};
+use super::notice::{Terminator, has_last_words};
 use super::order::Order;
 use super::os::{Children, Output, Program, Spawn, peek, proc, reap, signal_group};
 use super::paths::LOGS;
@@ -82,7 +82,7 @@ pub(super) struct Runner {
     call: Option<Call>,
     /// The checks under way.
     probes: BTreeMap<CheckId, Probe>,
-    notice: Notice,
+    notice: Terminator,
     /// How many processes the kernel had killed for lack of memory when a process last failed.
     kernel_kills: u64,
     write_again: Option<Instant>,
@@ -106,7 +106,7 @@ impl Runner {
             pids: BTreeMap::new(),
             call: None,
             probes: BTreeMap::new(),
-            notice: Notice::default(),
+            notice: Terminator::default(),
             kernel_kills: 0,
             write_again: None,
             is_over: false,

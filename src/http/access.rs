@@ -1,8 +1,8 @@
-//! Who asks for a route, and whether they may have it. Each entry of the table of routes names its [`Door`].
+//! Who asks for a route, and whether they may have it. Each entry of the table of routes names its [`RouteGuard`].
 
 use super::state::Shared;
 use super::{origin, tide_adapter};
-use crate::access::{Access, Caller, Claim, Entry, Need, Refusal};
+use crate::access::{Access, AccessError, Caller, Claim, Entry, Requirement};
 use tide::{Endpoint, Request, Response};
 
 /// The header with the user in whose name a request is sent.
@@ -10,7 +10,7 @@ const ACTS_FOR: &str = "x-aurora-act-for";
 
 /// What a route asks of those who come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Door {
+pub(super) enum RouteGuard {
     /// Nothing: probes, and the looks of pages.
     Free,
     /// To be allowed to read.
@@ -25,17 +25,17 @@ pub(super) enum Door {
 /// finds the caller by [`caller`].
 pub(super) async fn guard(
     mut request: Request<Shared>,
-    door: Door,
+    door: RouteGuard,
     endpoint: &dyn Endpoint<Shared>,
 ) -> tide::Result {
     if let Err(refused) = check_origin(&request).await {
         return Ok(refused);
     }
     let need = match door {
-        Door::Free => return endpoint.call(request).await,
-        Door::Read => Need::Read,
-        Door::Operate(method) => Need::Admin { method },
-        Door::Inside => Need::Nothing,
+        RouteGuard::Free => return endpoint.call(request).await,
+        RouteGuard::Read => Requirement::Read,
+        RouteGuard::Operate(method) => Requirement::Admin { method },
+        RouteGuard::Inside => Requirement::Nothing,
     };
     let mut caller = match identify(&request).await {
         Ok(caller) => caller,
@@ -59,7 +59,7 @@ async fn check_origin(request: &Request<Shared>) -> Result<(), Response> {
         return Ok(());
     }
     let origin = incoming.headers.first("origin").unwrap_or("unknown");
-    let refusal = Refusal::Forbidden(format!(
+    let refusal = AccessError::Forbidden(format!(
         "requests from other sites are refused (origin: {origin})"
     ));
     let mut entry = Entry::rejected(&caller(request), "checkOrigin", &refusal);
@@ -75,15 +75,15 @@ async fn check_origin(request: &Request<Shared>) -> Result<(), Response> {
 /// The response to an unauthorized caller.
 pub(super) async fn require(
     request: &Request<Shared>,
-    need: Need<'_>,
+    need: Requirement<'_>,
     describe: impl FnOnce(&mut Entry),
 ) -> Result<(), Response> {
     let (access, caller) = (&request.state().config.access, caller(request));
     let allowed = access.allow(&caller, need).await;
     let changed = match need {
-        Need::Nothing | Need::Read | Need::Output(_) => None,
-        Need::Job { method, job } => Some((method, Some(job.to_string()))),
-        Need::Admin { method } => Some((method, None)),
+        Requirement::Nothing | Requirement::Read | Requirement::Output(_) => None,
+        Requirement::Job { method, job } => Some((method, Some(job.to_string()))),
+        Requirement::Admin { method } => Some((method, None)),
     };
     if let Some((method, job)) = changed {
         let mut entry = match &allowed {
@@ -118,10 +118,10 @@ async fn identify(request: &Request<Shared>) -> Result<Caller, Response> {
     caller.map_err(|refusal| refused(access, &refusal))
 }
 
-fn refused(access: &Access, refusal: &Refusal) -> Response {
+fn refused(access: &Access, refusal: &AccessError) -> Response {
     let mut response = super::probe::plain(refusal.status(), format!("{refusal}\n"));
     challenge(access, &mut response);
-    if let Refusal::Later(wait) = refusal {
+    if let AccessError::Later(wait) = refusal {
         response.insert_header("retry-after", wait.as_secs().max(1).to_string());
     }
     response

@@ -1,10 +1,10 @@
 //! Every route, asked by everybody.
 
-use super::access::Door;
+use super::access::RouteGuard;
 use super::fixture::{Site, cluster, open, site, site_with};
 use crate::access::fixture::{basic, login};
-use crate::net::http1::{Answer, Method};
-use crate::net::task_calls::{CommandCall, LogBegin, LogQuery, TaskCall, TaskPosition, Work};
+use crate::net::http1::{HandlerOutcome, Method};
+use crate::net::task_calls::{CommandCall, LogQuery, LogStart, TaskCall, TaskPosition, Work};
 use crate::thrift::Request;
 
 /// A path that the pattern of a route matches.
@@ -25,8 +25,8 @@ fn status(site: &Site, method: Method, path: &str, who: Option<&str>) -> u16 {
     let header = who.map(login);
     let headers: Vec<(&str, &str)> = header.iter().map(|it| ("Authorization", &**it)).collect();
     match site.ask(method, path, &headers, b"") {
-        Answer::Reply(response) => response.status,
-        Answer::Hangup => panic!("{path} closes the connection"),
+        HandlerOutcome::Reply(response) => response.status,
+        HandlerOutcome::Hangup => panic!("{path} closes the connection"),
     }
 }
 
@@ -47,11 +47,11 @@ fn every_route_asks_those_who_come() {
             ] {
                 let is_wrong = who == Some(&wrong);
                 let expected = match door {
-                    Door::Free => None,
+                    RouteGuard::Free => None,
                     _ if is_wrong => Some(401),
-                    Door::Inside => None,
-                    Door::Read => (protects_reads && who.is_none()).then_some(401),
-                    Door::Operate(_) => match who {
+                    RouteGuard::Inside => None,
+                    RouteGuard::Read => (protects_reads && who.is_none()).then_some(401),
+                    RouteGuard::Operate(_) => match who {
                         None => Some(401),
                         Some("sally:apple") => None,
                         Some(_) => Some(403),
@@ -106,7 +106,7 @@ fn work_inside_of_tasks_asks_those_who_come() {
     let position = TaskPosition {
         task: "web-0".to_owned(),
         positions: Vec::new(),
-        begin: LogBegin::default(),
+        begin: LogStart::default(),
     };
     let logs = TaskCall::Logs(LogQuery {
         tasks: vec![position],
@@ -155,9 +155,9 @@ fn what_changes_something_is_never_open_by_default() {
         let only_reads = methods.contains("GET") || methods == "OPTIONS";
         // These send the browser on to a task's own port.
         let is_checked = only_reads || pattern.starts_with("/mname/");
-        let asks = matches!(door, Door::Operate(_) | Door::Inside);
+        let asks = matches!(door, RouteGuard::Operate(_) | RouteGuard::Inside);
         assert!(is_checked || asks, "{methods} {pattern}: {door:?}");
-        if door == Door::Free {
+        if door == RouteGuard::Free {
             free.push(pattern);
         }
     }
@@ -200,7 +200,8 @@ fn every_mutating_route_checks_the_origin() {
                 ("Authorization", &sally),
             ];
             headers.extend(fetch_site.map(|it| ("Sec-Fetch-Site", it)));
-            let Answer::Reply(response) = site.ask(method, &concrete(pattern), &headers, b"")
+            let HandlerOutcome::Reply(response) =
+                site.ask(method, &concrete(pattern), &headers, b"")
             else {
                 panic!("{pattern} closes the connection");
             };

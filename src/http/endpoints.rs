@@ -138,9 +138,9 @@ fn group(job: &JobKey, endpoint: &Endpoint, port: u16) -> Value {
 #[cfg(test)]
 mod tests {
     use super::super::fixture::{cluster, site, site_with};
-    use crate::discovery::live::Live;
+    use crate::discovery::live::EndpointRegistry;
     use crate::model::{Metadata, ScheduledTask, TaskId};
-    use crate::net::http1::{Answer, Body, Method, Response};
+    use crate::net::http1::{Body, HandlerOutcome, Method, Response};
     use futures_lite::AsyncReadExt;
     use serde_json::Value;
     use std::sync::Arc;
@@ -193,7 +193,7 @@ mod tests {
         let tasks: Vec<_> = (0..30).map(copy).collect();
         let site = site_with(source, |state| state.live.renew(tasks.iter()));
         let [compact, pretty] = ["/http_sd", "/http_sd?pretty=true"].map(|target| {
-            let Answer::Reply(Response {
+            let HandlerOutcome::Reply(Response {
                 body: Body::Stream(mut body),
                 ..
             }) = site.ask(Method::Get, target, &[], b"")
@@ -217,7 +217,7 @@ mod tests {
             .tasks()
             .find(|task| task.id.as_str() == "web-0");
         let task = Arc::clone(task.unwrap());
-        let live = Arc::<Live>::default();
+        let live = Arc::<EndpointRegistry>::default();
         live.renew(source.tables.tasks());
         let site = site_with(source, |state| state.live = Arc::clone(&live));
         let version = json(site.get("/endpoints"))["version"].clone();

@@ -3,7 +3,7 @@
 
 use super::fixture::{Fixed, Site, cluster, open, site, site_with};
 use crate::base::clock::Instant;
-use crate::net::http1::{Answer, Body, Method};
+use crate::net::http1::{Body, HandlerOutcome, Method};
 use crate::scheduler::{Lifecycle, View};
 use std::sync::Arc;
 
@@ -146,7 +146,7 @@ fn every_endpoint_answers_in_its_type() {
 fn a_head_is_answered_as_the_get_is() {
     let site = site(cluster());
     for (path, status, kind, _) in GETS {
-        let Answer::Reply(response) = site.ask(Method::Head, path, &[], b"") else {
+        let HandlerOutcome::Reply(response) = site.ask(Method::Head, path, &[], b"") else {
             panic!("{path}: no answer");
         };
         assert_eq!(response.status, *status, "{path}");
@@ -315,7 +315,8 @@ fn without_a_leader_no_empty_table_is_shown() {
 fn long_answers_are_packed_for_those_who_take_it_on_get_and_post() {
     let site = site(cluster());
     let packed = |method, path: &str, accept: &str| {
-        let Answer::Reply(response) = site.ask(method, path, &[("Accept-Encoding", accept)], b"")
+        let HandlerOutcome::Reply(response) =
+            site.ask(method, path, &[("Accept-Encoding", accept)], b"")
         else {
             panic!("{path}: no answer");
         };

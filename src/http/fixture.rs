@@ -1,6 +1,6 @@
 //! A small cluster for tests of pages and routes, which are called without sockets.
 
-use super::access::Door;
+use super::access::RouteGuard;
 use super::api::{ApiCall, ApiService, BoxFuture};
 use super::state::{App, HttpState, Source};
 use super::tide_adapter::TideAdapter;
@@ -11,7 +11,9 @@ use crate::model::{
     AgentId, AgentSession, Attribute, Container, ExecutorConfig, JobKey, MaintenanceMode,
     MilliCpus, PortRange, Ports, Resources, ScheduleStatus, TaskConfig, TaskEvent, TaskId,
 };
-use crate::net::http1::{Answer, Body, Handler, Headers, Method, Peer, Request, Response, Version};
+use crate::net::http1::{
+    Body, Handler, HandlerOutcome, Headers, Method, Peer, Request, Response, Version,
+};
 use crate::rt::{self, Shutdown};
 use crate::scheduler::handle::{AgentView, PendingGroup};
 use crate::scheduler::{Lifecycle, View};
@@ -254,7 +256,7 @@ impl Site {
         target: &str,
         headers: &[(&str, &str)],
         body: &[u8],
-    ) -> Answer {
+    ) -> HandlerOutcome {
         let mut text = String::new();
         let mut entries = Vec::new();
         for (name, value) in headers {
@@ -277,7 +279,7 @@ impl Site {
     }
 
     /// Pattern, methods and door of every route.
-    pub(super) fn routes(&self) -> Vec<(&'static str, &'static str, Door)> {
+    pub(super) fn routes(&self) -> Vec<(&'static str, &'static str, RouteGuard)> {
         self.door.routes.table.clone()
     }
 
@@ -288,8 +290,8 @@ impl Site {
 }
 
 /// Status, header lines and text of an answer.
-pub(super) fn open(answer: Answer) -> (u16, String, String) {
-    let Answer::Reply(Response {
+pub(super) fn open(answer: HandlerOutcome) -> (u16, String, String) {
+    let HandlerOutcome::Reply(Response {
         status,
         headers,
         body,

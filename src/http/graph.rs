@@ -27,17 +27,17 @@ const CURVES_MAX: usize = 20;
 
 /// The last hour of every numeric variable.
 #[derive(Debug, Default)]
-pub(super) struct Series(Mutex<Kept>);
+pub(super) struct Series(Mutex<Samples>);
 
 #[derive(Debug, Default)]
-struct Kept {
+struct Samples {
     times: VecDeque<Timestamp>,
     /// One value for each time; NaN before the variable existed.
     values: BTreeMap<String, VecDeque<f64>>,
 }
 
 impl Series {
-    fn lock(&self) -> MutexGuard<'_, Kept> {
+    fn lock(&self) -> MutexGuard<'_, Samples> {
         self.0.lock()
     }
 
@@ -89,7 +89,7 @@ impl Series {
     }
 
     /// Computes the formulas in a text. Returns each with its text.
-    fn draw(&self, text: &str) -> Result<Vec<(String, Curve)>, Misread> {
+    fn draw(&self, text: &str) -> Result<Vec<(String, Curve)>, QueryError> {
         let kept = self.lock();
         let begins = |text: &str| {
             // A prefix of the text sorts between its first letter and the text itself.
@@ -100,11 +100,11 @@ impl Series {
                 .find(|(name, _)| text.starts_with(name.as_str()));
             longest.map(|(name, _)| name.len())
         };
-        let formulas = formula::read_all(text, &begins).map_err(Misread::Text)?;
+        let formulas = formula::read_all(text, &begins).map_err(QueryError::Text)?;
         let times: Vec<i64> = kept.times.iter().map(|at| at.as_ms()).collect();
         let of = |name: &str| Some(kept.values.get(name)?.iter().copied().collect());
         let curve = |(text, formula): (&str, Formula)| {
-            let values = formula.values(&times, &of).map_err(Misread::Unknown)?;
+            let values = formula.values(&times, &of).map_err(QueryError::Unknown)?;
             let curve = kept.times.iter().copied().zip(values).collect();
             Ok((text.to_owned(), curve))
         };
@@ -117,7 +117,7 @@ type Curve = Vec<(Timestamp, f64)>;
 
 /// Why there are no curves.
 #[derive(Debug)]
-enum Misread {
+enum QueryError {
     /// The text is not a formula.
     Text(String),
     /// There is no variable of this name.
@@ -220,8 +220,10 @@ pub(super) async fn view(request: Request<Shared>) -> tide::Result {
     let query = path::form(&query, "query").unwrap_or_default();
     let curves = match series.draw(&query) {
         Ok(curves) => curves,
-        Err(Misread::Text(why)) => return Ok(plain(400, format!("Not a formula: {why}\n"))),
-        Err(Misread::Unknown(name)) => return Ok(plain(404, format!("Unknown metric {name}\n"))),
+        Err(QueryError::Text(why)) => return Ok(plain(400, format!("Not a formula: {why}\n"))),
+        Err(QueryError::Unknown(name)) => {
+            return Ok(plain(404, format!("Unknown metric {name}\n")));
+        }
     };
     let content = html! {
         form.inline action="/graphview" {
@@ -289,8 +291,8 @@ mod tests {
         assert_eq!(last("rate(nanos)/rate(events)/1e3").unwrap(), Some(2.0));
         assert_eq!(last("events,rate( tasks_LOST_r/e/j )").unwrap(), Some(0.1));
         assert_eq!(last("").unwrap(), None);
-        assert!(matches!(last("rate(no)"), Err(Misread::Unknown(name)) if name == "no"));
-        assert!(matches!(last("rate("), Err(Misread::Text(_))));
+        assert!(matches!(last("rate(no)"), Err(QueryError::Unknown(name)) if name == "no"));
+        assert!(matches!(last("rate("), Err(QueryError::Text(_))));
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! The table of routes.
 
-use super::access::{self, Door};
+use super::access::{self, RouteGuard};
 use super::state::Shared;
 use super::{
     api, cron, endpoints, graph, inspect, metrics, operate, pages, probe, tables, tasks, threads,
@@ -68,15 +68,15 @@ pub(super) fn is_probe(path: &str) -> bool {
 pub(super) struct Routes {
     pub(super) server: Server<Shared>,
     /// Pattern, methods and door of each.
-    pub(super) table: Vec<(&'static str, &'static str, Door)>,
+    pub(super) table: Vec<(&'static str, &'static str, RouteGuard)>,
 }
 
 impl Routes {
-    fn at(&mut self, path: &'static str) -> Place<'_> {
-        Place {
+    fn at(&mut self, path: &'static str) -> RouteBuilder<'_> {
+        RouteBuilder {
             routes: self,
             path,
-            door: Door::Read,
+            door: RouteGuard::Read,
         }
     }
 
@@ -111,15 +111,15 @@ fn leads_to(path: &str, place: &str) -> bool {
 }
 
 /// One pattern of the table, while its methods are added.
-struct Place<'a> {
+struct RouteBuilder<'a> {
     routes: &'a mut Routes,
     path: &'static str,
-    door: Door,
+    door: RouteGuard,
 }
 
-impl Place<'_> {
+impl RouteBuilder<'_> {
     /// Says what the methods that follow ask of their callers. Without it, they ask for leave to read.
-    fn door(self, door: Door) -> Self {
+    fn door(self, door: RouteGuard) -> Self {
         Self { door, ..self }
     }
 
@@ -180,7 +180,10 @@ pub(super) fn routes(app: Shared) -> Routes {
     server.at("/offers").get(tables::offers);
     server.at("/pendingtasks").get(tables::pending);
     server.at("/quotas").get(tables::quotas);
-    server.at("/tasks").door(Door::Inside).post(tasks::call);
+    server
+        .at("/tasks")
+        .door(RouteGuard::Inside)
+        .post(tasks::call);
     server.at("/tiers").get(tables::tiers);
     server.at("/cron").get(cron::cron);
     server.at("/maintenance").get(tables::maintenance);
@@ -198,7 +201,7 @@ pub(super) fn routes(app: Shared) -> Routes {
     server
         .at("/scheduler/:role/:environment/:job")
         .get(pages::job)
-        .door(Door::Inside)
+        .door(RouteGuard::Inside)
         .post(pages::act);
     server
         .at("/scheduler/:role/:environment/:job/:instance")
@@ -209,13 +212,16 @@ pub(super) fn routes(app: Shared) -> Routes {
     server.at("/updates").get(pages::updates);
     server
         .at(pages::STYLE_PATH)
-        .door(Door::Free)
+        .door(RouteGuard::Free)
         .get(pages::style);
     server
         .at(pages::SCRIPT_PATH)
-        .door(Door::Free)
+        .door(RouteGuard::Free)
         .get(pages::script);
-    server.at("/favicon.ico").door(Door::Free).get(pages::icon);
+    server
+        .at("/favicon.ico")
+        .door(RouteGuard::Free)
+        .get(pages::icon);
     server
 }
 
@@ -241,12 +247,21 @@ fn discovery(server: &mut Routes) {
 
 /// Adds the health checks, which nobody has to log in for.
 fn probing(server: &mut Routes) {
-    server.at("/health").door(Door::Free).get(probe::health);
-    server.at("/livez").door(Door::Free).get(probe::health);
-    server.at("/readyz").door(Door::Free).get(probe::ready);
+    server
+        .at("/health")
+        .door(RouteGuard::Free)
+        .get(probe::health);
+    server
+        .at("/livez")
+        .door(RouteGuard::Free)
+        .get(probe::health);
+    server
+        .at("/readyz")
+        .door(RouteGuard::Free)
+        .get(probe::ready);
     server
         .at("/leaderhealth")
-        .door(Door::Free)
+        .door(RouteGuard::Free)
         .get(probe::leader_health);
 }
 
@@ -254,16 +269,16 @@ fn probing(server: &mut Routes) {
 fn operating(server: &mut Routes) {
     server
         .at("/quitquitquit")
-        .door(Door::Operate("quitquitquit"))
+        .door(RouteGuard::Operate("quitquitquit"))
         .post(operate::quit);
     server
         .at("/abortabortabort")
-        .door(Door::Operate("abortabortabort"))
+        .door(RouteGuard::Operate("abortabortabort"))
         .post(operate::abort);
     server
         .at("/logconfig")
         .get(operate::log_levels)
-        .door(Door::Operate("logconfig"))
+        .door(RouteGuard::Operate("logconfig"))
         .post(operate::set_log_level);
 }
 
@@ -272,15 +287,15 @@ fn calling(server: &mut Routes) {
     // COMPAT: a GET is read as a call as well.
     server
         .at("/api")
-        .door(Door::Inside)
+        .door(RouteGuard::Inside)
         .get(api::thrift)
         .post(api::thrift)
-        .door(Door::Free)
+        .door(RouteGuard::Free)
         .options(api::options);
     server.at("/apibeta").get(api::to_help);
     server
         .at("/apibeta/:method")
-        .door(Door::Inside)
+        .door(RouteGuard::Inside)
         .post(api::json);
     server.at("/apiclient").get(pages::to_documentation);
     server.at("/apiclient/:file").get(pages::file);

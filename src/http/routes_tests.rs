@@ -2,7 +2,7 @@
 
 use super::fixture::{EVIL, Fixed, cluster, open, site, site_with};
 use crate::base::clock::{self, Instant};
-use crate::net::http1::{Answer, Method};
+use crate::net::http1::{HandlerOutcome, Method};
 use crate::scheduler::{Lifecycle, View};
 use std::sync::Arc;
 
@@ -243,7 +243,7 @@ fn the_api_gets_what_was_sent() {
 #[test]
 fn an_unknown_outcome_closes_without_an_answer() {
     let answer = site(cluster()).ask(Method::Post, "/api", &[], b"unknown");
-    assert!(matches!(answer, Answer::Hangup), "{answer:?}");
+    assert!(matches!(answer, HandlerOutcome::Hangup), "{answer:?}");
 }
 
 #[test]

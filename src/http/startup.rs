@@ -1,6 +1,6 @@
 //! The scheduler's port while it opens its log: alive, but not ready.
 
-use crate::net::http1::{self, Answer, Handler, Limits, Listeners, Response};
+use crate::net::http1::{self, Handler, HandlerOutcome, Limits, Listeners, Response};
 use crate::rt::Shutdown;
 use std::io;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ pub async fn serve_opening(listeners: impl Into<Listeners>, opened: Shutdown) ->
 struct StartupHandler;
 
 impl Handler for StartupHandler {
-    async fn handle(&self, request: http1::Request) -> Answer {
+    async fn handle(&self, request: http1::Request) -> HandlerOutcome {
         match request.path().trim_end_matches('/') {
             "/health" | "/livez" => Response::text(200, "OK\n"),
             "/leaderhealth" => Response::text(

@@ -6,7 +6,7 @@ use super::process::ProcessClock;
 use crate::access::Access;
 use crate::base::clock::Instant;
 use crate::base::stats::{self, Registry};
-use crate::discovery::live::Live;
+use crate::discovery::live::EndpointRegistry;
 use crate::domain::tier::Tiers;
 use crate::model::AgentId;
 use crate::rt::ShutdownTrigger;
@@ -114,7 +114,7 @@ pub struct HttpState {
     /// Tables and view.
     pub source: Arc<dyn Source>,
     /// The endpoints of running tasks.
-    pub live: Arc<Live>,
+    pub live: Arc<EndpointRegistry>,
     /// The Thrift services.
     pub api: Arc<dyn ApiService>,
     /// `http` or `https`: the scheme of this scheduler's port. The other schedulers and the agents are taken to

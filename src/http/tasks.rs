@@ -8,10 +8,10 @@ use super::access;
 use super::probe::plain;
 use super::state::{App, Shared};
 use super::tide_adapter;
-use crate::access::{Caller, Entry, Need};
+use crate::access::{Caller, Entry, Requirement};
 use crate::model::{AgentId, InstanceId, JobKey, TaskId};
 use crate::net::task_calls::{
-    CommandCall, LOG_BYTES_MAX, LogQuery, LogState, TaskAnswer, TaskCall, TaskLog, TaskPosition,
+    CommandCall, LOG_BYTES_MAX, LogQuery, LogState, TaskCall, TaskLog, TaskPosition, TaskResponse,
     WAIT_MS_MAX, Work,
 };
 use crate::rt;
@@ -42,7 +42,7 @@ pub(super) async fn call(request: Request<Shared>) -> tide::Result {
             std::future::pending::<()>().await;
         }
         incoming.disconnect.wait().await;
-        Ok(TaskAnswer::Away(
+        Ok(TaskResponse::Away(
             "the client closed the connection".to_owned(),
         ))
     };
@@ -60,23 +60,23 @@ pub(super) async fn call(request: Request<Shared>) -> tide::Result {
 async fn authorize_and_forward(
     request: &Request<Shared>,
     call: TaskCall,
-) -> Result<TaskAnswer, Response> {
+) -> Result<TaskResponse, Response> {
     let app = request.state();
     Ok(match call {
         TaskCall::Logs(query) => {
             let places = query.tasks.iter().filter_map(|it| find(app, &it.task).ok());
             let jobs: BTreeSet<JobKey> = places.map(|place| place.job).collect();
             for job in &jobs {
-                access::require(request, Need::Output(job), |_| {}).await?;
+                access::require(request, Requirement::Output(job), |_| {}).await?;
             }
-            TaskAnswer::Logs(logs(app, query).await)
+            TaskResponse::Logs(logs(app, query).await)
         }
         TaskCall::Command(call) => match find(app, &call.task) {
             Ok(place) => {
                 authorize_command(request, &place, &call).await?;
                 command(app, &access::caller(request), place, call).await
             }
-            Err(why) => TaskAnswer::Refused(why),
+            Err(why) => TaskResponse::Refused(why),
         },
     })
 }
@@ -84,11 +84,11 @@ async fn authorize_and_forward(
 /// Authorizes a step of an exec or copy, and records the first step in the audit log.
 async fn authorize_command(
     request: &Request<Shared>,
-    place: &Place,
+    place: &TaskLocation,
     call: &CommandCall,
 ) -> Result<(), Response> {
     let job = &place.job;
-    let [exec, copy] = ["taskExec", "taskCopy"].map(|method| Need::Job { method, job });
+    let [exec, copy] = ["taskExec", "taskCopy"].map(|method| Requirement::Job { method, job });
     let (need, action, program, path) = match &call.work {
         Work::Pack(path) => (copy, "copy from", None, Some(path)),
         Work::Unpack(path) => (copy, "copy to", None, Some(path)),
@@ -180,19 +180,19 @@ fn limit(wait_ms: u32) -> Duration {
 }
 
 /// Where a task is, and whose it is.
-struct Place {
+struct TaskLocation {
     agent: AgentId,
     job: JobKey,
     instance: InstanceId,
     is_active: bool,
 }
 
-fn find(app: &App, task: &str) -> Result<Place, String> {
+fn find(app: &App, task: &str) -> Result<TaskLocation, String> {
     let tables = app.config.source.tables();
     let task = tables.task(&TaskId::new(task));
     let task = task.ok_or("the scheduler does not know it any more")?;
     let agent = task.agent.clone();
-    Ok(Place {
+    Ok(TaskLocation {
         agent: agent.ok_or("it was never given to a machine")?,
         job: task.config.job.clone(),
         instance: task.instance,
@@ -204,7 +204,7 @@ async fn ask_logs(app: &App, agent: AgentId, query: LogQuery) -> Vec<TaskLog> {
     let tasks: Vec<String> = query.tasks.iter().map(|it| it.task.clone()).collect();
     let limit = limit(query.wait_ms);
     let why = match ask(app, agent, &TaskCall::Logs(query), limit).await {
-        TaskAnswer::Logs(mut logs) => {
+        TaskResponse::Logs(mut logs) => {
             for log in &mut logs {
                 if log.state == LogState::Absent {
                     log.state = absent(app, &log.task);
@@ -212,8 +212,8 @@ async fn ask_logs(app: &App, agent: AgentId, query: LogQuery) -> Vec<TaskLog> {
             }
             return logs;
         }
-        TaskAnswer::Away(why) | TaskAnswer::Refused(why) => why,
-        TaskAnswer::Command(_) => "its agent has answered another question".to_owned(),
+        TaskResponse::Away(why) | TaskResponse::Refused(why) => why,
+        TaskResponse::Command(_) => "its agent has answered another question".to_owned(),
     };
     let away = |task: &String| TaskLog::without_parts(task, LogState::Away(why.clone()));
     tasks.iter().map(away).collect()
@@ -229,10 +229,15 @@ fn absent(app: &App, task: &str) -> LogState {
 }
 
 /// Passes a step of a command on.
-async fn command(app: &App, caller: &Caller, place: Place, call: CommandCall) -> TaskAnswer {
+async fn command(
+    app: &App,
+    caller: &Caller,
+    place: TaskLocation,
+    call: CommandCall,
+) -> TaskResponse {
     if call.work != Work::GoOn {
         if !place.is_active {
-            return TaskAnswer::Refused("it has ended".to_owned());
+            return TaskResponse::Refused("it has ended".to_owned());
         }
         let what = describe(&call.work);
         log::info!(
@@ -260,12 +265,12 @@ fn describe(work: &Work) -> String {
     }
 }
 
-async fn ask(app: &App, agent: AgentId, call: &TaskCall, limit: Duration) -> TaskAnswer {
+async fn ask(app: &App, agent: AgentId, call: &TaskCall, limit: Duration) -> TaskResponse {
     let answer = app.config.tasks.call(agent, call.encode(), limit).await;
-    let answer = answer.map(|bytes| TaskAnswer::decode(&bytes));
+    let answer = answer.map(|bytes| TaskResponse::decode(&bytes));
     match answer {
         Ok(Ok(answer)) => answer,
-        Ok(Err(unknown)) => TaskAnswer::Refused(format!("its agent has sent {unknown}")),
-        Err(why) => TaskAnswer::Away(why),
+        Ok(Err(unknown)) => TaskResponse::Refused(format!("its agent has sent {unknown}")),
+        Err(why) => TaskResponse::Away(why),
     }
 }

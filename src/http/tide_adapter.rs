@@ -6,7 +6,7 @@ use super::stream::LazyBody;
 use super::{graph, gzip, probe};
 use crate::base::clock::{self, Instant};
 use crate::base::stats::{Registry, Sliding};
-use crate::net::http1::{self, Answer, Body, Drained, Handler, Limits, Listeners, Method};
+use crate::net::http1::{self, Body, Drained, Handler, HandlerOutcome, Limits, Listeners, Method};
 use crate::rt::{self, Shutdown, Worker};
 use nix::sys::resource::{Resource, getrlimit};
 use std::borrow::Cow;
@@ -149,7 +149,7 @@ impl TideAdapter {
 }
 
 impl Handler for TideAdapter {
-    async fn handle(&self, request: http1::Request) -> Answer {
+    async fn handle(&self, request: http1::Request) -> HandlerOutcome {
         if let Some(response) = probe::health_at_once(&self.app, &request) {
             return response.into();
         }
@@ -188,7 +188,7 @@ async fn respond(
     request: Incoming,
     inner: http_types::Request,
     takes_gzip: bool,
-) -> Answer {
+) -> HandlerOutcome {
     let routed = routes
         .server
         .respond::<_, http_types::Response>(inner)
@@ -201,8 +201,8 @@ async fn respond(
         }
     };
     let lazy = routed.ext_mut().remove::<LazyBody>();
-    let Answer::Reply(mut response) = outer_response(routed).await else {
-        return Answer::Hangup;
+    let HandlerOutcome::Reply(mut response) = outer_response(routed).await else {
+        return HandlerOutcome::Hangup;
     };
     if let Some(mut body) = lazy {
         if takes_gzip {
@@ -254,9 +254,9 @@ fn inner_request(request: &Incoming) -> Option<http_types::Request> {
     Some(inner)
 }
 
-async fn outer_response(mut inner: http_types::Response) -> Answer {
+async fn outer_response(mut inner: http_types::Response) -> HandlerOutcome {
     if inner.ext().get::<Hangup>().is_some() {
-        return Answer::Hangup;
+        return HandlerOutcome::Hangup;
     }
     let status = u16::from(inner.status());
     let mut outer = http1::Response::empty(status);

@@ -38,7 +38,7 @@ enum Envelope<T> {
 /// Bytes that hold no call or answer that this version knows.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("a call into tasks that this version does not know: {0}")]
-pub struct Unknown(postcard::Error);
+pub struct DecodeError(postcard::Error);
 
 /// A call into tasks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,13 +51,13 @@ pub enum TaskCall {
 
 /// The answer to a [`TaskCall`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum TaskAnswer {
+pub enum TaskResponse {
     /// What was read, of some of the tasks. The others had no turn: ask again.
     Logs(Vec<TaskLog>),
     /// The call was refused, for this reason.
     Refused(String),
     /// What has become of a command.
-    Command(CommandNews),
+    Command(CommandProgress),
     /// The call did not reach the task's machine, for this reason. It may later.
     Away(String),
 }
@@ -96,12 +96,12 @@ pub struct TaskPosition {
     /// The place in each log that was read before.
     pub positions: Vec<LogPosition>,
     /// Where the other logs begin.
-    pub begin: LogBegin,
+    pub begin: LogStart,
 }
 
 /// Where a log begins that was not read before.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LogBegin {
+pub struct LogStart {
     /// With so many of its last lines, or at its start.
     pub last_lines: Option<u32>,
     /// No earlier than this, in milliseconds since the epoch: by the times in its lines, if they have any, and by
@@ -223,7 +223,7 @@ pub struct Input {
 
 /// What has become of a command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CommandNews {
+pub struct CommandProgress {
     /// How many bytes of input were taken. The others have to be sent again.
     pub input: u64,
     /// The output from the byte that was asked for.
@@ -279,9 +279,9 @@ mod bytes {
     use serde::de::{Deserializer, Error, Visitor};
     use serde::ser::Serializer;
 
-    struct Whole;
+    struct BytesVisitor;
 
-    impl Visitor<'_> for Whole {
+    impl Visitor<'_> for BytesVisitor {
         type Value = Vec<u8>;
 
         fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -298,7 +298,7 @@ mod bytes {
     }
 
     pub(super) fn deserialize<'d, D: Deserializer<'d>>(from: D) -> Result<Vec<u8>, D::Error> {
-        from.deserialize_bytes(Whole)
+        from.deserialize_bytes(BytesVisitor)
     }
 }
 
@@ -306,8 +306,8 @@ fn encode<T: Serialize>(value: T) -> Vec<u8> {
     postcard::to_stdvec(&Envelope::V1(value)).expect("plain values serialize into memory")
 }
 
-fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Unknown> {
-    let Envelope::V1(value) = postcard::from_bytes(bytes).map_err(Unknown)?;
+fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
+    let Envelope::V1(value) = postcard::from_bytes(bytes).map_err(DecodeError)?;
     Ok(value)
 }
 
@@ -322,7 +322,7 @@ impl TaskCall {
     /// # Errors
     ///
     /// It is of a later version, or malformed.
-    pub fn decode(bytes: &[u8]) -> Result<Self, Unknown> {
+    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         decode(bytes)
     }
 }
@@ -338,12 +338,12 @@ impl CallMessage {
     /// # Errors
     ///
     /// It is of a later version, or malformed.
-    pub fn decode(bytes: &[u8]) -> Result<Self, Unknown> {
+    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         decode(bytes)
     }
 }
 
-impl TaskAnswer {
+impl TaskResponse {
     /// The answer as bytes.
     pub fn encode(&self) -> Vec<u8> {
         encode(self)
@@ -354,7 +354,7 @@ impl TaskAnswer {
     /// # Errors
     ///
     /// It is of a later version, or malformed.
-    pub fn decode(bytes: &[u8]) -> Result<Self, Unknown> {
+    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         decode(bytes)
     }
 }
@@ -376,7 +376,7 @@ mod tests {
             tasks: vec![TaskPosition {
                 task: "t".to_owned(),
                 positions: vec![position.clone()],
-                begin: LogBegin {
+                begin: LogStart {
                     last_lines: Some(5),
                     since_ms: Some(-1),
                 },
@@ -402,14 +402,14 @@ mod tests {
             }],
             state: LogState::Missing("m".to_owned()),
         };
-        let answer = TaskAnswer::Logs(vec![log]);
+        let answer = TaskResponse::Logs(vec![log]);
         let bytes = answer.encode();
         let expected = [
             0, 0, 1, 1, b't', 1, 1, b'x', 1, b'p', 1, 2, 3, 4, 1, 2, 1, b'm',
         ];
         assert_eq!(bytes, expected);
-        assert_eq!(TaskAnswer::decode(&bytes), Ok(answer));
-        let refused = TaskAnswer::Refused("r".to_owned());
+        assert_eq!(TaskResponse::decode(&bytes), Ok(answer));
+        let refused = TaskResponse::Refused("r".to_owned());
         assert_eq!(refused.encode(), [0, 1, 1, b'r']);
     }
 
@@ -438,7 +438,7 @@ mod tests {
             12, 7,
         ];
         assert_eq!(call.encode(), expected);
-        let answer = TaskAnswer::Command(CommandNews {
+        let answer = TaskResponse::Command(CommandProgress {
             input: 1,
             output: vec![CommandOutput {
                 output: Output::Stderr,

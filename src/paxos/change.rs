@@ -1,7 +1,7 @@
 //! Changes of the ensemble: the requests, and the configuration that each of them leads to.
 
 use super::ballot::{Incarnation, Member, ReplicaId};
-use super::entry::{Configuration, Seat};
+use super::entry::{Configuration, MemberSlot};
 use super::quorum;
 use std::sync::Arc;
 use thiserror::Error;
@@ -203,7 +203,7 @@ fn resized_quorum(present: &Configuration, size: usize) -> u32 {
 
 impl Configuration {
     fn seat(&mut self, member: Member, address: &Arc<str>) -> Result<(), ChangeError> {
-        let seat = Seat {
+        let seat = MemberSlot {
             incarnation: member.incarnation,
             address: Arc::clone(address),
         };

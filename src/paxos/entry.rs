@@ -40,7 +40,7 @@ impl fmt::Display for Position {
 
 /// A member's place in a configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Seat {
+pub struct MemberSlot {
     /// The life whose votes count.
     pub incarnation: Incarnation,
     /// `host:port` where the member's peers reach it. Empty on a node that has none.
@@ -55,7 +55,7 @@ pub struct Configuration {
     /// The feature level that every member can read. Nothing newer is written.
     pub feature_level: u32,
     /// The voters, each with the incarnation whose votes count.
-    pub members: BTreeMap<ReplicaId, Seat>,
+    pub members: BTreeMap<ReplicaId, MemberSlot>,
     /// The number of voters that decide: more than half.
     pub quorum: u32,
 }
@@ -65,7 +65,10 @@ impl Configuration {
     pub const MEMBERS_MAX: usize = 15;
 
     /// `seats` with the smallest majority of them as its quorum.
-    pub fn majority(cluster: u128, seats: impl IntoIterator<Item = (ReplicaId, Seat)>) -> Self {
+    pub fn majority(
+        cluster: u128,
+        seats: impl IntoIterator<Item = (ReplicaId, MemberSlot)>,
+    ) -> Self {
         let members: BTreeMap<_, _> = seats.into_iter().collect();
         let quorum = quorum::majority(members.len());
         Self {
@@ -78,9 +81,9 @@ impl Configuration {
 
     /// `member` alone, with no address.
     pub fn alone(cluster: u128, member: Member) -> Self {
-        let seat = Seat {
+        let seat = MemberSlot {
             incarnation: member.incarnation,
-            ..Seat::default()
+            ..MemberSlot::default()
         };
         Self::majority(cluster, [(member.id, seat)])
     }

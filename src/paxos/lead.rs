@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 /// A peer's answer to a leader.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Answer {
+pub(super) enum PeerResponse {
     /// It holds a run durably.
     Accepted { first: Position, last: Position },
     /// It has been heard.
@@ -178,7 +178,7 @@ impl Replica {
         from: Member,
         ballot: Ballot,
         learned: Position,
-        answer: Answer,
+        answer: PeerResponse,
     ) {
         let own = self.acceptor.learned;
         let Role::Leader(leader) = &mut self.role else {
@@ -192,14 +192,14 @@ impl Replica {
             return self.tell_superseded(from);
         }
         match answer {
-            Answer::Accepted { first, last } => {
+            PeerResponse::Accepted { first, last } => {
                 if leader.ballot != ballot {
                     return;
                 }
                 peer.says(Status::Voting, learned, own);
                 peer.accepted(first, last, next);
             }
-            Answer::Progress {
+            PeerResponse::Progress {
                 feature_level,
                 round,
                 status,

@@ -23,7 +23,7 @@ use super::entry::{Configuration, Configured, Position, Value};
 use super::message::{Body, Join};
 use super::peer::Peer;
 use super::quorum;
-use super::read::Asker;
+use super::read::Requester;
 use super::replica::Replica;
 use super::status::Status;
 use crate::base::clock::Instant;
@@ -234,7 +234,7 @@ impl Replica {
             }
         }
         for configuration in [&self.configured.configuration, next] {
-            let votes = |(id, seat): &(&ReplicaId, &super::entry::Seat)| {
+            let votes = |(id, seat): &(&ReplicaId, &super::entry::MemberSlot)| {
                 let peer = leader.peers.get(id);
                 **id == self.me.id
                     || peer.is_some_and(|peer| {
@@ -486,7 +486,7 @@ impl Replica {
             let Join { nonce, .. } = join;
             // A leader that was overtaken must not assign an incarnation: it may not know of one
             // that was assigned since.
-            return self.ask_quorum(Asker::Joiner {
+            return self.ask_quorum(Requester::Joiner {
                 member: from,
                 nonce,
             });

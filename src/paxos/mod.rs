@@ -57,7 +57,7 @@ mod status;
 pub use ballot::{Ballot, Incarnation, Member, ReplicaId};
 pub use change::{Change, ChangeError};
 pub use effect::{Effect, Record, Ticket};
-pub use entry::{Configuration, Configured, Entry, Position, Run, Seat, Value};
+pub use entry::{Configuration, Configured, Entry, MemberSlot, Position, Run, Value};
 pub use message::{Body, Join, Message};
 pub use replica::{Options, ProposeError, Recovered, Replica, Timing};
 pub use status::{PeerStatus, Status};

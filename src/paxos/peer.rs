@@ -38,8 +38,8 @@ pub(super) struct Peer {
     pub(super) feature_level: Option<u32>,
     /// The address of a replica that has asked to be fed.
     pub(super) joins: Option<Arc<str>>,
-    fed: Stagnation,
-    written: Stagnation,
+    fed: StallDetector,
+    written: StallDetector,
 }
 
 impl Peer {
@@ -63,8 +63,8 @@ impl Peer {
             is_voting: true,
             feature_level: None,
             joins: None,
-            fed: Stagnation::default(),
-            written: Stagnation::default(),
+            fed: StallDetector::default(),
+            written: StallDetector::default(),
         }
     }
 
@@ -178,12 +178,12 @@ impl Peer {
 
 /// A detector of progress that has stopped.
 #[derive(Clone, Copy, Debug, Default)]
-struct Stagnation {
+struct StallDetector {
     at: Position,
     ticks: u32,
 }
 
-impl Stagnation {
+impl StallDetector {
     /// Ticks without progress before something is sent again.
     const TICKS: u32 = 3;
 
@@ -248,7 +248,7 @@ mod tests {
         peer.sent = at(9);
         peer.progressed(at(8), at(4));
         assert_eq!(peer.matched, at(4));
-        for _ in 0..=Stagnation::TICKS {
+        for _ in 0..=StallDetector::TICKS {
             peer.rewind_if_stuck(at(4), at(10));
         }
         assert_eq!(peer.sent, at(4));

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 /// The gaps between a leader's signs of life.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Pulse {
+pub(super) struct HeartbeatIntervals {
     /// When the leader was last heard; none if it is known to be gone.
     heard: Option<Instant>,
     /// The longest gap of late. Shrinks by an eighth with each sign of life.
     gap: Duration,
 }
 
-impl Pulse {
+impl HeartbeatIntervals {
     /// Most silence of a leader, in longest gaps.
     const GAPS: u32 = 3;
     /// A timeout grows to at most this many times the least.
@@ -50,9 +50,9 @@ mod tests {
     #[test]
     fn the_timeout_grows_with_late_heartbeats_and_shrinks_again() {
         let least = Duration::from_millis(250);
-        let mut pulse = Pulse::default();
+        let mut pulse = HeartbeatIntervals::default();
         let mut now = Instant::from_nanos(1);
-        let mut beat = |pulse: &mut Pulse, ms: u64| {
+        let mut beat = |pulse: &mut HeartbeatIntervals, ms: u64| {
             now = now + Duration::from_millis(ms);
             pulse.beat(now);
         };

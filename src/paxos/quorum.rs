@@ -40,11 +40,14 @@ pub(super) fn watermark(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::paxos::Seat;
+    use crate::paxos::MemberSlot;
     use std::collections::BTreeMap;
 
     fn configuration(size: u64) -> Configuration {
-        Configuration::majority(1, (1..=size).map(|id| (ReplicaId(id), Seat::default())))
+        Configuration::majority(
+            1,
+            (1..=size).map(|id| (ReplicaId(id), MemberSlot::default())),
+        )
     }
 
     #[test]

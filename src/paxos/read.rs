@@ -23,20 +23,20 @@ pub(super) struct Reads {
     pub(super) begun: u64,
     pub(super) answered: u64,
     /// In the order of their rounds.
-    pub(super) waiting: VecDeque<Waiting>,
+    pub(super) waiting: VecDeque<PendingRead>,
 }
 
 /// One read.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Waiting {
+pub(super) struct PendingRead {
     round: u64,
     position: Position,
-    asker: Asker,
+    asker: Requester,
 }
 
 /// The one who has asked.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Asker {
+pub(super) enum Requester {
     /// A replica that needs a new incarnation.
     Joiner { member: Member, nonce: u64 },
     /// The owner.
@@ -60,12 +60,12 @@ impl Replica {
         if is_full || self.leading().is_none() {
             self.effects.push_back(Effect::ReadFailed { token });
         } else {
-            self.ask_quorum(Asker::Owner { token });
+            self.ask_quorum(Requester::Owner { token });
         }
         self.settle(now, rng);
     }
 
-    pub(super) fn ask_quorum(&mut self, asker: Asker) {
+    pub(super) fn ask_quorum(&mut self, asker: Requester) {
         let position = self.acceptor.learned;
         let Role::Leader(leader) = &mut self.role else {
             return;
@@ -75,7 +75,7 @@ impl Replica {
         let joins = mistake::is_on("join-a-round-under-way");
         let round = if joins { reads.begun } else { reads.begun + 1 };
         let is_idle = reads.begun == reads.answered;
-        reads.waiting.push_back(Waiting {
+        reads.waiting.push_back(PendingRead {
             round,
             position,
             asker,
@@ -111,15 +111,15 @@ impl Replica {
         leader.reads.answered = begun;
         let waiting = &mut leader.reads.waiting;
         let count = waiting.partition_point(|read| read.round <= begun);
-        let done: Vec<Waiting> = waiting.drain(..count).collect();
+        let done: Vec<PendingRead> = waiting.drain(..count).collect();
         let is_more = !waiting.is_empty();
         for read in done {
             match read.asker {
-                Asker::Owner { token } => self.effects.push_back(Effect::ReadReady {
+                Requester::Owner { token } => self.effects.push_back(Effect::ReadReady {
                     token,
                     position: read.position,
                 }),
-                Asker::Joiner { member, nonce } => self.welcome(member, nonce),
+                Requester::Joiner { member, nonce } => self.welcome(member, nonce),
             }
         }
         if is_more {
@@ -128,12 +128,12 @@ impl Replica {
     }
 
     /// Fails the reads that wait: the term has ended, and the next leader may know more.
-    pub(super) fn fail_reads(&mut self, waiting: VecDeque<Waiting>) {
+    pub(super) fn fail_reads(&mut self, waiting: VecDeque<PendingRead>) {
         for read in waiting {
             match read.asker {
-                Asker::Owner { token } => self.effects.push_back(Effect::ReadFailed { token }),
+                Requester::Owner { token } => self.effects.push_back(Effect::ReadFailed { token }),
                 // It asks again.
-                Asker::Joiner { .. } => {}
+                Requester::Joiner { .. } => {}
             }
         }
     }

@@ -5,7 +5,7 @@ use super::ballot::{Ballot, Member};
 use super::coordinator::Role;
 use super::effect::{Effect, Record};
 use super::entry::{Configured, Position, Run, Value};
-use super::lead::Answer;
+use super::lead::PeerResponse;
 use super::message::{Body, Message};
 use super::replica::Replica;
 use super::status::Status;
@@ -106,7 +106,7 @@ impl Replica {
                 last,
                 learned,
             } => {
-                let answer = Answer::Accepted { first, last };
+                let answer = PeerResponse::Accepted { first, last };
                 self.on_answer(now, from, ballot, learned, answer);
             }
             Body::Progress {
@@ -115,7 +115,7 @@ impl Replica {
                 round,
                 status,
             } => {
-                let answer = Answer::Progress {
+                let answer = PeerResponse::Progress {
                     feature_level,
                     round,
                     status,

@@ -6,7 +6,7 @@ use super::coordinator::Role;
 use super::effect::{Effect, Record, Ticket};
 use super::entry::{Configuration, Configured, Position, Run, Value};
 use super::message::{Body, Message};
-use super::pulse::Pulse;
+use super::pulse::HeartbeatIntervals;
 use super::status::{PeerStatus, Status};
 use crate::base::clock::Instant;
 use crate::base::mistake;
@@ -136,7 +136,7 @@ pub struct Replica {
     /// The ballot of the replica that is believed to lead.
     pub(super) leader: Option<Ballot>,
     /// How regularly it is heard.
-    pub(super) pulse: Pulse,
+    pub(super) pulse: HeartbeatIntervals,
     pub(super) effects: VecDeque<Effect>,
     /// The last ticket given out.
     asked: Ticket,
@@ -204,7 +204,7 @@ impl Replica {
             restarts: false,
             told: Status::Empty,
             leader: None,
-            pulse: Pulse::default(),
+            pulse: HeartbeatIntervals::default(),
             effects: VecDeque::new(),
             asked: Ticket(0),
             persisted: Ticket(0),

@@ -3,9 +3,9 @@
 use postcard::ser_flavors::Flavor;
 use serde::Serialize;
 
-struct Behind<'a>(&'a mut Vec<u8>);
+struct Appender<'a>(&'a mut Vec<u8>);
 
-impl Flavor for Behind<'_> {
+impl Flavor for Appender<'_> {
     type Output = ();
 
     fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
@@ -25,5 +25,5 @@ impl Flavor for Behind<'_> {
 
 /// Appends the postcard of `value` to `out`.
 pub fn encoded(value: &impl Serialize, out: &mut Vec<u8>) {
-    postcard::serialize_with_flavor(value, Behind(out)).expect("plain data always encodes");
+    postcard::serialize_with_flavor(value, Appender(out)).expect("plain data always encodes");
 }

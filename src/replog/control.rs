@@ -3,7 +3,7 @@
 use super::handle::{Command, Shared};
 use super::peers::Network;
 use super::report::report;
-use super::wire::{Answer, CONTROL_BYTES_MAX, Request};
+use super::wire::{CONTROL_BYTES_MAX, Request, Response};
 use crate::base::clock;
 use crate::net::frames::Connection;
 use crate::net::keys::SecretKey;
@@ -63,7 +63,7 @@ impl Control {
             };
             let answer = match Request::decode(&bytes) {
                 Ok(request) => self.answer(request).await,
-                Err(error) => Answer::Failed {
+                Err(error) => Response::Failed {
                     text: error.to_string(),
                 },
             };
@@ -74,16 +74,16 @@ impl Control {
         }
     }
 
-    async fn answer(&self, request: Request) -> Answer {
+    async fn answer(&self, request: Request) -> Response {
         let change = match request {
             Request::Status => {
                 let shown = self.shared.lock().clone();
                 let report = report(&shown, &self.network.known(), clock::now());
-                return Answer::Status(Box::new(report));
+                return Response::Status(Box::new(report));
             }
             Request::Change(change) => change,
         };
-        let closed = || Answer::Failed {
+        let closed = || Response::Failed {
             text: "the log of this replica is closed".to_owned(),
         };
         let (answer, answered) = async_channel::bounded(1);

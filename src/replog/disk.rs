@@ -43,7 +43,7 @@ pub enum DiskError {
 
 /// The figures of one commit.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Committed {
+pub struct CommitStats {
     /// Bytes of runs written.
     pub run_bytes: u64,
     /// The time from the start of the commit until it was durable.
@@ -123,18 +123,18 @@ impl std::fmt::Debug for Disk {
 /// Runs are read before they are deleted, to take their hashes off the sum, and the next write
 /// waits for that. Runs may be long, so that a limit to their number alone would not bound it.
 #[derive(Clone, Copy)]
-struct Portion {
+struct DeleteLimit {
     runs: usize,
     bytes: u64,
 }
 
 /// The least that is deleted along with a commit that somebody waits for.
-const SWEEP_BUSY: Portion = Portion {
+const SWEEP_BUSY: DeleteLimit = DeleteLimit {
     runs: 64,
     bytes: 256 << 10,
 };
 /// The most that is deleted by a commit of its own, which the next write waits for.
-const SWEEP_IDLE: Portion = Portion {
+const SWEEP_IDLE: DeleteLimit = DeleteLimit {
     runs: 1024,
     bytes: 1 << 20,
 };
@@ -250,10 +250,10 @@ impl Disk {
     pub fn commit(
         &mut self,
         records: impl IntoIterator<Item = Record>,
-    ) -> Result<Committed, DiskError> {
+    ) -> Result<CommitStats, DiskError> {
         let started = clock::now();
         let mut batch = Batch::default();
-        let mut committed = Committed::default();
+        let mut committed = CommitStats::default();
         let mut added: BTreeMap<Vec<u8>, u64> = BTreeMap::new();
         let mut may_defer = self.meta.configuration.members.len() > 1;
         for record in records {
@@ -288,7 +288,7 @@ impl Disk {
         }
         if self.needs_sweep() {
             // Never less than is added, or the disk would fill under a load that does not pause.
-            let most = Portion {
+            let most = DeleteLimit {
                 runs: SWEEP_BUSY.runs.max(2 * batch.puts.len()),
                 bytes: SWEEP_BUSY.bytes.max(2 * committed.run_bytes),
             };
@@ -351,7 +351,7 @@ impl Disk {
 
     /// Adds deletions to a batch. Starts where the last sweep ended, never at the beginning: the
     /// store walks what is deleted.
-    fn sweep_into(&mut self, batch: &mut Batch, most: Portion) -> Result<(), DiskError> {
+    fn sweep_into(&mut self, batch: &mut Batch, most: DeleteLimit) -> Result<(), DiskError> {
         let first = self.meta.first;
         let (mut swept, mut bytes, mut hash) = (first, 0, self.meta.hash);
         let mut is_done = true;

@@ -3,7 +3,7 @@
 use super::ENTRY_BYTES_MAX;
 use super::error::AppendError;
 use super::peers::Network;
-use super::wire::{Answer, Change};
+use super::wire::{Change, Response};
 use crate::base::clock;
 use crate::base::sync::Mutex;
 use crate::paxos::{Ballot, Configuration, Member, Position};
@@ -116,7 +116,7 @@ pub(super) enum Command {
     /// From an operator.
     Change {
         change: Change,
-        answer: Sender<Answer>,
+        answer: Sender<Response>,
     },
     Close {
         closed: Sender<()>,
@@ -166,7 +166,7 @@ impl Drop for Commands {
 
 /// The state that the run loop shows.
 #[derive(Clone, Debug)]
-pub(super) struct Shown {
+pub(super) struct PublishedState {
     pub(super) status: ReplicaStatus,
     pub(super) leading: Option<Ballot>,
     /// The ballot of the replica that is believed to lead.
@@ -179,7 +179,7 @@ pub(super) struct Shown {
     pub(super) ensemble: Ensemble,
 }
 
-impl Shown {
+impl PublishedState {
     /// Shows that the loop has ended.
     pub(super) fn retire(&mut self) {
         self.leading = None;
@@ -199,11 +199,11 @@ pub(super) struct Ensemble {
 }
 
 #[derive(Debug)]
-pub(super) struct Shared(Mutex<Shown>);
+pub(super) struct Shared(Mutex<PublishedState>);
 
 impl Shared {
     pub(super) fn new(status: ReplicaStatus) -> Self {
-        Self(Mutex::new(Shown {
+        Self(Mutex::new(PublishedState {
             status,
             leading: None,
             leader: None,
@@ -215,7 +215,7 @@ impl Shared {
     }
 
     /// The numbers are whole even if somebody panicked while holding the lock.
-    pub(super) fn lock(&self) -> MutexGuard<'_, Shown> {
+    pub(super) fn lock(&self) -> MutexGuard<'_, PublishedState> {
         self.0.lock()
     }
 }

@@ -36,7 +36,7 @@ pub const STORE: &str = "store";
 
 /// The content of a path.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Holding {
+pub enum PathContent {
     /// Nothing, or no such path.
     Empty,
     /// Something else than a replica.
@@ -52,12 +52,12 @@ pub enum Holding {
 /// # Errors
 ///
 /// If it cannot be read.
-pub fn inspect(path: &Path) -> io::Result<Holding> {
+pub fn inspect(path: &Path) -> io::Result<PathContent> {
     let entries = match fs::read_dir(path) {
         Ok(entries) => entries,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Holding::Empty),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(PathContent::Empty),
         Err(error) if error.kind() == io::ErrorKind::NotADirectory => {
-            return Ok(Holding::NotADirectory);
+            return Ok(PathContent::NotADirectory);
         }
         Err(error) => return Err(error),
     };
@@ -65,13 +65,13 @@ pub fn inspect(path: &Path) -> io::Result<Holding> {
     for entry in entries {
         let name = entry?.file_name().to_string_lossy().into_owned();
         match name.as_str() {
-            REPLICA => return Ok(Holding::Replica),
+            REPLICA => return Ok(PathContent::Replica),
             // The root of a file system may be given as the path.
             UNFINISHED | ASIDE | "lost+found" => {}
             _ => foreign = Some(name),
         }
     }
-    Ok(foreign.map_or(Holding::Empty, Holding::Foreign))
+    Ok(foreign.map_or(PathContent::Empty, PathContent::Foreign))
 }
 
 /// The directory of the replica in `path`.
@@ -236,13 +236,13 @@ pub fn restore_aside(path: &Path) -> io::Result<()> {
 fn refuse_unless_empty(path: &Path) -> Result<(), InitializeError> {
     let path_buf = path.to_path_buf();
     match inspect(path) {
-        Ok(Holding::Empty) => Ok(()),
-        Ok(Holding::Foreign(found)) => Err(InitializeError::Foreign {
+        Ok(PathContent::Empty) => Ok(()),
+        Ok(PathContent::Foreign(found)) => Err(InitializeError::Foreign {
             path: path_buf,
             found,
         }),
-        Ok(Holding::NotADirectory) => Err(InitializeError::NotADirectory { path: path_buf }),
-        Ok(Holding::Replica) => match EvidenceFile::open(&evidence_path(path)) {
+        Ok(PathContent::NotADirectory) => Err(InitializeError::NotADirectory { path: path_buf }),
+        Ok(PathContent::Replica) => match EvidenceFile::open(&evidence_path(path)) {
             Err(EvidenceOpenError::InUse) => Err(InitializeError::InUse { path: path_buf }),
             Ok(_) | Err(EvidenceOpenError::Io(_)) => {
                 Err(InitializeError::AlreadyInitialized { path: path_buf })

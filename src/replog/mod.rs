@@ -45,7 +45,7 @@ pub use error::{AppendError, InitializeError, OpenError};
 pub use handle::{EnsembleStatus, LogEvent, LogHandle, LogStats, ReplicaStatus};
 pub use layout::initialize;
 pub use named::Peers;
-pub use open::{LogOptions, Reach, open};
+pub use open::{LogOptions, NetworkSetup, open};
 pub use wire::{MemberStatus, Role};
 
 /// Longest entry.

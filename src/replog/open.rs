@@ -1,16 +1,16 @@
 //! Opening a replica: from a path to a handle.
 
-use super::ahead::{self, Ahead};
+use super::ahead::{self, WalStore};
 use super::control::{self, Control};
 use super::disk::{Disk, DiskError};
 use super::error::OpenError;
 use super::evidence::{EvidenceFile, EvidenceOpenError};
 use super::handle::{Command, Commands, LogEvent, LogHandle, ReplicaStatus, Shared};
 use super::keyspace::FjallStore;
-use super::layout::{self, Holding};
+use super::layout::{self, PathContent};
 use super::peers::{Network, NetworkOptions};
 use super::reinstate::reinstate;
-use super::run::{Empty, Inlets, Members, Runner, Transport};
+use super::run::{Empty, Members, Receivers, Runner, Transport};
 use super::store::{Store, StoreError};
 use super::stored::{Evidence, StoredError};
 use super::torn::Torn;
@@ -51,7 +51,7 @@ pub struct LogOptions {
 
 /// The connections of a replica to the others and to operators.
 #[derive(Debug)]
-pub struct Reach {
+pub struct NetworkSetup {
     /// The key that all replicas share.
     pub key: SecretKey,
     /// Its path, for messages.
@@ -77,15 +77,15 @@ pub struct Reach {
 /// See [`OpenError`]. What was refused is refused again: the evidence is never changed to fit.
 pub fn open(
     options: LogOptions,
-    reach: Option<Reach>,
+    reach: Option<NetworkSetup>,
     rng: Rng,
 ) -> Result<(LogHandle, Receiver<LogEvent>), OpenError> {
     let path = options.path.clone();
     let found = match layout::inspect(&path) {
-        Ok(Holding::Empty) => None,
-        Ok(Holding::Foreign(found)) => return Err(OpenError::Foreign { path, found }),
-        Ok(Holding::NotADirectory) => return Err(OpenError::NotADirectory { path }),
-        Ok(Holding::Replica) => match open_disk(&path) {
+        Ok(PathContent::Empty) => None,
+        Ok(PathContent::Foreign(found)) => return Err(OpenError::Foreign { path, found }),
+        Ok(PathContent::NotADirectory) => return Err(OpenError::NotADirectory { path }),
+        Ok(PathContent::Replica) => match open_disk(&path) {
             Ok(opened) => Some(reinstate(&path, opened)?),
             Err(OpenError::Unproven { cause, .. }) if options.peers.len() > 1 => {
                 recover_from_peers(&path, cause)?
@@ -100,7 +100,7 @@ pub fn open(
 /// Starts a replica on what was opened in its path, or without a disk.
 pub(super) fn start(
     options: LogOptions,
-    reach: Option<Reach>,
+    reach: Option<NetworkSetup>,
     found: Option<(Disk, Recovered)>,
     rng: Rng,
 ) -> Result<(LogHandle, Receiver<LogEvent>), OpenError> {
@@ -108,7 +108,7 @@ pub(super) fn start(
     if let Some((_, recovered)) = &found {
         check_quorum(&options, recovered)?;
     }
-    let opening = Opening::new(options, reach);
+    let opening = OpenContext::new(options, reach);
     let opened = match found {
         Some((disk, recovered)) => opening.start(disk, recovered, rng),
         None => Ok(opening.wait(rng)),
@@ -260,13 +260,13 @@ fn open_proven(
 }
 
 /// Puts the write-ahead file of a replica directory before its database.
-fn put_ahead(path: &Path, directory: &Path, database: FjallStore) -> Result<Ahead, DiskError> {
+fn put_ahead(path: &Path, directory: &Path, database: FjallStore) -> Result<WalStore, DiskError> {
     let file = layout::open_ahead(directory).map_err(|error| StoreError {
         doing: "opening the write-ahead file",
         cause: advice::explain(path, &error),
         is_refused: true,
     })?;
-    Ahead::open(
+    WalStore::open(
         Arc::new(database),
         Box::new(file),
         ahead::FILE_BYTES,
@@ -292,12 +292,12 @@ fn check_quorum(options: &LogOptions, recovered: &Recovered) -> Result<(), OpenE
 }
 
 /// The parts of a replica that are the same whether it has a disk or not.
-struct Opening {
+struct OpenContext {
     path: PathBuf,
     interval: Duration,
     options: Options,
     members: Members,
-    reach: Option<Reach>,
+    reach: Option<NetworkSetup>,
     commands: Sender<Command>,
     asked: Receiver<Command>,
     events: Sender<LogEvent>,
@@ -308,8 +308,8 @@ struct Opening {
     worker: Worker,
 }
 
-impl Opening {
-    fn new(options: LogOptions, reach: Option<Reach>) -> Self {
+impl OpenContext {
+    fn new(options: LogOptions, reach: Option<NetworkSetup>) -> Self {
         let (commands, asked) = async_channel::bounded(COMMANDS_MAX);
         let (events, heard) = async_channel::bounded(EVENTS_MAX);
         let address: Arc<str> = options.address.into();
@@ -346,7 +346,7 @@ impl Opening {
     }
 
     /// Connects the loop with the handles and the peers.
-    fn connect(&mut self, hello: Hello, status: ReplicaStatus) -> (LogHandle, Inlets) {
+    fn connect(&mut self, hello: Hello, status: ReplicaStatus) -> (LogHandle, Receivers) {
         let shared = Arc::new(Shared::new(status));
         let mut transport = None;
         let mut network = None;
@@ -379,7 +379,7 @@ impl Opening {
             shared: Arc::clone(&shared),
             network,
         };
-        let inlets = Inlets {
+        let inlets = Receivers {
             commands: Commands::new(self.asked.clone()),
             events: self.events.clone(),
             shared,

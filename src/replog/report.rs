@@ -1,16 +1,16 @@
 //! The state of the ensemble, put together from what is known here.
 
-use super::handle::Shown;
-use super::peers::Known;
+use super::handle::PublishedState;
+use super::peers::PeerInfo;
 use super::wire::{MemberStatus, Role, StatusReport};
 use crate::base::clock::Instant;
-use crate::paxos::{Ballot, Configuration, Member, Position, ReplicaId, Seat};
+use crate::paxos::{Ballot, Configuration, Member, MemberSlot, Position, ReplicaId};
 use std::collections::BTreeMap;
 
 /// Reports every member and every connected replica.
 pub(super) fn report(
-    shown: &Shown,
-    known: &BTreeMap<ReplicaId, Known>,
+    shown: &PublishedState,
+    known: &BTreeMap<ReplicaId, PeerInfo>,
     now: Instant,
 ) -> StatusReport {
     let ensemble = &shown.ensemble;
@@ -49,7 +49,7 @@ pub(super) fn report(
     }
 }
 
-fn own(shown: &Shown, role: Role) -> MemberStatus {
+fn own(shown: &PublishedState, role: Role) -> MemberStatus {
     MemberStatus {
         member: shown.ensemble.me,
         address: shown.ensemble.address.to_string(),
@@ -66,8 +66,8 @@ fn own(shown: &Shown, role: Role) -> MemberStatus {
 
 fn other(
     id: ReplicaId,
-    seat: Option<&Seat>,
-    known: Option<&Known>,
+    seat: Option<&MemberSlot>,
+    known: Option<&PeerInfo>,
     role: Role,
     now: Instant,
 ) -> MemberStatus {

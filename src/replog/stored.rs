@@ -7,7 +7,7 @@
 use super::append;
 use crate::base::frame::{self, HEADER_BYTES};
 use crate::paxos::{
-    Ballot, Configuration, Incarnation, Member, Position, ReplicaId, Run, Seat, Status, Value,
+    Ballot, Configuration, Incarnation, Member, MemberSlot, Position, ReplicaId, Run, Status, Value,
 };
 use serde::{Deserialize, Serialize, Serializer};
 use std::sync::Arc;
@@ -364,7 +364,7 @@ impl From<ConfigurationV1> for Configuration {
             feature_level: stored.feature_level,
             members: members
                 .map(|m| {
-                    let seat = Seat {
+                    let seat = MemberSlot {
                         incarnation: Incarnation(m.incarnation),
                         address: m.address.into(),
                     };

@@ -3,7 +3,7 @@
 //! It waits on a plain channel. A wait with a time limit on a channel for fibers would set a timer,
 //! and wake the reactor's thread, with every commit.
 
-use super::disk::{Committed, Disk, DiskError};
+use super::disk::{CommitStats, Disk, DiskError};
 use super::store::{Store, StoreError, Usage};
 use crate::base::clock::{self, Instant};
 use crate::paxos::{Record, Run, Ticket, Value};
@@ -35,7 +35,7 @@ pub enum Done {
         /// The last job of the group.
         ticket: Ticket,
         /// The figures of the group.
-        committed: Committed,
+        committed: CommitStats,
     },
     /// The space used on the disk.
     Used(Usage),
@@ -77,7 +77,7 @@ pub fn spawn(
         .name("log-writer".to_owned())
         .spawn(move || {
             let store = Arc::clone(disk.store());
-            let mut aside = Aside::default();
+            let mut aside = BackgroundWork::default();
             match write(disk, &jobs, &done, &mut aside) {
                 Ok(()) => leave(store.as_ref()),
                 Err(reason) => tell(&done, Done::Failed(reason)),
@@ -90,7 +90,7 @@ fn write(
     mut disk: Disk,
     jobs: &Receiver<Job>,
     done: &Sender<Done>,
-    aside: &mut Aside,
+    aside: &mut BackgroundWork,
 ) -> Result<(), String> {
     let failed = |error: DiskError| error.to_string();
     aside.settle(&disk, done);
@@ -153,12 +153,12 @@ fn leave(store: &dyn Store) {
 
 /// Work on the store that commits do not wait for: each kind has a thread of its own while there is any.
 #[derive(Default)]
-struct Aside {
+struct BackgroundWork {
     settling: Option<JoinHandle<()>>,
     compacting: Option<JoinHandle<()>>,
 }
 
-impl Aside {
+impl BackgroundWork {
     fn settle(&mut self, disk: &Disk, done: &Sender<Done>) {
         if is_idle(self.settling.as_ref()) && disk.store().is_unsettled() {
             self.settling = start("log-settle", disk, done, |store| store.settle());
@@ -279,7 +279,7 @@ fn next_job(
 /// Joins runs that continue each other, so that the store holds fewer and longer ones.
 fn merged(records: Vec<Record>) -> Vec<Record> {
     let mut out: Vec<Record> = Vec::with_capacity(records.len());
-    let mut growing: Option<Growing> = None;
+    let mut growing: Option<OpenRun> = None;
     for record in records {
         let Record::Run(run) = record else {
             out.push(record);
@@ -291,20 +291,20 @@ fn merged(records: Vec<Record>) -> Vec<Record> {
             grown.add(&run);
             continue;
         }
-        out.extend(growing.replace(Growing::new(run)).map(Growing::finish));
+        out.extend(growing.replace(OpenRun::new(run)).map(OpenRun::finish));
     }
-    out.extend(growing.map(Growing::finish));
+    out.extend(growing.map(OpenRun::finish));
     out
 }
 
 /// A run that later ones may continue.
-struct Growing {
+struct OpenRun {
     run: Run,
     bytes: usize,
     values: Vec<Value>,
 }
 
-impl Growing {
+impl OpenRun {
     fn new(run: Run) -> Self {
         Self {
             bytes: run.size_bytes(),

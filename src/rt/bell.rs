@@ -5,19 +5,19 @@ use async_channel::{Receiver, Sender};
 
 /// Rung when something has changed. Listen first, then look: whoever listens before the change misses none.
 #[derive(Debug)]
-pub struct Bell(Mutex<(Sender<()>, Receiver<()>)>);
+pub struct Notify(Mutex<(Sender<()>, Receiver<()>)>);
 
-/// The next ringing of a [`Bell`].
+/// The next notification from a [`Notify`].
 #[derive(Debug)]
-pub struct Ringing(Receiver<()>);
+pub struct Notified(Receiver<()>);
 
-impl Default for Bell {
+impl Default for Notify {
     fn default() -> Self {
         Self(Mutex::new(async_channel::bounded(1)))
     }
 }
 
-impl Bell {
+impl Notify {
     /// Wakes all who listen.
     pub fn ring(&self) {
         // Closing reaches them all.
@@ -26,12 +26,12 @@ impl Bell {
     }
 
     /// Listens for the next ringing, which may come before anybody waits for it.
-    pub fn listen(&self) -> Ringing {
-        Ringing(self.0.lock().1.clone())
+    pub fn listen(&self) -> Notified {
+        Notified(self.0.lock().1.clone())
     }
 }
 
-impl Ringing {
+impl Notified {
     /// Waits until the bell has rung, or is gone.
     pub async fn wait(&self) {
         // Nothing is ever sent: closing is the news.
@@ -47,7 +47,7 @@ mod tests {
 
     #[test]
     fn who_listened_before_is_woken_and_who_comes_later_waits() {
-        let bell = Bell::default();
+        let bell = Notify::default();
         let (one, two) = (bell.listen(), bell.listen());
         bell.ring();
         let later = bell.listen();

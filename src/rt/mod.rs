@@ -17,7 +17,7 @@ mod worker;
 
 pub use alarm::Alarm;
 pub use allocator::Allocator;
-pub use bell::{Bell, Ringing};
+pub use bell::{Notified, Notify};
 pub use channel::{QueueSender, queue};
 pub use reactor::Watched;
 pub use shutdown::{Shutdown, ShutdownTrigger};

@@ -24,9 +24,9 @@ pub type TaskChanges = Arc<[TaskChange]>;
 
 /// The followers.
 #[derive(Debug, Default)]
-pub(super) struct Followers(Mutex<Vec<QueueSender<TaskChanges>>>);
+pub(super) struct Subscribers(Mutex<Vec<QueueSender<TaskChanges>>>);
 
-impl Followers {
+impl Subscribers {
     pub(super) fn follow(&self) -> Receiver<TaskChanges> {
         let (sender, receiver) = rt::queue(BEHIND);
         self.0.lock().push(sender);
@@ -68,7 +68,7 @@ mod tests {
 
     #[test]
     fn a_follower_that_is_too_far_behind_is_cut_off_and_notices() {
-        let followers = Followers::default();
+        let followers = Subscribers::default();
         let (slow, quick) = (followers.follow(), followers.follow());
         for _ in 0..=BEHIND {
             followers.tell(change());

@@ -3,8 +3,8 @@
 use super::handle::Handle;
 use crate::base::{clock, stats};
 use crate::domain::age::Ages;
-use crate::domain::sla::{Wanted, Window, figures};
-use crate::domain::usage::{Room, consumption, empty_slots};
+use crate::domain::sla::{MetricSelection, Window, figures};
+use crate::domain::usage::{FreeResources, consumption, empty_slots};
 use crate::rt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use std::time::Duration;
 ///
 /// Works on an immutable copy of the tables, on another thread: neither the loop nor the reactor
 /// waits.
-pub async fn publish_sla(handle: Handle, wanted: Wanted, interval: Duration) {
+pub async fn publish_sla(handle: Handle, wanted: MetricSelection, interval: Duration) {
     if wanted.is_empty() {
         return;
     }
@@ -80,7 +80,7 @@ pub async fn publish_slots(handle: Handle, interval: Duration) {
         let start = clock::now();
         let reckoned = rt::unblock(move || {
             let agents = view.agents.iter().filter(|agent| agent.connected);
-            let machines = agents.map(|agent| Room {
+            let machines = agents.map(|agent| FreeResources {
                 attributes: &agent.attributes,
                 free: agent.free,
                 revocable: agent.revocable,

@@ -3,7 +3,7 @@
 
 use super::admin::AdminCommand;
 use super::agent_views::AgentViews;
-use super::changes::{Followers, TaskChange, TaskChanges};
+use super::changes::{Subscribers, TaskChange, TaskChanges};
 use crate::base::clock::{self, Instant};
 use crate::base::frame;
 use crate::base::stats::{self, Sliding};
@@ -296,7 +296,7 @@ pub(super) struct Submission {
 #[derive(Debug)]
 struct Shared {
     state: Mutex<Published>,
-    followers: Followers,
+    followers: Subscribers,
     /// The loop's last turn, in nanoseconds of the monotonic clock.
     turned: AtomicU64,
 }
@@ -329,7 +329,7 @@ impl fmt::Debug for Handle {
 
 /// The receiving ends of a handle's queues.
 #[derive(Debug)]
-pub(super) struct Arrivals {
+pub(super) struct Receivers {
     pub(super) commands: Receiver<Box<Submission>>,
     pub(super) reads: Receiver<Reader>,
 }
@@ -445,7 +445,7 @@ impl Handle {
     pub(super) fn new(
         queue: usize,
         is_alone: impl Fn() -> bool + Send + Sync + 'static,
-    ) -> (Self, Arrivals) {
+    ) -> (Self, Receivers) {
         let (commands, submissions) = bounded(queue);
         let (reads, readers) = bounded(queue);
         let shared = Arc::new(Shared {
@@ -454,7 +454,7 @@ impl Handle {
                 ready: false,
                 view: Arc::default(),
             }),
-            followers: Followers::default(),
+            followers: Subscribers::default(),
             turned: AtomicU64::new(0),
         });
         let handle = Self {
@@ -463,7 +463,7 @@ impl Handle {
             reads,
             is_alone: Arc::new(is_alone),
         };
-        let arrivals = Arrivals {
+        let arrivals = Receivers {
             commands: submissions,
             reads: readers,
         };
@@ -524,7 +524,7 @@ impl Handle {
         view: View,
         answer: impl Fn(Option<String>, Command) -> Result<Reply, SubmitError> + Send + 'static,
     ) -> Self {
-        let (handle, Arrivals { commands, .. }) = Self::new(16, || true);
+        let (handle, Receivers { commands, .. }) = Self::new(16, || true);
         handle.publish_tables(Arc::new(tables));
         handle.publish_view(view);
         handle.set_ready(true);

@@ -72,7 +72,7 @@ impl Reply {
 
 /// An answer that was given, and when.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer {
+pub struct CachedReply {
     /// The time of the answer.
     pub at: Timestamp,
     /// The answer itself.

@@ -15,7 +15,7 @@ mod tables;
 mod updates;
 mod usage;
 
-pub use answer::{Answer, Reply, ReplyCode, ReplyResult};
+pub use answer::{CachedReply, Reply, ReplyCode, ReplyResult};
 pub use op::{ApplyError, Leader, Op};
 pub use query::TaskQuery;
 pub use replay::{Replay, ReplayError};

@@ -1,6 +1,6 @@
 //! Operations: every change of the tables, as data.
 
-use super::answer::Answer;
+use super::answer::CachedReply;
 use super::updates::UpdateOp;
 use crate::base::clock::Timestamp;
 use crate::model::{
@@ -76,7 +76,7 @@ pub enum Op {
         /// The request's id.
         request: String,
         /// The answer.
-        answer: Answer,
+        answer: CachedReply,
     },
     /// Stores a cron job.
     SetCronJob(Arc<CronJob>),

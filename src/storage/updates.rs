@@ -46,7 +46,7 @@ const ACTIONS: usize = 7;
 
 /// The actions that were noted for an instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Said {
+struct RecordedActions {
     /// One bit for each.
     all: u8,
     latest: UpdateAction,
@@ -59,7 +59,7 @@ pub struct UpdateRecord {
     /// Never empty.
     events: Vector<UpdateEvent>,
     instance_events: Vector<InstanceUpdateEvent>,
-    said: OrdMap<InstanceId, Said>,
+    said: OrdMap<InstanceId, RecordedActions>,
     /// How many instances have each action as their latest, by its number.
     latest: [u32; ACTIONS],
     status: UpdateStatus,
@@ -165,7 +165,10 @@ impl UpdateRecord {
                     said.all |= all;
                     said.latest = latest;
                 }
-                None => drop(self.said.insert(event.instance, Said { all, latest })),
+                None => drop(
+                    self.said
+                        .insert(event.instance, RecordedActions { all, latest }),
+                ),
             }
             self.latest[latest as usize] += 1;
             self.modified = self.modified.max(event.at);

@@ -29,7 +29,7 @@ struct Check {
 
 /// Consequence of the checks for the task.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum News {
+pub(super) enum CheckEvent {
     /// All checks are good, for the first time.
     AllGood,
     /// A round of this check begins.
@@ -76,14 +76,14 @@ impl Checks {
     }
 
     /// Returns the next round that is due, or the end that it leads to.
-    pub(super) fn poll(&mut self, now: Instant) -> Option<News> {
+    pub(super) fn poll(&mut self, now: Instant) -> Option<CheckEvent> {
         let due = |check: &Check| matches!(check.round, Round::Due(due) if due <= now);
         let at = self.0.iter().position(due)?;
         let check = &mut self.0[at];
         check.round = Round::UnderWay;
         Some(match check.health.begin() {
-            Verdict::Unhealthy(reason) => News::Bad(format!("{}{reason}", check.failure)),
-            Verdict::Healthy | Verdict::Undecided => News::Begin(CheckId(at)),
+            Verdict::Unhealthy(reason) => CheckEvent::Bad(format!("{}{reason}", check.failure)),
+            Verdict::Healthy | Verdict::Undecided => CheckEvent::Begin(CheckId(at)),
         })
     }
 
@@ -93,7 +93,7 @@ impl Checks {
         now: Instant,
         id: CheckId,
         failure: Option<String>,
-    ) -> Option<News> {
+    ) -> Option<CheckEvent> {
         let check = self.0.get_mut(id.0)?;
         if check.round != Round::UnderWay {
             return None;
@@ -101,11 +101,13 @@ impl Checks {
         check.round = Round::Due(now + check.health.policy().interval);
         match check.health.handle_checked(failure) {
             Verdict::Undecided => None,
-            Verdict::Unhealthy(reason) => Some(News::Bad(format!("{}{reason}", check.failure))),
+            Verdict::Unhealthy(reason) => {
+                Some(CheckEvent::Bad(format!("{}{reason}", check.failure)))
+            }
             Verdict::Healthy => {
                 check.is_good = true;
                 let all = self.0.iter().all(|check| check.is_good);
-                all.then_some(News::AllGood)
+                all.then_some(CheckEvent::AllGood)
             }
         }
     }

@@ -77,9 +77,9 @@ impl MemoryCounters {
     }
 
     /// The shortage of the whole machine, if a process was killed for it.
-    pub fn machine_shortage(&self) -> Option<MachineShortage> {
+    pub fn machine_shortage(&self) -> Option<HostOom> {
         let is_ours = self.kills == 0 || self.exceeded().is_some();
-        (!is_ours).then_some(MachineShortage {
+        (!is_ours).then_some(HostOom {
             limit: self.limit,
             peak: self.peak,
         })
@@ -89,14 +89,14 @@ impl MemoryCounters {
 /// Shortage of memory on the whole machine, for which the kernel has killed a process of a task. Shown as the
 /// message of the task's end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MachineShortage {
+pub struct HostOom {
     /// The task's own limit, in bytes; the largest number for none.
     limit: u64,
     /// The most that it used, in bytes; zero if the kernel does not say.
     peak: u64,
 }
 
-impl fmt::Display for MachineShortage {
+impl fmt::Display for HostOom {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(
             "The machine ran out of memory and the kernel killed a process of this task, which was within \

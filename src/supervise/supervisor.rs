@@ -1,6 +1,6 @@
 //! The life of one task, from its first process to its terminal report.
 
-use super::checks::{CheckId, Checks, News};
+use super::checks::{CheckEvent, CheckId, Checks};
 use super::definition::{DefinitionError, TaskDefinition};
 use super::ends::Exit;
 use super::plan::{Phase, Plan, RunEnd};
@@ -320,12 +320,12 @@ impl Supervisor {
         self.report(TaskState::Running, Some(message.to_owned()));
     }
 
-    fn handle_news(&mut self, now: Instant, news: Option<News>) {
+    fn handle_news(&mut self, now: Instant, news: Option<CheckEvent>) {
         match news {
             None => {}
-            Some(News::AllGood) => self.run_healthy("Task is healthy."),
-            Some(News::Bad(message)) => self.shut_down(now, (TaskState::Failed, message)),
-            Some(News::Begin(check)) => self.effects.push_back(Effect::Check(check)),
+            Some(CheckEvent::AllGood) => self.run_healthy("Task is healthy."),
+            Some(CheckEvent::Bad(message)) => self.shut_down(now, (TaskState::Failed, message)),
+            Some(CheckEvent::Begin(check)) => self.effects.push_back(Effect::Check(check)),
         }
     }
 

@@ -18,7 +18,7 @@ use aurora::base::clock::{Instant, Timestamp};
 use aurora::client::http::HttpTransport;
 use aurora::client::scheduler::Transport;
 use aurora::client::session::Connect;
-use aurora::client::world::{Settings, Time, World};
+use aurora::client::world::{Context, Settings, Time};
 use aurora::thrift::api::{ResponseCode, ScheduleStatus};
 use fake::{Fake, Mishap};
 use std::cell::Cell;
@@ -173,7 +173,7 @@ fn run_over(folder: &Path, line: &str, connect: Connect<'_>) -> Done {
         is_kerberos: false,
         interactive: false,
     };
-    let mut world = World::new(&mut out, &mut err, &time, settings);
+    let mut world = Context::new(&mut out, &mut err, &time, settings);
     let status = aurora::client::run(&args, &mut world, connect);
     Done {
         status,

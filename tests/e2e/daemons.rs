@@ -1,7 +1,7 @@
 //! The daemons as processes: logs, signals, and what other users can see of them.
 
 use crate::job::{create, id_of, status_of, tasks};
-use crate::world::{AURORA, PATIENCE, World, free_port, now, processes_below, wait};
+use crate::world::{AURORA, WAIT_TIMEOUT, World, free_port, now, processes_below, wait};
 use aurora::thrift::api::ScheduleStatus;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -173,7 +173,7 @@ fn a_start_is_done_while_the_others_of_a_new_ensemble_are_missing() {
     let world = World::new("forming");
     let path = world.path("notify");
     let manager = UnixDatagram::bind(&path).unwrap();
-    manager.set_read_timeout(Some(PATIENCE)).unwrap();
+    manager.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     let other = free_port();
     let peers = format!(
         "-native_log_peers=127.0.0.1:{},127.0.0.1:{other}",
@@ -190,7 +190,7 @@ fn a_start_is_done_while_the_others_of_a_new_ensemble_are_missing() {
     let mut buffer = [0; 4096];
     let start = now();
     let said = loop {
-        assert!(now() - start < PATIENCE, "the start is not done");
+        assert!(now() - start < WAIT_TIMEOUT, "the start is not done");
         let length = manager.recv(&mut buffer).unwrap();
         let said = String::from_utf8_lossy(&buffer[..length]).into_owned();
         if said.starts_with("READY=1") {

@@ -1,8 +1,8 @@
 //! Limits on connections, responses, job sizes and metrics.
 
 use crate::job::{self, Outcome, call, create, is_ok, status_of};
-use crate::world::{AURORA, PATIENCE, World, exchange, role, text, wait};
-use aurora::net::task_calls::{LogBegin, LogQuery, TaskAnswer, TaskCall, TaskPosition};
+use crate::world::{AURORA, WAIT_TIMEOUT, World, exchange, role, text, wait};
+use aurora::net::task_calls::{LogQuery, LogStart, TaskCall, TaskPosition, TaskResponse};
 use aurora::thrift::Request;
 use aurora::thrift::api::ScheduleStatus;
 use serde_json::{Value, json};
@@ -31,7 +31,7 @@ fn wait_for_task(world: &World, status: ScheduleStatus) -> String {
 
 fn send(port: u16, request: &[u8]) -> TcpStream {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     stream.write_all(request).unwrap();
     stream
 }
@@ -100,7 +100,7 @@ fn log_poll_ends_on_disconnect() {
             tasks: vec![TaskPosition {
                 task: task.clone(),
                 positions: Vec::new(),
-                begin: LogBegin::default(),
+                begin: LogStart::default(),
             }],
             process: None,
             output: None,
@@ -114,11 +114,11 @@ fn log_poll_ends_on_disconnect() {
             body.len()
         );
         let stream = send(world.http_port, &[head.into_bytes(), body].concat());
-        TaskAnswer::decode(&half_close(stream)).unwrap()
+        TaskResponse::decode(&half_close(stream)).unwrap()
     };
-    assert!(matches!(poll(0), TaskAnswer::Logs(_)));
+    assert!(matches!(poll(0), TaskResponse::Logs(_)));
     wait("a cancelled poll", || {
-        matches!(poll(5_000), TaskAnswer::Away(_))
+        matches!(poll(5_000), TaskResponse::Away(_))
     });
 }
 

@@ -1,7 +1,7 @@
 //! Maintenance and preemption, with two agents on this machine that have different host names.
 
 use crate::job::{self, Outcome};
-use crate::world::{AURORA, PATIENCE, World, free_port, text, wait};
+use crate::world::{AURORA, WAIT_TIMEOUT, World, free_port, text, wait};
 use aurora::thrift::api::*;
 use aurora::thrift::service::Request;
 use futures_rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
@@ -132,7 +132,7 @@ impl Coordinator {
         std::thread::spawn(move || {
             for stream in listener.incoming() {
                 let stream = stream.unwrap();
-                stream.set_read_timeout(Some(PATIENCE)).unwrap();
+                stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
                 let session = ServerConnection::new(Arc::clone(&config)).unwrap();
                 answer(StreamOwned::new(session, stream), &shared.0, &shared.1);
             }

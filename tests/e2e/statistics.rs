@@ -492,7 +492,7 @@ fn every_name_of_upstreams_is_there_moves_or_has_a_reason() {
     );
     // These come first, as maintenance stops some of them.
     let mut left = Vec::new();
-    let deadline = crate::world::now() + crate::world::PATIENCE;
+    let deadline = crate::world::now() + crate::world::WAIT_TIMEOUT;
     wait("names to move", || {
         left = still(&vars(&world));
         left.retain(|name| !later.contains(name));

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 pub const AURORA: &str = env!("CARGO_BIN_EXE_aurora");
 /// Maximum duration of a wait.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A scheduler and an agent, started and killed at will. All ends when it is dropped.
 pub struct World {
@@ -356,7 +356,7 @@ pub fn text(output: &Output) -> String {
 
 /// Looks again until `done`, or fails the test.
 pub fn wait(what: &str, mut done: impl FnMut() -> bool) {
-    let end = now() + PATIENCE;
+    let end = now() + WAIT_TIMEOUT;
     while !done() {
         assert!(now() < end, "waited too long for {what}");
         std::thread::sleep(Duration::from_millis(20));
@@ -402,7 +402,7 @@ pub fn free_ports<const N: usize>() -> [u16; N] {
 /// One request on one connection: status, head, body.
 pub fn exchange(port: u16, request: &[u8]) -> std::io::Result<(u16, String, Vec<u8>)> {
     let mut stream = TcpStream::connect(("127.0.0.1", port))?;
-    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(WAIT_TIMEOUT))?;
     stream.write_all(request)?;
     let mut answer = Vec::new();
     stream.read_to_end(&mut answer)?;

@@ -20,7 +20,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const NEEDS: Resources = Resources {
     cpus: MilliCpus(100),
     ram_mb: 16,
@@ -39,7 +39,7 @@ struct Side<'a> {
 
 impl Side<'_> {
     fn take(&mut self) {
-        let event = rt::block_on(rt::timeout(PATIENCE, self.events.recv()));
+        let event = rt::block_on(rt::timeout(TIMEOUT, self.events.recv()));
         match event.expect("something happens soon").unwrap() {
             DriverEvent::AgentOffers(offer) => self.offer = Some(offer),
             DriverEvent::AgentUp { offer, tasks } => {

@@ -1,11 +1,11 @@
 //! Damage to disks: every silent loss that fjall was seen to take, and worse.
 
-use crate::disk::{AHEAD_BYTES, Disk, Which};
+use crate::disk::{AHEAD_BYTES, Disk, FileKind};
 use cores::base::rng::Rng;
 
 /// One way to lose or change what was durable. The store reports none of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Damage {
+pub enum Corruption {
     /// A key has the value that it had before one of the newest batches.
     BroughtBackKey,
     /// The write-ahead file ends early, or is gone.
@@ -40,7 +40,7 @@ pub enum Damage {
     ZeroedEvidence,
 }
 
-impl Damage {
+impl Corruption {
     pub const ALL: [Self; 14] = [
         Self::BroughtBackKey,
         Self::CutAhead,
@@ -74,9 +74,9 @@ impl Damage {
             Self::BroughtBackKey => return disk.bring_back_key(rng),
             Self::CutAhead => {
                 let length = rng.index(AHEAD_BYTES);
-                disk.cut_file(Which::Ahead, if rng.one_in(2) { 0 } else { length });
+                disk.cut_file(FileKind::Ahead, if rng.one_in(2) { 0 } else { length });
             }
-            Self::CutEvidence => disk.cut_file(Which::Evidence, rng.index(2 * 4096)),
+            Self::CutEvidence => disk.cut_file(FileKind::Evidence, rng.index(2 * 4096)),
             Self::EmptiedStore => disk.empty_store(),
             Self::FlippedAhead => return disk.damage_ahead(true, rng),
             Self::ZeroedAhead => return disk.damage_ahead(false, rng),

@@ -29,8 +29,8 @@ const HISTORY: usize = 40;
 enum Step {
     Batch,
     BatchSynced { synced_before: usize },
-    Written(Which),
-    Synced(Which, Vec<Write>),
+    Written(FileKind),
+    Synced(FileKind, Vec<Write>),
 }
 
 #[derive(Clone, Debug)]
@@ -42,7 +42,7 @@ struct Write {
 
 /// One of the files that are written in place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Which {
+pub enum FileKind {
     Ahead = 0,
     Evidence = 1,
 }
@@ -59,7 +59,7 @@ struct File {
 
 /// The state of the disk that the next writes meet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Weather {
+pub enum DiskCondition {
     #[default]
     Fine,
     /// Nothing more fits.
@@ -81,7 +81,7 @@ struct State {
     doomed: Option<usize>,
     files: [File; 2],
     steps: Vec<Step>,
-    weather: Weather,
+    weather: DiskCondition,
     /// Whether the files are there at all.
     has_store: bool,
     has_slots: bool,
@@ -107,7 +107,7 @@ impl Disk {
             has_slots: true,
             ..State::default()
         };
-        self.state().file(Which::Evidence).bytes = vec![0; 2 * 4096];
+        self.state().file(FileKind::Evidence).bytes = vec![0; 2 * 4096];
     }
 
     /// Returns everything on it, to be put back later. Nobody may use the disk meanwhile.
@@ -131,7 +131,7 @@ impl Disk {
     }
 
     /// A file that is written in place.
-    pub fn file(&self, which: Which) -> Box<dyn RawFile> {
+    pub fn file(&self, which: FileKind) -> Box<dyn RawFile> {
         Box::new(InPlace(self.clone(), which))
     }
 
@@ -143,7 +143,7 @@ impl Disk {
         self.state().has_slots
     }
 
-    pub fn set_weather(&self, weather: Weather) {
+    pub fn set_weather(&self, weather: DiskCondition) {
         self.state().weather = weather;
     }
 
@@ -185,8 +185,8 @@ impl Disk {
                 file.restore(write);
             }
         }
-        if state.weather == Weather::SyncFails {
-            state.weather = Weather::Fine;
+        if state.weather == DiskCondition::SyncFails {
+            state.weather = DiskCondition::Fine;
         }
     }
 
@@ -223,7 +223,7 @@ impl Disk {
     /// Removes the evidence file.
     pub fn remove_slots(&self) {
         let mut state = self.state();
-        state.file(Which::Evidence).bytes.clear();
+        state.file(FileKind::Evidence).bytes.clear();
         state.has_slots = false;
     }
 
@@ -276,7 +276,7 @@ impl Disk {
     pub fn flip_slot(&self, slot: usize, rng: &mut Rng) {
         let mut state = self.state();
         let at = slot * 4096 + rng.index(80);
-        if let Some(byte) = state.file(Which::Evidence).bytes.get_mut(at) {
+        if let Some(byte) = state.file(FileKind::Evidence).bytes.get_mut(at) {
             *byte ^= 1 << rng.index(8);
         }
     }
@@ -284,21 +284,21 @@ impl Disk {
     /// Fills one slot with zeros.
     pub fn zero_slot(&self, slot: usize) {
         let mut state = self.state();
-        let slots = &mut state.file(Which::Evidence).bytes;
+        let slots = &mut state.file(FileKind::Evidence).bytes;
         if let Some(bytes) = slots.get_mut(slot * 4096..(slot + 1) * 4096) {
             bytes.fill(0);
         }
     }
 
     /// Cuts a file short.
-    pub fn cut_file(&self, which: Which, length: usize) {
+    pub fn cut_file(&self, which: FileKind, length: usize) {
         self.state().file(which).bytes.truncate(length);
     }
 
     /// Loses the newest writes to the write-ahead file.
     pub fn lose_writes_ahead(&self, count: usize) -> usize {
         let mut state = self.state();
-        let file = state.file(Which::Ahead);
+        let file = state.file(FileKind::Ahead);
         let lost = file.durable.len().min(count);
         for _ in 0..lost {
             if let Some(write) = file.durable.pop() {
@@ -311,7 +311,7 @@ impl Disk {
     /// Flips one bit of the write-ahead file, or fills a sector with zeros.
     pub fn damage_ahead(&self, flips: bool, rng: &mut Rng) -> bool {
         let mut state = self.state();
-        let bytes = &mut state.file(Which::Ahead).bytes;
+        let bytes = &mut state.file(FileKind::Ahead).bytes;
         if bytes.is_empty() {
             return false;
         }
@@ -364,7 +364,7 @@ impl File {
 }
 
 impl State {
-    fn file(&mut self, which: Which) -> &mut File {
+    fn file(&mut self, which: FileKind) -> &mut File {
         &mut self.files[which as usize]
     }
 
@@ -410,7 +410,7 @@ impl State {
             cause: cause.to_owned(),
             is_refused: false,
         };
-        if self.weather == Weather::Full {
+        if self.weather == DiskCondition::Full {
             return Err(failed("no space left on device"));
         }
         let mut undo = Undo::with_capacity(batch.puts.len() + batch.removes.len());
@@ -424,8 +424,8 @@ impl State {
         }
         self.journal.push(undo);
         self.steps.push(Step::Batch);
-        if self.weather == Weather::SyncFails {
-            self.weather = Weather::Fine;
+        if self.weather == DiskCondition::SyncFails {
+            self.weather = DiskCondition::Fine;
             self.doomed.get_or_insert(self.journal.len() - 1);
             return Err(failed("input/output error"));
         }
@@ -486,7 +486,7 @@ impl Store for Writer {
 }
 
 /// A file on a disk.
-struct InPlace(Disk, Which);
+struct InPlace(Disk, FileKind);
 
 impl RawFile for InPlace {
     fn read(&self, offset: usize, most: usize) -> io::Result<Vec<u8>> {
@@ -497,7 +497,7 @@ impl RawFile for InPlace {
 
     fn write(&self, bytes: &[u8], offset: usize) -> io::Result<()> {
         let mut state = self.0.state();
-        let is_full = state.weather == Weather::Full;
+        let is_full = state.weather == DiskCondition::Full;
         let file = state.file(self.1);
         let end = offset + bytes.len();
         if file.bytes.len() < end {
@@ -519,12 +519,12 @@ impl RawFile for InPlace {
 
     fn sync(&self) -> io::Result<()> {
         let mut state = self.0.state();
-        let fails = state.weather == Weather::SyncFails;
+        let fails = state.weather == DiskCondition::SyncFails;
         let file = state.file(self.1);
         let pending_before = std::mem::take(&mut file.pending);
         if fails {
             file.doomed.extend(pending_before);
-            state.weather = Weather::Fine;
+            state.weather = DiskCondition::Fine;
             return Err(io::Error::other("input/output error"));
         }
         file.durable.extend(pending_before.iter().cloned());

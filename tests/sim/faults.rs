@@ -1,7 +1,7 @@
 //! The faults, and their ends.
 
-use crate::damage::Damage;
-use crate::disk::Weather;
+use crate::damage::Corruption;
+use crate::disk::DiskCondition;
 use crate::machine::Machine;
 use crate::plan::Fault;
 use crate::world::{Event, World, trace};
@@ -64,9 +64,11 @@ impl World {
                 self.machines[machine].stalled_until = self.now + crate::world::nanos(wait);
             }
             Fault::Jump => self.jump(machine),
-            Fault::FailedSync => self.machines[machine].disk.set_weather(Weather::SyncFails),
+            Fault::FailedSync => self.machines[machine]
+                .disk
+                .set_weather(DiskCondition::SyncFails),
             Fault::FullDisk => {
-                self.machines[machine].disk.set_weather(Weather::Full);
+                self.machines[machine].disk.set_weather(DiskCondition::Full);
                 self.lift_later(Duration::from_millis(800), Undo::Clear(machine));
             }
             Fault::SlowDisk => {
@@ -119,7 +121,7 @@ impl World {
                     self.deliver(self.now + crate::world::nanos(wait), to, message);
                 }
             }
-            Undo::Clear(machine) => self.machines[machine].disk.set_weather(Weather::Fine),
+            Undo::Clear(machine) => self.machines[machine].disk.set_weather(DiskCondition::Fine),
         }
     }
 
@@ -215,7 +217,7 @@ impl World {
             // For a moment only its peers know its last writes.
             return;
         }
-        let what = Damage::any(&mut self.rng);
+        let what = Corruption::any(&mut self.rng);
         let (me, image) = (self.machines[index].me, self.machines[index].disk.image());
         self.machines[index].old_life = Some((me, image));
         let is_done = what.inflict(&self.machines[index].disk, &mut self.rng);
@@ -234,7 +236,7 @@ impl World {
         self.start_soon(index);
         let me = self.fresh_id();
         self.machines[index].make_joining(me, false);
-        self.machines[index].damage = Some(Damage::Wiped);
+        self.machines[index].damage = Some(Corruption::Wiped);
     }
 
     pub fn change(&mut self, index: usize) {

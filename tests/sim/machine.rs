@@ -1,14 +1,14 @@
 //! One machine: a disk, a clock, and sometimes a process that runs a replica on them.
 
-use crate::checker::Witness;
+use crate::checker::ReplicaHistory;
 use crate::checker::ledger::EntryId;
 use crate::clock::{Clock, Nanos};
-use crate::damage::Damage;
-use crate::disk::{AHEAD_BYTES, Disk, Which};
+use crate::damage::Corruption;
+use crate::disk::{AHEAD_BYTES, Disk, FileKind};
 use cores::paxos::{
     Ballot, Configuration, Entry, Member, Position, Record, Recovered, Replica, ReplicaId, Ticket,
 };
-use cores::replog::ahead::Ahead;
+use cores::replog::ahead::WalStore;
 use cores::replog::cursor::Cursor;
 use cores::replog::disk::{self as durable, DiskError, InitialState};
 use cores::replog::evidence::EvidenceFile;
@@ -24,9 +24,9 @@ pub struct Machine {
     /// The replica that lives on the disk.
     pub me: Member,
     /// The words of each incarnation that has lived here.
-    pub witnesses: BTreeMap<Member, Witness>,
+    pub witnesses: BTreeMap<Member, ReplicaHistory>,
     /// The damage to the disk, if it may lack something that was written to it.
-    pub damage: Option<Damage>,
+    pub damage: Option<Corruption>,
     /// The disk before it was last damaged, and the replica that lived on it.
     pub old_life: Option<(Member, Disk)>,
     /// Whether it refuses to start, and rightly so.
@@ -60,7 +60,7 @@ pub struct Process {
     /// The last position that was given to the owner.
     pub given: Position,
     /// News for the owner that it has not taken, if there is an owner.
-    pub news: Vec<News>,
+    pub news: Vec<ReplicaEvent>,
     /// Entries proposed under the present ballot and not learned yet.
     pub in_flight: VecDeque<(Position, EntryId)>,
     pub leading: Option<Ballot>,
@@ -76,7 +76,7 @@ pub struct Process {
 
 /// News of a replica to its owner, in the simulation of the whole scheduler.
 #[derive(Clone, Debug)]
-pub enum News {
+pub enum ReplicaEvent {
     Discarded,
     Leading(Ballot),
     Learned(Entry),
@@ -131,14 +131,14 @@ impl Machine {
     }
 
     /// The witness of the replica that lives here now.
-    pub fn witness(&mut self) -> &mut Witness {
+    pub fn witness(&mut self) -> &mut ReplicaHistory {
         self.witnesses.entry(self.me).or_default()
     }
 
     /// Whether the evidence on the disk covers every commit that was reported done. Where it is
     /// deferred, only the peers can know that something is missing: see `replog::disk`.
     pub fn is_attested(&self) -> bool {
-        let evidence = EvidenceFile::over(self.disk.file(Which::Evidence)).newest();
+        let evidence = EvidenceFile::over(self.disk.file(FileKind::Evidence)).newest();
         evidence.is_ok_and(|evidence| evidence.sequence >= self.reported)
     }
 
@@ -150,9 +150,9 @@ impl Machine {
         if !self.disk.has_store() {
             return Err(Refusal::Unproven("the database is missing".to_owned()));
         }
-        let evidence = EvidenceFile::over(self.disk.file(Which::Evidence));
-        let ahead = self.disk.file(Which::Ahead);
-        let store = Ahead::open(self.disk.database(), ahead, AHEAD_BYTES, PathBuf::new());
+        let evidence = EvidenceFile::over(self.disk.file(FileKind::Evidence));
+        let ahead = self.disk.file(FileKind::Ahead);
+        let store = WalStore::open(self.disk.database(), ahead, AHEAD_BYTES, PathBuf::new());
         let opened = store.and_then(|store| durable::Disk::open(Arc::new(store), evidence));
         opened.map_err(|error| match error {
             DiskError::Evidence(cause) => Refusal::Failing(cause),
@@ -166,7 +166,7 @@ impl Machine {
 /// Writes a fresh replica to an empty disk.
 fn make(disk: &Disk, fresh: InitialState) {
     let made = durable::Disk::create(disk.database().as_ref(), fresh);
-    let slots = EvidenceFile::over(disk.file(Which::Evidence));
+    let slots = EvidenceFile::over(disk.file(FileKind::Evidence));
     slots.write(&made.unwrap()).unwrap();
     disk.settle(u64::MAX);
 }

@@ -15,8 +15,8 @@
 use cores::base::clock::Instant;
 use cores::base::rng::Rng;
 use cores::paxos::{
-    Ballot, Body, Configuration, Effect, Incarnation, Member, Message, Options, Position, Record,
-    Recovered, Replica, ReplicaId, Run, Seat, Status, Ticket, Value,
+    Ballot, Body, Configuration, Effect, Incarnation, Member, MemberSlot, Message, Options,
+    Position, Record, Recovered, Replica, ReplicaId, Run, Status, Ticket, Value,
 };
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::fmt::{self, Write as _};
@@ -45,7 +45,7 @@ pub struct Bounds {
 
 /// The result of a search.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Searched {
+pub struct SearchResult {
     pub states: usize,
     /// Different steps of single replicas among them.
     pub steps: usize,
@@ -78,7 +78,7 @@ fn member(index: usize) -> Member {
 }
 
 fn configuration() -> Configuration {
-    let seats = (0..REPLICAS as usize).map(|at| (id(at), Seat::default()));
+    let seats = (0..REPLICAS as usize).map(|at| (id(at), MemberSlot::default()));
     Configuration::majority(7, seats)
 }
 
@@ -154,7 +154,7 @@ struct Node {
 
 /// A message that was sent once: it may arrive at any time, again, or never.
 #[derive(Debug)]
-struct Letter {
+struct SentMessage {
     to: usize,
     message: Message,
     hash: u128,
@@ -189,7 +189,7 @@ fn plain(value: &Value) -> Vec<u8> {
 struct State {
     nodes: [Rc<Node>; REPLICAS as usize],
     /// The messages that may still do something where they arrive.
-    letters: Rc<BTreeMap<u128, Rc<Letter>>>,
+    letters: Rc<BTreeMap<u128, Rc<SentMessage>>>,
     facts: Rc<BTreeSet<Rc<Fact>>>,
     crashes: u32,
 }
@@ -197,7 +197,7 @@ struct State {
 /// The result of one call to one replica. It does not depend on the rest of the state.
 struct Step {
     node: Rc<Node>,
-    letters: Vec<Rc<Letter>>,
+    letters: Vec<Rc<SentMessage>>,
     facts: Vec<Rc<Fact>>,
 }
 
@@ -277,7 +277,7 @@ impl State {
                 run,
                 learned: FORMED,
             };
-            Letter::new(to, member(last), promised, body)
+            SentMessage::new(to, member(last), promised, body)
         };
         let letters = (0..last).map(|to| {
             let letter = write(to);
@@ -307,7 +307,7 @@ impl State {
 
     /// Returns the state after a step, or none if nothing has changed.
     fn after(&self, at: usize, step: &Step, has_crashed: bool, bounds: &Bounds) -> Option<Self> {
-        let is_live = |letter: &Letter, node: &Node| !letter.is_dead(node, bounds);
+        let is_live = |letter: &SentMessage, node: &Node| !letter.is_dead(node, bounds);
         let node_of = |to: usize| {
             if to == at {
                 &step.node
@@ -315,7 +315,7 @@ impl State {
                 &self.nodes[to]
             }
         };
-        let is_new = |letter: &&Rc<Letter>| {
+        let is_new = |letter: &&Rc<SentMessage>| {
             !self.letters.contains_key(&letter.hash) && is_live(letter, node_of(letter.to))
         };
         let new: Vec<_> = step.letters.iter().filter(is_new).collect();
@@ -328,7 +328,7 @@ impl State {
         let mut next = self.clone();
         next.nodes[at] = Rc::clone(&step.node);
         next.crashes -= u32::from(has_crashed);
-        let is_moot = |letter: &Letter| letter.to == at && letter.is_dead(&step.node, bounds);
+        let is_moot = |letter: &SentMessage| letter.to == at && letter.is_dead(&step.node, bounds);
         if !is_same && next.letters.values().any(|letter| is_moot(letter)) {
             Rc::make_mut(&mut next.letters).retain(|_, letter| !is_moot(letter));
         }
@@ -375,7 +375,7 @@ impl State {
 
     /// Visits every state that may come next.
     fn successors(&self, bounds: &Bounds, steps: &mut Steps, visit: &mut dyn FnMut(Self)) {
-        let mut go = |at: usize, what: What<'_>| {
+        let mut go = |at: usize, what: ReplicaInput<'_>| {
             for crashes in [false, true] {
                 if crashes && (self.crashes == 0 || !bounds.crashing[at]) {
                     continue;
@@ -389,18 +389,18 @@ impl State {
         for proposer in 0..2 {
             let node = &self.nodes[proposer];
             if node.candidacies > 0 && node.core.promised().replica != id(proposer) {
-                go(proposer, What::Stand);
+                go(proposer, ReplicaInput::Stand);
             }
         }
         for letter in self.letters.values() {
             let is_refusal = matches!(letter.message.body, Body::Reject { .. });
             if bounds.has_refusals || !is_refusal {
-                go(letter.to, What::Hear(letter));
+                go(letter.to, ReplicaInput::Hear(letter));
             }
         }
         for at in 0..REPLICAS as usize {
             if self.crashes > 0 && bounds.crashing[at] {
-                let step = steps.take(at, &self.nodes[at], What::Nothing, true);
+                let step = steps.take(at, &self.nodes[at], ReplicaInput::Nothing, true);
                 if let Some(next) = self.after(at, step, true, bounds) {
                     visit(next);
                 }
@@ -411,8 +411,8 @@ impl State {
 
 /// An event at a replica.
 #[derive(Clone, Copy)]
-enum What<'a> {
-    Hear(&'a Letter),
+enum ReplicaInput<'a> {
+    Hear(&'a SentMessage),
     /// Nothing but a crash.
     Nothing,
     Stand,
@@ -420,13 +420,13 @@ enum What<'a> {
 
 /// The cache of all steps. A replica's next step depends on the replica alone, so there are few.
 #[derive(Default)]
-struct Steps(HashMap<u128, Step, Kept>);
+struct Steps(HashMap<u128, Step, IdentityHasher>);
 
 /// Keys are hashes already.
 #[derive(Clone, Copy, Default)]
-struct Kept(u64);
+struct IdentityHasher(u64);
 
-impl std::hash::BuildHasher for Kept {
+impl std::hash::BuildHasher for IdentityHasher {
     type Hasher = Self;
 
     fn build_hasher(&self) -> Self {
@@ -434,7 +434,7 @@ impl std::hash::BuildHasher for Kept {
     }
 }
 
-impl std::hash::Hasher for Kept {
+impl std::hash::Hasher for IdentityHasher {
     fn finish(&self) -> u64 {
         self.0
     }
@@ -449,11 +449,11 @@ impl std::hash::Hasher for Kept {
 }
 
 impl Steps {
-    fn take(&mut self, at: usize, node: &Rc<Node>, what: What<'_>, crashes: bool) -> &Step {
+    fn take(&mut self, at: usize, node: &Rc<Node>, what: ReplicaInput<'_>, crashes: bool) -> &Step {
         let what_hash = match what {
-            What::Hear(letter) => letter.hash,
-            What::Nothing => 0,
-            What::Stand => 1,
+            ReplicaInput::Hear(letter) => letter.hash,
+            ReplicaInput::Nothing => 0,
+            ReplicaInput::Stand => 1,
         };
         // The hash of a node includes its id.
         let key = node
@@ -470,15 +470,17 @@ impl Steps {
 impl Step {
     /// Calls into a replica, and carries out its effects. With `crashes`, the power fails before
     /// the sync ends.
-    fn take(at: usize, node: &Node, what: What<'_>, crashes: bool) -> Self {
+    fn take(at: usize, node: &Node, what: ReplicaInput<'_>, crashes: bool) -> Self {
         let mut node = node.clone();
         let mut letters = Vec::new();
         let mut facts = Vec::new();
         let rng = &mut Rng::from_seed(0);
         match what {
-            What::Hear(letter) => node.core.handle_message(NOW, letter.message.clone(), rng),
-            What::Nothing => {}
-            What::Stand => {
+            ReplicaInput::Hear(letter) => {
+                node.core.handle_message(NOW, letter.message.clone(), rng)
+            }
+            ReplicaInput::Nothing => {}
+            ReplicaInput::Stand => {
                 // Its leader tells it to stand: so no pre-vote and no timer is needed.
                 node.candidacies -= 1;
                 let promised = node.core.promised();
@@ -552,7 +554,7 @@ impl Node {
         ))
     }
 
-    fn drain(&mut self, at: usize, letters: &mut Vec<Rc<Letter>>, facts: &mut Vec<Rc<Fact>>) {
+    fn drain(&mut self, at: usize, letters: &mut Vec<Rc<SentMessage>>, facts: &mut Vec<Rc<Fact>>) {
         while let Some(effect) = self.core.poll_effect() {
             match effect {
                 Effect::Persist { ticket, records } => self.unsynced.push((ticket, records)),
@@ -570,7 +572,7 @@ impl Node {
                             | Body::Write { .. }
                     );
                     if decides {
-                        letters.push(Letter::new(index(to), from, ballot, body));
+                        letters.push(SentMessage::new(index(to), from, ballot, body));
                     }
                 }
                 Effect::Learned(run) => {
@@ -627,7 +629,7 @@ fn note(at: usize, records: &[Record], facts: &mut Vec<Rc<Fact>>) {
     }
 }
 
-impl Letter {
+impl SentMessage {
     /// Whether it can do nothing any more where it arrives, whatever happens.
     fn is_dead(&self, node: &Node, bounds: &Bounds) -> bool {
         let ballot = self.message.ballot;
@@ -658,13 +660,13 @@ impl Letter {
 /// # Panics
 ///
 /// If two values are chosen at one position, or the core finds an invariant of its own broken.
-pub fn search(bounds: Bounds) -> Searched {
+pub fn search(bounds: Bounds) -> SearchResult {
     let first = State::first(&bounds);
-    let mut seen: HashSet<u128, Kept> = HashSet::default();
+    let mut seen: HashSet<u128, IdentityHasher> = HashSet::default();
     seen.insert(first.hash());
     let mut open = vec![first];
     let mut steps = Steps::default();
-    let mut searched = Searched::default();
+    let mut searched = SearchResult::default();
     while let Some(state) = open.pop() {
         if seen.len() > bounds.states_max {
             break;

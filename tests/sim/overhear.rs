@@ -14,7 +14,7 @@ use std::time::Duration;
 
 /// Facts that were overheard.
 #[derive(Debug, Default)]
-pub struct Overheard {
+pub struct Observations {
     /// The last term that each replica was heard to lead, and the change that it has written in it.
     terms: BTreeMap<ReplicaId, (Ballot, Position)>,
     /// The times that trouble has struck during a change.
@@ -147,7 +147,11 @@ impl World {
         is_quorum(configuration, knows)
     }
 
-    fn witness_of(&self, member: Member, says: impl Fn(&crate::checker::Witness) -> bool) -> bool {
+    fn witness_of(
+        &self,
+        member: Member,
+        says: impl Fn(&crate::checker::ReplicaHistory) -> bool,
+    ) -> bool {
         let mut machines = self.machines.iter();
         machines.any(|machine| machine.witnesses.get(&member).is_some_and(&says))
     }

@@ -2,7 +2,7 @@
 
 use crate::machine::Machine;
 use crate::world::{Event, World, address, trace};
-use cores::paxos::{Configuration, Position, Seat, Status, Value};
+use cores::paxos::{Configuration, MemberSlot, Position, Status, Value};
 use std::time::Duration;
 
 impl World {
@@ -33,7 +33,7 @@ impl World {
         }
         let seats = members.clone().map(|index| {
             let me = self.machines[index].me;
-            let seat = Seat {
+            let seat = MemberSlot {
                 incarnation: me.incarnation,
                 address: address(index),
             };

@@ -1,6 +1,6 @@
 //! Trouble with an aim: at a change of the ensemble under way, and at lives that are over.
 
-use crate::damage::Damage;
+use crate::damage::Corruption;
 use crate::faults::Undo;
 use crate::world::{World, trace};
 use std::time::Duration;
@@ -89,7 +89,7 @@ impl World {
         machine.witnesses.remove(&old);
         machine.me = old;
         machine.reported = 0;
-        machine.damage = Some(Damage::OldLife);
+        machine.damage = Some(Corruption::OldLife);
         self.make_haste(index);
     }
 

@@ -2,11 +2,11 @@
 
 use crate::checker::Ledger;
 use crate::clock::{Clock, Nanos};
-use crate::disk::Which;
+use crate::disk::FileKind;
 use crate::faults::Undo;
-use crate::machine::{Commit, Machine, News, Process, Refusal};
+use crate::machine::{Commit, Machine, Process, Refusal, ReplicaEvent};
 use crate::network::Network;
-use crate::overhear::Overheard;
+use crate::overhear::Observations;
 use crate::plan::Plan;
 use cores::base::clock::Instant;
 use cores::base::rng::Rng;
@@ -101,7 +101,7 @@ pub struct World {
     pub changing: Option<Ballot>,
     /// The newest configuration that is settled.
     pub settled: Position,
-    pub overheard: Overheard,
+    pub overheard: Observations,
     /// The last change of the ensemble during which something went wrong.
     pub struck: Position,
     next_id: u64,
@@ -162,7 +162,7 @@ impl World {
             handled: 0,
             changing: None,
             settled: Position::ZERO,
-            overheard: Overheard::default(),
+            overheard: Observations::default(),
             struck: Position::ZERO,
             next_id: 100,
             next_token: 0,
@@ -405,7 +405,7 @@ impl World {
                 trace!(self, "{machine} skips to {first}");
                 self.ledger.skipped(self.machines[machine].id(), first);
                 process.given = first.before();
-                self.tell(process, || News::Skipped);
+                self.tell(process, || ReplicaEvent::Skipped);
             }
             Effect::Leading { ballot } => {
                 trace!(self, "{machine} leads under {ballot}");
@@ -416,7 +416,7 @@ impl World {
                 let id = self.machines[machine].id();
                 self.ledger.leads(id, ballot, process.given);
                 process.leading = Some(ballot);
-                self.tell(process, || News::Leading(ballot));
+                self.tell(process, || ReplicaEvent::Leading(ballot));
                 process.in_flight.clear();
                 if self.changing.is_some_and(|changing| changing < ballot) {
                     self.changing = None;
@@ -427,7 +427,7 @@ impl World {
                 process.leading = None;
                 process.in_flight.clear();
                 process.stale.push(ballot);
-                self.tell(process, || News::Discarded);
+                self.tell(process, || ReplicaEvent::Discarded);
             }
             Effect::Status(status) => {
                 trace!(self, "{machine} is {status:?}");
@@ -478,7 +478,7 @@ impl World {
         trace!(self, "{machine} learns {}", entry.position);
         assert_eq!(entry.position, process.given.next(), "{id} is given a gap");
         process.given = entry.position;
-        self.tell(process, || News::Learned(entry.clone()));
+        self.tell(process, || ReplicaEvent::Learned(entry.clone()));
         self.check_chosen(id, entry);
         self.ledger.learned(id, entry);
         while let Some((at, name)) = process.in_flight.front().copied()
@@ -492,15 +492,15 @@ impl World {
     }
 
     /// Leaves news for the owner of a replica, if it has one.
-    fn tell(&self, process: &mut Process, news: impl FnOnce() -> News) {
+    fn tell(&self, process: &mut Process, news: impl FnOnce() -> ReplicaEvent) {
         if !self.has_owners {
             return;
         }
         let news = news();
         match &news {
-            News::Leading(ballot) => assert_eq!(process.leading, Some(*ballot)),
-            News::Learned(entry) => assert_eq!(process.given, entry.position),
-            News::Discarded | News::Skipped => {}
+            ReplicaEvent::Leading(ballot) => assert_eq!(process.leading, Some(*ballot)),
+            ReplicaEvent::Learned(entry) => assert_eq!(process.given, entry.position),
+            ReplicaEvent::Discarded | ReplicaEvent::Skipped => {}
         }
         process.news.push(news);
     }
@@ -648,7 +648,7 @@ impl World {
                 }
                 // Its identity is kept as long as the evidence can be read, which may know only an
                 // older incarnation.
-                match EvidenceFile::over(machine.disk.file(Which::Evidence)).newest() {
+                match EvidenceFile::over(machine.disk.file(FileKind::Evidence)).newest() {
                     Ok(evidence) if machine.disk.has_slots() => {
                         machine.make_joining(evidence.me, true);
                     }
@@ -739,7 +739,7 @@ impl World {
         store: &Arc<dyn Store>,
         first: Position,
         learned: Position,
-        news: &mut Vec<News>,
+        news: &mut Vec<ReplicaEvent>,
     ) -> Position {
         let id = self.machines[index].id();
         self.ledger.skipped(id, first);
@@ -751,7 +751,7 @@ impl World {
                 assert_eq!(entry.position, next, "{id} reads back a gap");
                 self.ledger.read_back(id, &entry);
                 if self.has_owners {
-                    news.push(News::Learned(entry.clone()));
+                    news.push(ReplicaEvent::Learned(entry.clone()));
                 }
                 next = next.next();
             }

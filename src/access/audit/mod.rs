@@ -9,7 +9,7 @@ mod sink;
 #[cfg(test)]
 mod tests;
 
-use super::{Caller, Refusal};
+use super::{AccessError, Caller};
 use crate::base::clock::{self, Timestamp};
 use crate::base::secret::hide;
 use crate::base::sync::Mutex;
@@ -95,7 +95,7 @@ impl Entry {
     }
 
     /// An entry for a request that was rejected just now.
-    pub fn rejected(caller: &Caller, method: &str, refusal: &Refusal) -> Self {
+    pub fn rejected(caller: &Caller, method: &str, refusal: &AccessError) -> Self {
         Self::new(caller, method, None, (refusal.code(), &refusal.to_string()))
     }
 
@@ -140,13 +140,13 @@ impl Entry {
 
 /// The latest entries, with sequence numbers that order them across both queues.
 #[derive(Debug, Default)]
-struct Recent {
+struct RecentEntries {
     accepted: VecDeque<(u64, Arc<Entry>)>,
     rejected: VecDeque<(u64, Arc<Entry>)>,
     sequence: u64,
 }
 
-impl Recent {
+impl RecentEntries {
     /// Truncates the fields of `entry`, stores it and returns it.
     fn push(&mut self, mut entry: Entry) -> Arc<Entry> {
         entry.truncate();
@@ -182,7 +182,7 @@ impl AuditTarget {
 /// The log of changes.
 #[derive(Debug, Default)]
 pub struct AuditLog {
-    last: Mutex<Recent>,
+    last: Mutex<RecentEntries>,
     writer: Mutex<Option<Writer>>,
 }
 
@@ -199,7 +199,7 @@ impl AuditLog {
     ///
     /// The target cannot be written.
     pub fn open(target: &AuditTarget) -> io::Result<Self> {
-        let mut last = Recent::default();
+        let mut last = RecentEntries::default();
         let mut sink = Sink::open(target, sink::LIMITS, &mut last)?;
         let (lines, queued) = async_channel::bounded::<Arc<Entry>>(QUEUE);
         let write = move || {

@@ -1,6 +1,6 @@
 //! Writes audit entries to rotated files or to the journal.
 
-use super::{AuditTarget, Entry, Recent};
+use super::{AuditTarget, Entry, RecentEntries};
 use crate::base::advice;
 use crate::base::clock::{self, Instant};
 use std::fs::{self, File, OpenOptions};
@@ -45,7 +45,7 @@ impl Sink {
     pub(super) fn open(
         target: &AuditTarget,
         limits: Limits,
-        recent: &mut Recent,
+        recent: &mut RecentEntries,
     ) -> io::Result<Self> {
         let output = match target {
             AuditTarget::File(path) => {
@@ -99,7 +99,7 @@ struct LogFile {
 }
 
 impl LogFile {
-    fn open(path: &Path, recent: &mut Recent) -> io::Result<Self> {
+    fn open(path: &Path, recent: &mut RecentEntries) -> io::Result<Self> {
         let mut log = Self {
             path: path.to_owned(),
             file: open_for_append(path)?,
@@ -137,7 +137,7 @@ impl LogFile {
     fn follow_rotation(&mut self) -> io::Result<()> {
         let inode = self.file.metadata()?.ino();
         if !fs::metadata(&self.path).is_ok_and(|it| it.ino() == inode) {
-            *self = Self::open(&self.path, &mut Recent::default())?;
+            *self = Self::open(&self.path, &mut RecentEntries::default())?;
         }
         Ok(())
     }

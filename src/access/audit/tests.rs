@@ -13,7 +13,7 @@ fn small_sink(target: AuditTarget) -> Sink {
         rejected_bytes: 500,
         rejected_per_minute: 2,
     };
-    Sink::open(&target, limits, &mut Recent::default()).unwrap()
+    Sink::open(&target, limits, &mut RecentEntries::default()).unwrap()
 }
 
 fn directory(name: &str) -> PathBuf {
@@ -160,7 +160,7 @@ fn every_field_is_bounded_and_keeps_both_ends() {
     let long = format!("/{}/end", "\u{20ac}".repeat(10_000));
     let names = "time user by claimed_user address method job program path subject result message";
     let fields = names.split(' ').map(|name| (name, long.as_str())).collect();
-    let stored = Recent::default().push(serde_json::from_value(fields).unwrap());
+    let stored = RecentEntries::default().push(serde_json::from_value(fields).unwrap());
     let stored = serde_json::to_value(stored).unwrap();
     for name in names.split(' ') {
         let text = stored[name].as_str().unwrap();

@@ -2,7 +2,7 @@
 
 use super::logs::{Log, Segment};
 use super::stamp;
-use crate::net::task_calls::LogBegin;
+use crate::net::task_calls::LogStart;
 use jiff::tz::TimeZone;
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
@@ -14,7 +14,7 @@ const SEARCH_BYTES_MAX: u64 = 64 << 20;
 
 /// A place in a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct LogOffset {
     pub(super) run: u32,
     /// Identifies the file.
     pub(super) file: u64,
@@ -23,9 +23,9 @@ pub(super) struct Place {
 }
 
 /// Finds the place, from the newest file back. `None` if nothing was written.
-pub(super) fn find(log: &Log, runs: &[u32], wanted: &LogBegin) -> io::Result<Option<Place>> {
+pub(super) fn find(log: &Log, runs: &[u32], wanted: &LogStart) -> io::Result<Option<LogOffset>> {
     let mut place = None;
-    let mut count = wanted.last_lines.map(Count::new);
+    let mut count = wanted.last_lines.map(LineCounter::new);
     for run in runs.iter().rev() {
         for segment in log.open(*run, None)?.iter().rev() {
             let length = segment.file.metadata()?.len();
@@ -41,7 +41,7 @@ pub(super) fn find(log: &Log, runs: &[u32], wanted: &LogBegin) -> io::Result<Opt
                 Some(count) => count.back(segment, first, length)?,
                 None => (first, false),
             };
-            place = Some(Place {
+            place = Some(LogOffset {
                 run: *run,
                 file: segment.id,
                 offset,
@@ -55,14 +55,14 @@ pub(super) fn find(log: &Log, runs: &[u32], wanted: &LogBegin) -> io::Result<Opt
 }
 
 /// Counts lines backwards.
-struct Count {
+struct LineCounter {
     left: u32,
     searched: u64,
     /// The end of the very last line begins no other.
     is_last_byte: bool,
 }
 
-impl Count {
+impl LineCounter {
     fn new(lines: u32) -> Self {
         Self {
             left: lines,

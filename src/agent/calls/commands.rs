@@ -1,10 +1,10 @@
 //! The commands that run beside the processes of this machine's tasks.
 
-use super::running::{Running, SILENCE_MAX};
+use super::running::{RunningCommand, SILENCE_MAX};
 use crate::agent::host::TaskHost;
 use crate::base::sync::Mutex;
 use crate::model::TaskId;
-use crate::net::task_calls::{CommandCall, TaskAnswer, WAIT_MS_MAX, Work};
+use crate::net::task_calls::{CommandCall, TaskResponse, WAIT_MS_MAX, Work};
 use crate::rt;
 use smol::lock::OnceCell;
 use std::collections::BTreeMap;
@@ -43,7 +43,7 @@ exec tar -cf - -C "$(dirname -- "$path")" -- "$(basename -- "$path")"
 "#;
 
 /// A command, or the reason why it was not started, as soon as that is known.
-type Slot = Arc<OnceCell<Result<Arc<Running>, String>>>;
+type Slot = Arc<OnceCell<Result<Arc<RunningCommand>, String>>>;
 
 /// The scheduler authorizes a call by its task, so a command's ID is valid only together with that task.
 fn key(call: &CommandCall) -> (String, String) {
@@ -62,17 +62,17 @@ impl std::fmt::Debug for Commands {
 
 impl Commands {
     /// Goes on with a command, or starts it.
-    pub(super) async fn step(&self, host: &TaskHost, call: CommandCall) -> TaskAnswer {
+    pub(super) async fn step(&self, host: &TaskHost, call: CommandCall) -> TaskResponse {
         let slot = match self.slot(host, &call) {
             Ok(slot) => slot,
-            Err(why) => return TaskAnswer::Refused(why),
+            Err(why) => return TaskResponse::Refused(why),
         };
         match slot.wait().await {
             Ok(running) => {
                 let wait = Duration::from_millis(call.wait_ms.min(WAIT_MS_MAX).into());
-                TaskAnswer::Command(running.step(&call, wait).await)
+                TaskResponse::Command(running.step(&call, wait).await)
             }
-            Err(why) => TaskAnswer::Refused(why.clone()),
+            Err(why) => TaskResponse::Refused(why.clone()),
         }
     }
 
@@ -113,10 +113,14 @@ async fn live(commands: Commands, slot: Slot, host: TaskHost, call: CommandCall)
     commands.0.lock().remove(&key(&call));
 }
 
-async fn start(host: &TaskHost, task: &TaskId, call: &CommandCall) -> io::Result<Arc<Running>> {
+async fn start(
+    host: &TaskHost,
+    task: &TaskId,
+    call: &CommandCall,
+) -> io::Result<Arc<RunningCommand>> {
     let (host, task) = (host.clone(), task.clone());
     let way = rt::unblock(move || host.way_into(&task)).await?;
-    Running::start(way, &words(&call.work), call.terminal.as_ref()).await
+    RunningCommand::start(way, &words(&call.work), call.terminal.as_ref()).await
 }
 
 fn words(work: &Work) -> Vec<String> {
@@ -134,7 +138,7 @@ fn words(work: &Work) -> Vec<String> {
 }
 
 /// Ends a command with its task or when its client is gone. Returns when nobody asks for its end any more.
-async fn watch(running: &Running, host: &TaskHost, task: &TaskId) {
+async fn watch(running: &RunningCommand, host: &TaskHost, task: &TaskId) {
     while running.silence() < SILENCE_MAX && (running.has_ended() || host.is_alive(task)) {
         rt::sleep(LOOK_AGAIN).await;
     }

@@ -1,6 +1,6 @@
 //! The connection over which the scheduler passes calls on.
 
-use super::Desk;
+use super::CallHandler;
 use crate::agent::host::TaskHost;
 use crate::agent::session::{SessionStatus, Timing};
 use crate::base::backoff::Backoff;
@@ -9,8 +9,8 @@ use crate::base::sync::Mutex;
 use crate::net::Protocol;
 use crate::net::frames::{self, Connection, ConnectionError, FrameReader, FrameWriter};
 use crate::net::keys::SecretKey;
-use crate::net::task_calls::{CallMessage, HEARTBEAT, MESSAGE_BYTES_MAX, SILENCE_MAX, Unknown};
-use crate::rt::{self, Bell, Ringing, Shutdown};
+use crate::net::task_calls::{CallMessage, DecodeError, HEARTBEAT, MESSAGE_BYTES_MAX, SILENCE_MAX};
+use crate::rt::{self, Notified, Notify, Shutdown};
 use async_channel::{Receiver, Sender};
 use futures_lite::FutureExt;
 use smol::lock::Semaphore;
@@ -34,7 +34,7 @@ enum LinkError {
     #[error("{0}")]
     Slow(#[from] rt::TimedOut),
     #[error("{0}")]
-    Unknown(#[from] Unknown),
+    Unknown(#[from] DecodeError),
     #[error("it sent something out of turn")]
     Unexpected,
 }
@@ -47,7 +47,7 @@ pub(in crate::agent) async fn run(
     status: SessionStatus,
     shutdown: Shutdown,
 ) {
-    let desk = Desk::new(host);
+    let desk = CallHandler::new(host);
     let mut rng = Rng::from_os();
     let backoff = Backoff::new(timing.pause, PAUSE_MAX);
     let serving = async {
@@ -76,7 +76,7 @@ pub(in crate::agent) async fn run(
 
 /// Serves one connection until it ends. Sets `pause` to zero once the scheduler has taken it.
 async fn serve(
-    desk: &Desk,
+    desk: &CallHandler,
     scheduler: &str,
     key: &SecretKey,
     limit: Duration,
@@ -98,26 +98,26 @@ async fn serve(
 
 /// The calls whose answers are waited for. Without its bell, a call is given up.
 #[derive(Default)]
-struct Waiting(Mutex<BTreeMap<u64, Bell>>);
+struct PendingCalls(Mutex<BTreeMap<u64, Notify>>);
 
-impl Waiting {
-    fn begin(&self, id: u64) -> Ringing {
-        let bell = Bell::default();
+impl PendingCalls {
+    fn begin(&self, id: u64) -> Notified {
+        let bell = Notify::default();
         let given_up = bell.listen();
         self.0.lock().insert(id, bell);
         given_up
     }
 }
 
-type Numbered = (u64, super::Answer);
+type NumberedResponse = (u64, super::CallResponse);
 
 async fn listen(
-    desk: &Desk,
+    desk: &CallHandler,
     mut reader: FrameReader,
-    outbox: Sender<Numbered>,
+    outbox: Sender<NumberedResponse>,
 ) -> Result<(), LinkError> {
     let calls = Arc::new(Semaphore::new(CALLS_MAX));
-    let waiting = Arc::new(Waiting::default());
+    let waiting = Arc::new(PendingCalls::default());
     loop {
         let bytes = rt::timeout(SILENCE_MAX, reader.receive()).await??;
         match CallMessage::decode(&bytes)? {
@@ -144,7 +144,10 @@ async fn listen(
     }
 }
 
-async fn speak(mut writer: FrameWriter, answers: Receiver<Numbered>) -> Result<(), LinkError> {
+async fn speak(
+    mut writer: FrameWriter,
+    answers: Receiver<NumberedResponse>,
+) -> Result<(), LinkError> {
     loop {
         let quiet = async {
             rt::sleep(HEARTBEAT).await;

@@ -5,8 +5,8 @@
 //! the newest to the oldest: none is missed while they are renamed, and all but the newest are complete. A file is
 //! known again by its inode and its birth, as inodes are used again.
 
-use super::Desk;
-use super::begin::{self, Place};
+use super::CallHandler;
+use super::begin::{self, LogOffset};
 use crate::agent::host::TaskDirectory;
 use crate::agent::observe::sandbox::{self, Opened};
 use crate::base::clock;
@@ -14,7 +14,7 @@ use crate::executor::checkpoint::{Record, Tail};
 use crate::executor::{folders, paths, states};
 use crate::model::TaskId;
 use crate::net::task_calls::{
-    LOG_BYTES_MAX, LogBegin, LogPart, LogPosition, LogQuery, LogState, Output, TaskLog,
+    LOG_BYTES_MAX, LogPart, LogPosition, LogQuery, LogStart, LogState, Output, TaskLog,
     TaskPosition, WAIT_MS_MAX,
 };
 use crate::rt;
@@ -35,7 +35,7 @@ const FIRST_PAUSE: Duration = Duration::from_millis(15);
 const LAST_PAUSE: Duration = Duration::from_millis(240);
 
 /// Reads what is new, and waits for it if nothing is. The answer counts as long as the guard is kept.
-pub(super) async fn read(desk: &Desk, query: LogQuery) -> (Vec<TaskLog>, SemaphoreGuardArc) {
+pub(super) async fn read(desk: &CallHandler, query: LogQuery) -> (Vec<TaskLog>, SemaphoreGuardArc) {
     let wait = Duration::from_millis(query.wait_ms.min(WAIT_MS_MAX).into());
     let until = clock::now() + wait;
     let tasks = desk.host.tasks_dir().to_owned();
@@ -57,13 +57,13 @@ pub(super) async fn read(desk: &Desk, query: LogQuery) -> (Vec<TaskLog>, Semapho
 /// The logs of some tasks.
 struct Reader {
     tasks: Vec<TaskReader>,
-    wanted: Wanted,
+    wanted: LogFilter,
     one_by_one: bool,
     bytes_max: u64,
 }
 
 /// Which logs of a task are read.
-struct Wanted {
+struct LogFilter {
     process: Option<String>,
     outputs: Vec<Output>,
 }
@@ -72,11 +72,11 @@ struct Wanted {
 struct TaskReader {
     directory: TaskDirectory,
     from: TaskPosition,
-    logs: Found,
+    logs: TaskLogFiles,
 }
 
 /// The logs of a task.
-enum Found {
+enum TaskLogFiles {
     /// The task is not here.
     Absent,
     Logs(Vec<Log>),
@@ -99,7 +99,7 @@ pub(super) struct Segment {
 }
 
 /// How one log is read.
-struct Manner {
+struct LogReadOptions {
     /// The most bytes.
     limit: u64,
     /// Whether nothing more is written.
@@ -117,7 +117,7 @@ struct Read {
 
 impl Reader {
     fn open(tasks: &Path, query: LogQuery) -> Self {
-        let wanted = Wanted {
+        let wanted = LogFilter {
             process: query.process,
             outputs: match query.output {
                 Some(output) => vec![output],
@@ -130,7 +130,7 @@ impl Reader {
             let logs = if task.is_path_safe() {
                 wanted.find(&directory)
             } else {
-                Found::Refused("there is no such task".to_owned())
+                TaskLogFiles::Refused("there is no such task".to_owned())
             };
             TaskReader {
                 directory,
@@ -155,12 +155,14 @@ impl Reader {
                 break;
             }
             found.push(match &task.logs {
-                Found::Logs(logs) => task.read(logs, &mut room, self.one_by_one),
-                Found::Refused(why) => task.without_logs(LogState::Missing(why.clone())),
+                TaskLogFiles::Logs(logs) => task.read(logs, &mut room, self.one_by_one),
+                TaskLogFiles::Refused(why) => task.without_logs(LogState::Missing(why.clone())),
                 // It may have come meanwhile.
-                Found::Absent => match self.wanted.find(&task.directory) {
-                    Found::Logs(logs) => task.read(&logs, &mut room, self.one_by_one),
-                    Found::Absent | Found::Refused(_) => task.without_logs(LogState::Absent),
+                TaskLogFiles::Absent => match self.wanted.find(&task.directory) {
+                    TaskLogFiles::Logs(logs) => task.read(&logs, &mut room, self.one_by_one),
+                    TaskLogFiles::Absent | TaskLogFiles::Refused(_) => {
+                        task.without_logs(LogState::Absent)
+                    }
                 },
             });
         }
@@ -168,16 +170,16 @@ impl Reader {
     }
 }
 
-impl Wanted {
-    fn find(&self, directory: &TaskDirectory) -> Found {
+impl LogFilter {
+    fn find(&self, directory: &TaskDirectory) -> TaskLogFiles {
         let order = match directory.read_order() {
             Ok(Some(order)) => order,
-            Ok(None) => return Found::Absent,
-            Err(error) => return Found::Refused(error.to_string()),
+            Ok(None) => return TaskLogFiles::Absent,
+            Err(error) => return TaskLogFiles::Refused(error.to_string()),
         };
         let folders = match folders::folders(&order, self.process.as_deref()) {
             Ok(folders) => folders,
-            Err(why) => return Found::Refused(why),
+            Err(why) => return TaskLogFiles::Refused(why),
         };
         let logs = folders.into_iter().flat_map(|process| {
             let log = |output: &Output| Log {
@@ -187,7 +189,7 @@ impl Wanted {
             };
             self.outputs.iter().map(log).collect::<Vec<_>>()
         });
-        Found::Logs(logs.collect())
+        TaskLogFiles::Logs(logs.collect())
     }
 }
 
@@ -208,7 +210,7 @@ impl TaskReader {
                 // It has no turn yet, but what it begins with is found now, as its end moves on.
                 (true, false) => 0,
             };
-            let manner = Manner {
+            let manner = LogReadOptions {
                 limit,
                 is_over,
                 takes_all: one_by_one,
@@ -252,17 +254,17 @@ fn is_over(directory: &TaskDirectory) -> io::Result<bool> {
 }
 
 impl Log {
-    fn read(&self, from: &TaskPosition, manner: &Manner) -> io::Result<Read> {
+    fn read(&self, from: &TaskPosition, manner: &LogReadOptions) -> io::Result<Read> {
         let is_own = |it: &&LogPosition| it.process == self.process && it.output == self.output;
         let known = from.positions.iter().find(is_own);
         let runs = self.runs()?;
         let start = match known {
-            Some(known) => Some(Place {
+            Some(known) => Some(LogOffset {
                 run: known.run,
                 file: known.file,
                 offset: known.offset,
             }),
-            None if from.begin == LogBegin::default() => None,
+            None if from.begin == LogStart::default() => None,
             None => begin::find(self, &runs, &from.begin)?,
         };
         let first = start.map_or(0, |it| it.run);
@@ -377,14 +379,14 @@ impl Log {
 }
 
 /// Bytes of a file, and from where on.
-struct Piece {
+struct Chunk {
     offset: u64,
     bytes: Vec<u8>,
     is_at_end: bool,
 }
 
 impl Segment {
-    fn read(&self, offset: u64, is_newest: bool, manner: &Manner) -> io::Result<Piece> {
+    fn read(&self, offset: u64, is_newest: bool, manner: &LogReadOptions) -> io::Result<Chunk> {
         let length = self.file.metadata()?.len();
         // Somebody has emptied it.
         let offset = if offset > length { 0 } else { offset };
@@ -394,7 +396,7 @@ impl Segment {
         if !(is_all && is_complete) {
             keep_whole_lines(&mut bytes, manner.limit);
         }
-        Ok(Piece {
+        Ok(Chunk {
             offset,
             is_at_end: is_all || (bytes.is_empty() && manner.limit > 0),
             bytes,

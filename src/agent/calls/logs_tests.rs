@@ -101,13 +101,13 @@ struct Follower {
 
 impl Follower {
     fn new(last_lines: Option<u32>) -> Self {
-        Self::from(LogBegin {
+        Self::from(LogStart {
             last_lines,
             since_ms: None,
         })
     }
 
-    fn from(begin: LogBegin) -> Self {
+    fn from(begin: LogStart) -> Self {
         let from = TaskPosition {
             task: "t".to_owned(),
             positions: Vec::new(),
@@ -130,7 +130,7 @@ impl Follower {
     fn read(&mut self, task: &Task) -> LogState {
         let log = Reader::open(&task.0, self.query.clone()).read().remove(0);
         let from = &mut self.query.tasks[0];
-        from.begin = LogBegin::default();
+        from.begin = LogStart::default();
         for part in log.parts {
             self.is_torn |= part.is_torn;
             let key = (part.end.process.clone(), part.end.output);
@@ -313,7 +313,7 @@ fn the_last_minutes_are_found_by_the_times_of_lines_and_files() {
         (2_000, Some(5), 3_595),
         (3_597, Some(5), 3_597),
     ] {
-        let mut follower = Follower::from(LogBegin {
+        let mut follower = Follower::from(LogStart {
             last_lines,
             since_ms: Some(first_ms + second * 1_000),
         });
@@ -327,7 +327,7 @@ fn the_last_minutes_are_found_by_the_times_of_lines_and_files() {
     }
     // Nothing is as new, and lines without times count by their file.
     let later = clock::wall().as_ms() + 100_000;
-    let since = |since_ms| LogBegin {
+    let since = |since_ms| LogStart {
         last_lines: None,
         since_ms: Some(since_ms),
     };

@@ -17,7 +17,7 @@ mod stamp;
 mod streams;
 
 use crate::agent::host::TaskHost;
-use crate::net::task_calls::{TaskAnswer, TaskCall};
+use crate::net::task_calls::{TaskCall, TaskResponse};
 use commands::Commands;
 pub(super) use link::run;
 use smol::lock::{Semaphore, SemaphoreGuardArc};
@@ -28,19 +28,19 @@ const ANSWERS_MAX: usize = 8;
 
 /// What answers calls. Cheap to clone; all clones share the bounds.
 #[derive(Clone, Debug)]
-struct Desk {
+struct CallHandler {
     host: TaskHost,
     commands: Commands,
     answers: Arc<Semaphore>,
 }
 
 /// An answer that is under way. It counts until it is dropped.
-struct Answer {
+struct CallResponse {
     bytes: Vec<u8>,
     _turn: SemaphoreGuardArc,
 }
 
-impl Desk {
+impl CallHandler {
     fn new(host: TaskHost) -> Self {
         Self {
             host,
@@ -49,11 +49,11 @@ impl Desk {
         }
     }
 
-    async fn answer(&self, call: &[u8]) -> Answer {
+    async fn answer(&self, call: &[u8]) -> CallResponse {
         let (answer, turn) = match TaskCall::decode(call) {
             Ok(TaskCall::Logs(query)) => {
                 let (logs, turn) = logs::read(self, query).await;
-                (TaskAnswer::Logs(logs), turn)
+                (TaskResponse::Logs(logs), turn)
             }
             Ok(TaskCall::Command(call)) => {
                 let answer = self.commands.step(&self.host, call).await;
@@ -61,10 +61,10 @@ impl Desk {
             }
             Err(unknown) => {
                 let why = format!("the agent of its machine was sent {unknown}");
-                (TaskAnswer::Refused(why), self.answers.acquire_arc().await)
+                (TaskResponse::Refused(why), self.answers.acquire_arc().await)
             }
         };
-        Answer {
+        CallResponse {
             bytes: answer.encode(),
             _turn: turn,
         }

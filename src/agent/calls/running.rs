@@ -4,14 +4,14 @@
 //! it does. So neither a slow client nor a lost connection costs a byte, or memory.
 
 use super::streams::Streams;
-use crate::agent::host::Way;
+use crate::agent::host::ExecMethod;
 use crate::agent::os::Terminal;
 use crate::base::clock::{self, Instant};
 use crate::base::sync::Mutex;
 use crate::net::task_calls::{
-    self, CommandCall, CommandNews, CommandOutput, Input, Output, STEP_BYTES_MAX,
+    self, CommandCall, CommandOutput, CommandProgress, Input, Output, STEP_BYTES_MAX,
 };
-use crate::rt::{self, Bell, Fiber};
+use crate::rt::{self, Fiber, Notify};
 use futures_lite::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
@@ -36,15 +36,15 @@ const LAST_WORDS: Duration = Duration::from_millis(300);
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(60);
 
 /// A command that runs, or whose end was not fetched yet.
-pub(super) struct Running {
+pub(super) struct RunningCommand {
     /// Also the number of its session and its first process group.
     pid: Pid,
     terminal: Option<Terminal>,
     state: Mutex<State>,
     /// Rung when there is more output or room for input, and at the end.
-    news: Bell,
+    news: Notify,
     /// Rung when there is more input, or room for output.
-    work: Bell,
+    work: Notify,
 }
 
 struct State {
@@ -66,21 +66,21 @@ struct State {
     heard: Instant,
 }
 
-impl Running {
+impl RunningCommand {
     /// Starts a command in a task.
     ///
     /// # Errors
     ///
     /// It cannot be started.
     pub(super) async fn start(
-        way: Way,
+        way: ExecMethod,
         words: &[String],
         asked: Option<&task_calls::Terminal>,
     ) -> io::Result<Arc<Self>> {
         let (streams, others) = Streams::open(asked)?;
         let name = asked.map(|it| it.name.as_str());
         match way {
-            Way::Program(mut command) => {
+            ExecMethod::Program(mut command) => {
                 let [input, output, errors] = others;
                 command.args(words).stdin(input).stdout(output);
                 command.stderr(errors).envs(name.map(|it| ("TERM", it)));
@@ -90,7 +90,7 @@ impl Running {
                 let end = async { status(rt::unblock(move || own_end(child)).await) };
                 Self::carry(pid, streams, asked, end)
             }
-            Way::Container(beside) => {
+            ExecMethod::Container(beside) => {
                 let contained = beside.start(words, name, others).await?;
                 Self::carry(contained.pid, streams, asked, contained.end())
             }
@@ -120,8 +120,8 @@ impl Running {
                 exit: None,
                 heard: clock::now(),
             }),
-            news: Bell::default(),
-            work: Bell::default(),
+            news: Notify::default(),
+            work: Notify::default(),
         });
         let mut fibers = vec![running.feed(Async::new(streams.input)?)];
         for (output, file) in streams.outputs {
@@ -230,7 +230,7 @@ impl Running {
     }
 
     /// Does what a step says and returns what is new. Waits for that no longer than `wait`.
-    pub(super) async fn step(&self, call: &CommandCall, wait: Duration) -> CommandNews {
+    pub(super) async fn step(&self, call: &CommandCall, wait: Duration) -> CommandProgress {
         self.tell(call);
         let until = clock::now() + wait;
         let mut has_gathered = false;
@@ -255,7 +255,7 @@ impl Running {
                 continue;
             }
             if is_news || !asks || left.is_zero() || (has_ended && call.output_from.is_none()) {
-                return CommandNews {
+                return CommandProgress {
                     input,
                     output,
                     exit,

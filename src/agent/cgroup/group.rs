@@ -1,6 +1,6 @@
 //! The control group of one task.
 
-use super::settings::{Allowance, Controller, Version, settings};
+use super::settings::{CgroupLimits, Controller, Version, settings};
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -67,7 +67,7 @@ impl TaskGroup {
     /// # Errors
     ///
     /// A limit cannot be set. What was created is removed again.
-    pub fn create(&self, allowance: &Allowance) -> io::Result<()> {
+    pub fn create(&self, allowance: &CgroupLimits) -> io::Result<()> {
         let made = self.try_create(allowance);
         if made.is_err() {
             self.remove().unwrap_or_default();
@@ -75,7 +75,7 @@ impl TaskGroup {
         made
     }
 
-    fn try_create(&self, allowance: &Allowance) -> io::Result<()> {
+    fn try_create(&self, allowance: &CgroupLimits) -> io::Result<()> {
         for (controller, directory) in &self.directories {
             make(directory)?;
             for setting in settings(self.version, *controller, allowance) {

@@ -27,5 +27,5 @@ mod tests;
 
 pub use group::TaskGroup;
 pub(super) use mounts::mount_points;
-pub use root::{Cgroups, Unusable};
-pub use settings::Allowance;
+pub use root::{CgroupError, Cgroups};
+pub use settings::CgroupLimits;

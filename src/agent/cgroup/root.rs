@@ -20,7 +20,7 @@ const MOVES_MAX: u32 = 20;
 
 /// Reasons why tasks have no control groups.
 #[derive(Debug, Error)]
-pub enum Unusable {
+pub enum CgroupError {
     /// The list of mounts cannot be read.
     #[error("cannot see what is mounted: {0}")]
     Mounts(#[source] io::Error),
@@ -55,9 +55,9 @@ impl Cgroups {
     /// # Errors
     ///
     /// Tasks cannot have control groups here. They run without them.
-    pub fn open(root: &str, agent: &str) -> Result<Self, Unusable> {
-        let mounts = fs::read_to_string("/proc/self/mountinfo").map_err(Unusable::Mounts)?;
-        let own = fs::read_to_string("/proc/self/cgroup").map_err(Unusable::Mounts)?;
+    pub fn open(root: &str, agent: &str) -> Result<Self, CgroupError> {
+        let mounts = fs::read_to_string("/proc/self/mountinfo").map_err(CgroupError::Mounts)?;
+        let own = fs::read_to_string("/proc/self/cgroup").map_err(CgroupError::Mounts)?;
         let place = Path::new(root.trim_matches('/')).join(agent);
         open_in(&hierarchies(&mounts), &own, &place)
     }
@@ -127,32 +127,32 @@ fn name_of(task: &str) -> String {
     format!("t-{}~{}", &task[..120], &task[task.len() - 120..])
 }
 
-fn open_in(found: &[Hierarchy], own: &str, place: &Path) -> Result<Cgroups, Unusable> {
-    let mut last = Unusable::NotMounted;
+fn open_in(found: &[Hierarchy], own: &str, place: &Path) -> Result<Cgroups, CgroupError> {
+    let mut last = CgroupError::NotMounted;
     for hierarchy in found.iter().filter(|it| it.version == Version::Two) {
         match open_v2(hierarchy, own, place) {
             Ok(groups) => return Ok(groups),
-            Err(Unusable::NotMounted) => {}
+            Err(CgroupError::NotMounted) => {}
             Err(error) => last = error,
         }
     }
     match open_v1(found, own, place) {
-        Err(Unusable::NotMounted) => Err(last),
+        Err(CgroupError::NotMounted) => Err(last),
         other => other,
     }
 }
 
-fn refused(path: &Path) -> impl FnOnce(io::Error) -> Unusable + '_ {
-    |source| Unusable::Refused {
+fn refused(path: &Path) -> impl FnOnce(io::Error) -> CgroupError + '_ {
+    |source| CgroupError::Refused {
         path: path.to_owned(),
         source,
     }
 }
 
-fn open_v2(hierarchy: &Hierarchy, own: &str, place: &Path) -> Result<Cgroups, Unusable> {
+fn open_v2(hierarchy: &Hierarchy, own: &str, place: &Path) -> Result<Cgroups, CgroupError> {
     let top = &hierarchy.mounted_at;
     if !controllers(top).iter().any(|it| it == "memory") {
-        return Err(Unusable::NotMounted);
+        return Err(CgroupError::NotMounted);
     }
     let own = hierarchy.own_group(own);
     let first = top.join(place);
@@ -174,7 +174,7 @@ fn open_v2(hierarchy: &Hierarchy, own: &str, place: &Path) -> Result<Cgroups, Un
         }
         // Only the top of a whole machine may hold processes and hand controllers on too, so this is the top of a
         // container.
-        (Err(Unusable::Refused { source, .. }), _)
+        (Err(CgroupError::Refused { source, .. }), _)
             if source.kind() == io::ErrorKind::ResourceBusy =>
         {
             make_v2_in_container(top, place).map_err(refused(&first))?;
@@ -289,9 +289,9 @@ fn hand_on(directory: &Path) -> io::Result<()> {
     fs::write(&file, missing.join(" "))
 }
 
-fn open_v1(found: &[Hierarchy], own: &str, place: &Path) -> Result<Cgroups, Unusable> {
+fn open_v1(found: &[Hierarchy], own: &str, place: &Path) -> Result<Cgroups, CgroupError> {
     let mut parents = BTreeMap::new();
-    let mut last = Unusable::NotMounted;
+    let mut last = CgroupError::NotMounted;
     for controller in Controller::ALL {
         let hierarchy = found
             .iter()
@@ -309,7 +309,7 @@ fn open_v1(found: &[Hierarchy], own: &str, place: &Path) -> Result<Cgroups, Unus
                     break;
                 }
                 Err(source) => {
-                    last = Unusable::Refused {
+                    last = CgroupError::Refused {
                         path: parent,
                         source,
                     }

@@ -43,7 +43,7 @@ impl Controller {
 
 /// Limits of a task together with its executor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Allowance {
+pub struct CgroupLimits {
     /// Thousandths of a core.
     pub cpus_milli: i64,
     /// Whether it runs on revocable resources: everything else that wants processor time comes first.
@@ -84,7 +84,7 @@ fn wanted(file: &'static str, value: impl ToString) -> Setting {
 pub(super) fn settings(
     version: Version,
     controller: Controller,
-    allowance: &Allowance,
+    allowance: &CgroupLimits,
 ) -> Vec<Setting> {
     let mut all = Vec::new();
     match (controller, version) {
@@ -108,7 +108,7 @@ pub(super) fn settings(
     all
 }
 
-fn cpu(version: Version, allowance: &Allowance) -> Vec<Setting> {
+fn cpu(version: Version, allowance: &CgroupLimits) -> Vec<Setting> {
     let wanted = allowance.cpus_milli.saturating_mul(SHARES_PER_CORE) / 1_000;
     let shares = if allowance.is_revocable {
         SHARES_MIN
@@ -146,7 +146,7 @@ fn page_aligned(bytes: u64) -> u64 {
 mod tests {
     use super::*;
 
-    fn written(version: Version, controller: Controller, allowance: &Allowance) -> Vec<String> {
+    fn written(version: Version, controller: Controller, allowance: &CgroupLimits) -> Vec<String> {
         let all = settings(version, controller, allowance);
         let line = |it: &Setting| format!("{}={}", it.file, it.value);
         all.iter().map(line).collect()
@@ -155,7 +155,7 @@ mod tests {
     #[test]
     fn each_version_gets_its_own_files() {
         use Controller::{Cpu, Freezer, Memory, Pids};
-        let mut it = Allowance {
+        let mut it = CgroupLimits {
             cpus_milli: 1_500,
             is_revocable: false,
             is_cpu_capped: false,
@@ -194,7 +194,7 @@ mod tests {
 
     #[test]
     fn odd_amounts_stay_in_what_the_kernel_takes() {
-        let none = Allowance {
+        let none = CgroupLimits {
             cpus_milli: 0,
             is_revocable: false,
             is_cpu_capped: true,
@@ -212,7 +212,7 @@ mod tests {
             written(Version::Two, Controller::Cpu, &none),
             ["cpu.weight=1"]
         );
-        let all = Allowance {
+        let all = CgroupLimits {
             cpus_milli: i64::MAX,
             memory: u64::MAX,
             ..none
@@ -221,7 +221,7 @@ mod tests {
             written(Version::Two, Controller::Cpu, &all)[0],
             "cpu.weight=10000"
         );
-        let tiny = Allowance {
+        let tiny = CgroupLimits {
             cpus_milli: 1,
             memory: 1,
             ..none

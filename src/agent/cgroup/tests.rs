@@ -1,6 +1,6 @@
 //! Real groups, where this machine has them and lets us.
 
-use super::{Allowance, Cgroups};
+use super::{CgroupLimits, Cgroups};
 use crate::supervise::limits::MB;
 use std::fs;
 use std::io::Write;
@@ -19,8 +19,8 @@ fn open(test: &str) -> Option<Cgroups> {
     }
 }
 
-fn allowance() -> Allowance {
-    Allowance {
+fn allowance() -> CgroupLimits {
+    CgroupLimits {
         is_revocable: false,
         cpus_milli: 500,
         is_cpu_capped: true,
@@ -90,7 +90,7 @@ fn a_group_whose_limit_is_refused_is_not_used_and_not_left() {
     };
     let group = groups.task("refused");
     // No kernel counts so many.
-    let absurd = Allowance {
+    let absurd = CgroupLimits {
         pids: u32::MAX,
         ..allowance()
     };

@@ -29,7 +29,7 @@ const KILLED: i32 = 128 + 9;
 
 /// Starts commands in the container of one task.
 #[derive(Debug)]
-pub(in crate::agent) struct Beside {
+pub(in crate::agent) struct ContainerExec {
     pub(in crate::agent) docker: Docker,
     pub(in crate::agent) task: String,
     /// The task's directory.
@@ -38,13 +38,13 @@ pub(in crate::agent) struct Beside {
 
 /// A command that runs in a container.
 #[derive(Debug)]
-pub(in crate::agent) struct Contained {
+pub(in crate::agent) struct ContainerCommand {
     /// The number of its session and its first process group.
     pub(in crate::agent) pid: Pid,
     stream: Async<UnixStream>,
 }
 
-impl Contained {
+impl ContainerCommand {
     /// Waits for its end and returns its exit status.
     pub(in crate::agent) async fn end(mut self) -> i32 {
         let mut told = Vec::new();
@@ -56,21 +56,21 @@ impl Contained {
 }
 
 /// The socket to which the command's program comes.
-struct Door {
+struct ExecSocket {
     listener: Async<UnixListener>,
     path: PathBuf,
     name: String,
 }
 
-impl Drop for Door {
+impl Drop for ExecSocket {
     fn drop(&mut self) {
         // It goes with the task's directory at the latest.
         fs::remove_file(&self.path).unwrap_or_default();
     }
 }
 
-impl Beside {
-    fn open_door(&self) -> io::Result<Door> {
+impl ContainerExec {
+    fn open_door(&self) -> io::Result<ExecSocket> {
         let name = format!("enter-{:016x}", Rng::from_os().next_u64());
         let path = self.directory.join(&name);
         // Addresses of sockets are short, and the directory's path may be long.
@@ -78,7 +78,7 @@ impl Beside {
         let address = format!("/proc/self/fd/{}/{name}", anchor.as_raw_fd());
         let listener = Async::<UnixListener>::bind(address)?;
         fs::set_permissions(&path, Permissions::from_mode(0o600))?;
-        Ok(Door {
+        Ok(ExecSocket {
             listener,
             path,
             name,
@@ -95,7 +95,7 @@ impl Beside {
         words: &[String],
         terminal: Option<&str>,
         streams: [OwnedFd; 3],
-    ) -> io::Result<Contained> {
+    ) -> io::Result<ContainerCommand> {
         let door = self.open_door()?;
         let directory = self.directory.display().to_string();
         let mut all = vec![ENTER_CONTAINER.to_owned(), directory, door.name.clone()];
@@ -135,6 +135,6 @@ impl Beside {
         let files = [ControlMessage::ScmRights(&numbers)];
         let (byte, flags) = ([IoSlice::new(b"s")], MsgFlags::MSG_NOSIGNAL);
         sendmsg::<()>(stream.as_raw_fd(), &byte, &files, flags, None)?;
-        Ok(Contained { pid, stream })
+        Ok(ContainerCommand { pid, stream })
     }
 }

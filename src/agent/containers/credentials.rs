@@ -1,7 +1,7 @@
 //! The files in which agents find the logins of registries.
 
 use crate::base::config_file::{self, Json};
-use crate::net::registry::{Login, Reference};
+use crate::net::registry::{Credentials, Reference};
 use nix::libc;
 use std::fs::{File, OpenOptions};
 use std::io::{self, ErrorKind, Read};
@@ -21,11 +21,11 @@ pub(super) fn find(
     image: &Reference,
     sandbox: &Path,
     own: Option<&Path>,
-) -> Result<Option<Login>, String> {
+) -> Result<Option<Credentials>, String> {
     // A link in the sandbox may lead to somebody else's file.
     let fetched = crate::executor::confined::open_as_owner(sandbox, Path::new(OWN_FILE));
     let fetched = read(fetched).unwrap_or_default();
-    if let Some(login) = fetched.and_then(|text| Login::find(image, &text)) {
+    if let Some(login) = fetched.and_then(|text| Credentials::find(image, &text)) {
         return Ok(Some(login));
     }
     let Some(path) = own else {
@@ -40,7 +40,7 @@ pub(super) fn find(
     if !text.trim().is_empty() {
         syntax.map_err(|error| wrong(error.to_string()))?;
     }
-    Ok(Login::find(image, json.as_str()))
+    Ok(Credentials::find(image, json.as_str()))
 }
 
 fn open(path: &Path) -> io::Result<File> {

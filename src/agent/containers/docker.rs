@@ -67,7 +67,7 @@ impl From<EngineError> for DockerError {
 
 /// What a container is made of.
 #[derive(Debug)]
-pub(in crate::agent) struct Start<'a> {
+pub(in crate::agent) struct StartOptions<'a> {
     /// The task's directory.
     pub(in crate::agent) directory: &'a Path,
     /// The task.
@@ -142,7 +142,10 @@ impl Docker {
     }
 
     /// Makes and starts the container. If an earlier agent has already started it, that is enough.
-    pub(in crate::agent) async fn start(&self, start: &Start<'_>) -> Result<(), DockerError> {
+    pub(in crate::agent) async fn start(
+        &self,
+        start: &StartOptions<'_>,
+    ) -> Result<(), DockerError> {
         let spec = ContainerSpec::of(start.order).unwrap_or_default();
         let Some((image, parameters)) = &spec.docker else {
             return Err(DockerError::Bad(
@@ -252,7 +255,7 @@ impl Docker {
 
     fn request(
         &self,
-        start: &Start<'_>,
+        start: &StartOptions<'_>,
         spec: &ContainerSpec,
         image: &str,
         parameters: &[(String, String)],
@@ -350,7 +353,7 @@ fn add(map: &mut Map<String, Value>, name: &str, texts: &[&str]) {
 }
 
 /// The container's first program. Logs a warning if it would run code from the image as root.
-fn entrypoint(start: &Start<'_>, private: &Path) -> PathBuf {
+fn entrypoint(start: &StartOptions<'_>, private: &Path) -> PathBuf {
     let wrapper = start.order.wrapper.as_deref().map(Path::new);
     let mut programs = wrapper.into_iter().chain([start.executor]);
     if let Some(program) = programs.find(|it| !linkage::is_static(it)) {
@@ -399,7 +402,7 @@ fn submounts(directory: &Path) -> Vec<PathBuf> {
         .collect()
 }
 
-fn mounts(start: &Start<'_>, spec: &ContainerSpec, private: &Path) -> Value {
+fn mounts(start: &StartOptions<'_>, spec: &ContainerSpec, private: &Path) -> Value {
     let mount = |outside: &Path, inside: &Path, is_read_only: bool| {
         json!({
             "Type": "bind",
@@ -437,7 +440,7 @@ fn mounts(start: &Start<'_>, spec: &ContainerSpec, private: &Path) -> Value {
 }
 
 /// The limits that the executor sets itself: an engine may not raise its own.
-fn limits(start: &Start<'_>) -> Option<String> {
+fn limits(start: &StartOptions<'_>) -> Option<String> {
     let limit = |number: u64| (number > 0).then_some(number);
     let limits = ProcessLimits {
         open_files: limit(start.limits.open_files),
@@ -453,7 +456,7 @@ fn limits(start: &Start<'_>) -> Option<String> {
 }
 
 /// What the engine is told unless the job has a parameter for it: the limits that any task has.
-fn defaults(start: &Start<'_>) -> Vec<(&'static str, Value)> {
+fn defaults(start: &StartOptions<'_>) -> Vec<(&'static str, Value)> {
     let (order, limits) = (start.order, start.limits);
     let mut all = vec![
         ("NetworkMode", json!("host")),

@@ -3,7 +3,7 @@
 use crate::base::base64;
 use crate::net::http1::Method;
 use crate::net::http1::client::{Client, ClientError, ClientLimits, Outgoing};
-use crate::net::registry::{Login, Reference, escape};
+use crate::net::registry::{Credentials, Reference, escape};
 use crate::rt;
 use serde_json::{Value, json};
 use smol::Async;
@@ -127,7 +127,7 @@ impl Engine {
     pub(super) async fn pull(
         &self,
         image: &Reference,
-        login: Option<&Login>,
+        login: Option<&Credentials>,
         mut tell: impl FnMut(u64, u64),
     ) -> Result<(), EngineError> {
         let target = format!(

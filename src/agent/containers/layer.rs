@@ -112,7 +112,7 @@ fn set_access(file: &File, header: &Header) -> io::Result<()> {
 mod tests {
     use super::*;
     use crate::base::rng::Rng;
-    use crate::executor::confined::fixture::{Arena, archive, corrupt, is_root};
+    use crate::executor::confined::fixture::{MonitoredDir, archive, corrupt, is_root};
     use std::fs;
     use std::os::unix::fs::{FileTypeExt, MetadataExt, symlink};
     use std::path::PathBuf;
@@ -198,7 +198,7 @@ mod tests {
 
     #[test]
     fn whiteout_of_a_directory_itself_or_its_parent_is_rejected() {
-        let arena = Arena::new();
+        let arena = MonitoredDir::new();
         for name in [".wh...", ".wh..", ".wh.", "a/.wh...", "a/../.wh..."] {
             let bytes = archive(&[(name, FILE, "")]);
             let result = arena.check(name, |root| unpack(&bytes[..], root, 1 << 20));
@@ -244,7 +244,7 @@ mod tests {
 
     #[test]
     fn random_layers_change_nothing_outside() {
-        let arena = Arena::new();
+        let arena = MonitoredDir::new();
         let mut unpacked = 0;
         for seed in 0..1_500 {
             let mut rng = Rng::from_seed(seed);

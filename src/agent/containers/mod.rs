@@ -19,9 +19,9 @@ mod parameters;
 mod store;
 mod zstd;
 
-pub(super) use beside::Beside;
+pub(super) use beside::ContainerExec;
 pub use docker::Docker;
-pub(super) use docker::{DockerError, Start, name_of};
+pub(super) use docker::{DockerError, StartOptions, name_of};
 pub(super) use store::ImageStore;
 
 use crate::executor::order::Identity;

@@ -19,7 +19,7 @@ use crate::base::sync::Mutex;
 use crate::executor::confined::remove_tree;
 use crate::executor::paths;
 use crate::executor::root::{ImageSpec, RootSpec};
-use crate::net::registry::{Login, Part, Reference, Registry, RegistryError};
+use crate::net::registry::{Blob, Credentials, Reference, Registry, RegistryError};
 use flate2::read::MultiGzDecoder;
 use nix::unistd::syncfs;
 use serde::{Deserialize, Serialize};
@@ -46,7 +46,7 @@ const LAYERS_MAX: usize = 110;
 
 /// An image that is there.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Stored {
+struct StoredImage {
     name: String,
     digest: String,
     /// The uppermost first.
@@ -77,7 +77,7 @@ fn hex(text: &str) -> String {
     hash.iter().map(|it| format!("{it:02x}")).collect()
 }
 
-fn directory_of(part: &Part) -> String {
+fn directory_of(part: &Blob) -> String {
     let hex = part.digest.trim_start_matches("sha256:");
     hex.chars().take(DIGEST_LETTERS).collect()
 }
@@ -173,9 +173,9 @@ impl ImageStore {
     }
 
     /// Finds an image that is whole, and takes it for a task.
-    fn find(&self, key: &str, directory: &Path) -> Option<Stored> {
+    fn find(&self, key: &str, directory: &Path) -> Option<StoredImage> {
         let path = self.name_file(key);
-        let stored: Stored = serde_json::from_slice(&fs::read(&path).ok()?).ok()?;
+        let stored: StoredImage = serde_json::from_slice(&fs::read(&path).ok()?).ok()?;
         // With the lock, under which layers are removed.
         let mut state = self.state.lock();
         let layers = self.directory.join(LAYERS);
@@ -195,11 +195,11 @@ impl ImageStore {
     fn pull(
         &self,
         image: &Reference,
-        login: Option<&Login>,
+        login: Option<&Credentials>,
         key: &str,
         directory: &Path,
         tell: &mut dyn FnMut(u64, u64) -> bool,
-    ) -> Result<Stored, String> {
+    ) -> Result<StoredImage, String> {
         let here =
             |error: io::Error| cannot(image, format!("{}: {error}", self.directory.display()));
         self.make().map_err(here)?;
@@ -225,7 +225,7 @@ impl ImageStore {
         }
         let config = registry.text(&manifest.config).map_err(failed)?;
         let names = manifest.layers.iter().rev().map(directory_of);
-        let stored = Stored {
+        let stored = StoredImage {
             name: image.to_string(),
             digest: manifest.digest.clone(),
             layers: names.collect(),
@@ -255,7 +255,7 @@ impl ImageStore {
     fn fetch(
         &self,
         registry: &mut Registry<'_>,
-        part: &Part,
+        part: &Blob,
         place: &Path,
         tell: &mut dyn FnMut(u64) -> bool,
     ) -> io::Result<()> {
@@ -267,7 +267,7 @@ impl ImageStore {
         DirBuilder::new().mode(0o700).create(&staging)?;
         let new = staging.join("layer");
         DirBuilder::new().mode(0o755).create(&new)?;
-        let mut blob = BufReader::new(Counted {
+        let mut blob = BufReader::new(CountingReader {
             reader: blob,
             bytes: 0,
             tell,
@@ -302,7 +302,7 @@ impl ImageStore {
         let mut images = Vec::new();
         for entry in read_directory(&self.directory.join(NAMES))? {
             let at = entry.metadata()?.modified()?;
-            let stored: Option<Stored> = serde_json::from_slice(&fs::read(entry.path())?).ok();
+            let stored: Option<StoredImage> = serde_json::from_slice(&fs::read(entry.path())?).ok();
             let layers = stored.map(|it| it.layers).unwrap_or_default();
             images.push((at, entry.path(), layers));
         }
@@ -364,7 +364,7 @@ fn environment(config: &[u8]) -> Vec<(String, String)> {
     all.into_iter().flatten().filter_map(pair).collect()
 }
 
-fn unpack(reader: &mut dyn BufRead, part: &Part, to: &Path, bytes_max: u64) -> io::Result<u64> {
+fn unpack(reader: &mut dyn BufRead, part: &Blob, to: &Path, bytes_max: u64) -> io::Result<u64> {
     let kind = part.media_type.as_str();
     if kind.ends_with("zstd") {
         return layer::unpack(ZstdReader::new(reader), to, bytes_max);
@@ -376,13 +376,13 @@ fn unpack(reader: &mut dyn BufRead, part: &Part, to: &Path, bytes_max: u64) -> i
 }
 
 /// Counts what is read, and ends when nobody wants it any more.
-struct Counted<'a, R> {
+struct CountingReader<'a, R> {
     reader: R,
     bytes: u64,
     tell: &'a mut dyn FnMut(u64) -> bool,
 }
 
-impl<R: Read> Read for Counted<'_, R> {
+impl<R: Read> Read for CountingReader<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.reader.read(buffer)?;
         self.bytes += count as u64;
@@ -410,7 +410,7 @@ mod tests {
                 fs::create_dir_all(store.directory.join(LAYERS).join(layer)).unwrap();
                 fs::write(store.directory.join(SIZES).join(layer), "4").unwrap();
             }
-            let stored = Stored {
+            let stored = StoredImage {
                 name: String::new(),
                 digest: String::new(),
                 layers: layers.iter().map(|it| (*it).to_owned()).collect(),

@@ -76,18 +76,18 @@ pub(in crate::agent) struct Cache {
 
 /// Result of a lookup.
 #[derive(Debug)]
-pub(super) enum Found<'a> {
+pub(super) enum Lookup<'a> {
     /// The complete file.
     Here(Lease<'a>),
     /// Nothing, and nobody else is fetching it.
-    Missing(Arrival<'a>),
+    Missing(PendingEntry<'a>),
     /// Nothing can be cached now.
     Unusable,
 }
 
 /// Lack of space: all of it is in use, or the disk is full.
 #[derive(Debug)]
-pub(super) struct NoRoom;
+pub(super) struct CacheFull;
 
 impl Cache {
     /// Opens the cache of the agent called `agent` in `directory`, and empties it.
@@ -130,7 +130,7 @@ impl Cache {
     /// # Errors
     ///
     /// The guard ends the wait.
-    pub(super) fn find(&self, key: &Key, guard: &mut dyn Guard) -> Result<Found<'_>, Cause> {
+    pub(super) fn find(&self, key: &Key, guard: &mut dyn Guard) -> Result<Lookup<'_>, Cause> {
         let mut state = self.lock();
         loop {
             state.count += 1;
@@ -141,7 +141,7 @@ impl Cache {
                         entry.readers += 1;
                         entry.used_at = now;
                         let key = key.clone();
-                        return Ok(Found::Here(Lease {
+                        return Ok(Lookup::Here(Lease {
                             cache: self,
                             key,
                             file,
@@ -152,7 +152,7 @@ impl Cache {
                         state.remove(key);
                     }
                     // Its readers have it open, and it cannot be replaced now.
-                    Err(_) => return Ok(Found::Unusable),
+                    Err(_) => return Ok(Lookup::Unusable),
                 },
                 Some(_) => {
                     let waited = self.changed.wait_timeout(state, LOOK_AGAIN);
@@ -167,7 +167,7 @@ impl Cache {
                         Ok(file) => file,
                         Err(error) => {
                             log::warn!("nothing is cached: {}: {error}", path.display());
-                            return Ok(Found::Unusable);
+                            return Ok(Lookup::Unusable);
                         }
                     };
                     let entry = Entry {
@@ -178,7 +178,7 @@ impl Cache {
                         used_at: now,
                     };
                     state.entries.insert(key.clone(), entry);
-                    return Ok(Found::Missing(Arrival {
+                    return Ok(Lookup::Missing(PendingEntry {
                         cache: self,
                         key: key.clone(),
                         file,
@@ -240,7 +240,7 @@ impl State {
 /// A file on its way into the cache. If this is dropped before its end, the file is removed and another task may
 /// fetch it.
 #[derive(Debug)]
-pub(super) struct Arrival<'a> {
+pub(super) struct PendingEntry<'a> {
     cache: &'a Cache,
     key: Key,
     file: File,
@@ -249,20 +249,20 @@ pub(super) struct Arrival<'a> {
     is_finished: bool,
 }
 
-impl<'a> Arrival<'a> {
+impl<'a> PendingEntry<'a> {
     /// Reserves space for `bytes` in total. Other files may have to go for it.
-    pub(super) fn reserve(&mut self, bytes: u64) -> Result<(), NoRoom> {
+    pub(super) fn reserve(&mut self, bytes: u64) -> Result<(), CacheFull> {
         let Some(more) = bytes.checked_sub(self.reserved).filter(|more| *more > 0) else {
             return Ok(());
         };
         let mut state = self.cache.lock();
         // A file that can never fit must not push out others.
         if bytes > self.cache.bytes_max {
-            return Err(NoRoom);
+            return Err(CacheFull);
         }
         while state.bytes.saturating_add(more) > self.cache.bytes_max {
             if !state.remove_oldest() {
-                return Err(NoRoom);
+                return Err(CacheFull);
             }
         }
         state.bytes += more;
@@ -274,11 +274,11 @@ impl<'a> Arrival<'a> {
     }
 
     /// Appends bytes. A failure is none of the task's: its file then bypasses the cache.
-    pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), NoRoom> {
+    pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), CacheFull> {
         self.reserve(self.written + bytes.len() as u64)?;
         self.file.write_all(bytes).map_err(|error| {
             log::warn!("{}: {error}", self.cache.directory.display());
-            NoRoom
+            CacheFull
         })?;
         self.written += bytes.len() as u64;
         Ok(())
@@ -315,7 +315,7 @@ impl<'a> Arrival<'a> {
     }
 }
 
-impl Drop for Arrival<'_> {
+impl Drop for PendingEntry<'_> {
     fn drop(&mut self) {
         if !self.is_finished {
             self.cache.lock().remove(&self.key);

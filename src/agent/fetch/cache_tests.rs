@@ -1,6 +1,6 @@
 //! The cache: who asks the server, what is kept, and that nothing but whole files comes out of it.
 
-use super::cache::{Cache, Found, Key};
+use super::cache::{Cache, Key, Lookup};
 use super::tests::{Scratch, tar, uri};
 use super::{FetchJob, fetch};
 use crate::agent::fetch::error::Cause;
@@ -21,9 +21,9 @@ use tar::EntryType;
 const GOOD: &str = "HTTP/1.1 200 OK\r\nContent-Length: 4\r\nConnection: close\r\n\r\ngood";
 const AGENT: &str = "agent";
 
-struct Patient;
+struct NoLimits;
 
-impl Guard for Patient {
+impl Guard for NoLimits {
     fn check(&mut self, _bytes: u64) -> Result<(), Cause> {
         Ok(())
     }
@@ -219,7 +219,7 @@ fn a_waiting_task_that_is_killed_stops_waiting() {
     let (scratch, cache) = place(1 << 20);
     let job = job(&scratch, &cache, "sandbox", "http://127.0.0.1:9/never");
     let key = Key::new(&job.identity, "http://127.0.0.1:9/never");
-    let Found::Missing(_arrival) = cache.find(&key, &mut Patient).unwrap() else {
+    let Lookup::Missing(_arrival) = cache.find(&key, &mut NoLimits).unwrap() else {
         panic!("nothing was there");
     };
     job.is_cancelled.store(true, Ordering::SeqCst);
@@ -258,7 +258,7 @@ fn what_is_being_read_stays_and_a_file_without_room_goes_past_the_cache() {
     let (a, b) = (scratch.put("a", b"first"), scratch.put("b", b"second"));
     assert_eq!(get(&scratch, &cache, &a, "a"), "first");
     let key = Key::new(&scratch.job(Vec::new()).identity, &a);
-    let Found::Here(lease) = cache.find(&key, &mut Patient).unwrap() else {
+    let Lookup::Here(lease) = cache.find(&key, &mut NoLimits).unwrap() else {
         panic!("it was fetched");
     };
     assert_eq!(get(&scratch, &cache, &b, "b"), "second");

@@ -2,7 +2,7 @@
 
 use super::tests::{Scratch, tar, uri, zip};
 use crate::base::rng::Rng;
-use crate::executor::confined::fixture::{Arena, corrupt, stranger};
+use crate::executor::confined::fixture::{MonitoredDir, corrupt, stranger};
 use crate::executor::order::Uri;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -141,7 +141,7 @@ fn tree(top: &Path) -> Vec<(PathBuf, String)> {
 
 #[test]
 fn random_archives_change_nothing_outside() {
-    let (scratch, arena) = (Scratch::new(), Arena::new());
+    let (scratch, arena) = (Scratch::new(), MonitoredDir::new());
     let mode = |kind| match kind {
         EntryType::Directory => 0o040_755,
         EntryType::Symlink => 0o120_777,

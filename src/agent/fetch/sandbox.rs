@@ -1,7 +1,7 @@
 //! Fills a sandbox and hands it over.
 
 use super::archive::{self, Kind};
-use super::cache::{Arrival, Cache, Found, Key, Lease};
+use super::cache::{Cache, Key, Lease, Lookup, PendingEntry};
 use super::error::{Cause, FetchError};
 use super::extract::{self, Guard};
 use super::source::{self, Source};
@@ -52,7 +52,7 @@ pub(in crate::agent) struct FetchJob {
 }
 
 /// Place of a fetched file.
-enum Brought<'a> {
+enum FetchedFile<'a> {
     InCache(Lease<'a>),
     InSandbox(File),
 }
@@ -157,13 +157,13 @@ fn fetch_one(job: &FetchJob, uri: &Uri, budget: &mut Budget<'_>) -> Result<(), C
             Ok(brought) => brought,
         };
         let file = match &brought {
-            Brought::InSandbox(file) => file,
-            Brought::InCache(lease) if kind == Kind::Plain => {
+            FetchedFile::InSandbox(file) => file,
+            FetchedFile::InCache(lease) if kind == Kind::Plain => {
                 let mut file = entry.create_file(FILE_MODE)?;
                 return extract::copy(&mut &lease.file, &mut file, budget);
             }
             // As with Mesos, the archive itself is not in the sandbox then.
-            Brought::InCache(lease) => &lease.file,
+            FetchedFile::InCache(lease) => &lease.file,
         };
         return archive::unpack(file, path, kind, &root, &job.identity, budget);
     }
@@ -175,36 +175,36 @@ fn bring<'a>(
     uri: &Uri,
     entry: &Entry,
     budget: &mut Budget<'_>,
-) -> Result<Brought<'a>, Cause> {
+) -> Result<FetchedFile<'a>, Cause> {
     let found = match job.cache.as_deref().filter(|_| uri.is_cached) {
         Some(cache) => cache.find(&Key::new(&job.identity, &uri.value), budget)?,
-        None => Found::Unusable,
+        None => Lookup::Unusable,
     };
     let open = |budget: &Budget<'_>| {
         let left = budget.late.since(clock::now());
         source::open_uri(&uri.value, &job.identity, left)
     };
     let arrival = match found {
-        Found::Here(lease) => return Ok(Brought::InCache(lease)),
-        Found::Missing(arrival) => Some(arrival),
-        Found::Unusable => None,
+        Lookup::Here(lease) => return Ok(FetchedFile::InCache(lease)),
+        Lookup::Missing(arrival) => Some(arrival),
+        Lookup::Unusable => None,
     };
     let mut from = open(budget)?;
     if let Some(arrival) = arrival {
         match fill(arrival, &mut from, budget)? {
-            Filled::Whole(lease) => return Ok(Brought::InCache(lease)),
-            Filled::Untouched => {}
-            Filled::Given => from = open(budget)?,
+            FillOutcome::Whole(lease) => return Ok(FetchedFile::InCache(lease)),
+            FillOutcome::Untouched => {}
+            FillOutcome::Given => from = open(budget)?,
         }
         log::info!("'{}' has no place in the cache of fetched files", uri.value);
     }
     let mut file = entry.create_file(FILE_MODE)?;
     extract::copy(&mut from.reader, &mut file, budget)?;
-    Ok(Brought::InSandbox(file))
+    Ok(FetchedFile::InSandbox(file))
 }
 
 /// Result of reading a file into the cache.
-enum Filled<'a> {
+enum FillOutcome<'a> {
     /// It does not fit, and a part of it was read.
     Given,
     /// It does not fit, and nothing of it was read.
@@ -216,16 +216,16 @@ enum Filled<'a> {
 /// Reads a file into the cache. It counts towards the task's limit only when it is copied from there, but a file
 /// above the limit is refused here.
 fn fill<'a>(
-    mut arrival: Arrival<'a>,
+    mut arrival: PendingEntry<'a>,
     from: &mut Source,
     budget: &mut Budget<'_>,
-) -> Result<Filled<'a>, Cause> {
+) -> Result<FillOutcome<'a>, Cause> {
     let limit = budget.left;
     if from.length.is_some_and(|length| length > limit) {
         return Err(Cause::TooLarge(budget.mib));
     }
     if !from.is_bounded || arrival.reserve(from.length.unwrap_or(0)).is_err() {
-        return Ok(Filled::Untouched);
+        return Ok(FillOutcome::Untouched);
     }
     let mut buffer = vec![0; BUFFER_BYTES];
     loop {
@@ -240,7 +240,7 @@ fn fill<'a>(
             return Err(Cause::TooLarge(budget.mib));
         }
         if arrival.write(&buffer[..count]).is_err() {
-            return Ok(Filled::Given);
+            return Ok(FillOutcome::Given);
         }
     }
     // A local file may have changed while it was read.
@@ -248,9 +248,9 @@ fn fill<'a>(
         .length
         .is_some_and(|length| length != arrival.written())
     {
-        return Ok(Filled::Given);
+        return Ok(FillOutcome::Given);
     }
-    Ok(Filled::Whole(arrival.finish()?))
+    Ok(FillOutcome::Whole(arrival.finish()?))
 }
 
 /// The name of the file in a URI.

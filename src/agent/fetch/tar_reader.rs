@@ -16,7 +16,7 @@ pub(in crate::agent) fn read_tar<E: From<io::Error>>(
     mut visit: impl FnMut(&mut TarMember<'_, '_>) -> Result<(), E>,
 ) -> Result<(), E> {
     let remaining = &Cell::new(HEADER_BYTES_MAX);
-    let reader: &mut dyn Read = &mut Limited { reader, remaining };
+    let reader: &mut dyn Read = &mut LimitedReader { reader, remaining };
     for member in Archive::new(reader).entries()? {
         let mut member = member?;
         remaining.set(u64::MAX);
@@ -27,12 +27,12 @@ pub(in crate::agent) fn read_tar<E: From<io::Error>>(
     Ok(())
 }
 
-struct Limited<'a, R> {
+struct LimitedReader<'a, R> {
     reader: R,
     remaining: &'a Cell<u64>,
 }
 
-impl<R: Read> Read for Limited<'_, R> {
+impl<R: Read> Read for LimitedReader<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.reader.read(buffer)?;
         let remaining = self.remaining.get().checked_sub(count as u64);

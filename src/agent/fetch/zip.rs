@@ -200,12 +200,12 @@ fn content(found: &Member, file: &File) -> Result<Box<dyn Read>, Cause> {
 }
 
 /// A writer that computes the checksum of all that passes.
-struct Checked<'a> {
+struct ChecksumWriter<'a> {
     to: &'a mut dyn Write,
     crc: Crc,
 }
 
-impl Write for Checked<'_> {
+impl Write for ChecksumWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let written = self.to.write(bytes)?;
         self.crc.update(&bytes[..written]);
@@ -226,7 +226,7 @@ fn copy(
     // Reads one byte more than announced, to notice a member that is longer.
     let mut from = content(found, file)?.take(found.size.saturating_add(1));
     let crc = Crc::new();
-    let mut checked = Checked { to, crc };
+    let mut checked = ChecksumWriter { to, crc };
     extract::copy(&mut from, &mut checked, guard)?;
     let is_whole = found.size == found.size.saturating_add(1) - from.limit();
     if is_whole && checked.crc.sum() == found.crc {

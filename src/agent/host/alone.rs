@@ -25,7 +25,7 @@ const TASKS: &str = "tasks";
 
 /// A task to run without an agent.
 #[derive(Clone, Debug)]
-pub struct LoneTask {
+pub struct StandaloneTask {
     /// What to run.
     pub order: LaunchOrder,
     /// The user to run as. Only root can choose.
@@ -36,18 +36,18 @@ pub struct LoneTask {
 
 /// A task that has begun.
 #[derive(Debug)]
-pub struct LoneRun {
+pub struct StandaloneRun {
     directory: TaskDirectory,
     history: History,
 }
 
-impl LoneTask {
+impl StandaloneTask {
     /// Starts the task in a directory below `root`. It goes on if this process ends.
     ///
     /// # Errors
     ///
     /// Nothing has been started, and the directory is removed again.
-    pub fn start(&self, root: &Path, hostname: &str) -> io::Result<LoneRun> {
+    pub fn start(&self, root: &Path, hostname: &str) -> io::Result<StandaloneRun> {
         let tasks = root.join(TASKS);
         DirBuilder::new()
             .recursive(true)
@@ -65,7 +65,7 @@ impl LoneTask {
         if started.is_err() {
             directory.remove()?;
         }
-        started.map(|()| LoneRun {
+        started.map(|()| StandaloneRun {
             directory,
             history: History::default(),
         })
@@ -107,7 +107,7 @@ impl LoneTask {
     }
 }
 
-impl LoneRun {
+impl StandaloneRun {
     /// The task's directory.
     pub fn directory(&self) -> &Path {
         self.directory.path()

@@ -3,7 +3,7 @@
 use super::local_task::LocalTask;
 use super::prepare::{Cancel, Prepared};
 use super::shared::Shared;
-use crate::agent::containers::{DockerError, Start, holds_socket, name_of};
+use crate::agent::containers::{DockerError, StartOptions, holds_socket, name_of};
 use crate::base::clock;
 use crate::base::sync::Mutex;
 use crate::executor::confined::{Root, remove_tree};
@@ -209,7 +209,7 @@ pub(super) async fn start(
     // ORDER: before there is a container, so that the next agent removes it whatever happens to this one.
     let noted = fs::write(directory.join(paths::CONTAINER), &name);
     noted.map_err(|error| DockerError::Bad(format!("{}: {error}", directory.display())))?;
-    let start = Start {
+    let start = StartOptions {
         directory: &directory,
         order,
         executor: &shared.config.executor_path,

@@ -6,9 +6,9 @@ use super::ended::EndedLog;
 use super::error::{HostError, LaunchError, UnknownTask};
 use super::identity::{self, file_error};
 use super::local_task::LocalTask;
-use super::room::Room;
+use super::room::DiskSpaceMonitor;
 use super::sandboxes;
-use super::shared::{Opened, RetainedSandboxes, Shared};
+use super::shared::{RetainedSandboxes, Shared, WorkDirState};
 use super::watch::Watch;
 use super::{access_check, container, durable, launch, limits};
 use crate::base::clock::{self, Timestamp};
@@ -84,7 +84,7 @@ impl TaskHost {
         let tasks_dir = work_dir.join("tasks");
         create_directory(&tasks_dir, 0o711)?;
         durable::sync_directory(&work_dir).map_err(file_error(&work_dir))?;
-        let opened = Opened {
+        let opened = WorkDirState {
             agent_id: identity::open_agent_id(&work_dir)?,
             ended: EndedLog::open(&work_dir).map_err(file_error(&work_dir))?,
             term: identity::read_fence(&work_dir)?,
@@ -249,7 +249,7 @@ impl TaskHost {
     }
 
     /// The free space for further tasks.
-    pub fn room(&self) -> Room {
+    pub fn room(&self) -> DiskSpaceMonitor {
         self.shared.room.clone()
     }
 

@@ -53,10 +53,10 @@ mod visit;
 mod watch;
 mod wrapper;
 
-pub use alone::{LoneRun, LoneTask};
+pub use alone::{StandaloneRun, StandaloneTask};
 pub use config::HostConfig;
 pub(in crate::agent) use directory::TaskDirectory;
 pub use error::{HostError, LaunchError, UnknownTask};
 pub use host::TaskHost;
-pub use room::Room;
-pub(in crate::agent) use visit::Way;
+pub use room::DiskSpaceMonitor;
+pub(in crate::agent) use visit::ExecMethod;

@@ -25,7 +25,7 @@ const PROBE_BYTES: usize = 64 << 10;
 
 /// Watches for a shortage of space. All clones share one state.
 #[derive(Clone, Debug)]
-pub struct Room(Arc<Inner>);
+pub struct DiskSpaceMonitor(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
@@ -34,7 +34,7 @@ struct Inner {
     woken: Receiver<()>,
 }
 
-impl Default for Room {
+impl Default for DiskSpaceMonitor {
     fn default() -> Self {
         let (wake, woken) = async_channel::bounded(1);
         Self(Arc::new(Inner {
@@ -45,7 +45,7 @@ impl Default for Room {
     }
 }
 
-impl Room {
+impl DiskSpaceMonitor {
     /// The shortage in words, if there is one.
     pub fn shortage(&self) -> Option<String> {
         self.0.shortage.lock().clone()
@@ -153,7 +153,7 @@ mod tests {
     #[test]
     fn a_machine_that_could_not_store_a_task_is_short_until_it_can_write_again() {
         let scratch = Scratch::new("room");
-        let room = Room::default();
+        let room = DiskSpaceMonitor::default();
         assert!(!room.note(&scratch.0, &io::Error::from(io::ErrorKind::AlreadyExists)));
         assert_eq!(room.shortage(), None);
         assert!(room.note(&scratch.0, &io::Error::from(io::ErrorKind::StorageFull)));

@@ -4,7 +4,7 @@
 //! touched.
 
 use super::directory::TaskDirectory;
-use super::room::Room;
+use super::room::DiskSpaceMonitor;
 use super::shared::{RetainedSandboxes, Shared};
 use crate::base::clock::{self, Timestamp};
 use crate::rt;
@@ -124,7 +124,7 @@ pub(super) async fn run(shared: Weak<Shared>, woken: Receiver<()>, mut kept: Ret
         }
         while let Some((at, path)) = kept.first() {
             let free = free_percent(&tasks_dir);
-            let age = age_to_go(free, headroom, Room::is_short(&tasks_dir));
+            let age = age_to_go(free, headroom, DiskSpaceMonitor::is_short(&tasks_dir));
             if age.is_none_or(|age| clock::wall().since(*at) < age) {
                 break;
             }

@@ -4,7 +4,7 @@ use super::config::HostConfig;
 use super::directory::TaskDirectory;
 use super::ended::EndedLog;
 use super::layout::Layout;
-use super::room::Room;
+use super::room::DiskSpaceMonitor;
 use crate::agent::containers::{Docker, ImageStore};
 use crate::agent::fetch::Cache;
 use crate::agent::limits::Limiter;
@@ -46,7 +46,7 @@ pub(super) struct Shared {
     pub(super) agent_id: AgentId,
     pub(super) tasks_dir: PathBuf,
     pub(super) layout: Layout,
-    pub(super) room: Room,
+    pub(super) room: DiskSpaceMonitor,
     pub(super) limiter: Limiter,
     /// Limits how many tasks fetch at the same time, as each takes a thread.
     pub(super) fetches: Arc<Semaphore>,
@@ -69,7 +69,7 @@ pub(super) struct Shared {
 }
 
 /// What a work directory holds besides tasks, and the settings.
-pub(super) struct Opened {
+pub(super) struct WorkDirState {
     pub(super) config: HostConfig,
     pub(super) agent_id: AgentId,
     pub(super) tasks_dir: PathBuf,
@@ -99,11 +99,15 @@ fn open_cache(config: &HostConfig, agent: &AgentId) -> Option<Arc<Cache>> {
 }
 
 impl Shared {
-    pub(super) fn new(opened: Opened, reports: Sender<TaskReport>, sweep: Sender<()>) -> Self {
+    pub(super) fn new(
+        opened: WorkDirState,
+        reports: Sender<TaskReport>,
+        sweep: Sender<()>,
+    ) -> Self {
         let limiter = Limiter::open(opened.config.limits.clone(), opened.agent_id.as_str());
         Self {
             layout: Layout::open(&opened.config.work_dir, &opened.agent_id),
-            room: Room::default(),
+            room: DiskSpaceMonitor::default(),
             limiter,
             fetches: Arc::new(Semaphore::new(FETCHES_MAX)),
             cache: open_cache(&opened.config, &opened.agent_id),

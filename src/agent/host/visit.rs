@@ -3,7 +3,7 @@
 use super::directory::History;
 use super::host::TaskHost;
 use super::starter::inherited;
-use crate::agent::containers::Beside;
+use crate::agent::containers::ContainerExec;
 use crate::executor::container::ContainerSpec;
 use crate::executor::enter::ENTER;
 use crate::executor::os::proc;
@@ -13,11 +13,11 @@ use std::process::Command;
 
 /// How a command gets into a task.
 #[derive(Debug)]
-pub(in crate::agent) enum Way {
+pub(in crate::agent) enum ExecMethod {
     /// This program takes its words as further arguments.
     Program(Command),
     /// The engine that has the task's container lets it in.
-    Container(Beside),
+    Container(ContainerExec),
 }
 
 impl TaskHost {
@@ -26,7 +26,7 @@ impl TaskHost {
     /// # Errors
     ///
     /// The task does not run here, or its directory cannot be read.
-    pub(in crate::agent) fn way_into(&self, task: &TaskId) -> io::Result<Way> {
+    pub(in crate::agent) fn way_into(&self, task: &TaskId) -> io::Result<ExecMethod> {
         let directory = self.shared.with(task, |entry| {
             let is_over = entry.report.state.is_terminal();
             (!is_over).then(|| entry.directory.clone())
@@ -39,7 +39,7 @@ impl TaskHost {
         let header = history.header.ok_or_else(not_running)?;
         let order = directory.read_order()?.ok_or_else(not_running)?;
         if ContainerSpec::of(&order).is_some_and(|it| it.docker.is_some()) {
-            return Ok(Way::Container(Beside {
+            return Ok(ExecMethod::Container(ContainerExec {
                 docker: self.shared.docker.clone(),
                 task: order.task,
                 directory: directory.path().to_owned(),
@@ -54,6 +54,6 @@ impl TaskHost {
             .limiter
             .join(task)
             .apply_to_executor(&mut command);
-        Ok(Way::Program(command))
+        Ok(ExecMethod::Program(command))
     }
 }

@@ -33,7 +33,7 @@ const WRITABLE_BY_OTHERS: u32 = 0o022;
 
 /// End of the wait for a wrapper.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Waited {
+enum WaitOutcome {
     Ended,
     /// It takes too long, or the task was killed.
     Late,
@@ -60,7 +60,7 @@ pub(super) async fn run(
     killpg(group, Signal::SIGKILL).unwrap_or_default();
     let status = rt::unblock(move || child.wait()).await?;
     let is_started = task.history.header.is_some();
-    if waited? == Waited::Ended && !status.success() && !is_started {
+    if waited? == WaitOutcome::Ended && !status.success() && !is_started {
         let words = task.last_words();
         return Err(io::Error::other(format!("wrapper: {status}: {words}")));
     }
@@ -68,7 +68,7 @@ pub(super) async fn run(
 }
 
 /// Waits until the wrapper has ended, or is late. Publishes what the executor reports meanwhile.
-async fn wait(task: &mut LocalTask, pid: Pid) -> io::Result<Waited> {
+async fn wait(task: &mut LocalTask, pid: Pid) -> io::Result<WaitOutcome> {
     let mut late = clock::now() + START_TIMEOUT;
     let (mut is_started, mut has_ended) = (false, false);
     loop {
@@ -77,21 +77,21 @@ async fn wait(task: &mut LocalTask, pid: Pid) -> io::Result<Waited> {
         let header = task.history.header.is_some();
         match waitid(Id::Pid(pid), flags)? {
             WaitStatus::StillAlive => {}
-            WaitStatus::Exited(_, 0) if header => return Ok(Waited::Ended),
+            WaitStatus::Exited(_, 0) if header => return Ok(WaitOutcome::Ended),
             // A process that it has left in the background may be about to start the executor.
             WaitStatus::Exited(_, 0) if !has_ended => {
                 has_ended = true;
                 late = late.min(clock::now() + END_TIMEOUT);
             }
             WaitStatus::Exited(_, 0) => {}
-            _ => return Ok(Waited::Ended),
+            _ => return Ok(WaitOutcome::Ended),
         }
         if header && !is_started {
             is_started = true;
             late = late.min(clock::now() + END_TIMEOUT);
         }
         if task.killed_at().is_some() || clock::now() >= late {
-            return Ok(Waited::Late);
+            return Ok(WaitOutcome::Late);
         }
         task.wait_or_woken(CHECK_INTERVAL).await;
     }

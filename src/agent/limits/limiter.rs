@@ -2,9 +2,9 @@
 
 use super::config::LimitConfig;
 use super::confinement::Confinement;
-use super::shortage::Shortages;
+use super::shortage::OomCounter;
 use super::{disk, memory};
-use crate::agent::cgroup::{Allowance, Cgroups, TaskGroup};
+use crate::agent::cgroup::{CgroupLimits, Cgroups, TaskGroup};
 use crate::base::sync::Mutex;
 use crate::executor::confinement::ProcessLimits;
 use crate::executor::memory::MemoryGroup;
@@ -30,7 +30,7 @@ const MACHINE_KILLS: &str = "machine-kills";
 
 /// A task with its limits.
 #[derive(Clone, Debug)]
-pub struct Limited {
+pub struct LimitedTask {
     cpus_milli: i64,
     /// Whether it runs on revocable resources.
     is_revocable: bool,
@@ -40,14 +40,14 @@ pub struct Limited {
     sandbox: PathBuf,
     group: Option<TaskGroup>,
     /// Counter of shortages, if the group has none of its own. It starts with this agent.
-    shortages: Option<Arc<Shortages>>,
+    shortages: Option<Arc<OomCounter>>,
     /// Number of kills that were not for the task's own limit.
     machine_kills: u64,
     /// The executor's process id and when it started.
     executor: Option<(i32, u64)>,
 }
 
-impl Limited {
+impl LimitedTask {
     fn counters(&self) -> Option<MemoryCounters> {
         let group = MemoryGroup::open(self.group.as_ref()?.memory()?);
         let counters = group.ok()?.read().ok()?;
@@ -81,7 +81,7 @@ impl Limited {
             && self.memory_exceeded().is_none()
         {
             self.shortages = group
-                .and_then(|it| Shortages::listen(it).ok())
+                .and_then(|it| OomCounter::listen(it).ok())
                 .map(Arc::new);
             self.machine_kills = counters.kills;
         }
@@ -128,7 +128,7 @@ impl Limited {
 pub struct Limiter {
     config: LimitConfig,
     groups: Option<Cgroups>,
-    tasks: Mutex<BTreeMap<TaskId, Limited>>,
+    tasks: Mutex<BTreeMap<TaskId, LimitedTask>>,
 }
 
 impl Limiter {
@@ -163,7 +163,7 @@ impl Limiter {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<TaskId, Limited>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<TaskId, LimitedTask>> {
         // A poisoned lock is only left by a fiber that panicked, and that ends the program.
         self.tasks.lock()
     }
@@ -177,7 +177,7 @@ impl Limiter {
                 .saturating_mul(MB)
                 .saturating_add(self.config.executor_memory),
         };
-        let limited = Limited {
+        let limited = LimitedTask {
             cpus_milli: order.cpus_milli,
             is_revocable: LaunchOrder::says_revocable(&order.metadata),
             memory,
@@ -224,7 +224,7 @@ impl Limiter {
         };
         confinement.limits.is_first_to_go = limited.is_revocable;
         if let Some(group) = &limited.group {
-            group.create(&Allowance {
+            group.create(&CgroupLimits {
                 cpus_milli: limited.cpus_milli,
                 is_revocable: limited.is_revocable,
                 is_cpu_capped: self.config.is_cpu_capped,
@@ -266,7 +266,7 @@ impl Limiter {
 
     /// Starts to count shortages. Must be called before anything runs in the group.
     fn listen(&self, task: &TaskId, group: &TaskGroup) {
-        let shortages = group.memory().and_then(|it| Shortages::listen(it).ok());
+        let shortages = group.memory().and_then(|it| OomCounter::listen(it).ok());
         if let Some(limited) = self.lock().get_mut(task)
             && limited.shortages.is_none()
         {
@@ -333,12 +333,12 @@ impl Limiter {
     }
 
     /// All tasks with their limits.
-    pub fn tasks(&self) -> BTreeMap<TaskId, Limited> {
+    pub fn tasks(&self) -> BTreeMap<TaskId, LimitedTask> {
         self.lock().clone()
     }
 
     /// Notes that all kills so far were due to a shortage of the whole machine.
-    fn settle(&self, task: &TaskId, limited: &Limited) {
+    fn settle(&self, task: &TaskId, limited: &LimitedTask) {
         let counters = limited.counters().filter(|it| it.exceeded().is_none());
         let kills = counters.map_or(0, |it| it.kills);
         if kills > limited.machine_kills {
@@ -427,7 +427,7 @@ mod tests {
         };
         let limiter = Limiter::open(config, "test");
         let task = TaskId::new("t");
-        let open = || Limited {
+        let open = || LimitedTask {
             cpus_milli: 0,
             is_revocable: false,
             memory: 4_096,

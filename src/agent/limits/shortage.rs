@@ -13,12 +13,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Counter of the group's own shortages.
 #[derive(Debug)]
-pub(super) struct Shortages {
+pub(super) struct OomCounter {
     event: EventFd,
     count: AtomicU64,
 }
 
-impl Shortages {
+impl OomCounter {
     /// Starts to count.
     ///
     /// # Errors
@@ -45,7 +45,7 @@ impl Shortages {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::agent::cgroup::{Allowance, Cgroups};
+    use crate::agent::cgroup::{CgroupLimits, Cgroups};
     use crate::supervise::limits::MB;
     use std::process::{Command, Stdio};
 
@@ -56,7 +56,7 @@ mod tests {
             return;
         };
         let group = groups.task("hog");
-        let limits = Allowance {
+        let limits = CgroupLimits {
             cpus_milli: 1_000,
             is_revocable: false,
             is_cpu_capped: false,
@@ -65,7 +65,7 @@ mod tests {
         };
         group.create(&limits).unwrap();
         let memory = group.memory().unwrap().to_owned();
-        let Ok(shortages) = Shortages::listen(&memory) else {
+        let Ok(shortages) = OomCounter::listen(&memory) else {
             // Version 2 says it itself.
             group.remove().unwrap();
             return groups.remove_if_empty();

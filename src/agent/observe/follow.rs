@@ -14,13 +14,13 @@ const ROTATED_MAX: u32 = 10;
 
 /// A place in a log: a file, whatever its name is by now, and an offset in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct LogOffset {
     inode: u64,
     offset: u64,
 }
 
-impl Place {
-    /// Reads what [`Place::text`] has written.
+impl LogOffset {
+    /// Reads what [`LogOffset::text`] has written.
     pub(super) fn parse(text: &str) -> Option<Self> {
         let (inode, offset) = text.split_once('-')?;
         Some(Self {
@@ -39,7 +39,7 @@ impl Place {
 pub(super) struct Part {
     pub(super) text: String,
     /// Where it goes on.
-    pub(super) next: Place,
+    pub(super) next: LogOffset,
     /// Whether lines before this part are missing, as their file is gone or was cut.
     pub(super) has_gap: bool,
 }
@@ -74,7 +74,7 @@ fn from_line(mut text: String) -> String {
 }
 
 /// What follows after a place. Finishes the old file before it goes to the next one.
-pub(super) fn after(root: &Path, path: &str, place: Place) -> io::Result<Part> {
+pub(super) fn after(root: &Path, path: &str, place: LogOffset) -> io::Result<Part> {
     let current = open_file(root, path)?;
     let meta = current.metadata()?;
     if meta.ino() == place.inode {
@@ -113,7 +113,7 @@ fn part_of(file: &File, offset: u64) -> io::Result<Part> {
     let mut bytes = read_part(file, offset, Some(CHUNK))?;
     bytes.truncate(whole(&bytes));
     Ok(Part {
-        next: Place {
+        next: LogOffset {
             inode: file.metadata()?.ino(),
             offset: offset + bytes.len() as u64,
         },
@@ -178,7 +178,7 @@ mod tests {
             let part = after(&root, "out", place).unwrap();
             assert!(!part.has_gap);
             seen.push_str(&part.text);
-            place = Place::parse(&part.next.text()).unwrap();
+            place = LogOffset::parse(&part.next.text()).unwrap();
         }
         assert_eq!(seen, "b\nc\nd\n");
     }
@@ -190,7 +190,7 @@ mod tests {
         fs::write(root.join("out"), "new\n").unwrap();
         let part = after(&root, "out", place).unwrap();
         assert_eq!((part.text.as_str(), part.has_gap), ("new\n", true));
-        let gone = Place {
+        let gone = LogOffset {
             inode: 1,
             offset: 7,
         };
@@ -199,7 +199,7 @@ mod tests {
         rotate(&root, "newest\n");
         assert_eq!(end(&root, "out").unwrap().text, "new\nnewest\n");
         assert!(after(&root, "none", place).is_err());
-        assert_eq!(Place::parse("1"), None);
+        assert_eq!(LogOffset::parse("1"), None);
     }
 
     #[test]

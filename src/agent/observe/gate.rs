@@ -3,7 +3,7 @@
 use super::Inner;
 use super::target::Target;
 use super::tasks;
-use crate::access::{Access, Claim, Need, Refusal};
+use crate::access::{Access, AccessError, Claim, Requirement};
 use crate::model::JobKey;
 use crate::net::http1::{Request, Response};
 use crate::rt;
@@ -55,14 +55,14 @@ async fn check(
     claim: Claim<'_>,
     task: Option<&String>,
     final_token: &mut Option<String>,
-) -> Result<(), Refusal> {
+) -> Result<(), AccessError> {
     let caller = access.identify(claim).await?;
     final_token.clone_from(&caller.final_token);
-    access.allow(&caller, Need::Read).await?;
+    access.allow(&caller, Requirement::Read).await?;
     if let Some(id) = task {
         let (inner, id) = (Arc::clone(inner), id.clone());
         if let Some(job) = rt::unblock(move || job_of(&inner, &id)).await {
-            access.allow(&caller, Need::Output(&job)).await?;
+            access.allow(&caller, Requirement::Output(&job)).await?;
         }
     }
     Ok(())

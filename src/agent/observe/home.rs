@@ -13,14 +13,14 @@ const PORT: u16 = 8081;
 
 /// The scheduler's pages as one visitor reaches them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Home {
+pub(super) struct SchedulerUrl {
     /// Scheme, host and port.
     pub(super) origin: Option<String>,
     /// What the browser is to remember.
     pub(super) cookie: Option<String>,
 }
 
-impl Home {
+impl SchedulerUrl {
     pub(super) fn of(inner: &Inner, request: &Request) -> Self {
         let headers = &request.headers;
         let scheduler = inner.session.as_ref().and_then(|it| it.scheduler());
@@ -105,7 +105,8 @@ mod tests {
 
     #[test]
     fn who_comes_from_the_scheduler_finds_back() {
-        let find = |referer, cookies| Home::find(referer, cookies, "m1:1338", Some("sched"));
+        let find =
+            |referer, cookies| SchedulerUrl::find(referer, cookies, "m1:1338", Some("sched"));
         let came = find(Some("https://sched:9000/"), None);
         assert_eq!(came.origin.as_deref(), Some("https://sched:9000"));
         let cookie = came.cookie.unwrap();
@@ -125,10 +126,13 @@ mod tests {
             (None, Some("aurora-scheduler=http%3A%2F%2Fevil.example")),
             (None, Some("aurora-scheduler=javascript%3A%2F%2Fsched")),
         ] {
-            let found = Home::find(referer, cookies, "m1:1338", Some("sched"));
+            let found = SchedulerUrl::find(referer, cookies, "m1:1338", Some("sched"));
             assert_eq!(found.origin, usual, "{referer:?} {cookies:?}");
             assert_eq!(found.cookie, None);
         }
-        assert_eq!(Home::find(None, None, "m1:1338", None), Home::default());
+        assert_eq!(
+            SchedulerUrl::find(None, None, "m1:1338", None),
+            SchedulerUrl::default()
+        );
     }
 }

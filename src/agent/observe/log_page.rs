@@ -1,7 +1,7 @@
 //! The page of a log: its end, and what follows as it is written.
 
-use super::follow::{self, CHUNK, Part, Place};
-use super::pages::{Visit, badge, below, link, result, show};
+use super::follow::{self, CHUNK, LogOffset, Part};
+use super::pages::{PageRequest, badge, below, link, result, show};
 use super::sandbox::open_file;
 use super::target::Target;
 use super::tasks::{Process, Run, RunState, TaskView};
@@ -64,7 +64,7 @@ pub(super) fn most_telling(task: &TaskView) -> Option<String> {
 
 /// What was written after a place, for the page's script.
 pub(super) fn after(task: &TaskView, path: &str, target: &Target) -> Response {
-    let Some(place) = target.query("after").and_then(Place::parse) else {
+    let Some(place) = target.query("after").and_then(LogOffset::parse) else {
         return Response::text(400, "after is a place that an earlier answer has named\n");
     };
     match follow::after(&task.sandbox, path, place) {
@@ -77,7 +77,7 @@ pub(super) fn after(task: &TaskView, path: &str, target: &Target) -> Response {
 }
 
 /// The page of a file. `None` if it is not there, unless it is a stream that may still come.
-pub(super) fn page(visit: &Visit<'_>, task: &TaskView, path: &str) -> Option<Response> {
+pub(super) fn page(visit: &PageRequest<'_>, task: &TaskView, path: &str) -> Option<Response> {
     let stream = Stream::of(path);
     let part = follow::end(&task.sandbox, path).ok();
     if part.is_none() && stream.is_none() {

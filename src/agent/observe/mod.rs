@@ -31,7 +31,7 @@ mod usage;
 use super::session::SessionStatus;
 use crate::access::Access;
 use crate::net::http1::{
-    Answer, Handler, Limits, Listeners, Request, Response, serve as serve_http,
+    Handler, HandlerOutcome, Limits, Listeners, Request, Response, serve as serve_http,
 };
 use crate::rt::{self, Shutdown};
 use std::fs;
@@ -49,7 +49,7 @@ pub struct Observer {
 
 #[derive(Debug)]
 struct Inner {
-    place: Place,
+    place: TaskRoot,
     hostname: String,
     /// The agent's session; `None` if there are only its files.
     session: Option<SessionStatus>,
@@ -57,7 +57,7 @@ struct Inner {
 }
 
 #[derive(Debug)]
-enum Place {
+enum TaskRoot {
     /// This directory or one below it, which may appear later.
     Below(PathBuf),
     WorkDir(PathBuf),
@@ -67,8 +67,8 @@ impl Inner {
     /// The work directory as of now.
     fn work_dir(&self) -> PathBuf {
         match &self.place {
-            Place::WorkDir(path) => path.clone(),
-            Place::Below(root) => find_work_dir(root, DEPTH_MAX).unwrap_or_else(|| root.clone()),
+            TaskRoot::WorkDir(path) => path.clone(),
+            TaskRoot::Below(root) => find_work_dir(root, DEPTH_MAX).unwrap_or_else(|| root.clone()),
         }
     }
 }
@@ -100,7 +100,7 @@ impl Observer {
     pub fn new(work_dir: PathBuf, hostname: String, session: SessionStatus) -> Self {
         Self {
             inner: Arc::new(Inner {
-                place: Place::WorkDir(work_dir),
+                place: TaskRoot::WorkDir(work_dir),
                 hostname,
                 session: Some(session),
                 meter: Meter::default(),
@@ -113,7 +113,7 @@ impl Observer {
     pub fn alone(root: PathBuf, hostname: String) -> Self {
         Self {
             inner: Arc::new(Inner {
-                place: Place::Below(root),
+                place: TaskRoot::Below(root),
                 hostname,
                 session: None,
                 meter: Meter::default(),
@@ -130,7 +130,7 @@ impl Observer {
 }
 
 impl Handler for Observer {
-    async fn handle(&self, request: Request) -> Answer {
+    async fn handle(&self, request: Request) -> HandlerOutcome {
         let (inner, mut final_token) = (Arc::clone(&self.inner), None);
         let refusal = gate::refusal(&self.access, &inner, &request, &mut final_token).await;
         let mut response = match refusal {

@@ -1,6 +1,6 @@
 //! The observer's pages.
 
-use super::home::Home;
+use super::home::SchedulerUrl;
 use super::sandbox::Entry;
 use super::target::encode;
 use super::tasks::{Process, Run, RunState, TaskView};
@@ -26,12 +26,12 @@ pub(super) fn asset(name: &str) -> Option<Response> {
 }
 
 /// A request for a page: what is shown, and to whom.
-pub(super) struct Visit<'a> {
+pub(super) struct PageRequest<'a> {
     pub(super) inner: &'a Inner,
-    pub(super) home: Home,
+    pub(super) home: SchedulerUrl,
 }
 
-impl Visit<'_> {
+impl PageRequest<'_> {
     /// The address of a job's instance among the scheduler's pages, if those are known.
     fn instance(&self, task: &TaskView) -> Option<String> {
         let order = &task.order;
@@ -96,7 +96,12 @@ pub(super) fn badge(state: &str) -> Markup {
 }
 
 /// The whole document. `title` is text; `heading` may be more.
-pub(super) fn show(visit: &Visit<'_>, title: &str, crumbs: &Markup, content: &Markup) -> Response {
+pub(super) fn show(
+    visit: &PageRequest<'_>,
+    title: &str,
+    crumbs: &Markup,
+    content: &Markup,
+) -> Response {
     let hostname = &visit.inner.hostname;
     let page = html! {
         (DOCTYPE)
@@ -166,7 +171,7 @@ fn use_cells(usage: Option<Usage>) -> Markup {
     }
 }
 
-fn task_table(visit: &Visit<'_>, shown: &[&TaskView]) -> Markup {
+fn task_table(visit: &PageRequest<'_>, shown: &[&TaskView]) -> Markup {
     html! {
         div.scroll { table.stack {
             thead { tr {
@@ -195,7 +200,7 @@ fn task_table(visit: &Visit<'_>, shown: &[&TaskView]) -> Markup {
 
 /// The list of tasks: `shown` are those from `offset` on of `count` of this kind.
 pub(super) fn index(
-    visit: &Visit<'_>,
+    visit: &PageRequest<'_>,
     kind: &str,
     count: usize,
     shown: &[&TaskView],
@@ -268,7 +273,7 @@ fn run_head() -> Markup {
     }
 }
 
-fn facts(visit: &Visit<'_>, task: &TaskView) -> Markup {
+fn facts(visit: &PageRequest<'_>, task: &TaskView) -> Markup {
     let order = &task.order;
     let usage = json::usage(task, &visit.inner.meter);
     html! {
@@ -321,7 +326,7 @@ fn facts(visit: &Visit<'_>, task: &TaskView) -> Markup {
 }
 
 /// One task.
-pub(super) fn task(visit: &Visit<'_>, task: &TaskView) -> Response {
+pub(super) fn task(visit: &PageRequest<'_>, task: &TaskView) -> Response {
     let inner = visit.inner;
     let content = html! {
         (facts(visit, task))
@@ -352,18 +357,18 @@ pub(super) fn task(visit: &Visit<'_>, task: &TaskView) -> Response {
 }
 
 /// The way to a task.
-fn above(visit: &Visit<'_>, task: &TaskView) -> Markup {
+fn above(visit: &PageRequest<'_>, task: &TaskView) -> Markup {
     html! { a href="/" { "Tasks" } " / " (visit.job(task)) }
 }
 
 /// The way to what is below a task.
-pub(super) fn below(visit: &Visit<'_>, task: &TaskView) -> Markup {
+pub(super) fn below(visit: &PageRequest<'_>, task: &TaskView) -> Markup {
     html! { (above(visit, task)) " / " a href=(link("task", task, "")) { "task" } }
 }
 
 /// One process with all its runs.
 pub(super) fn process(
-    visit: &Visit<'_>,
+    visit: &PageRequest<'_>,
     task: &TaskView,
     name: &str,
     process: &Process,
@@ -392,7 +397,7 @@ fn mode(entry: &Entry) -> String {
 
 /// A directory of the sandbox.
 pub(super) fn browse(
-    visit: &Visit<'_>,
+    visit: &PageRequest<'_>,
     task: &TaskView,
     path: &str,
     entries: &[Entry],

@@ -1,7 +1,7 @@
 //! The observer's routes, which are upstream's.
 
-use super::home::Home;
-use super::pages::Visit;
+use super::home::SchedulerUrl;
+use super::pages::PageRequest;
 use super::sandbox::{self, CHUNK_BYTES_MAX, Opened};
 use super::target::Target;
 use super::tasks::{self, TaskView};
@@ -26,12 +26,12 @@ pub(super) fn respond(inner: &Inner, request: &Request) -> Response {
         return Response::text(400, "the path is not percent-encoded UTF-8\n");
     };
     let parts: Vec<&str> = target.parts.iter().map(String::as_str).collect();
-    let home = Home::of(inner, request);
-    let visit = Visit { inner, home };
+    let home = SchedulerUrl::of(inner, request);
+    let visit = PageRequest { inner, home };
     dispatch(&visit, &parts, &target).unwrap_or_else(|| Response::text(404, "not found\n"))
 }
 
-fn dispatch(visit: &Visit<'_>, parts: &[&str], target: &Target) -> Option<Response> {
+fn dispatch(visit: &PageRequest<'_>, parts: &[&str], target: &Target) -> Option<Response> {
     let inner = visit.inner;
     match parts {
         [] => Some(index(visit, &["all"])),
@@ -55,7 +55,7 @@ fn dispatch(visit: &Visit<'_>, parts: &[&str], target: &Target) -> Option<Respon
     }
 }
 
-fn index(visit: &Visit<'_>, which: &[&str]) -> Response {
+fn index(visit: &PageRequest<'_>, which: &[&str]) -> Response {
     let tasks = tasks::all(&visit.inner.work_dir());
     let (kind, offset, count) = paged(which).unwrap_or(("all", 0, PAGE));
     let chosen = select(&tasks, kind);
@@ -98,7 +98,7 @@ fn page<'s, 't>(tasks: &'s [&'t TaskView], offset: i64, count: usize) -> &'s [&'
 }
 
 fn task_route(
-    visit: &Visit<'_>,
+    visit: &PageRequest<'_>,
     route: &str,
     task: &TaskView,
     rest: &[&str],

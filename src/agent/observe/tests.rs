@@ -124,7 +124,7 @@ fn get_as(observer: &Observer, target: &str, headers: Headers) -> (u16, String) 
         disconnect: Default::default(),
     };
     rt::block_on(async {
-        let Answer::Reply(response) = observer.handle(request).await else {
+        let HandlerOutcome::Reply(response) = observer.handle(request).await else {
             panic!("an answer");
         };
         let mut body = Vec::new();

@@ -41,7 +41,7 @@ pub(super) struct Usage {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Figures {
+struct ProcessUsage {
     user_ticks: u64,
     system_ticks: u64,
     threads: u64,
@@ -51,13 +51,13 @@ struct Figures {
 }
 
 /// A measurement: when, and the seconds of processor time until then.
-type Seen = (Instant, f64);
+type CpuSample = (Instant, f64);
 
 #[derive(Debug, Default)]
 struct State {
     scan: Option<(Instant, Arc<Vec<ProcessStat>>)>,
     /// The last measurement and its rate, by process id and start of the root process.
-    seen: BTreeMap<(i32, u64), (Seen, f64)>,
+    seen: BTreeMap<(i32, u64), (CpuSample, f64)>,
     /// The last measurement and its result, by sandbox.
     disks: BTreeMap<PathBuf, (Instant, u64)>,
 }
@@ -183,18 +183,18 @@ fn uptime() -> Option<f64> {
     text.split_whitespace().next()?.parse().ok()
 }
 
-fn read(pid: i32) -> Option<Figures> {
+fn read(pid: i32) -> Option<ProcessUsage> {
     parse(&fs::read(format!("/proc/{pid}/stat")).ok()?)
 }
 
-fn parse(bytes: &[u8]) -> Option<Figures> {
+fn parse(bytes: &[u8]) -> Option<ProcessUsage> {
     // The name in parentheses may hold anything.
     let close = bytes.iter().rposition(|b| *b == b')')?;
     let rest = std::str::from_utf8(bytes.get(close + 1..)?).ok()?;
     let fields: Vec<&str> = rest.split_ascii_whitespace().collect();
     // The state is field 3 of the whole line.
     let number = |field: usize| fields.get(field - 3)?.parse::<u64>().ok();
-    Some(Figures {
+    Some(ProcessUsage {
         user_ticks: number(14)?,
         system_ticks: number(15)?,
         threads: number(20)?,
@@ -211,7 +211,7 @@ mod tests {
     #[test]
     fn a_line_is_read_whatever_the_program_is_called() {
         let line = b"7 (a) Z 1 (b) S 5 7 7 0 -1 4194304 1 0 0 0 11 12 3 4 20 0 13 0 987 4096 2 5";
-        let expected = Figures {
+        let expected = ProcessUsage {
             user_ticks: 11,
             system_ticks: 12,
             threads: 13,

@@ -6,7 +6,7 @@
 //! and are asked again.
 
 use super::wire::{LinkError, flush_in_time};
-use super::{Offering, SessionConfig, SessionStatus, hello};
+use super::{OfferState, SessionConfig, SessionStatus, hello};
 use crate::agent::proto::{AgentMessage, MESSAGE_BYTES_MAX, SchedulerMessage};
 use crate::agent::runner::TaskRunner;
 use crate::base::backoff::Backoff;
@@ -29,38 +29,38 @@ const UNANSWERED_MAX: u32 = 3;
 
 /// A scheduler that leads, with the connection on which it welcomed the agent.
 #[derive(Debug)]
-pub(super) struct Welcomed {
+pub(super) struct LeaderConnection {
     pub(super) scheduler: String,
     pub(super) term: u64,
     pub(super) connection: Connection,
     /// The offer that it was sent.
-    pub(super) told: Offering,
+    pub(super) told: OfferState,
 }
 
 /// News from a scheduler.
 #[derive(Debug)]
-pub(super) enum News {
+pub(super) enum DialEvent {
     /// This one does not serve the machine, or cannot be reached.
     Refused {
         scheduler: String,
         reason: String,
         leader: Option<String>,
     },
-    Welcomed(Box<Welcomed>),
+    Welcomed(Box<LeaderConnection>),
 }
 
 /// Asks one scheduler.
-pub(super) struct Asker<R> {
+pub(super) struct Dialer<R> {
     pub(super) scheduler: String,
     pub(super) runner: R,
     pub(super) config: Arc<SessionConfig>,
     pub(super) status: SessionStatus,
-    pub(super) news: Sender<News>,
+    pub(super) news: Sender<DialEvent>,
     /// Ends a pause early.
     pub(super) wake: Receiver<()>,
 }
 
-impl<R: TaskRunner> Asker<R> {
+impl<R: TaskRunner> Dialer<R> {
     /// Runs until the scheduler has welcomed the agent. The first attempt comes after `pause`.
     pub(super) async fn run(self, mut pause: Duration) {
         let timing = self.config.timing;
@@ -82,10 +82,10 @@ impl<R: TaskRunner> Asker<R> {
             }
             let mut has_waited = false;
             let news = match self.ask(&mut has_waited).await {
-                Ok(welcomed) => News::Welcomed(Box::new(welcomed)),
+                Ok(welcomed) => DialEvent::Welcomed(Box::new(welcomed)),
                 Err(why) => self.refused(why.to_string(), None),
             };
-            let is_over = matches!(news, News::Welcomed(_));
+            let is_over = matches!(news, DialEvent::Welcomed(_));
             if self.news.send(news).await.is_err() || is_over {
                 return;
             }
@@ -100,8 +100,8 @@ impl<R: TaskRunner> Asker<R> {
         }
     }
 
-    fn refused(&self, reason: String, leader: Option<String>) -> News {
-        News::Refused {
+    fn refused(&self, reason: String, leader: Option<String>) -> DialEvent {
+        DialEvent::Refused {
             scheduler: self.scheduler.clone(),
             reason,
             leader,
@@ -109,7 +109,7 @@ impl<R: TaskRunner> Asker<R> {
     }
 
     /// Dials, says who we are, and waits for a welcome as long as the scheduler keeps the connection.
-    async fn ask(&self, has_waited: &mut bool) -> Result<Welcomed, LinkError> {
+    async fn ask(&self, has_waited: &mut bool) -> Result<LeaderConnection, LinkError> {
         let timeout = self.config.timing.connect;
         let mut connection = self.connect().await?;
         let told = self.status.offering();
@@ -157,7 +157,7 @@ impl<R: TaskRunner> Asker<R> {
                     if term < highest {
                         return Err(LinkError::Deposed { term, highest });
                     }
-                    return Ok(Welcomed {
+                    return Ok(LeaderConnection {
                         scheduler: self.scheduler.clone(),
                         term,
                         connection,

@@ -1,6 +1,6 @@
 //! The connection to the scheduler that leads, from its welcome to its end.
 
-use super::ask::Welcomed;
+use super::ask::LeaderConnection;
 use super::ledger::SharedLedger;
 use super::order_handler::{self, OrderHandler};
 use super::report_forwarder::ReportForwarder;
@@ -30,14 +30,14 @@ const LAST_WORDS: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(super) enum Change {
     /// Another scheduler leads now.
-    Leader(Box<Welcomed>),
+    Leader(Box<LeaderConnection>),
     /// The machine's offer has changed, and the scheduler has to be told in a new connection.
     Offer,
 }
 
 /// End of a connection.
 #[derive(Debug)]
-pub(super) enum End {
+pub(super) enum CloseReason {
     Left(Change),
     Lost(LinkError),
 }
@@ -48,11 +48,11 @@ pub(super) async fn serve<R: TaskRunner>(
     runner: &R,
     forwarder: &ReportForwarder,
     config: &SessionConfig,
-    welcomed: Welcomed,
+    welcomed: LeaderConnection,
     change: impl Future<Output = Change>,
-) -> End {
+) -> CloseReason {
     if let Err(error) = order_handler::check_fence(runner, welcomed.term).await {
-        return End::Lost(error.into());
+        return CloseReason::Lost(error.into());
     }
     let Connection {
         reader,
@@ -63,7 +63,7 @@ pub(super) async fn serve<R: TaskRunner>(
     // From here on, no report is missed: earlier ones are among the host's latest.
     forwarder.connect(outbox.clone());
     let ledger = SharedLedger::default();
-    let speaker = Speaker {
+    let speaker = LinkWriter {
         writer,
         waiting,
         ledger: Arc::clone(&ledger),
@@ -101,7 +101,7 @@ pub(super) async fn serve<R: TaskRunner>(
     hangup.hang_up();
     forwarder.disconnect();
     let why = speaking.cancel().await.unwrap_or(why);
-    left.map_or(End::Lost(why), End::Left)
+    left.map_or(CloseReason::Lost(why), CloseReason::Left)
 }
 
 /// Obeys until the connection ends.
@@ -130,14 +130,14 @@ async fn listen<R: TaskRunner>(
 }
 
 /// The writing half.
-struct Speaker {
+struct LinkWriter {
     writer: FrameWriter,
     waiting: Receiver<Box<AgentMessage>>,
     ledger: SharedLedger,
     timing: Timing,
 }
 
-impl Speaker {
+impl LinkWriter {
     async fn run(mut self, runner: &impl TaskRunner) -> LinkError {
         match self.speak(runner).await {
             Ok(()) => LinkError::Stuck,

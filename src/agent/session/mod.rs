@@ -22,7 +22,7 @@ mod report_forwarder;
 mod search;
 mod wire;
 
-use super::host::Room;
+use super::host::DiskSpaceMonitor;
 use super::proto::{Hello, VERSION};
 use super::runner::TaskRunner;
 use crate::base::backoff::Backoff;
@@ -30,12 +30,12 @@ use crate::base::rng::Rng;
 use crate::base::sync::Mutex;
 use crate::model::{AgentSession, Attribute, Ports, Resources, TaskReport};
 use crate::net::keys::SecretKey;
-use crate::rt::{Bell, Ringing, Shutdown};
-use ask::Welcomed;
+use crate::rt::{Notified, Notify, Shutdown};
+use ask::LeaderConnection;
 use async_channel::Receiver;
 pub use drain::Drain;
 use futures_lite::FutureExt;
-use link::{Change, End};
+use link::{Change, CloseReason};
 use report_forwarder::ReportForwarder;
 use search::Search;
 use std::collections::BTreeSet;
@@ -103,14 +103,14 @@ pub struct SessionConfig {
 pub struct SessionStatus {
     scheduler: Arc<Mutex<Option<String>>>,
     /// Rung when another scheduler is connected, or none.
-    change: Arc<Bell>,
+    change: Arc<Notify>,
     drain: Drain,
-    room: Room,
+    room: DiskSpaceMonitor,
 }
 
 /// Reasons why a machine offers nothing, if there are any.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Offering {
+pub(crate) struct OfferState {
     drains: bool,
     shortage: Option<String>,
 }
@@ -118,7 +118,7 @@ pub(crate) struct Offering {
 impl SessionStatus {
     /// The status before the first connection. The machine offers nothing while `drain` is on or `room` is short of
     /// space.
-    pub fn new(drain: Drain, room: Room) -> Self {
+    pub fn new(drain: Drain, room: DiskSpaceMonitor) -> Self {
         Self {
             drain,
             room,
@@ -131,15 +131,15 @@ impl SessionStatus {
         self.room.shortage()
     }
 
-    fn offering(&self) -> Offering {
-        Offering {
+    fn offering(&self) -> OfferState {
+        OfferState {
             drains: self.is_draining(),
             shortage: self.shortage(),
         }
     }
 
     /// Waits until the offer differs from `told`.
-    async fn differs_from(&self, told: &Offering) {
+    async fn differs_from(&self, told: &OfferState) {
         let drain = self.drain.differs_from(told.drains);
         drain.or(self.room.differs_from(&told.shortage)).await;
     }
@@ -155,7 +155,7 @@ impl SessionStatus {
     }
 
     /// Returns what rings when [`SessionStatus::scheduler`] changes.
-    pub fn change(&self) -> Ringing {
+    pub fn change(&self) -> Notified {
         self.change.listen()
     }
 
@@ -201,7 +201,7 @@ async fn serve_for_ever<R: TaskRunner>(
     let mut rng = Rng::from_os();
     let backoff = Backoff::new(config.timing.pause, config.timing.pause_max);
     let mut search = Search::start(runner, config, status);
-    let mut successor: Option<Box<Welcomed>> = None;
+    let mut successor: Option<Box<LeaderConnection>> = None;
     loop {
         let welcomed = match successor.take() {
             Some(welcomed) => *welcomed,
@@ -226,17 +226,17 @@ async fn serve_for_ever<R: TaskRunner>(
         status.set(None);
         let mut pause = Duration::ZERO;
         match end {
-            End::Left(Change::Leader(welcomed)) => {
+            CloseReason::Left(Change::Leader(welcomed)) => {
                 log::info!(
                     "scheduler {} leads now; {scheduler} is left",
                     welcomed.scheduler
                 );
                 successor = Some(welcomed);
             }
-            End::Left(Change::Offer) => {
+            CloseReason::Left(Change::Offer) => {
                 log::info!("scheduler {scheduler} is told anew what this machine offers");
             }
-            End::Lost(why) => {
+            CloseReason::Lost(why) => {
                 log::info!("scheduler {scheduler} is gone: {why}; tasks run on");
                 pause = backoff.next(pause, &mut rng);
             }
@@ -251,7 +251,7 @@ async fn serve_for_ever<R: TaskRunner>(
 pub(crate) fn hello<R: TaskRunner>(
     runner: &R,
     config: &SessionConfig,
-    offering: &Offering,
+    offering: &OfferState,
 ) -> Hello {
     let offers_nothing = offering.drains || offering.shortage.is_some();
     let (total, ports) = if offers_nothing {

@@ -1,6 +1,6 @@
 //! Finds the leading scheduler: all are asked at the same time, and those that do not lead are asked again.
 
-use super::ask::{Asker, News, Welcomed};
+use super::ask::{DialEvent, Dialer, LeaderConnection};
 use super::{SessionConfig, SessionStatus};
 use crate::agent::runner::TaskRunner;
 use crate::base::clock;
@@ -18,7 +18,7 @@ const QUIET: Duration = Duration::from_secs(5);
 const TELL_AGAIN: Duration = Duration::from_secs(300);
 
 /// A scheduler that is being asked, until this is dropped.
-struct Contact {
+struct DialHandle {
     wake: Sender<()>,
     _asking: Fiber<()>,
 }
@@ -28,7 +28,7 @@ pub(super) struct Search<R> {
     runner: R,
     config: Arc<SessionConfig>,
     status: SessionStatus,
-    contacts: BTreeMap<String, Contact>,
+    contacts: BTreeMap<String, DialHandle>,
     /// The leader that a scheduler named last.
     hint: Option<String>,
     /// The one that welcomed the agent last, unless it was lost.
@@ -37,8 +37,8 @@ pub(super) struct Search<R> {
     aliases: BTreeSet<String>,
     /// The last refusal of each scheduler.
     reasons: BTreeMap<String, String>,
-    news: Receiver<News>,
-    sender: Sender<News>,
+    news: Receiver<DialEvent>,
+    sender: Sender<DialEvent>,
 }
 
 impl<R: TaskRunner> Search<R> {
@@ -61,7 +61,7 @@ impl<R: TaskRunner> Search<R> {
     }
 
     /// Waits for a scheduler that leads, and logs it if that takes long.
-    pub(super) async fn find(&mut self) -> Welcomed {
+    pub(super) async fn find(&mut self) -> LeaderConnection {
         let since = clock::now();
         let mut timeout = QUIET;
         loop {
@@ -84,14 +84,14 @@ impl<R: TaskRunner> Search<R> {
     /// # Cancellation
     ///
     /// Nothing is lost.
-    pub(super) async fn next(&mut self, above: Option<u64>) -> Welcomed {
+    pub(super) async fn next(&mut self, above: Option<u64>) -> LeaderConnection {
         loop {
             let Ok(news) = self.news.recv().await else {
                 // Never: this side holds a sender too.
                 return std::future::pending().await;
             };
             match news {
-                News::Refused {
+                DialEvent::Refused {
                     scheduler,
                     reason,
                     leader,
@@ -102,7 +102,7 @@ impl<R: TaskRunner> Search<R> {
                         self.follow(leader);
                     }
                 }
-                News::Welcomed(found) => {
+                DialEvent::Welcomed(found) => {
                     self.contacts.remove(&found.scheduler);
                     if above.is_none_or(|above| found.term > above) {
                         self.reasons.clear();
@@ -160,7 +160,7 @@ impl<R: TaskRunner> Search<R> {
             return;
         }
         let (wake, woken) = async_channel::bounded(1);
-        let asker = Asker {
+        let asker = Dialer {
             scheduler: scheduler.clone(),
             runner: self.runner.clone(),
             config: Arc::clone(&self.config),
@@ -169,6 +169,7 @@ impl<R: TaskRunner> Search<R> {
             wake: woken,
         };
         let _asking = rt::spawn("scheduler", asker.run(pause));
-        self.contacts.insert(scheduler, Contact { wake, _asking });
+        self.contacts
+            .insert(scheduler, DialHandle { wake, _asking });
     }
 }

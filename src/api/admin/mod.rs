@@ -160,7 +160,7 @@ impl Api {
         self.on_hosts(origin, hosts, command, result).await
     }
 
-    pub(super) async fn maintenance_status(&self, args: &MaintenanceStatus) -> respond::Answer {
+    pub(super) async fn maintenance_status(&self, args: &MaintenanceStatus) -> respond::ReadResult {
         let hosts = names(args.hosts.as_ref())?;
         stats::global()
             .counter("thrift_workload_maintenanceStatus")

@@ -13,10 +13,10 @@ use crate::thrift::api::{
 use crate::thrift::service::Request;
 use std::sync::{Arc, Mutex};
 
-type Seen = Arc<Mutex<Vec<Command>>>;
+type RecordedCommands = Arc<Mutex<Vec<Command>>>;
 
 /// Services that know machine `one`, DRAINING; all orders are remembered and answered with OK.
-fn services() -> (Api, Seen) {
+fn services() -> (Api, RecordedCommands) {
     let mut tables = Tables::default();
     let host = HostAttributes {
         host: "one".into(),
@@ -25,7 +25,7 @@ fn services() -> (Api, Seen) {
         mode: MaintenanceMode::Draining,
     };
     tables.apply(&Op::SetHost(Arc::new(host))).unwrap();
-    let seen = Seen::default();
+    let seen = RecordedCommands::default();
     let record = Arc::clone(&seen);
     let handle = Handle::scripted(tables, View::default(), move |_, command| {
         record.lock().unwrap().push(command);

@@ -84,15 +84,15 @@ pub(super) fn tables(jobs: &[(&str, &[(u32, model::ScheduleStatus)])]) -> Tables
     tables
 }
 
-pub(super) type Seen = Arc<Mutex<Vec<(Option<String>, Command)>>>;
+pub(super) type RecordedCommands = Arc<Mutex<Vec<(Option<String>, Command)>>>;
 
 /// Services over fixed tables; commands are recorded and get `answer`.
 pub(super) fn services(
     tables: Tables,
     view: View,
     answer: Result<Reply, SubmitError>,
-) -> (Api, Seen) {
-    let seen = Seen::default();
+) -> (Api, RecordedCommands) {
+    let seen = RecordedCommands::default();
     let record = Arc::clone(&seen);
     let handle = Handle::scripted(tables, view, move |id, command| {
         record

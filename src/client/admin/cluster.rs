@@ -1,18 +1,18 @@
 //! Commands that only read clusters.json.
 
-use super::command::Given;
-use super::{Admin, Ran, fail};
+use super::command::ParsedCommand;
+use super::{Admin, AdminResult, fail};
 use crate::base::secret::hide;
 use serde_json::{Map, Value};
 
-pub(super) fn get_scheduler(admin: &mut Admin<'_, '_>) -> Ran {
+pub(super) fn get_scheduler(admin: &mut Admin<'_, '_>) -> AdminResult {
     let uri = admin.session.cluster(&admin.cluster)?.scheduler_uri()?;
     let uri = hide(uri.trim_end_matches('/')).into_owned();
     admin.print(&format!("Found leading scheduler at: {uri}"));
     Ok(())
 }
 
-pub(super) fn get_cluster_config(admin: &mut Admin<'_, '_>, given: &Given) -> Ran {
+pub(super) fn get_cluster_config(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> AdminResult {
     let (sh, export) = (given.is_on("sh"), given.is_on("export"));
     if export && !sh {
         return Err(fail("--export goes with --sh only"));

@@ -1,13 +1,13 @@
 //! The table of commands and options, and the parser of command lines.
 
 use super::fail;
-use crate::base::argv::{Arg, Flag, Table, Takes, nearest};
+use crate::base::argv::{Arg, Arity, Flag, Table, nearest};
 use crate::client::exit::{CommandError, Exit};
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
 /// An option: name, letter, whether it has a value, meaning.
-type Opt = (&'static str, Option<char>, Takes, &'static str);
+type Opt = (&'static str, Option<char>, Arity, &'static str);
 
 /// A command: name, positional arguments (those in brackets may be left out), options, purpose.
 struct Command {
@@ -18,11 +18,11 @@ struct Command {
 }
 
 const fn value(name: &'static str, short: Option<char>, meaning: &'static str) -> Opt {
-    (name, short, Takes::Value, meaning)
+    (name, short, Arity::Value, meaning)
 }
 
 const fn switch(name: &'static str, short: Option<char>, meaning: &'static str) -> Opt {
-    (name, short, Takes::Switch, meaning)
+    (name, short, Arity::Switch, meaning)
 }
 
 /// Options that every command takes.
@@ -296,18 +296,18 @@ const COMMANDS: &[Command] = &[
 
 /// A parsed command line.
 pub(super) enum Invocation {
-    Run(Given),
+    Run(ParsedCommand),
     Say { text: String, exit: Exit },
 }
 
 /// A command with its arguments.
-pub(super) struct Given {
+pub(super) struct ParsedCommand {
     pub(super) command: &'static str,
     words: Vec<String>,
     options: BTreeMap<&'static str, String>,
 }
 
-impl Given {
+impl ParsedCommand {
     /// Returns a positional argument; empty if it was left out.
     pub(super) fn word(&self, index: usize) -> &str {
         self.words.get(index).map_or("", String::as_str)
@@ -396,7 +396,7 @@ fn given(command: &'static Command, args: &[String]) -> Result<Invocation, Comma
             Arg::Word(word) => words.push(word),
         }
     }
-    let given = Given {
+    let given = ParsedCommand {
         command: command.name,
         words,
         options,
@@ -454,8 +454,8 @@ fn help(command: &Command) -> String {
             .map(|letter| format!("-{letter}, "))
             .unwrap_or_default();
         let value = match takes {
-            Takes::Value => "=VALUE",
-            Takes::Switch => "",
+            Arity::Value => "=VALUE",
+            Arity::Switch => "",
         };
         let spelled = format!("{short}--{name}{value}");
         let row = write!(text, "\n  {spelled:<32} {meaning}");

@@ -1,10 +1,10 @@
 //! `host_drain`: the client checks the jobs itself, and skips hosts if too few instances would stay
 //! up.
 
-use super::command::Given;
+use super::command::ParsedCommand;
 use super::hosts::{mode, named};
 use super::safety::{Domain, Limit, groups};
-use super::{Admin, Ran, fail};
+use super::{Admin, AdminResult, fail};
 use crate::client::exit::CommandError;
 use crate::thrift::api::MaintenanceMode;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,7 +18,7 @@ const MIN_COUNT: usize = 20;
 const PAUSE: Duration = Duration::from_secs(5);
 const TIMEOUT: Duration = Duration::from_secs(300);
 
-fn limit(admin: &mut Admin<'_, '_>, given: &Given) -> Result<Limit, CommandError> {
+fn limit(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> Result<Limit, CommandError> {
     let option = |name: &str| given.option(name);
     match (
         option("override_percentage"),
@@ -38,7 +38,7 @@ fn limit(admin: &mut Admin<'_, '_>, given: &Given) -> Result<Limit, CommandError
     }
 }
 
-pub(super) fn host_drain(admin: &mut Admin<'_, '_>, given: &Given) -> Ran {
+pub(super) fn host_drain(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> AdminResult {
     let hosts = named(given)?;
     let limit = limit(admin, given)?;
     let script = given.option("post_drain_script");

@@ -1,11 +1,11 @@
 //! Maintenance of hosts.
 
-use super::command::Given;
-use super::{Admin, Ran, fail};
+use super::command::ParsedCommand;
+use super::{Admin, AdminResult, fail};
 use crate::base::config_file;
 use crate::client::duration::Span;
 use crate::client::exit::CommandError;
-use crate::client::scheduler::Repeat;
+use crate::client::scheduler::Retry;
 use crate::thrift::api::{
     HostStatus, Hosts, MaintenanceMode, PercentageSlaPolicy, ResponseResult, SlaPolicy,
 };
@@ -33,7 +33,7 @@ pub(super) fn listed(text: &str) -> BTreeSet<String> {
 }
 
 /// Returns the hosts of `--filename` or `--hosts`.
-pub(super) fn named(given: &Given) -> Result<BTreeSet<String>, CommandError> {
+pub(super) fn named(given: &ParsedCommand) -> Result<BTreeSet<String>, CommandError> {
     let hosts = match (given.option("filename"), given.option("hosts")) {
         (Some(file), None) => lines(file)?,
         (None, Some(hosts)) => listed(hosts),
@@ -68,7 +68,7 @@ impl Admin<'_, '_> {
     fn on_hosts(
         &mut self,
         request: &Request,
-        repeat: Repeat,
+        repeat: Retry,
     ) -> Result<Vec<HostStatus>, CommandError> {
         Ok(statuses(self.call(request, repeat)?))
     }
@@ -79,7 +79,7 @@ impl Admin<'_, '_> {
     ) -> Result<Vec<HostStatus>, CommandError> {
         let hosts = wire(hosts);
         let request = Request::StartMaintenance(Box::new(StartMaintenance { hosts }));
-        self.on_hosts(&request, Repeat::Always)
+        self.on_hosts(&request, Retry::Always)
     }
 
     pub(super) fn drain_hosts(
@@ -89,7 +89,7 @@ impl Admin<'_, '_> {
         let hosts = wire(hosts);
         self.on_hosts(
             &Request::DrainHosts(Box::new(DrainHosts { hosts })),
-            Repeat::Always,
+            Retry::Always,
         )
     }
 
@@ -99,7 +99,7 @@ impl Admin<'_, '_> {
     ) -> Result<Vec<HostStatus>, CommandError> {
         let hosts = wire(hosts);
         let request = Request::MaintenanceStatus(Box::new(MaintenanceStatus { hosts }));
-        self.on_hosts(&request, Repeat::Always)
+        self.on_hosts(&request, Retry::Always)
     }
 
     /// Warns of hosts that the scheduler does not know.
@@ -121,19 +121,19 @@ pub(super) fn mode(status: &HostStatus) -> &'static str {
     status.mode.map_or("UNKNOWN", MaintenanceMode::name)
 }
 
-pub(super) fn deactivate(admin: &mut Admin<'_, '_>, given: &Given) -> Ran {
+pub(super) fn deactivate(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> AdminResult {
     let hosts = named(given)?;
     let known = admin.start_maintenance(&hosts)?;
     admin.warn_of_unknown(&hosts, &known);
     Ok(())
 }
 
-pub(super) fn activate(admin: &mut Admin<'_, '_>, given: &Given) -> Ran {
+pub(super) fn activate(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> AdminResult {
     let hosts = named(given)?;
     let request = Request::EndMaintenance(Box::new(EndMaintenance {
         hosts: wire(&hosts),
     }));
-    admin.on_hosts(&request, Repeat::Always)?;
+    admin.on_hosts(&request, Retry::Always)?;
     let known = admin.maintenance_status(&hosts)?;
     admin.warn_of_unknown(&hosts, &known);
     for status in known {
@@ -147,7 +147,7 @@ pub(super) fn activate(admin: &mut Admin<'_, '_>, given: &Given) -> Ran {
     Ok(())
 }
 
-pub(super) fn status(admin: &mut Admin<'_, '_>, given: &Given) -> Ran {
+pub(super) fn status(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> AdminResult {
     let hosts = named(given)?;
     let mut known = admin.maintenance_status(&hosts)?;
     known.sort_by(|a, b| a.host.cmp(&b.host));
@@ -159,7 +159,7 @@ pub(super) fn status(admin: &mut Admin<'_, '_>, given: &Given) -> Ran {
     Ok(())
 }
 
-pub(super) fn sla_drain(admin: &mut Admin<'_, '_>, given: &Given) -> Ran {
+pub(super) fn sla_drain(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> AdminResult {
     let hosts = named(given)?;
     let percentage = given.number::<f64>("default_percentage")?.unwrap_or(95.0);
     let span = |name: &str, default: u64| -> Result<i64, CommandError> {
@@ -178,7 +178,7 @@ pub(super) fn sla_drain(admin: &mut Admin<'_, '_>, given: &Given) -> Ran {
         default_sla_policy: Some(SlaPolicy::PercentageSlaPolicy(policy)),
         timeout_secs: span("force_drain_timeout", 7 * 86_400)?,
     }));
-    let known = admin.on_hosts(&request, Repeat::Always)?;
+    let known = admin.on_hosts(&request, Retry::Always)?;
     admin.warn_of_unknown(&hosts, &known);
     Ok(())
 }

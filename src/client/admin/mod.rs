@@ -15,18 +15,18 @@ mod tasks;
 mod tests;
 
 use super::exit::{CommandError, Exit};
-use super::scheduler::{Repeat, Transport, details};
+use super::scheduler::{Retry, Transport, details};
 use super::session::{Connect, Session};
-use super::world::{RealTime, Settings, World};
+use super::world::{Context, RealTime, Settings};
 use super::zookeeper;
 use crate::base::rng::Rng;
 use crate::thrift::api::{Response, ResponseCode, ResponseResult};
 use crate::thrift::service::Request;
-use command::{Given, Invocation};
+use command::{Invocation, ParsedCommand};
 use std::io::Write;
 
 /// The result of a command.
-type Ran = Result<(), CommandError>;
+type AdminResult = Result<(), CommandError>;
 
 /// Makes an error that ends the command.
 fn fail(message: impl Into<String>) -> CommandError {
@@ -36,7 +36,7 @@ fn fail(message: impl Into<String>) -> CommandError {
 /// Runs the tool as a program and returns its exit status. `args` does not include the program's
 /// name; everything else comes from the environment.
 pub fn main(args: &[String], out: &mut dyn Write, err: &mut dyn Write) -> u8 {
-    let mut world = World::new(out, err, &RealTime, Settings::from_env());
+    let mut world = Context::new(out, err, &RealTime, Settings::from_env());
     let connect = |uri: &str, settings: &Settings| -> Box<dyn Transport> {
         zookeeper::transport(uri, settings)
     };
@@ -44,7 +44,7 @@ pub fn main(args: &[String], out: &mut dyn Write, err: &mut dyn Write) -> u8 {
 }
 
 /// Runs the tool in a given world and returns its exit status.
-pub fn run(args: &[String], world: &mut World<'_>, connect: Connect<'_>) -> u8 {
+pub fn run(args: &[String], world: &mut Context<'_>, connect: Connect<'_>) -> u8 {
     let ended = match command::read(args) {
         Ok(Invocation::Say { text, exit }) => {
             world.print(&text);
@@ -69,7 +69,11 @@ pub fn run(args: &[String], world: &mut World<'_>, connect: Connect<'_>) -> u8 {
     }
 }
 
-fn run_command(world: &mut World<'_>, connect: Connect<'_>, given: &Given) -> Ran {
+fn run_command(
+    world: &mut Context<'_>,
+    connect: Connect<'_>,
+    given: &ParsedCommand,
+) -> AdminResult {
     let session = Session::start(world, connect, Rng::from_os())?;
     let cluster = given.word(0).to_owned();
     session.cluster(&cluster)?;
@@ -113,18 +117,14 @@ impl Admin<'_, '_> {
     fn call(
         &mut self,
         request: &Request,
-        repeat: Repeat,
+        repeat: Retry,
     ) -> Result<Option<ResponseResult>, CommandError> {
         self.call_for_all(request, repeat)
             .map(|response| response.result)
     }
 
     /// Like [`Admin::call`], but returns the whole response.
-    fn call_for_all(
-        &mut self,
-        request: &Request,
-        repeat: Repeat,
-    ) -> Result<Response, CommandError> {
+    fn call_for_all(&mut self, request: &Request, repeat: Retry) -> Result<Response, CommandError> {
         let response = self.session.call(&self.cluster, request, repeat)?;
         let code = response.response_code;
         let name = code.map_or("none", ResponseCode::name);

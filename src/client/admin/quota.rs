@@ -1,9 +1,9 @@
 //! Quotas.
 
-use super::command::Given;
-use super::{Admin, Ran, fail};
+use super::command::ParsedCommand;
+use super::{Admin, AdminResult, fail};
 use crate::client::exit::CommandError;
-use crate::client::scheduler::Repeat;
+use crate::client::scheduler::Retry;
 use crate::thrift::api::{Resource, ResourceAggregate, ResponseResult};
 use crate::thrift::service::{GetQuota, Request, SetQuota};
 
@@ -16,7 +16,7 @@ struct Amounts {
 }
 
 impl Amounts {
-    fn given(given: &Given) -> Result<Self, CommandError> {
+    fn given(given: &ParsedCommand) -> Result<Self, CommandError> {
         let cpu: f64 = given.word(2).parse().unwrap_or(f64::NAN);
         if !cpu.is_finite() {
             let text = given.word(2);
@@ -55,18 +55,18 @@ fn bad_size(text: &str) -> CommandError {
     ))
 }
 
-pub(super) fn set(admin: &mut Admin<'_, '_>, given: &Given) -> Ran {
+pub(super) fn set(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> AdminResult {
     let amounts = Amounts::given(given)?;
     store(admin, given.word(1), amounts)
 }
 
-pub(super) fn increase(admin: &mut Admin<'_, '_>, given: &Given) -> Ran {
+pub(super) fn increase(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> AdminResult {
     let more = Amounts::given(given)?;
     let role = given.word(1);
     let request = Request::GetQuota(Box::new(GetQuota {
         owner_role: Some(role.to_owned()),
     }));
-    let Some(ResponseResult::GetQuotaResult(found)) = admin.call(&request, Repeat::Always)? else {
+    let Some(ResponseResult::GetQuotaResult(found)) = admin.call(&request, Retry::Always)? else {
         return Err(fail("the scheduler's reply holds no quota"));
     };
     let mut sum = more;
@@ -89,7 +89,7 @@ pub(super) fn increase(admin: &mut Admin<'_, '_>, given: &Given) -> Ran {
     store(admin, role, sum)
 }
 
-fn store(admin: &mut Admin<'_, '_>, role: &str, amounts: Amounts) -> Ran {
+fn store(admin: &mut Admin<'_, '_>, role: &str, amounts: Amounts) -> AdminResult {
     let request = Request::SetQuota(Box::new(SetQuota {
         owner_role: Some(role.to_owned()),
         quota: Some(ResourceAggregate {
@@ -100,5 +100,5 @@ fn store(admin: &mut Admin<'_, '_>, role: &str, amounts: Amounts) -> Ran {
             ],
         }),
     }));
-    admin.call(&request, Repeat::Always).map(|_| ())
+    admin.call(&request, Retry::Always).map(|_| ())
 }

@@ -1,38 +1,38 @@
 //! Snapshots, backups and their recovery.
 
-use super::command::Given;
-use super::{Admin, Ran, fail};
+use super::command::ParsedCommand;
+use super::{Admin, AdminResult, fail};
 use crate::client::exit::CommandError;
-use crate::client::scheduler::Repeat;
+use crate::client::scheduler::Retry;
 use crate::thrift::api::{ACTIVE_STATES, ResponseResult, TaskQuery};
 use crate::thrift::service::{
     DeleteRecoveryTasks, GetTasksWithoutConfigs, NoArguments, QueryRecovery, Request, StageRecovery,
 };
 use std::time::Duration;
 
-fn plain(admin: &mut Admin<'_, '_>, request: &Request) -> Ran {
-    admin.call(request, Repeat::ById).map(|_| ())
+fn plain(admin: &mut Admin<'_, '_>, request: &Request) -> AdminResult {
+    admin.call(request, Retry::ById).map(|_| ())
 }
 
-pub(super) fn backup_now(admin: &mut Admin<'_, '_>) -> Ran {
+pub(super) fn backup_now(admin: &mut Admin<'_, '_>) -> AdminResult {
     plain(admin, &Request::PerformBackup(Box::new(NoArguments)))
 }
 
-pub(super) fn snapshot(admin: &mut Admin<'_, '_>) -> Ran {
+pub(super) fn snapshot(admin: &mut Admin<'_, '_>) -> AdminResult {
     plain(admin, &Request::Snapshot(Box::new(NoArguments)))
 }
 
-pub(super) fn commit(admin: &mut Admin<'_, '_>) -> Ran {
+pub(super) fn commit(admin: &mut Admin<'_, '_>) -> AdminResult {
     plain(admin, &Request::CommitRecovery(Box::new(NoArguments)))
 }
 
-pub(super) fn unload(admin: &mut Admin<'_, '_>) -> Ran {
+pub(super) fn unload(admin: &mut Admin<'_, '_>) -> AdminResult {
     plain(admin, &Request::UnloadRecovery(Box::new(NoArguments)))
 }
 
-pub(super) fn list_backups(admin: &mut Admin<'_, '_>) -> Ran {
+pub(super) fn list_backups(admin: &mut Admin<'_, '_>) -> AdminResult {
     let request = Request::ListBackups(Box::new(NoArguments));
-    let result = admin.call(&request, Repeat::Always)?;
+    let result = admin.call(&request, Retry::Always)?;
     let mut backups = match result {
         Some(ResponseResult::ListBackupsResult(found)) => found.backups,
         _ => Vec::new(),
@@ -45,7 +45,7 @@ pub(super) fn list_backups(admin: &mut Admin<'_, '_>) -> Ran {
     Ok(())
 }
 
-pub(super) fn stage(admin: &mut Admin<'_, '_>, given: &Given) -> Ran {
+pub(super) fn stage(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> AdminResult {
     let request = Request::StageRecovery(Box::new(StageRecovery {
         backup_id: Some(given.word(1).to_owned()),
     }));
@@ -53,13 +53,13 @@ pub(super) fn stage(admin: &mut Admin<'_, '_>, given: &Given) -> Ran {
 }
 
 /// Stages a backup, shows its effect, asks, and commits it.
-pub(super) fn restore(admin: &mut Admin<'_, '_>, given: &Given) -> Ran {
+pub(super) fn restore(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> AdminResult {
     let backup_id = given.word(1).to_owned();
     let stage = Request::StageRecovery(Box::new(StageRecovery {
         backup_id: Some(backup_id.clone()),
     }));
-    let staged = admin.call_for_all(&stage, Repeat::ById)?;
-    let result = admin.call(&active_tasks(), Repeat::Always)?;
+    let staged = admin.call_for_all(&stage, Retry::ById)?;
+    let result = admin.call(&active_tasks(), Retry::Always)?;
     let tasks = match result {
         Some(ResponseResult::QueryRecoveryResult(found)) => found.tasks.len(),
         _ => 0,
@@ -124,7 +124,7 @@ fn wait_for_leader(admin: &mut Admin<'_, '_>) -> Result<usize, CommandError> {
             ..TaskQuery::default()
         }),
     }));
-    match admin.call(&active, Repeat::Always) {
+    match admin.call(&active, Retry::Always) {
         Ok(Some(ResponseResult::ScheduleStatusResult(found))) => Ok(found.tasks.len()),
         Ok(_) => Ok(0),
         Err(error) => Err(fail(format!(
@@ -144,8 +144,8 @@ fn active_tasks() -> Request {
     }))
 }
 
-pub(super) fn print_tasks(admin: &mut Admin<'_, '_>) -> Ran {
-    let result = admin.call(&active_tasks(), Repeat::Always)?;
+pub(super) fn print_tasks(admin: &mut Admin<'_, '_>) -> AdminResult {
+    let result = admin.call(&active_tasks(), Retry::Always)?;
     let tasks = match result {
         Some(ResponseResult::QueryRecoveryResult(found)) => found.tasks,
         _ => Vec::new(),
@@ -169,7 +169,7 @@ pub(super) fn print_tasks(admin: &mut Admin<'_, '_>) -> Ran {
     Ok(())
 }
 
-pub(super) fn delete_tasks(admin: &mut Admin<'_, '_>, given: &Given) -> Ran {
+pub(super) fn delete_tasks(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> AdminResult {
     let ids = given.word(1).split(',').filter(|id| !id.is_empty());
     let request = Request::DeleteRecoveryTasks(Box::new(DeleteRecoveryTasks {
         query: Some(TaskQuery {

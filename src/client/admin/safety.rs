@@ -3,12 +3,12 @@
 //! Only production jobs with enough instances count. A group of hosts is safe if each such job
 //! keeps the required percentage of instances that have been up for long enough.
 
-use super::command::Given;
+use super::command::ParsedCommand;
 use super::hosts::{lines, listed, named};
-use super::{Admin, Ran, fail};
+use super::{Admin, AdminResult, fail};
 use crate::client::duration::Span;
 use crate::client::exit::CommandError;
-use crate::client::scheduler::Repeat;
+use crate::client::scheduler::Retry;
 use crate::client::uptime::{LIVE_STATES, share_up, uptimes};
 use crate::thrift::api::{ResponseResult, ScheduledTask, TaskQuery};
 use crate::thrift::service::{GetTasksWithoutConfigs, Request};
@@ -38,7 +38,7 @@ impl Limit {
 
 /// The effect on one job.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Fate {
+pub(super) struct SlaImpact {
     /// `cluster/role/env/name`.
     pub(super) job: String,
     pub(super) percentage: f64,
@@ -65,7 +65,7 @@ impl Domain {
                 ..TaskQuery::default()
             }),
         }));
-        let tasks = match admin.call(&request, Repeat::Always)? {
+        let tasks = match admin.call(&request, Retry::Always)? {
             Some(ResponseResult::ScheduleStatusResult(found)) => found.tasks,
             _ => Vec::new(),
         };
@@ -109,7 +109,7 @@ impl Domain {
         down: &BTreeSet<String>,
         limit: Limit,
         overrides: &BTreeMap<String, Limit>,
-    ) -> Vec<Fate> {
+    ) -> Vec<SlaImpact> {
         let mut gone: BTreeMap<&String, BTreeSet<i32>> = BTreeMap::new();
         for (job, instances) in down
             .iter()
@@ -127,14 +127,14 @@ impl Domain {
     }
 }
 
-fn fate(job: &str, all: &BTreeMap<i32, i64>, gone: &BTreeSet<i32>, limit: Limit) -> Fate {
+fn fate(job: &str, all: &BTreeMap<i32, i64>, gone: &BTreeSet<i32>, limit: Limit) -> SlaImpact {
     let left = all.iter().filter(|(instance, _)| !gone.contains(instance));
     let left: BTreeMap<i32, i64> = left
         .map(|(instance, uptime)| (*instance, *uptime))
         .collect();
     let percentage = share_up(&left, limit.seconds, all.len());
     let safe = percentage >= limit.percentage;
-    Fate {
+    SlaImpact {
         job: job.to_owned(),
         percentage,
         safe,
@@ -175,7 +175,7 @@ pub(super) fn groups(
     }
 }
 
-fn min_count(given: &Given) -> Result<usize, CommandError> {
+fn min_count(given: &ParsedCommand) -> Result<usize, CommandError> {
     let count: usize = given.number("min_job_instance_count")?.unwrap_or(10);
     match count {
         0 => Err(fail("--min_job_instance_count must be at least 1")),
@@ -213,7 +213,7 @@ fn either(
     Ok(Some(hosts))
 }
 
-pub(super) fn list_safe_domain(admin: &mut Admin<'_, '_>, given: &Given) -> Ran {
+pub(super) fn list_safe_domain(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> AdminResult {
     let limit = Limit::read(given.word(1), given.word(2))?;
     let own = given.option("override_file").map(overrides).transpose()?;
     let own = own.unwrap_or_default();
@@ -237,7 +237,7 @@ pub(super) fn list_safe_domain(admin: &mut Admin<'_, '_>, given: &Given) -> Ran 
             }
             let here = BTreeSet::from([host.clone()]);
             for fate in domain.without(&here, limit, &own) {
-                let Fate {
+                let SlaImpact {
                     job,
                     percentage,
                     limit,
@@ -253,7 +253,7 @@ pub(super) fn list_safe_domain(admin: &mut Admin<'_, '_>, given: &Given) -> Ran 
     Ok(())
 }
 
-pub(super) fn probe_hosts(admin: &mut Admin<'_, '_>, given: &Given) -> Ran {
+pub(super) fn probe_hosts(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> AdminResult {
     let limit = Limit::read(given.word(1), given.word(2))?;
     let hosts = named(given)?;
     let domain = Domain::load(admin, min_count(given)?)?;
@@ -261,7 +261,7 @@ pub(super) fn probe_hosts(admin: &mut Admin<'_, '_>, given: &Given) -> Ran {
         let fates = domain.without(&group, limit, &BTreeMap::new());
         for host in &group {
             let here = domain.hosts.get(host);
-            let here = |fate: &&Fate| here.is_some_and(|jobs| jobs.contains_key(&fate.job));
+            let here = |fate: &&SlaImpact| here.is_some_and(|jobs| jobs.contains_key(&fate.job));
             for fate in fates.iter().filter(here) {
                 let safe = if fate.safe { "True" } else { "False" };
                 let wait = fate.wait.map_or("n/a".to_owned(), |wait| wait.to_string());

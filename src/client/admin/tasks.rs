@@ -1,11 +1,11 @@
 //! Lists, prunes and reconciles tasks.
 
-use super::command::Given;
+use super::command::ParsedCommand;
 use super::hosts::listed;
-use super::{Admin, Ran, fail};
+use super::{Admin, AdminResult, fail};
 use crate::base::terminal;
 use crate::client::exit::CommandError;
-use crate::client::scheduler::Repeat;
+use crate::client::scheduler::Retry;
 use crate::thrift::api::{
     ACTIVE_STATES, ExplicitReconciliationSettings, ResponseResult, ScheduleStatus, ScheduledTask,
     TaskQuery,
@@ -28,7 +28,7 @@ fn states(text: &str) -> Result<Vec<ScheduleStatus>, CommandError> {
     listed(text).into_iter().map(state).collect()
 }
 
-pub(super) fn prune(admin: &mut Admin<'_, '_>, given: &Given) -> Ran {
+pub(super) fn prune(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> AdminResult {
     let query = TaskQuery {
         statuses: states(given.option("states").unwrap_or_default())?,
         role: given.option("role").map(str::to_owned),
@@ -37,12 +37,12 @@ pub(super) fn prune(admin: &mut Admin<'_, '_>, given: &Given) -> Ran {
         ..TaskQuery::default()
     };
     let request = Request::PruneTasks(Box::new(PruneTasks { query: Some(query) }));
-    admin.call(&request, Repeat::ById)?;
+    admin.call(&request, Retry::ById)?;
     admin.print("Tasks pruned.");
     Ok(())
 }
 
-pub(super) fn reconcile(admin: &mut Admin<'_, '_>, given: &Given) -> Ran {
+pub(super) fn reconcile(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> AdminResult {
     let batch_size: Option<i32> = given.number("batch_size")?;
     let request = match given.option("type").unwrap_or("explicit") {
         "explicit" => {
@@ -56,10 +56,10 @@ pub(super) fn reconcile(admin: &mut Admin<'_, '_>, given: &Given) -> Ran {
             return Err(fail(message));
         }
     };
-    admin.call(&request, Repeat::Always).map(|_| ())
+    admin.call(&request, Retry::Always).map(|_| ())
 }
 
-pub(super) fn query(admin: &mut Admin<'_, '_>, given: &Given) -> Ran {
+pub(super) fn query(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> AdminResult {
     let named = |index| Some(given.word(index).to_owned()).filter(|word| !word.is_empty());
     let (role, job) = (named(1), named(2));
     let states = states(given.option("states").unwrap_or("RUNNING"))?;
@@ -91,7 +91,7 @@ pub(super) fn query(admin: &mut Admin<'_, '_>, given: &Given) -> Ran {
     } else {
         Request::GetTasksWithoutConfigs(Box::new(GetTasksWithoutConfigs { query }))
     };
-    let tasks = match admin.call(&request, Repeat::Always)? {
+    let tasks = match admin.call(&request, Retry::Always)? {
         Some(ResponseResult::ScheduleStatusResult(found)) => found.tasks,
         _ => Vec::new(),
     };

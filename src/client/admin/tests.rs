@@ -180,9 +180,9 @@ fn data(request: &Request) -> Option<ResponseResult> {
 }
 
 /// A clock that only moves when somebody sleeps.
-struct Virtual(Cell<Instant>);
+struct FakeClock(Cell<Instant>);
 
-impl Time for Virtual {
+impl Time for FakeClock {
     fn now(&self) -> Instant {
         self.0.get()
     }
@@ -213,9 +213,9 @@ fn tool_told(line: &str, answers: &str) -> (u8, String, String, Vec<Request>) {
         cluster_files: vec![PathBuf::from(fixture)],
         ..Settings::from_env()
     };
-    let time = Virtual(Cell::new(Instant::ZERO));
+    let time = FakeClock(Cell::new(Instant::ZERO));
     let mut answers = answers.as_bytes();
-    let mut world = World::new(&mut out, &mut err, &time, settings);
+    let mut world = Context::new(&mut out, &mut err, &time, settings);
     world.take_answers_from(&mut answers);
     let transport = fake.clone();
     let connect =

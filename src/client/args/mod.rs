@@ -18,7 +18,7 @@ pub use noun::{ConfigList, ConfigVerb, Noun, QuotaGet, QuotaVerb};
 pub use sla::{JobUptime, SlaVerb, TaskUpCount};
 pub use spelling::{Invocation, read};
 pub use ssh::{TaskRun, TaskScp, TaskSsh};
-pub use task::{CopyPlace, Lines, Since, TaskCp, TaskExec, TaskLogs, TaskVerb};
+pub use task::{CopyLocation, Lines, Since, TaskCp, TaskExec, TaskLogs, TaskVerb};
 pub use update::{
     States, UpdateAbort, UpdateInfo, UpdateList, UpdatePause, UpdateResume, UpdateRollback,
     UpdateStart, UpdateVerb, UpdateWait,

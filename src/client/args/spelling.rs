@@ -3,7 +3,7 @@
 
 use super::noun::{Aurora, Noun};
 use super::task::part_command;
-use crate::base::argv::{self, Arg, Flag, Table, Takes};
+use crate::base::argv::{self, Arg, Arity, Flag, Table};
 use crate::client::exit::CommandError;
 use argh::{ArgsInfo, CommandInfoWithArgs, FlagInfo, FlagInfoKind, FromArgs, Optionality};
 use serde_json::{Map, Value};
@@ -46,11 +46,11 @@ fn shared_flags() -> Vec<Flag> {
         ..Flag::new(name, takes)
     };
     vec![
-        flag("help", Some('h'), Takes::Switch),
-        flag("verbose", Some('v'), Takes::Switch),
-        flag("skip-hooks", None, Takes::Value),
-        flag("json", None, Takes::Switch),
-        flag("write-json", None, Takes::Switch),
+        flag("help", Some('h'), Arity::Switch),
+        flag("verbose", Some('v'), Arity::Switch),
+        flag("skip-hooks", None, Arity::Value),
+        flag("json", None, Arity::Switch),
+        flag("write-json", None, Arity::Switch),
     ]
 }
 
@@ -176,8 +176,8 @@ fn table_of(command: &CommandInfoWithArgs, extra: &[Flag]) -> Table {
                 name: name.to_owned(),
                 short: flag.short,
                 takes: match flag.kind {
-                    FlagInfoKind::Switch => Takes::Switch,
-                    FlagInfoKind::Option { .. } => Takes::Value,
+                    FlagInfoKind::Switch => Arity::Switch,
+                    FlagInfoKind::Option { .. } => Arity::Value,
                 },
             });
         }
@@ -261,7 +261,7 @@ fn run(
                 if !level.flags.iter().any(is_own) {
                     continue;
                 }
-                if flag.takes == Takes::Value {
+                if flag.takes == Arity::Value {
                     args.extend([format!("--{}", flag.name), value.clone()]);
                 } else if value == "true" {
                     args.push(format!("--{}", flag.name));

@@ -175,22 +175,22 @@ pub(super) fn part_command(words: &[String]) -> Vec<String> {
 pub struct TaskCp {
     /// what to copy: a path here, or CLUSTER/ROLE/ENV/NAME/INSTANCE:PATH
     #[argh(positional, arg_name = "source")]
-    pub source: CopyPlace,
+    pub source: CopyLocation,
     /// where to: a path here, or CLUSTER/ROLE/ENV/NAME/INSTANCE:PATH
     #[argh(positional, arg_name = "target")]
-    pub target: CopyPlace,
+    pub target: CopyLocation,
 }
 
 /// One end of a copy.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum CopyPlace {
+pub enum CopyLocation {
     /// On this machine.
     Here(PathBuf),
     /// In a task.
     Task(TaskInstance, String),
 }
 
-impl std::str::FromStr for CopyPlace {
+impl std::str::FromStr for CopyLocation {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -229,12 +229,12 @@ mod tests {
 
     #[test]
     fn a_place_is_in_a_task_only_if_it_names_one() {
-        let place = |text: &str| text.parse::<CopyPlace>();
-        let here = |text: &str| Ok(CopyPlace::Here(PathBuf::from(text)));
+        let place = |text: &str| text.parse::<CopyLocation>();
+        let here = |text: &str| Ok(CopyLocation::Here(PathBuf::from(text)));
         for text in ["a", "./c/r/e/n/0:x", "a:b", "c/r/e/n:x"] {
             assert_eq!(place(text), here(text), "{text}");
         }
-        let Ok(CopyPlace::Task(task, path)) = place("c/r/e/n/3:a:b") else {
+        let Ok(CopyLocation::Task(task, path)) = place("c/r/e/n/3:a:b") else {
             panic!("it names a task");
         };
         assert_eq!((task.instance, path.as_str()), (3, "a:b"));

@@ -1,7 +1,7 @@
 //! Reads JSON job files, which need no Python.
 
-use super::places::Places;
-use super::rules::{Binding, Given, JobFile};
+use super::places::SourceMap;
+use super::rules::{Binding, JobFile, RawJob};
 use super::{FileErrorKind, LoadError, LoadRequest};
 use crate::base::config_file::{self, Json};
 use serde_json::{Value, json};
@@ -40,8 +40,8 @@ pub(super) fn read(request: &LoadRequest, exports: &Value) -> Result<JobFile, Lo
     let wrong = |message| error(FileErrorKind::Type, message, None);
     let bindings = bindings(&request.bindings).map_err(wrong)?;
     let given = entries(data).map_err(wrong)?;
-    let given = given.into_iter().map(|(root, value)| Given {
-        places: Places::Text {
+    let given = given.into_iter().map(|(root, value)| RawJob {
+        places: SourceMap::Text {
             file: file.clone(),
             text: Arc::clone(&text),
             root: root.clone(),
@@ -67,10 +67,10 @@ pub(super) fn of_task(
     }
     let mut job = exports.clone();
     job["task"] = task;
-    let given = Given {
+    let given = RawJob {
         root: "Job".to_owned(),
         value: job,
-        places: Places::Fields(BTreeMap::new()),
+        places: SourceMap::Fields(BTreeMap::new()),
         problem: None,
     };
     JobFile::shape(&file, [given], bindings)

@@ -48,10 +48,10 @@ const SCHEMA: (&str, &str) = ("schema.json", include_str!("../loader/schema.json
 /// Starts Python when it is first asked something, and ends it when it is dropped.
 #[derive(Default)]
 pub struct Loader {
-    running: Option<Running>,
+    running: Option<LoaderProcess>,
 }
 
-struct Running {
+struct LoaderProcess {
     child: Child,
     program: OsString,
     /// Taken away to end the conversation.
@@ -76,7 +76,7 @@ impl Loader {
             // It is `python3`, or the program in the environment variable `AURORA_PYTHON`.
             let named = std::env::var_os("AURORA_PYTHON").filter(|name| !name.is_empty());
             let program = named.unwrap_or_else(|| "python3".into());
-            self.running = Some(Running::start(program)?);
+            self.running = Some(LoaderProcess::start(program)?);
         }
         let running = self.running.as_mut().expect("it was just put there");
         let answer = running.converse(&question, limit);
@@ -116,7 +116,7 @@ fn inheritable(stream: impl std::os::fd::AsFd) -> Result<OwnedFd, LoadError> {
         .map_err(|error| LoadError::Python(format!("cannot pass a stream on: {error}")))
 }
 
-impl Running {
+impl LoaderProcess {
     fn start(program: OsString) -> Result<Self, LoadError> {
         let (input, output) = (inheritable(io::stdin())?, inheritable(io::stdout())?);
         let mut child = Command::new(&program)
@@ -191,7 +191,7 @@ impl Running {
     }
 }
 
-impl Drop for Running {
+impl Drop for LoaderProcess {
     fn drop(&mut self) {
         if self.questions.is_some() {
             self.end(true);
@@ -247,7 +247,7 @@ mod tests {
     use super::*;
 
     fn converse(program: &str, question: &Value, limit: Duration) -> LoadError {
-        let running = Running::start(program.into());
+        let running = LoaderProcess::start(program.into());
         running
             .and_then(|mut running| running.converse(question, Some(limit)))
             .unwrap_err()

@@ -45,7 +45,7 @@ pub struct LoadRequest {
 
 /// The jobs of a file.
 #[derive(Clone, Debug, Serialize)]
-pub struct LoadAnswer {
+pub struct LoadResponse {
     /// In the order of the file; exactly one when the request selects one.
     pub jobs: Vec<LoadedJob>,
     /// Messages for stderr.
@@ -239,7 +239,7 @@ pub fn of_answer(request: &LoadRequest, answer: Value) -> Result<JobFile, LoadEr
 /// # Errors
 ///
 /// See [`LoadError`].
-pub fn load(request: &LoadRequest, loader: &mut Loader) -> Result<LoadAnswer, LoadError> {
+pub fn load(request: &LoadRequest, loader: &mut Loader) -> Result<LoadResponse, LoadError> {
     read(request, loader)?.load(request.select.as_ref(), &request.user)
 }
 

@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// File and line.
-pub(super) type Place = (String, u32);
+pub(super) type SourceLocation = (String, u32);
 
 /// The places of one job's fields.
 #[derive(Debug)]
-pub(super) enum Places {
+pub(super) enum SourceMap {
     /// In a JSON job file.
     Text {
         /// Its name.
@@ -21,13 +21,13 @@ pub(super) enum Places {
         root: String,
     },
     /// From the loader of `.aurora` files; see `loader/main.py`.
-    Fields(BTreeMap<String, Place>),
+    Fields(BTreeMap<String, SourceLocation>),
 }
 
-impl Places {
+impl SourceMap {
     /// Returns the place of a field such as `.task.name`. If it has none, it is the place of the
     /// innermost value around it.
-    pub(super) fn of(&self, field: &str) -> Option<Place> {
+    pub(super) fn of(&self, field: &str) -> Option<SourceLocation> {
         let known = match self {
             Self::Text { file, text, root } => {
                 let line = lines::line_of(text, &format!("{root}{field}"));
@@ -65,7 +65,7 @@ mod tests {
             (".constraints", 5),
         ];
         let known = known.map(|(field, line)| (field.to_owned(), place(line)));
-        let places = Places::Fields(BTreeMap::from(known));
+        let places = SourceMap::Fields(BTreeMap::from(known));
         for (field, line) in [
             (".", 1),
             (".role", 1),
@@ -76,6 +76,6 @@ mod tests {
         ] {
             assert_eq!(places.of(field), Some(place(line)), "{field}");
         }
-        assert_eq!(Places::Fields(BTreeMap::new()).of(".task.name"), None);
+        assert_eq!(SourceMap::Fields(BTreeMap::new()).of(".task.name"), None);
     }
 }

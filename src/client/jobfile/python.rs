@@ -1,8 +1,8 @@
 //! Asks the loader to run a job file.
 
 use super::loader::Loader;
-use super::places::{Place, Places};
-use super::rules::{Given, JobFile, Misfit};
+use super::places::{SourceLocation, SourceMap};
+use super::rules::{JobFile, RawJob, ValidationError};
 use super::{LoadError, LoadRequest};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -14,7 +14,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(120);
 
 /// The answer of the loader; `loader/main.py` describes it.
 #[derive(Deserialize)]
-struct Answer {
+struct LoaderResponse {
     jobs: Option<Vec<Evaluated>>,
     hooks: Vec<String>,
 }
@@ -22,7 +22,7 @@ struct Answer {
 #[derive(Deserialize)]
 struct Evaluated {
     job: Value,
-    places: BTreeMap<String, Place>,
+    places: BTreeMap<String, SourceLocation>,
     problem: Option<(String, String)>,
 }
 
@@ -48,16 +48,16 @@ pub(super) fn ask(
 /// Reads the answer of the loader.
 pub(super) fn of_answer(request: &LoadRequest, answer: Value) -> Result<JobFile, LoadError> {
     let answer = super::loader::accepted(answer)?;
-    let Answer { jobs, hooks } =
+    let LoaderResponse { jobs, hooks } =
         serde_json::from_value(answer).map_err(|error| super::loader::nonsense(&error))?;
     let sets_jobs = jobs.is_some();
-    let given = jobs.into_iter().flatten().map(|one| Given {
+    let given = jobs.into_iter().flatten().map(|one| RawJob {
         root: "Job".to_owned(),
         value: one.job,
-        places: Places::Fields(one.places),
+        places: SourceMap::Fields(one.places),
         problem: one
             .problem
-            .map(|(field, message)| Misfit::new(field, message)),
+            .map(|(field, message)| ValidationError::new(field, message)),
     });
     // The loader has already applied the bindings.
     let mut file = JobFile::shape(&request.file.to_string_lossy(), given, Vec::new())?;

@@ -13,7 +13,7 @@ fn request(file: &str) -> LoadRequest {
     }
 }
 
-fn load(request: &LoadRequest) -> Result<LoadAnswer, LoadError> {
+fn load(request: &LoadRequest) -> Result<LoadResponse, LoadError> {
     super::load(request, &mut Loader::default())
 }
 

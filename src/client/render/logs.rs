@@ -1,7 +1,7 @@
 //! Writes the logs of many processes as one text: each line under the names of its instance and process.
 
 use crate::base::terminal;
-use crate::client::world::World;
+use crate::client::world::Context;
 use crate::net::task_calls::{LogPart, LogPosition, Output};
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -45,7 +45,7 @@ impl Printer {
     }
 
     /// Says something that is not of a log.
-    pub fn note(&mut self, world: &mut World<'_>, text: &str) {
+    pub fn note(&mut self, world: &mut Context<'_>, text: &str) {
         self.end_line(world);
         let text = terminal::escape(text);
         let line = if self.is_dim {
@@ -57,14 +57,14 @@ impl Printer {
     }
 
     /// Ends a line that was left open.
-    pub fn end_line(&mut self, world: &mut World<'_>) {
+    pub fn end_line(&mut self, world: &mut Context<'_>) {
         if self.open.take().is_some() {
             world.print("");
         }
     }
 
     /// Writes a part of a log. Returns false if nobody reads it any more.
-    pub fn print(&mut self, world: &mut World<'_>, instance: u32, part: &LogPart) -> bool {
+    pub fn print(&mut self, world: &mut Context<'_>, instance: u32, part: &LogPart) -> bool {
         let Some(last) = part.bytes.last() else {
             return true;
         };
@@ -131,7 +131,7 @@ impl Printer {
 }
 
 /// Writes each line as an object of its own.
-fn print_json(world: &mut World<'_>, instance: u32, part: &LogPart) -> bool {
+fn print_json(world: &mut Context<'_>, instance: u32, part: &LogPart) -> bool {
     let mut text = String::new();
     for line in part.bytes.split_inclusive(|it| *it == b'\n') {
         let line = line.strip_suffix(b"\n").unwrap_or(line);
@@ -220,7 +220,7 @@ mod tests {
     #[test]
     fn every_line_bears_its_names_and_an_open_one_goes_on() {
         let (mut out, mut err) = (Vec::new(), Vec::new());
-        let mut world = World::new(&mut out, &mut err, &RealTime, Settings::from_env());
+        let mut world = Context::new(&mut out, &mut err, &RealTime, Settings::from_env());
         let names = Names {
             instance_width: 2,
             processes: BTreeSet::from(["web".to_owned(), "b".to_owned()]),

@@ -1,8 +1,8 @@
 //! `aurora task cp`: files to and from tasks, as a tar archive through a command beside their processes.
 
 use crate::base::rng::Rng;
-use crate::client::args::{CopyPlace, TaskCp};
-use crate::client::beside::Beside;
+use crate::client::args::{CopyLocation, TaskCp};
+use crate::client::beside::ExecCommand;
 use crate::client::exit::{CommandError, Exit, Outcome};
 use crate::client::key::TaskInstance;
 use crate::client::progress::Progress;
@@ -18,16 +18,16 @@ use std::thread::{self, JoinHandle};
 /// Copies a file or directory.
 pub fn copy(session: &mut Session<'_, '_>, args: &TaskCp) -> Outcome {
     match (&args.source, &args.target) {
-        (CopyPlace::Task(task, path), CopyPlace::Here(target)) => {
+        (CopyLocation::Task(task, path), CopyLocation::Here(target)) => {
             fetch(session, task, path, target)
         }
-        (CopyPlace::Here(source), CopyPlace::Task(task, path)) => {
+        (CopyLocation::Here(source), CopyLocation::Task(task, path)) => {
             bring(session, source, task, path)
         }
-        (CopyPlace::Here(_), CopyPlace::Here(_)) => Err(CommandError::usage(
+        (CopyLocation::Here(_), CopyLocation::Here(_)) => Err(CommandError::usage(
             "aurora task cp: neither path is in a task; write CLUSTER/ROLE/ENV/NAME/INSTANCE:PATH",
         )),
-        (CopyPlace::Task(..), CopyPlace::Task(..)) => Err(CommandError::usage(
+        (CopyLocation::Task(..), CopyLocation::Task(..)) => Err(CommandError::usage(
             "aurora task cp: both paths are in tasks; copy by way of this machine",
         )),
     }
@@ -46,7 +46,7 @@ fn run(
     mut output: Option<PipeWriter>,
     (what, own): (&str, JoinHandle<io::Result<()>>),
 ) -> Outcome {
-    let beside = Beside {
+    let beside = ExecCommand {
         place: task,
         work,
         terminal: None,
@@ -105,7 +105,7 @@ fn unpack(mut archive: PipeReader, target: &Path) -> io::Result<()> {
     } else {
         parent.unwrap_or(Path::new("."))
     };
-    let new = NewFiles::create(place)?;
+    let new = StagingDir::create(place)?;
     tar::Archive::new(&mut archive).unpack(&new.0)?;
     // What follows the end of the archive, so that the other half ends well.
     io::copy(&mut archive, &mut io::sink())?;
@@ -128,9 +128,9 @@ fn unpack(mut archive: PipeReader, target: &Path) -> io::Result<()> {
 }
 
 /// A directory for files that are not whole yet, removed when it is dropped.
-struct NewFiles(PathBuf);
+struct StagingDir(PathBuf);
 
-impl NewFiles {
+impl StagingDir {
     fn create(place: &Path) -> io::Result<Self> {
         let path = place.join(format!(".copy.{:x}", Rng::from_os().next_u64()));
         fs::create_dir(&path)?;
@@ -138,7 +138,7 @@ impl NewFiles {
     }
 }
 
-impl Drop for NewFiles {
+impl Drop for StagingDir {
     fn drop(&mut self) {
         fs::remove_dir_all(&self.0).unwrap_or_default();
     }

@@ -3,9 +3,9 @@
 use crate::client::args::{Create, WaitUntil};
 use crate::client::convert;
 use crate::client::exit::{CommandError, Exit, Outcome};
-use crate::client::hooks::Hooked;
+use crate::client::hooks::HookedCall;
 use crate::client::key::ClusterJob;
-use crate::client::scheduler::Repeat;
+use crate::client::scheduler::Retry;
 use crate::client::session::{JobSource, Session};
 use crate::client::wait::{Goal, first_launch_failure, wait};
 use crate::thrift::service::{CreateJob, Request};
@@ -39,11 +39,11 @@ pub fn create(session: &mut Session<'_, '_>, args: &Create) -> Outcome {
         description: Some(convert::job_configuration(&job)),
     }));
     let heading = (Exit::CommandFailure, "Job creation failed due to error:");
-    let hooked = Hooked {
+    let hooked = HookedCall {
         method: "create_job",
         values: json!({}),
     };
-    session.demand_hooked(&key.cluster, &request, Repeat::ById, heading, &hooked)?;
+    session.demand_hooked(&key.cluster, &request, Retry::ById, heading, &hooked)?;
     let url = session.job_page(key)?;
     session.world.info(&format!("Job url: {url}"));
     session.world.report("job", key.to_string());

@@ -3,8 +3,8 @@
 use crate::client::args::{CronDeschedule, CronSchedule, CronShow, CronStart};
 use crate::client::convert;
 use crate::client::exit::{CommandError, Exit, Outcome};
-use crate::client::hooks::Hooked;
-use crate::client::scheduler::{COMMAND_FAILURE, Repeat};
+use crate::client::hooks::HookedCall;
+use crate::client::scheduler::{COMMAND_FAILURE, Retry};
 use crate::client::session::{JobSource, Session};
 use crate::thrift::api::ResponseResult;
 use crate::thrift::service::{DescheduleCronJob, GetJobs, Request, ScheduleCronJob, StartCronJob};
@@ -32,7 +32,7 @@ pub fn schedule(session: &mut Session<'_, '_>, args: &CronSchedule) -> Outcome {
         description: Some(convert::job_configuration(&job)),
     }));
     let heading = format!("Error scheduling cron job {key}:");
-    session.demand(&key.cluster, &request, Repeat::ById, (Exit::Api, &heading))?;
+    session.demand(&key.cluster, &request, Retry::ById, (Exit::Api, &heading))?;
     let url = session.job_page(key)?;
     session.world.report("job", key.to_string());
     session.world.report("url", url.as_str());
@@ -49,12 +49,7 @@ pub fn deschedule(session: &mut Session<'_, '_>, args: &CronDeschedule) -> Outco
         job: Some(convert::job_key(&key.job)),
     }));
     let heading = format!("Error descheduling cron job {key}:");
-    session.demand(
-        &key.cluster,
-        &request,
-        Repeat::Always,
-        (Exit::Api, &heading),
-    )?;
+    session.demand(&key.cluster, &request, Retry::Always, (Exit::Api, &heading))?;
     session.world.report("job", key.to_string());
     session.world.print("Cron descheduling succeeded.");
     Ok(Exit::Ok)
@@ -70,8 +65,8 @@ pub fn start(session: &mut Session<'_, '_>, args: &CronStart) -> Outcome {
     }));
     let heading = format!("Error starting cron job {key}:");
     let heading = (Exit::Api, heading.as_str());
-    let hooked = Hooked::on_job("start_cronjob", key, json!({}));
-    session.demand_hooked(&key.cluster, &request, Repeat::ById, heading, &hooked)?;
+    let hooked = HookedCall::on_job("start_cronjob", key, json!({}));
+    session.demand_hooked(&key.cluster, &request, Retry::ById, heading, &hooked)?;
     session.world.report("job", key.to_string());
     session.open_job_page(key, args.open_browser)?;
     Ok(Exit::Ok)
@@ -84,7 +79,7 @@ pub fn show(session: &mut Session<'_, '_>, args: &CronShow) -> Outcome {
         owner_role: Some(key.job.role().to_owned()),
     }));
     let heading = (Exit::Api, COMMAND_FAILURE);
-    let result = session.demand(&key.cluster, &request, Repeat::Always, heading)?;
+    let result = session.demand(&key.cluster, &request, Retry::Always, heading)?;
     let wanted = Some(convert::job_key(&key.job));
     let schedule = match result {
         Some(ResponseResult::GetJobsResult(jobs)) => {

@@ -8,7 +8,7 @@ use crate::client::exit::{CommandError, Exit, Outcome};
 use crate::client::key::ClusterJob;
 use crate::client::render::diff::{dump, ranges};
 use crate::client::render::fields::{self, differences};
-use crate::client::scheduler::{COMMAND_FAILURE, Repeat};
+use crate::client::scheduler::{COMMAND_FAILURE, Retry};
 use crate::client::session::{JobSource, Session};
 use crate::thrift::api::{ConfigGroup, ResponseResult, TaskConfig};
 use crate::thrift::service::{GetConfigSummary, Request};
@@ -46,7 +46,7 @@ fn remote_groups(
         job: Some(convert::job_key(&key.job)),
     }));
     let heading = (Exit::Api, COMMAND_FAILURE);
-    let result = session.demand(&key.cluster, &request, Repeat::Always, heading)?;
+    let result = session.demand(&key.cluster, &request, Retry::Always, heading)?;
     Ok(match result {
         Some(ResponseResult::ConfigSummaryResult(result)) => {
             result.summary.map(|s| s.groups).unwrap_or_default()

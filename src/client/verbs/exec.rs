@@ -1,7 +1,7 @@
 //! `aurora task exec`: a command beside the processes of a task.
 
 use crate::client::args::TaskExec;
-use crate::client::beside::Beside;
+use crate::client::beside::ExecCommand;
 use crate::client::exit::{Exit, Outcome};
 use crate::client::session::Session;
 use crate::client::tty;
@@ -9,7 +9,7 @@ use crate::net::task_calls::{Output, Work};
 
 /// Runs the command, and returns its exit status.
 pub fn exec(session: &mut Session<'_, '_>, args: &TaskExec) -> Outcome {
-    let beside = Beside {
+    let beside = ExecCommand {
         place: &args.place,
         work: Work::Run(args.command.clone()),
         terminal: if args.no_terminal {

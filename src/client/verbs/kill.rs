@@ -4,9 +4,9 @@ use super::{check_limits, instances_of, warn_of_sla_policy};
 use crate::client::args::{Kill, KillAll};
 use crate::client::convert;
 use crate::client::exit::{CommandError, Exit, Outcome};
-use crate::client::hooks::Hooked;
+use crate::client::hooks::HookedCall;
 use crate::client::key::ClusterJob;
-use crate::client::scheduler::Repeat;
+use crate::client::scheduler::Retry;
 use crate::client::session::{Session, instance_of, show_instances, wire_instances};
 use crate::client::wait::{Goal, KILL_LIMIT, wait};
 use crate::thrift::api::{ScheduleStatus, ScheduledTask};
@@ -35,7 +35,7 @@ pub fn kill(session: &mut Session<'_, '_>, args: &Kill) -> Outcome {
             "Invalid instance parameter: {absent}"
         )));
     }
-    let order = Order {
+    let order = KillOptions {
         key,
         batch_size: args.batch_size as usize,
         max_total_failures: args.max_total_failures,
@@ -60,7 +60,7 @@ pub fn kill_all(session: &mut Session<'_, '_>, args: &KillAll) -> Outcome {
     session.read_hooks(key, config, &args.bind, args.read_json)?;
     let tasks = session.active_tasks(key)?;
     warn_of_sla_policy(session, &tasks, "Killing");
-    let order = Order {
+    let order = KillOptions {
         key,
         batch_size: batch_size as usize,
         max_total_failures,
@@ -81,7 +81,7 @@ pub fn kill_all(session: &mut Session<'_, '_>, args: &KillAll) -> Outcome {
     finish(session, key, args.open_browser, "Job killall succeeded")
 }
 
-struct Order<'o> {
+struct KillOptions<'o> {
     key: &'o ClusterJob,
     batch_size: usize,
     max_total_failures: i64,
@@ -103,7 +103,7 @@ fn finish(
 /// Kills the given instances, or all.
 fn send(
     session: &mut Session<'_, '_>,
-    order: &Order<'_>,
+    order: &KillOptions<'_>,
     instances: Option<&BTreeSet<u32>>,
 ) -> Result<(), CommandError> {
     let which = match instances {
@@ -120,15 +120,15 @@ fn send(
     session.demand_hooked(
         &order.key.cluster,
         &request,
-        Repeat::ById,
+        Retry::ById,
         (Exit::Api, &heading),
-        &Hooked::on_job("kill_job", order.key, values),
+        &HookedCall::on_job("kill_job", order.key, values),
     )
 }
 
 fn kill_at_once(
     session: &mut Session<'_, '_>,
-    order: &Order<'_>,
+    order: &KillOptions<'_>,
     instances: Option<&BTreeSet<u32>>,
 ) -> Result<(), CommandError> {
     // For the scheduler, an empty list means all instances: never send it for none.
@@ -165,7 +165,7 @@ fn waiting(tasks: &[ScheduledTask]) -> BTreeSet<u32> {
 /// request kills them all.
 fn kill_in_batches(
     session: &mut Session<'_, '_>,
-    order: &Order<'_>,
+    order: &KillOptions<'_>,
     instances: &BTreeSet<u32>,
     unwatched: &BTreeSet<u32>,
 ) -> Result<(), CommandError> {

@@ -5,7 +5,7 @@ use crate::client::exit::{CommandError, Exit, Outcome};
 use crate::client::key::{ClusterJob, PartialKey};
 use crate::client::pending;
 use crate::client::render::status::{self, JobTasks};
-use crate::client::scheduler::{COMMAND_FAILURE, Repeat};
+use crate::client::scheduler::{COMMAND_FAILURE, Retry};
 use crate::client::session::Session;
 use crate::model::JobKey;
 use crate::thrift::api::{JobKey as ApiKey, ResponseResult};
@@ -96,7 +96,7 @@ fn matching(
     let mut found = BTreeSet::new();
     for cluster in clusters {
         let heading = (Exit::Api, COMMAND_FAILURE);
-        let result = session.demand(&cluster, &request, Repeat::Always, heading)?;
+        let result = session.demand(&cluster, &request, Retry::Always, heading)?;
         let Some(ResponseResult::GetJobsResult(jobs)) = result else {
             continue;
         };

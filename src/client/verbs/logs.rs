@@ -9,12 +9,12 @@ use crate::client::args::{Lines, Since, TaskLogs};
 use crate::client::exit::{CommandError, Exit, Outcome};
 use crate::client::key::InstanceSpec;
 use crate::client::render::logs::{Names, Printer};
-use crate::client::scheduler::{COMMAND_FAILURE, Repeat};
+use crate::client::scheduler::{COMMAND_FAILURE, Retry};
 use crate::client::session::{Session, instance_of, show_instances, task_query};
-use crate::client::world::World;
+use crate::client::world::Context;
 use crate::net::task_calls::{
-    LOG_BYTES_MAX, LogBegin, LogPosition, LogQuery, LogState, Output, TaskAnswer, TaskCall,
-    TaskLog, TaskPosition,
+    LOG_BYTES_MAX, LogPosition, LogQuery, LogStart, LogState, Output, TaskCall, TaskLog,
+    TaskPosition, TaskResponse,
 };
 use crate::thrift::api::{ACTIVE_STATES, ResponseResult, ScheduledTask, TaskQuery};
 use crate::thrift::service::{GetTasksStatus, Request};
@@ -56,7 +56,7 @@ pub fn logs(session: &mut Session<'_, '_>, args: &TaskLogs) -> Outcome {
 }
 
 /// A task whose logs are read.
-struct Followed {
+struct FollowedTask {
     instance: u32,
     host: String,
     from: TaskPosition,
@@ -74,7 +74,7 @@ struct Followed {
 struct Reader<'a> {
     args: &'a TaskLogs,
     /// By the time of their first event and their id: the order in which an instance had them.
-    tasks: BTreeMap<(i64, String), Followed>,
+    tasks: BTreeMap<(i64, String), FollowedTask>,
     /// All tasks that were seen, also those whose logs nobody asked for.
     seen: BTreeSet<String>,
     since_ms: Option<i64>,
@@ -181,7 +181,7 @@ impl<'a> Reader<'a> {
             None => None,
         };
         for task in self.tasks.values_mut() {
-            task.from.begin = LogBegin {
+            task.from.begin = LogStart {
                 last_lines,
                 since_ms: self.since_ms,
             };
@@ -189,7 +189,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Says which instances have no log yet.
-    fn tell_waiting(&mut self, world: &mut World<'_>, tasks: &[ScheduledTask]) {
+    fn tell_waiting(&mut self, world: &mut Context<'_>, tasks: &[ScheduledTask]) {
         let waits = |it: &&ScheduledTask| is_active(it) && followed(it).is_none();
         let waiting: BTreeSet<u32> = tasks.iter().filter(waits).filter_map(instance_of).collect();
         if !waiting.is_empty() {
@@ -233,7 +233,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Says which instances have no log. A large job has many, and mostly for one reason.
-    fn tell_missing(&mut self, world: &mut World<'_>) {
+    fn tell_missing(&mut self, world: &mut Context<'_>) {
         for (why, without) in std::mem::take(&mut self.missing) {
             let text = match without.as_slice() {
                 [(instance, host)] => format!("instance {instance} on {host} has no log: {why}"),
@@ -252,7 +252,7 @@ impl<'a> Reader<'a> {
     fn query(&mut self, now: Instant) -> LogQuery {
         self.round += 1;
         let mut busy = BTreeSet::new();
-        let mut due: Vec<&Followed> = Vec::new();
+        let mut due: Vec<&FollowedTask> = Vec::new();
         for task in self.tasks.values().filter(|it| !it.is_over) {
             if busy.contains(&task.instance) {
                 continue;
@@ -286,7 +286,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Prints what came of one task. Returns false if nobody reads it any more.
-    fn take(&mut self, world: &mut World<'_>, log: TaskLog) -> bool {
+    fn take(&mut self, world: &mut Context<'_>, log: TaskLog) -> bool {
         let now = world.time().now();
         let Some(task) = self.tasks.values_mut().find(|it| it.from.task == log.task) else {
             return true;
@@ -305,7 +305,7 @@ impl<'a> Reader<'a> {
             return true;
         }
         task.away = None;
-        task.from.begin = LogBegin::default();
+        task.from.begin = LogStart::default();
         let has_bytes = log.parts.iter().any(|part| !part.bytes.is_empty());
         for part in log.parts {
             if part.is_torn {
@@ -337,8 +337,8 @@ impl<'a> Reader<'a> {
     }
 
     /// Says how tasks have ended whose logs are read.
-    fn tell_ends(&mut self, world: &mut World<'_>) {
-        let due = |it: &&mut Followed| it.is_over && !it.is_told;
+    fn tell_ends(&mut self, world: &mut Context<'_>) {
+        let due = |it: &&mut FollowedTask| it.is_over && !it.is_told;
         for task in self.tasks.values_mut().filter(due) {
             if let Some(end) = &task.end {
                 let text = format!("instance {} on {}: {end}", task.instance, task.host);
@@ -349,7 +349,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Whether nothing more can come: the job has ended, and machines that were away have had their time.
-    fn has_ended(&mut self, world: &mut World<'_>) -> bool {
+    fn has_ended(&mut self, world: &mut Context<'_>) -> bool {
         let now = world.time().now();
         if self.is_active {
             self.quiet_since = None;
@@ -382,7 +382,7 @@ fn id_of(task: &ScheduledTask) -> Option<&str> {
 }
 
 /// A task that is or was on a machine, with its place among the others.
-fn followed(task: &ScheduledTask) -> Option<((i64, String), Followed)> {
+fn followed(task: &ScheduledTask) -> Option<((i64, String), FollowedTask)> {
     let assigned = task.assigned_task.as_ref()?;
     let id = assigned.task_id.clone()?;
     let host = assigned.slave_host.clone().filter(|it| !it.is_empty())?;
@@ -396,13 +396,13 @@ fn followed(task: &ScheduledTask) -> Option<((i64, String), Followed)> {
             None => status,
         }
     });
-    let followed = Followed {
+    let followed = FollowedTask {
         instance: instance_of(task)?,
         host,
         from: TaskPosition {
             task: id.clone(),
             positions: Vec::new(),
-            begin: LogBegin::default(),
+            begin: LogStart::default(),
         },
         is_over: false,
         end,
@@ -436,7 +436,7 @@ fn names(
     };
     let request = Request::GetTasksStatus(Box::new(GetTasksStatus { query: Some(query) }));
     let heading = (Exit::Api, COMMAND_FAILURE);
-    let found = session.demand(&args.key.key.cluster, &request, Repeat::Always, heading)?;
+    let found = session.demand(&args.key.key.cluster, &request, Retry::Always, heading)?;
     if let Some(ResponseResult::ScheduleStatusResult(found)) = found {
         let processes = found.tasks.iter().flat_map(processes);
         let processes: BTreeSet<String> = processes.collect();
@@ -460,7 +460,7 @@ fn processes(task: &ScheduledTask) -> Vec<String> {
 }
 
 /// The time that `--since` means, in milliseconds since the epoch.
-fn instant_of(since: Since, world: &World<'_>) -> Result<i64, CommandError> {
+fn instant_of(since: Since, world: &Context<'_>) -> Result<i64, CommandError> {
     match since {
         Since::Ago(span) => {
             let span = i64::try_from(span.as_millis()).unwrap_or(i64::MAX);
@@ -481,9 +481,11 @@ fn ask(
     query: LogQuery,
 ) -> Result<Vec<TaskLog>, CommandError> {
     match session.ask_tasks(&key.key.cluster, &TaskCall::Logs(query))? {
-        TaskAnswer::Logs(logs) => Ok(logs),
-        TaskAnswer::Away(why) | TaskAnswer::Refused(why) => Err(CommandError::new(Exit::Api, why)),
-        TaskAnswer::Command(_) => {
+        TaskResponse::Logs(logs) => Ok(logs),
+        TaskResponse::Away(why) | TaskResponse::Refused(why) => {
+            Err(CommandError::new(Exit::Api, why))
+        }
+        TaskResponse::Command(_) => {
             let message = "The scheduler has answered another question";
             Err(CommandError::new(Exit::Unknown, message))
         }

@@ -9,7 +9,7 @@ use crate::client::plans::{Plan, fingerprint};
 use crate::client::render::diff::ranges;
 use crate::client::render::fields::{self, differences};
 use crate::client::render::to_json;
-use crate::client::scheduler::{COMMAND_FAILURE, Repeat};
+use crate::client::scheduler::{COMMAND_FAILURE, Retry};
 use crate::client::session::{JobSource, Session};
 use crate::thrift::api::{
     ConfigGroup, GetJobUpdateDiffResult, JobConfiguration, JobUpdateInstructions, JobUpdateRequest,
@@ -232,7 +232,7 @@ pub fn update_diff(
         request: Some(update.request.clone()),
     }));
     let heading = (Exit::Api, COMMAND_FAILURE);
-    match session.demand(cluster, &request, Repeat::Always, heading)? {
+    match session.demand(cluster, &request, Retry::Always, heading)? {
         Some(ResponseResult::GetJobUpdateDiffResult(mut diff)) => {
             // Sets come in any order.
             for groups in [
@@ -266,7 +266,7 @@ pub fn populated(
         description: Some(configuration),
     }));
     let heading = (Exit::Api, COMMAND_FAILURE);
-    let result = session.demand(cluster, &request, Repeat::Always, heading)?;
+    let result = session.demand(cluster, &request, Retry::Always, heading)?;
     let config = match result {
         Some(ResponseResult::PopulateJobResult(result)) => result.task_config,
         _ => None,

@@ -3,7 +3,7 @@
 use crate::client::args::QuotaGet;
 use crate::client::exit::{CommandError, Exit, Outcome};
 use crate::client::render::quota as render;
-use crate::client::scheduler::{COMMAND_FAILURE, Repeat};
+use crate::client::scheduler::{COMMAND_FAILURE, Retry};
 use crate::client::session::Session;
 use crate::thrift::api::ResponseResult;
 use crate::thrift::service::{GetQuota, Request};
@@ -14,7 +14,7 @@ pub fn get(session: &mut Session<'_, '_>, args: &QuotaGet) -> Outcome {
         owner_role: Some(args.role.role.clone()),
     }));
     let heading = (Exit::Api, COMMAND_FAILURE);
-    let result = session.demand(&args.role.cluster, &request, Repeat::Always, heading)?;
+    let result = session.demand(&args.role.cluster, &request, Retry::Always, heading)?;
     let Some(ResponseResult::GetQuotaResult(quota)) = result else {
         let message = "the scheduler's reply holds no quota";
         return Err(CommandError::new(Exit::Unknown, message));

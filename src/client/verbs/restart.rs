@@ -5,10 +5,10 @@ use crate::base::clock::Instant;
 use crate::client::args::Restart;
 use crate::client::convert;
 use crate::client::exit::{CommandError, Exit, Outcome};
-use crate::client::hooks::Hooked;
+use crate::client::hooks::HookedCall;
 use crate::client::key::ClusterJob;
 use crate::client::progress::Progress;
-use crate::client::scheduler::Repeat;
+use crate::client::scheduler::Retry;
 use crate::client::session::{Session, instance_of, show_instances, wire_instances};
 use crate::thrift::api::{Response, ResponseCode, ScheduleStatus, ScheduledTask};
 use crate::thrift::service::{Request, RestartShards};
@@ -50,7 +50,7 @@ pub fn restart(session: &mut Session<'_, '_>, args: &Restart) -> Outcome {
             "health_check_interval_seconds": args.healthcheck_interval_seconds,
         },
     });
-    session.hooked(&Hooked::on_job("restart", key, values), |session| {
+    session.hooked(&HookedCall::on_job("restart", key, values), |session| {
         rolling(session, args, key, &wanted)?;
         Ok(Response {
             response_code: Some(ResponseCode::Ok),
@@ -88,12 +88,7 @@ fn rolling(
         }));
         let heading = format!("Error restarting job {key}:");
         // Restarting an instance twice does no harm; upstream repeats this call too.
-        session.demand(
-            &key.cluster,
-            &request,
-            Repeat::Always,
-            (Exit::Api, &heading),
-        )?;
+        session.demand(&key.cluster, &request, Retry::Always, (Exit::Api, &heading))?;
         let failed = watch(session, args, key, &batch)?;
         for instance in &failed {
             let count = failures.entry(*instance).or_default();
@@ -123,7 +118,7 @@ fn rolling(
 
 /// The state of one instance under watch.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Watched {
+enum WatchState {
     Unseen,
     Up { since: Instant, task_id: String },
 }
@@ -139,7 +134,8 @@ fn watch(
     let stay = Duration::from_secs(u64::from(args.watch_secs));
     // Without a pause, this would flood the scheduler.
     let interval = Duration::from_secs(u64::from(args.healthcheck_interval_seconds.max(1)));
-    let mut open: BTreeMap<u32, Watched> = batch.iter().map(|i| (*i, Watched::Unseen)).collect();
+    let mut open: BTreeMap<u32, WatchState> =
+        batch.iter().map(|i| (*i, WatchState::Unseen)).collect();
     let mut failed = BTreeSet::new();
     let mut progress = Progress::new(session.world, false);
     loop {
@@ -164,7 +160,7 @@ fn look(
     task: &ScheduledTask,
     now: Instant,
     stay: Duration,
-    open: &mut BTreeMap<u32, Watched>,
+    open: &mut BTreeMap<u32, WatchState>,
     failed: &mut BTreeSet<u32>,
 ) {
     let id = task.assigned_task.as_ref().and_then(|a| a.task_id.clone());
@@ -175,17 +171,17 @@ fn look(
         return;
     };
     match watched {
-        Watched::Unseen => {
-            *watched = Watched::Up {
+        WatchState::Unseen => {
+            *watched = WatchState::Up {
                 since: now,
                 task_id: id,
             };
         }
-        Watched::Up { task_id, .. } if *task_id != id => {
+        WatchState::Up { task_id, .. } if *task_id != id => {
             open.remove(&instance);
             failed.insert(instance);
         }
-        Watched::Up { since, .. } => {
+        WatchState::Up { since, .. } => {
             if now.since(*since) > stay {
                 open.remove(&instance);
             }

@@ -19,7 +19,7 @@ const SLAVE_ROOT: &str = "/var/lib/mesos";
 const SLAVE_RUN: &str = "latest";
 
 /// A running task, and how to get there.
-struct Place {
+struct SshTarget {
     id: String,
     role: String,
     host: String,
@@ -29,7 +29,7 @@ struct Place {
     folder: String,
 }
 
-impl Place {
+impl SshTarget {
     fn new(task: AssignedTask, (root, run): (&str, &str), in_executor: bool) -> Option<Self> {
         let id = task.task_id?;
         let end = if in_executor { "" } else { "/sandbox" };
@@ -93,15 +93,15 @@ fn places(
     key: &ClusterJob,
     instances: Option<&BTreeSet<u32>>,
     in_executor: bool,
-) -> Result<Vec<Place>, CommandError> {
+) -> Result<Vec<SshTarget>, CommandError> {
     let cluster = session.cluster(&key.cluster)?;
     let root = cluster.text("slave_root")?.unwrap_or(SLAVE_ROOT).to_owned();
     let run = cluster.text("slave_run_directory")?.unwrap_or(SLAVE_RUN);
     let run = run.to_owned();
     let tasks = session.tasks(key, LIVE_STATES, instances, Exit::Api)?;
     let assigned = tasks.into_iter().filter_map(|task| task.assigned_task);
-    let place = |task| Place::new(task, (&root, &run), in_executor);
-    let mut places: Vec<Place> = assigned.filter_map(place).collect();
+    let place = |task| SshTarget::new(task, (&root, &run), in_executor);
+    let mut places: Vec<SshTarget> = assigned.filter_map(place).collect();
     places.sort_by_key(|place| place.instance);
     if places.is_empty() {
         return Err(CommandError::parameter(format!("Job {key} not found")));
@@ -178,7 +178,7 @@ impl std::fmt::Display for Line {
 
 /// Runs a command beside one task, and reports its lines, or why it did not work.
 fn run_there(
-    place: &Place,
+    place: &SshTarget,
     args: &TaskRun,
     command: &str,
     lines: &SyncSender<Result<Line, String>>,
@@ -196,7 +196,7 @@ fn run_there(
 
 /// Runs a command beside one task and reports each line as it comes.
 fn listen(
-    place: &Place,
+    place: &SshTarget,
     args: &TaskRun,
     command: &str,
     lines: &SyncSender<Result<Line, String>>,
@@ -329,7 +329,7 @@ fn connection_options<'o>(options: impl Iterator<Item = &'o str>) -> Vec<String>
 
 /// Asks the machine for the path of a task's folder, which only its shell can complete: scp itself
 /// takes patterns for files that are there, and not for new ones.
-fn folder(place: &Place, options: &[String]) -> Result<String, CommandError> {
+fn folder(place: &SshTarget, options: &[String]) -> Result<String, CommandError> {
     let output = Command::new("ssh")
         .arg("-n")
         .args(options)
@@ -397,8 +397,8 @@ impl Operand {
 mod tests {
     use super::*;
 
-    fn place() -> Place {
-        Place {
+    fn place() -> SshTarget {
+        SshTarget {
             id: "t1".to_owned(),
             role: "www".to_owned(),
             host: "host1".to_owned(),

@@ -4,13 +4,13 @@ use super::plan::{Intent, MARK, instances, is_as_checked, update_diff};
 use crate::client::args::{UpdateInfo, UpdateList, UpdateRollback, UpdateStart, UpdateWait};
 use crate::client::convert;
 use crate::client::exit::{CommandError, Exit, Outcome};
-use crate::client::hooks::Hooked;
+use crate::client::hooks::HookedCall;
 use crate::client::key::ClusterJob;
 use crate::client::pending;
 use crate::client::progress::Progress;
 use crate::client::render::diff::ranges;
 use crate::client::render::update as render;
-use crate::client::scheduler::{COMMAND_FAILURE, Repeat, details, expect_ok};
+use crate::client::scheduler::{COMMAND_FAILURE, Retry, details, expect_ok};
 use crate::client::session::Session;
 use crate::thrift::api::{
     ACTIVE_JOB_UPDATE_STATES, GetJobUpdateDiffResult, JobUpdateDetails, JobUpdateKey,
@@ -43,7 +43,7 @@ pub fn start(session: &mut Session<'_, '_>, args: &UpdateStart) -> Outcome {
         request: Some(update.request),
         message: args.message.clone(),
     }));
-    let hooked = Hooked {
+    let hooked = HookedCall {
         method: "start_job_update",
         values: json!({
             "message": args.message,
@@ -52,7 +52,7 @@ pub fn start(session: &mut Session<'_, '_>, args: &UpdateStart) -> Outcome {
         }),
     };
     let response = session.hooked(&hooked, |session| {
-        session.call(&key.cluster, &request, Repeat::Always)
+        session.call(&key.cluster, &request, Retry::Always)
     })?;
     let said = details(&response);
     session.world.report("job", key.to_string());
@@ -103,7 +103,7 @@ fn verify(
         "Job {key} changed while the update began, so this is not what was planned. \
          The update cannot be rolled back:"
     );
-    session.demand(&key.cluster, &request, Repeat::ById, (Exit::Api, &heading))?;
+    session.demand(&key.cluster, &request, Retry::ById, (Exit::Api, &heading))?;
     let message = format!(
         "Job {key} changed while the update began, so the update is being rolled back. \
          Look at a new plan: aurora job plan"
@@ -201,7 +201,7 @@ pub fn change(
     };
     let heading = format!("Failed to {verb} update due to error:");
     let heading = (Exit::Api, heading.as_str());
-    session.demand(&key.cluster, &request, Repeat::ById, heading)?;
+    session.demand(&key.cluster, &request, Retry::ById, heading)?;
     session.world.report("job", key.to_string());
     session.world.print(done);
     Ok(Exit::Ok)
@@ -216,7 +216,7 @@ pub fn rollback(session: &mut Session<'_, '_>, args: &UpdateRollback) -> Outcome
         message: args.message.clone(),
     }));
     let heading = (Exit::Api, "Failed to rollback update due to error:");
-    session.demand(&key.cluster, &request, Repeat::ById, heading)?;
+    session.demand(&key.cluster, &request, Retry::ById, heading)?;
     session.world.report("job", key.to_string());
     session.world.print("Update rollback has started.");
     if args.wait {
@@ -394,7 +394,7 @@ fn update_details(
     }));
     let heading = (Exit::Api, COMMAND_FAILURE);
     Ok(
-        match session.demand(cluster, &request, Repeat::Always, heading)? {
+        match session.demand(cluster, &request, Retry::Always, heading)? {
             Some(ResponseResult::GetJobUpdateDetailsResult(result)) => {
                 result.details_list.into_iter().next()
             }
@@ -449,7 +449,7 @@ fn summaries(
         job_update_query: Some(query),
     }));
     let heading = (Exit::Api, COMMAND_FAILURE);
-    match session.demand(cluster, &request, Repeat::Always, heading)? {
+    match session.demand(cluster, &request, Retry::Always, heading)? {
         Some(ResponseResult::GetJobUpdateSummariesResult(result)) => Ok(result.update_summaries),
         _ => Ok(Vec::new()),
     }

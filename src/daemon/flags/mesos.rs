@@ -4,7 +4,8 @@ use super::{Values, containers};
 use crate::base::config_file::{self, Json, ParseError};
 use crate::daemon::exit::Failure;
 use crate::driver::mesos::{
-    AURORA_EXECUTOR, Executor, Login, MesosOptions, OfferRules, TaskInfos, aurora_executor, volume,
+    AURORA_EXECUTOR, Credentials, Executor, MesosOptions, OfferRules, TaskInfos, aurora_executor,
+    volume,
 };
 use crate::model::{ExecutorSetup, MilliCpus, Resources};
 use serde_json::{Value, json};
@@ -136,7 +137,7 @@ fn wrong(flag: &str, why: &str) -> Failure {
 }
 
 /// What the master is told of this scheduler. Its id is in the log.
-fn framework(flags: &Values, hostname: &str, login: Option<&Login>) -> Value {
+fn framework(flags: &Values, hostname: &str, login: Option<&Credentials>) -> Value {
     let capability = |flag: &str, name: &str| flags.is_on(flag).then(|| json!({"type": name}));
     let capabilities = [
         capability("receive_revocable_resources", "REVOCABLE_RESOURCES"),
@@ -161,7 +162,7 @@ fn framework(flags: &Values, hostname: &str, login: Option<&Login>) -> Value {
 }
 
 /// Reads the login: a file of Java properties.
-fn login(flags: &Values) -> Result<Option<Login>, Failure> {
+fn login(flags: &Values) -> Result<Option<Credentials>, Failure> {
     const FLAG: &str = "framework_authentication_file";
     let Some(path) = flags.text("framework_authentication_file") else {
         return Ok(None);
@@ -174,7 +175,7 @@ fn login(flags: &Values) -> Result<Option<Login>, Failure> {
         let value = named.next_back().map(|(_, value)| value.trim().to_owned());
         value.ok_or_else(|| wrong(FLAG, &format!("{path}: expected a line {name}=...")))
     };
-    Ok(Some(Login {
+    Ok(Some(Credentials {
         principal: value("aurora_authentication_principal")?,
         secret: value("aurora_authentication_secret")?,
     }))

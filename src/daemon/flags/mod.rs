@@ -52,7 +52,7 @@ pub use quickstart::{QUICKSTART_FLAGS, QuickstartOptions};
 pub use scheduler::SCHEDULER_FLAGS;
 pub use scheduler_options::SchedulerPlan;
 
-use crate::base::argv::{self, Arg, ArgvError, Table, Takes};
+use crate::base::argv::{self, Arg, ArgvError, Arity, Table};
 use crate::base::secret::{HIDDEN, hide};
 use crate::base::units;
 use std::borrow::Cow;
@@ -358,9 +358,9 @@ fn find(table: &'static [Flag], name: &str) -> Option<&'static Flag> {
 fn spellings(table: &[Flag]) -> Table {
     let takes = |kind| {
         if kind == Kind::Bool {
-            Takes::Switch
+            Arity::Switch
         } else {
-            Takes::Value
+            Arity::Value
         }
     };
     let mut flags: Vec<_> = table
@@ -369,7 +369,7 @@ fn spellings(table: &[Flag]) -> Table {
         .collect();
     flags.push(argv::Flag {
         short: Some('h'),
-        ..argv::Flag::new("help", Takes::Switch)
+        ..argv::Flag::new("help", Arity::Switch)
     });
     Table {
         flags,

@@ -17,7 +17,7 @@ use crate::discovery::webhook::WebhookConfig;
 use crate::domain::cron::Zone;
 use crate::domain::flapping::Flapping;
 use crate::domain::placement::OfferOrder;
-use crate::domain::sla::{Metric, SlaRules, Wanted};
+use crate::domain::sla::{Metric, MetricSelection, SlaRules};
 use crate::domain::tier::Tiers;
 use crate::domain::validate::{ContainerType, EnvironmentRule, Rules};
 use crate::driver::embedded::EmbeddedOptions;
@@ -59,7 +59,7 @@ pub struct SchedulerPlan {
     pub local_socket: Option<PathBuf>,
     pub cors_origin: Option<String>,
     pub coordinator_timeout: Duration,
-    pub sla_metrics: (Wanted, Duration),
+    pub sla_metrics: (MetricSelection, Duration),
     /// The intervals at which consumption and empty slots are counted.
     pub usage_intervals: (Duration, Duration),
     pub max_leading: Duration,
@@ -121,7 +121,7 @@ impl SchedulerPlan {
             api,
             hostname,
             sla_metrics: (
-                Wanted {
+                MetricSelection {
                     production: metrics(flags, "sla_prod_metrics")?,
                     other: metrics(flags, "sla_non_prod_metrics")?,
                 },

@@ -4,7 +4,7 @@ use super::Values;
 use crate::base::secret::hide;
 use crate::daemon::advertise::Advertisement;
 use crate::daemon::exit::Failure;
-use crate::daemon::log_group::{self, Group, Meeting};
+use crate::daemon::log_group::{self, Group, PeerDiscovery};
 use crate::discovery::zookeeper::ensemble::check_path;
 use crate::discovery::zookeeper::{Access, Ensemble};
 use std::path::Path;
@@ -71,7 +71,7 @@ pub(super) fn log_group(
         let why = "-native_log_zk_group_path needs -zk_endpoints".to_owned();
         return Err(Failure::new(why));
     };
-    let meeting = Meeting {
+    let meeting = PeerDiscovery {
         // As upstream has it, this path is not below -zk_chroot_path.
         ensemble,
         access: access(flags)?,

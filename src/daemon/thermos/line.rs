@@ -1,6 +1,6 @@
 //! The command line of `thermos`.
 
-use crate::base::argv::{Arg, Flag, Table, Takes};
+use crate::base::argv::{Arg, Arity, Flag, Table};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
@@ -15,29 +15,29 @@ const HOME_ROOT: &str = ".aurora/thermos";
 const RUNNERS: [&str; 3] = ["run", "simplerun", "inspect"];
 
 /// Every option: name, letter, whether a value follows, and whether only the commands of [`RUNNERS`] take it.
-const OPTIONS: [(&str, Option<char>, Takes, bool); 17] = [
-    ("daemon", None, Takes::Switch, true),
-    ("enable_chroot", None, Takes::Switch, true),
-    ("environment", Some('E'), Takes::Value, true),
-    ("help", Some('h'), Takes::Switch, false),
-    ("json", None, Takes::Switch, true),
-    ("mesos-root", None, Takes::Value, false),
-    ("name", None, Takes::Value, true),
-    ("only", None, Takes::Value, false),
-    ("port", Some('P'), Takes::Value, true),
-    ("root", None, Takes::Value, false),
-    ("sandbox", None, Takes::Value, true),
-    ("simple", None, Takes::Switch, false),
-    ("stderr", None, Takes::Switch, false),
-    ("task", None, Takes::Value, true),
-    ("task_id", None, Takes::Value, true),
-    ("user", None, Takes::Value, true),
-    ("verbosity", None, Takes::Value, false),
+const OPTIONS: [(&str, Option<char>, Arity, bool); 17] = [
+    ("daemon", None, Arity::Switch, true),
+    ("enable_chroot", None, Arity::Switch, true),
+    ("environment", Some('E'), Arity::Value, true),
+    ("help", Some('h'), Arity::Switch, false),
+    ("json", None, Arity::Switch, true),
+    ("mesos-root", None, Arity::Value, false),
+    ("name", None, Arity::Value, true),
+    ("only", None, Arity::Value, false),
+    ("port", Some('P'), Arity::Value, true),
+    ("root", None, Arity::Value, false),
+    ("sandbox", None, Arity::Value, true),
+    ("simple", None, Arity::Switch, false),
+    ("stderr", None, Arity::Switch, false),
+    ("task", None, Arity::Value, true),
+    ("task_id", None, Arity::Value, true),
+    ("user", None, Arity::Value, true),
+    ("verbosity", None, Arity::Value, false),
 ];
 
 /// A command line.
 #[derive(Debug, Default)]
-pub(super) struct Line {
+pub(super) struct CommandLine {
     /// `--mesos-root` and `--root`.
     agent_root: Option<PathBuf>,
     own_root: Option<PathBuf>,
@@ -65,7 +65,7 @@ pub(super) struct RunOptions {
     pub(super) sandbox: Option<PathBuf>,
 }
 
-impl Line {
+impl CommandLine {
     /// Reads a command line. `None` asks for help.
     pub(super) fn parse(args: &[String]) -> Result<Option<Self>, String> {
         let flag = |(name, short, takes, _): (&str, _, _, _)| Flag {
@@ -176,9 +176,9 @@ impl RunOptions {
 mod tests {
     use super::*;
 
-    fn parse(line: &str) -> Result<Option<Line>, String> {
+    fn parse(line: &str) -> Result<Option<CommandLine>, String> {
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
-        Line::parse(&words)
+        CommandLine::parse(&words)
     }
 
     #[test]

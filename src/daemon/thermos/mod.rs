@@ -6,7 +6,7 @@ mod run;
 use super::exit::{FAILED, OK};
 use crate::agent::observe::report::{Tasks, records};
 use crate::base::terminal::Escaping;
-use line::Line;
+use line::CommandLine;
 use regex_lite::Regex;
 use std::io::Write;
 use std::os::unix::process::CommandExt;
@@ -48,7 +48,7 @@ Options:
 /// Runs the command and returns its exit status.
 pub fn run(args: &[String], out: &mut dyn Write, err: &mut dyn Write) -> u8 {
     let (out, err) = (&mut Escaping(out), &mut Escaping(err));
-    let result = Line::parse(args).and_then(|line| match line {
+    let result = CommandLine::parse(args).and_then(|line| match line {
         Some(line) => obey(&line, out, err),
         None => write!(out, "{HELP}").map_err(|error| error.to_string()),
     });
@@ -62,7 +62,7 @@ pub fn run(args: &[String], out: &mut dyn Write, err: &mut dyn Write) -> u8 {
     }
 }
 
-fn obey(line: &Line, out: &mut dyn Write, err: &mut dyn Write) -> Result<(), String> {
+fn obey(line: &CommandLine, out: &mut dyn Write, err: &mut dyn Write) -> Result<(), String> {
     let (command, words) = line.words.split_first().ok_or("a command is missing")?;
     let all: Vec<Tasks> = line.roots().iter().map(|root| Tasks::below(root)).collect();
     let lines = match (command.as_str(), words) {
@@ -91,14 +91,14 @@ fn obey(line: &Line, out: &mut dyn Write, err: &mut dyn Write) -> Result<(), Str
 }
 
 /// A task in one of the directories, and whether it is active.
-struct Found<'a> {
+struct TaskEntry<'a> {
     tasks: &'a Tasks,
     id: String,
     is_active: bool,
 }
 
 /// Returns the tasks whose ids begin as a pattern says, newest first; all if there is no pattern.
-fn matching<'a>(all: &'a [Tasks], patterns: &[String]) -> Result<Vec<Found<'a>>, String> {
+fn matching<'a>(all: &'a [Tasks], patterns: &[String]) -> Result<Vec<TaskEntry<'a>>, String> {
     let patterns = patterns.iter().map(|pattern| {
         let regex = Regex::new(&format!("^(?:{pattern})"));
         regex.map_err(|error| format!("{pattern}: {error}"))
@@ -106,7 +106,7 @@ fn matching<'a>(all: &'a [Tasks], patterns: &[String]) -> Result<Vec<Found<'a>>,
     let patterns: Vec<Regex> = patterns.collect::<Result<_, _>>()?;
     let is_wanted = |id: &str| patterns.is_empty() || patterns.iter().any(|it| it.is_match(id));
     let found = all.iter().flat_map(|tasks| {
-        let found = |(id, is_active)| Found {
+        let found = |(id, is_active)| TaskEntry {
             tasks,
             id,
             is_active,
@@ -116,7 +116,7 @@ fn matching<'a>(all: &'a [Tasks], patterns: &[String]) -> Result<Vec<Found<'a>>,
     Ok(found.filter(|it| is_wanted(&it.id)).collect())
 }
 
-fn status(all: &[Tasks], line: &Line, patterns: &[String]) -> Result<Vec<String>, String> {
+fn status(all: &[Tasks], line: &CommandLine, patterns: &[String]) -> Result<Vec<String>, String> {
     let found = matching(all, patterns)?;
     let mut lines = Vec::new();
     for (name, title, active) in [
@@ -155,9 +155,14 @@ fn history(all: &[Tasks], one: &str) -> Result<Vec<String>, String> {
 }
 
 /// Becomes the system's `tail`.
-fn tail(all: &[Tasks], line: &Line, task: &str, process: Option<&String>) -> Result<(), String> {
+fn tail(
+    all: &[Tasks],
+    line: &CommandLine,
+    task: &str,
+    process: Option<&String>,
+) -> Result<(), String> {
     let found = matching(all, &[task.to_owned()])?;
-    let [Found { tasks, id, .. }] = found.as_slice() else {
+    let [TaskEntry { tasks, id, .. }] = found.as_slice() else {
         return Err(format!("{} tasks match {task}: name one", found.len()));
     };
     let process = process.map(String::as_str);
@@ -179,7 +184,7 @@ fn kill(all: &[Tasks], patterns: &[String], out: &mut dyn Write) -> Result<(), S
     if found.is_empty() {
         return Err("No active tasks matched.".to_owned());
     }
-    for Found { tasks, id, .. } in found {
+    for TaskEntry { tasks, id, .. } in found {
         let mut say = |text: &str| write!(out, "{text}").and_then(|()| out.flush());
         say(&format!("Killing {id}...")).map_err(|error| error.to_string())?;
         tasks.kill(&id).map_err(|error| format!("{id}: {error}"))?;

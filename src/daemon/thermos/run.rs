@@ -1,7 +1,7 @@
 //! Runs tasks of job files on this machine, without a scheduler and an agent.
 
-use super::line::{Line, RunOptions};
-use crate::agent::host::{LoneRun, LoneTask};
+use super::line::{CommandLine, RunOptions};
+use crate::agent::host::{StandaloneRun, StandaloneTask};
 use crate::agent::observe::report::Tasks;
 use crate::base::clock;
 use crate::base::terminal;
@@ -83,7 +83,7 @@ fn chosen(
     })
 }
 
-fn job_of_file(line: &Line, err: &mut dyn Write) -> Result<LoadedJob, String> {
+fn job_of_file(line: &CommandLine, err: &mut dyn Write) -> Result<LoadedJob, String> {
     let [_, file] = line.words.as_slice() else {
         let given = &line.words[1..];
         return Err(format!(
@@ -106,7 +106,11 @@ fn say(err: &mut dyn Write, level: &str, what: &str) {
 }
 
 /// Shows a task of a file with all of its values.
-pub(super) fn inspect(line: &Line, out: &mut dyn Write, err: &mut dyn Write) -> Result<(), String> {
+pub(super) fn inspect(
+    line: &CommandLine,
+    out: &mut dyn Write,
+    err: &mut dyn Write,
+) -> Result<(), String> {
     let job = job_of_file(line, err)?;
     let mut bytes = Vec::new();
     let format = serde_json::ser::PrettyFormatter::with_indent(b"    ");
@@ -118,14 +122,18 @@ pub(super) fn inspect(line: &Line, out: &mut dyn Write, err: &mut dyn Write) -> 
 }
 
 /// Runs a task of a file.
-pub(super) fn run(line: &Line, out: &mut dyn Write, err: &mut dyn Write) -> Result<(), String> {
+pub(super) fn run(
+    line: &CommandLine,
+    out: &mut dyn Write,
+    err: &mut dyn Write,
+) -> Result<(), String> {
     let job = job_of_file(line, err)?;
     run_job(line, &job, out, err)
 }
 
 /// Runs a command as a task.
 pub(super) fn simplerun(
-    line: &Line,
+    line: &CommandLine,
     out: &mut dyn Write,
     err: &mut dyn Write,
 ) -> Result<(), String> {
@@ -143,12 +151,12 @@ pub(super) fn simplerun(
 }
 
 fn run_job(
-    line: &Line,
+    line: &CommandLine,
     job: &LoadedJob,
     out: &mut dyn Write,
     err: &mut dyn Write,
 ) -> Result<(), String> {
-    let task = LoneTask {
+    let task = StandaloneTask {
         order: order(job, &line.runs)?,
         user: match &line.runs.user {
             Some(user) => user.clone(),
@@ -192,7 +200,7 @@ fn run_job(
     Ok(())
 }
 
-fn kill(run: &LoneRun) -> Result<(), String> {
+fn kill(run: &StandaloneRun) -> Result<(), String> {
     match Tasks::at(run.directory()) {
         // It may have ended by itself in between.
         Some((tasks, id)) => {

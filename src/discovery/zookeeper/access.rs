@@ -12,12 +12,12 @@ const ALL: i32 = 31;
 
 /// How a session identifies itself.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Login {
+pub struct AuthInfo {
     pub(super) scheme: String,
     pub(super) credential: String,
 }
 
-impl fmt::Debug for Login {
+impl fmt::Debug for AuthInfo {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Login({})", self.scheme)
     }
@@ -25,13 +25,13 @@ impl fmt::Debug for Login {
 
 /// What somebody may do with a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Right {
+pub struct Acl {
     pub(super) permissions: i32,
     pub(super) scheme: String,
     pub(super) id: String,
 }
 
-impl Right {
+impl Acl {
     fn new(permissions: i32, scheme: &str, id: &str) -> Self {
         let (scheme, id) = (scheme.to_owned(), id.to_owned());
         Self {
@@ -45,8 +45,8 @@ impl Right {
 /// The logins of a session, and the rights on its nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Access {
-    pub(super) logins: Vec<Login>,
-    pub(super) rights: Vec<Right>,
+    pub(super) logins: Vec<AuthInfo>,
+    pub(super) rights: Vec<Acl>,
 }
 
 impl Default for Access {
@@ -54,7 +54,7 @@ impl Default for Access {
     fn default() -> Self {
         Self {
             logins: Vec::new(),
-            rights: vec![Right::new(ALL, "world", "anyone")],
+            rights: vec![Acl::new(ALL, "world", "anyone")],
         }
     }
 }
@@ -107,14 +107,11 @@ impl Access {
             return Err("USER:PASSWORD, with one colon");
         }
         Ok(Self {
-            logins: vec![Login {
+            logins: vec![AuthInfo {
                 scheme: "digest".to_owned(),
                 credential: credentials.to_owned(),
             }],
-            rights: vec![
-                Right::new(ALL, "auth", ""),
-                Right::new(READ, "world", "anyone"),
-            ],
+            rights: vec![Acl::new(ALL, "auth", ""), Acl::new(READ, "world", "anyone")],
         })
     }
 
@@ -126,7 +123,7 @@ impl Access {
     pub fn of_file(text: &str) -> Result<Self, ParseError> {
         let json = Json::new(text);
         let file: File = json.parse()?;
-        let login = |it: Credential| Login {
+        let login = |it: Credential| AuthInfo {
             scheme: it.scheme,
             credential: it.credential,
         };
@@ -147,7 +144,7 @@ impl Access {
                 .iter()
                 .rev()
                 .fold(0, |sum, bit| sum << 1 | i32::from(*bit));
-            rights.push(Right::new(bits, &it.scheme, &id));
+            rights.push(Acl::new(bits, &it.scheme, &id));
         }
         let default = Self::default().rights;
         Ok(Self {
@@ -181,9 +178,9 @@ mod tests {
         // As ZooKeeper's DigestAuthenticationProvider makes it.
         let hashed = "user:smGaoVKd/cQkjm7b88GyorAUz20=";
         let rights = [
-            Right::new(31, "digest", hashed),
-            Right::new(1, "world", "anyone"),
-            Right::new(4, "ip", "127.0.0.1"),
+            Acl::new(31, "digest", hashed),
+            Acl::new(1, "world", "anyone"),
+            Acl::new(4, "ip", "127.0.0.1"),
         ];
         assert_eq!(access.rights, rights);
         assert_eq!(access.logins[0].credential, "user:pass");

@@ -3,7 +3,7 @@
 
 use super::access::Access;
 use super::ensemble::Ensemble;
-use super::session::{Broken, Event, Session};
+use super::session::{Event, Session, SessionError};
 use crate::base::backoff::Backoff;
 use crate::base::clock::Instant;
 use crate::base::rng::Rng;
@@ -22,7 +22,7 @@ const GREETING_MIN: Duration = Duration::from_secs(1);
 
 /// What a line has to say.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Heard {
+pub(super) enum ConnectionEvent {
     Event(Event),
     /// The connection is gone. It dials again by itself.
     Lost(String),
@@ -31,7 +31,7 @@ pub(super) enum Heard {
 }
 
 #[derive(Debug)]
-pub(super) struct Line {
+pub(super) struct Connection {
     pub(super) session: Session,
     pub(super) ensemble: Ensemble,
     timeout: Duration,
@@ -47,7 +47,7 @@ pub(super) struct Line {
     rng: Rng,
 }
 
-impl Line {
+impl Connection {
     pub(super) fn new(ensemble: Ensemble, access: &Access, timeout: Duration) -> Self {
         Self {
             session: Session::new(timeout, access),
@@ -115,7 +115,7 @@ impl Line {
     }
 
     /// Makes as much progress as it can without waiting.
-    pub(super) fn poll(&mut self, now: Instant) -> Option<Heard> {
+    pub(super) fn poll(&mut self, now: Instant) -> Option<ConnectionEvent> {
         if self.stream.is_none() {
             self.dial(now);
         }
@@ -128,39 +128,41 @@ impl Line {
                     (self.has_tried, self.greeting_ends) = (false, Instant::NEVER);
                     self.pause = Duration::ZERO;
                 }
-                return Some(Heard::Event(event));
+                return Some(ConnectionEvent::Event(event));
             }
             Ok(None) => {}
             Err(broken) => return Some(self.lose(now, broken)),
         }
         if let Err(why) = moved {
             self.stream = None;
-            return Some(Heard::Lost(why));
+            return Some(ConnectionEvent::Lost(why));
         }
         let is_late = now >= self.greeting_ends;
         if is_late || session.keep(now).is_err() {
-            return Some(self.lose(now, Broken::Silent));
+            return Some(self.lose(now, SessionError::Silent));
         }
         // A sign of life may be due.
         exchange(stream, session, now).err().map(|why| {
             self.stream = None;
-            Heard::Lost(why)
+            ConnectionEvent::Lost(why)
         })
     }
 
-    fn lose(&mut self, now: Instant, broken: Broken) -> Heard {
+    fn lose(&mut self, now: Instant, broken: SessionError) -> ConnectionEvent {
         self.stream = None;
         match broken {
-            Broken::Expired => {
+            SessionError::Expired => {
                 self.dial_at = now;
-                Heard::Expired
+                ConnectionEvent::Expired
             }
-            Broken::Login => {
+            SessionError::Login => {
                 self.pause(now);
-                Heard::Lost("it does not accept the login".to_owned())
+                ConnectionEvent::Lost("it does not accept the login".to_owned())
             }
-            Broken::Malformed => Heard::Lost("its answer makes no sense".to_owned()),
-            Broken::Silent => Heard::Lost("it does not answer".to_owned()),
+            SessionError::Malformed => {
+                ConnectionEvent::Lost("its answer makes no sense".to_owned())
+            }
+            SessionError::Silent => ConnectionEvent::Lost("it does not answer".to_owned()),
         }
     }
 

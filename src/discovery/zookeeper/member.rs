@@ -9,7 +9,7 @@ pub const PREFIX: &str = "member_";
 
 /// A place where somebody serves.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Place {
+pub struct Endpoint {
     /// The machine.
     pub host: String,
     /// The port; zero if there is none.
@@ -21,10 +21,10 @@ pub struct Place {
 #[serde(rename_all = "camelCase")]
 pub struct Member {
     /// The main place.
-    pub service_endpoint: Place,
+    pub service_endpoint: Endpoint,
     /// All places with a name.
     #[serde(default)]
-    pub additional_endpoints: BTreeMap<String, Place>,
+    pub additional_endpoints: BTreeMap<String, Endpoint>,
     /// The number of the instance; the scheduler has none.
     pub shard: Option<u32>,
 }
@@ -59,7 +59,7 @@ mod tests {
 
     #[test]
     fn a_member_is_written_in_upstreams_words() {
-        let place = Place {
+        let place = Endpoint {
             host: "h".to_owned(),
             port: 8081,
         };

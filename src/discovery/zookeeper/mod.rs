@@ -7,7 +7,7 @@
 //! - [`session`] is the protocol: bytes in, bytes out, no clock and no socket of its own.
 //! - [`line`] is a connection to one of several servers that never blocks.
 //! - [`Registration`] keeps a node, over lost connections and sessions, until it is told to leave.
-//! - [`Keeper`] does so on a thread of its own.
+//! - [`RegistrationThread`] does so on a thread of its own.
 //! - [`read_children`] reads the nodes of a directory.
 //! - [`access`] has logins and access lists, [`ensemble`] the servers, [`member`] what upstream writes into a node.
 
@@ -25,5 +25,5 @@ pub use access::Access;
 pub use ensemble::Ensemble;
 pub use member::Member;
 pub use read::{ReadError, read_children};
-pub use registration::{Node, Notice, Registration};
-pub use thread::Keeper;
+pub use registration::{Node, Registration, RegistrationEvent};
+pub use thread::RegistrationThread;

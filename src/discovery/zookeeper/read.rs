@@ -2,8 +2,8 @@
 
 use super::access::Access;
 use super::ensemble::Ensemble;
-use super::line::{Heard, Line};
-use super::session::{Answer, Event, NO_NODE, Request};
+use super::line::{Connection, ConnectionEvent};
+use super::session::{Event, NO_NODE, Request, Response};
 use super::thread::{look_up, wait};
 use crate::base::clock::{self, Instant};
 use std::time::Duration;
@@ -32,8 +32,8 @@ pub fn read_children(
     prefix: &str,
     limit: Duration,
 ) -> Result<Vec<Vec<u8>>, ReadError> {
-    let mut reading = Reading {
-        line: Line::new(ensemble.clone(), &Access::default(), limit),
+    let mut reading = DirectoryReader {
+        line: Connection::new(ensemble.clone(), &Access::default(), limit),
         until: clock::now() + limit,
         trouble: "no server has answered in time".to_owned(),
     };
@@ -43,8 +43,8 @@ pub fn read_children(
         path: directory.clone(),
     };
     let mut names = match reading.ask(&children).map_err(failed)? {
-        Answer::Children(names) => names,
-        Answer::Failed(NO_NODE) => return Err(ReadError::Missing(ensemble.clone(), directory)),
+        Response::Children(names) => names,
+        Response::Failed(NO_NODE) => return Err(ReadError::Missing(ensemble.clone(), directory)),
         answer => return Err(failed(format!("{answer:?}"))),
     };
     names.retain(|name| name.starts_with(prefix));
@@ -53,7 +53,7 @@ pub fn read_children(
     for name in names {
         let path = format!("{}/{name}", directory.trim_end_matches('/'));
         // One that has gone in the meantime is no member any more.
-        if let Answer::Read(data) = reading.ask(&Request::Read { path }).map_err(failed)? {
+        if let Response::Read(data) = reading.ask(&Request::Read { path }).map_err(failed)? {
             found.push(data);
         }
     }
@@ -62,24 +62,24 @@ pub fn read_children(
     Ok(found)
 }
 
-struct Reading {
-    line: Line,
+struct DirectoryReader {
+    line: Connection,
     until: Instant,
     /// What was wrong last.
     trouble: String,
 }
 
-impl Reading {
+impl DirectoryReader {
     /// Asks, on as many connections as it takes.
-    fn ask(&mut self, request: &Request) -> Result<Answer, String> {
+    fn ask(&mut self, request: &Request) -> Result<Response, String> {
         let mut is_asked = false;
         while clock::now() < self.until {
             let now = clock::now();
             match self.line.poll(now) {
-                Some(Heard::Event(Event::Answer(answer))) => return Ok(answer),
-                Some(Heard::Event(_)) => {}
-                Some(Heard::Lost(why)) => (self.trouble, is_asked) = (why, false),
-                Some(Heard::Expired) => is_asked = false,
+                Some(ConnectionEvent::Event(Event::Answer(answer))) => return Ok(answer),
+                Some(ConnectionEvent::Event(_)) => {}
+                Some(ConnectionEvent::Lost(why)) => (self.trouble, is_asked) = (why, false),
+                Some(ConnectionEvent::Expired) => is_asked = false,
                 None if self.line.is_free() && !is_asked => {
                     self.line.session.ask(now, request.clone());
                     is_asked = true;

@@ -4,10 +4,10 @@
 //! Each registration has a session of its own. So if a connection breaks while the node is being made, and nobody
 //! knows whether it is there, the session is ended and a new one begun: there are never two.
 
-use super::access::{Access, Right};
+use super::access::{Access, Acl};
 use super::ensemble::Ensemble;
-use super::line::{Heard, Line};
-use super::session::{Answer, BAD_RIGHTS, Event, NO_NODE, NO_RIGHT, NODE_EXISTS, Request};
+use super::line::{Connection, ConnectionEvent};
+use super::session::{BAD_RIGHTS, Event, NO_NODE, NO_RIGHT, NODE_EXISTS, Request, Response};
 use crate::base::clock::Instant;
 use std::net::SocketAddr;
 use std::os::fd::BorrowedFd;
@@ -31,7 +31,7 @@ pub struct Node {
 
 /// Something worth telling.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Notice {
+pub enum RegistrationEvent {
     /// The session has ended, and the node with it.
     Left,
     /// The node is there, at this path.
@@ -62,9 +62,9 @@ enum Step {
 /// A node that is kept. See the module's documentation.
 #[derive(Debug)]
 pub struct Registration {
-    line: Line,
+    line: Connection,
     node: Node,
-    rights: Vec<Right>,
+    rights: Vec<Acl>,
     step: Step,
 }
 
@@ -72,7 +72,7 @@ impl Registration {
     /// Begins when it is first polled.
     pub fn new(ensemble: Ensemble, access: &Access, timeout: Duration, node: Node) -> Self {
         Self {
-            line: Line::new(ensemble, access, timeout),
+            line: Connection::new(ensemble, access, timeout),
             node,
             rights: access.rights.clone(),
             step: Step::Enter,
@@ -125,7 +125,7 @@ impl Registration {
     }
 
     /// Makes as much progress as it can without waiting.
-    pub fn poll(&mut self, now: Instant) -> Option<Notice> {
+    pub fn poll(&mut self, now: Instant) -> Option<RegistrationEvent> {
         while self.step != Step::Left {
             let notice = match self.line.poll(now) {
                 Some(heard) => self.hear(now, heard),
@@ -187,29 +187,31 @@ impl Registration {
         true
     }
 
-    fn hear(&mut self, now: Instant, heard: Heard) -> Option<Notice> {
+    fn hear(&mut self, now: Instant, heard: ConnectionEvent) -> Option<RegistrationEvent> {
         match heard {
-            Heard::Event(Event::Answer(answer)) => self.take(now, answer),
-            Heard::Event(Event::Changed | Event::Resumed) => {
+            ConnectionEvent::Event(Event::Answer(answer)) => self.take(now, answer),
+            ConnectionEvent::Event(Event::Changed | Event::Resumed) => {
                 // On a new connection nobody watches any more.
                 if let Step::Here(path, _) | Step::Clear(path, _) = &self.step {
                     self.step = self.here(path.clone());
                 }
                 None
             }
-            Heard::Event(Event::Started) => {
+            ConnectionEvent::Event(Event::Started) => {
                 self.begin_again();
                 None
             }
-            Heard::Lost(why) => {
+            ConnectionEvent::Lost(why) => {
                 if self.step == Step::Enter {
                     self.step = Step::Abandon;
                 }
-                Some(Notice::Trouble(why))
+                Some(RegistrationEvent::Trouble(why))
             }
-            Heard::Expired => {
+            ConnectionEvent::Expired => {
                 self.begin_again();
-                Some(Notice::Trouble("the session has ended".to_owned()))
+                Some(RegistrationEvent::Trouble(
+                    "the session has ended".to_owned(),
+                ))
             }
         }
     }
@@ -236,25 +238,25 @@ impl Registration {
         parent(&self.line.ensemble.path(&self.node.directory), part + 1).is_none()
     }
 
-    fn take(&mut self, now: Instant, answer: Answer) -> Option<Notice> {
+    fn take(&mut self, now: Instant, answer: Response) -> Option<RegistrationEvent> {
         match (&self.step, answer) {
             (Step::Abandon, _) => {
                 self.line.session.forget();
                 self.line.hang_up(now);
                 self.step = Step::Enter;
             }
-            (Step::Leave, Answer::Closed) => {
+            (Step::Leave, Response::Closed) => {
                 self.step = Step::Left;
-                return Some(Notice::Left);
+                return Some(RegistrationEvent::Left);
             }
             // The answer to a request from before.
             (Step::Leave, _) => {}
-            (Step::Enter, Answer::Created(path)) => {
+            (Step::Enter, Response::Created(path)) => {
                 self.step = self.here(path.clone());
-                return Some(Notice::Registered(path));
+                return Some(RegistrationEvent::Registered(path));
             }
-            (Step::Enter, Answer::Failed(NO_NODE)) => self.step = Step::Parent(1),
-            (Step::Clear(own, None), Answer::Children(names)) => {
+            (Step::Enter, Response::Failed(NO_NODE)) => self.step = Step::Parent(1),
+            (Step::Clear(own, None), Response::Children(names)) => {
                 let directory = self.line.ensemble.path(&self.node.directory);
                 let others = names.iter().filter(|it| it.starts_with(&self.node.name));
                 let others = others.map(|name| format!("{directory}/{name}"));
@@ -266,22 +268,22 @@ impl Registration {
                 let rest = others.split_last().map(|(_, rest)| rest.to_vec());
                 self.step = Step::Clear(own.clone(), rest);
             }
-            (Step::Here(path, _), Answer::There) => self.step = Step::Here(path.clone(), true),
-            (Step::Here(..), Answer::Failed(NO_NODE)) => {
+            (Step::Here(path, _), Response::There) => self.step = Step::Here(path.clone(), true),
+            (Step::Here(..), Response::Failed(NO_NODE)) => {
                 self.step = Step::Enter;
                 let why = "somebody has removed the node".to_owned();
-                return Some(Notice::Trouble(why));
+                return Some(RegistrationEvent::Trouble(why));
             }
-            (Step::Parent(part), Answer::Created(_) | Answer::Failed(NODE_EXISTS)) => {
+            (Step::Parent(part), Response::Created(_) | Response::Failed(NODE_EXISTS)) => {
                 self.step = Step::Parent(part + 1);
             }
             // It may be there all the same. If not, the next part finds out.
-            (Step::Parent(part), Answer::Failed(NO_RIGHT)) if !self.is_last(*part) => {
+            (Step::Parent(part), Response::Failed(NO_RIGHT)) if !self.is_last(*part) => {
                 self.step = Step::Parent(part + 1);
             }
             (_, answer) => {
                 self.step = Step::Refused(now + REFUSED);
-                return Some(Notice::Trouble(explain(&answer)));
+                return Some(RegistrationEvent::Trouble(explain(&answer)));
             }
         }
         None
@@ -297,13 +299,13 @@ fn parent(path: &str, count: usize) -> Option<&str> {
     Some(&path[..end]).filter(|part| part.len() > 1)
 }
 
-fn explain(answer: &Answer) -> String {
+fn explain(answer: &Response) -> String {
     match answer {
-        Answer::Failed(NO_RIGHT) => {
+        Response::Failed(NO_RIGHT) => {
             "the servers do not allow it: see their access lists".to_owned()
         }
-        Answer::Failed(BAD_RIGHTS) => "the servers refuse the access list".to_owned(),
-        Answer::Failed(number) => format!("the servers refuse it with error {number}"),
+        Response::Failed(BAD_RIGHTS) => "the servers refuse the access list".to_owned(),
+        Response::Failed(number) => format!("the servers refuse it with error {number}"),
         _ => "the servers' answer makes no sense".to_owned(),
     }
 }

@@ -1,7 +1,7 @@
 //! A session: one request at a time, and a sign of life when there is none. It outlives connections, and the server
 //! keeps its nodes for as long.
 
-use super::access::{Access, Login, Right};
+use super::access::{Access, Acl, AuthInfo};
 use super::wire::{Reader, Writer, next_message};
 use crate::base::clock::Instant;
 use std::time::Duration;
@@ -20,7 +20,7 @@ pub(super) enum Request {
     Create {
         path: String,
         data: Vec<u8>,
-        rights: Vec<Right>,
+        rights: Vec<Acl>,
         is_member: bool,
     },
     /// What a node holds.
@@ -33,7 +33,7 @@ pub(super) enum Request {
 
 /// The answer to a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Answer {
+pub(super) enum Response {
     Children(Vec<String>),
     /// The session has ended.
     Closed,
@@ -56,7 +56,7 @@ const LOGIN_FAILED: i32 = -115;
 /// What a server says.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Event {
-    Answer(Answer),
+    Answer(Response),
     /// A watched node has changed.
     Changed,
     /// The session was taken up again.
@@ -67,7 +67,7 @@ pub(super) enum Event {
 
 /// Why a connection is of no use any more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Broken {
+pub(super) enum SessionError {
     /// The session is over, and its nodes are gone.
     Expired,
     /// It does not accept a login.
@@ -85,7 +85,7 @@ const LOGIN: i32 = -4;
 #[derive(Debug)]
 pub(super) struct Session {
     timeout: Duration,
-    logins: Vec<Login>,
+    logins: Vec<AuthInfo>,
     id: i64,
     password: Vec<u8>,
     last_change: i64,
@@ -170,10 +170,10 @@ impl Session {
     }
 
     /// The next thing that the server has said.
-    pub(super) fn poll(&mut self, now: Instant) -> Result<Option<Event>, Broken> {
+    pub(super) fn poll(&mut self, now: Instant) -> Result<Option<Event>, SessionError> {
         loop {
             let message = next_message(&mut self.input, MESSAGE_MAX);
-            let Some(message) = message.map_err(|()| Broken::Malformed)? else {
+            let Some(message) = message.map_err(|()| SessionError::Malformed)? else {
                 return Ok(None);
             };
             let mut reader = Reader(&message);
@@ -186,15 +186,15 @@ impl Session {
         }
     }
 
-    fn greeted(&mut self, now: Instant, reader: &mut Reader<'_>) -> Result<Event, Broken> {
+    fn greeted(&mut self, now: Instant, reader: &mut Reader<'_>) -> Result<Event, SessionError> {
         let mut read = || {
             reader.int()?;
             Some((reader.int()?, reader.long()?, reader.bytes()?))
         };
-        let (timeout, id, password) = read().ok_or(Broken::Malformed)?;
+        let (timeout, id, password) = read().ok_or(SessionError::Malformed)?;
         let Some(timeout) = u64::try_from(timeout).ok().filter(|timeout| *timeout > 0) else {
             self.forget();
-            return Err(Broken::Expired);
+            return Err(SessionError::Expired);
         };
         // The server may grant another one.
         self.timeout = Duration::from_millis(timeout);
@@ -213,46 +213,46 @@ impl Session {
         })
     }
 
-    fn heed(&mut self, reader: &mut Reader<'_>) -> Result<Option<Event>, Broken> {
+    fn heed(&mut self, reader: &mut Reader<'_>) -> Result<Option<Event>, SessionError> {
         let mut head = || Some((reader.int()?, reader.long()?, reader.int()?));
-        let (number, change, error) = head().ok_or(Broken::Malformed)?;
+        let (number, change, error) = head().ok_or(SessionError::Malformed)?;
         if change > 0 {
             self.last_change = change;
         }
         match number {
             EVENT => {
                 let mut read = || Some((reader.int()?, reader.int()?));
-                let (kind, _) = read().ok_or(Broken::Malformed)?;
+                let (kind, _) = read().ok_or(SessionError::Malformed)?;
                 // A change of the session's own state has no kind.
                 return Ok((kind > 0).then_some(Event::Changed));
             }
-            LOGIN if error != 0 => return Err(Broken::Login),
+            LOGIN if error != 0 => return Err(SessionError::Login),
             LOGIN | PING => return Ok(None),
             _ => {}
         }
         match error {
             EXPIRED => {
                 self.forget();
-                return Err(Broken::Expired);
+                return Err(SessionError::Expired);
             }
-            LOGIN_FAILED => return Err(Broken::Login),
+            LOGIN_FAILED => return Err(SessionError::Login),
             _ => {}
         }
         if number != self.number {
-            return Err(Broken::Malformed);
+            return Err(SessionError::Malformed);
         }
-        let asked = self.asked.take().ok_or(Broken::Malformed)?;
+        let asked = self.asked.take().ok_or(SessionError::Malformed)?;
         if error != 0 {
-            return Ok(Some(Event::Answer(Answer::Failed(error))));
+            return Ok(Some(Event::Answer(Response::Failed(error))));
         }
         let answer = match asked {
-            Request::Children { .. } => reader.texts().map(Answer::Children),
-            Request::Create { .. } => reader.text().map(Answer::Created),
-            Request::Read { .. } => reader.bytes().map(|it| Answer::Read(it.to_vec())),
-            Request::Close => Some(Answer::Closed),
-            Request::Remove { .. } | Request::Watch { .. } => Some(Answer::There),
+            Request::Children { .. } => reader.texts().map(Response::Children),
+            Request::Create { .. } => reader.text().map(Response::Created),
+            Request::Read { .. } => reader.bytes().map(|it| Response::Read(it.to_vec())),
+            Request::Close => Some(Response::Closed),
+            Request::Remove { .. } | Request::Watch { .. } => Some(Response::There),
         };
-        let answer = answer.ok_or(Broken::Malformed)?;
+        let answer = answer.ok_or(SessionError::Malformed)?;
         Ok(Some(Event::Answer(answer)))
     }
 
@@ -267,9 +267,9 @@ impl Session {
     }
 
     /// Gives a sign of life, and notices if the server gives none.
-    pub(super) fn keep(&mut self, now: Instant) -> Result<(), Broken> {
+    pub(super) fn keep(&mut self, now: Instant) -> Result<(), SessionError> {
         if now >= self.heard + self.timeout * 2 / 3 {
-            return Err(Broken::Silent);
+            return Err(SessionError::Silent);
         }
         if !self.is_greeting && now >= self.sent + self.timeout / 3 {
             self.send(now, Writer::new().int(PING).int(11).finish());
@@ -331,7 +331,7 @@ mod tests {
         assert!(session.output().is_empty());
         session.keep(at(2)).unwrap();
         assert!(!session.output().is_empty());
-        assert_eq!(session.keep(at(4)), Err(Broken::Silent));
+        assert_eq!(session.keep(at(4)), Err(SessionError::Silent));
         session.greet(at(4));
         let again = Writer::new().int(0).int(6_000).long(5).bytes(&[7; 16]);
         session.take(at(4), &again.finish());
@@ -339,7 +339,7 @@ mod tests {
         session.greet(at(5));
         let over = Writer::new().int(0).int(0).long(0).bytes(&[0; 16]);
         session.take(at(5), &over.finish());
-        assert_eq!(session.poll(at(5)), Err(Broken::Expired));
+        assert_eq!(session.poll(at(5)), Err(SessionError::Expired));
         assert!(!session.is_known());
     }
 
@@ -358,7 +358,10 @@ mod tests {
             }
             session.take(Instant::ZERO, &message);
             let said = session.poll(Instant::ZERO);
-            assert!(round > 0 || said == Err(Broken::Malformed), "{said:?}");
+            assert!(
+                round > 0 || said == Err(SessionError::Malformed),
+                "{said:?}"
+            );
         }
     }
 }

@@ -1,6 +1,6 @@
 //! A registration on a thread of its own, for programs that have threads and a name service.
 
-use super::registration::{Notice, Registration};
+use super::registration::{Registration, RegistrationEvent};
 use crate::base::clock::{self, Instant};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -47,13 +47,13 @@ pub(super) fn wait(fds: &[(BorrowedFd<'_>, bool)], deadline: Instant) {
 
 /// Keeps a registration until it is dropped, which ends the session.
 #[derive(Debug)]
-pub struct Keeper {
+pub struct RegistrationThread {
     /// Closed to end it.
     end: Option<UnixStream>,
     thread: Option<JoinHandle<()>>,
 }
 
-impl Keeper {
+impl RegistrationThread {
     /// Starts the thread. `tell` hears what happens.
     ///
     /// # Errors
@@ -61,7 +61,7 @@ impl Keeper {
     /// The system has no thread or socket left.
     pub fn start(
         registration: Registration,
-        tell: impl FnMut(Notice) + Send + 'static,
+        tell: impl FnMut(RegistrationEvent) + Send + 'static,
     ) -> std::io::Result<Self> {
         let (end, ended) = UnixStream::pair()?;
         ended.set_nonblocking(true)?;
@@ -74,7 +74,7 @@ impl Keeper {
     }
 }
 
-impl Drop for Keeper {
+impl Drop for RegistrationThread {
     fn drop(&mut self) {
         self.end = None;
         if let Some(thread) = self.thread.take()
@@ -85,7 +85,11 @@ impl Drop for Keeper {
     }
 }
 
-fn keep(mut registration: Registration, mut ended: UnixStream, mut tell: impl FnMut(Notice)) {
+fn keep(
+    mut registration: Registration,
+    mut ended: UnixStream,
+    mut tell: impl FnMut(RegistrationEvent),
+) {
     let mut end = Instant::NEVER;
     while !registration.has_left() && clock::now() < end {
         while let Some(notice) = registration.poll(clock::now()) {

@@ -17,7 +17,7 @@ const HORIZON: SignedDuration = SignedDuration::from_hours(24 * 366 * 9);
 const BACK: SignedDuration = SignedDuration::from_hours(48);
 
 /// A period without a change of the clocks.
-struct Stretch {
+struct OffsetInterval {
     /// How far its clocks are from Greenwich's.
     offset: Offset,
     /// When it ends; `None` if never.
@@ -28,8 +28,8 @@ struct Stretch {
 
 impl Zone {
     /// The stretch that a moment is in, without its beginning.
-    fn stretch(&self, at: Moment) -> Stretch {
-        Stretch {
+    fn stretch(&self, at: Moment) -> OffsetInterval {
+        OffsetInterval {
             offset: self.rules.to_offset(at),
             end: self.rules.following(at).next().map(|t| t.timestamp()),
             change: None,
@@ -55,7 +55,7 @@ impl Schedule {
             }
             let end = end?;
             let change = Some((end, stretch.offset));
-            stretch = Stretch {
+            stretch = OffsetInterval {
                 change,
                 ..zone.stretch(end)
             };
@@ -63,7 +63,7 @@ impl Schedule {
     }
 
     /// The first moment in the stretch at which the clock shows one of our times.
-    fn shown(&self, stretch: &Stretch, from: Moment, until: Moment) -> Option<Moment> {
+    fn shown(&self, stretch: &OffsetInterval, from: Moment, until: Moment) -> Option<Moment> {
         let offset = stretch.offset;
         let begun = stretch.change.map_or(from, |(begun, _)| begun);
         let mut local = offset.to_datetime(from.max(begun));
@@ -79,7 +79,7 @@ impl Schedule {
     }
 
     /// The first of our times that the change before this stretch skipped, as the old clock would show it.
-    fn made_up(&self, stretch: &Stretch, from: Moment) -> Option<Moment> {
+    fn made_up(&self, stretch: &OffsetInterval, from: Moment) -> Option<Moment> {
         let (begun, before) = stretch.change.filter(|_| !self.is_interval())?;
         let resumed = stretch.offset.to_datetime(begun);
         let local = before.to_datetime(begun.max(from));

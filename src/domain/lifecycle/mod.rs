@@ -50,7 +50,7 @@ pub struct Verdict {
 
 /// The facts that transitions depend on besides the states.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Facts {
+pub struct TransitionContext {
     /// The task is a service.
     pub is_service: bool,
     /// One more failure is still below the limit.
@@ -59,7 +59,7 @@ pub struct Facts {
     pub was_killed: bool,
 }
 
-impl Facts {
+impl TransitionContext {
     /// The facts about a task before the transition.
     pub fn of(task: &ScheduledTask) -> Self {
         let limit = task.config.max_task_failures;
@@ -87,7 +87,11 @@ pub fn is_presumed_lost(task: &ScheduledTask) -> bool {
 
 /// Decides whether a task may go from state `from` to state `to`, and what follows. `None` stands for a task that
 /// does not exist.
-pub fn decide(from: Option<ScheduleStatus>, to: Option<ScheduleStatus>, facts: Facts) -> Verdict {
+pub fn decide(
+    from: Option<ScheduleStatus>,
+    to: Option<ScheduleStatus>,
+    facts: TransitionContext,
+) -> Verdict {
     if from == to {
         return Verdict {
             outcome: Outcome::Noop,

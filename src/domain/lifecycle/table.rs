@@ -1,6 +1,6 @@
 //! The table of transitions.
 
-use super::{Effect, Facts};
+use super::{Effect, TransitionContext};
 use crate::model::ScheduleStatus;
 use ScheduleStatus::{
     Assigned, Draining, Failed, Finished, Init, Killed, Killing, Lost, Partitioned, Pending,
@@ -33,7 +33,7 @@ pub(super) enum Rule {
 }
 
 impl Rule {
-    pub(super) fn effects(self, facts: Facts) -> Vec<Effect> {
+    pub(super) fn effects(self, facts: TransitionContext) -> Vec<Effect> {
         use Effect::{IncrementFailures, Kill, Reschedule, SaveState, TransitionToLost};
         let fails_on = facts.is_service || facts.may_fail_again;
         match self {

@@ -4,7 +4,7 @@ use super::*;
 use ScheduleStatus as S;
 
 /// One letter per effect: f(ailures) s(ave) r(eschedule) l(ost) k(ill) d(elete); `.` nothing, `=` noop.
-fn cell(from: Option<S>, to: Option<S>, facts: Facts) -> String {
+fn cell(from: Option<S>, to: Option<S>, facts: TransitionContext) -> String {
     let verdict = decide(from, to, facts);
     let letter = |e: &Effect| match e {
         Effect::IncrementFailures => 'f',
@@ -42,7 +42,7 @@ const ORDER: [Option<S>; 16] = [
     None,
 ];
 
-fn render(facts: Facts) -> String {
+fn render(facts: TransitionContext) -> String {
     let name = |s: &Option<S>| s.map_or("GONE", S::name)[..4].to_owned();
     let mut out = format!("{:5}", "");
     for to in &ORDER {
@@ -80,16 +80,19 @@ GONE .    .    .    k    k    k    .    .    .    .    .    .    .    .    .    
 
 #[test]
 fn every_pair_of_states_does_what_the_table_says() {
-    let rendered = render(Facts::default());
+    let rendered = render(TransitionContext::default());
     assert_eq!(rendered, ONCE, "\n{rendered}");
 }
 
 /// The cells that differ from those of [`ONCE`] under these facts.
-fn differences(facts: Facts) -> Vec<String> {
+fn differences(facts: TransitionContext) -> Vec<String> {
     let mut found = Vec::new();
     for from in ORDER {
         for to in ORDER {
-            let (plain, here) = (cell(from, to, Facts::default()), cell(from, to, facts));
+            let (plain, here) = (
+                cell(from, to, TransitionContext::default()),
+                cell(from, to, facts),
+            );
             if plain != here {
                 let name = |s: Option<S>| s.map_or("GONE", S::name);
                 found.push(format!("{} {} {here}", name(from), name(to)));
@@ -101,9 +104,9 @@ fn differences(facts: Facts) -> Vec<String> {
 
 #[test]
 fn services_run_again_however_they_end() {
-    let facts = Facts {
+    let facts = TransitionContext {
         is_service: true,
-        ..Facts::default()
+        ..TransitionContext::default()
     };
     let mut expected = Vec::new();
     for from in ["ASSIGNED", "STARTING", "RUNNING", "PARTITIONED"] {
@@ -115,9 +118,9 @@ fn services_run_again_however_they_end() {
 
 #[test]
 fn a_task_that_may_fail_again_does() {
-    let facts = Facts {
+    let facts = TransitionContext {
         may_fail_again: true,
-        ..Facts::default()
+        ..TransitionContext::default()
     };
     let expected = ["ASSIGNED", "STARTING", "RUNNING", "PARTITIONED"];
     assert_eq!(
@@ -128,9 +131,9 @@ fn a_task_that_may_fail_again_does() {
 
 #[test]
 fn a_task_that_was_killed_is_not_run_again_when_its_machine_is_lost() {
-    let facts = Facts {
+    let facts = TransitionContext {
         was_killed: true,
-        ..Facts::default()
+        ..TransitionContext::default()
     };
     assert_eq!(differences(facts), ["PARTITIONED LOST sk"]);
 }

@@ -1,6 +1,6 @@
 //! The resources that could be freed on each machine, kept up to date task by task.
 
-use super::victims::Eligible;
+use super::victims::VictimFilter;
 use crate::domain::placement::Machine;
 use crate::domain::tier::Tiers;
 use crate::model::{AgentId, Resources, ScheduledTask, TaskConfig};
@@ -18,12 +18,12 @@ pub(super) fn cost(config: &TaskConfig, overhead: Resources) -> Resources {
 
 /// The resources that some tasks hold together.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Held {
+struct HeldResources {
     sum: Resources,
     tasks: u32,
 }
 
-impl Held {
+impl HeldResources {
     fn add(&mut self, amount: Resources) {
         self.sum = self.sum.plus(amount);
         self.tasks += 1;
@@ -38,18 +38,18 @@ impl Held {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct OnAgent {
+struct AgentUsage {
     /// All that the machine offers; nothing while it is not connected.
     total: Resources,
-    used: Held,
-    preemptible: Held,
+    used: HeldResources,
+    preemptible: HeldResources,
 }
 
 /// Tasks of one role that are all preemptible or all not.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct OfRole {
+struct RoleUsage {
     priorities: BTreeMap<i32, u32>,
-    agents: BTreeMap<AgentId, Held>,
+    agents: BTreeMap<AgentId, HeldResources>,
 }
 
 /// The resources that could be freed, by machine and by role.
@@ -57,13 +57,13 @@ struct OfRole {
 pub struct Index {
     tiers: Tiers,
     overhead: Resources,
-    agents: BTreeMap<AgentId, OnAgent>,
-    roles: BTreeMap<(Arc<str>, bool), OfRole>,
+    agents: BTreeMap<AgentId, AgentUsage>,
+    roles: BTreeMap<(Arc<str>, bool), RoleUsage>,
 }
 
 /// A task that looks for room.
 #[derive(Clone, Copy, Debug)]
-pub struct Seeker<'a> {
+pub struct Preemptor<'a> {
     /// The task that waits.
     pub config: &'a TaskConfig,
     /// What it needs, its executor's share included.
@@ -126,7 +126,7 @@ impl Index {
 
     fn add(&mut self, config: &TaskConfig, agent: &AgentId) {
         let amount = cost(config, self.overhead);
-        let preemptible = Eligible::tier(&self.tiers, config).preemptible;
+        let preemptible = VictimFilter::tier(&self.tiers, config).preemptible;
         let on_agent = self.agents.entry(agent.clone()).or_default();
         on_agent.used.add(amount);
         if preemptible {
@@ -141,7 +141,7 @@ impl Index {
 
     fn remove(&mut self, config: &TaskConfig, agent: &AgentId) {
         let amount = cost(config, self.overhead);
-        let preemptible = Eligible::tier(&self.tiers, config).preemptible;
+        let preemptible = VictimFilter::tier(&self.tiers, config).preemptible;
         if let Some(on_agent) = self.agents.get_mut(agent) {
             on_agent.used.take(amount);
             if preemptible {
@@ -171,8 +171,8 @@ impl Index {
     }
 
     /// Returns the machines on which all possible victims together might be enough, each once.
-    pub fn candidates<'a>(&'a self, seeker: &Seeker<'a>) -> Vec<&'a AgentId> {
-        let preemptible = Eligible::tier(&self.tiers, seeker.config).preemptible;
+    pub fn candidates<'a>(&'a self, seeker: &Preemptor<'a>) -> Vec<&'a AgentId> {
+        let preemptible = VictimFilter::tier(&self.tiers, seeker.config).preemptible;
         let role: Arc<str> = Arc::from(seeker.config.job.role());
         let of_role = self.roles.get(&(role, preemptible)).filter(|of_role| {
             let lowest = of_role.priorities.first_key_value();
@@ -181,7 +181,7 @@ impl Index {
         if preemptible && of_role.is_none() {
             return Vec::new();
         }
-        let fits = |agent: &AgentId, on_agent: &OnAgent| {
+        let fits = |agent: &AgentId, on_agent: &AgentUsage| {
             let mut room = on_agent.total.minus(on_agent.used.sum);
             // Ports stop at zero when subtracted; victims' ports come on top all the same.
             if !preemptible {
@@ -291,7 +291,7 @@ mod tests {
             let mut waiting = random_config(rng);
             waiting.resources.cpus = MilliCpus(4_000);
             let need = waiting.resources;
-            let seeker = Seeker {
+            let seeker = Preemptor {
                 config: &waiting,
                 need,
                 only: None,
@@ -301,7 +301,7 @@ mod tests {
             for number in 0..6 {
                 let here = || tasks.iter().filter(|t| t.agent == Some(agent(number)));
                 let used = here().fold(Resources::default(), |sum, t| sum.plus(t.config.resources));
-                let eligible = Eligible {
+                let eligible = VictimFilter {
                     waiting: &waiting,
                     tiers: &Tiers::default(),
                 };
@@ -319,8 +319,9 @@ mod tests {
                 index.change(Some(&task), None);
             }
             assert!(index.roles.is_empty(), "seed {seed}");
-            let empty =
-                |on: &OnAgent| on.used == Held::default() && on.preemptible == Held::default();
+            let empty = |on: &AgentUsage| {
+                on.used == HeldResources::default() && on.preemptible == HeldResources::default()
+            };
             assert!(index.agents.values().all(empty), "seed {seed}");
         }
     }
@@ -336,7 +337,7 @@ mod tests {
         }
         index.disconnect(&agent(1));
         let waiting = fixture::config("w", |c| c.tier = Some("preferred".into()));
-        let mut seeker = Seeker {
+        let mut seeker = Preemptor {
             config: &waiting,
             need: waiting.resources,
             only: None,

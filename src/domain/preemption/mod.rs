@@ -14,5 +14,5 @@
 mod index;
 mod victims;
 
-pub use index::{Index, Seeker};
-pub use victims::{Eligible, choose};
+pub use index::{Index, Preemptor};
+pub use victims::{VictimFilter, choose};

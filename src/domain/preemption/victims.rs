@@ -7,14 +7,14 @@ use std::sync::Arc;
 
 /// Decides whose place a waiting task may take.
 #[derive(Clone, Copy, Debug)]
-pub struct Eligible<'a> {
+pub struct VictimFilter<'a> {
     /// The task that waits.
     pub waiting: &'a TaskConfig,
     /// The tiers of the cluster.
     pub tiers: &'a Tiers,
 }
 
-impl Eligible<'_> {
+impl VictimFilter<'_> {
     /// The tier of a task; the default if it names none, or one that does not exist.
     pub(super) fn tier(tiers: &Tiers, config: &TaskConfig) -> Tier {
         tiers.of(config.tier.as_deref())
@@ -41,7 +41,7 @@ impl Eligible<'_> {
 /// The largest go first, by processor time, memory, disk, ports and GPUs in this order; of equal ones those of lower
 /// priority. Tasks that are ending already are not chosen. `freed` is what the end of one would free.
 pub fn choose<'a>(
-    eligible: &Eligible<'_>,
+    eligible: &VictimFilter<'_>,
     need: &Resources,
     free: Resources,
     tasks: impl Iterator<Item = &'a Arc<ScheduledTask>>,
@@ -120,7 +120,7 @@ mod tests {
         let tiers = Tiers::default();
         let takes = |waiting: &TaskConfig, victim: &TaskConfig| {
             let tiers = &tiers;
-            Eligible { waiting, tiers }.takes(victim)
+            VictimFilter { waiting, tiers }.takes(victim)
         };
         let of = |name: &str, role: &str, tier: &str, priority| {
             fixture::config(name, |c| {
@@ -153,7 +153,7 @@ mod tests {
             ..Resources::default()
         };
         let waiting = fixture::config("w", preferred);
-        let eligible = Eligible {
+        let eligible = VictimFilter {
             waiting: &waiting,
             tiers: &Tiers::default(),
         };

@@ -35,14 +35,14 @@ impl Metric {
 
 /// The figures to compute.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Wanted {
+pub struct MetricSelection {
     /// For production jobs (`-sla_prod_metrics`).
     pub production: BTreeSet<Metric>,
     /// For other jobs (`-sla_non_prod_metrics`).
     pub other: BTreeSet<Metric>,
 }
 
-impl Wanted {
+impl MetricSelection {
     /// Whether there are none.
     pub fn is_empty(&self) -> bool {
         self.production.is_empty() && self.other.is_empty()
@@ -91,7 +91,7 @@ const PERCENTILES: [u32; 5] = [50, 75, 90, 95, 99];
 /// The figures of all jobs by name. Each job comes with all its tasks, ended ones among them.
 pub fn figures<'a, T>(
     jobs: impl Iterator<Item = (&'a JobKey, T)>,
-    wanted: &Wanted,
+    wanted: &MetricSelection,
     window: Window<'_>,
 ) -> BTreeMap<String, f64>
 where
@@ -328,7 +328,7 @@ mod tests {
 
     fn of(tasks: &[Arc<ScheduledTask>]) -> BTreeMap<String, f64> {
         let all = BTreeSet::from([Metric::JobUptimes, Metric::Medians, Metric::PlatformUptime]);
-        let wanted = Wanted {
+        let wanted = MetricSelection {
             production: all.clone(),
             other: all,
         };
@@ -393,7 +393,7 @@ mod tests {
         let mut ages = Ages::default();
         ages.follow(at(800));
         ages.follow(at(1_000));
-        let wanted = Wanted {
+        let wanted = MetricSelection {
             production: BTreeSet::from([Metric::JobUptimes, Metric::PlatformUptime]),
             other: BTreeSet::new(),
         };

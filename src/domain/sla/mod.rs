@@ -6,5 +6,5 @@
 mod figures;
 mod policy;
 
-pub use figures::{Metric, Wanted, Window, figures};
+pub use figures::{Metric, MetricSelection, Window, figures};
 pub use policy::{Permit, SlaRules, may_kill};

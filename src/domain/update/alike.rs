@@ -51,12 +51,12 @@ fn normalise(value: &mut Value) {
 
 /// Compares descriptions with one of them, by meaning.
 #[derive(Debug)]
-pub(super) struct Likeness<'a> {
+pub(super) struct ConfigMatcher<'a> {
     model: &'a Arc<TaskConfig>,
     essence: Option<TaskConfig>,
 }
 
-impl<'a> Likeness<'a> {
+impl<'a> ConfigMatcher<'a> {
     pub(super) fn to(model: &'a Arc<TaskConfig>) -> Self {
         let essence = None;
         Self { model, essence }
@@ -77,7 +77,7 @@ impl<'a> Likeness<'a> {
 /// with all before takes seconds. Tasks of one description mostly share one copy of it, which is recognised by its
 /// address, without a look at its contents.
 #[derive(Debug)]
-struct Numbers {
+struct ConfigInterner {
     form: fn(&TaskConfig) -> TaskConfig,
     /// By address. The copies are kept, so that no other description can get the same address.
     shared: HashMap<usize, (Arc<TaskConfig>, usize)>,
@@ -85,7 +85,7 @@ struct Numbers {
     alike: HashMap<TaskConfig, usize>,
 }
 
-impl Numbers {
+impl ConfigInterner {
     fn new(form: fn(&TaskConfig) -> TaskConfig) -> Self {
         Self {
             form,
@@ -137,7 +137,7 @@ fn grouped<'a>(
     instances: impl Iterator<Item = (InstanceId, &'a Arc<TaskConfig>)>,
     form: fn(&TaskConfig) -> TaskConfig,
 ) -> Groups {
-    let mut numbers = Numbers::new(form);
+    let mut numbers = ConfigInterner::new(form);
     let mut groups = Groups::new();
     for (instance, config) in instances {
         match groups.get_mut(numbers.of(config)) {
@@ -171,7 +171,7 @@ mod tests {
     fn descriptions_that_mean_the_same_have_one_number_wherever_they_are() {
         let made = |priority| made(|config| config.priority = priority);
         let first = made(0);
-        let mut numbers = Numbers::new(essence);
+        let mut numbers = ConfigInterner::new(essence);
         assert_eq!(numbers.of(&first), 0);
         assert_eq!(numbers.of(&made(1)), 1);
         assert_eq!(numbers.of(&made(0)), 0, "equal, but not shared");
@@ -188,7 +188,7 @@ mod tests {
         let first = with_data(r#"{"a": 1, "b": [{"c": "ä", "d": null}, 0.5]}"#);
         let is_alike = |data: &str| {
             let other = with_data(data);
-            let alike = Likeness::to(&first).has(&other);
+            let alike = ConfigMatcher::to(&first).has(&other);
             let both = || [(0, &first), (1, &other)].into_iter();
             assert_eq!(by_description(both()).len() == 1, alike);
             assert_eq!(by_equal_description(both()).len(), 2);
@@ -217,7 +217,7 @@ mod tests {
 
     #[test]
     fn who_wrote_a_description_does_not_matter() {
-        let are_alike = |one, other| Likeness::to(one).has(other);
+        let are_alike = |one, other| ConfigMatcher::to(one).has(other);
         let (one, other) = (
             made(|config| config.owner = Some("jane".to_owned())),
             made(|config| config.owner = Some(String::new())),

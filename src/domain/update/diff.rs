@@ -1,12 +1,12 @@
 //! The difference that an update would make.
 
-use super::alike::{Likeness, by_description, by_equal_description};
+use super::alike::{ConfigMatcher, by_description, by_equal_description};
 use crate::model::{InstanceConfig, InstanceId, InstanceRange, TaskConfig};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 /// Descriptions that instances run.
-type Running = BTreeMap<InstanceId, Arc<TaskConfig>>;
+type RunningConfigs = BTreeMap<InstanceId, Arc<TaskConfig>>;
 
 /// The instances of a job, by what an update would do to them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -14,11 +14,11 @@ pub struct Diff {
     /// Those that are added.
     pub add: Vec<InstanceRange>,
     /// Those that are removed, with what they run.
-    pub remove: Running,
+    pub remove: RunningConfigs,
     /// Those that change, with what they run now.
-    pub update: Running,
+    pub update: RunningConfigs,
     /// Those that stay as they are.
-    pub unchanged: Running,
+    pub unchanged: RunningConfigs,
 }
 
 impl Diff {
@@ -64,12 +64,12 @@ pub fn diff(
     count: u32,
     only: &[InstanceRange],
 ) -> Diff {
-    let current: Running = current.into_iter().collect();
+    let current: RunningConfigs = current.into_iter().collect();
     let mut diff = Diff::default();
     for range in wanted(count, only) {
         add_missing(range, &current, &mut diff.add);
     }
-    let mut likeness = Likeness::to(desired);
+    let mut likeness = ConfigMatcher::to(desired);
     // Most tasks share their description.
     let mut compared: HashMap<usize, bool> = HashMap::new();
     let meant = |i: &InstanceId| only.is_empty() || only.iter().any(|range| range.contains(*i));
@@ -120,7 +120,7 @@ fn wanted(count: u32, only: &[InstanceRange]) -> Vec<InstanceRange> {
 }
 
 /// Adds the parts of `range` in which nothing runs.
-fn add_missing(range: InstanceRange, current: &Running, add: &mut Vec<InstanceRange>) {
+fn add_missing(range: InstanceRange, current: &RunningConfigs, add: &mut Vec<InstanceRange>) {
     let mut next = Some(range.first);
     for present in current.range(range.first..=range.last).map(|(i, _)| *i) {
         if let Some(first) = next.filter(|first| *first < present) {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 /// The next step for an instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Need {
+pub enum NextStep {
     /// It is what it should be.
     Nothing,
     /// A task is to be added.
@@ -29,23 +29,23 @@ pub fn need(
     actual: Option<&ScheduledTask>,
     min_wait: Duration,
     age: Age<'_>,
-) -> Need {
+) -> NextStep {
     match (desired, actual) {
-        (None, None) => Need::Nothing,
-        (Some(_), None) => Need::Add,
+        (None, None) => NextStep::Nothing,
+        (Some(_), None) => NextStep::Add,
         (Some(desired), Some(task))
             if Arc::ptr_eq(desired, &task.config) || **desired == *task.config =>
         {
             if task.status != ScheduleStatus::Running {
-                return Need::Wait;
+                return NextStep::Wait;
             }
             let up = age(task.last_event_at().unwrap_or_default());
             match min_wait.checked_sub(up).filter(|rest| !rest.is_zero()) {
-                Some(rest) => Need::Watch(rest),
-                None => Need::Nothing,
+                Some(rest) => NextStep::Watch(rest),
+                None => NextStep::Nothing,
             }
         }
-        (_, Some(task)) if task.status == ScheduleStatus::Killing => Need::Wait,
-        (_, Some(_)) => Need::Kill,
+        (_, Some(task)) if task.status == ScheduleStatus::Killing => NextStep::Wait,
+        (_, Some(_)) => NextStep::Kill,
     }
 }

@@ -27,8 +27,8 @@ mod updater;
 
 pub use alike::by_description;
 pub use diff::{Diff, diff, group};
-pub use instance::{Need, need};
+pub use instance::{NextStep, need};
 pub use settings::{check_metadata, check_settings, irrelevant};
 pub use status::{awaiting, can_go, failed, paused, resumed};
 pub use strategy::next_group;
-pub use updater::{Act, Direction, Past, Turn, TurnOutcome, Updater};
+pub use updater::{Direction, InstanceAction, Turn, TurnOutcome, UpdateHistory, Updater};

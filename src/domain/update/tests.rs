@@ -102,11 +102,11 @@ fn every_state_of_an_instance_has_its_need() {
         let task = status.map(|status| task(0, &old, status, 1_000));
         for desired in [None, Some(&new), Some(&old)] {
             let short = |need| match need {
-                Need::Nothing => "ok",
-                Need::Add => "add",
-                Need::Kill => "kill",
-                Need::Wait => "wait",
-                Need::Watch(_) => "watch",
+                NextStep::Nothing => "ok",
+                NextStep::Add => "add",
+                NextStep::Kill => "kill",
+                NextStep::Wait => "wait",
+                NextStep::Watch(_) => "watch",
             };
             let wait = Duration::from_millis(500);
             let early_age = |at| Timestamp(1_499).since(at);
@@ -329,14 +329,14 @@ impl Job {
         });
         for act in &turn.acts {
             match act.need {
-                Need::Kill => {
+                NextStep::Kill => {
                     self.tasks.remove(&act.instance);
                 }
-                Need::Add => {
+                NextStep::Add => {
                     let config = Arc::clone(updater.target(act.instance).unwrap());
                     self.put(act.instance, &config, T::Pending);
                 }
-                Need::Nothing | Need::Wait | Need::Watch(_) => {}
+                NextStep::Nothing | NextStep::Wait | NextStep::Watch(_) => {}
             }
         }
         turn
@@ -348,7 +348,7 @@ impl Job {
         rng: &mut Rng,
         bad: u64,
         updater: &mut Updater,
-        said: &mut Said,
+        said: &mut RecordedActions,
     ) -> Option<InstanceId> {
         let waiting = self.tasks.values().filter(|t| t.status != T::Running);
         let waiting: Vec<_> = waiting.cloned().collect();
@@ -379,7 +379,7 @@ fn those_that_come_are_first_and_those_that_go_last_and_back_it_is_the_other_way
     let update = update(3, 5, settings(UpdateStrategy::Queue { group_size: 9 }));
     let look = |_| None;
     let begun = |direction| {
-        let mut updater = Updater::new(&update, direction, &Past::default());
+        let mut updater = Updater::new(&update, direction, &UpdateHistory::default());
         let acts = updater
             .evaluate([], look, &|at| Timestamp(0).since(at))
             .acts;
@@ -398,7 +398,7 @@ fn an_update_pauses_between_batches_and_not_before_the_first_or_after_the_last()
     };
     let update = update(4, 4, settings(strategy));
     let mut job = Job::running(4);
-    let mut past = Past::default();
+    let mut past = UpdateHistory::default();
     let mut pauses = 0;
     for _ in 0..100 {
         let mut updater = Updater::new(&update, Direction::Forward, &past);
@@ -419,7 +419,7 @@ fn an_update_pauses_between_batches_and_not_before_the_first_or_after_the_last()
                 assert_eq!(new.count(), 2);
                 pauses += 1;
                 // Somebody lets it go.
-                past = Past::default();
+                past = UpdateHistory::default();
             }
             TurnOutcome::Succeeded => break,
             TurnOutcome::Failed(instance) => panic!("{instance} failed"),
@@ -432,7 +432,7 @@ fn an_update_pauses_between_batches_and_not_before_the_first_or_after_the_last()
 #[test]
 fn what_we_ended_ourselves_and_what_others_ran_is_no_failure() {
     let update = update(1, 1, settings(UpdateStrategy::Queue { group_size: 1 }));
-    let mut updater = Updater::new(&update, Direction::Forward, &Past::default());
+    let mut updater = Updater::new(&update, Direction::Forward, &UpdateHistory::default());
     let mut job = Job::running(1);
     job.turn(&mut updater, &[]);
     let mut drained = task(0, &config(1), T::Draining, 1);
@@ -444,10 +444,10 @@ fn what_we_ended_ourselves_and_what_others_ran_is_no_failure() {
     updater.handle_exit(&task(0, &config(0), T::Failed, 1));
     assert_eq!(job.turn(&mut updater, &[0]).outcome, TurnOutcome::Working);
     let exit = task(0, &config(1), T::Failed, 1);
-    let past = Past {
+    let past = UpdateHistory {
         touched: BTreeSet::from([0]),
         ended: vec![Arc::new(exit.clone())],
-        ..Past::default()
+        ..UpdateHistory::default()
     };
     let mut successor = Updater::new(&update, Direction::Forward, &past);
     let turn = job.turn(&mut successor, &[]);
@@ -483,12 +483,12 @@ fn random_strategy(rng: &mut Rng) -> (UpdateStrategy, usize) {
 
 /// What was said of instances in this direction, as the engine would find it in the tables.
 #[derive(Default)]
-struct Said {
-    past: Past,
+struct RecordedActions {
+    past: UpdateHistory,
     ends: Vec<Arc<ScheduledTask>>,
 }
 
-impl Said {
+impl RecordedActions {
     fn note(&mut self, turn: &Turn) {
         for act in &turn.acts {
             match act.event {
@@ -506,8 +506,8 @@ impl Said {
         }
     }
 
-    fn past(&self) -> Past {
-        Past {
+    fn past(&self) -> UpdateHistory {
+        UpdateHistory {
             ended: self.ends.clone(),
             ..self.past.clone()
         }
@@ -528,7 +528,7 @@ fn history(seed: u64) -> (TurnOutcome, bool) {
     let mut job = Job::running(old);
     let before = job.configs();
     let (bad, mut direction) = (rng.below(10), Direction::Forward);
-    let mut said = Said::default();
+    let mut said = RecordedActions::default();
     let mut updater = Updater::new(&update, direction, &said.past());
     let mut changed: BTreeSet<InstanceId> = BTreeSet::new();
     let mut back = false;
@@ -539,7 +539,7 @@ fn history(seed: u64) -> (TurnOutcome, bool) {
         let acted = turn
             .acts
             .iter()
-            .filter(|a| matches!(a.need, Need::Kill | Need::Add));
+            .filter(|a| matches!(a.need, NextStep::Kill | NextStep::Add));
         changed.extend(acted.map(|a| a.instance));
         // Instances that the update has taken away and not brought back.
         let should = old.min(new);
@@ -553,13 +553,13 @@ fn history(seed: u64) -> (TurnOutcome, bool) {
         match turn.outcome {
             TurnOutcome::Working => {}
             TurnOutcome::Pause => {
-                said.past = Past::default();
+                said.past = UpdateHistory::default();
                 said.ends.clear();
                 updater = Updater::new(&update, direction, &said.past());
                 changed.clear();
             }
             TurnOutcome::Failed(_) if direction == Direction::Forward => {
-                (direction, back, said) = (Direction::Back, true, Said::default());
+                (direction, back, said) = (Direction::Back, true, RecordedActions::default());
                 said.past.down = (0..old.max(new)).filter(|i| !up(i)).collect();
                 updater = Updater::new(&update, direction, &said.past());
                 changed.clear();

@@ -1,6 +1,6 @@
 //! Carries an update out, in one direction.
 
-use super::instance::{Need, need};
+use super::instance::{NextStep, need};
 use super::strategy::next_group;
 use crate::domain::age::Age;
 use crate::model::{
@@ -48,7 +48,7 @@ impl Direction {
 
 /// The past of an update, since it last began to roll, as a new updater needs it.
 #[derive(Clone, Debug, Default)]
-pub struct Past {
+pub struct UpdateHistory {
     /// Instances whose turn has begun.
     pub touched: BTreeSet<InstanceId>,
     /// Instances that are as they should be: what happened to them later is no concern of the update.
@@ -64,11 +64,11 @@ pub struct Past {
 
 /// A step of one instance, and its event.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Act {
+pub struct InstanceAction {
     /// The instance.
     pub instance: InstanceId,
     /// What is to be done.
-    pub need: Need,
+    pub need: NextStep,
     /// The event to record, unless it is recorded already. That an instance is done is recorded only if it has an
     /// earlier event.
     pub event: Option<UpdateAction>,
@@ -91,7 +91,7 @@ pub enum TurnOutcome {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Turn {
     /// The steps and events, in order.
-    pub acts: Vec<Act>,
+    pub acts: Vec<InstanceAction>,
     /// Where the update is.
     pub outcome: TurnOutcome,
 }
@@ -127,7 +127,7 @@ pub struct Updater {
 
 impl Updater {
     /// An updater to which all instances are idle, except those that have failed.
-    pub fn new(update: &JobUpdate, direction: Direction, past: &Past) -> Self {
+    pub fn new(update: &JobUpdate, direction: Direction, past: &UpdateHistory) -> Self {
         let initial = by_instance(update.initial.iter());
         let desired = by_instance(update.desired.iter());
         let mut idle: VecDeque<InstanceId> = order(&initial, &desired).into();
@@ -235,10 +235,10 @@ impl Updater {
                 break TurnOutcome::Working;
             }
             let group = self.idle.iter().take(count);
-            let group: Vec<(InstanceId, Need)> =
+            let group: Vec<(InstanceId, NextStep)> =
                 group.map(|i| (*i, self.need(*i, &look, age))).collect();
-            let new = |(i, need): &(InstanceId, Need)| {
-                *need != Need::Nothing && !self.touched.contains(i)
+            let new = |(i, need): &(InstanceId, NextStep)| {
+                *need != NextStep::Nothing && !self.touched.contains(i)
             };
             if self.pauses() && !self.touched.is_empty() && group.iter().any(new) {
                 break TurnOutcome::Pause;
@@ -271,15 +271,15 @@ impl Updater {
         instance: InstanceId,
         look: &impl Fn(InstanceId) -> Option<Arc<ScheduledTask>>,
         age: Age<'_>,
-    ) -> Need {
+    ) -> NextStep {
         let task = look(instance);
         need(self.target(instance), task.as_deref(), self.min_wait, age)
     }
 
-    fn begin(&mut self, instance: InstanceId, need: Need, acts: &mut Vec<Act>) {
-        if need == Need::Nothing {
+    fn begin(&mut self, instance: InstanceId, need: NextStep, acts: &mut Vec<InstanceAction>) {
+        if need == NextStep::Nothing {
             let event = Some(self.direction.done());
-            acts.push(Act {
+            acts.push(InstanceAction {
                 instance,
                 need,
                 event,
@@ -289,21 +289,21 @@ impl Updater {
         self.working.insert(instance);
         self.touched.insert(instance);
         let event = Some(self.direction.begun());
-        acts.push(Act {
+        acts.push(InstanceAction {
             instance,
-            need: Need::Wait,
+            need: NextStep::Wait,
             event,
         });
         self.go_on(instance, need, acts);
     }
 
-    fn go_on(&mut self, instance: InstanceId, need: Need, acts: &mut Vec<Act>) {
+    fn go_on(&mut self, instance: InstanceId, need: NextStep, acts: &mut Vec<InstanceAction>) {
         let failures = self.failures.get(&instance).copied().unwrap_or(0);
         let event = if failures > self.max_failures {
             self.failed.insert(instance);
             self.last_failed = instance;
             Some(self.direction.failed())
-        } else if need == Need::Nothing {
+        } else if need == NextStep::Nothing {
             Some(self.direction.done())
         } else {
             None
@@ -311,12 +311,12 @@ impl Updater {
         let need = match event {
             Some(_) => {
                 self.working.remove(&instance);
-                Need::Nothing
+                NextStep::Nothing
             }
             None => need,
         };
-        if event.is_some() || need != Need::Wait {
-            acts.push(Act {
+        if event.is_some() || need != NextStep::Wait {
+            acts.push(InstanceAction {
                 instance,
                 need,
                 event,

@@ -3,7 +3,7 @@
 //!
 //! An agent dials this connection when a scheduler has welcomed it, and says its id. Agents of earlier versions do not.
 
-use super::questions::{CallError, Questions};
+use super::questions::{CallError, PendingCalls};
 use crate::base::clock;
 use crate::base::sync::Mutex;
 use crate::model::AgentId;
@@ -11,7 +11,7 @@ use crate::net::Throttle;
 use crate::net::frames::{Connection, ConnectionError, FrameReader, FrameWriter, Hangup};
 use crate::net::keys::SecretKey;
 use crate::net::listener::Incoming;
-use crate::net::task_calls::{CallMessage, HEARTBEAT, MESSAGE_BYTES_MAX, SILENCE_MAX, Unknown};
+use crate::net::task_calls::{CallMessage, DecodeError, HEARTBEAT, MESSAGE_BYTES_MAX, SILENCE_MAX};
 use crate::rt::{self, Shutdown};
 use async_channel::{Receiver, Sender};
 use futures_lite::FutureExt;
@@ -47,7 +47,7 @@ struct Agents {
 struct Link {
     number: u64,
     outbox: Sender<CallMessage>,
-    questions: Questions,
+    questions: PendingCalls,
     hangup: Hangup,
 }
 
@@ -58,7 +58,7 @@ enum LinkError {
     #[error("{0}")]
     Slow(#[from] rt::TimedOut),
     #[error("{0}")]
-    Unknown(#[from] Unknown),
+    Unknown(#[from] DecodeError),
     #[error("it sent something out of turn")]
     Unexpected,
 }
@@ -102,7 +102,7 @@ impl TaskCalls {
         let link = self.0.agents.lock().links.get(agent).cloned();
         let link = link.ok_or(CallError::Away)?;
         let (id, waiting) = link.questions.begin()?;
-        let mut interest = Interest {
+        let mut interest = CancelGuard {
             id,
             outbox: &link.outbox,
             is_over: false,
@@ -153,7 +153,7 @@ impl TaskCalls {
         };
         let agent = AgentId::new(&agent);
         let (outbox, calls) = async_channel::bounded(OUTBOX);
-        let questions = Questions::default();
+        let questions = PendingCalls::default();
         let _closing = questions.closing();
         let number = self.register(&agent, outbox, &questions, hangup.clone());
         let ended = listen(reader, &questions).or(speak(writer, calls)).await;
@@ -174,7 +174,7 @@ impl TaskCalls {
         &self,
         agent: &AgentId,
         outbox: Sender<CallMessage>,
-        questions: &Questions,
+        questions: &PendingCalls,
         hangup: Hangup,
     ) -> u64 {
         let mut agents = self.0.agents.lock();
@@ -194,13 +194,13 @@ impl TaskCalls {
 }
 
 /// Tells the agent if nobody waits for an answer any more.
-struct Interest<'a> {
+struct CancelGuard<'a> {
     id: u64,
     outbox: &'a Sender<CallMessage>,
     is_over: bool,
 }
 
-impl Drop for Interest<'_> {
+impl Drop for CancelGuard<'_> {
     fn drop(&mut self) {
         if !self.is_over {
             // If it is not told, it answers in vain.
@@ -216,7 +216,7 @@ async fn receive(reader: &mut FrameReader, limit: Duration) -> Result<CallMessag
     Ok(CallMessage::decode(&bytes)?)
 }
 
-async fn listen(mut reader: FrameReader, questions: &Questions) -> Result<(), LinkError> {
+async fn listen(mut reader: FrameReader, questions: &PendingCalls) -> Result<(), LinkError> {
     loop {
         match receive(&mut reader, SILENCE_MAX).await? {
             CallMessage::Answer(id, answer) => questions.handle_answer(id, answer),

@@ -1,7 +1,7 @@
 //! One connection of an agent, from its first byte to its end.
 
 use super::Shared;
-use super::registry::{Link, NotSent, Refusal, Term};
+use super::registry::{Link, Refusal, SendError, Term};
 use crate::agent::proto::{
     AgentMessage, Hello, MESSAGE_BYTES_MAX, Order, ProtoError, SchedulerMessage,
     UNKNOWN_TASK_SEQUENCE,
@@ -86,7 +86,7 @@ pub(super) async fn serve(shared: &Shared, unauthenticated: Incoming) {
 }
 
 /// An agent that was let in.
-struct Greeted {
+struct AcceptedAgent {
     hello: Hello,
     term: Term,
     /// A message that it sent before it had its answer.
@@ -97,7 +97,10 @@ struct Greeted {
 ///
 /// An agent that sends a heartbeat together with its hello is willing to wait: it is told whenever another scheduler
 /// leads, and welcomed as soon as this one does. So thousands of agents need not search for a new leader.
-async fn greet(shared: &Shared, connection: &mut Connection) -> Result<Option<Greeted>, LinkError> {
+async fn greet(
+    shared: &Shared,
+    connection: &mut Connection,
+) -> Result<Option<AcceptedAgent>, LinkError> {
     let timeout = shared.options.timeout;
     let AgentMessage::Hello(hello) = receive(&mut connection.reader, timeout).await? else {
         return Err(LinkError::Unexpected("something before its hello"));
@@ -116,7 +119,7 @@ async fn greet(shared: &Shared, connection: &mut Connection) -> Result<Option<Gr
             Ok(term) => {
                 let welcome = SchedulerMessage::Welcome { term: term.number };
                 send(&mut connection.writer, &welcome, timeout).await?;
-                return Ok(Some(Greeted { hello, term, early }));
+                return Ok(Some(AcceptedAgent { hello, term, early }));
             }
             Err(refusal) if refusal.alarming || !waits => {
                 refuse(shared, connection, refusal).await?;
@@ -181,8 +184,13 @@ async fn refuse(
     Ok(connection.writer.close().await?)
 }
 
-async fn serve_agent(shared: &Shared, connection: Connection, greeted: Greeted, peer: String) {
-    let Greeted { hello, term, early } = greeted;
+async fn serve_agent(
+    shared: &Shared,
+    connection: Connection,
+    greeted: AcceptedAgent,
+    peer: String,
+) {
+    let AcceptedAgent { hello, term, early } = greeted;
     let (hello, term) = (&hello, &term);
     let Connection {
         mut reader,
@@ -212,7 +220,7 @@ async fn serve_agent(shared: &Shared, connection: Connection, greeted: Greeted, 
         hello.host,
         link.peer
     );
-    let seat = Seat {
+    let seat = Registration {
         shared,
         term,
         agent,
@@ -268,21 +276,21 @@ async fn register(
         }
         match shared.registry.register(term, hello, link, &tasks) {
             Ok(number) => return Ok(number),
-            Err(NotSent::Full(_)) => rt::sleep(FULL_PAUSE).await,
-            Err(NotSent::Over) => return Err(LinkError::Replaced),
+            Err(SendError::Full(_)) => rt::sleep(FULL_PAUSE).await,
+            Err(SendError::Over) => return Err(LinkError::Replaced),
         }
     }
 }
 
 /// A registered connection.
-struct Seat<'a> {
+struct Registration<'a> {
     shared: &'a Shared,
     term: &'a Term,
     agent: &'a AgentId,
     number: u64,
 }
 
-impl Seat<'_> {
+impl Registration<'_> {
     /// Reads and writes until one of both ends.
     async fn converse(
         &self,
@@ -342,11 +350,11 @@ impl Seat<'_> {
         loop {
             match registry.handle_heard(self.term, self.agent, self.number, event) {
                 Ok(()) => return Ok(()),
-                Err(NotSent::Full(back)) => {
+                Err(SendError::Full(back)) => {
                     event = Some(*back);
                     rt::sleep(FULL_PAUSE).await;
                 }
-                Err(NotSent::Over) => return Err(LinkError::Replaced),
+                Err(SendError::Over) => return Err(LinkError::Replaced),
             }
         }
     }
@@ -418,9 +426,9 @@ impl Seat<'_> {
                     log::warn!("lost agent {agent} on {host}: nothing was heard for {timeout:?}");
                     return;
                 }
-                Err(NotSent::Full(_)) => rt::sleep(FULL_PAUSE).await,
+                Err(SendError::Full(_)) => rt::sleep(FULL_PAUSE).await,
                 // It is back.
-                Err(NotSent::Over) => return,
+                Err(SendError::Over) => return,
             }
         }
     }

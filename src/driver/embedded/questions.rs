@@ -30,7 +30,7 @@ pub enum CallError {
 
 /// The calls to one agent on one connection. All clones are one.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Questions(Arc<Mutex<State>>);
+pub(super) struct PendingCalls(Arc<Mutex<State>>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -41,16 +41,16 @@ struct State {
 
 /// A call that waits for its answer. Dropping it gives the call up.
 #[derive(Debug)]
-pub(super) struct Waiting {
+pub(super) struct PendingCall {
     id: u64,
-    questions: Questions,
+    questions: PendingCalls,
     answer: Receiver<Vec<u8>>,
 }
 
 /// Ends all calls when it is dropped: the connection is gone.
-pub(super) struct Closing(Questions);
+pub(super) struct CloseGuard(PendingCalls);
 
-impl Drop for Closing {
+impl Drop for CloseGuard {
     fn drop(&mut self) {
         let mut state = self.0.0.lock();
         state.is_over = true;
@@ -58,13 +58,13 @@ impl Drop for Closing {
     }
 }
 
-impl Questions {
-    pub(super) fn closing(&self) -> Closing {
-        Closing(self.clone())
+impl PendingCalls {
+    pub(super) fn closing(&self) -> CloseGuard {
+        CloseGuard(self.clone())
     }
 
     /// Begins a call. Returns its number and what to wait for.
-    pub(super) fn begin(&self) -> Result<(u64, Waiting), CallError> {
+    pub(super) fn begin(&self) -> Result<(u64, PendingCall), CallError> {
         let mut state = self.0.lock();
         if state.is_over {
             return Err(CallError::Away);
@@ -76,7 +76,7 @@ impl Questions {
         state.next += 1;
         let (sender, answer) = async_channel::bounded(1);
         state.waiting.insert(id, sender);
-        let waiting = Waiting {
+        let waiting = PendingCall {
             id,
             questions: self.clone(),
             answer,
@@ -93,14 +93,14 @@ impl Questions {
     }
 }
 
-impl Waiting {
+impl PendingCall {
     /// Waits for the answer. An error means that the connection has ended.
     pub(super) async fn answer(&self) -> Result<Vec<u8>, CallError> {
         self.answer.recv().await.map_err(|_| CallError::Away)
     }
 }
 
-impl Drop for Waiting {
+impl Drop for PendingCall {
     fn drop(&mut self) {
         self.questions.0.lock().waiting.remove(&self.id);
     }

@@ -68,7 +68,7 @@ pub(super) struct Refusal {
 
 /// Why an event did not reach the scheduler's queue.
 #[derive(Debug)]
-pub(super) enum NotSent {
+pub(super) enum SendError {
     /// The queue is full: the event is given back to try again.
     Full(Box<DriverEvent>),
     /// The term is over, or the connection has been replaced.
@@ -229,10 +229,10 @@ impl Registry {
         hello: &Hello,
         link: &Link,
         tasks: &[TaskReport],
-    ) -> Result<u64, NotSent> {
+    ) -> Result<u64, SendError> {
         let mut state = self.lock();
         if !state.leads(term) {
-            return Err(NotSent::Over);
+            return Err(SendError::Over);
         }
         self.send(DriverEvent::AgentUp {
             offer: offer(hello),
@@ -255,10 +255,10 @@ impl Registry {
         Ok(number)
     }
 
-    fn send(&self, event: DriverEvent) -> Result<(), NotSent> {
+    fn send(&self, event: DriverEvent) -> Result<(), SendError> {
         self.events.try_send(event).map_err(|error| match error {
-            TrySendError::Full(event) => NotSent::Full(Box::new(event)),
-            TrySendError::Closed(_) => NotSent::Over,
+            TrySendError::Full(event) => SendError::Full(Box::new(event)),
+            TrySendError::Closed(_) => SendError::Over,
         })
     }
 
@@ -269,9 +269,9 @@ impl Registry {
         agent: &AgentId,
         number: u64,
         event: Option<DriverEvent>,
-    ) -> Result<(), NotSent> {
+    ) -> Result<(), SendError> {
         let mut state = self.lock();
-        let entry = state.entry(term, agent, number).ok_or(NotSent::Over)?;
+        let entry = state.entry(term, agent, number).ok_or(SendError::Over)?;
         entry.heard = clock::now();
         event.map_or(Ok(()), |event| self.send(event))
     }
@@ -285,9 +285,14 @@ impl Registry {
     }
 
     /// Gives up an agent that has not come back.
-    pub(super) fn give_up(&self, term: &Term, agent: &AgentId, number: u64) -> Result<(), NotSent> {
+    pub(super) fn give_up(
+        &self,
+        term: &Term,
+        agent: &AgentId,
+        number: u64,
+    ) -> Result<(), SendError> {
         let mut state = self.lock();
-        let entry = state.entry(term, agent, number).ok_or(NotSent::Over)?;
+        let entry = state.entry(term, agent, number).ok_or(SendError::Over)?;
         let session = entry.session;
         self.send(DriverEvent::AgentDown {
             agent: agent.clone(),

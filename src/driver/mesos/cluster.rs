@@ -8,7 +8,7 @@
 
 use super::events::{AttributeValue, Event, InverseOffer, Offer, Status};
 use super::shares::Shares;
-use super::task_info::{Launch, NotMade, TaskInfos};
+use super::task_info::{Launch, TaskInfoError, TaskInfos};
 use crate::base::clock::{self, Instant, Timestamp};
 use crate::base::rng::Rng;
 use crate::driver::{AgentOffer, DriverCommand, DriverEvent, KnownTask, KnownWork};
@@ -75,7 +75,7 @@ struct Agent {
 
 /// A task that holds resources of a machine.
 #[derive(Debug)]
-struct Held {
+struct ActiveTask {
     agent: AgentId,
     needs: [Resources; 2],
     ports: Vec<u16>,
@@ -99,7 +99,7 @@ pub(super) struct Cluster {
     agents: BTreeMap<AgentId, Agent>,
     /// The agent of each offer.
     offers: BTreeMap<String, AgentId>,
-    tasks: BTreeMap<TaskId, Held>,
+    tasks: BTreeMap<TaskId, ActiveTask>,
     /// Updates that wait for the scheduler to store them.
     unacknowledged: BTreeMap<(TaskId, u64), String>,
     sequence: u64,
@@ -171,7 +171,7 @@ impl Cluster {
         at.ports.extend(&ports);
         self.tasks.insert(
             task,
-            Held {
+            ActiveTask {
                 agent,
                 needs,
                 ports,
@@ -583,8 +583,8 @@ impl Cluster {
                     infos.push(info);
                     started.push(launch);
                 }
-                Err(NotMade::NoRoom) => agent.waiting.push_back((launch, until)),
-                Err(NotMade::Wrong(why)) => wrong.push((launch, why)),
+                Err(TaskInfoError::NoRoom) => agent.waiting.push_back((launch, until)),
+                Err(TaskInfoError::Wrong(why)) => wrong.push((launch, why)),
             }
         }
         for (launch, why) in wrong {

@@ -29,14 +29,14 @@ type Headers = Vec<(Cow<'static, str>, Cow<'static, str>)>;
 
 /// Name and password for a master that asks for them.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Login {
+pub struct Credentials {
     /// The name, in Mesos' words the principal.
     pub principal: String,
     /// The password.
     pub secret: String,
 }
 
-impl fmt::Debug for Login {
+impl fmt::Debug for Credentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Login({})", self.principal)
     }
@@ -95,7 +95,7 @@ impl Connection {
     /// Subscribes at the leading master, beginning the search at `master`.
     pub(super) async fn subscribe(
         master: &str,
-        login: Option<&Login>,
+        login: Option<&Credentials>,
         subscribe: &Value,
     ) -> Result<Self, MesosError> {
         let json = || Cow::Borrowed("application/json");
@@ -103,7 +103,7 @@ impl Connection {
             (Cow::Borrowed("content-type"), json()),
             (Cow::Borrowed("accept"), json()),
         ];
-        if let Some(Login { principal, secret }) = login {
+        if let Some(Credentials { principal, secret }) = login {
             let pair = base64::encode(format!("{principal}:{secret}").as_bytes());
             headers.push((
                 Cow::Borrowed("authorization"),

@@ -23,7 +23,7 @@ mod task_info;
 mod tests;
 
 pub use cluster::OfferRules;
-pub use connection::Login;
+pub use connection::Credentials;
 pub use task_info::{AURORA_EXECUTOR, Executor, TaskInfos, aurora_executor, volume};
 
 use super::{Driver, DriverCommand, DriverEvent, KnownWork};
@@ -56,7 +56,7 @@ pub struct MesosOptions {
     /// A `FrameworkInfo` of Mesos' API, without its id.
     pub framework: Value,
     /// The login, if the master asks for one.
-    pub login: Option<Login>,
+    pub login: Option<Credentials>,
     /// How tasks are described.
     pub infos: TaskInfos,
     /// How offers are treated.

@@ -32,7 +32,7 @@ const REMOVED: &str = "Framework has been removed";
 const FAILED_OVER: &str = "Framework failed over";
 
 /// How a subscription has ended.
-enum End {
+enum CloseReason {
     /// The connection is gone.
     Lost(MesosError),
     /// The master knows this framework no more, and will not take it again.
@@ -80,7 +80,7 @@ pub(super) async fn serve(
     };
     let backoff = Backoff::new(TRY_AGAIN.0, TRY_AGAIN.1);
     let (mut pause, mut rng) = (Duration::ZERO, Rng::from_os());
-    let mut complaint = Complaint::default();
+    let mut complaint = ErrorThrottle::default();
     session.cluster.settle(clock::now());
     session.tell_all().await;
     loop {
@@ -89,14 +89,14 @@ pub(super) async fn serve(
                 pause = Duration::ZERO;
                 session.converse(&id, connection).await
             }
-            Err(error) => End::Lost(error),
+            Err(error) => CloseReason::Lost(error),
         };
         session.cluster.disconnected();
         session.cluster.settle(clock::now());
         session.tell(DriverEvent::Unregistered).await;
         match end {
-            End::Lost(error) => complaint.say(&error.to_string()),
-            End::Removed(id) => {
+            CloseReason::Lost(error) => complaint.say(&error.to_string()),
+            CloseReason::Removed(id) => {
                 log::error!(
                     "the Mesos master has ended this framework with all its tasks: it was gone for longer than \
                      -framework_failover_timeout, or an operator has torn it down. It registers as a new one, \
@@ -104,7 +104,7 @@ pub(super) async fn serve(
                 );
                 session.burnt = Some(id);
             }
-            End::Final(event) => {
+            CloseReason::Final(event) => {
                 session.tell(event).await;
                 return pending().await;
             }
@@ -117,12 +117,12 @@ pub(super) async fn serve(
 
 /// The reason why there is no master, logged when it changes and now and then.
 #[derive(Default)]
-struct Complaint {
+struct ErrorThrottle {
     said: String,
     at: Instant,
 }
 
-impl Complaint {
+impl ErrorThrottle {
     fn say(&mut self, why: &str) {
         let now = clock::now();
         if self.said != why || now.since(self.at) >= COMPLAIN_AGAIN {
@@ -178,7 +178,7 @@ impl Session {
     }
 
     /// Carries events, orders and calls until the subscription ends.
-    async fn converse(&mut self, id: &str, mut connection: Connection) -> End {
+    async fn converse(&mut self, id: &str, mut connection: Connection) -> CloseReason {
         let master = connection.authority().to_owned();
         loop {
             let input = self.next(&mut connection).await;
@@ -190,7 +190,7 @@ impl Session {
                         self.cluster.command(now, command);
                     }
                 }
-                Input::Events(Err(error)) => return End::Lost(error),
+                Input::Events(Err(error)) => return CloseReason::Lost(error),
                 Input::Events(Ok(events)) => {
                     for event in events {
                         match event.kind.as_str() {
@@ -210,7 +210,7 @@ impl Session {
                     call["framework_id"] = json!({"value": id});
                 }
                 if let Err(error) = connection.call(&calls).await {
-                    return End::Lost(error);
+                    return CloseReason::Lost(error);
                 }
             }
             self.tell_all().await;
@@ -242,15 +242,15 @@ impl Session {
 }
 
 /// Reads why the master has ended a subscription. It tells that by words only.
-fn end(id: &str, said: String) -> End {
+fn end(id: &str, said: String) -> CloseReason {
     if said.contains(REMOVED) {
-        End::Removed(id.to_owned())
+        CloseReason::Removed(id.to_owned())
     } else if said.contains(FAILED_OVER) {
-        End::Final(DriverEvent::Replaced(format!(
+        CloseReason::Final(DriverEvent::Replaced(format!(
             "another scheduler has taken over the framework {id}: this one ends"
         )))
     } else {
         let why = format!("the Mesos master refuses this scheduler: {said}");
-        End::Final(DriverEvent::Failed(why))
+        CloseReason::Final(DriverEvent::Failed(why))
     }
 }

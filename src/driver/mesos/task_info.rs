@@ -54,7 +54,7 @@ pub(super) struct Launch {
 
 /// Why a task cannot be described.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum NotMade {
+pub(super) enum TaskInfoError {
     /// The offers do not hold enough for it.
     NoRoom,
     /// This is wrong with it.
@@ -69,11 +69,15 @@ impl TaskInfos {
     }
 
     /// Describes a task and takes its resources out of `shares`, which are whole again if it does not fit.
-    pub(super) fn make(&self, launch: &Launch, shares: &mut Shares) -> Result<Value, NotMade> {
+    pub(super) fn make(
+        &self,
+        launch: &Launch,
+        shares: &mut Shares,
+    ) -> Result<Value, TaskInfoError> {
         let (order, task) = (&launch.order, &launch.task);
         let id = order.task.as_str();
         let Some(executor) = self.executors.get(&order.executor) else {
-            return Err(NotMade::Wrong(format!(
+            return Err(TaskInfoError::Wrong(format!(
                 "This cluster has no executor called '{}' (-custom_executor_config).",
                 order.executor
             )));
@@ -81,11 +85,11 @@ impl TaskInfos {
         let container = container(executor, &task.config.container)?;
         let lent = self.lent(order);
         let mut left = shares.clone();
-        let mut own = take(&mut left, order.resources, lent).ok_or(NotMade::NoRoom)?;
+        let mut own = take(&mut left, order.resources, lent).ok_or(TaskInfoError::NoRoom)?;
         for port in order.ports.values() {
-            own.push(left.take_port(*port).ok_or(NotMade::NoRoom)?);
+            own.push(left.take_port(*port).ok_or(TaskInfoError::NoRoom)?);
         }
-        let beside = take(&mut left, executor.resources, lent).ok_or(NotMade::NoRoom)?;
+        let beside = take(&mut left, executor.resources, lent).ok_or(TaskInfoError::NoRoom)?;
         *shares = left;
         let job = &order.job;
         let (role, environment, name) = (job.role(), job.environment(), job.name());
@@ -129,7 +133,7 @@ pub fn volume(volume: &Volume) -> Value {
 }
 
 /// The container of an executor; `None` if it runs on the machine itself.
-fn container(executor: &Executor, asked: &Container) -> Result<Option<Value>, NotMade> {
+fn container(executor: &Executor, asked: &Container) -> Result<Option<Value>, TaskInfoError> {
     let mut volumes = executor.volumes.clone();
     match asked {
         Container::Docker { image, parameters } => {
@@ -150,7 +154,7 @@ fn container(executor: &Executor, asked: &Container) -> Result<Option<Value>, No
                 None => None,
                 Some(_) if !executor.takes_images => {
                     let why = "On a Mesos cluster, images need a Docker container or upstream's executor.";
-                    return Err(NotMade::Wrong(why.to_owned()));
+                    return Err(TaskInfoError::Wrong(why.to_owned()));
                 }
                 Some(Image::Docker { name, tag }) => Some(json!({
                     "type": "DOCKER", "docker": {"name": format!("{name}:{tag}")},

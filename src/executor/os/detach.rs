@@ -14,7 +14,7 @@ const CLONE_INTO_CGROUP: u64 = 0x2_0000_0000;
 
 /// The namespaces that an executor does not share with the machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::executor) enum Spaces {
+pub(in crate::executor) enum Isolation {
     /// Of mounts, processes, names and messages.
     All,
     /// Of mounts.
@@ -22,7 +22,7 @@ pub(in crate::executor) enum Spaces {
     None,
 }
 
-impl Spaces {
+impl Isolation {
     fn flags(self) -> u64 {
         let flags = match self {
             Self::All => {
@@ -59,7 +59,7 @@ impl Ready {
 
 /// Splits this process in two: a starter that waits, and an executor that is nobody's child and in the control
 /// group whose directory is `group`, if there is one. It gets namespaces of its own as `spaces` says.
-pub(in crate::executor) fn detach(group: Option<&Path>, spaces: Spaces) -> io::Result<Detached> {
+pub(in crate::executor) fn detach(group: Option<&Path>, spaces: Isolation) -> io::Result<Detached> {
     let (reader, writer) = pipe2(nix::fcntl::OFlag::O_CLOEXEC)?;
     match split(group, spaces)? {
         ForkResult::Parent { .. } => {
@@ -86,8 +86,8 @@ pub(in crate::executor) fn detach(group: Option<&Path>, spaces: Spaces) -> io::R
     }
 }
 
-fn split(group: Option<&Path>, spaces: Spaces) -> io::Result<ForkResult> {
-    if spaces != Spaces::None {
+fn split(group: Option<&Path>, spaces: Isolation) -> io::Result<ForkResult> {
+    if spaces != Isolation::None {
         let directory = group.map(File::open).transpose()?;
         return clone(directory.as_ref(), spaces).map_err(|error| {
             let why =
@@ -129,7 +129,7 @@ struct CloneArgs {
 
 /// Forks a child that is born in the control group, of version 2. Moving it there afterwards would take as long as
 /// every processor needs to pause once.
-fn clone(group: Option<&File>, spaces: Spaces) -> nix::Result<ForkResult> {
+fn clone(group: Option<&File>, spaces: Isolation) -> nix::Result<ForkResult> {
     let mut args = CloneArgs {
         flags: spaces.flags(),
         exit_signal: libc::SIGCHLD.unsigned_abs().into(),

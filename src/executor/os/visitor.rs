@@ -53,7 +53,7 @@ impl Namespaces {
 }
 
 /// What such a process is.
-pub(in crate::executor) struct Visitor<'a> {
+pub(in crate::executor) struct ExecContext<'a> {
     pub(in crate::executor) identity: &'a Identity,
     pub(in crate::executor) oom_score: i32,
     pub(in crate::executor) namespaces: Namespaces,
@@ -88,7 +88,7 @@ pub(in crate::executor) fn take_streams(stream: &UnixStream) -> io::Result<()> {
 
 /// Gives this process a session of its own, with its input as the terminal if it is one, the task's namespaces and its
 /// user.
-pub(in crate::executor) fn become_visitor(visitor: Visitor<'_>) -> io::Result<()> {
+pub(in crate::executor) fn become_visitor(visitor: ExecContext<'_>) -> io::Result<()> {
     // An engine has done that already.
     if getsid(None)? != getpid() {
         setsid()?;

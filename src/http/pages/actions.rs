@@ -11,7 +11,7 @@ use super::jobs::job_path;
 use super::layout::{Context, Page, frame, missing};
 use super::text;
 use super::update_list::update_path;
-use crate::access::Need;
+use crate::access::Requirement;
 use crate::base::rng::Rng;
 use crate::model::{InstanceId, JobKey, UpdateKey, UpdateStatus};
 use crate::storage::Tables;
@@ -24,7 +24,7 @@ const COOKIE: &str = "aurora-form";
 
 /// Something that can be done to a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Deed {
+pub(super) enum JobAction {
     Abort,
     Kill,
     Pause,
@@ -34,7 +34,7 @@ pub(super) enum Deed {
     Run,
 }
 
-impl Deed {
+impl JobAction {
     const ALL: [Self; 7] = [
         Self::Abort,
         Self::Kill,
@@ -98,7 +98,7 @@ impl Deed {
 /// What is to be done to what.
 #[derive(Clone, Debug)]
 struct Plan {
-    deed: Deed,
+    deed: JobAction,
     job: JobKey,
     /// One instance; without it all.
     instance: Option<InstanceId>,
@@ -111,7 +111,7 @@ impl Plan {
     fn read(job: &JobKey, fields: &str) -> Option<Self> {
         let field = |name| path::form(fields, name).filter(|value| !value.is_empty());
         let plan = Self {
-            deed: Deed::parse(&field("do")?)?,
+            deed: JobAction::parse(&field("do")?)?,
             job: job.clone(),
             instance: match field("instance") {
                 Some(number) => Some(number.parse().ok()?),
@@ -122,8 +122,8 @@ impl Plan {
         (plan.deed.is_of_update() == plan.update.is_some()).then_some(plan)
     }
 
-    fn need(&self) -> Need<'_> {
-        Need::Job {
+    fn need(&self) -> Requirement<'_> {
+        Requirement::Job {
             method: self.deed.method(),
             job: &self.job,
         }
@@ -151,25 +151,27 @@ impl Plan {
             None => format!("All {}", text::count(all, "instance", "instances")),
         };
         match self.deed {
-            Deed::Abort => format!(
+            JobAction::Abort => format!(
                 "The update of {job} ends where it is: some instances run the new configuration, others the old one."
             ),
-            Deed::Kill => format!("{instances} of {job} will be killed and not started again."),
-            Deed::Pause => {
+            JobAction::Kill => {
+                format!("{instances} of {job} will be killed and not started again.")
+            }
+            JobAction::Pause => {
                 format!("The update of {job} touches no further instance until it is resumed.")
             }
-            Deed::Restart if self.instance.is_some() => {
+            JobAction::Restart if self.instance.is_some() => {
                 format!("{instances} of {job} will be killed and started again.")
             }
-            Deed::Restart => format!(
+            JobAction::Restart => format!(
                 "{instances} of {job} will be killed at once and started again; the job is down meanwhile. \
                  \u{201c}aurora job restart\u{201d} restarts them in batches."
             ),
-            Deed::Resume => format!("The update of {job} goes on with the next instances."),
-            Deed::RollBack => format!(
+            JobAction::Resume => format!("The update of {job} goes on with the next instances."),
+            JobAction::RollBack => format!(
                 "The instances of {job} that were updated get their old configuration back."
             ),
-            Deed::Run => format!("A run of {job} starts now, besides those of its schedule."),
+            JobAction::Run => format!("A run of {job} starts now, besides those of its schedule."),
         }
     }
 
@@ -182,19 +184,21 @@ impl Plan {
             .active_tasks_of_job(&self.job)
             .map(|task| task.instance);
         match (self.deed, self.instance) {
-            (Deed::Run, _) => json!({ "job": key }),
-            (Deed::Kill, one) => {
+            (JobAction::Run, _) => json!({ "job": key }),
+            (JobAction::Kill, one) => {
                 json!({"job": key, "instances": Vec::from_iter(one), "message": "From the web page"})
             }
-            (Deed::Restart, Some(one)) => json!({"job": key, "shardIds": [one]}),
-            (Deed::Restart, None) => json!({"job": key, "shardIds": active.collect::<Vec<_>>()}),
+            (JobAction::Restart, Some(one)) => json!({"job": key, "shardIds": [one]}),
+            (JobAction::Restart, None) => {
+                json!({"job": key, "shardIds": active.collect::<Vec<_>>()})
+            }
             _ => json!({"key": {"job": key, "id": self.update}, "message": "From the web page"}),
         }
     }
 }
 
 /// A link to a question.
-pub(super) fn ask(deed: Deed, job: &JobKey, instance: Option<InstanceId>) -> Markup {
+pub(super) fn ask(deed: JobAction, job: &JobKey, instance: Option<InstanceId>) -> Markup {
     let instance = instance.map(|number| format!("&instance={number}"));
     html! {
         a.button href={ (job_path(job)) "?do=" (deed.name()) (instance.unwrap_or_default()) } { (deed.title()) }
@@ -203,14 +207,16 @@ pub(super) fn ask(deed: Deed, job: &JobKey, instance: Option<InstanceId>) -> Mar
 
 /// Links to what can be done to an update in its state.
 pub(super) fn ask_about(key: &UpdateKey, status: UpdateStatus) -> Markup {
-    let deeds: &[Deed] = match status {
+    let deeds: &[JobAction] = match status {
         _ if !status.is_active() => &[],
         UpdateStatus::RollingBack | UpdateStatus::RollBackAwaitingPulse => {
-            &[Deed::Pause, Deed::Abort]
+            &[JobAction::Pause, JobAction::Abort]
         }
-        UpdateStatus::RollBackPaused => &[Deed::Resume, Deed::Abort],
-        UpdateStatus::RollForwardPaused => &[Deed::Resume, Deed::RollBack, Deed::Abort],
-        _ => &[Deed::Pause, Deed::RollBack, Deed::Abort],
+        UpdateStatus::RollBackPaused => &[JobAction::Resume, JobAction::Abort],
+        UpdateStatus::RollForwardPaused => {
+            &[JobAction::Resume, JobAction::RollBack, JobAction::Abort]
+        }
+        _ => &[JobAction::Pause, JobAction::RollBack, JobAction::Abort],
     };
     html! {
         @if !deeds.is_empty() {

@@ -1,7 +1,7 @@
 //! The schedule and the runs of a cron job, for its page.
 
 use super::super::cron::policy;
-use super::figures::Mood;
+use super::figures::Severity;
 use super::layout::Context;
 use super::text;
 use crate::domain::cron::next_run;
@@ -17,11 +17,13 @@ const LINKED: usize = 3;
 /// The outcome of a run as a coloured word.
 pub(super) fn outcome(run: &CronRun) -> Markup {
     let mood = match run.outcome {
-        CronOutcome::Ended { failed: 0, .. } => Mood::Good,
-        CronOutcome::Ended { .. } | CronOutcome::Missed { .. } => Mood::Bad,
-        CronOutcome::Started { .. } => Mood::Moving,
-        CronOutcome::Waiting => Mood::Waiting,
-        CronOutcome::Cancelled | CronOutcome::Overtaken | CronOutcome::WouldOverlap => Mood::Done,
+        CronOutcome::Ended { failed: 0, .. } => Severity::Good,
+        CronOutcome::Ended { .. } | CronOutcome::Missed { .. } => Severity::Bad,
+        CronOutcome::Started { .. } => Severity::Moving,
+        CronOutcome::Waiting => Severity::Waiting,
+        CronOutcome::Cancelled | CronOutcome::Overtaken | CronOutcome::WouldOverlap => {
+            Severity::Done
+        }
     };
     html! { span class={ "chip " (mood.class()) } { (run.outcome.name()) } }
 }

@@ -1,6 +1,6 @@
 //! Figures for lists of jobs, computed from the tables without a look at every task.
 
-use super::health::{self, Broken};
+use super::health::{self, UnhealthyJob};
 use super::layout::Context;
 use crate::domain::quota::Consumption;
 use crate::model::{CronRun, JobKey, Resources, ScheduleStatus};
@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// The meaning of a task's state to somebody who looks for trouble.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Mood {
+pub(super) enum Severity {
     /// Needs someone: failed, lost, cut off.
     Bad,
     /// Waits for a machine.
@@ -22,7 +22,7 @@ pub(super) enum Mood {
     Done,
 }
 
-impl Mood {
+impl Severity {
     pub(super) fn of(status: ScheduleStatus) -> Self {
         match status {
             ScheduleStatus::Failed | ScheduleStatus::Lost | ScheduleStatus::Partitioned => {
@@ -112,12 +112,12 @@ impl State {
         }
     }
 
-    pub(super) const fn mood(self) -> Mood {
+    pub(super) const fn mood(self) -> Severity {
         match self {
-            Self::Broken => Mood::Bad,
-            Self::Waiting => Mood::Waiting,
-            Self::Running => Mood::Good,
-            Self::Scheduled | Self::Ended => Mood::Done,
+            Self::Broken => Severity::Bad,
+            Self::Waiting => Severity::Waiting,
+            Self::Running => Severity::Good,
+            Self::Scheduled | Self::Ended => Severity::Done,
         }
     }
 }
@@ -139,7 +139,7 @@ pub(super) struct JobRow {
 /// What is known of all jobs, prepared for many questions.
 pub(super) struct Jobs<'a> {
     tables: &'a Tables,
-    pub(super) broken: BTreeMap<JobKey, Broken>,
+    pub(super) broken: BTreeMap<JobKey, UnhealthyJob>,
     waiting: HashMap<&'a JobKey, usize>,
 }
 

@@ -1,6 +1,6 @@
 //! All instances of a job at a glance: one square each, or one for a range where there are many.
 
-use super::figures::Mood;
+use super::figures::Severity;
 use super::parts::mark;
 use super::text;
 use crate::model::InstanceId;
@@ -16,7 +16,7 @@ const RANGES: u32 = 100;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Square {
     pub(super) instance: InstanceId,
-    pub(super) mood: Mood,
+    pub(super) mood: Severity,
     /// Its state, for those who see no colours.
     pub(super) state: &'static str,
 }
@@ -52,7 +52,7 @@ pub(super) fn grid(
         ul.grid.ranges aria-label="ranges of instances" {
             @for (first, squares) in &ranges {
                 @let last = first + (size - 1);
-                @let worst = squares.iter().map(|square| square.mood).min().unwrap_or(Mood::Done);
+                @let worst = squares.iter().map(|square| square.mood).min().unwrap_or(Severity::Done);
                 @let alike = squares.iter().filter(|square| square.mood == worst).count();
                 @let state = squares.iter().find(|square| square.mood == worst).map_or("", |square| square.state);
                 li { a class=(worst.class()) href=(range(*first, last))
@@ -93,9 +93,9 @@ mod tests {
         let square = |instance| Square {
             instance,
             mood: if instance == 777 {
-                Mood::Bad
+                Severity::Bad
             } else {
-                Mood::Good
+                Severity::Good
             },
             state: "RUNNING",
         };

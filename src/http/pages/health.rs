@@ -25,7 +25,7 @@ const LOOKED_AT_OF_JOB: usize = 10_000;
 
 /// A job that needs somebody.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Broken {
+pub(super) struct UnhealthyJob {
     /// Instances that fail, or ended in failure.
     pub(super) instances: BTreeSet<InstanceId>,
     /// Failures within the last hour.
@@ -57,7 +57,7 @@ struct Instance {
 }
 
 /// All jobs that need somebody.
-pub(super) fn broken(tables: &Tables, now: Timestamp) -> BTreeMap<JobKey, Broken> {
+pub(super) fn broken(tables: &Tables, now: Timestamp) -> BTreeMap<JobKey, UnhealthyJob> {
     let lately = tables.ended_after(Timestamp(now.as_ms() - LATELY_MS));
     let ended = lately.rev().take(LOOKED_AT);
     let ended = ended.filter_map(|(_, id)| tables.task(id).map(|task| task.job()));
@@ -71,14 +71,14 @@ pub(super) fn broken(tables: &Tables, now: Timestamp) -> BTreeMap<JobKey, Broken
 }
 
 /// What is wrong with a job; `None` if nothing is.
-pub(super) fn of_job(tables: &Tables, key: &JobKey, now: Timestamp) -> Option<Broken> {
+pub(super) fn of_job(tables: &Tables, key: &JobKey, now: Timestamp) -> Option<UnhealthyJob> {
     let run = tables.cron_job(key).and_then(|cron| {
         let ended = cron.runs.iter().rev().find(|run| !run.outcome.is_open());
         ended.map(|run| run.outcome.clone())
     });
     let tasks = tables.job(key);
     let is_idle = tasks.is_none_or(|tasks| tasks.active_count() == 0);
-    let mut job = Broken::default();
+    let mut job = UnhealthyJob::default();
     // The last run of a cron job says how it is, for as long as there is no other.
     match run {
         Some(CronOutcome::Ended { failed: 0, .. }) if is_idle => return None,
@@ -105,7 +105,7 @@ pub(super) fn of_job(tables: &Tables, key: &JobKey, now: Timestamp) -> Option<Br
 }
 
 fn note(
-    job: &mut Broken,
+    job: &mut UnhealthyJob,
     instances: &mut BTreeMap<InstanceId, Instance>,
     task: &Arc<ScheduledTask>,
     at: Timestamp,

@@ -2,11 +2,11 @@
 
 use super::super::path::{self, parameter};
 use super::super::state::Shared;
-use super::actions::Deed;
+use super::actions::JobAction;
 use super::cron as schedule;
-use super::figures::{Kind, Mood};
+use super::figures::{Kind, Severity};
 use super::grid::{Square, grid};
-use super::health::{self, Broken};
+use super::health::{self, UnhealthyJob};
 use super::jobs::{job_path, role_path};
 use super::layout::{Context, Page, missing, render};
 use super::parts::pager;
@@ -89,9 +89,9 @@ fn job_page(context: &Context, key: &JobKey) -> Page {
         h1 { (key.name()) small { (Kind::of(tables, key).name()) } }
         p.lead { (state_of(&active, &broken)) }
         p.actions {
-            @if cron.is_some() { (actions::ask(Deed::Run, key, None)) " " }
+            @if cron.is_some() { (actions::ask(JobAction::Run, key, None)) " " }
             @if !active.is_empty() {
-                (actions::ask(Deed::Restart, key, None)) " " (actions::ask(Deed::Kill, key, None))
+                (actions::ask(JobAction::Restart, key, None)) " " (actions::ask(JobAction::Kill, key, None))
             }
         }
         (update_banner(context, key))
@@ -112,7 +112,7 @@ fn job_page(context: &Context, key: &JobKey) -> Page {
 }
 
 /// How the job is, in one sentence.
-fn state_of(active: &[Arc<ScheduledTask>], broken: &Broken) -> String {
+fn state_of(active: &[Arc<ScheduledTask>], broken: &UnhealthyJob) -> String {
     let fails = broken.instances.len();
     if active.is_empty() {
         return match fails {
@@ -123,15 +123,17 @@ fn state_of(active: &[Arc<ScheduledTask>], broken: &Broken) -> String {
             ),
         };
     }
-    let count = |mood: Mood| {
-        let alike = active.iter().filter(|task| Mood::of(task.status) == mood);
+    let count = |mood: Severity| {
+        let alike = active
+            .iter()
+            .filter(|task| Severity::of(task.status) == mood);
         alike
             .filter(|task| !broken.instances.contains(&task.instance))
             .count()
     };
     let mut said = vec![format!(
         "{} of {} run",
-        text::grouped(count(Mood::Good)),
+        text::grouped(count(Severity::Good)),
         text::grouped(active.len())
     )];
     let mut say = |number: usize, what: &str| {
@@ -147,9 +149,9 @@ fn state_of(active: &[Arc<ScheduledTask>], broken: &Broken) -> String {
             "keep failing"
         },
     );
-    say(count(Mood::Waiting), "pending");
-    say(count(Mood::Moving), "on their way");
-    say(count(Mood::Bad), "cut off");
+    say(count(Severity::Waiting), "pending");
+    say(count(Severity::Moving), "on their way");
+    say(count(Severity::Bad), "cut off");
     said.join(", ")
 }
 
@@ -173,15 +175,15 @@ fn update_banner(context: &Context, key: &JobKey) -> Markup {
 }
 
 /// One square for each active instance.
-fn overview(key: &JobKey, active: &[Arc<ScheduledTask>], broken: &Broken) -> Markup {
+fn overview(key: &JobKey, active: &[Arc<ScheduledTask>], broken: &UnhealthyJob) -> Markup {
     let square = |task: &Arc<ScheduledTask>| {
         let fails = broken.instances.contains(&task.instance);
         Square {
             instance: task.instance,
             mood: if fails {
-                Mood::Bad
+                Severity::Bad
             } else {
-                Mood::of(task.status)
+                Severity::of(task.status)
             },
             state: if fails {
                 "keeps failing"
@@ -223,12 +225,12 @@ impl Filter {
         }
     }
 
-    fn lets(&self, task: &ScheduledTask, broken: &Broken) -> bool {
+    fn lets(&self, task: &ScheduledTask, broken: &UnhealthyJob) -> bool {
         let fails = broken.instances.contains(&task.instance);
         let shown = match self.show.as_deref() {
             Some("failing") => fails,
-            Some("running") => !fails && Mood::of(task.status) == Mood::Good,
-            Some("waiting") => !fails && Mood::of(task.status) == Mood::Waiting,
+            Some("running") => !fails && Severity::of(task.status) == Severity::Good,
+            Some("waiting") => !fails && Severity::of(task.status) == Severity::Waiting,
             _ => true,
         };
         let host = task.host.as_deref().unwrap_or_default();
@@ -241,7 +243,7 @@ impl Filter {
 }
 
 /// The active instances, failing ones first, with filters.
-fn instances(context: &Context, active: &[Arc<ScheduledTask>], broken: &Broken) -> Markup {
+fn instances(context: &Context, active: &[Arc<ScheduledTask>], broken: &UnhealthyJob) -> Markup {
     if active.is_empty() {
         return html! {};
     }
@@ -250,7 +252,7 @@ fn instances(context: &Context, active: &[Arc<ScheduledTask>], broken: &Broken) 
     let mut listed: Vec<Arc<ScheduledTask>> = active.iter().filter(lets).cloned().collect();
     // Instances that do not run come first: they are why people open this page.
     listed.sort_by_key(|task| {
-        let runs = Mood::of(task.status) == Mood::Good;
+        let runs = Severity::of(task.status) == Severity::Good;
         (!broken.instances.contains(&task.instance), runs)
     });
     let from = context.asked("from").and_then(|from| from.parse().ok());
@@ -303,7 +305,7 @@ fn instance_page(context: &Context, key: &JobKey, number: InstanceId) -> Page {
         h1 { (key.name()) " / " (number) }
         @if newest.status.is_active() {
             p.actions {
-                (actions::ask(Deed::Restart, key, Some(number))) " " (actions::ask(Deed::Kill, key, Some(number)))
+                (actions::ask(JobAction::Restart, key, Some(number))) " " (actions::ask(JobAction::Kill, key, Some(number)))
             }
             (tasks::active(context, now, false))
         }

@@ -109,9 +109,9 @@ fn quota_tiles(context: &Context, role: &str, quota: Option<Resources>) -> Marku
     let tile = |title: &str, used: i64, all: i64, show: fn(i64) -> String| {
         let percent = usize::try_from(text::percent(used, all)).unwrap_or(0);
         let mood = if percent >= 90 {
-            figures::Mood::Waiting
+            figures::Severity::Waiting
         } else {
-            figures::Mood::Good
+            figures::Severity::Good
         };
         html! {
             div.tile {

@@ -4,10 +4,10 @@ use super::super::path;
 use super::super::probe::is_serving;
 use super::super::state::{Leadership, Shared};
 use super::super::tide_adapter;
-use super::reach::Reach;
+use super::reach::ObserverLinks;
 use super::text;
 use super::version::tag_of;
-use super::waiting::Most;
+use super::waiting::MaxResources;
 use crate::base::clock::{self, Timestamp};
 use crate::base::page::{SCRIPT, STYLE};
 use crate::base::stamp;
@@ -49,9 +49,9 @@ pub(super) struct Context {
     /// The query of the request, without its question mark.
     pub(super) query: String,
     /// The amounts of the largest machine, once a reason needed them.
-    pub(super) most: OnceLock<Most>,
+    pub(super) most: OnceLock<MaxResources>,
     refresh: Option<u32>,
-    reach: Reach,
+    reach: ObserverLinks,
 }
 
 /// A page's title, the way to it, and what it shows.
@@ -117,7 +117,7 @@ impl Context {
         let view = app.config.source.view();
         Self {
             app: Arc::clone(app),
-            reach: Reach::new(&view, app.config.observer_port),
+            reach: ObserverLinks::new(&view, app.config.observer_port),
             view,
             tables: app.config.source.tables(),
             now: clock::wall(),

@@ -2,7 +2,7 @@
 
 use super::super::path::parameter;
 use super::super::state::Shared;
-use super::figures::Mood;
+use super::figures::Severity;
 use super::jobs::job_path;
 use super::layout::{Context, Page, missing, render};
 use super::parts::{bar, pager, sorted_by};
@@ -25,15 +25,15 @@ const TASKS: usize = 200;
 const SHORTAGE: &str = "offers_nothing";
 
 /// A machine that takes no tasks now, and why.
-pub(super) struct Absent {
+pub(super) struct UnavailableAgent {
     host: String,
     state: &'static str,
     why: String,
-    mood: Mood,
+    mood: Severity,
 }
 
 /// Machines that are away, in maintenance, or that offer nothing.
-pub(super) fn absent(context: &Context) -> Vec<Absent> {
+pub(super) fn absent(context: &Context) -> Vec<UnavailableAgent> {
     let tables = &context.tables;
     let count = |agent: &AgentView| {
         tables
@@ -44,33 +44,33 @@ pub(super) fn absent(context: &Context) -> Vec<Absent> {
         let here = text::count(count(agent), "task", "tasks");
         let (state, why, mood) = if !agent.connected {
             let why = format!("It does not answer; {here} there may run or not.");
-            ("AWAY", why, Mood::Bad)
+            ("AWAY", why, Severity::Bad)
         } else if let Some(why) = shortage(agent) {
-            ("OFFERS NOTHING", why.to_owned(), Mood::Waiting)
+            ("OFFERS NOTHING", why.to_owned(), Severity::Waiting)
         } else if agent.mode != MaintenanceMode::None {
             (
                 mode_name(agent.mode),
                 format!("In maintenance; {here} there."),
-                Mood::Waiting,
+                Severity::Waiting,
             )
         } else {
             return None;
         };
         let host = agent.host.clone();
-        Some(Absent {
+        Some(UnavailableAgent {
             host,
             state,
             why,
             mood,
         })
     };
-    let mut all: Vec<Absent> = context.view.agents.iter().filter_map(of).collect();
+    let mut all: Vec<UnavailableAgent> = context.view.agents.iter().filter_map(of).collect();
     all.sort_by_key(|machine| machine.mood);
     all
 }
 
 /// The same as a table; nothing if all machines are in service.
-pub(super) fn absent_table(all: &[Absent], rows: usize) -> Markup {
+pub(super) fn absent_table(all: &[UnavailableAgent], rows: usize) -> Markup {
     html! {
         @if !all.is_empty() {
             h2 #machines { "Machines out of service" small { (all.len()) } }
@@ -220,9 +220,9 @@ fn attributes(list: &[Attribute]) -> String {
 fn meter(used: &str, total: &str, part: i64, whole: i64) -> Markup {
     let percent = text::percent(part, whole);
     let mood = if percent >= 90 {
-        Mood::Waiting
+        Severity::Waiting
     } else {
-        Mood::Good
+        Severity::Good
     };
     html! {
         span.nowrap { (used) span.soft { " of " (total) } }

@@ -4,7 +4,7 @@ use super::super::path;
 use super::super::probe::is_serving;
 use super::super::state::Shared;
 use super::figures::{Jobs, RoleRow, roles};
-use super::health::Broken;
+use super::health::UnhealthyJob;
 use super::jobs::{job_path, role_path};
 use super::layout::{Context, Page, render};
 use super::{machines, text, update_list, waiting};
@@ -96,8 +96,8 @@ fn numbers(context: &Context) -> Markup {
 }
 
 /// Jobs that need somebody, services with most of their instances down first.
-fn broken(context: &Context, jobs: &BTreeMap<JobKey, Broken>) -> Markup {
-    let mut rows: Vec<(&JobKey, &Broken, usize)> = jobs
+fn broken(context: &Context, jobs: &BTreeMap<JobKey, UnhealthyJob>) -> Markup {
+    let mut rows: Vec<(&JobKey, &UnhealthyJob, usize)> = jobs
         .iter()
         .map(|(key, job)| {
             let tasks = context.tables.job(key);
@@ -127,7 +127,7 @@ fn broken(context: &Context, jobs: &BTreeMap<JobKey, Broken>) -> Markup {
     }
 }
 
-fn broken_row(context: &Context, key: &JobKey, job: &Broken, active: usize) -> Markup {
+fn broken_row(context: &Context, key: &JobKey, job: &UnhealthyJob, active: usize) -> Markup {
     let last = job.last.as_deref();
     let which = match (job.instances.first(), job.instances.len()) {
         (None, _) => "last run failed".to_owned(),

@@ -1,13 +1,13 @@
 //! Small pieces that many pages are made of.
 
-use super::figures::Mood;
+use super::figures::Severity;
 use super::layout::Context;
 use crate::model::{ScheduleStatus, ScheduledTask};
 use maud::{Markup, html};
 
 /// A state as a coloured word.
 pub(super) fn chip(status: ScheduleStatus) -> Markup {
-    html! { span class={ "chip " (Mood::of(status).class()) } { (status.name()) } }
+    html! { span class={ "chip " (Severity::of(status).class()) } { (status.name()) } }
 }
 
 /// The state of a task; if its machine is away, it may be wrong, and that is said.
@@ -24,7 +24,7 @@ pub(super) fn task_chip(context: &Context, task: &ScheduledTask) -> Markup {
 }
 
 /// Parts of a whole as one bar. It only repeats what words beside it say.
-pub(super) fn bar(parts: &[(usize, Mood)], total: usize) -> Markup {
+pub(super) fn bar(parts: &[(usize, Severity)], total: usize) -> Markup {
     let total = total.max(1) as f64;
     let mut start = 0.0;
     html! {
@@ -68,12 +68,12 @@ pub(super) fn sorted_by(context: &Context, now: &str, key: &str, title: &str) ->
 }
 
 /// What an overview of tasks says beside its colours.
-pub(super) const fn mark(mood: Mood) -> &'static str {
+pub(super) const fn mark(mood: Severity) -> &'static str {
     match mood {
-        Mood::Bad => "\u{00d7}",
-        Mood::Done => "\u{2212}",
-        Mood::Good => "",
-        Mood::Moving => "\u{2026}",
-        Mood::Waiting => "?",
+        Severity::Bad => "\u{00d7}",
+        Severity::Done => "\u{2212}",
+        Severity::Good => "",
+        Severity::Moving => "\u{2026}",
+        Severity::Waiting => "?",
     }
 }

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 
 /// How to reach one machine's pages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Pages {
+enum ObserverAddress {
     Away,
     At(u16),
     Off,
@@ -14,24 +14,25 @@ enum Pages {
 
 /// Machines by name.
 #[derive(Debug)]
-pub(super) struct Reach {
-    machines: HashMap<String, Pages>,
+pub(super) struct ObserverLinks {
+    machines: HashMap<String, ObserverAddress>,
     usual: u16,
 }
 
-impl Reach {
+impl ObserverLinks {
     pub(super) fn new(view: &View, usual: u16) -> Self {
         let mut machines = HashMap::new();
         for agent in view.agents.iter() {
             let named = agent.attributes.iter().find(|a| a.name == OBSERVER_PORT);
             let port = named.and_then(|attribute| attribute.values.first());
             let pages = match port {
-                _ if !agent.connected => Pages::Away,
-                None => Pages::At(usual),
+                _ if !agent.connected => ObserverAddress::Away,
+                None => ObserverAddress::At(usual),
                 // Mesos has numbers with a fraction only.
                 Some(port) => {
                     let port = port.strip_suffix(".0").unwrap_or(port);
-                    port.parse().map_or(Pages::Off, Pages::At)
+                    port.parse()
+                        .map_or(ObserverAddress::Off, ObserverAddress::At)
                 }
             };
             // A machine may have had several agents: the living one counts.
@@ -45,13 +46,13 @@ impl Reach {
     /// The port of a machine's pages. A machine that only another framework's master knows has the usual one.
     pub(super) fn port_of(&self, host: &str) -> Option<u16> {
         match self.machines.get(host) {
-            Some(Pages::At(port)) => Some(*port),
-            Some(Pages::Away | Pages::Off) => None,
+            Some(ObserverAddress::At(port)) => Some(*port),
+            Some(ObserverAddress::Away | ObserverAddress::Off) => None,
             None => Some(self.usual),
         }
     }
 
     pub(super) fn is_away(&self, host: &str) -> bool {
-        self.machines.get(host) == Some(&Pages::Away)
+        self.machines.get(host) == Some(&ObserverAddress::Away)
     }
 }

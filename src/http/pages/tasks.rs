@@ -1,6 +1,6 @@
 //! Tables of tasks.
 
-use super::figures::Mood;
+use super::figures::Severity;
 use super::health::is_failure;
 use super::jobs::job_path;
 use super::layout::Context;
@@ -129,7 +129,7 @@ fn timeline(context: &Context, events: &[TaskEvent]) -> Markup {
             @for (index, event) in events.iter().enumerate().rev() {
                 @let until = events.get(index + 1).map_or(context.now, |next| next.at);
                 li {
-                    b class=(Mood::of(event.status).class()) { (event.status) } " "
+                    b class=(Severity::of(event.status).class()) { (event.status) } " "
                     time { (text::stamp(event.at)) }
                     span.soft { " for " (text::age(until, event.at)) }
                     @if let Some(message) = &event.message { " \u{b7} " (message) }

@@ -3,7 +3,7 @@
 use super::super::path::{self, parameter};
 use super::super::state::Shared;
 use super::config::changes;
-use super::figures::Mood;
+use super::figures::Severity;
 use super::grid::{Square, grid};
 use super::health::is_failure;
 use super::jobs::{job_path, role_path};
@@ -157,14 +157,14 @@ fn instances(record: &UpdateRecord) -> Markup {
     let all: BTreeSet<InstanceId> = groups.flat_map(|group| group.instances()).collect();
     let square = |instance: InstanceId| {
         let (mood, state) = match record.latest(instance) {
-            Some(UpdateAction::Updated) => (Mood::Good, "updated"),
-            Some(UpdateAction::RolledBack) => (Mood::Waiting, "rolled back"),
-            Some(UpdateAction::Updating) => (Mood::Moving, "being updated"),
-            Some(UpdateAction::RollingBack) => (Mood::Moving, "being rolled back"),
+            Some(UpdateAction::Updated) => (Severity::Good, "updated"),
+            Some(UpdateAction::RolledBack) => (Severity::Waiting, "rolled back"),
+            Some(UpdateAction::Updating) => (Severity::Moving, "being updated"),
+            Some(UpdateAction::RollingBack) => (Severity::Moving, "being rolled back"),
             Some(UpdateAction::UpdateFailed | UpdateAction::RollbackFailed) => {
-                (Mood::Bad, "failed")
+                (Severity::Bad, "failed")
             }
-            None => (Mood::Done, "to go"),
+            None => (Severity::Done, "to go"),
         };
         Square {
             instance,

@@ -2,7 +2,7 @@
 
 use super::super::path;
 use super::super::state::Shared;
-use super::figures::Mood;
+use super::figures::Severity;
 use super::jobs::job_path;
 use super::layout::{Context, Page, render};
 use super::parts::{bar, pager};
@@ -71,10 +71,10 @@ impl Progress {
 
     pub(super) fn bar(self) -> Markup {
         let parts = [
-            (self.updated, Mood::Good),
-            (self.failed, Mood::Bad),
-            (self.rolled_back, Mood::Waiting),
-            (self.moving, Mood::Moving),
+            (self.updated, Severity::Good),
+            (self.failed, Severity::Bad),
+            (self.rolled_back, Severity::Waiting),
+            (self.moving, Severity::Moving),
         ];
         bar(&parts, self.total)
     }
@@ -101,24 +101,24 @@ pub(super) fn update_path(key: &UpdateKey) -> String {
 }
 
 /// An update that went through although instances failed is no success.
-pub(super) fn mood(record: &UpdateRecord) -> Mood {
+pub(super) fn mood(record: &UpdateRecord) -> Severity {
     match record.status() {
-        UpdateStatus::RolledForward if Progress::of(record).failed > 0 => Mood::Bad,
+        UpdateStatus::RolledForward if Progress::of(record).failed > 0 => Severity::Bad,
         status => status_mood(status),
     }
 }
 
-pub(super) fn status_mood(status: UpdateStatus) -> Mood {
+pub(super) fn status_mood(status: UpdateStatus) -> Severity {
     match status {
-        UpdateStatus::RollingForward => Mood::Moving,
+        UpdateStatus::RollingForward => Severity::Moving,
         UpdateStatus::RollingBack
         | UpdateStatus::RollForwardPaused
         | UpdateStatus::RollBackPaused
         | UpdateStatus::RollForwardAwaitingPulse
-        | UpdateStatus::RollBackAwaitingPulse => Mood::Waiting,
-        UpdateStatus::RolledForward => Mood::Good,
-        UpdateStatus::RolledBack | UpdateStatus::Failed | UpdateStatus::Error => Mood::Bad,
-        UpdateStatus::Aborted => Mood::Done,
+        | UpdateStatus::RollBackAwaitingPulse => Severity::Waiting,
+        UpdateStatus::RolledForward => Severity::Good,
+        UpdateStatus::RolledBack | UpdateStatus::Failed | UpdateStatus::Error => Severity::Bad,
+        UpdateStatus::Aborted => Severity::Done,
     }
 }
 
@@ -126,7 +126,7 @@ pub(super) fn chip(record: &UpdateRecord) -> Markup {
     html! {
         span class={ "chip " (mood(record).class()) } {
             (record.status().name())
-            @if mood(record) == Mood::Bad && record.status() == UpdateStatus::RolledForward { " WITH FAILURES" }
+            @if mood(record) == Severity::Bad && record.status() == UpdateStatus::RolledForward { " WITH FAILURES" }
         }
     }
 }
@@ -152,7 +152,7 @@ pub(super) fn noteworthy(context: &Context) -> Vec<Arc<UpdateRecord>> {
     let since = context.now.as_ms() - NOTED_MS;
     let all = context.tables.updates().all();
     let mut noted = newest(all.filter(|record| {
-        let is_bad = || record.modified().as_ms() > since && mood(record) == Mood::Bad;
+        let is_bad = || record.modified().as_ms() > since && mood(record) == Severity::Bad;
         record.status().is_active() || is_bad()
     }));
     noted.sort_by_key(|record| !record.status().is_active());

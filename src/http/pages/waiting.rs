@@ -11,12 +11,12 @@ use maud::{Markup, html};
 const INSUFFICIENT: &str = "Insufficient: ";
 
 /// The most that one machine has, and the most that one has free, each resource by itself.
-pub(super) struct Most {
+pub(super) struct MaxResources {
     total: Resources,
     free: Resources,
 }
 
-impl Most {
+impl MaxResources {
     /// Found once for a page: it takes a look at every machine.
     fn of(context: &Context) -> &Self {
         context
@@ -50,7 +50,7 @@ fn larger(one: Resources, other: Resources) -> Resources {
 }
 
 /// A reason in words with amounts, as far as it speaks of one.
-fn explain(reason: &str, need: &Resources, most: &Most) -> String {
+fn explain(reason: &str, need: &Resources, most: &MaxResources) -> String {
     let Some(what) = reason.strip_prefix(INSUFFICIENT) else {
         return reason.to_owned();
     };
@@ -78,7 +78,7 @@ fn explain(reason: &str, need: &Resources, most: &Most) -> String {
     }
 }
 
-fn reasons(group: &PendingGroup, most: &Most) -> String {
+fn reasons(group: &PendingGroup, most: &MaxResources) -> String {
     if group.reasons.is_empty() {
         return "No machine has been tried yet".to_owned();
     }
@@ -91,13 +91,15 @@ fn reasons(group: &PendingGroup, most: &Most) -> String {
 pub(super) fn reason_of(context: &Context, task: &crate::model::ScheduledTask) -> String {
     let mut groups = context.view.pending.iter();
     let group = groups.find(|group| group.config == task.config);
-    group.map_or_else(String::new, |group| reasons(group, Most::of(context)))
+    group.map_or_else(String::new, |group| {
+        reasons(group, MaxResources::of(context))
+    })
 }
 
 /// Jobs that wait for a machine, with the reasons.
 pub(super) fn section(context: &Context, rows: usize) -> Markup {
     let groups = &context.view.pending;
-    let most = Most::of(context);
+    let most = MaxResources::of(context);
     html! {
         @if !groups.is_empty() {
             h2 #waiting { "Waiting for a machine" small { (groups.len()) } }
@@ -129,7 +131,7 @@ mod tests {
             ram_mb: 2048,
             ..Resources::default()
         };
-        let most = Most {
+        let most = MaxResources {
             total: of(8),
             free: of(6),
         };

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::base::rng::Rng;
-use crate::net::http1::{Answer, Handler, Limits, Request, Response, serve};
+use crate::net::http1::{Handler, HandlerOutcome, Limits, Request, Response, serve};
 use crate::rt::Shutdown;
 use std::fs;
 use std::net::TcpListener;
@@ -80,7 +80,7 @@ impl Realm {
 struct Guarded(Acceptor);
 
 impl Handler for Guarded {
-    async fn handle(&self, request: Request) -> Answer {
+    async fn handle(&self, request: Request) -> HandlerOutcome {
         let Some(login) = request.headers.first("authorization") else {
             return Response::text(401, "who?\n")
                 .with("www-authenticate", SCHEME)

@@ -106,7 +106,7 @@ pub struct Incoming {
 
 /// The state of a body that is being read.
 #[derive(Debug)]
-enum Reading {
+enum BodyState {
     Chunked(Box<Decoder>),
     Done,
     End,
@@ -117,7 +117,7 @@ enum Reading {
 pub struct Client<S> {
     wire: Wire<S>,
     limits: ClientLimits,
-    reading: Reading,
+    reading: BodyState,
     keep_alive: bool,
 }
 
@@ -167,7 +167,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Client<S> {
         Self {
             wire: Wire::new(stream),
             limits,
-            reading: Reading::Done,
+            reading: BodyState::Done,
             keep_alive: true,
         }
     }
@@ -175,7 +175,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Client<S> {
     /// Returns whether another request may be sent: the last answer was read to its end, and the server keeps
     /// the connection open.
     pub fn is_reusable(&self) -> bool {
-        self.keep_alive && matches!(self.reading, Reading::Done)
+        self.keep_alive && matches!(self.reading, BodyState::Done)
     }
 
     /// Sends a request and returns the whole answer.
@@ -269,11 +269,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Client<S> {
             }
             self.keep_alive = head.keep_alive;
             self.reading = match head.framing {
-                _ if method == Method::Head => Reading::Done,
-                Framing::Length(0) => Reading::Done,
-                Framing::Length(length) => Reading::Length(length),
-                Framing::Chunked => Reading::Chunked(Box::new(Decoder::new(usize::MAX))),
-                Framing::End => Reading::End,
+                _ if method == Method::Head => BodyState::Done,
+                Framing::Length(0) => BodyState::Done,
+                Framing::Length(length) => BodyState::Length(length),
+                Framing::Chunked => BodyState::Chunked(Box::new(Decoder::new(usize::MAX))),
+                Framing::End => BodyState::End,
             };
             return Ok(head);
         }
@@ -328,14 +328,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Client<S> {
 
     /// Appends the next part of the body to `out`, and waits for it if necessary. Returns false at the end.
     async fn read_piece(&mut self, until: Instant, out: &mut Vec<u8>) -> Result<bool, ClientError> {
-        if matches!(self.reading, Reading::Done) {
+        if matches!(self.reading, BodyState::Done) {
             return Ok(false);
         }
         if self.wire.buf.is_empty() {
             match self.wire.fill(until, None).await? {
                 Fill::Bytes => {}
-                Fill::Eof if matches!(self.reading, Reading::End) => {
-                    self.reading = Reading::Done;
+                Fill::Eof if matches!(self.reading, BodyState::End) => {
+                    self.reading = BodyState::Done;
                     return Ok(false);
                 }
                 Fill::Eof | Fill::Stopped => return Err(ClientError::Truncated),
@@ -349,30 +349,30 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Client<S> {
             }
         }
         let taken = match &mut self.reading {
-            Reading::Chunked(decoder) => decoder
+            BodyState::Chunked(decoder) => decoder
                 .decode(&self.wire.buf, out)
                 .map_err(|error| ClientError::Malformed(error.to_string()))?,
-            Reading::Length(left) => {
+            BodyState::Length(left) => {
                 let have = self.wire.buf.len();
                 let count = usize::try_from(*left).map_or(have, |left| left.min(have));
                 out.extend_from_slice(&self.wire.buf[..count]);
                 *left -= count as u64;
                 count
             }
-            Reading::Done | Reading::End => {
+            BodyState::Done | BodyState::End => {
                 out.extend_from_slice(&self.wire.buf);
                 self.wire.buf.len()
             }
         };
         self.wire.consume(taken);
         let done = match &self.reading {
-            Reading::Chunked(decoder) => decoder.is_done(),
-            Reading::Length(left) => *left == 0,
-            Reading::Done => true,
-            Reading::End => false,
+            BodyState::Chunked(decoder) => decoder.is_done(),
+            BodyState::Length(left) => *left == 0,
+            BodyState::Done => true,
+            BodyState::End => false,
         };
         if done {
-            self.reading = Reading::Done;
+            self.reading = BodyState::Done;
         }
         Ok(!done)
     }

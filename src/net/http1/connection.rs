@@ -4,7 +4,7 @@ use super::chunked::{ChunkError, Decoder};
 use super::disconnect::DisconnectWatcher;
 use super::encode::{self, Delimit, EncodeError, Frame};
 use super::head::{self, Framing, RequestHead, Scan};
-use super::message::{Answer, Body, Handler, Method, Request, Response, Version};
+use super::message::{Body, Handler, HandlerOutcome, Method, Request, Response, Version};
 use super::peer::Peer;
 use super::server::Shared;
 use super::wire::{Fill, Stop, Wire};
@@ -21,7 +21,7 @@ const STREAM_CHUNK_BYTES: usize = 16 * 1024;
 
 /// The step after an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum After {
+enum NextStep {
     Close,
     /// Close, but let the answer arrive first: the peer may still be sending.
     Linger,
@@ -30,7 +30,7 @@ enum After {
 
 /// The reason why a head or a body was not read.
 #[derive(Debug)]
-enum Halt {
+enum ReadError {
     /// Close without an answer: the peer is gone or idle, or the server shuts down.
     Close,
     Io(io::Error),
@@ -38,14 +38,14 @@ enum Halt {
     Refuse(u16, String),
 }
 
-impl From<io::Error> for Halt {
+impl From<io::Error> for ReadError {
     fn from(error: io::Error) -> Self {
         Self::Io(error)
     }
 }
 
 /// The head of a request.
-struct Arrived {
+struct ReceivedHead {
     head: RequestHead,
     /// The peer sent a request line and nothing more; it may send the rest late.
     bare: bool,
@@ -108,8 +108,8 @@ where
                 }
             };
             match self.exchange(arrived).await? {
-                After::Next => idle_until = self.answered + self.shared.limits.idle_timeout,
-                after @ (After::Close | After::Linger) => return self.end(after).await,
+                NextStep::Next => idle_until = self.answered + self.shared.limits.idle_timeout,
+                after @ (NextStep::Close | NextStep::Linger) => return self.end(after).await,
             }
             // A peer that pipelines without end must not keep the thread. And when the others have had their turn,
             // a busy peer's next request is often there: it is read without asking the reactor, which takes more
@@ -118,14 +118,16 @@ where
         }
     }
 
-    async fn end(&mut self, after: After) -> io::Result<()> {
+    async fn end(&mut self, after: NextStep) -> io::Result<()> {
         match after {
-            After::Close | After::Next => self.wire.close(self.shared.limits.write_timeout).await,
-            After::Linger => self.wire.linger(self.shared.limits.linger).await,
+            NextStep::Close | NextStep::Next => {
+                self.wire.close(self.shared.limits.write_timeout).await
+            }
+            NextStep::Linger => self.wire.linger(self.shared.limits.linger).await,
         }
     }
 
-    async fn read_head(&mut self, idle_until: Instant) -> Result<Arrived, Halt> {
+    async fn read_head(&mut self, idle_until: Instant) -> Result<ReceivedHead, ReadError> {
         let limits = &self.shared.limits;
         let mut scan = Scan::default();
         let mut head_until = None;
@@ -136,7 +138,7 @@ where
             match scan.advance(&self.wire.buf) {
                 Ok(Some(len)) if len <= limits.head_bytes_max => return self.take_head(len),
                 Ok(None) if self.wire.buf.len() < limits.head_bytes_max => {}
-                Ok(_) => return Err(Halt::Refuse(431, "head too large".to_owned())),
+                Ok(_) => return Err(ReadError::Refuse(431, "head too large".to_owned())),
                 Err(error) => return Err(refused(error)),
             }
             let empty = self.wire.buf.is_empty();
@@ -162,13 +164,15 @@ where
                     let len = self.wire.buf.len();
                     return self
                         .take_head(len)
-                        .map(|arrived| Arrived { bare, ..arrived });
+                        .map(|arrived| ReceivedHead { bare, ..arrived });
                 }
-                Fill::Eof | Fill::Stopped | Fill::TimedOut if empty => return Err(Halt::Close),
+                Fill::Eof | Fill::Stopped | Fill::TimedOut if empty => {
+                    return Err(ReadError::Close);
+                }
                 Fill::Eof | Fill::Stopped => {
-                    return Err(Halt::Refuse(400, "head ends early".to_owned()));
+                    return Err(ReadError::Refuse(400, "head ends early".to_owned()));
                 }
-                Fill::TimedOut => return Err(Halt::Refuse(408, "head too slow".to_owned())),
+                Fill::TimedOut => return Err(ReadError::Refuse(408, "head too slow".to_owned())),
             }
         }
     }
@@ -185,21 +189,21 @@ where
         start > 0
     }
 
-    fn take_head(&mut self, len: usize) -> Result<Arrived, Halt> {
+    fn take_head(&mut self, len: usize) -> Result<ReceivedHead, ReadError> {
         let head = head::parse_request(&self.wire.buf[..len]).map_err(refused)?;
         self.wire.consume(len);
-        Ok(Arrived { head, bare: false })
+        Ok(ReceivedHead { head, bare: false })
     }
 
     /// Reads the body, asks the handler and answers.
-    async fn exchange(&mut self, arrived: Arrived) -> io::Result<After> {
+    async fn exchange(&mut self, arrived: ReceivedHead) -> io::Result<NextStep> {
         let began = clock::now();
-        let Arrived { head, bare } = arrived;
+        let ReceivedHead { head, bare } = arrived;
         let path = || head.target.split('?').next().unwrap_or_default();
         if self.is_probe_only && !self.shared.handler.is_probe(path()) {
             let limit = self.shared.limits.connections_max;
             let text = format!("too many connections: the limit is {limit}; retry later");
-            return self.halt(Halt::Refuse(503, text), began).await;
+            return self.halt(ReadError::Refuse(503, text), began).await;
         }
         let mut budget = Budget {
             shared: self.shared,
@@ -224,15 +228,15 @@ where
         let closed = self.wire.closed(self.shared.limits.head_bytes_max);
         let watching = self.disconnect.watch(closed);
         let response = match self.shared.handler.handle(request).or(watching).await {
-            Answer::Reply(response) => response,
-            Answer::Hangup => return Ok(After::Close),
+            HandlerOutcome::Reply(response) => response,
+            HandlerOutcome::Hangup => return Ok(NextStep::Close),
         };
         let keep_alive =
             keep_alive && !response.close && !self.is_probe_only && !self.shutdown.is_fired();
         let after = match (keep_alive, bare) {
-            (_, true) => After::Linger,
-            (true, false) => After::Next,
-            (false, false) => After::Close,
+            (_, true) => NextStep::Linger,
+            (true, false) => NextStep::Next,
+            (false, false) => NextStep::Close,
         };
         self.respond(response, version, is_head, after, began).await
     }
@@ -241,9 +245,9 @@ where
         &mut self,
         head: &RequestHead,
         budget: &mut Budget<'_, H>,
-    ) -> Result<Vec<u8>, Halt> {
+    ) -> Result<Vec<u8>, ReadError> {
         let limits = &self.shared.limits;
-        let too_large = || Halt::Refuse(413, "body too large".to_owned());
+        let too_large = || ReadError::Refuse(413, "body too large".to_owned());
         let mut body = Vec::new();
         let length = match head.framing {
             Framing::Length(0) | Framing::End => return Ok(body),
@@ -278,7 +282,7 @@ where
                 }
             };
             if !budget.hold(body.capacity()) {
-                return Err(Halt::Refuse(
+                return Err(ReadError::Refuse(
                     503,
                     "too many large requests at once".to_owned(),
                 ));
@@ -288,20 +292,20 @@ where
             }
             match self.wire.fill(until, None).await? {
                 Fill::Bytes => {}
-                Fill::Eof | Fill::Stopped => return Err(Halt::Close),
-                Fill::TimedOut => return Err(Halt::Refuse(408, "body too slow".to_owned())),
+                Fill::Eof | Fill::Stopped => return Err(ReadError::Close),
+                Fill::TimedOut => return Err(ReadError::Refuse(408, "body too slow".to_owned())),
             }
         }
     }
 
-    async fn halt(&mut self, halt: Halt, began: Instant) -> io::Result<After> {
+    async fn halt(&mut self, halt: ReadError, began: Instant) -> io::Result<NextStep> {
         match halt {
-            Halt::Close => Ok(After::Close),
-            Halt::Io(error) => Err(error),
-            Halt::Refuse(status, text) => {
+            ReadError::Close => Ok(NextStep::Close),
+            ReadError::Io(error) => Err(error),
+            ReadError::Refuse(status, text) => {
                 log::debug!("{}: refused with {status}: {text}", self.peer);
                 let response = Response::text(status, format!("{text}\n"));
-                self.respond(response, Version::Http11, false, After::Linger, began)
+                self.respond(response, Version::Http11, false, NextStep::Linger, began)
                     .await
             }
         }
@@ -313,13 +317,13 @@ where
         response: Response,
         version: Version,
         is_head: bool,
-        after: After,
+        after: NextStep,
         began: Instant,
-    ) -> io::Result<After> {
+    ) -> io::Result<NextStep> {
         let mut response = response;
         let mut delimit = delimit(&response, version);
-        let mut after = if delimit == Delimit::End && after == After::Next && !is_head {
-            After::Close
+        let mut after = if delimit == Delimit::End && after == NextStep::Next && !is_head {
+            NextStep::Close
         } else {
             after
         };
@@ -328,8 +332,8 @@ where
             log::error!("answer to {} not sent: {error}", self.peer);
             response = Response::text(500, "internal error\n");
             delimit = self::delimit(&response, version);
-            after = if after == After::Next {
-                After::Close
+            after = if after == NextStep::Next {
+                NextStep::Close
             } else {
                 after
             };
@@ -354,11 +358,11 @@ where
         response: &Response,
         version: Version,
         delimit: Delimit,
-        after: After,
+        after: NextStep,
     ) -> Result<(), EncodeError> {
         let frame = Frame {
             version,
-            keep_alive: after == After::Next,
+            keep_alive: after == NextStep::Next,
             delimit,
             now: clock::wall(),
             date: &self.shared.date,
@@ -412,16 +416,16 @@ fn delimit(response: &Response, version: Version) -> Delimit {
     }
 }
 
-fn refused(error: head::HeadError) -> Halt {
-    Halt::Refuse(error.fault.status(), error.to_string())
+fn refused(error: head::HeadError) -> ReadError {
+    ReadError::Refuse(error.fault.status(), error.to_string())
 }
 
-fn chunk_refused(error: ChunkError) -> Halt {
+fn chunk_refused(error: ChunkError) -> ReadError {
     let status = match error {
         ChunkError::Malformed { .. } => 400,
         ChunkError::TooLarge { .. } => 413,
     };
-    Halt::Refuse(status, error.to_string())
+    ReadError::Refuse(status, error.to_string())
 }
 
 /// One request's share of the memory for bodies; released on drop.

@@ -191,7 +191,7 @@ pub fn parse_request(head: &[u8]) -> Result<RequestHead, HeadError> {
     let target = target_of(raw.path.unwrap_or_default(), method)
         .ok_or(fault(Fault::Malformed, token.len() + 1))?;
     let (headers, places) = collect(head, raw.headers);
-    let facts = Facts::read(&headers, &places, version)?;
+    let facts = HeaderSummary::read(&headers, &places, version)?;
     if version == Version::Http11 && facts.hosts != 1 {
         return Err(fault(
             Fault::MissingHost,
@@ -230,7 +230,7 @@ pub fn parse_response(head: &[u8]) -> Result<ResponseHead, HeadError> {
         return Err(fault(Fault::Malformed, 9));
     }
     let (headers, places) = collect(head, raw.headers);
-    let facts = Facts::read(&headers, &places, version)?;
+    let facts = HeaderSummary::read(&headers, &places, version)?;
     let framing = match facts.framing {
         _ if matches!(status, 100..=199 | 204 | 304) => Framing::Length(0),
         Some(framing) => framing,
@@ -368,7 +368,7 @@ fn locate_response(head: &[u8], error: httparse::Error) -> HeadError {
 
 /// Facts in the headers about the connection and the body.
 #[derive(Debug, Default)]
-struct Facts {
+struct HeaderSummary {
     framing: Option<Framing>,
     hosts: usize,
     host_at: Option<usize>,
@@ -377,7 +377,7 @@ struct Facts {
     expects_continue: bool,
 }
 
-impl Facts {
+impl HeaderSummary {
     fn read(headers: &Headers, places: &[usize], version: Version) -> Result<Self, HeadError> {
         let mut facts = Self::default();
         for ((name, value), at) in headers.iter().zip(places) {

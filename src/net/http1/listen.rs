@@ -1,7 +1,7 @@
 //! The places where a server takes connections, and the handshake of those with TLS.
 
 use super::limits::Limits;
-use super::message::{Answer, Handler, Method, Request, Response};
+use super::message::{Handler, HandlerOutcome, Method, Request, Response};
 use super::peer::Peer;
 use super::server::Shared;
 use super::socket::Socket;
@@ -100,13 +100,13 @@ pub(super) enum Opened {
 }
 
 /// The part of a server that its connections need for TLS.
-pub(super) struct Secure<H> {
+pub(super) struct TlsContext<H> {
     tls: ServerTls,
     /// Serves those who speak plain HTTP.
     pub(super) plain: Shared<PlainRefusal<H>>,
 }
 
-impl<H: Handler> Secure<H> {
+impl<H: Handler> TlsContext<H> {
     pub(super) fn new(tls: ServerTls, handler: Arc<H>, limits: &Limits) -> Self {
         let limits = Limits {
             bodies_bytes_max: limits.body_bytes_max,
@@ -141,7 +141,7 @@ impl<H: Handler> Secure<H> {
 pub(super) struct PlainRefusal<H>(Arc<H>);
 
 impl<H: Handler> Handler for PlainRefusal<H> {
-    async fn handle(&self, request: Request) -> Answer {
+    async fn handle(&self, request: Request) -> HandlerOutcome {
         if self.0.is_public(&request) {
             return self.0.handle(request).await;
         }

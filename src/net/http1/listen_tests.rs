@@ -1,9 +1,9 @@
 //! Ports with TLS, asked by curl and openssl.
 
-use super::message::{Answer, Handler, Request, Response};
+use super::message::{Handler, HandlerOutcome, Request, Response};
 use super::{Limits, Listeners, Peer, serve};
 use crate::net::tls::ServerTls;
-use crate::net::tls::tests::{Authority, RSA};
+use crate::net::tls::tests::{RSA, TestCa};
 use crate::rt::{self, Shutdown, ShutdownTrigger};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -16,7 +16,7 @@ use std::time::Duration;
 struct Scheme;
 
 impl Handler for Scheme {
-    async fn handle(&self, request: Request) -> Answer {
+    async fn handle(&self, request: Request) -> HandlerOutcome {
         if request.path() == "/poll" {
             request.disconnect.wait().await;
         }
@@ -39,14 +39,14 @@ impl Handler for Scheme {
     }
 }
 
-struct Rig {
-    authority: Authority,
+struct TestServer {
+    authority: TestCa,
     port: u16,
     _trigger: ShutdownTrigger,
 }
 
-fn start(key: &[&str], limits: Limits) -> Rig {
-    let authority = Authority::new();
+fn start(key: &[&str], limits: Limits) -> TestServer {
+    let authority = TestCa::new();
     let tls = ServerTls::load(authority.issue("server", key)).unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -55,14 +55,14 @@ fn start(key: &[&str], limits: Limits) -> Rig {
     let listeners = Listeners::tcp(listener, Some(tls)).and_unix(Some(socket));
     let serving = serve(listeners, Arc::new(Scheme), limits, shutdown);
     rt::spawn("test server", serving).detach();
-    Rig {
+    TestServer {
         authority,
         port,
         _trigger,
     }
 }
 
-fn curl(rig: &Rig, args: &[&str]) -> String {
+fn curl(rig: &TestServer, args: &[&str]) -> String {
     let mut command = Command::new("curl");
     command.args(["-sS", "--max-time", "20", "--cacert"]);
     command.arg(rig.authority.path("root.pem")).args(args);
@@ -140,7 +140,7 @@ fn slow_handshakes_end_and_count_as_connections() {
     let mut slow = TcpStream::connect(("127.0.0.1", rig.port)).unwrap();
     slow.write_all(&[0x16, 3, 1]).unwrap();
     let uri = format!("https://localhost:{}/", rig.port);
-    let status = |rig: &Rig| curl(rig, &["-o", "/dev/null", "-w", "%{http_code}", &uri]);
+    let status = |rig: &TestServer| curl(rig, &["-o", "/dev/null", "-w", "%{http_code}", &uri]);
     assert_eq!(status(&rig), "503");
     slow.set_read_timeout(Some(Duration::from_secs(20)))
         .unwrap();

@@ -229,7 +229,7 @@ impl Response {
 
 /// The decision of a handler.
 #[derive(Debug)]
-pub enum Answer {
+pub enum HandlerOutcome {
     /// Close the connection and say nothing: the outcome of the request is unknown, and neither
     /// success nor failure may be claimed.
     Hangup,
@@ -237,7 +237,7 @@ pub enum Answer {
     Reply(Response),
 }
 
-impl From<Response> for Answer {
+impl From<Response> for HandlerOutcome {
     fn from(response: Response) -> Self {
         Self::Reply(response)
     }
@@ -247,7 +247,7 @@ impl From<Response> for Answer {
 pub trait Handler: Send + Sync + 'static {
     /// Answers one request. The future is not dropped when the peer goes away, but when the drain limit of a
     /// shutdown has passed.
-    fn handle(&self, request: Request) -> impl Future<Output = Answer> + Send;
+    fn handle(&self, request: Request) -> impl Future<Output = HandlerOutcome> + Send;
 
     /// Whether a request may be answered though it came in plain HTTP to a port with TLS. Monitors send such.
     fn is_public(&self, request: &Request) -> bool {

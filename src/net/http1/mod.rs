@@ -48,7 +48,7 @@ pub use disconnect::Disconnect;
 pub use encode::{EncodeError, reason};
 pub use limits::Limits;
 pub use listen::Listeners;
-pub use message::{Answer, Body, Handler, Headers, Method, Request, Response, Version};
+pub use message::{Body, Handler, HandlerOutcome, Headers, Method, Request, Response, Version};
 pub use peer::Peer;
 pub use server::{Drained, serve};
 pub use socket::Socket;

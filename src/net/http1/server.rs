@@ -3,7 +3,7 @@
 use super::connection::Connection;
 use super::date::DateCache;
 use super::limits::Limits;
-use super::listen::{Listener, Listeners, Opened, Secure};
+use super::listen::{Listener, Listeners, Opened, TlsContext};
 use super::message::Handler;
 use super::peer::Peer;
 use super::slots::Slots;
@@ -89,7 +89,7 @@ pub async fn serve<H: Handler>(
     let (cutter, cut) = Shutdown::new();
     let (alive, ended) = async_channel::bounded::<()>(1);
     let server = Arc::new(Server {
-        secure: tls.map(|tls| Secure::new(tls, Arc::clone(&handler), &limits)),
+        secure: tls.map(|tls| TlsContext::new(tls, Arc::clone(&handler), &limits)),
         slots: Slots::new(&limits),
         shared: Shared::new(handler, limits),
         shutdown: shutdown.clone(),
@@ -165,7 +165,7 @@ fn is_about_the_peer(error: &io::Error) -> bool {
 /// The part of a server that the fibers of its connections need.
 struct Server<H> {
     shared: Shared<H>,
-    secure: Option<Secure<H>>,
+    secure: Option<TlsContext<H>>,
     shutdown: Shutdown,
     /// Fired when the drain limit has passed.
     cut: Shutdown,
@@ -174,7 +174,7 @@ struct Server<H> {
 
 impl<H: Handler> Server<H> {
     /// TLS, if a connection from `peer` needs it.
-    fn secure_for(&self, peer: Peer) -> Option<&Secure<H>> {
+    fn secure_for(&self, peer: Peer) -> Option<&TlsContext<H>> {
         self.secure.as_ref().filter(|_| peer.address.is_some())
     }
 
@@ -194,7 +194,7 @@ impl<H: Handler> Server<H> {
 
     async fn attend_secure(
         &self,
-        secure: &Secure<H>,
+        secure: &TlsContext<H>,
         stream: Socket,
         peer: Peer,
         is_probe_only: bool,

@@ -1,6 +1,6 @@
 //! The server over real loopback sockets.
 
-use super::message::{Answer, Body, Handler, Request, Response};
+use super::message::{Body, Handler, HandlerOutcome, Request, Response};
 use super::{Drained, Limits, serve};
 use crate::rt::{self, Fiber, Shutdown, ShutdownTrigger};
 use async_channel::{Receiver, Sender};
@@ -9,7 +9,7 @@ use std::net::{Shutdown as Half, SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Answers by path, as a real application might, with a gate in `/slow`.
 pub(super) struct Echo {
@@ -26,10 +26,10 @@ impl Echo {
 }
 
 impl Handler for Echo {
-    async fn handle(&self, request: Request) -> Answer {
+    async fn handle(&self, request: Request) -> HandlerOutcome {
         match request.path() {
             "/echo" => Response::bytes(200, "application/octet-stream", request.body).into(),
-            "/hangup" => Answer::Hangup,
+            "/hangup" => HandlerOutcome::Hangup,
             "/split" => Response::text(302, "")
                 .with("location", "/x\r\nset-cookie: a=b")
                 .into(),
@@ -60,7 +60,7 @@ impl Handler for Echo {
 }
 
 /// A server on a port of its own.
-struct Rig {
+struct TestServer {
     address: SocketAddr,
     trigger: ShutdownTrigger,
     entered: Receiver<()>,
@@ -68,7 +68,7 @@ struct Rig {
     server: Fiber<io::Result<Drained>>,
 }
 
-fn start(limits: Limits) -> Rig {
+fn start(limits: Limits) -> TestServer {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
     let (trigger, shutdown) = Shutdown::new();
@@ -77,7 +77,7 @@ fn start(limits: Limits) -> Rig {
         "test server",
         serve(listener, Arc::new(echo), limits, shutdown),
     );
-    Rig {
+    TestServer {
         address,
         trigger,
         entered,
@@ -89,19 +89,19 @@ fn start(limits: Limits) -> Rig {
 /// Limits for tests: waits that a test sees the end of are short, all others long.
 fn patient() -> Limits {
     Limits {
-        head_timeout: PATIENCE,
-        body_timeout: PATIENCE,
-        idle_timeout: PATIENCE,
-        line_grace: PATIENCE,
-        drain_timeout: PATIENCE,
+        head_timeout: TIMEOUT,
+        body_timeout: TIMEOUT,
+        idle_timeout: TIMEOUT,
+        line_grace: TIMEOUT,
+        drain_timeout: TIMEOUT,
         ..Limits::default()
     }
 }
 
-fn connect(rig: &Rig) -> TcpStream {
+fn connect(rig: &TestServer) -> TcpStream {
     let stream = TcpStream::connect(rig.address).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
-    stream.set_write_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+    stream.set_write_timeout(Some(TIMEOUT)).unwrap();
     stream
 }
 
@@ -114,7 +114,7 @@ fn read_to_end(mut stream: &TcpStream) -> String {
 }
 
 /// Sends, and gives everything until the server closes.
-fn exchange(rig: &Rig, bytes: &[u8]) -> String {
+fn exchange(rig: &TestServer, bytes: &[u8]) -> String {
     let mut stream = connect(rig);
     stream.write_all(bytes).unwrap();
     read_to_end(&stream)
@@ -537,7 +537,7 @@ fn half_close_releases_a_long_poll_and_cancels_nothing() {
         .unwrap();
     stream.shutdown(Half::Write).unwrap();
     assert!(read_answer(&stream).ends_with("released\n"));
-    rt::block_on(rt::timeout(PATIENCE, rig.entered.recv()))
+    rt::block_on(rt::timeout(TIMEOUT, rig.entered.recv()))
         .unwrap()
         .unwrap();
     rig.open.try_send(()).unwrap();

@@ -2,7 +2,7 @@
 //!
 //! Everything but a tag is named by the digest of its content, and is checked against it.
 
-use super::login::Login;
+use super::login::Credentials;
 use super::reference::Reference;
 use crate::base::base64;
 use crate::net::web::{Web, explain};
@@ -51,7 +51,7 @@ pub enum RegistryError {
 
 /// A part of an image.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Part {
+pub struct Blob {
     /// The digest of its content.
     pub digest: String,
     /// Its length.
@@ -66,9 +66,9 @@ pub struct Manifest {
     /// Its own digest, which names the image.
     pub digest: String,
     /// How the image is run.
-    pub config: Part,
+    pub config: Blob,
     /// The lowest first.
-    pub layers: Vec<Part>,
+    pub layers: Vec<Blob>,
 }
 
 /// A registry, asked for one image.
@@ -76,7 +76,7 @@ pub struct Registry<'a> {
     agent: ureq::Agent,
     base: String,
     image: &'a Reference,
-    login: Option<&'a Login>,
+    login: Option<&'a Credentials>,
     authorization: Option<String>,
 }
 
@@ -128,7 +128,7 @@ fn read_text(response: Response<Body>) -> Result<Vec<u8>, RegistryError> {
 
 impl<'a> Registry<'a> {
     /// Prepares questions about `image`. Sends nothing yet.
-    pub fn new(image: &'a Reference, login: Option<&'a Login>) -> Self {
+    pub fn new(image: &'a Reference, login: Option<&'a Credentials>) -> Self {
         let host = match image.registry.as_str() {
             name if name == DOCKER_HUB.0 => DOCKER_HUB.1,
             name => name,
@@ -139,7 +139,7 @@ impl<'a> Registry<'a> {
     }
 
     /// As [`Registry::new`], for a registry that is named by its address.
-    pub fn at(address: &str, image: &'a Reference, login: Option<&'a Login>) -> Self {
+    pub fn at(address: &str, image: &'a Reference, login: Option<&'a Credentials>) -> Self {
         let config = ureq::Agent::config_builder()
             .http_status_as_error(false)
             .timeout_connect(Some(CONNECT))
@@ -270,7 +270,7 @@ impl<'a> Registry<'a> {
     /// # Errors
     ///
     /// [`RegistryError`]
-    pub fn text(&mut self, part: &Part) -> Result<Vec<u8>, RegistryError> {
+    pub fn text(&mut self, part: &Blob) -> Result<Vec<u8>, RegistryError> {
         let address = format!("{}/blobs/{}", self.base, part.digest);
         let text = read_text(self.get(&address)?)?;
         if digest_of(&text) != part.digest {
@@ -279,14 +279,14 @@ impl<'a> Registry<'a> {
         Ok(text)
     }
 
-    /// A part to read. Whoever has read it must ask [`Checked::finish`] if it was the right one.
+    /// A part to read. Whoever has read it must ask [`DigestReader::finish`] if it was the right one.
     ///
     /// # Errors
     ///
     /// [`RegistryError`]
-    pub fn blob(&mut self, part: &Part) -> Result<Checked<impl Read + use<>>, RegistryError> {
+    pub fn blob(&mut self, part: &Blob) -> Result<DigestReader<impl Read + use<>>, RegistryError> {
         let address = format!("{}/blobs/{}", self.base, part.digest);
-        Ok(Checked {
+        Ok(DigestReader {
             reader: self.get(&address)?.into_body().into_reader(),
             hash: Sha256::new(),
         })
@@ -319,7 +319,7 @@ fn read_manifest(digest: String, value: &Value) -> Result<Manifest, RegistryErro
         let hex = digest.strip_prefix("sha256:")?;
         // It becomes the name of a directory.
         let is_hex = hex.len() == 64 && hex.bytes().all(|it| it.is_ascii_hexdigit());
-        is_hex.then(|| Part {
+        is_hex.then(|| Blob {
             digest: digest.to_owned(),
             bytes: it.get("size").and_then(Value::as_u64).unwrap_or(0),
             media_type: it
@@ -345,12 +345,12 @@ fn read_manifest(digest: String, value: &Value) -> Result<Manifest, RegistryErro
 }
 
 /// Reads a part and checks it.
-pub struct Checked<R> {
+pub struct DigestReader<R> {
     reader: R,
     hash: Sha256,
 }
 
-impl<R: Read> Read for Checked<R> {
+impl<R: Read> Read for DigestReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.reader.read(buffer)?;
         self.hash.update(&buffer[..count]);
@@ -358,13 +358,13 @@ impl<R: Read> Read for Checked<R> {
     }
 }
 
-impl<R: Read> Checked<R> {
+impl<R: Read> DigestReader<R> {
     /// Reads what is left, and checks that all of it was `part`.
     ///
     /// # Errors
     ///
     /// It cannot be read, or is something else.
-    pub fn finish(mut self, part: &Part) -> io::Result<()> {
+    pub fn finish(mut self, part: &Blob) -> io::Result<()> {
         io::copy(&mut self, &mut io::sink())?;
         if to_digest(self.hash) == part.digest {
             return Ok(());

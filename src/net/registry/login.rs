@@ -9,14 +9,14 @@ const DOCKER_HUB_KEY: &str = "index.docker.io";
 
 /// A user of a registry.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Login {
+pub struct Credentials {
     /// The name.
     pub user: String,
     /// The password, or a token in its place.
     pub password: String,
 }
 
-impl Login {
+impl Credentials {
     /// Finds the login for an image in the text of such a file.
     pub fn find(image: &Reference, text: &str) -> Option<Self> {
         let file: Value = serde_json::from_str(text).ok()?;
@@ -51,7 +51,7 @@ mod tests {
         let text = r#"{"auths": {"https://index.docker.io/v1/": {"auth": "aHViOnB3"},
             "127.0.0.1:5000": {"auth": "bWU6YTpi"}, "r.example": {}}}"#;
         let login = |image: &str| {
-            let login = Login::find(&Reference::parse(image).unwrap(), text)?;
+            let login = Credentials::find(&Reference::parse(image).unwrap(), text)?;
             Some(format!("{} {}", login.user, login.password))
         };
         assert_eq!(login("nginx").as_deref(), Some("hub pw"));
@@ -60,6 +60,6 @@ mod tests {
         assert_eq!(login("r.example/a"), None);
         let old = r#"{"r.example": {"username": "u", "password": "p"}}"#;
         let image = Reference::parse("r.example/a").unwrap();
-        assert!(Login::find(&image, old).is_some_and(|it| it.user == "u"));
+        assert!(Credentials::find(&image, old).is_some_and(|it| it.user == "u"));
     }
 }

@@ -5,6 +5,6 @@ mod client;
 mod login;
 mod reference;
 
-pub use client::{Checked, Manifest, Part, Registry, RegistryError, escape};
-pub use login::Login;
+pub use client::{Blob, DigestReader, Manifest, Registry, RegistryError, escape};
+pub use login::Credentials;
 pub use reference::{BadName, Reference};

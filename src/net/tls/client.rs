@@ -130,13 +130,13 @@ impl ServerCertVerifier for Verifier {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::{Authority, RSA};
+    use super::super::tests::{RSA, TestCa};
     use super::*;
     use futures_rustls::pki_types::pem::PemObject;
     use std::time::Duration;
 
     /// Verifies the chain in `served` against the certificate in `trusted`, `days` from now.
-    fn accepts(files: &Authority, [trusted, served]: [&str; 2], host: &str, days: i64) -> bool {
+    fn accepts(files: &TestCa, [trusted, served]: [&str; 2], host: &str, days: i64) -> bool {
         let load = |name: &str| -> Vec<_> {
             let all = CertificateDer::pem_file_iter(files.path(&format!("{name}.pem")));
             all.unwrap().map(Result::unwrap).collect()
@@ -154,7 +154,7 @@ mod tests {
 
     #[test]
     fn certificate_must_be_trusted_current_and_for_the_host() {
-        let files = Authority::new();
+        let files = TestCa::new();
         let names = " -addext subjectAltName=DNS:localhost,IP:127.0.0.1";
         for (file, names) in [("own", names), ("twin", names), ("bare", "")] {
             files.openssl(&format!(

@@ -10,9 +10,9 @@ pub(in crate::net) const RSA: &[&str] = &["-newkey", "rsa:2048"];
 const P384: &[&str] = &["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:secp384r1"];
 
 /// A directory with an authority and the certificates that it has issued.
-pub(in crate::net) struct Authority(PathBuf);
+pub(in crate::net) struct TestCa(PathBuf);
 
-impl Authority {
+impl TestCa {
     pub(in crate::net) fn new() -> Self {
         let name = format!("aurora-tls-{}", Rng::from_os().uuid());
         let dir = std::env::temp_dir().join(name);
@@ -44,7 +44,7 @@ impl Authority {
     }
 }
 
-impl Drop for Authority {
+impl Drop for TestCa {
     fn drop(&mut self) {
         fs::remove_dir_all(&self.0).unwrap_or_default();
     }
@@ -56,7 +56,7 @@ fn in_force(tls: &ServerTls) -> Vec<u8> {
 
 #[test]
 fn a_renewed_certificate_is_taken_and_a_broken_one_is_not() {
-    let authority = Authority::new();
+    let authority = TestCa::new();
     let (one, two) = (authority.issue("one", RSA), authority.issue("two", P384));
     let tls = ServerTls::load(one.clone()).unwrap();
     let first = in_force(&tls);
@@ -88,7 +88,7 @@ fn a_renewed_certificate_is_taken_and_a_broken_one_is_not() {
 
 #[test]
 fn what_is_wrong_with_the_files_is_said_in_words() {
-    let authority = Authority::new();
+    let authority = TestCa::new();
     let (one, two) = (authority.issue("one", RSA), authority.issue("two", P384));
     authority.openssl("pkey -in one.key -aes256 -passout pass:x -out locked.key");
     authority.openssl("genpkey -algorithm ec -pkeyopt ec_paramgen_curve:secp521r1 -out odd.key");

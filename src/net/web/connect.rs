@@ -1,7 +1,7 @@
 //! Connections to servers: direct, through a tunnel, or to a proxy that makes the request for us.
 
 use super::Web;
-use super::forward::{Addition, Forward};
+use super::forward::{Forward, ProxyFields};
 use super::socket::Socket;
 use super::tls::TlsTransport;
 use crate::base::base64;
@@ -21,19 +21,19 @@ type Connection = Box<dyn Transport>;
 
 /// Looks up the names of servers, except where a proxy does: behind one they are often unknown.
 #[derive(Debug)]
-pub(super) struct Names {
+pub(super) struct ProxyAwareResolver {
     web: Arc<Web>,
     system: DefaultResolver,
 }
 
-impl Names {
+impl ProxyAwareResolver {
     pub(super) fn new(web: Arc<Web>) -> Self {
         let system = DefaultResolver::default();
         Self { web, system }
     }
 }
 
-impl Resolver for Names {
+impl Resolver for ProxyAwareResolver {
     fn resolve(
         &self,
         uri: &Uri,
@@ -54,12 +54,12 @@ impl Resolver for Names {
 #[derive(Debug)]
 pub(super) struct Connect {
     web: Arc<Web>,
-    line: Arc<Line>,
+    line: Arc<DirectConnector>,
 }
 
 impl Connect {
     pub(super) fn new(web: Arc<Web>) -> Self {
-        let line = Arc::new(Line {
+        let line = Arc::new(DirectConnector {
             web: web.clone(),
             config: OnceLock::new(),
         });
@@ -94,15 +94,15 @@ fn is_forwarded(details: &ConnectionDetails<'_>, proxy: &Proxy) -> bool {
 }
 
 /// Opens direct connections, and adds TLS to any connection.
-struct Line {
+struct DirectConnector {
     web: Arc<Web>,
     /// Holds the authorities; made for the first connection that needs them.
     config: OnceLock<Arc<ClientConfig>>,
 }
 
-impl std::fmt::Debug for Line {
+impl std::fmt::Debug for DirectConnector {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Line")
+        f.write_str("DirectConnector")
     }
 }
 
@@ -127,7 +127,7 @@ fn details_of<'a>(
     }
 }
 
-impl Line {
+impl DirectConnector {
     fn open(&self, details: &ConnectionDetails<'_>) -> Result<Connection, Error> {
         let connection = TcpConnector::default().connect(details, None::<()>)?;
         let connection = connection.ok_or(Error::ConnectionFailed)?;
@@ -170,7 +170,7 @@ impl Line {
         let to_proxy = details_of(details, proxy.uri(), addrs, details.config);
         let host = details.uri.host().unwrap_or_default();
         let port = details.uri.port_u16().map(|port| format!(":{port}"));
-        let addition = Addition {
+        let addition = ProxyFields {
             server: format!("http://{host}{}", port.unwrap_or_default()),
             login: login(proxy),
         };

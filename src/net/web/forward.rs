@@ -9,24 +9,24 @@ use ureq::unversioned::transport::{Buffers, NextTimeout, Transport};
 pub(super) struct Forward {
     inner: Box<dyn Transport>,
     /// Put into the head of the request when it is sent.
-    addition: Option<Addition>,
+    addition: Option<ProxyFields>,
 }
 
-pub(super) struct Addition {
+pub(super) struct ProxyFields {
     /// `http://host:port`, for the first line.
     pub(super) server: String,
     /// A whole header line, or nothing.
     pub(super) login: String,
 }
 
-impl std::fmt::Debug for Addition {
+impl std::fmt::Debug for ProxyFields {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.server)
     }
 }
 
 impl Forward {
-    pub(super) fn new(inner: Box<dyn Transport>, addition: Addition) -> Self {
+    pub(super) fn new(inner: Box<dyn Transport>, addition: ProxyFields) -> Self {
         Self {
             inner,
             addition: Some(addition),
@@ -34,7 +34,7 @@ impl Forward {
     }
 }
 
-impl Addition {
+impl ProxyFields {
     /// Puts the addition into the first bytes of a request, which hold its first line.
     fn put_into(&self, head: &[u8]) -> Option<Vec<u8>> {
         let target = head.iter().position(|byte| *byte == b' ')? + 1;

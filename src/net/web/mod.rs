@@ -14,7 +14,7 @@ mod tests;
 mod tls;
 mod trust;
 
-use connect::{Connect, Names};
+use connect::{Connect, ProxyAwareResolver};
 use proxies::Proxies;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -89,7 +89,11 @@ impl Web {
     pub fn lasting_agent(self, config: ConfigBuilder<AgentScope>) -> ureq::Agent {
         let config = config.proxy(None).build();
         let web = Arc::new(self);
-        ureq::Agent::with_parts(config, Connect::new(web.clone()), Names::new(web))
+        ureq::Agent::with_parts(
+            config,
+            Connect::new(web.clone()),
+            ProxyAwareResolver::new(web),
+        )
     }
 }
 

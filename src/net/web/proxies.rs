@@ -1,6 +1,6 @@
 //! The proxy for each request, by the variables that curl reads.
 
-use super::spared::Spared;
+use super::spared::NoProxy;
 use std::net::IpAddr;
 use ureq::http::Uri;
 use ureq::{Error, Proxy};
@@ -9,14 +9,14 @@ use ureq::{Error, Proxy};
 const PORT: u16 = 1080;
 
 /// A proxy, or the reason why its variable names none.
-type Named = Result<Proxy, String>;
+type ProxySetting = Result<Proxy, String>;
 
 /// The proxies of the environment.
 #[derive(Debug)]
 pub(super) struct Proxies {
-    http: Option<Named>,
-    https: Option<Named>,
-    spared: Spared,
+    http: Option<ProxySetting>,
+    https: Option<ProxySetting>,
+    spared: NoProxy,
     is_this_machine_spared: bool,
 }
 
@@ -30,7 +30,7 @@ impl Proxies {
             // Never HTTP_PROXY: in a CGI program that is a header of whoever asks.
             http: first(&["http_proxy", "all_proxy", "ALL_PROXY"]),
             https: first(&["https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY"]),
-            spared: Spared::new(
+            spared: NoProxy::new(
                 &variable("no_proxy")
                     .or_else(|| variable("NO_PROXY"))
                     .unwrap_or_default(),
@@ -65,7 +65,7 @@ impl Proxies {
     }
 }
 
-fn parse(variable: &str, value: &str) -> Named {
+fn parse(variable: &str, value: &str) -> ProxySetting {
     // The message leaves the value out, as it may hold a password.
     let bad = || format!("{variable} is not the address of a proxy, as http://host:3128 is");
     let value = value.trim().trim_end_matches('/');

@@ -6,9 +6,9 @@ use std::net::IpAddr;
 /// addresses may be whole networks, and commas or blanks separate entries. Beyond curl, an entry may end in a
 /// port.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Spared(Vec<String>);
+pub(super) struct NoProxy(Vec<String>);
 
-impl Spared {
+impl NoProxy {
     pub(super) fn new(list: &str) -> Self {
         let parts = list.split(|it: char| it == ',' || it.is_whitespace());
         let entries = parts.filter(|it| !it.is_empty());
@@ -110,7 +110,7 @@ mod tests {
             ("fd00::/8", "[fe80::1]", false),
             ("::/0", "[fe80::1]", false),
         ] {
-            let spared = Spared::new(list);
+            let spared = NoProxy::new(list);
             assert_eq!(spared.has(host, Some(80)), is_spared, "{list}: {host}");
         }
     }

@@ -68,7 +68,7 @@ fn fixture(name: &str) -> PathBuf {
 }
 
 /// A server whose certificate comes from an authority that no system knows.
-struct Secure {
+struct TlsServer {
     child: Child,
     port: String,
 }
@@ -91,7 +91,7 @@ print(server.server_port, flush=True)
 server.serve_forever()
 ";
 
-impl Secure {
+impl TlsServer {
     fn start() -> Self {
         let mut command = Command::new("python3");
         command.args(["-c", SERVER]).arg(fixture("server.pem"));
@@ -104,7 +104,7 @@ impl Secure {
     }
 }
 
-impl Drop for Secure {
+impl Drop for TlsServer {
     fn drop(&mut self) {
         self.child.kill().unwrap_or_default();
         drop(self.child.wait());
@@ -162,7 +162,7 @@ fn what_needs_no_proxy_is_asked_itself() {
 
 #[test]
 fn a_company_s_authority_is_believed_where_it_is_named() {
-    let server = Secure::start();
+    let server = TlsServer::start();
     let uri = format!("https://localhost:{}/", server.port);
     let authority = fixture("authority.pem").display().to_string();
     let error = get(&[], &uri).unwrap_err();
@@ -202,7 +202,7 @@ fn a_company_s_authority_is_believed_where_it_is_named() {
 
 #[test]
 fn a_tunnel_leads_to_a_secure_server_that_only_the_proxy_can_name() {
-    let server = Secure::start();
+    let server = TlsServer::start();
     let port = server.port.clone();
     let (proxy, heads) = listen(move |mut stream, _| {
         let server = TcpStream::connect(format!("127.0.0.1:{port}")).unwrap();
@@ -228,7 +228,7 @@ fn a_tunnel_leads_to_a_secure_server_that_only_the_proxy_can_name() {
 
 #[test]
 fn the_way_to_a_proxy_may_be_secure_itself() {
-    let proxy = Secure::start();
+    let proxy = TlsServer::start();
     let place = format!("https://localhost:{}", proxy.port);
     let authority = fixture("authority.pem").display().to_string();
     let variables = [

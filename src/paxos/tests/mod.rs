@@ -32,8 +32,8 @@ fn member(id: u64) -> Member {
     }
 }
 
-fn seat(id: u64) -> (ReplicaId, Seat) {
-    let seat = Seat {
+fn seat(id: u64) -> (ReplicaId, MemberSlot) {
+    let seat = MemberSlot {
         incarnation: Incarnation(0),
         address: format!("host{id}:8083").into(),
     };

@@ -51,7 +51,7 @@ use std::io;
 use std::ops::ControlFlow;
 use std::path::PathBuf;
 use std::sync::Arc;
-use waiting::Waiting;
+use waiting::PendingChanges;
 
 /// The length of the file. An area bounds what is kept in memory, and what a start has to take over.
 pub const FILE_BYTES: usize = 8 << 20;
@@ -62,10 +62,10 @@ const PIECE_BYTES: usize = 64 << 10;
 const BUFFER_BYTES: usize = 256 << 10;
 
 /// A database behind a write-ahead file.
-pub struct Ahead {
+pub struct WalStore {
     database: Arc<dyn Store>,
     writer: Mutex<Writer>,
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<PendingChanges>,
     /// Held by whoever moves changes to the database. The error, if that has failed.
     settling: Mutex<Option<StoreError>>,
     /// The directory of the log, for messages.
@@ -86,9 +86,9 @@ struct Writer {
     record: Vec<u8>,
 }
 
-impl std::fmt::Debug for Ahead {
+impl std::fmt::Debug for WalStore {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Ahead").finish_non_exhaustive()
+        f.debug_struct("WalStore").finish_non_exhaustive()
     }
 }
 
@@ -98,7 +98,7 @@ fn state_of(meta: &[u8]) -> u64 {
     stored::hash(META_KEY, meta)
 }
 
-impl Ahead {
+impl WalStore {
     /// Puts a file, which may be empty, before a database. `log` is the directory of both, for messages.
     ///
     /// # Errors
@@ -117,7 +117,7 @@ impl Ahead {
             // Nothing follows on nothing.
             None => 0,
         };
-        let mut waiting = Waiting::default();
+        let mut waiting = PendingChanges::default();
         let mut records = BTreeMap::new();
         for area in [0, length / 2] {
             let used = read_used(file.as_ref(), area, length / 2).map_err(unread)?;
@@ -257,7 +257,7 @@ impl Writer {
     }
 }
 
-impl Store for Ahead {
+impl Store for WalStore {
     fn commit(&self, batch: Batch) -> Result<(), StoreError> {
         let mut writer = self.writer.lock();
         let writer = &mut *writer;

@@ -9,13 +9,13 @@ const PART: usize = 64;
 
 /// The changes of whole commits, in two portions.
 #[derive(Debug, Default)]
-pub(super) struct Waiting {
+pub(super) struct PendingChanges {
     newest: Changes,
     /// On their way to the database.
     sealed: Option<Arc<Changes>>,
 }
 
-impl Waiting {
+impl PendingChanges {
     pub(super) fn add(&mut self, batch: Batch) {
         let puts = batch.puts.into_iter();
         self.newest

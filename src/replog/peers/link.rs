@@ -37,7 +37,7 @@ pub(super) struct Established {
 }
 
 /// The counters that the watch for silence looks at.
-struct Heard {
+struct ActivityCounters {
     /// Bytes received.
     bytes: Arc<AtomicU64>,
     /// Whether the core is being waited for: nothing is read then.
@@ -58,14 +58,14 @@ pub(super) async fn run(
         hangup,
     } = connection;
     let mut reader = reader.map_stream(|stream| inner.worker.watch(stream));
-    let heard = Heard {
+    let heard = ActivityCounters {
         bytes: reader.received(),
         is_waiting: Arc::default(),
         seen: 0,
         silent: 0,
     };
     let is_waiting = Arc::clone(&heard.is_waiting);
-    let sender = Sending {
+    let sender = LinkWriter {
         inner: Arc::clone(inner),
         queue: Arc::clone(&established.queue),
         version: established.version,
@@ -138,14 +138,14 @@ pub(super) async fn tell_refused(inner: &Arc<Inner>, address: &Arc<str>, refusal
     }
 }
 
-struct Sending {
+struct LinkWriter {
     inner: Arc<Inner>,
     queue: Arc<Queue>,
     version: u64,
-    heard: Heard,
+    heard: ActivityCounters,
 }
 
-impl Sending {
+impl LinkWriter {
     /// Sends the messages that wait. Returns its reason to end, or `None` if the connection has
     /// failed.
     async fn run(mut self, mut writer: FrameWriter, hangup: Hangup) -> Option<String> {
@@ -202,7 +202,7 @@ impl Sending {
     }
 }
 
-impl Heard {
+impl ActivityCounters {
     /// Counts an interval. Returns whether it was one too many without a byte.
     ///
     /// Intervals are counted, not measured: a process that was stopped for a while first hears what

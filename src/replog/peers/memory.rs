@@ -1,7 +1,7 @@
 //! The judgement of who greets: nothing of a refused replica reaches the core.
 
 use crate::paxos::{Ballot, Member, Status};
-use crate::replog::wire::{Hello, Pulse, Refusal};
+use crate::replog::wire::{Hello, Keepalive, Refusal};
 use std::collections::BTreeMap;
 
 /// Most replicas that are remembered.
@@ -9,19 +9,19 @@ const REMEMBERED_MAX: usize = 256;
 
 /// The newest state that each replica has shown.
 #[derive(Debug, Default)]
-pub struct Memory(BTreeMap<(u128, Member), Shown>);
+pub struct PeerHistory(BTreeMap<(u128, Member), ReportedState>);
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Shown {
+struct ReportedState {
     sequence: u64,
     promised: Ballot,
     /// The process that has shown it.
     boot: u64,
 }
 
-impl Memory {
+impl PeerHistory {
     /// Notes the state of a replica that has greeted as `hello`.
-    pub fn note(&mut self, hello: &Hello, pulse: &Pulse) {
+    pub fn note(&mut self, hello: &Hello, pulse: &Keepalive) {
         let key = (hello.cluster, hello.member);
         if pulse.status != Status::Voting {
             return;
@@ -90,7 +90,7 @@ impl Memory {
 
 /// The promise that a replica has really given. The mark where the rounds of its own log begin was
 /// promised to nobody, and a first real promise may be lower.
-fn given(pulse: &Pulse) -> Ballot {
+fn given(pulse: &Keepalive) -> Ballot {
     if pulse.promised.is_nobodys() {
         return Ballot::ZERO;
     }
@@ -127,7 +127,7 @@ mod tests {
             quorum: 2,
             feature_level: 1,
             seats: Vec::new(),
-            pulse: Pulse {
+            pulse: Keepalive {
                 sequence: 10,
                 promised: Ballot::ZERO,
                 status: Status::Voting,
@@ -142,7 +142,7 @@ mod tests {
     #[test]
     fn a_step_back_is_refused_but_for_one_that_does_not_vote_or_has_come_back_anew() {
         let (me, mut them) = (hello(1, 1), hello(2, 2));
-        let mut memory = Memory::default();
+        let mut memory = PeerHistory::default();
         assert_eq!(memory.judge(&me, &them), Ok(()));
         memory.note(&them, &them.pulse);
         assert_eq!(memory.judge(&me, &them), Ok(()));
@@ -183,7 +183,7 @@ mod tests {
 
     #[test]
     fn strangers_copies_and_mirrors_are_refused() {
-        let memory = Memory::default();
+        let memory = PeerHistory::default();
         let me = hello(1, 1);
         assert_eq!(memory.judge(&me, &hello(1, 1)), Err(Refusal::Yourself));
         let copy = memory.judge(&me, &hello(1, 2));
@@ -200,7 +200,7 @@ mod tests {
 
     #[test]
     fn what_is_remembered_is_bounded() {
-        let mut memory = Memory::default();
+        let mut memory = PeerHistory::default();
         for id in 1..10_000 {
             let them = hello(id, 2);
             memory.note(&them, &them.pulse);

@@ -23,4 +23,4 @@ mod network;
 mod pace;
 mod queue;
 
-pub use network::{Known, Network, NetworkOptions, PeerEvent};
+pub use network::{Network, NetworkOptions, PeerEvent, PeerInfo};

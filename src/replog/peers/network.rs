@@ -2,7 +2,7 @@
 
 use super::dial;
 use super::link::{self, Established};
-use super::memory::{self, Memory};
+use super::memory::{self, PeerHistory};
 use super::queue::Queue;
 use crate::base::clock::{self, Instant};
 use crate::base::rng::Rng;
@@ -12,7 +12,7 @@ use crate::net::frames::Hangup;
 use crate::net::keys::SecretKey;
 use crate::net::listener::Incoming;
 use crate::paxos::{Message, ReplicaId};
-use crate::replog::wire::{Hello, MEMBERS_MAX, Pulse, Refusal};
+use crate::replog::wire::{Hello, Keepalive, MEMBERS_MAX, Refusal};
 use crate::rt::{Fiber, Worker};
 use async_channel::{Receiver, Sender};
 use std::collections::{BTreeMap, BTreeSet};
@@ -64,11 +64,11 @@ pub enum PeerEvent {
 
 /// The newest knowledge of another replica.
 #[derive(Clone, Debug)]
-pub struct Known {
+pub struct PeerInfo {
     /// Its last greeting.
     pub hello: Arc<Hello>,
     /// Its last pulse.
-    pub pulse: Pulse,
+    pub pulse: Keepalive,
     /// When it was last heard.
     pub heard: Instant,
     /// Whether it is connected.
@@ -99,8 +99,8 @@ struct State {
     /// Rises when anything in `me` but the pulse changes.
     version: u64,
     links: BTreeMap<ReplicaId, Link>,
-    known: BTreeMap<ReplicaId, Known>,
-    memory: Memory,
+    known: BTreeMap<ReplicaId, PeerInfo>,
+    memory: PeerHistory,
     dialers: BTreeMap<Arc<str>, Fiber<()>>,
     acceptor: Option<Fiber<()>>,
     /// The number of the next connection.
@@ -139,7 +139,7 @@ impl Network {
                 version: 0,
                 links: BTreeMap::new(),
                 known: BTreeMap::new(),
-                memory: Memory::default(),
+                memory: PeerHistory::default(),
                 dialers: BTreeMap::new(),
                 acceptor: None,
                 next: 0,
@@ -193,7 +193,7 @@ impl Network {
     }
 
     /// Sets the state of this replica, told from now on.
-    pub fn set_pulse(&self, pulse: Pulse) {
+    pub fn set_pulse(&self, pulse: Keepalive) {
         self.0.lock().me.pulse = pulse;
     }
 
@@ -217,7 +217,7 @@ impl Network {
     }
 
     /// Every replica that has been connected since the start.
-    pub fn known(&self) -> BTreeMap<ReplicaId, Known> {
+    pub fn known(&self) -> BTreeMap<ReplicaId, PeerInfo> {
         let state = self.0.lock();
         let mut known = state.known.clone();
         for (id, known) in &mut known {
@@ -258,7 +258,7 @@ impl Inner {
     }
 
     /// The pulse, and the version of the rest of the greeting.
-    pub(super) fn pulse(&self) -> (Pulse, u64) {
+    pub(super) fn pulse(&self) -> (Keepalive, u64) {
         let state = self.lock();
         (state.me.pulse, state.version)
     }
@@ -364,7 +364,7 @@ impl Inner {
     }
 
     /// Notes a pulse.
-    pub(super) fn note(&self, established: &Established, pulse: Pulse) {
+    pub(super) fn note(&self, established: &Established, pulse: Keepalive) {
         let mut state = self.lock();
         let state = &mut *state;
         if let Some(link) = state.links.get(&established.hello.member.id)
@@ -431,9 +431,9 @@ impl Inner {
 }
 
 impl State {
-    fn remember(&mut self, hello: &Arc<Hello>, pulse: Pulse, now: Instant) {
+    fn remember(&mut self, hello: &Arc<Hello>, pulse: Keepalive, now: Instant) {
         self.memory.note(hello, &pulse);
-        let known = Known {
+        let known = PeerInfo {
             hello: Arc::clone(hello),
             pulse,
             heard: now,

@@ -1,7 +1,7 @@
 //! Changes of the ensemble, from the names of operators to the words of the core.
 
 use crate::paxos::{self, Configuration, ReplicaId, Status};
-use crate::replog::peers::Known;
+use crate::replog::peers::PeerInfo;
 use crate::replog::wire::Change;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -63,7 +63,7 @@ pub(super) fn describe(configuration: &Configuration) -> String {
 pub(super) fn core_change(
     configuration: &Configuration,
     change: &Change,
-    known: &BTreeMap<ReplicaId, Known>,
+    known: &BTreeMap<ReplicaId, PeerInfo>,
 ) -> Result<paxos::Change, String> {
     let newcomer = |address: &str| {
         let mut known = known.iter();

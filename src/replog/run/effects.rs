@@ -1,11 +1,11 @@
 //! The effects of the core, carried out.
 
 use super::replay::Replay;
-use super::{End, READ_BYTES, READS_MAX, ReadDone, Reader, Runner, Wanted};
+use super::{ExitReason, QueuedRead, READ_BYTES, READS_MAX, ReadDone, Reader, Runner};
 use crate::base::clock;
 use crate::paxos::{Effect, Position, Record, Run, Value};
 use crate::replog::handle::LogEvent;
-use crate::replog::wire::Pulse;
+use crate::replog::wire::Keepalive;
 use crate::replog::writer::{Done, Job};
 use crate::rt;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ const FULL_PAUSE: Duration = Duration::from_millis(1);
 
 impl Runner {
     /// Carries out everything that the core asks for.
-    pub(super) async fn carry_out(&mut self) -> Option<End> {
+    pub(super) async fn carry_out(&mut self) -> Option<ExitReason> {
         while let Some(effect) = self.core.poll_effect() {
             match effect {
                 Effect::Broadcast { message } => {
@@ -53,7 +53,7 @@ impl Runner {
                     peer,
                     from,
                     through,
-                } => self.want(Wanted {
+                } => self.want(QueuedRead {
                     peer,
                     from,
                     through,
@@ -89,7 +89,7 @@ impl Runner {
     }
 
     /// Notes a read for a peer, in place of the one it wanted before.
-    fn want(&mut self, wanted: Wanted) {
+    fn want(&mut self, wanted: QueuedRead) {
         self.wanted.retain(|before| before.peer != wanted.peer);
         self.wanted.push_back(wanted);
     }
@@ -156,13 +156,13 @@ impl Runner {
     }
 
     /// Finds out why the writer is gone: it has told the reason, or has panicked.
-    fn writer_failed(&mut self) -> End {
+    fn writer_failed(&mut self) -> ExitReason {
         while let Ok(news) = self.done.try_recv() {
             if let Done::Failed(reason) = news {
-                return End::Poisoned(reason);
+                return ExitReason::Poisoned(reason);
             }
         }
-        End::Poisoned("the writer thread of the log has ended".to_owned())
+        ExitReason::Poisoned("the writer thread of the log has ended".to_owned())
     }
 
     /// Gives learned entries to the receiver, as far as they are its owner's.
@@ -212,8 +212,8 @@ impl Runner {
     }
 
     /// The state of the replica.
-    pub(super) fn pulse(&self) -> Pulse {
-        Pulse {
+    pub(super) fn pulse(&self) -> Keepalive {
+        Keepalive {
             sequence: self.sequence,
             promised: self.promised,
             status: self.core.shown_status(),

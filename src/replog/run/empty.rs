@@ -2,14 +2,14 @@
 //! it.
 
 use super::members::{self, Members};
-use super::{Inlets, Runner};
+use super::{Receivers, Runner};
 use crate::base::rng::Rng;
 use crate::paxos::{Ballot, Configuration, Member, Options, Position, Status};
 use crate::replog::error::OpenError;
 use crate::replog::handle::{Command, LogEvent, ReplicaStatus};
 use crate::replog::open;
 use crate::replog::peers::PeerEvent;
-use crate::replog::wire::{Answer, Hello, Pulse, Refusal};
+use crate::replog::wire::{Hello, Keepalive, Refusal, Response};
 use crate::rt;
 use async_channel::TrySendError;
 use futures_lite::FutureExt;
@@ -27,7 +27,7 @@ pub struct Empty {
     /// The options that it would run with then.
     pub options: Options,
     /// The ends of its channels.
-    pub inlets: Inlets,
+    pub inlets: Receivers,
     /// The ensemble as its flags describe it.
     pub members: Members,
     /// For the replica that it becomes.
@@ -42,8 +42,8 @@ enum Input {
 }
 
 /// The pulse of an empty replica.
-fn pulse() -> Pulse {
-    Pulse {
+fn pulse() -> Keepalive {
+    Keepalive {
         sequence: 0,
         promised: Ballot::ZERO,
         status: Status::Empty,
@@ -78,7 +78,7 @@ impl Empty {
                 Input::Command(None | Some(Command::Close { .. })) => return self.close(),
                 Input::Command(Some(Command::Change { answer, .. })) => {
                     let text = "this replica is not initialised, and leads nothing".to_owned();
-                    members::tell(&answer, Answer::Failed { text });
+                    members::tell(&answer, Response::Failed { text });
                 }
                 Input::Command(Some(command)) => members::refuse(command),
                 Input::News(PeerEvent::Hello(hello)) if self.has_place(&hello) => {

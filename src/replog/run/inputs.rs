@@ -1,7 +1,7 @@
 //! The inputs of the loop: waits for them, and tells the core.
 
 use super::members;
-use super::{End, OUTBOX_MAX, ReadDone, Reader, Runner, Transport};
+use super::{ExitReason, OUTBOX_MAX, ReadDone, Reader, Runner, Transport};
 use crate::base::clock;
 use crate::paxos::{Message, ProposeError, Run, Value};
 use crate::replog::handle::Command;
@@ -40,7 +40,7 @@ enum Input {
 
 impl Runner {
     /// Waits for something to happen, then takes it and everything else that has happened by then.
-    pub(super) async fn take_inputs(&mut self) -> Option<End> {
+    pub(super) async fn take_inputs(&mut self) -> Option<ExitReason> {
         let input = match self.take_held_back() {
             Some(command) => Input::Command(Some(command)),
             None => {
@@ -98,9 +98,9 @@ impl Runner {
         }
     }
 
-    fn take(&mut self, input: Input) -> Option<End> {
+    fn take(&mut self, input: Input) -> Option<ExitReason> {
         match input {
-            Input::Command(None) | Input::Taken(false) => return Some(End::Closed(None)),
+            Input::Command(None) | Input::Taken(false) => return Some(ExitReason::Closed(None)),
             Input::Command(Some(command)) => return self.command(command),
             Input::Done(Some(Done::Persisted { ticket, committed })) => {
                 while let Some((waiting, bytes)) = self.at_writer.front().copied()
@@ -127,10 +127,10 @@ impl Runner {
                 shown.stats.disk_bytes = usage.disk_bytes;
                 shown.stats.journals = usage.journals;
             }
-            Input::Done(Some(Done::Failed(reason))) => return Some(End::Poisoned(reason)),
+            Input::Done(Some(Done::Failed(reason))) => return Some(ExitReason::Poisoned(reason)),
             Input::Done(None) => {
                 let reason = "the writer thread of the log has ended".to_owned();
-                return Some(End::Poisoned(reason));
+                return Some(ExitReason::Poisoned(reason));
             }
             Input::Entries(message) => {
                 self.core
@@ -144,9 +144,9 @@ impl Runner {
         None
     }
 
-    fn command(&mut self, command: Command) -> Option<End> {
+    fn command(&mut self, command: Command) -> Option<ExitReason> {
         match command {
-            Command::Close { closed } => return Some(End::Closed(Some(closed))),
+            Command::Close { closed } => return Some(ExitReason::Closed(Some(closed))),
             Command::Append { ballot, .. } | Command::Truncate { ballot, .. } => {
                 self.propose(ballot, command);
             }
@@ -157,10 +157,10 @@ impl Runner {
         None
     }
 
-    fn has_read(&mut self, done: ReadDone) -> Option<End> {
+    fn has_read(&mut self, done: ReadDone) -> Option<ExitReason> {
         let runs = match done.runs {
             Ok(runs) => runs,
-            Err(reason) => return Some(End::Poisoned(reason)),
+            Err(reason) => return Some(ExitReason::Poisoned(reason)),
         };
         self.cursors.insert(done.reader.peer(), done.cursor);
         match done.reader {

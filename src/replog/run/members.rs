@@ -1,7 +1,7 @@
 //! The care of the ensemble: forming it, inviting and changing members, and ending when refused.
 
 use super::change::{core_change, describe, is_done, is_seated, member_named};
-use super::{End, Runner};
+use super::{ExitReason, Runner};
 use crate::base::clock::Instant;
 use crate::base::rng::Rng;
 use crate::paxos::{
@@ -9,8 +9,8 @@ use crate::paxos::{
 };
 use crate::replog::disk::Disk;
 use crate::replog::handle::{Command, LogEvent};
-use crate::replog::peers::{Known, PeerEvent};
-use crate::replog::wire::{Answer, Change, Hello, NO_CHANGE, Pulse, Refusal, Seat};
+use crate::replog::peers::{PeerEvent, PeerInfo};
+use crate::replog::wire::{Change, Hello, Keepalive, MemberSlot, NO_CHANGE, Refusal, Response};
 use async_channel::{Sender, TrySendError};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -67,7 +67,7 @@ pub struct Members {
 /// A change under way.
 struct Pending {
     change: Change,
-    answers: Vec<Sender<Answer>>,
+    answers: Vec<Sender<Response>>,
     deadline: Instant,
     /// The time at which the core was last asked, if it was.
     asked: Option<Instant>,
@@ -76,7 +76,7 @@ struct Pending {
 }
 
 /// A hand-over under way.
-pub(super) struct HandingOver {
+pub(super) struct PendingHandOver {
     done: Sender<bool>,
     deadline: Instant,
 }
@@ -97,7 +97,7 @@ pub(super) fn refuse(command: Command) {
     match command {
         Command::Change { answer, .. } => tell(
             &answer,
-            Answer::Later {
+            Response::Later {
                 text: "this replica is starting".to_owned(),
             },
         ),
@@ -168,7 +168,7 @@ impl Members {
 
     /// The first greeting of a replica that has just been opened.
     pub fn first_hello(&self, disk: &Disk, recovered: &paxos::Recovered) -> Hello {
-        let pulse = Pulse {
+        let pulse = Keepalive {
             sequence: disk.sequence(),
             promised: disk.promised(),
             status: recovered.status,
@@ -188,18 +188,18 @@ impl Members {
         member: paxos::Member,
         configuration: &Configuration,
         is_formed: bool,
-        pulse: Pulse,
+        pulse: Keepalive,
     ) -> Hello {
         let mut seats = Vec::new();
         if is_formed {
-            seats.extend(configuration.members.iter().map(|(id, seat)| Seat {
+            seats.extend(configuration.members.iter().map(|(id, seat)| MemberSlot {
                 member: paxos::Member {
                     id: *id,
                     incarnation: seat.incarnation,
                 },
                 address: Arc::clone(&seat.address),
             }));
-            seats.extend(self.invited.iter().map(|address| Seat {
+            seats.extend(self.invited.iter().map(|address| MemberSlot {
                 member: paxos::Member::default(),
                 address: Arc::clone(address),
             }));
@@ -328,7 +328,7 @@ impl Runner {
     }
 
     /// Does what is due from time to time.
-    pub(super) fn look_after_members(&mut self, now: Instant) -> Option<End> {
+    pub(super) fn look_after_members(&mut self, now: Instant) -> Option<ExitReason> {
         if now < self.members.due {
             return None;
         }
@@ -347,7 +347,7 @@ impl Runner {
             .any(|known| known.hello.is_formed && known.hello.cluster == cluster);
         if let Some(why) = self.members.verdict(now, shares_cluster) {
             log::error!("{why}");
-            return Some(End::Refused(why));
+            return Some(ExitReason::Refused(why));
         }
         if self
             .handing_over
@@ -374,7 +374,7 @@ impl Runner {
     }
 
     /// Forms the ensemble if everybody is there and agrees, and this replica has the lowest id.
-    fn try_to_form(&mut self, now: Instant, known: &BTreeMap<ReplicaId, Known>) {
+    fn try_to_form(&mut self, now: Instant, known: &BTreeMap<ReplicaId, PeerInfo>) {
         let me = self.core.me();
         let peers = self.members.peers.clone();
         if peers.len() < 2 || self.core.status() != Status::Starting {
@@ -422,7 +422,7 @@ impl Runner {
             members.len()
         );
         let seats = members.into_iter().map(|(member, address)| {
-            let seat = paxos::Seat {
+            let seat = paxos::MemberSlot {
                 incarnation: member.incarnation,
                 address,
             };
@@ -496,11 +496,11 @@ impl Runner {
             && is_done(configuration, &pending.change)
         {
             let text = describe(configuration);
-            self.answer_change(&Answer::Done { text });
+            self.answer_change(&Response::Done { text });
         }
     }
 
-    fn answer_change(&mut self, answer: &Answer) {
+    fn answer_change(&mut self, answer: &Response) {
         if let Some(pending) = self.members.pending.take() {
             for asked in pending.answers {
                 tell(&asked, answer.clone());
@@ -514,7 +514,7 @@ impl Runner {
         if self.members.pending.is_some() {
             // Asking again shows whether it was done.
             let text = why.to_owned();
-            self.answer_change(&Answer::Later { text });
+            self.answer_change(&Response::Later { text });
         }
     }
 
@@ -530,12 +530,12 @@ impl Runner {
             pending.asked = None;
         } else {
             let text = error.to_string();
-            self.answer_change(&Answer::Failed { text });
+            self.answer_change(&Response::Failed { text });
         }
     }
 
     /// Handles an operator's request to change the ensemble.
-    pub(super) fn asked_to_change(&mut self, change: Change, answer: Sender<Answer>) {
+    pub(super) fn asked_to_change(&mut self, change: Change, answer: Sender<Response>) {
         let configuration = self.core.configuration();
         if self.core.leading().is_none() {
             return tell(&answer, self.redirection());
@@ -543,20 +543,20 @@ impl Runner {
         let has_happened = is_done(configuration, &change);
         if has_happened && self.core.is_settled() {
             let text = format!("{NO_CHANGE}{}", describe(configuration));
-            return tell(&answer, Answer::Done { text });
+            return tell(&answer, Response::Done { text });
         }
         if let Change::Remove { member } | Change::Replace { member, .. } = &change
             && member_named(configuration, member).is_none()
             && !has_happened
         {
             let text = format!("{member} is no member: {}", describe(configuration));
-            return tell(&answer, Answer::Failed { text });
+            return tell(&answer, Response::Failed { text });
         }
         match &mut self.members.pending {
             Some(pending) if pending.change == change => pending.answers.push(answer),
             Some(_) => tell(
                 &answer,
-                Answer::Later {
+                Response::Later {
                     text: "another change of the ensemble is under way".to_owned(),
                 },
             ),
@@ -569,14 +569,14 @@ impl Runner {
     }
 
     /// Answers with the replica that leads, since only a leader can do it.
-    fn redirection(&self) -> Answer {
+    fn redirection(&self) -> Response {
         let leader = self.core.leader().map(|ballot| ballot.replica);
         let seat = leader.and_then(|id| self.core.configuration().members.get(&id));
         match seat.filter(|seat| !seat.address.is_empty()) {
-            Some(seat) if leader != Some(self.core.me().id) => Answer::Redirect {
+            Some(seat) if leader != Some(self.core.me().id) => Response::Redirect {
                 address: seat.address.to_string(),
             },
-            Some(_) | None => Answer::Later {
+            Some(_) | None => Response::Later {
                 text: "no replica is known to lead at this time".to_owned(),
             },
         }
@@ -584,7 +584,7 @@ impl Runner {
 
     /// Corrects the address of a seat whose replica listens elsewhere by now. The seat of a lone
     /// node has no address at first.
-    fn readdress(&mut self, now: Instant, known: &BTreeMap<ReplicaId, Known>) {
+    fn readdress(&mut self, now: Instant, known: &BTreeMap<ReplicaId, PeerInfo>) {
         let Some(ballot) = self.core.leading() else {
             return;
         };
@@ -608,7 +608,7 @@ impl Runner {
     }
 
     /// Asks the core for the pending change as soon as that is possible.
-    fn go_on_with_change(&mut self, now: Instant, known: &BTreeMap<ReplicaId, Known>) {
+    fn go_on_with_change(&mut self, now: Instant, known: &BTreeMap<ReplicaId, PeerInfo>) {
         self.answer_change_if_done();
         let configuration = self.core.configuration();
         let Some(pending) = &mut self.members.pending else {
@@ -616,7 +616,7 @@ impl Runner {
         };
         if now >= pending.deadline {
             let text = format!("given up after {CHANGE_TIMEOUT:?}: {}", pending.waits_for);
-            return self.answer_change(&Answer::Failed { text });
+            return self.answer_change(&Response::Failed { text });
         }
         if is_done(configuration, &pending.change) {
             pending.waits_for = "a quorum of the new members has not confirmed it".to_owned();
@@ -664,7 +664,7 @@ impl Runner {
         if !self.core.hand_over(now, &mut self.rng) {
             return tell(&done, false);
         }
-        self.handing_over = Some(HandingOver {
+        self.handing_over = Some(PendingHandOver {
             done,
             deadline: now + HAND_OVER_TIMEOUT,
         });
@@ -709,7 +709,7 @@ impl Runner {
 }
 
 impl Members {
-    fn begin(&mut self, change: Change, answers: Vec<Sender<Answer>>, now: Instant) {
+    fn begin(&mut self, change: Change, answers: Vec<Sender<Response>>, now: Instant) {
         if let Change::Add { address } | Change::Replace { address, .. } = &change {
             self.invited.insert(address.as_str().into());
         }
@@ -724,7 +724,7 @@ impl Members {
 
     /// Remembers which replicas are new. One that waits for its turn is fed meanwhile, and from
     /// then on calls itself formed, as a removed member does.
-    fn note_newcomers(&mut self, connected: &BTreeMap<ReplicaId, Known>) {
+    fn note_newcomers(&mut self, connected: &BTreeMap<ReplicaId, PeerInfo>) {
         for (id, known) in connected {
             if !known.hello.is_formed && self.newcomers.len() < NEWCOMERS_MAX {
                 self.newcomers.insert(*id);
@@ -745,7 +745,7 @@ impl Members {
     fn look_for_newcomers(
         &mut self,
         configuration: &Configuration,
-        connected: &BTreeMap<ReplicaId, Known>,
+        connected: &BTreeMap<ReplicaId, PeerInfo>,
         now: Instant,
     ) {
         if self.pending.is_some() {

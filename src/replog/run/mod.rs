@@ -42,14 +42,14 @@ const READ_BYTES: usize = 1 << 20;
 const READS_MAX: usize = 8;
 
 /// The reason why the loop ends.
-enum End {
+enum ExitReason {
     Closed(Option<Sender<()>>),
     Poisoned(String),
     Refused(String),
 }
 
 /// The ends of the loop's channels.
-pub struct Inlets {
+pub struct Receivers {
     /// Requests of the handles.
     pub commands: Commands,
     /// The events for the owner.
@@ -100,7 +100,7 @@ impl Reader {
 
 /// A read that waits for its turn.
 #[derive(Clone, Copy)]
-struct Wanted {
+struct QueuedRead {
     peer: ReplicaId,
     from: Position,
     through: Position,
@@ -135,14 +135,14 @@ pub struct Runner {
     transport: Option<Transport>,
     worker: Worker,
     /// Reads for peers: those that wait, and those under way.
-    wanted: VecDeque<Wanted>,
+    wanted: VecDeque<QueuedRead>,
     reading: usize,
     /// Where the last read for each peer has ended; under `None` that for the owner.
     cursors: BTreeMap<Option<ReplicaId>, Cursor>,
     reads: (Sender<ReadDone>, Receiver<ReadDone>),
     members: Members,
     /// The hand-over under way.
-    handing_over: Option<members::HandingOver>,
+    handing_over: Option<members::PendingHandOver>,
 }
 
 impl Runner {
@@ -155,7 +155,7 @@ impl Runner {
         disk: Disk,
         recovered: Recovered,
         options: Options,
-        inlets: Inlets,
+        inlets: Receivers,
         members: Members,
         rng: Rng,
     ) -> std::io::Result<Self> {
@@ -202,7 +202,7 @@ impl Runner {
         self.finish(end).await;
     }
 
-    async fn serve(&mut self) -> End {
+    async fn serve(&mut self) -> ExitReason {
         self.show(ReplicaStatus::Recovering);
         self.outbox
             .push_back(LogEvent::Status(ReplicaStatus::Recovering));
@@ -218,7 +218,7 @@ impl Runner {
             // ORDER: the owner may append as soon as it receives `Leading`.
             self.publish();
             if !self.pass_on() {
-                return End::Closed(None);
+                return ExitReason::Closed(None);
             }
             if goes_on && self.outbox.is_empty() {
                 continue;
@@ -250,17 +250,17 @@ impl Runner {
     }
 
     /// Ends the writer, releases the files, and logs the reason.
-    async fn finish(mut self, end: End) {
+    async fn finish(mut self, end: ExitReason) {
         self.shared.lock().retire();
         self.commands.close();
         let (closed, mut last) = match end {
-            End::Closed(closed) => (closed, None),
-            End::Poisoned(reason) => (None, Some(LogEvent::Poisoned { reason })),
-            End::Refused(reason) => (None, Some(LogEvent::Refused { reason })),
+            ExitReason::Closed(closed) => (closed, None),
+            ExitReason::Poisoned(reason) => (None, Some(LogEvent::Poisoned { reason })),
+            ExitReason::Refused(reason) => (None, Some(LogEvent::Refused { reason })),
         };
         if last.is_none() {
             self.core.flush();
-            if let Some(End::Poisoned(reason)) = self.carry_out().await {
+            if let Some(ExitReason::Poisoned(reason)) = self.carry_out().await {
                 last = Some(LogEvent::Poisoned { reason });
             }
         }

@@ -17,7 +17,7 @@
 //! entries instead, it would not hear its leader either, whose heartbeats come after them in the
 //! stream: two slow owners of three would end the term.
 
-use super::{End, OUTBOX_MAX, Reader, Runner};
+use super::{ExitReason, OUTBOX_MAX, Reader, Runner};
 use crate::base::clock;
 use crate::paxos::{Position, Run};
 use crate::replog::handle::LogEvent;
@@ -39,13 +39,13 @@ pub(super) struct Replay {
     /// The last position that has to be read from the disk. Later ones wait in `behind`.
     through: Position,
     is_reading: bool,
-    behind: VecDeque<Behind>,
+    behind: VecDeque<DeferredEntry>,
     behind_bytes: usize,
 }
 
 /// An entry that was learned during the replay.
 #[derive(Debug)]
-struct Behind {
+struct DeferredEntry {
     position: Position,
     bytes: usize,
     event: LogEvent,
@@ -99,7 +99,7 @@ impl Replay {
             _ => 0,
         };
         self.behind_bytes += bytes;
-        self.behind.push_back(Behind {
+        self.behind.push_back(DeferredEntry {
             position,
             bytes,
             event,
@@ -220,7 +220,7 @@ impl Runner {
     }
 
     /// Takes the entries read from `from` on for the owner.
-    pub(super) fn has_read_again(&mut self, from: Position, runs: &[Run]) -> Option<End> {
+    pub(super) fn has_read_again(&mut self, from: Position, runs: &[Run]) -> Option<ExitReason> {
         let first = self.core.first();
         let replay = self.replay.as_mut()?;
         if !replay.takes(from, first) {
@@ -228,7 +228,7 @@ impl Runner {
         }
         let Some(last) = runs.last() else {
             let missing = format!("the entry at position {from} is missing");
-            return Some(End::Poisoned(missing));
+            return Some(ExitReason::Poisoned(missing));
         };
         replay.next = last.last().next();
         for run in runs {
@@ -250,7 +250,7 @@ mod tests {
 
     /// The events that the owner sees.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-    enum Told {
+    enum OwnerEvent {
         Entry(u64),
         BeginsAt(u64),
     }
@@ -266,8 +266,8 @@ mod tests {
         owned: BTreeSet<u64>,
         /// What is being read.
         reading: Option<(u64, u64)>,
-        outbox: VecDeque<Told>,
-        taken: Vec<Told>,
+        outbox: VecDeque<OwnerEvent>,
+        taken: Vec<OwnerEvent>,
         /// The entries that were left to the disk.
         let_go: usize,
         /// The times that the owner has fallen behind.
@@ -289,7 +289,7 @@ mod tests {
                 owned,
                 reading: None,
                 outbox: VecDeque::new(),
-                taken: vec![Told::BeginsAt(first)],
+                taken: vec![OwnerEvent::BeginsAt(first)],
                 let_go: 0,
                 late: 0,
                 payload: vec![0; if rng.one_in(2) { 1 } else { 20_000 }].into(),
@@ -310,7 +310,7 @@ mod tests {
                     self.replay = Some(Replay::behind(Position(at)));
                 }
                 let Some(replay) = &mut self.replay else {
-                    self.outbox.push_back(Told::Entry(at));
+                    self.outbox.push_back(OwnerEvent::Entry(at));
                     continue;
                 };
                 let event = LogEvent::Learned {
@@ -333,7 +333,7 @@ mod tests {
             if let Some(replay) = &mut self.replay {
                 replay.skip(Position(first));
             }
-            self.outbox.push_back(Told::BeginsAt(first));
+            self.outbox.push_back(OwnerEvent::BeginsAt(first));
         }
 
         fn go_on(&mut self) {
@@ -343,7 +343,7 @@ mod tests {
                 match replay.next(Position(self.first), Position(self.readable)) {
                     Next::Done => {
                         let behind = self.replay.take().map(|r| r.behind).unwrap_or_default();
-                        let entries = behind.into_iter().map(|b| Told::Entry(b.position.0));
+                        let entries = behind.into_iter().map(|b| OwnerEvent::Entry(b.position.0));
                         self.outbox.extend(entries);
                     }
                     Next::Read(from, through) => {
@@ -353,7 +353,7 @@ mod tests {
                     }
                     Next::Skip(first) => {
                         replay.skip(first);
-                        self.outbox.push_back(Told::BeginsAt(first.0));
+                        self.outbox.push_back(OwnerEvent::BeginsAt(first.0));
                     }
                     Next::Unreadable | Next::Wait => return,
                 }
@@ -373,7 +373,7 @@ mod tests {
             }
             replay.next = Position(through + 1);
             let read = self.owned.range(from..=through);
-            self.outbox.extend(read.map(|at| Told::Entry(*at)));
+            self.outbox.extend(read.map(|at| OwnerEvent::Entry(*at)));
         }
 
         fn step(&mut self) {
@@ -416,8 +416,8 @@ mod tests {
             let mut next = 0;
             for told in &self.taken {
                 match *told {
-                    Told::BeginsAt(first) => next = first,
-                    Told::Entry(at) => {
+                    OwnerEvent::BeginsAt(first) => next = first,
+                    OwnerEvent::Entry(at) => {
                         assert_eq!(self.owned.range(next..).next(), Some(&at));
                         next = at + 1;
                     }
@@ -440,7 +440,7 @@ mod tests {
             let begins = world
                 .taken
                 .iter()
-                .filter(|t| matches!(t, Told::BeginsAt(_)));
+                .filter(|t| matches!(t, OwnerEvent::BeginsAt(_)));
             restarts += begins.count() - 1;
             let_go += usize::from(world.let_go > 0);
             late += world.late;

@@ -3,7 +3,7 @@
 use super::Scratch;
 use super::disk::Memory;
 use crate::base::rng::Rng;
-use crate::replog::ahead::Ahead;
+use crate::replog::ahead::WalStore;
 use crate::replog::disk::DiskError;
 use crate::replog::raw_file::RawFile;
 use crate::replog::store::{Batch, Store};
@@ -19,12 +19,12 @@ const LENGTH: usize = 16 << 10;
 
 type Map = BTreeMap<Vec<u8>, Vec<u8>>;
 
-fn open(scratch: &Scratch, database: &Arc<Memory>) -> Ahead {
+fn open(scratch: &Scratch, database: &Arc<Memory>) -> WalStore {
     let mut options = File::options();
     let file = options.read(true).write(true).create(true).truncate(false);
     let file = file.open(scratch.path().join("ahead")).unwrap();
     let database = Arc::clone(database) as Arc<dyn Store>;
-    Ahead::open(
+    WalStore::open(
         database,
         Box::new(file),
         LENGTH,
@@ -230,7 +230,7 @@ fn recovered_record_survives_a_power_cut() {
             disk,
             can_sync,
         });
-        Ahead::open(database(), file, LENGTH, "log".into())
+        WalStore::open(database(), file, LENGTH, "log".into())
     };
     let unsynced = batch(1, &[(1, Some(vec![7]))]);
     open(false).unwrap().commit(unsynced).unwrap_err();

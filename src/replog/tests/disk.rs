@@ -3,14 +3,14 @@
 use super::Scratch;
 use crate::base::rng::Rng;
 use crate::paxos::{
-    Ballot, Configuration, Incarnation, Member, Options, Position, Record, ReplicaId, Run, Seat,
-    Status, Value,
+    Ballot, Configuration, Incarnation, Member, MemberSlot, Options, Position, Record, ReplicaId,
+    Run, Status, Value,
 };
 use crate::replog::cursor::Cursor;
 use crate::replog::disk::{Disk, DiskError, InitialState};
 use crate::replog::evidence::EvidenceFile;
 use crate::replog::handle::{Commands, LogEvent, LogHandle, ReplicaStatus, Shared};
-use crate::replog::run::{Inlets, Members, Runner};
+use crate::replog::run::{Members, Receivers, Runner};
 use crate::replog::store::{Batch, Store, StoreError, Usage, Visit};
 use crate::replog::stored::{self, Evidence, META_KEY, Meta, StoredError};
 use crate::rt::{self, Worker};
@@ -157,7 +157,7 @@ fn stored_bytes_of_version_1_stay_what_they_are() {
         learned: Position(300),
         swept: Position(1),
         configuration: {
-            let seat = Seat {
+            let seat = MemberSlot {
                 incarnation: ME.incarnation,
                 address: "host:8083".into(),
             };
@@ -545,7 +545,7 @@ fn made(scratch: &Scratch, store: &Arc<Memory>) -> (super::Opened, Runner) {
     };
     let rng = Rng::from_seed(1);
     let runner = {
-        let inlets = Inlets {
+        let inlets = Receivers {
             commands: Commands::new(asked),
             events,
             shared,
@@ -623,7 +623,7 @@ fn whether_there_were_others_is_told_by_the_newest_that_is_left() {
     let mut grown = Configuration::alone(1, ME);
     grown.members.insert(
         ReplicaId(9),
-        Seat {
+        MemberSlot {
             incarnation: Incarnation(0),
             address: "host:1".into(),
         },

@@ -5,7 +5,9 @@ use crate::base::rng::Rng;
 use crate::net::Protocol;
 use crate::net::keys::{KeyKind, SecretKey};
 use crate::net::listener::{ListenLimits, PeerListener};
-use crate::replog::{Ballot, LogEvent, LogHandle, LogOptions, OpenError, Reach, initialize, open};
+use crate::replog::{
+    Ballot, LogEvent, LogHandle, LogOptions, NetworkSetup, OpenError, initialize, open,
+};
 use crate::rt::{self, Fiber, Shutdown, ShutdownTrigger};
 use async_channel::Receiver;
 use std::collections::BTreeMap;
@@ -128,12 +130,12 @@ impl Node {
         open: O,
     ) -> Result<(), OpenError>
     where
-        O: FnOnce(LogOptions, Option<Reach>, Rng) -> Result<super::Opened, OpenError>
+        O: FnOnce(LogOptions, Option<NetworkSetup>, Rng) -> Result<super::Opened, OpenError>
             + Send
             + 'static,
     {
         let mut listener = listener(self.port).await;
-        let reach = Reach {
+        let reach = NetworkSetup {
             key: self.key.clone(),
             key_file: "/key".into(),
             replicas: listener.route(Protocol::Replica),

@@ -3,13 +3,13 @@
 
 use super::Opened;
 use super::ensemble::{Node, addresses, append, everybody_has, formed, leader, stop, until};
-use crate::replog::ahead::{self, Ahead};
+use crate::replog::ahead::{self, WalStore};
 use crate::replog::disk::{Disk, DiskError};
 use crate::replog::evidence::EvidenceFile;
 use crate::replog::keyspace::FjallStore;
 use crate::replog::open::start;
 use crate::replog::raw_file::RawFile;
-use crate::replog::{LogEvent, LogOptions, OpenError, Reach, layout};
+use crate::replog::{LogEvent, LogOptions, NetworkSetup, OpenError, layout};
 use crate::rt;
 use std::fs::File;
 use std::io;
@@ -79,7 +79,7 @@ impl RawFile for FailingFile {
 fn opener(
     kind: Kind,
     fault: &Arc<Fault>,
-) -> impl FnOnce(LogOptions, Option<Reach>, crate::base::rng::Rng) -> Result<Opened, OpenError>
+) -> impl FnOnce(LogOptions, Option<NetworkSetup>, crate::base::rng::Rng) -> Result<Opened, OpenError>
 + Send
 + 'static {
     let fault = Arc::clone(fault);
@@ -101,7 +101,7 @@ fn opener(
         let newest = evidence.with_file_name("ahead");
         let evidence = file(evidence, [Kind::EvidenceWrite, Kind::EvidenceSync]);
         let newest = file(newest, [Kind::AheadWrite, Kind::AheadSync]);
-        let store = Ahead::open(
+        let store = WalStore::open(
             Arc::new(database),
             newest,
             ahead::FILE_BYTES,

@@ -13,9 +13,9 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 /// A small file system in memory. `None` where this process may not make one.
-struct Small(Scratch);
+struct SmallTmpfs(Scratch);
 
-impl Small {
+impl SmallTmpfs {
     fn new(size: &str) -> Option<Self> {
         let scratch = Scratch::new();
         Self::set(scratch.path(), size, MsFlags::empty()).then_some(Self(scratch))
@@ -31,7 +31,7 @@ impl Small {
     }
 }
 
-impl Drop for Small {
+impl Drop for SmallTmpfs {
     fn drop(&mut self) {
         umount2(self.0.path(), MntFlags::MNT_DETACH).ok();
     }
@@ -47,7 +47,7 @@ fn in_time<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
 
 #[test]
 fn a_full_disk_ends_the_log_with_the_path_and_the_cure_and_loses_nothing() {
-    let Some(disk) = Small::new("24m") else {
+    let Some(disk) = SmallTmpfs::new("24m") else {
         return;
     };
     let path = disk.0.path().join("db");
@@ -88,7 +88,7 @@ fn a_full_disk_ends_the_log_with_the_path_and_the_cure_and_loses_nothing() {
 #[test]
 fn a_benchmark_on_a_full_disk_ends_and_says_why() {
     for keep in ["--keep=1000000", "--keep=500"] {
-        let Some(disk) = Small::new("40m") else {
+        let Some(disk) = SmallTmpfs::new("40m") else {
             return;
         };
         let path = disk.0.path().join("db");

@@ -5,7 +5,7 @@ use crate::base::rng::Rng;
 use crate::net::Protocol;
 use crate::net::frames;
 use crate::paxos::{Ballot, Body, Member, Message, Position, ReplicaId, Run, Value};
-use crate::replog::wire::{CONTROL_BYTES_MAX, FRAME_BYTES_MAX, Frame, Hello, Pulse};
+use crate::replog::wire::{CONTROL_BYTES_MAX, FRAME_BYTES_MAX, Frame, Hello, Keepalive};
 use crate::rt;
 use smol::net::TcpStream;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ fn hello(cluster: u128, from: Member, rng: &mut Rng) -> Hello {
         quorum: u32::MAX,
         feature_level: u32::MAX,
         seats: Vec::new(),
-        pulse: Pulse {
+        pulse: Keepalive {
             sequence: u64::MAX,
             promised: Ballot {
                 round: u64::MAX,

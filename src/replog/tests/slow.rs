@@ -10,7 +10,7 @@ use crate::replog::evidence::EvidenceFile;
 use crate::replog::keyspace::FjallStore;
 use crate::replog::open::start;
 use crate::replog::store::{Batch, Store, StoreError, Usage, Visit};
-use crate::replog::{LogOptions, OpenError, Reach, layout};
+use crate::replog::{LogOptions, NetworkSetup, OpenError, layout};
 use crate::rt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
@@ -75,7 +75,7 @@ impl Store for Slow {
 fn open_slow(
     sync: Arc<Sync>,
     options: LogOptions,
-    reach: Option<Reach>,
+    reach: Option<NetworkSetup>,
     rng: crate::base::rng::Rng,
 ) -> Result<Opened, OpenError> {
     let store = FjallStore::open(&layout::store_path(&options.path)).unwrap();

@@ -16,8 +16,8 @@ use super::older::open_as_version_1;
 use super::{Scratch, leading, learned, opened};
 use crate::base::rng::Rng;
 use crate::paxos::{
-    Configuration, Configured, Entry, Incarnation, Position, Record, Recovered, ReplicaId, Run,
-    Seat, Status, Value,
+    Configuration, Configured, Entry, Incarnation, MemberSlot, Position, Record, Recovered,
+    ReplicaId, Run, Status, Value,
 };
 use crate::replog::cursor::Cursor;
 use crate::replog::disk::Disk;
@@ -362,7 +362,7 @@ pub(super) fn lone(path: &Path) -> Log {
 pub(super) fn member(path: &Path, is_behind: bool) -> Log {
     crate::replog::initialize(path, &mut Rng::from_seed(5)).unwrap();
     let (mut disk, recovered) = open_disk(path).unwrap();
-    let seat = |number: u8| Seat {
+    let seat = |number: u8| MemberSlot {
         incarnation: Incarnation(0),
         address: format!("host{number}:8083").into(),
     };

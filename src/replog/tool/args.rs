@@ -378,7 +378,7 @@ pub(super) fn required<'a>(given: Option<&'a String>, name: &str) -> Result<&'a 
 
 /// The running replica to ask, with which key, and for how long.
 #[derive(Debug)]
-pub(super) struct Whom {
+pub(super) struct PeerTarget {
     pub(super) peer: String,
     pub(super) key: PathBuf,
     pub(super) timeout: Duration,
@@ -390,8 +390,8 @@ fn whom(
     path: Option<&String>,
     limit: Option<&String>,
     default: Duration,
-) -> Result<Whom, Failure> {
-    Ok(Whom {
+) -> Result<PeerTarget, Failure> {
+    Ok(PeerTarget {
         peer: required(peer, "peer")?.to_owned(),
         key: key(key_file, path),
         timeout: timeout(limit)?.unwrap_or(default),
@@ -404,28 +404,28 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(120);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl AddMember {
-    pub(super) fn whom(&self) -> Result<Whom, Failure> {
+    pub(super) fn whom(&self) -> Result<PeerTarget, Failure> {
         let (peer, key) = (self.peer.as_ref(), self.key.as_ref());
         whom(peer, key, None, self.timeout.as_ref(), CHANGE_TIMEOUT)
     }
 }
 
 impl RemoveMember {
-    pub(super) fn whom(&self) -> Result<Whom, Failure> {
+    pub(super) fn whom(&self) -> Result<PeerTarget, Failure> {
         let (peer, key) = (self.peer.as_ref(), self.key.as_ref());
         whom(peer, key, None, self.timeout.as_ref(), CHANGE_TIMEOUT)
     }
 }
 
 impl ReplaceMember {
-    pub(super) fn whom(&self) -> Result<Whom, Failure> {
+    pub(super) fn whom(&self) -> Result<PeerTarget, Failure> {
         let (peer, key) = (self.peer.as_ref(), self.key.as_ref());
         whom(peer, key, None, self.timeout.as_ref(), CHANGE_TIMEOUT)
     }
 }
 
 impl SetQuorum {
-    pub(super) fn whom(&self) -> Result<Whom, Failure> {
+    pub(super) fn whom(&self) -> Result<PeerTarget, Failure> {
         let (peer, key) = (self.peer.as_ref(), self.key.as_ref());
         whom(peer, key, None, self.timeout.as_ref(), CHANGE_TIMEOUT)
     }
@@ -482,7 +482,7 @@ impl Status {
         path(self.path.as_ref())
     }
 
-    pub(super) fn whom(&self) -> Result<Whom, Failure> {
+    pub(super) fn whom(&self) -> Result<PeerTarget, Failure> {
         let (key, path) = (self.key.as_ref(), self.path.as_ref());
         whom(
             self.peer.as_ref(),

@@ -1,6 +1,6 @@
 //! Requests of the tool to a running ensemble: `status --peer`, and the changes.
 
-use super::args::{self, Whom, required};
+use super::args::{self, PeerTarget, required};
 use super::{Failure, load_key};
 use crate::base::clock;
 use crate::net::Protocol;
@@ -8,7 +8,7 @@ use crate::net::frames::{self, Connection};
 use crate::net::keys::SecretKey;
 use crate::paxos::Status;
 use crate::replog::wire::{
-    Answer, CONTROL_BYTES_MAX, Change, MemberStatus, NO_CHANGE, Request, Role, StatusReport,
+    CONTROL_BYTES_MAX, Change, MemberStatus, NO_CHANGE, Request, Response, Role, StatusReport,
 };
 use crate::rt;
 use smol::net::TcpStream;
@@ -38,16 +38,16 @@ async fn connect(address: &str, key: &SecretKey) -> Result<Connection, String> {
     .map_err(|error| error.to_string())
 }
 
-async fn ask(address: &str, key: &SecretKey, request: &Request) -> Result<Answer, String> {
+async fn ask(address: &str, key: &SecretKey, request: &Request) -> Result<Response, String> {
     let mut connection = connect(address, key).await?;
     let sent = connection.writer.send(&request.encode()).await;
     sent.map_err(|error| error.to_string())?;
     let received = connection.reader.receive().await;
     let bytes = received.map_err(|error| error.to_string())?;
-    Answer::decode(&bytes).map_err(|error| error.to_string())
+    Response::decode(&bytes).map_err(|error| error.to_string())
 }
 
-fn load(whom: &Whom) -> Result<SecretKey, Failure> {
+fn load(whom: &PeerTarget) -> Result<SecretKey, Failure> {
     load_key(&whom.key, "name the replica key with --key=FILE")
 }
 
@@ -55,7 +55,11 @@ fn load(whom: &Whom) -> Result<SecretKey, Failure> {
 ///
 /// A leader that begins a change and loses its term cannot tell the outcome. The next leader is
 /// asked then: if it finds nothing to change, the first one had done it.
-async fn ask_until(whom: &Whom, key: &SecretKey, request: &Request) -> Result<Answer, Failure> {
+async fn ask_until(
+    whom: &PeerTarget,
+    key: &SecretKey,
+    request: &Request,
+) -> Result<Response, Failure> {
     let deadline = clock::now() + whom.timeout;
     let mut address = whom.peer.clone();
     let mut redirects = 0;
@@ -63,16 +67,18 @@ async fn ask_until(whom: &Whom, key: &SecretKey, request: &Request) -> Result<An
     loop {
         let left = deadline.since(clock::now());
         let why = match rt::timeout(left, ask(&address, key, request)).await {
-            Ok(Ok(Answer::Redirect { address: leader })) if redirects < REDIRECTS_MAX => {
+            Ok(Ok(Response::Redirect { address: leader })) if redirects < REDIRECTS_MAX => {
                 redirects += 1;
                 address = leader;
                 continue;
             }
-            Ok(Ok(Answer::Redirect { .. })) => "the replicas do not agree on who leads".to_owned(),
-            Ok(Ok(Answer::Later { text })) => format!("{address}: {text}"),
-            Ok(Ok(Answer::Done { text })) if may_be_done => {
+            Ok(Ok(Response::Redirect { .. })) => {
+                "the replicas do not agree on who leads".to_owned()
+            }
+            Ok(Ok(Response::Later { text })) => format!("{address}: {text}"),
+            Ok(Ok(Response::Done { text })) if may_be_done => {
                 let text = text.strip_prefix(NO_CHANGE).unwrap_or(&text).to_owned();
-                return Ok(Answer::Done { text });
+                return Ok(Response::Done { text });
             }
             Ok(Ok(answer)) => return Ok(answer),
             Ok(Err(error)) => format!("{address}: {error}"),
@@ -91,16 +97,16 @@ async fn ask_until(whom: &Whom, key: &SecretKey, request: &Request) -> Result<An
 }
 
 /// Changes the ensemble, and prints its new state.
-fn change(whom: &Whom, change: Change, out: &mut dyn Write) -> Result<(), Failure> {
+fn change(whom: &PeerTarget, change: Change, out: &mut dyn Write) -> Result<(), Failure> {
     let key = load(whom)?;
     let request = Request::Change(change);
     match rt::block_on(ask_until(whom, &key, &request))? {
-        Answer::Done { text } => {
+        Response::Done { text } => {
             writeln!(out, "{text}")?;
             Ok(())
         }
-        Answer::Failed { text } => Err(Failure(text)),
-        Answer::Later { .. } | Answer::Redirect { .. } | Answer::Status(_) => {
+        Response::Failed { text } => Err(Failure(text)),
+        Response::Later { .. } | Response::Redirect { .. } | Response::Status(_) => {
             Err(Failure(format!("{} answers something else", whom.peer)))
         }
     }
@@ -138,11 +144,11 @@ pub(super) fn status(options: &args::Status, out: &mut dyn Write) -> Result<(), 
     let whom = options.whom()?;
     let key = load(&whom)?;
     let report = match rt::block_on(ask_until(&whom, &key, &Request::Status))? {
-        Answer::Status(report) => report,
-        Answer::Done { text } | Answer::Failed { text } | Answer::Later { text } => {
+        Response::Status(report) => report,
+        Response::Done { text } | Response::Failed { text } | Response::Later { text } => {
             return Err(Failure(text));
         }
-        Answer::Redirect { address } => return Err(Failure(format!("ask {address}"))),
+        Response::Redirect { address } => return Err(Failure(format!("ask {address}"))),
     };
     if options.json {
         writeln!(out, "{}", json(&report))?;

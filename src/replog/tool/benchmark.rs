@@ -1,6 +1,6 @@
 //! `aurora-log benchmark`: the trace replay that it always had, and a load mode.
 
-use super::place::{Place, Running, refuse_zookeeper};
+use super::place::{ReplicaSetup, RunningReplica, refuse_zookeeper};
 use super::{Failure, args, args::required};
 use crate::base::clock::{self, Instant};
 use crate::base::rng::Rng;
@@ -36,7 +36,7 @@ pub(super) fn run(options: args::Benchmark, out: &mut dyn Write) -> Result<(), F
         }
     };
     let kind = Kind::parse(options.kind.as_deref())?;
-    let place = Place {
+    let place = ReplicaSetup {
         path,
         key: options.key(),
         peers: options.peers,
@@ -116,7 +116,7 @@ fn trace(path: &str) -> Result<Vec<usize>, Failure> {
         .collect()
 }
 
-async fn leading(running: &Running) -> Result<Ballot, Failure> {
+async fn leading(running: &RunningReplica) -> Result<Ballot, Failure> {
     loop {
         match running.events.recv().await {
             Ok(LogEvent::Leading { ballot }) => return Ok(ballot),
@@ -143,7 +143,7 @@ fn check(event: &LogEvent) -> Result<(), Failure> {
 }
 
 /// Returns the reason that the log gives at its end, if it has ended.
-async fn why_ended(running: &Running) -> Option<Failure> {
+async fn why_ended(running: &RunningReplica) -> Option<Failure> {
     let last = async {
         while let Ok(event) = running.events.recv().await {
             if let LogEvent::Poisoned { reason } | LogEvent::Refused { reason } = event {
@@ -159,7 +159,7 @@ async fn why_ended(running: &Running) -> Option<Failure> {
 }
 
 /// Waits for the next entry of this writer, and returns its ticket and position.
-async fn learned(running: &Running) -> Result<(u64, Position), Failure> {
+async fn learned(running: &RunningReplica) -> Result<(u64, Position), Failure> {
     loop {
         match running.events.recv().await {
             Ok(LogEvent::Learned {
@@ -174,7 +174,7 @@ async fn learned(running: &Running) -> Result<(u64, Position), Failure> {
 }
 
 async fn append(
-    running: &Running,
+    running: &RunningReplica,
     ballot: Ballot,
     ticket: u64,
     payload: Vec<u8>,
@@ -185,7 +185,7 @@ async fn append(
 
 /// Appends one entry after another, and writes a line about each.
 async fn replay(
-    running: &Running,
+    running: &RunningReplica,
     ballot: Ballot,
     sizes: &[usize],
     kind: &Kind,
@@ -249,7 +249,7 @@ impl Load {
 
     async fn run(
         &self,
-        running: &Running,
+        running: &RunningReplica,
         ballot: Ballot,
         kind: &Kind,
         out: &mut dyn Write,
@@ -284,7 +284,7 @@ impl Load {
 /// A load run under way.
 struct Appender<'a> {
     load: &'a Load,
-    running: &'a Running,
+    running: &'a RunningReplica,
     ballot: Ballot,
     payload: Vec<u8>,
     /// No entry is appended from this time on.

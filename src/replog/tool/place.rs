@@ -4,8 +4,8 @@ use super::{Failure, load_key};
 use crate::base::rng::Rng;
 use crate::net::Protocol;
 use crate::net::listener::{ListenLimits, PeerListener};
-use crate::replog::layout::{self, Holding};
-use crate::replog::{self, LogEvent, LogHandle, LogOptions, Peers, Reach};
+use crate::replog::layout::{self, PathContent};
+use crate::replog::{self, LogEvent, LogHandle, LogOptions, NetworkSetup, Peers};
 use crate::rt::{self, Shutdown, ShutdownTrigger};
 use async_channel::Receiver;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -21,7 +21,7 @@ const FEATURE_LEVEL_DELAY: Duration = Duration::from_secs(12 * 3600);
 
 /// The place of a replica, as the options describe it.
 #[derive(Debug)]
-pub(super) struct Place {
+pub(super) struct ReplicaSetup {
     pub(super) path: PathBuf,
     pub(super) key: PathBuf,
     pub(super) peers: Option<String>,
@@ -33,7 +33,7 @@ pub(super) struct Place {
 }
 
 /// A replica that runs.
-pub(super) struct Running {
+pub(super) struct RunningReplica {
     pub(super) log: LogHandle,
     pub(super) events: Receiver<LogEvent>,
     /// Ends its listener when dropped.
@@ -54,7 +54,7 @@ pub(super) fn refuse_zookeeper(
     Ok(())
 }
 
-impl Place {
+impl ReplicaSetup {
     fn peers(&self, port: u16) -> Result<Peers, Failure> {
         let wrong = |why: String| Failure(format!("--peers={why}"));
         let text = self.peers.as_deref().unwrap_or_default();
@@ -76,7 +76,7 @@ impl Place {
     }
 
     /// Opens the replica, and makes it first if that is wanted.
-    pub(super) async fn open(self) -> Result<Running, Failure> {
+    pub(super) async fn open(self) -> Result<RunningReplica, Failure> {
         let port = self.port.unwrap_or(PORT);
         let peers = self.peers(port)?;
         let majority = u32::try_from(peers.addresses.len() / 2 + 1).unwrap_or(u32::MAX);
@@ -96,7 +96,7 @@ impl Place {
             None
         };
         let path = self.path;
-        if self.initializes && matches!(layout::inspect(&path), Ok(Holding::Empty)) {
+        if self.initializes && matches!(layout::inspect(&path), Ok(PathContent::Empty)) {
             let path = path.clone();
             let made = rt::unblock(move || layout::initialize(&path, &mut Rng::from_os())).await;
             made.map_err(|error| Failure(error.to_string()))?;
@@ -111,7 +111,7 @@ impl Place {
         };
         let (trigger, shutdown) = Shutdown::new();
         let reach = reach.map(|(key, mut listener)| {
-            let reach = Reach {
+            let reach = NetworkSetup {
                 key,
                 key_file: self.key,
                 replicas: listener.route(Protocol::Replica),
@@ -123,7 +123,7 @@ impl Place {
         let opened = rt::unblock(move || replog::open(options, reach, Rng::from_os())).await;
         let (log, events) =
             opened.map_err(|error| Failure(format!("Failed to recover the log: {error}")))?;
-        Ok(Running {
+        Ok(RunningReplica {
             log,
             events,
             _trigger: trigger,

@@ -1,7 +1,7 @@
 //! `aurora-log replica`: a replica that votes and leads nothing.
 
 use super::args;
-use super::place::{Place, refuse_zookeeper};
+use super::place::{ReplicaSetup, refuse_zookeeper};
 use super::{Failure, args::required};
 use crate::replog::LogEvent;
 use crate::rt;
@@ -16,7 +16,7 @@ pub(super) fn run(options: args::Replica) -> Result<(), Failure> {
     let path = options.path()?;
     refuse_zookeeper(options.servers.as_ref(), options.znode.as_ref())?;
     required(options.peers.as_ref(), "peers")?;
-    let place = Place {
+    let place = ReplicaSetup {
         path,
         key: options.key(),
         peers: options.peers,
@@ -29,7 +29,7 @@ pub(super) fn run(options: args::Replica) -> Result<(), Failure> {
     rt::block_on(serve(place))
 }
 
-async fn serve(place: Place) -> Result<(), Failure> {
+async fn serve(place: ReplicaSetup) -> Result<(), Failure> {
     let running = place.open().await?;
     while let Ok(event) = running.events.recv().await {
         match event {

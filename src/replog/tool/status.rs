@@ -3,7 +3,7 @@
 use super::verify::{describe, explain};
 use super::{Failure, args};
 use crate::replog::OpenError;
-use crate::replog::layout::{self, Holding};
+use crate::replog::layout::{self, PathContent};
 use crate::replog::open::open_disk;
 use std::io::Write;
 
@@ -13,7 +13,7 @@ pub(super) fn run(options: &args::Status, out: &mut dyn Write) -> Result<(), Fai
     let path = options.path()?;
     let shown = path.display();
     match layout::inspect(&path) {
-        Ok(Holding::Empty) => {
+        Ok(PathContent::Empty) => {
             writeln!(out, "status      EMPTY")?;
             writeln!(
                 out,
@@ -21,11 +21,11 @@ pub(super) fn run(options: &args::Status, out: &mut dyn Write) -> Result<(), Fai
             )?;
             Ok(())
         }
-        Ok(Holding::Foreign(found)) => Err(Failure(format!(
+        Ok(PathContent::Foreign(found)) => Err(Failure(format!(
             "{shown} holds '{found}' and no replica of the log"
         ))),
-        Ok(Holding::NotADirectory) => Err(Failure(format!("{shown} is not a directory"))),
-        Ok(Holding::Replica) => match open_disk(&path) {
+        Ok(PathContent::NotADirectory) => Err(Failure(format!("{shown} is not a directory"))),
+        Ok(PathContent::Replica) => match open_disk(&path) {
             Ok((_disk, recovered)) => {
                 let status = recovered.status.name();
                 writeln!(out, "status      {status}, not running")?;

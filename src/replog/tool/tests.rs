@@ -6,24 +6,24 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-struct Ran {
+struct ToolOutput {
     status: u8,
     out: String,
     err: String,
 }
 
-fn ran(args: &[&str]) -> Ran {
+fn ran(args: &[&str]) -> ToolOutput {
     let (mut out, mut err) = (Vec::new(), Vec::new());
     let args = args.iter().map(|arg| (*arg).to_owned()).collect();
     let status = main(args, &mut out, &mut err);
-    Ran {
+    ToolOutput {
         status,
         out: String::from_utf8(out).unwrap(),
         err: String::from_utf8(err).unwrap(),
     }
 }
 
-fn on(command: &str, path: &Path) -> Ran {
+fn on(command: &str, path: &Path) -> ToolOutput {
     ran(&[command, &format!("--path={}", path.display())])
 }
 

@@ -5,7 +5,7 @@ use crate::paxos::{Position, Recovered, Run};
 use crate::replog::OpenError;
 use crate::replog::disk::Disk;
 use crate::replog::evidence::EvidenceFile;
-use crate::replog::layout::{self, Holding};
+use crate::replog::layout::{self, PathContent};
 use crate::replog::open::open_disk;
 use std::io::Write;
 use std::path::Path;
@@ -25,22 +25,22 @@ pub(super) fn run(options: &args::Verify, out: &mut dyn Write) -> Result<(), Fai
 /// Opens a replica that no scheduler has open.
 pub(super) fn stopped_replica(path: &Path) -> Result<(Disk, Recovered), Failure> {
     match layout::inspect(path) {
-        Ok(Holding::Replica) => open_disk(path).map_err(|error| match error {
+        Ok(PathContent::Replica) => open_disk(path).map_err(|error| match error {
             OpenError::InUse { .. } => Failure(format!(
                 "Failed to recover the log: {error}; stop the scheduler first"
             )),
             error => Failure(format!("Failed to recover the log: {}", explain(&error))),
         }),
-        Ok(Holding::Empty) => Err(Failure(format!(
+        Ok(PathContent::Empty) => Err(Failure(format!(
             "Failed to recover the log: {path} holds no replica; to make one, run: \
              aurora-log initialize --path={path}",
             path = path.display()
         ))),
-        Ok(Holding::Foreign(found)) => Err(Failure(format!(
+        Ok(PathContent::Foreign(found)) => Err(Failure(format!(
             "Failed to recover the log: {} holds '{found}' and no replica",
             path.display()
         ))),
-        Ok(Holding::NotADirectory) => Err(Failure(format!(
+        Ok(PathContent::NotADirectory) => Err(Failure(format!(
             "Failed to recover the log: {} is not a directory",
             path.display()
         ))),

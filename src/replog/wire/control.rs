@@ -47,7 +47,7 @@ pub enum Request {
 
 /// An answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum Response {
     /// The ensemble is as requested; `text` says what was done.
     Done {
         /// For the operator.
@@ -137,12 +137,12 @@ enum RequestV1 {
 }
 
 #[derive(Serialize, Deserialize)]
-enum AnswerEnvelope {
-    V1(AnswerV1),
+enum ResponseEnvelope {
+    V1(ResponseV1),
 }
 
 #[derive(Serialize, Deserialize)]
-enum AnswerV1 {
+enum ResponseV1 {
     Done(String),
     Failed(String),
     Redirect(String),
@@ -209,15 +209,15 @@ impl Request {
     }
 }
 
-impl Answer {
+impl Response {
     /// The bytes to send.
     pub fn encode(&self) -> Vec<u8> {
-        super::encode(&AnswerEnvelope::V1(match self {
-            Self::Done { text } => AnswerV1::Done(text.clone()),
-            Self::Failed { text } => AnswerV1::Failed(text.clone()),
-            Self::Later { text } => AnswerV1::Later(text.clone()),
-            Self::Redirect { address } => AnswerV1::Redirect(address.clone()),
-            Self::Status(report) => AnswerV1::Status(report.as_ref().into()),
+        super::encode(&ResponseEnvelope::V1(match self {
+            Self::Done { text } => ResponseV1::Done(text.clone()),
+            Self::Failed { text } => ResponseV1::Failed(text.clone()),
+            Self::Later { text } => ResponseV1::Later(text.clone()),
+            Self::Redirect { address } => ResponseV1::Redirect(address.clone()),
+            Self::Status(report) => ResponseV1::Status(report.as_ref().into()),
         }))
     }
 
@@ -227,7 +227,7 @@ impl Answer {
     ///
     /// See [`WireError`].
     pub fn decode(bytes: &[u8]) -> Result<Self, WireError> {
-        let AnswerEnvelope::V1(answer) = super::decode(bytes)?;
+        let ResponseEnvelope::V1(answer) = super::decode(bytes)?;
         let malformed = |why: &str| WireError::Malformed {
             bytes: bytes.len(),
             why: why.to_owned(),
@@ -241,13 +241,13 @@ impl Answer {
             Ok(text)
         };
         Ok(match answer {
-            AnswerV1::Done(said) => Self::Done { text: text(said)? },
-            AnswerV1::Failed(said) => Self::Failed { text: text(said)? },
-            AnswerV1::Later(said) => Self::Later { text: text(said)? },
-            AnswerV1::Redirect(address) => Self::Redirect {
+            ResponseV1::Done(said) => Self::Done { text: text(said)? },
+            ResponseV1::Failed(said) => Self::Failed { text: text(said)? },
+            ResponseV1::Later(said) => Self::Later { text: text(said)? },
+            ResponseV1::Redirect(address) => Self::Redirect {
                 address: text(address)?,
             },
-            AnswerV1::Status(report) => {
+            ResponseV1::Status(report) => {
                 Self::Status(Box::new(report.try_into().map_err(malformed)?))
             }
         })

@@ -2,7 +2,7 @@
 
 use super::bounded;
 use super::message::MessageV1;
-use super::values::{self, BallotV1, MemberV1, SeatV1};
+use super::values::{self, BallotV1, MemberSlotV1, MemberV1};
 use super::{MEMBERS_MAX, WireError};
 use crate::paxos::{Ballot, Member, Message, Position, Status};
 use crate::replog::append;
@@ -36,14 +36,14 @@ pub struct Hello {
     pub feature_level: u32,
     /// The members of its ensemble, if that is formed, and those that are about to become members.
     /// They have the id zero while it is not known.
-    pub seats: Vec<Seat>,
+    pub seats: Vec<MemberSlot>,
     /// Its state at this time.
-    pub pulse: Pulse,
+    pub pulse: Keepalive,
 }
 
 /// A place in an ensemble.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Seat {
+pub struct MemberSlot {
     /// The member.
     pub member: Member,
     /// Its address.
@@ -52,7 +52,7 @@ pub struct Seat {
 
 /// The state of a replica. Also shows that the connection lives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Pulse {
+pub struct Keepalive {
     /// Its write sequence: the number of durable commits.
     pub sequence: u64,
     /// Its durable promise.
@@ -92,7 +92,7 @@ pub enum Frame {
     /// A message between cores.
     Message(Message),
     /// The state of the sender.
-    Pulse(Pulse),
+    Pulse(Keepalive),
     /// The end, with the reason.
     Refused(Refusal),
 }
@@ -106,7 +106,7 @@ enum Envelope<'a> {
 enum FrameV1<'a> {
     Hello(#[serde(borrow)] HelloV1<'a>),
     Refused(#[serde(borrow)] RefusalV1<'a>),
-    Pulse(PulseV1),
+    Pulse(KeepaliveV1),
     Message(#[serde(borrow)] MessageV1<'a>),
 }
 
@@ -123,12 +123,12 @@ struct HelloV1<'a> {
     quorum: u32,
     feature_level: u32,
     #[serde(borrow, deserialize_with = "bounded::list::<_, _, MEMBERS_MAX>")]
-    seats: Vec<SeatV1<'a>>,
-    pulse: PulseV1,
+    seats: Vec<MemberSlotV1<'a>>,
+    pulse: KeepaliveV1,
 }
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
-struct PulseV1 {
+struct KeepaliveV1 {
     sequence: u64,
     promised: BallotV1,
     status: u8,
@@ -147,8 +147,8 @@ enum RefusalV1<'a> {
     Yourself,
 }
 
-impl From<Pulse> for PulseV1 {
-    fn from(pulse: Pulse) -> Self {
+impl From<Keepalive> for KeepaliveV1 {
+    fn from(pulse: Keepalive) -> Self {
         Self {
             sequence: pulse.sequence,
             promised: pulse.promised.into(),
@@ -161,10 +161,10 @@ impl From<Pulse> for PulseV1 {
     }
 }
 
-impl TryFrom<PulseV1> for Pulse {
+impl TryFrom<KeepaliveV1> for Keepalive {
     type Error = &'static str;
 
-    fn try_from(sent: PulseV1) -> Result<Self, &'static str> {
+    fn try_from(sent: KeepaliveV1) -> Result<Self, &'static str> {
         Ok(Self {
             sequence: sent.sequence,
             promised: sent.promised.into(),
@@ -179,7 +179,7 @@ impl TryFrom<PulseV1> for Pulse {
 
 impl<'a> From<&'a Hello> for HelloV1<'a> {
     fn from(hello: &'a Hello) -> Self {
-        let seats = hello.seats.iter().map(|seat| SeatV1 {
+        let seats = hello.seats.iter().map(|seat| MemberSlotV1 {
             member: seat.member.into(),
             address: &seat.address,
         });
@@ -209,7 +209,7 @@ impl TryFrom<HelloV1<'_>> for Hello {
         }
         let address = values::address;
         let seats = sent.seats.iter().map(|seat| {
-            Ok(Seat {
+            Ok(MemberSlot {
                 member: seat.member.into(),
                 address: address(seat.address)?,
             })

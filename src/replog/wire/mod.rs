@@ -14,8 +14,8 @@ mod frame;
 mod message;
 mod values;
 
-pub use control::{Answer, Change, MemberStatus, Request, Role, StatusReport};
-pub use frame::{Frame, Hello, Pulse, Refusal, Seat};
+pub use control::{Change, MemberStatus, Request, Response, Role, StatusReport};
+pub use frame::{Frame, Hello, Keepalive, MemberSlot, Refusal};
 
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -24,7 +24,7 @@ use thiserror::Error;
 pub const FRAME_BYTES_MAX: usize = 96 << 20;
 /// Longest frame of the control protocol.
 pub const CONTROL_BYTES_MAX: usize = 256 << 10;
-/// The beginning of [`Answer::Done`] if there was nothing to change.
+/// The beginning of [`Response::Done`] if there was nothing to change.
 pub const NO_CHANGE: &str = "nothing to change: ";
 /// Longest address, as `host:port`.
 pub const ADDRESS_BYTES_MAX: usize = 280;

@@ -24,7 +24,7 @@ fn ballot(round: u64) -> Ballot {
 
 fn configuration() -> Configuration {
     let seats = [(1, "a:1"), (2, "b:2"), (3, "")].map(|(id, address)| {
-        let seat = crate::paxos::Seat {
+        let seat = crate::paxos::MemberSlot {
             incarnation: Incarnation(id as u32),
             address: address.into(),
         };
@@ -47,8 +47,8 @@ fn run(first: u64) -> Run {
     }
 }
 
-fn pulse() -> Pulse {
-    Pulse {
+fn pulse() -> Keepalive {
+    Keepalive {
         sequence: 300,
         promised: ballot(9),
         status: Status::Recovering,
@@ -136,7 +136,7 @@ fn frames() -> Vec<Frame> {
         peers: ["a:1".into(), "b:2".into()].into(),
         quorum: 2,
         feature_level: 1,
-        seats: vec![Seat {
+        seats: vec![MemberSlot {
             member: member(2),
             address: "b:2".into(),
         }],
@@ -178,16 +178,16 @@ fn requests() -> Vec<Request> {
     ]
 }
 
-fn answers() -> Vec<Answer> {
+fn answers() -> Vec<Response> {
     let text = || "text".to_owned();
     vec![
-        Answer::Done { text: text() },
-        Answer::Failed { text: text() },
-        Answer::Later { text: text() },
-        Answer::Redirect {
+        Response::Done { text: text() },
+        Response::Failed { text: text() },
+        Response::Later { text: text() },
+        Response::Redirect {
             address: "a:1".to_owned(),
         },
-        Answer::Status(Box::new(StatusReport {
+        Response::Status(Box::new(StatusReport {
             cluster: 5,
             is_formed: true,
             quorum: 2,
@@ -212,7 +212,7 @@ fn answers() -> Vec<Answer> {
 fn all_bytes() -> Vec<Vec<u8>> {
     let mut all: Vec<Vec<u8>> = frames().iter().map(Frame::encode).collect();
     all.extend(requests().iter().map(Request::encode));
-    all.extend(answers().iter().map(Answer::encode));
+    all.extend(answers().iter().map(Response::encode));
     all
 }
 
@@ -225,7 +225,7 @@ fn what_is_sent_comes_back() {
         assert_eq!(Request::decode(&request.encode()), Ok(request));
     }
     for answer in answers() {
-        assert_eq!(Answer::decode(&answer.encode()), Ok(answer));
+        assert_eq!(Response::decode(&answer.encode()), Ok(answer));
     }
 }
 
@@ -307,8 +307,8 @@ fn decode_all(bytes: &[u8]) {
     if let Ok(request) = Request::decode(bytes) {
         assert_eq!(Request::decode(&request.encode()), Ok(request));
     }
-    if let Ok(answer) = Answer::decode(bytes) {
-        assert_eq!(Answer::decode(&answer.encode()), Ok(answer));
+    if let Ok(answer) = Response::decode(bytes) {
+        assert_eq!(Response::decode(&answer.encode()), Ok(answer));
     }
 }
 

@@ -3,7 +3,7 @@
 use super::bounded;
 use super::{ADDRESS_BYTES_MAX, MEMBERS_MAX};
 use crate::paxos::{
-    Ballot, Configuration, Incarnation, Member, Position, ReplicaId, Run, Seat, Status, Value,
+    Ballot, Configuration, Incarnation, Member, MemberSlot, Position, ReplicaId, Run, Status, Value,
 };
 use serde::{Deserialize, Serialize, Serializer};
 use std::sync::Arc;
@@ -24,7 +24,7 @@ pub(super) struct MemberV1 {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(super) struct SeatV1<'a> {
+pub(super) struct MemberSlotV1<'a> {
     pub(super) member: MemberV1,
     pub(super) address: &'a str,
 }
@@ -34,7 +34,7 @@ pub(super) struct ConfigurationV1<'a> {
     cluster: u128,
     feature_level: u32,
     #[serde(borrow, deserialize_with = "bounded::list::<_, _, MEMBERS_MAX>")]
-    members: Vec<SeatV1<'a>>,
+    members: Vec<MemberSlotV1<'a>>,
     quorum: u32,
 }
 
@@ -124,7 +124,7 @@ pub(super) fn address(sent: &str) -> Result<Arc<str>, &'static str> {
 
 impl<'a> From<&'a Configuration> for ConfigurationV1<'a> {
     fn from(configuration: &'a Configuration) -> Self {
-        let members = configuration.members.iter().map(|(id, seat)| SeatV1 {
+        let members = configuration.members.iter().map(|(id, seat)| MemberSlotV1 {
             member: Member {
                 id: *id,
                 incarnation: seat.incarnation,
@@ -148,7 +148,7 @@ impl TryFrom<ConfigurationV1<'_>> for Configuration {
         let mut members = std::collections::BTreeMap::new();
         for seat in &sent.members {
             let member = Member::from(seat.member);
-            let taken = Seat {
+            let taken = MemberSlot {
                 incarnation: member.incarnation,
                 address: address(seat.address)?,
             };

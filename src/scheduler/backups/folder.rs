@@ -3,7 +3,7 @@
 use crate::base::clock::Timestamp;
 use crate::base::{advice, frame};
 use crate::storage::Tables;
-use crate::storage::backup::{Backup, BackupError, Decoder, Encoder, Header, Looked};
+use crate::storage::backup::{Backup, BackupError, BackupSummary, Decoder, Encoder, Header};
 use jiff::tz::TimeZone;
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use std::fs::{self, DirBuilder, File, OpenOptions};
@@ -308,7 +308,7 @@ fn load(path: &Path) -> Result<Backup, LoadError> {
 }
 
 /// Checks that a file is an intact backup.
-fn look(path: &Path) -> Result<Looked, LoadError> {
+fn look(path: &Path) -> Result<BackupSummary, LoadError> {
     let mut decoder = Decoder::that_looks();
     let damaged = |cause| LoadError::Damaged {
         path: path.to_path_buf(),

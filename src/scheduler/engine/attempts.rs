@@ -2,7 +2,7 @@
 
 use super::affinity::{Affinity, Reserved};
 use super::capacity::{count_limits, is_revocable, needs};
-use super::failing::Failing;
+use super::failing::FailingAgents;
 use super::options::EngineOptions;
 use super::pending::Group;
 use super::preempt::Preemption;
@@ -76,7 +76,7 @@ impl<'a> GroupSearch<'a> {
 }
 
 /// The place for a task.
-enum Place<'e> {
+enum Placement<'e> {
     /// This machine.
     Machine(&'e Machine),
     /// None now, but a machine is reserved for the task.
@@ -86,24 +86,24 @@ enum Place<'e> {
 }
 
 /// The parts of the engine that decide where a task may go.
-struct Places<'e> {
+struct PlacementContext<'e> {
     now: Now,
     options: &'e EngineOptions,
     machines: &'e MachineIndex,
     affinity: &'e Affinity,
-    failing: &'e Failing,
+    failing: &'e FailingAgents,
     strays: &'e Strays,
     preemption: &'e Preemption,
     revocable: &'e Revocable,
 }
 
-impl<'e> Places<'e> {
+impl<'e> PlacementContext<'e> {
     fn find(
         &self,
         search: &mut GroupSearch<'_>,
         task: &ScheduledTask,
         tables: &Tables,
-    ) -> Place<'e> {
+    ) -> Placement<'e> {
         let (demand, limits) = (&search.demand, search.limits.as_ref());
         let left = |machine: &Machine| self.revocable.left(tables, machine, self.options);
         let rank = |machine: &Machine| {
@@ -127,8 +127,8 @@ impl<'e> Places<'e> {
             .affinity
             .look(task, self.machines, demand, limits, free)
         {
-            Reserved::Fits(machine) if !is_closed(machine) => return Place::Machine(machine),
-            Reserved::Waits => return Place::Later,
+            Reserved::Fits(machine) if !is_closed(machine) => return Placement::Machine(machine),
+            Reserved::Waits => return Placement::Later,
             Reserved::Fits(_) | Reserved::Nothing => {}
         }
         let group = search.group;
@@ -148,7 +148,7 @@ impl<'e> Places<'e> {
         let found = self
             .machines
             .find(&query, &mut search.nearest, &mut search.scan);
-        found.map_or(Place::Nowhere, Place::Machine)
+        found.map_or(Placement::Nowhere, Placement::Machine)
     }
 }
 
@@ -174,7 +174,7 @@ impl Engine {
             let Some(task) = task.cloned() else {
                 continue;
             };
-            let places = Places {
+            let places = PlacementContext {
                 now,
                 options: &options,
                 machines: &self.machines,
@@ -185,9 +185,9 @@ impl Engine {
                 revocable: &self.revocable,
             };
             let machine = match places.find(&mut search, &task, &step.tables) {
-                Place::Machine(machine) => machine,
-                Place::Later => continue,
-                Place::Nowhere => break,
+                Placement::Machine(machine) => machine,
+                Placement::Later => continue,
+                Placement::Nowhere => break,
             };
             let Some(ports) = free_ports(&mut step, &config, machine, &self.strays) else {
                 step.context.count("schedule_attempts_failed", 1);

@@ -29,7 +29,7 @@ const FORGIVEN: Duration = Duration::from_secs(600);
 
 /// The trust that a machine runs what it is given.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Trust {
+enum AgentHealth {
     /// It has lost its last task.
     Lost,
     /// One task was given to it since.
@@ -47,16 +47,16 @@ struct Losses {
     pause: Duration,
     /// Until then it gets nothing.
     until: Instant,
-    trust: Trust,
+    trust: AgentHealth,
     /// The descriptions of lost tasks, the latest of each job; at most two.
     lost: Vec<Arc<TaskConfig>>,
 }
 
 /// The machines that have lost tasks lately.
 #[derive(Debug, Default)]
-pub(super) struct Failing(BTreeMap<AgentId, Losses>);
+pub(super) struct FailingAgents(BTreeMap<AgentId, Losses>);
 
-impl Failing {
+impl FailingAgents {
     /// Whether a machine must not get such a task now.
     pub(super) fn is_closed(&self, agent: &AgentId, config: &TaskConfig, now: Now) -> bool {
         let losses = self.0.get(agent);
@@ -72,8 +72,8 @@ impl Failing {
         now: Now,
     ) -> Option<Instant> {
         let losses = self.0.get_mut(agent);
-        let losses = losses.filter(|it| it.trust != Trust::Proven && it.concern(config))?;
-        losses.trust = Trust::OnTrial;
+        let losses = losses.filter(|it| it.trust != AgentHealth::Proven && it.concern(config))?;
+        losses.trust = AgentHealth::OnTrial;
         losses.until = now.mono + TRIAL;
         Some(losses.until)
     }
@@ -105,7 +105,8 @@ impl Engine {
         let is_new =
             is_launch || before.status == Running && self.context.ages.of(now, began) < SOON;
         let losses = self.failing.0.get_mut(agent);
-        let losses = losses.filter(|it| it.trust != Trust::Proven && it.concern(&before.config));
+        let losses =
+            losses.filter(|it| it.trust != AgentHealth::Proven && it.concern(&before.config));
         match (report.state, losses) {
             (TaskState::Lost, _) if is_new => self.note_loss(now, agent, &before.config),
             // Without an earlier loss this would be the task's own fault.
@@ -115,7 +116,7 @@ impl Engine {
             (TaskState::Running | TaskState::Finished, Some(losses))
                 if is_launch && now.mono >= losses.last + losses.pause =>
             {
-                (losses.trust, losses.until) = (Trust::Proven, now.mono);
+                (losses.trust, losses.until) = (AgentHealth::Proven, now.mono);
                 self.reopen(now, agent);
             }
             _ => {}
@@ -128,7 +129,7 @@ impl Engine {
             last: now.mono,
             pause: Duration::ZERO,
             until: now.mono,
-            trust: Trust::Proven,
+            trust: AgentHealth::Proven,
             lost: Vec::new(),
         });
         if now.mono.since(losses.last) >= FORGIVEN {
@@ -144,7 +145,7 @@ impl Engine {
             losses.pause = pauses.next(losses.pause, &mut self.context.rng);
             (losses.count, losses.last) = (losses.count + 1, now.mono);
         }
-        losses.trust = Trust::Lost;
+        losses.trust = AgentHealth::Lost;
         losses.until = losses.last + losses.pause;
         let (at, agent) = (losses.until, agent.clone());
         self.timers.set(at, Timer::Pause { agent });
@@ -155,8 +156,8 @@ impl Engine {
         let losses = self.failing.0.get_mut(agent);
         if let Some(losses) = losses.filter(|losses| losses.until <= now.mono) {
             // The task that it was given to try was not lost.
-            if losses.trust == Trust::OnTrial {
-                losses.trust = Trust::Proven;
+            if losses.trust == AgentHealth::OnTrial {
+                losses.trust = AgentHealth::Proven;
             }
             self.reopen(now, agent);
         }

@@ -9,7 +9,7 @@ use super::step::Step;
 use crate::base::clock::{Now, Timestamp};
 use crate::domain::age::{SMALL, is_ahead};
 use crate::model::{JobKey, ScheduledTask, TaskId};
-use crate::storage::{Answer, Op};
+use crate::storage::{CachedReply, Op};
 use std::sync::Arc;
 
 /// How many ended tasks are removed in one step.
@@ -55,12 +55,12 @@ impl Engine {
 
     /// Answers that a wrong clock has dated into the future, with the time of now: they would be
     /// kept until then.
-    fn answers_from_ahead(&self, now: Now) -> Vec<(String, Answer)> {
+    fn answers_from_ahead(&self, now: Now) -> Vec<(String, CachedReply)> {
         let ahead = self.head.answers_given_after(now.wall + SMALL);
         let answers = ahead.take(PRUNE_AT_ONCE).filter_map(|(_, request)| {
             let reply = self.head.answer(request)?.reply.clone();
             let at = now.wall;
-            Some((request.clone(), Answer { at, reply }))
+            Some((request.clone(), CachedReply { at, reply }))
         });
         answers.collect()
     }

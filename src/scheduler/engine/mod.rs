@@ -59,10 +59,10 @@ use crate::scheduler::admin::{AdminCommand, SlaRequest};
 use crate::scheduler::changes::TaskChange;
 use crate::scheduler::handle::{Command, Reply, ReplyCode, SubmitError, id_of};
 use crate::storage::stored::{Record, encode_at};
-use crate::storage::{Answer, Leader, Op, Replay, ReplayError, Snapshot, Tables};
+use crate::storage::{CachedReply, Leader, Op, Replay, ReplayError, Snapshot, Tables};
 use affinity::Affinity;
 use cron::CronQueue;
-use failing::Failing;
+use failing::FailingAgents;
 use maintenance::Coordination;
 use pending::Pending;
 use preempt::Preemption;
@@ -146,7 +146,7 @@ impl Entry {
 
 /// The open batch: changes that are not proposed yet, with their outbox.
 #[derive(Debug, Default)]
-struct Open {
+struct OpenBatch {
     ops: Vec<Op>,
     /// How many bytes the ops will take, roughly.
     weight: usize,
@@ -155,7 +155,7 @@ struct Open {
 
 /// A batch on its way to the log.
 #[derive(Debug)]
-struct Flight {
+struct InFlightBatch {
     ticket: u64,
     /// The tables that it makes; `None` for a chunk of a snapshot, unless it ends a recovery.
     tables: Option<Arc<Tables>>,
@@ -174,8 +174,8 @@ pub struct Engine {
     /// The position of the entry that made the committed tables.
     position: u64,
     head: Tables,
-    open: Open,
-    in_flight: VecDeque<Flight>,
+    open: OpenBatch,
+    in_flight: VecDeque<InFlightBatch>,
     next_ticket: u64,
     /// The feature level of the log.
     level: u32,
@@ -200,7 +200,7 @@ pub struct Engine {
     hears_machines: bool,
     preemption: Preemption,
     affinity: Affinity,
-    failing: Failing,
+    failing: FailingAgents,
     strays: Strays,
     host_names: HostNames,
     revocable: Revocable,
@@ -231,7 +231,7 @@ impl Engine {
             committed: Arc::default(),
             position: 0,
             head: Tables::default(),
-            open: Open::default(),
+            open: OpenBatch::default(),
             in_flight: VecDeque::new(),
             next_ticket: 1,
             level: 1,
@@ -250,7 +250,7 @@ impl Engine {
             hears_machines: true,
             preemption: Preemption::default(),
             affinity: Affinity::default(),
-            failing: Failing::default(),
+            failing: FailingAgents::default(),
             strays: Strays::default(),
             host_names: HostNames::default(),
             revocable: Revocable::default(),
@@ -461,7 +461,7 @@ impl Engine {
         if let Some(request) = request {
             step.apply(Op::SetAnswer {
                 request: request.to_owned(),
-                answer: Answer {
+                answer: CachedReply {
                     at: now.wall,
                     reply: reply.clone(),
                 },
@@ -598,7 +598,7 @@ impl Engine {
     ) {
         let (ticket, entry) = (self.next_ticket, Entry::new(record, self.level));
         self.next_ticket += 1;
-        self.in_flight.push_back(Flight {
+        self.in_flight.push_back(InFlightBatch {
             ticket,
             tables,
             outbox,

@@ -45,7 +45,7 @@ impl Group {
 
 /// The pending tasks of one job. They come and go together, so their small map stays in the caches.
 #[derive(Debug, Default)]
-struct OfJob {
+struct JobPendingTasks {
     groups: Vec<u64>,
     /// The group of each task, and its place there.
     places: HashMap<TaskId, (u64, u64)>,
@@ -55,7 +55,7 @@ struct OfJob {
 #[derive(Debug)]
 pub(super) struct Pending {
     groups: BTreeMap<u64, Group>,
-    by_job: HashMap<JobKey, OfJob>,
+    by_job: HashMap<JobKey, JobPendingTasks>,
     due: BTreeSet<(Instant, u64)>,
     next: u64,
     bucket: Bucket,

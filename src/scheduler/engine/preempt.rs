@@ -17,7 +17,7 @@ use super::timers::Timer;
 use super::{Engine, EngineOptions};
 use crate::base::clock::{Instant, Now};
 use crate::domain::placement::{Demand, Host, Limits, Machine, mismatch};
-use crate::domain::preemption::{Eligible, Index, Seeker, choose};
+use crate::domain::preemption::{Index, Preemptor, VictimFilter, choose};
 use crate::model::{AgentId, ScheduleStatus, ScheduledTask, TaskConfig, TaskId};
 use crate::storage::Tables;
 use std::collections::{BTreeMap, VecDeque};
@@ -137,7 +137,7 @@ impl Victims<'_> {
         if mismatch(self.demand, &host, limits).is_some() {
             return None;
         }
-        let eligible = Eligible {
+        let eligible = VictimFilter {
             waiting: config,
             tiers: &options.tiers,
         };
@@ -258,7 +258,7 @@ impl Engine {
             need: needs(config, options.executor_overhead),
         };
         let only = self.machines.only(config);
-        let seeker = Seeker {
+        let seeker = Preemptor {
             config,
             need: demand.need,
             only: only.as_ref(),

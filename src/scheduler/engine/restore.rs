@@ -13,7 +13,7 @@ use super::{Engine, Snapshot};
 use crate::base::clock::Timestamp;
 use crate::scheduler::handle::{Command, Reply, ReplyCode};
 use crate::storage::stored::Record;
-use crate::storage::{Answer, Op, Tables};
+use crate::storage::{CachedReply, Op, Tables};
 use std::sync::Arc;
 
 /// A recovery that is under way.
@@ -137,7 +137,7 @@ fn restored(restoring: &Restoring, head: &Tables) -> Tables {
     }
     if let Some(request) = restoring.request.clone() {
         let reply = Reply::ok();
-        let answer = Answer {
+        let answer = CachedReply {
             at: restoring.at,
             reply,
         };

@@ -20,14 +20,14 @@ const ATTRIBUTE: &str = "revocable";
 
 /// The free resources of a machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Left {
+pub(super) struct RemainingResources {
     /// The free part of what it offers for good.
     pub(super) own: Resources,
     /// The free part of what it may take back.
     pub(super) revocable: Resources,
 }
 
-impl Left {
+impl RemainingResources {
     /// Whether the machine was given no more than it has.
     pub(super) fn is_sound(&self) -> bool {
         let none = Resources::default();
@@ -70,10 +70,15 @@ impl Revocable {
     }
 
     /// The free resources of a machine.
-    pub(super) fn left(&self, tables: &Tables, machine: &Machine, options: &EngineOptions) -> Left {
+    pub(super) fn left(
+        &self,
+        tables: &Tables,
+        machine: &Machine,
+        options: &EngineOptions,
+    ) -> RemainingResources {
         let all = free(tables, machine, options.executor_overhead);
         let Some(offered) = self.offered.get(&machine.agent) else {
-            return Left {
+            return RemainingResources {
                 own: all,
                 revocable: Resources::default(),
             };
@@ -88,7 +93,7 @@ impl Revocable {
                     .part(needs(&task.config, options.executor_overhead))
             })
             .fold(Resources::default(), Resources::plus);
-        Left {
+        RemainingResources {
             own: all.plus(held),
             revocable: offered.minus(held),
         }
@@ -158,7 +163,7 @@ mod tests {
             cpus: MilliCpus(200),
             ..Resources::default()
         };
-        let left = Left { own, revocable };
+        let left = RemainingResources { own, revocable };
         let rules = RevocableRules::default();
         assert_eq!(left.seen_by(false, rules), own);
         let seen = left.seen_by(true, rules);
@@ -170,7 +175,7 @@ mod tests {
             ..rules
         };
         let none = Resources::default();
-        let left = Left {
+        let left = RemainingResources {
             own,
             revocable: none,
         };

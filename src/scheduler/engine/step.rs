@@ -7,7 +7,7 @@ use super::updates::Pulses;
 use crate::base::clock::{Now, Timestamp};
 use crate::base::rng::Rng;
 use crate::domain::age::{Ages, is_ahead};
-use crate::domain::lifecycle::{self, Effect, Facts, Outcome};
+use crate::domain::lifecycle::{self, Effect, Outcome, TransitionContext};
 use crate::model::{AgentId, NamedPorts, ScheduleStatus, ScheduledTask, TaskEvent, TaskId};
 use crate::scheduler::admin::SlaRequest;
 use crate::scheduler::changes::TaskChange;
@@ -234,7 +234,10 @@ impl<'a> Step<'a> {
         message: Option<String>,
     ) -> Outcome {
         let before = self.tables.task(id).cloned();
-        let facts = before.as_deref().map(Facts::of).unwrap_or_default();
+        let facts = before
+            .as_deref()
+            .map(TransitionContext::of)
+            .unwrap_or_default();
         let verdict = lifecycle::decide(before.as_ref().map(|t| t.status), Some(to), facts);
         let illegal = [Outcome::Illegal, Outcome::IllegalWithSideEffects];
         if illegal.contains(&verdict.outcome) {

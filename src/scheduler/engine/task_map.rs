@@ -16,7 +16,7 @@ const PARTS: usize = 256;
 /// which was a seventh of the time of placing them (`cargo bench --bench million`).
 #[derive(Debug)]
 pub(super) struct TaskMap<V> {
-    parts: Vec<HashMap<Key, V, BuildHasherDefault<Given>>>,
+    parts: Vec<HashMap<Key, V, BuildHasherDefault<IdentityHasher>>>,
 }
 
 impl<V> Default for TaskMap<V> {
@@ -71,9 +71,9 @@ impl std::hash::Hash for Key {
 
 /// Passes the hash on as it is.
 #[derive(Clone, Copy, Debug, Default)]
-struct Given(u64);
+struct IdentityHasher(u64);
 
-impl Hasher for Given {
+impl Hasher for IdentityHasher {
     fn finish(&self) -> u64 {
         self.0
     }

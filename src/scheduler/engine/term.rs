@@ -6,7 +6,7 @@ use super::pending::Pending;
 use super::preempt::Preemption;
 use super::restore::Restoring;
 use super::timers::{Timer, Timers};
-use super::{Affinity, Coordination, Effect, Engine, Failing, HostNames, Revocable, Strays};
+use super::{Affinity, Coordination, Effect, Engine, FailingAgents, HostNames, Revocable, Strays};
 use crate::base::clock::Now;
 use crate::domain::age::Ages;
 use crate::domain::placement::MachineIndex;
@@ -84,7 +84,7 @@ impl Engine {
         self.unavailable.clear();
         self.preemption = Preemption::default();
         self.affinity = Affinity::default();
-        self.failing = Failing::default();
+        self.failing = FailingAgents::default();
         self.strays = Strays::default();
         self.revocable = Revocable::default();
     }

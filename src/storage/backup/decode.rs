@@ -64,7 +64,7 @@ pub enum BackupError {
 
 /// The result of checking a backup without loading it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Looked {
+pub struct BackupSummary {
     /// Its header.
     pub header: Header,
     /// Its length in bytes.
@@ -159,16 +159,16 @@ impl Decoder {
     /// # Errors
     ///
     /// The bytes end before the backup does.
-    pub fn finish_look(self) -> Result<Looked, BackupError> {
+    pub fn finish_look(self) -> Result<BackupSummary, BackupError> {
         self.ended().map(|(looked, _)| looked)
     }
 
-    fn ended(self) -> Result<(Looked, Tables), BackupError> {
+    fn ended(self) -> Result<(BackupSummary, Tables), BackupError> {
         let bytes = self.at + self.buffer.len() as u64;
         match self.expected {
             Expected::Nothing(header) => {
                 let sum = self.sum;
-                Ok((Looked { header, bytes, sum }, self.tables))
+                Ok((BackupSummary { header, bytes, sum }, self.tables))
             }
             Expected::Chunk(..) | Expected::End(..) | Expected::Header | Expected::Mark => {
                 Err(BackupError::Cut { at: bytes })

@@ -12,7 +12,7 @@ mod envelope;
 #[cfg(test)]
 mod tests;
 
-pub use decode::{BackupError, Decoder, Looked};
+pub use decode::{BackupError, BackupSummary, Decoder};
 
 use super::snapshot::Snapshot;
 use super::stored::{self, Record};

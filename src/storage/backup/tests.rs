@@ -89,7 +89,7 @@ fn decoded(bytes: &[u8]) -> Result<Backup, BackupError> {
     decoder.finish()
 }
 
-fn looked(bytes: &[u8]) -> Result<Looked, BackupError> {
+fn looked(bytes: &[u8]) -> Result<BackupSummary, BackupError> {
     let mut decoder = Decoder::that_looks();
     decoder.take(bytes)?;
     decoder.finish_look()

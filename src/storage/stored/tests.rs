@@ -12,7 +12,7 @@ use crate::model::{
     UpdateAction, UpdateEvent, UpdateKey, UpdateSettings, UpdateStatus, UpdateStrategy, Volume,
     VolumeMode,
 };
-use crate::storage::{Answer, Leader, Reply, ReplyCode, ReplyResult, UpdateOp};
+use crate::storage::{CachedReply, Leader, Reply, ReplyCode, ReplyResult, UpdateOp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -199,7 +199,7 @@ fn task_ops() -> Vec<Op> {
 
 fn other_ops() -> Vec<Op> {
     let job = JobKey::new("role", "prod", "cron").unwrap();
-    let answer = Answer {
+    let answer = CachedReply {
         at: Timestamp(5),
         reply: Reply::with(ReplyCode::JobUpdatingError, "no")
             .telling(ReplyResult::Pulse(PulseStatus::Finished)),
@@ -382,7 +382,7 @@ fn update_ops() -> Vec<Op> {
         UpdateOp::Event { key: key(), event },
         UpdateOp::Remove { key: key() },
     ];
-    let answer = Answer {
+    let answer = CachedReply {
         at: Timestamp(5),
         reply: Reply::ok().telling(ReplyResult::Update(key())),
     };

@@ -7,7 +7,7 @@ use crate::model::{
     AgentId, CronJob, CronRun, InstanceId, JobKey, NamedPorts, ScheduledTask, TaskConfig,
     TaskEvent, TaskId,
 };
-use crate::storage::answer::Answer;
+use crate::storage::answer::CachedReply;
 use crate::storage::op::{ApplyError, Op};
 use arcstr::ArcStr;
 use std::sync::Arc;
@@ -161,7 +161,7 @@ impl Tables {
         Ok(())
     }
 
-    fn set_answer(&mut self, request: &str, answer: &Answer) {
+    fn set_answer(&mut self, request: &str, answer: &CachedReply) {
         let answer = Arc::new(answer.clone());
         self.answer_ages.insert((answer.at, request.to_owned()));
         if let Some(old) = self.answers.insert(request.to_owned(), Arc::clone(&answer))
@@ -244,7 +244,7 @@ impl Tables {
         if let Some(new) = new {
             self.counts[new.status as usize] += 1;
         }
-        let (was, is) = (old.map(JobPlace::of), new.map(JobPlace::of));
+        let (was, is) = (old.map(JobIndexEntry::of), new.map(JobIndexEntry::of));
         if was != is {
             if let Some(old) = old {
                 self.leave_job(old);
@@ -253,7 +253,10 @@ impl Tables {
                 self.enter_job(new);
             }
         }
-        let (was, is) = (old.and_then(AgentPlace::of), new.and_then(AgentPlace::of));
+        let (was, is) = (
+            old.and_then(AgentIndexEntry::of),
+            new.and_then(AgentIndexEntry::of),
+        );
         if was != is {
             if let Some(old) = old {
                 self.leave_agent(old);
@@ -340,12 +343,12 @@ impl Tables {
 
 /// The place of a task among those of its job.
 #[derive(PartialEq)]
-enum JobPlace {
+enum JobIndexEntry {
     Active(InstanceId),
     Ended(Timestamp),
 }
 
-impl JobPlace {
+impl JobIndexEntry {
     fn of(task: &ScheduledTask) -> Self {
         if task.status.is_terminal() {
             Self::Ended(task.last_event_at().unwrap_or_default())
@@ -357,14 +360,14 @@ impl JobPlace {
 
 /// The place of a task among those of its agent.
 #[derive(PartialEq)]
-struct AgentPlace<'a> {
+struct AgentIndexEntry<'a> {
     agent: &'a AgentId,
     host: Option<&'a ArcStr>,
     holds: bool,
     ports: &'a NamedPorts,
 }
 
-impl<'a> AgentPlace<'a> {
+impl<'a> AgentIndexEntry<'a> {
     fn of(task: &'a ScheduledTask) -> Option<Self> {
         let agent = task.agent.as_ref()?;
         Some(Self {

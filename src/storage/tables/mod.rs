@@ -17,7 +17,7 @@ mod trie;
 
 pub(super) use load::Loader;
 
-use super::answer::Answer;
+use super::answer::CachedReply;
 use super::op::Leader;
 use super::updates::Updates;
 use crate::base::clock::Timestamp;
@@ -50,7 +50,7 @@ pub struct Tables {
     quotas: OrdMap<String, Quota>,
     cron_jobs: OrdMap<JobKey, Arc<CronJob>>,
     hosts: Trie<HostAttributes>,
-    answers: OrdMap<String, Arc<Answer>>,
+    answers: OrdMap<String, Arc<CachedReply>>,
     answer_ages: OrdSet<(Timestamp, String)>,
     framework_id: Option<ArcStr>,
     leader: Option<Arc<Leader>>,
@@ -446,7 +446,7 @@ impl Tables {
     }
 
     /// The answer that was given to a request.
-    pub fn answer(&self, request: &str) -> Option<&Arc<Answer>> {
+    pub fn answer(&self, request: &str) -> Option<&Arc<CachedReply>> {
         self.answers.get(request)
     }
 
@@ -460,7 +460,7 @@ impl Tables {
     }
 
     /// All answers that are kept, by request.
-    pub fn answers(&self) -> impl Iterator<Item = (&String, &Arc<Answer>)> {
+    pub fn answers(&self) -> impl Iterator<Item = (&String, &Arc<CachedReply>)> {
         self.answers.iter()
     }
 
@@ -468,7 +468,7 @@ impl Tables {
     pub fn answers_after(
         &self,
         request: Option<&str>,
-    ) -> impl Iterator<Item = (&String, &Arc<Answer>)> {
+    ) -> impl Iterator<Item = (&String, &Arc<CachedReply>)> {
         let from = request.map_or(Bound::Unbounded, Bound::Excluded);
         self.answers.range::<_, str>((from, Bound::Unbounded))
     }

@@ -109,7 +109,7 @@ fn live(definition: TaskDefinition, seed: u64) -> World {
 
 /// What a process has come to, counted from the trace alone.
 #[derive(Clone, Copy, Debug, Default)]
-struct Seen {
+struct ObservedProcess {
     starts: u32,
     failures: u32,
     runs: bool,
@@ -119,9 +119,9 @@ struct Seen {
 }
 
 /// The rules of the specification, held against what happened; knows nothing of the supervisor.
-struct Judge<'a> {
+struct Checker<'a> {
     definition: &'a TaskDefinition,
-    seen: Vec<Seen>,
+    seen: Vec<ObservedProcess>,
     good: Vec<u32>,
     bad: Vec<u32>,
     /// No regular process may start any more.
@@ -129,7 +129,7 @@ struct Judge<'a> {
     must_be: Option<TaskState>,
 }
 
-impl Judge<'_> {
+impl Checker<'_> {
     fn regular(&self) -> impl Iterator<Item = usize> + '_ {
         (0..self.seen.len()).filter(|at| !self.definition.processes[*at].is_final)
     }
@@ -259,9 +259,9 @@ impl Judge<'_> {
 }
 
 fn judge(definition: &TaskDefinition, world: &World) {
-    let mut judge = Judge {
+    let mut judge = Checker {
         definition,
-        seen: vec![Seen::default(); definition.processes.len()],
+        seen: vec![ObservedProcess::default(); definition.processes.len()],
         good: vec![0; definition.checks.len()],
         bad: vec![0; definition.checks.len()],
         is_ending: false,

@@ -5,4 +5,4 @@ pub mod ledger;
 pub mod witness;
 
 pub use ledger::Ledger;
-pub use witness::Witness;
+pub use witness::ReplicaHistory;

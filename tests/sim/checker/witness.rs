@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 /// The record of one incarnation's words.
 #[derive(Debug, Default)]
-pub struct Witness {
+pub struct ReplicaHistory {
     /// The highest ballot promised to anybody.
     promised: Ballot,
     /// The ballot under which each position was acknowledged. Learned positions are left out.
@@ -31,7 +31,7 @@ fn drop_through(last: Position, entries: &mut BTreeMap<Position, Ballot>) {
     }
 }
 
-impl Witness {
+impl ReplicaHistory {
     /// Notes records that the disk has reported durable.
     pub fn persisted(&mut self, records: &[Record]) {
         for record in records {

@@ -18,7 +18,7 @@ pub const BAD: i64 = 3;
 
 /// What an answer of yes is remembered as.
 #[derive(Clone, Debug)]
-pub enum Promise {
+pub enum Acknowledged {
     Cron,
     Nothing,
     Service(JobKey, u32),
@@ -29,7 +29,7 @@ pub enum Promise {
 pub struct Request {
     pub id: String,
     pub command: Command,
-    pub promise: Promise,
+    pub promise: Acknowledged,
     /// Where it was last asked: machine, process, token.
     pub asked: Option<(usize, u64, u64)>,
 }
@@ -93,7 +93,7 @@ fn job(task: TaskConfig, instances: u32, schedule: Option<&str>) -> JobConfigura
 }
 
 impl Clients {
-    pub fn ask(&mut self, command: Command, promise: Promise) {
+    pub fn ask(&mut self, command: Command, promise: Acknowledged) {
         self.next += 1;
         let id = request_of(&format!("request-{}", self.next), b"");
         self.waiting.push(Request {
@@ -114,7 +114,7 @@ impl Clients {
                 replace: false,
                 user,
             },
-            Promise::Cron,
+            Acknowledged::Cron,
         );
     }
 
@@ -123,7 +123,7 @@ impl Clients {
             job: job(config(name, 50, true), instances, None),
             user: "u".to_owned(),
         };
-        self.ask(command, Promise::Service(key(name), instances));
+        self.ask(command, Acknowledged::Service(key(name), instances));
     }
 
     pub fn start_update(&mut self, rng: &mut Rng) {
@@ -157,7 +157,7 @@ impl Clients {
             message: None,
             user: "u".into(),
         });
-        self.ask(command, Promise::Update);
+        self.ask(command, Acknowledged::Update);
     }
 
     pub fn change(&mut self, key: &UpdateKey, change: UpdateChange) {
@@ -167,7 +167,7 @@ impl Clients {
             message: None,
             user: "u".into(),
         });
-        self.ask(command, Promise::Nothing);
+        self.ask(command, Acknowledged::Nothing);
     }
 
     /// The process that was asked is gone: whoever waits asks again.

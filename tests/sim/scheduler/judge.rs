@@ -18,7 +18,7 @@ use cores::paxos::Position;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Default)]
-pub struct Judge {
+pub struct LogChecker {
     pub read: Position,
     pub tables: Tables,
     /// The newest change that counts, and the newest term that has made one.
@@ -36,7 +36,7 @@ pub struct Judge {
     pub rolled_back: u64,
 }
 
-impl Judge {
+impl LogChecker {
     /// Takes one entry of the log.
     pub fn entry(&mut self, at: Position, payload: Option<&[u8]>) {
         self.read = at;

@@ -10,7 +10,7 @@ use std::time::Duration;
 /// Marks the entries of engines among those of the log's own clients.
 pub const MARK: &[u8; 4] = b"ENGN";
 
-pub struct Life {
+pub struct SchedulerProcess {
     /// The process of the machine that it is part of.
     pub boot: u64,
     pub engine: Engine,
@@ -34,7 +34,7 @@ pub fn options() -> EngineOptions {
     }
 }
 
-impl Life {
+impl SchedulerProcess {
     pub fn new(boot: u64, seed: u64) -> Self {
         Self {
             boot,

@@ -46,7 +46,7 @@ mod judge;
 mod life;
 mod stage;
 
-use stage::{Outcome, Stage};
+use stage::{Outcome, Simulation};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
 fn number(variable: &str) -> Option<u64> {
@@ -55,7 +55,7 @@ fn number(variable: &str) -> Option<u64> {
 
 /// One run; if it fails, says how to see it again.
 fn run(seed: u64) -> Outcome {
-    catch_unwind(AssertUnwindSafe(|| Stage::new(seed).live())).unwrap_or_else(|cause| {
+    catch_unwind(AssertUnwindSafe(|| Simulation::new(seed).live())).unwrap_or_else(|cause| {
         eprintln!(
             "seed {seed} fails; again: AURORA_SEED={seed} cargo test -p aurora-sim-scheduler replay"
         );

@@ -2,11 +2,11 @@
 
 use crate::agents::{Agent, addressee};
 use crate::checker::ledger::EntryId;
-use crate::clients::{BAD, Clients, INSTANCES, Promise, key};
+use crate::clients::{Acknowledged, BAD, Clients, INSTANCES, key};
 use crate::clock::Nanos;
-use crate::judge::Judge;
-use crate::life::{Life, unwrap, wrap};
-use crate::machine::News;
+use crate::judge::LogChecker;
+use crate::life::{SchedulerProcess, unwrap, wrap};
+use crate::machine::ReplicaEvent;
 use crate::plan::{Fault, Plan};
 use crate::world::{World, nanos};
 use aurora::base::clock::{Instant, Now, Timestamp};
@@ -61,7 +61,7 @@ impl Outcome {
     }
 }
 
-enum What {
+enum SimEvent {
     /// Clients look whether they have been answered, and want something else.
     Clients,
     /// An agent reaches a leader.
@@ -94,14 +94,14 @@ enum What {
     },
 }
 
-pub struct Stage {
+pub struct Simulation {
     log: World,
-    lives: Vec<Option<Life>>,
+    lives: Vec<Option<SchedulerProcess>>,
     agents: Vec<Agent>,
-    queue: BTreeMap<(Nanos, u64), What>,
+    queue: BTreeMap<(Nanos, u64), SimEvent>,
     number: u64,
     rng: Rng,
-    judge: Judge,
+    judge: LogChecker,
     clients: Clients,
     /// How far the wall clock was set, in milliseconds.
     set: i64,
@@ -136,7 +136,7 @@ fn plan(seed: u64) -> Plan {
     plan
 }
 
-impl Stage {
+impl Simulation {
     pub fn new(seed: u64) -> Self {
         let mut log = World::new(plan(seed));
         log.has_owners = true;
@@ -148,7 +148,7 @@ impl Stage {
             queue: BTreeMap::new(),
             number: 0,
             rng: Rng::from_seed(seed ^ 0x7363_6865),
-            judge: Judge::default(),
+            judge: LogChecker::default(),
             clients: Clients::default(),
             set: 0,
             is_rough: true,
@@ -160,8 +160,8 @@ impl Stage {
         clients.schedule("often", "* * * * *", Policy::KillExisting);
         clients.schedule("seldom", "*/2 * * * *", Policy::CancelNew);
         clients.create("updated", INSTANCES);
-        stage.after(Duration::from_millis(500), What::Clients);
-        stage.after(Duration::from_secs(5), What::Jump);
+        stage.after(Duration::from_millis(500), SimEvent::Clients);
+        stage.after(Duration::from_secs(5), SimEvent::Jump);
         stage
     }
 
@@ -190,7 +190,7 @@ impl Stage {
         }
     }
 
-    fn after(&mut self, wait: Duration, what: What) {
+    fn after(&mut self, wait: Duration, what: SimEvent) {
         self.number += 1;
         let at = self.log.now + nanos(wait);
         self.queue.insert((at, self.number), what);
@@ -291,7 +291,7 @@ impl Stage {
         {
             self.bury(machine);
             let seed = self.rng.next_u64();
-            self.lives[machine] = Some(Life::new(boot, seed));
+            self.lives[machine] = Some(SchedulerProcess::new(boot, seed));
         }
         if news.is_empty() {
             return false;
@@ -317,19 +317,19 @@ impl Stage {
         }
     }
 
-    fn take(&mut self, machine: usize, news: News) {
+    fn take(&mut self, machine: usize, news: ReplicaEvent) {
         let now = self.now(machine);
         let Some(life) = &mut self.lives[machine] else {
             return;
         };
         let boot = life.boot;
         match news {
-            News::Skipped => life.engine.handle_skipped(),
-            News::Discarded => {
+            ReplicaEvent::Skipped => life.engine.handle_skipped(),
+            ReplicaEvent::Discarded => {
                 self.losses += u64::from(life.stand_down());
                 self.cut_off(machine, boot);
             }
-            News::Learned(entry) => {
+            ReplicaEvent::Learned(entry) => {
                 let Value::Append(payload) = &entry.value else {
                     return;
                 };
@@ -348,7 +348,7 @@ impl Stage {
                     self.cut_off(machine, boot);
                 }
             }
-            News::Leading(ballot) => {
+            ReplicaEvent::Leading(ballot) => {
                 life.stand_down();
                 let led = life.engine.handle_leading(now);
                 led.unwrap_or_else(|error| panic!("machine {machine} cannot lead: {error}"));
@@ -364,7 +364,7 @@ impl Stage {
                         .rng
                         .duration(Duration::ZERO, Duration::from_millis(300));
                     let ballot = ballot.round;
-                    let connect = What::Connect {
+                    let connect = SimEvent::Connect {
                         agent,
                         machine,
                         boot,
@@ -403,7 +403,7 @@ impl Stage {
                     let wait = self.soon();
                     if let Some(ballot) = ballot {
                         let order = Box::new(order);
-                        self.after(wait, What::Order { ballot, order });
+                        self.after(wait, SimEvent::Order { ballot, order });
                     }
                 }
                 Effect::Reply { token, result } => self.replied(machine, boot, token, result),
@@ -443,10 +443,10 @@ impl Stage {
         }
     }
 
-    fn happen(&mut self, what: What) {
+    fn happen(&mut self, what: SimEvent) {
         match what {
-            What::Clients => self.people(),
-            What::Connect {
+            SimEvent::Clients => self.people(),
+            SimEvent::Connect {
                 agent,
                 machine,
                 boot,
@@ -454,20 +454,20 @@ impl Stage {
             } => {
                 self.connect(agent, machine, boot, ballot);
             }
-            What::Disconnect { agent } => self.disconnect(agent),
-            What::Jump => {
+            SimEvent::Disconnect { agent } => self.disconnect(agent),
+            SimEvent::Jump => {
                 let pause = self
                     .rng
                     .duration(Duration::from_secs(5), Duration::from_secs(60));
-                self.after(pause, What::Jump);
+                self.after(pause, SimEvent::Jump);
                 let ms = self.rng.below(90_000).cast_signed();
                 if self.is_rough {
                     self.set += if self.rng.one_in(3) { -ms } else { ms };
                 }
             }
-            What::Order { ballot, order } => self.order(ballot, *order),
-            What::Progress { agent, task, state } => self.progress(agent, &task, state),
-            What::Word {
+            SimEvent::Order { ballot, order } => self.order(ballot, *order),
+            SimEvent::Progress { agent, task, state } => self.progress(agent, &task, state),
+            SimEvent::Word {
                 machine,
                 boot,
                 event,
@@ -502,7 +502,7 @@ impl Stage {
             let wait = self
                 .rng
                 .duration(Duration::from_secs(1), Duration::from_secs(9));
-            self.after(wait, What::Disconnect { agent });
+            self.after(wait, SimEvent::Disconnect { agent });
         }
     }
 
@@ -525,7 +525,7 @@ impl Stage {
         let event = Box::new(event);
         self.after(
             wait,
-            What::Word {
+            SimEvent::Word {
                 machine,
                 boot,
                 event,
@@ -535,7 +535,7 @@ impl Stage {
             + self
                 .rng
                 .duration(Duration::from_millis(10), Duration::from_secs(3));
-        let connect = What::Connect {
+        let connect = SimEvent::Connect {
             agent,
             machine,
             boot,
@@ -575,7 +575,7 @@ impl Stage {
             };
             self.after(
                 wait,
-                What::Progress {
+                SimEvent::Progress {
                     agent,
                     task: task.clone(),
                     state,
@@ -589,7 +589,7 @@ impl Stage {
                     true => TaskState::Failed,
                     false => TaskState::Finished,
                 };
-                self.after(wait + more, What::Progress { agent, task, state });
+                self.after(wait + more, SimEvent::Progress { agent, task, state });
             }
         }
         for (task, state) in news {
@@ -615,7 +615,7 @@ impl Stage {
             let wait = Duration::from_millis(1);
             self.after(
                 wait,
-                What::Word {
+                SimEvent::Word {
                     machine,
                     boot,
                     event,
@@ -629,7 +629,7 @@ impl Stage {
         let pause = self
             .rng
             .duration(Duration::from_millis(200), Duration::from_millis(1_500));
-        self.after(pause, What::Clients);
+        self.after(pause, SimEvent::Clients);
         let active = self.judge.tables.updates().active().next();
         let active = active.map(|record| (record.key().clone(), record.status()));
         let is_waiting = !self.clients.waiting.is_empty();
@@ -653,7 +653,7 @@ impl Stage {
     }
 
     fn ask_again(&mut self) {
-        let leading = |life: &Option<Life>| life.as_ref().and_then(|life| life.leading);
+        let leading = |life: &Option<SchedulerProcess>| life.as_ref().and_then(|life| life.leading);
         let leader = (0..self.lives.len()).max_by_key(|machine| leading(&self.lives[*machine]));
         let Some(machine) = leader.filter(|machine| leading(&self.lives[*machine]).is_some())
         else {
@@ -697,13 +697,13 @@ impl Stage {
         let request = waiting.remove(index);
         let is_well = reply.code == aurora::storage::ReplyCode::Ok;
         match (request.promise, &reply.result) {
-            (Promise::Service(job, instances), _) if is_well => {
+            (Acknowledged::Service(job, instances), _) if is_well => {
                 self.clients.services.insert(job, instances);
             }
-            (Promise::Update, Some(ReplyResult::Update(key))) if is_well => {
+            (Acknowledged::Update, Some(ReplyResult::Update(key))) if is_well => {
                 self.clients.updates.push(key.clone());
             }
-            (Promise::Cron, _) => assert!(is_well, "{reply:?}"),
+            (Acknowledged::Cron, _) => assert!(is_well, "{reply:?}"),
             _ => {}
         }
     }

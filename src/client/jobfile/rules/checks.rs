@@ -1,18 +1,21 @@
 //! Checks of a job's values.
 
-use super::node::{Misfit, Node};
-use super::ports::End;
+use super::node::{Node, ValidationError};
+use super::ports::PortTarget;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Checks for the fields without which nothing else can be checked.
-pub(super) fn check_basics(job: &Node) -> Result<(), Misfit> {
+pub(super) fn check_basics(job: &Node) -> Result<(), ValidationError> {
     let Node::Struct(_, members) = job else {
         return Ok(());
     };
     for name in ["cluster", "role", "task"] {
         if !members.contains_key(name) {
-            return Err(Misfit::new(format!(".{name}"), "is required and not set"));
+            return Err(ValidationError::new(
+                format!(".{name}"),
+                "is required and not set",
+            ));
         }
     }
     let processes = match members.get("task") {
@@ -24,16 +27,16 @@ pub(super) fn check_basics(job: &Node) -> Result<(), Misfit> {
         Some(Node::List(processes)) if processes.is_empty() => "a task needs at least one process",
         Some(_) => return Ok(()),
     };
-    Err(Misfit::new(".task.processes", message))
+    Err(ValidationError::new(".task.processes", message))
 }
 
 /// Checks the characters in the job key.
-pub(super) fn check_identifiers(job: &Value) -> Result<(), Misfit> {
+pub(super) fn check_identifiers(job: &Value) -> Result<(), ValidationError> {
     for name in ["role", "environment", "name"] {
         let value = job[name].as_str().unwrap_or_default();
         let legal = |c: char| c.is_alphanumeric() || "_-.".contains(c);
         if value.is_empty() || !value.chars().all(legal) {
-            return Err(Misfit::new(
+            return Err(ValidationError::new(
                 format!(".{name}"),
                 format!("'{value}' may hold only letters, digits, and . _ -"),
             ));
@@ -46,9 +49,9 @@ pub(super) fn check_identifiers(job: &Value) -> Result<(), Misfit> {
 pub(super) fn check_announce(
     job: &Value,
     referenced: &BTreeSet<String>,
-    ends: &BTreeMap<String, End>,
+    ends: &BTreeMap<String, PortTarget>,
     warnings: &mut Vec<String>,
-) -> Result<(), Misfit> {
+) -> Result<(), ValidationError> {
     let Some(announce) = job.get("announce") else {
         return Ok(());
     };
@@ -58,9 +61,9 @@ pub(super) fn check_announce(
             "announced port {primary} is neither used by a process nor in the portmap"
         ));
     }
-    let fixed = ends.values().any(|end| *end == End::Number);
+    let fixed = ends.values().any(|end| *end == PortTarget::Number);
     if fixed && job["constraints"].get("dedicated").is_none() {
-        return Err(Misfit::new(
+        return Err(ValidationError::new(
             ".announce.portmap",
             "fixed port numbers need a host of their own: a constraint 'dedicated'",
         ));
@@ -69,21 +72,21 @@ pub(super) fn check_announce(
 }
 
 /// Checks the rules that end upstream's client with status 1, and adds warnings.
-pub(super) fn check_rules(job: &Value, warnings: &mut Vec<String>) -> Result<(), Misfit> {
+pub(super) fn check_rules(job: &Value, warnings: &mut Vec<String>) -> Result<(), ValidationError> {
     let allowed = whole(&job["update_config"]["max_total_failures"]);
     let instances = whole(&job["instances"]);
     let field = ".update_config.max_total_failures";
     if allowed >= instances {
         let message =
             format!("must be less than the number of instances, {instances}, is {allowed}");
-        return Err(Misfit::new(field, message));
+        return Err(ValidationError::new(field, message));
     }
     let least = instances / 50;
     if job["constraints"].get("dedicated").is_some() && allowed < least {
         let message = format!(
             "must be at least 2 % of the instances ({least}) on dedicated hosts, is {allowed}"
         );
-        return Err(Misfit::new(field, message));
+        return Err(ValidationError::new(field, message));
     }
     for (part, name) in [
         ("update_config", "watch_secs"),
@@ -94,7 +97,7 @@ pub(super) fn check_rules(job: &Value, warnings: &mut Vec<String>) -> Result<(),
     ] {
         let value = &job[part][name];
         if value.as_f64().is_some_and(|number| number < 0.0) {
-            return Err(Misfit::new(
+            return Err(ValidationError::new(
                 format!(".{part}.{name}"),
                 format!("must not be negative, is {value}"),
             ));

@@ -1,6 +1,6 @@
 //! Converts a rendered job for the API.
 
-use super::node::Misfit;
+use super::node::ValidationError;
 use super::pyjson;
 use crate::client::jobfile::config::{
     CollisionPolicy, JobConfig, JobConstraint, JobContainer, JobExecutor, JobImage, JobPair,
@@ -30,18 +30,18 @@ fn items(value: &Value) -> impl Iterator<Item = &Value> {
 }
 
 /// Returns a field of the job as a 32-bit number.
-fn int32(job: &Value, name: &str, lowest: i32) -> Result<i32, Misfit> {
+fn int32(job: &Value, name: &str, lowest: i32) -> Result<i32, ValidationError> {
     let value = whole(&job[name]);
     i32::try_from(value)
         .ok()
         .filter(|value| *value >= lowest)
         .ok_or_else(|| {
             let message = format!("{value} is out of range: expected {lowest} to {}", i32::MAX);
-            Misfit::new(format!(".{name}"), message)
+            ValidationError::new(format!(".{name}"), message)
         })
 }
 
-fn instance_count(job: &Value) -> Result<i32, Misfit> {
+fn instance_count(job: &Value) -> Result<i32, ValidationError> {
     let count = &job["instances"];
     if count
         .as_f64()
@@ -51,13 +51,17 @@ fn instance_count(job: &Value) -> Result<i32, Misfit> {
             "{count} is too many: the limit is {MAX_INSTANCES}, and the scheduler accepts at most \
              -max_tasks_per_job (4000 by default)"
         );
-        return Err(Misfit::new(".instances", message));
+        return Err(ValidationError::new(".instances", message));
     }
     int32(job, "instances", 1)
 }
 
 /// Converts a checked job. `ports` are those that it requests.
-pub(super) fn config(job: &Value, user: &str, ports: &[String]) -> Result<JobConfig, Misfit> {
+pub(super) fn config(
+    job: &Value,
+    user: &str,
+    ports: &[String],
+) -> Result<JobConfig, ValidationError> {
     Ok(JobConfig {
         owner: user.to_owned(),
         cron_schedule: optional_text(&job["cron_schedule"]),
@@ -86,21 +90,24 @@ pub(super) fn config(job: &Value, user: &str, ports: &[String]) -> Result<JobCon
     })
 }
 
-fn collision_policy(value: &Value) -> Result<CollisionPolicy, Misfit> {
+fn collision_policy(value: &Value) -> Result<CollisionPolicy, ValidationError> {
     match text(value).to_uppercase().as_str() {
         "KILL_EXISTING" => Ok(CollisionPolicy::KillExisting),
         "CANCEL_NEW" => Ok(CollisionPolicy::CancelNew),
         "RUN_OVERLAP" => Ok(CollisionPolicy::RunOverlap),
-        other => Err(Misfit::new(
+        other => Err(ValidationError::new(
             ".cron_collision_policy",
             format!("expected one of KILL_EXISTING, CANCEL_NEW, RUN_OVERLAP, got '{other}'"),
         )),
     }
 }
 
-fn resources(got: &Value, ports: &[String]) -> Result<Vec<JobResource>, Misfit> {
+fn resources(got: &Value, ports: &[String]) -> Result<Vec<JobResource>, ValidationError> {
     if got.is_null() {
-        return Err(Misfit::new(".task.resources", "is required and not set"));
+        return Err(ValidationError::new(
+            ".task.resources",
+            "is required and not set",
+        ));
     }
     let cpu = got["cpu"].as_f64().unwrap_or_default();
     let (ram, disk) = (whole(&got["ram"]) / MIB, whole(&got["disk"]) / MIB);
@@ -110,7 +117,7 @@ fn resources(got: &Value, ports: &[String]) -> Result<Vec<JobResource>, Misfit> 
         ("disk", disk > 0, "at least 1 MB"),
     ] {
         if !enough {
-            return Err(Misfit::new(
+            return Err(ValidationError::new(
                 format!(".task.resources.{name}"),
                 format!("must be {least}, is {}", pyjson::text(&got[name])),
             ));
@@ -127,7 +134,7 @@ fn resources(got: &Value, ports: &[String]) -> Result<Vec<JobResource>, Misfit> 
     Ok(resources)
 }
 
-fn constraints(given: &Value) -> Result<Vec<JobConstraint>, Misfit> {
+fn constraints(given: &Value) -> Result<Vec<JobConstraint>, ValidationError> {
     let mut constraints = Vec::new();
     for (name, value) in given.as_object().into_iter().flatten() {
         let value = value.as_str().unwrap_or_default();
@@ -137,7 +144,7 @@ fn constraints(given: &Value) -> Result<Vec<JobConstraint>, Misfit> {
         let constraint = if let Some(digits) = limit {
             let limit = digits.parse().map_err(|_| {
                 let message = format!("{digits} is out of range");
-                Misfit::new(format!(".constraints[{name}]"), message)
+                ValidationError::new(format!(".constraints[{name}]"), message)
             })?;
             JobTaskConstraint::Limit { limit }
         } else {

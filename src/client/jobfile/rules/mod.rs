@@ -18,27 +18,27 @@ mod update;
 #[cfg(test)]
 mod tests;
 
-pub(super) use node::Misfit;
+pub(super) use node::ValidationError;
 pub(super) use render::Binding;
 
-use super::places::Places;
-use super::{FileError, FileErrorKind, LoadAnswer, LoadError, LoadedJob, LoadedKey};
+use super::places::SourceMap;
+use super::{FileError, FileErrorKind, LoadError, LoadResponse, LoadedJob, LoadedKey};
 use node::Node;
-use render::{Open, Renderer};
+use render::{Renderer, UnboundRef};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A job as written in its file.
 #[derive(Debug)]
-pub(super) struct Given {
+pub(super) struct RawJob {
     /// Its name in errors: `Job`, or `jobs[0]`.
     pub root: String,
     /// Its attributes; null clears one.
     pub value: Value,
     /// Their places in the file.
-    pub places: Places,
+    pub places: SourceMap,
     /// An error that the loader found in it.
-    pub problem: Option<Misfit>,
+    pub problem: Option<ValidationError>,
 }
 
 #[derive(Debug)]
@@ -46,8 +46,8 @@ struct Job {
     at: usize,
     root: String,
     node: Node,
-    places: Places,
-    problem: Option<Misfit>,
+    places: SourceMap,
+    problem: Option<ValidationError>,
 }
 
 /// A job file whose jobs are known, but not fully checked.
@@ -67,7 +67,7 @@ impl JobFile {
     /// first wins.
     pub(super) fn shape(
         name: &str,
-        given: impl IntoIterator<Item = Given>,
+        given: impl IntoIterator<Item = RawJob>,
         bindings: Vec<Binding>,
     ) -> Result<Self, LoadError> {
         let mut file = Self {
@@ -107,11 +107,11 @@ impl JobFile {
     /// # Errors
     ///
     /// See [`LoadError`].
-    pub fn load(&self, select: Option<&LoadedKey>, user: &str) -> Result<LoadAnswer, LoadError> {
+    pub fn load(&self, select: Option<&LoadedKey>, user: &str) -> Result<LoadResponse, LoadError> {
         if self.jobs.is_empty() {
             return Err(self.selection(self.emptiness.to_owned()));
         }
-        let mut answer = LoadAnswer {
+        let mut answer = LoadResponse {
             jobs: Vec::new(),
             warnings: Vec::new(),
         };
@@ -224,7 +224,7 @@ impl JobFile {
             .filter_map(|open| open.reference.port().map(str::to_owned))
             .collect();
         let ends = ports::resolved(&whole["announce"]["portmap"])
-            .map_err(|message| wrong(Misfit::new(".announce.portmap", message)))?;
+            .map_err(|message| wrong(ValidationError::new(".announce.portmap", message)))?;
         let ports = ports::requested(&referenced, &ends);
         let config = convert::config(&whole, user, &ports).map_err(wrong)?;
         sizes::check(&whole, &config.task_config.executor_config).map_err(wrong)?;
@@ -249,15 +249,15 @@ impl JobFile {
     }
 
     /// Rejects references that have no value here and will have none where the task runs.
-    fn refuse_open(&self, job: &Job, open: &[Open]) -> Result<(), LoadError> {
+    fn refuse_open(&self, job: &Job, open: &[UnboundRef]) -> Result<(), LoadError> {
         let means = match job.places {
-            Places::Text { .. } => "--bind",
-            Places::Fields(_) => ".bind() or --bind",
+            SourceMap::Text { .. } => "--bind",
+            SourceMap::Fields(_) => ".bind() or --bind",
         };
-        let refuse = |open: &Open| {
+        let refuse = |open: &UnboundRef| {
             let reference = &open.reference;
             let message = format!("{{{{{reference}}}}} has no value; bind it with {means}");
-            let misfit = Misfit::new(open.field.clone(), message);
+            let misfit = ValidationError::new(open.field.clone(), message);
             Err(self.misfit(FileErrorKind::Unbound, job, misfit))
         };
         if let Some(open) = open
@@ -282,14 +282,14 @@ impl JobFile {
     }
 
     /// Formats the error of a field in one line.
-    fn said(&self, job: &Job, misfit: &Misfit) -> String {
-        let Misfit { field, message } = misfit;
+    fn said(&self, job: &Job, misfit: &ValidationError) -> String {
+        let ValidationError { field, message } = misfit;
         let place = job.places.of(field);
         let place = place.map_or_else(String::new, |(file, line)| format!("{file}:{line}: "));
         format!("{place}{}{field}: {message}", job.root)
     }
 
-    fn misfit(&self, kind: FileErrorKind, job: &Job, misfit: Misfit) -> LoadError {
+    fn misfit(&self, kind: FileErrorKind, job: &Job, misfit: ValidationError) -> LoadError {
         let place = job.places.of(&misfit.field);
         let (file, line) = place.map_or_else(
             || (self.name.clone(), None),

@@ -6,14 +6,14 @@ use std::collections::BTreeMap;
 
 /// An error in a value, with the path to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::client::jobfile) struct Misfit {
+pub(in crate::client::jobfile) struct ValidationError {
     /// Path, such as `.task.resources`.
     pub field: String,
     /// The problem.
     pub message: String,
 }
 
-impl Misfit {
+impl ValidationError {
     pub(in crate::client::jobfile) fn new(
         field: impl Into<String>,
         message: impl Into<String>,
@@ -56,7 +56,7 @@ pub(super) enum Node {
 
 impl Node {
     /// Shapes a value; required attributes may still be missing.
-    pub(super) fn shape(value: &Value, kind: Kind) -> Result<Self, Misfit> {
+    pub(super) fn shape(value: &Value, kind: Kind) -> Result<Self, ValidationError> {
         match kind {
             Kind::Text | Kind::Whole | Kind::Number | Kind::Flag | Kind::Word(_) => {
                 leaf(value, kind)
@@ -89,12 +89,12 @@ impl Node {
         }
     }
 
-    fn shape_struct(value: &Value, schema: &'static Schema) -> Result<Self, Misfit> {
+    fn shape_struct(value: &Value, schema: &'static Schema) -> Result<Self, ValidationError> {
         let Value::Object(given) = value else {
             return Err(unexpected(Kind::Struct(schema), value));
         };
         if let Some(name) = given.keys().find(|name| !schema.has(name)) {
-            return Err(Misfit::new(
+            return Err(ValidationError::new(
                 format!(".{name}"),
                 format!("{} has no attribute '{name}'", schema.name),
             ));
@@ -150,14 +150,14 @@ impl Field {
 }
 
 /// Accepts any text, number or boolean. Its type is checked once its references are resolved.
-fn leaf(value: &Value, kind: Kind) -> Result<Node, Misfit> {
+fn leaf(value: &Value, kind: Kind) -> Result<Node, ValidationError> {
     match value {
         Value::String(_) | Value::Number(_) | Value::Bool(_) => Ok(Node::Leaf(kind, value.clone())),
         _ => Err(unexpected(kind, value)),
     }
 }
 
-fn choose(value: &Value, alternatives: &[&'static Schema]) -> Result<Node, Misfit> {
+fn choose(value: &Value, alternatives: &[&'static Schema]) -> Result<Node, ValidationError> {
     let knows_all = |schema: &&&'static Schema| {
         let given = value.as_object();
         given.is_some_and(|given| given.keys().all(|name| schema.has(name)))
@@ -181,7 +181,7 @@ fn choose(value: &Value, alternatives: &[&'static Schema]) -> Result<Node, Misfi
         .iter()
         .map(|schema| schema.name.as_str())
         .collect();
-    Err(Misfit::new(
+    Err(ValidationError::new(
         "",
         format!(
             "expected one of {} ({})",
@@ -206,11 +206,11 @@ fn wanted(kind: Kind) -> String {
 }
 
 /// Makes the error for a value of the wrong kind.
-pub(super) fn unexpected(kind: Kind, value: &Value) -> Misfit {
+pub(super) fn unexpected(kind: Kind, value: &Value) -> ValidationError {
     if let (Kind::Number, Value::String(text)) = (kind, value)
         && text.trim().parse::<f64>().is_ok()
     {
-        return Misfit::new("", format!("must be finite, is {text}"));
+        return ValidationError::new("", format!("must be finite, is {text}"));
     }
     let mut shown = match value {
         Value::String(text) => format!("'{text}'"),
@@ -221,5 +221,5 @@ pub(super) fn unexpected(kind: Kind, value: &Value) -> Misfit {
         shown.truncate(end.unwrap_or(0));
         shown.push_str("...");
     }
-    Misfit::new("", format!("expected {}, got {shown}", wanted(kind)))
+    ValidationError::new("", format!("expected {}, got {shown}", wanted(kind)))
 }

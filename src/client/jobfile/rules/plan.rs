@@ -4,7 +4,7 @@
 //! one of them. Nothing waits for a daemon, nothing that must succeed waits for something that may fail
 //! (ephemeral), and nothing waits for itself.
 
-use super::node::Misfit;
+use super::node::ValidationError;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
@@ -19,13 +19,13 @@ struct Process {
 type Edges<'a> = BTreeMap<&'a str, BTreeMap<&'a str, usize>>;
 
 /// Checks a rendered task. Paths in errors start at the task.
-pub(super) fn check(task: &Value) -> Result<(), Misfit> {
+pub(super) fn check(task: &Value) -> Result<(), ValidationError> {
     let mut processes = BTreeMap::new();
     for (at, process) in members(&task["processes"]).enumerate() {
         let name = process["name"].as_str().unwrap_or_default();
         let field = format!(".processes[{at}].name");
         if name.is_empty() || name.starts_with(['.', '/']) || name.contains('/') {
-            return Err(Misfit::new(
+            return Err(ValidationError::new(
                 field,
                 format!(
                     "'{name}' is not a valid process name: it must not be empty, start with a dot or \
@@ -40,7 +40,7 @@ pub(super) fn check(task: &Value) -> Result<(), Misfit> {
         };
         if processes.insert(name, flags).is_some() {
             let message = format!("there are two processes with the name '{name}'");
-            return Err(Misfit::new(field, message));
+            return Err(ValidationError::new(field, message));
         }
     }
     let mut edges: Edges<'_> = processes
@@ -52,7 +52,7 @@ pub(super) fn check(task: &Value) -> Result<(), Misfit> {
             .filter_map(Value::as_str)
             .collect();
         add_order(&names, &processes, &mut edges, at)
-            .map_err(|message| Misfit::new(order_field(at), message))?;
+            .map_err(|message| ValidationError::new(order_field(at), message))?;
     }
     check_cycles(&edges)
 }
@@ -99,7 +99,7 @@ fn add_order<'a>(
 }
 
 /// Removes the processes that wait for nothing, again and again. Any that remain form a circle.
-fn check_cycles(edges: &Edges<'_>) -> Result<(), Misfit> {
+fn check_cycles(edges: &Edges<'_>) -> Result<(), ValidationError> {
     let mut waits: BTreeMap<&str, usize> = edges.keys().map(|name| (*name, 0)).collect();
     for after in edges.values().flat_map(BTreeMap::keys) {
         *waits.entry(after).or_default() += 1;
@@ -143,7 +143,7 @@ fn check_cycles(edges: &Edges<'_>) -> Result<(), Misfit> {
     let mut circle = back.split_off(start);
     circle.push(name);
     circle.reverse();
-    Err(Misfit::new(
+    Err(ValidationError::new(
         order_field(at),
         format!("the order is a circle: {}", circle.join(" < ")),
     ))

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The target of a name in the port map.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum End {
+pub(super) enum PortTarget {
     /// A port by its name.
     Name(String),
     /// A fixed number.
@@ -13,7 +13,7 @@ pub(super) enum End {
 }
 
 /// Follows the chains of a port map to their ends. A circle is an error.
-pub(super) fn resolved(portmap: &Value) -> Result<BTreeMap<String, End>, String> {
+pub(super) fn resolved(portmap: &Value) -> Result<BTreeMap<String, PortTarget>, String> {
     let target_of = |name: &str| portmap[name].as_str();
     let mut ends = BTreeMap::new();
     for name in portmap
@@ -36,9 +36,9 @@ pub(super) fn resolved(portmap: &Value) -> Result<BTreeMap<String, End>, String>
         }
         let is_number = !last.is_empty() && last.bytes().all(|byte| byte.is_ascii_digit());
         let end = if is_number {
-            End::Number
+            PortTarget::Number
         } else {
-            End::Name(last.to_owned())
+            PortTarget::Name(last.to_owned())
         };
         ends.insert(name.clone(), end);
     }
@@ -48,18 +48,18 @@ pub(super) fn resolved(portmap: &Value) -> Result<BTreeMap<String, End>, String>
 /// Returns the names of the requested ports, sorted.
 pub(super) fn requested(
     referenced: &BTreeSet<String>,
-    ends: &BTreeMap<String, End>,
+    ends: &BTreeMap<String, PortTarget>,
 ) -> Vec<String> {
     let by_process = referenced.iter().map(|name| {
         ends.get(name)
             .cloned()
-            .unwrap_or_else(|| End::Name(name.clone()))
+            .unwrap_or_else(|| PortTarget::Name(name.clone()))
     });
     let wanted: BTreeSet<String> = by_process
         .chain(ends.values().cloned())
         .filter_map(|end| match end {
-            End::Name(name) => Some(name),
-            End::Number => None,
+            PortTarget::Name(name) => Some(name),
+            PortTarget::Number => None,
         })
         .collect();
     wanted.into_iter().collect()

@@ -1,6 +1,6 @@
 //! Resolves the references of a job and gives its values their types.
 
-use super::node::{Misfit, Node, unexpected};
+use super::node::{Node, ValidationError, unexpected};
 use super::pyjson;
 use super::refs::{Component, Piece, Ref, escaped, pieces, unescape};
 use super::schema::Kind;
@@ -28,7 +28,7 @@ impl Binding {
 
 /// A reference without a value.
 #[derive(Debug)]
-pub(super) struct Open {
+pub(super) struct UnboundRef {
     /// The reference.
     pub reference: Ref,
     /// The field it stands in.
@@ -42,11 +42,11 @@ pub(super) struct Renderer<'a> {
     /// Of two with the same name, the first wins.
     bindings: &'a [Binding],
     /// The references without a value.
-    pub open: Vec<Open>,
+    pub open: Vec<UnboundRef>,
 }
 
 /// The structs around a value, outermost first.
-type Around<'a> = Vec<&'a Node>;
+type Scopes<'a> = Vec<&'a Node>;
 
 impl<'a> Renderer<'a> {
     pub(super) fn new(bindings: &'a [Binding]) -> Self {
@@ -60,9 +60,9 @@ impl<'a> Renderer<'a> {
     pub(super) fn render<'n>(
         &mut self,
         node: &'n Node,
-        around: &Around<'n>,
+        around: &Scopes<'n>,
         field: &str,
-    ) -> Result<Value, Misfit> {
+    ) -> Result<Value, ValidationError> {
         match node {
             Node::Leaf(kind, raw) => self.leaf(*kind, raw, around, field),
             Node::List(items) => {
@@ -94,7 +94,7 @@ impl<'a> Renderer<'a> {
                         let value = self.render(member, &inside, &inner)?;
                         values.insert(declared.name.clone(), value);
                     } else if let Some(reason) = declared.needed() {
-                        return Err(Misfit::new(inner, reason));
+                        return Err(ValidationError::new(inner, reason));
                     }
                 }
                 values.sort_keys();
@@ -107,10 +107,10 @@ impl<'a> Renderer<'a> {
         &mut self,
         kind: Kind,
         raw: &Value,
-        around: &Around<'_>,
+        around: &Scopes<'_>,
         field: &str,
-    ) -> Result<Value, Misfit> {
-        let at = |mut misfit: Misfit| {
+    ) -> Result<Value, ValidationError> {
+        let at = |mut misfit: ValidationError| {
             field.clone_into(&mut misfit.field);
             misfit
         };
@@ -119,14 +119,15 @@ impl<'a> Renderer<'a> {
         };
         let (text, left) = self
             .resolve(text, around, 0)
-            .map_err(|message| Misfit::new(field, message))?;
+            .map_err(|message| ValidationError::new(field, message))?;
         let stays = !left.is_empty();
         let in_text = matches!(kind, Kind::Text);
-        self.open.extend(left.into_iter().map(|reference| Open {
-            reference,
-            field: field.to_owned(),
-            in_text,
-        }));
+        self.open
+            .extend(left.into_iter().map(|reference| UnboundRef {
+                reference,
+                field: field.to_owned(),
+                in_text,
+            }));
         let text = Value::from(unescape(&text));
         if stays && !in_text {
             // The caller rejects it: it sees all references without a value.
@@ -140,7 +141,7 @@ impl<'a> Renderer<'a> {
     fn resolve(
         &self,
         text: &str,
-        around: &Around<'_>,
+        around: &Scopes<'_>,
         depth: usize,
     ) -> Result<(String, Vec<Ref>), String> {
         let mut text = text.to_owned();
@@ -186,7 +187,7 @@ impl<'a> Renderer<'a> {
     fn find(
         &self,
         reference: &Ref,
-        around: &Around<'_>,
+        around: &Scopes<'_>,
         depth: usize,
     ) -> Result<Option<String>, String> {
         let components = reference.0.as_slice();
@@ -216,7 +217,7 @@ impl<'a> Renderer<'a> {
         &self,
         reference: &Ref,
         node: &Node,
-        around: &Around<'_>,
+        around: &Scopes<'_>,
         depth: usize,
     ) -> Result<String, String> {
         let Node::Leaf(kind, raw) = node else {
@@ -245,10 +246,10 @@ fn endless(reference: &Ref) -> String {
 
 /// Follows components from one of the structs around. Returns the node and the structs around it.
 fn descend<'n>(
-    around: &Around<'n>,
+    around: &Scopes<'n>,
     level: usize,
     components: &[Component],
-) -> Option<(&'n Node, Around<'n>)> {
+) -> Option<(&'n Node, Scopes<'n>)> {
     let mut inside = around[..level].to_vec();
     let mut node = *around.get(level)?;
     for component in components {

@@ -56,7 +56,7 @@ impl Schema {
     }
 }
 
-type Known<'a> = BTreeMap<&'a str, Kind>;
+type KindsByName<'a> = BTreeMap<&'a str, Kind>;
 
 /// Returns the schema of a job.
 pub(super) fn job() -> &'static Schema {
@@ -69,7 +69,7 @@ pub(super) fn job() -> &'static Schema {
 }
 
 fn read(table: &Map<String, Value>) -> Option<&'static Schema> {
-    let mut known = Known::from([
+    let mut known = KindsByName::from([
         ("Boolean", Kind::Flag),
         ("Float", Kind::Number),
         ("Integer", Kind::Whole),
@@ -95,7 +95,7 @@ fn read(table: &Map<String, Value>) -> Option<&'static Schema> {
     structure(known.get("Job")?)
 }
 
-fn field(name: &str, declared: &Value, known: &Known<'_>) -> Option<Field> {
+fn field(name: &str, declared: &Value, known: &KindsByName<'_>) -> Option<Field> {
     let (words, default) = match declared {
         Value::Array(pair) => (pair.first()?.as_str()?, Some(pair.get(1)?.clone())),
         _ => (declared.as_str()?, None),
@@ -109,7 +109,7 @@ fn field(name: &str, declared: &Value, known: &Known<'_>) -> Option<Field> {
     })
 }
 
-fn kind(words: &str, known: &Known<'_>) -> Option<Kind> {
+fn kind(words: &str, known: &KindsByName<'_>) -> Option<Kind> {
     if let Some(item) = words.strip_prefix('[') {
         return Some(Kind::List(forever(kind(item.strip_suffix(']')?, known)?)));
     }

@@ -1,6 +1,6 @@
 //! Size limits that no scheduler flag can raise.
 
-use super::node::Misfit;
+use super::node::ValidationError;
 use crate::client::jobfile::AURORA_EXECUTOR;
 use crate::client::jobfile::config::JobExecutor;
 use crate::model::ExecutorConfig;
@@ -11,7 +11,7 @@ use serde_json::Value;
 const COMMAND_BYTES_MAX: usize = 32 * 4096 - 1;
 
 /// Checks the commands of a rendered job, and the executor data made from it.
-pub(super) fn check(job: &Value, executor: &JobExecutor) -> Result<(), Misfit> {
+pub(super) fn check(job: &Value, executor: &JobExecutor) -> Result<(), ValidationError> {
     let field = if executor.name == AURORA_EXECUTOR {
         let processes = job["task"]["processes"].as_array().into_iter().flatten();
         for (at, process) in processes.enumerate() {
@@ -33,18 +33,18 @@ pub(super) fn check(job: &Value, executor: &JobExecutor) -> Result<(), Misfit> {
         let message = format!(
             "the executor data is {size} bytes, and the limit is {limit}; move scripts and data into files"
         );
-        return Err(Misfit::new(field, message));
+        return Err(ValidationError::new(field, message));
     }
     Ok(())
 }
 
-fn check_command(field: &str, command: &Value) -> Result<(), Misfit> {
+fn check_command(field: &str, command: &Value) -> Result<(), ValidationError> {
     let size = command.as_str().map_or(0, str::len);
     if size > COMMAND_BYTES_MAX {
         let message = format!(
             "the command is {size} bytes, and the Linux limit is {COMMAND_BYTES_MAX}; move the script into a file"
         );
-        return Err(Misfit::new(field, message));
+        return Err(ValidationError::new(field, message));
     }
     Ok(())
 }

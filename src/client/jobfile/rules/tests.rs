@@ -1,14 +1,14 @@
 //! JSON job files, through all the rules.
 
 use crate::base::rng::Rng;
-use crate::client::jobfile::{self, LoadAnswer, LoadError, LoadRequest, Loader, list};
+use crate::client::jobfile::{self, LoadError, LoadRequest, LoadResponse, Loader, list};
 use std::path::{Path, PathBuf};
 
 fn root(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
 }
 
-fn load(request: &LoadRequest) -> Result<LoadAnswer, LoadError> {
+fn load(request: &LoadRequest) -> Result<LoadResponse, LoadError> {
     jobfile::load(request, &mut Loader::default())
 }
 

@@ -1,17 +1,18 @@
 //! Converts an `update_config` to the settings of an update.
 
-use super::node::Misfit;
+use super::node::ValidationError;
 use crate::client::jobfile::config::{UpdateSettings, UpdateStrategy};
 use serde_json::Value;
 
 /// Checks and converts an update config. Paths in errors start there.
-pub(super) fn settings(config: &Value) -> Result<UpdateSettings, Misfit> {
+pub(super) fn settings(config: &Value) -> Result<UpdateSettings, ValidationError> {
     let whole = |name: &str| config[name].as_i64().unwrap_or_default();
     let (batch, watch) = (whole("batch_size"), whole("watch_secs"));
     let pulse = config.get("pulse_interval_secs").and_then(Value::as_i64);
     let strategy = config.get("update_strategy");
     let waits = config["wait_for_batch_completion"] == true;
-    let refuse = |name: &str, message: String| Err(Misfit::new(format!(".{name}"), message));
+    let refuse =
+        |name: &str, message: String| Err(ValidationError::new(format!(".{name}"), message));
     if batch <= 0 {
         return refuse("batch_size", format!("must be more than 0, is {batch}"));
     }
@@ -68,12 +69,13 @@ pub(super) fn settings(config: &Value) -> Result<UpdateSettings, Misfit> {
     })
 }
 
-fn int32(name: &str, value: i64) -> Result<i32, Misfit> {
-    i32::try_from(value).map_err(|_| Misfit::new("", format!("{name} is out of range: {value}")))
+fn int32(name: &str, value: i64) -> Result<i32, ValidationError> {
+    i32::try_from(value)
+        .map_err(|_| ValidationError::new("", format!("{name} is out of range: {value}")))
 }
 
 /// Converts an explicit strategy. Returns group size, batch flag and strategy.
-fn explicit(strategy: &Value) -> Result<(i32, bool, UpdateStrategy), Misfit> {
+fn explicit(strategy: &Value) -> Result<(i32, bool, UpdateStrategy), ValidationError> {
     let sizes: Vec<i64> = match &strategy["batch_sizes"] {
         Value::Array(sizes) => sizes.iter().filter_map(Value::as_i64).collect(),
         _ => strategy["batch_size"].as_i64().into_iter().collect(),
@@ -83,7 +85,7 @@ fn explicit(strategy: &Value) -> Result<(i32, bool, UpdateStrategy), Misfit> {
         .map(|size| i32::try_from(*size).ok().filter(|size| *size > 0))
         .collect();
     let group_sizes = small.filter(|sizes| !sizes.is_empty()).ok_or_else(|| {
-        Misfit::new(
+        ValidationError::new(
             ".update_strategy",
             format!("batch sizes must be more than 0, are {sizes:?}"),
         )

@@ -22,7 +22,7 @@ async fn passer() -> (SocketAddr, TaskCalls, ShutdownTrigger) {
 async fn dial(address: SocketAddr, agent: &str) -> Connection {
     let stream = TcpStream::connect(address).await.unwrap();
     let key = key(1);
-    let dialed = frames::dial(stream, Protocol::Calls, &key, MESSAGE_BYTES_MAX, PATIENCE);
+    let dialed = frames::dial(stream, Protocol::Calls, &key, MESSAGE_BYTES_MAX, TIMEOUT);
     let mut connection = dialed.await.unwrap();
     let hello = CallMessage::Hello(agent.to_owned());
     connection.writer.send(&hello.encode()).await.unwrap();
@@ -40,7 +40,7 @@ async fn next(connection: &mut Connection) -> CallMessage {
 async fn call(calls: &TaskCalls, text: &str) -> Result<Vec<u8>, CallError> {
     let agent = AgentId::new("a1");
     loop {
-        match calls.call(&agent, text.into(), PATIENCE).await {
+        match calls.call(&agent, text.into(), TIMEOUT).await {
             Err(CallError::Away) => rt::sleep(Duration::from_millis(2)).await,
             answer => return answer,
         }
@@ -51,7 +51,7 @@ async fn call(calls: &TaskCalls, text: &str) -> Result<Vec<u8>, CallError> {
 fn each_call_gets_its_own_answer_and_one_that_is_given_up_is_told() {
     rt::block_on(async {
         let (address, calls, _trigger) = passer().await;
-        let nobody = calls.call(&AgentId::new("a1"), Vec::new(), PATIENCE).await;
+        let nobody = calls.call(&AgentId::new("a1"), Vec::new(), TIMEOUT).await;
         assert_eq!(nobody, Err(CallError::Away));
         let mut agent = dial(address, "a1").await;
         let calling = |text: &'static str| {
@@ -90,7 +90,7 @@ fn a_call_ends_with_its_connection_and_a_dead_connection_with_a_call() {
         let mut agent = dial(address, "a1").await;
         let own = calls.clone();
         let cut = rt::spawn("call", async move {
-            own.call(&AgentId::new("a1"), Vec::new(), PATIENCE).await
+            own.call(&AgentId::new("a1"), Vec::new(), TIMEOUT).await
         });
         // It may have come before the agent was known.
         let heard = async { Some(next(&mut agent).await) };

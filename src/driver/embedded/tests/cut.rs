@@ -45,7 +45,7 @@ async fn forward(mut from: TcpStream, mut to: TcpStream, mut budget: usize) {
 
 /// A small scheduler: launches, acknowledges everything, kills what runs, reconciles.
 struct Scheduler {
-    side: Side,
+    side: TestScheduler,
     session: AgentSession,
     open: BTreeSet<TaskId>,
     running: BTreeSet<TaskId>,

@@ -12,7 +12,7 @@ impl Raw {
         stream.read_exact(&mut preamble).await.unwrap();
         let limit = MESSAGE_BYTES_MAX;
         let accepted =
-            frames::accept(stream, Protocol::Agent, &key(1), limit, PATIENCE, || ()).await;
+            frames::accept(stream, Protocol::Agent, &key(1), limit, TIMEOUT, || ()).await;
         let Connection { reader, writer, .. } = accepted.unwrap();
         Self(reader, writer)
     }
@@ -94,7 +94,7 @@ fn a_wrong_key_is_refused_and_the_right_one_still_works() {
         let side = side(EmbeddedOptions::default()).await;
         side.driver.lead(1);
         let stream = TcpStream::connect(side.address).await.unwrap();
-        let dialed = frames::dial(stream, Protocol::Agent, &key(2), 100, PATIENCE).await;
+        let dialed = frames::dial(stream, Protocol::Agent, &key(2), 100, TIMEOUT).await;
         assert!(matches!(
             dialed,
             Err(ConnectionError::Handshake(HandshakeError::WrongKey(
@@ -153,7 +153,7 @@ fn a_dead_agent_is_reported_down_and_one_that_returns_in_time_is_not() {
         // One that says nothing, its connection open, is found too.
         let stream = TcpStream::connect(side.address).await.unwrap();
         let limit = MESSAGE_BYTES_MAX;
-        let dialed = frames::dial(stream, Protocol::Agent, &key(1), limit, PATIENCE).await;
+        let dialed = frames::dial(stream, Protocol::Agent, &key(1), limit, TIMEOUT).await;
         let mut mute = dialed.unwrap();
         let (fake, _reports) = Fake::new("a1", &disk);
         let hello = session::hello(&fake, &config(&[side.address], 3), &Default::default());
@@ -233,7 +233,7 @@ fn a_holder_of_the_key_that_sends_nonsense_harms_nobody() {
         for _ in 0..150 {
             let stream = TcpStream::connect(side.address).await.unwrap();
             let limit = MESSAGE_BYTES_MAX;
-            let dialed = frames::dial(stream, Protocol::Agent, &key(1), limit, PATIENCE).await;
+            let dialed = frames::dial(stream, Protocol::Agent, &key(1), limit, TIMEOUT).await;
             let mut bad = dialed.unwrap();
             for word in &words {
                 let mut word = word.clone();

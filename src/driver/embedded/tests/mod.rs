@@ -32,11 +32,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Fails the test instead of hanging.
 async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
-    match rt::timeout(PATIENCE, future).await {
+    match rt::timeout(TIMEOUT, future).await {
         Ok(value) => value,
         Err(late) => panic!("{what}: {late}"),
     }
@@ -251,14 +251,14 @@ fn config(schedulers: &[SocketAddr], session: u64) -> SessionConfig {
 }
 
 /// One scheduler's listener and driver.
-struct Side {
+struct TestScheduler {
     address: SocketAddr,
     driver: EmbeddedDriver,
     events: Receiver<DriverEvent>,
     _trigger: ShutdownTrigger,
 }
 
-async fn side(options: EmbeddedOptions) -> Side {
+async fn side(options: EmbeddedOptions) -> TestScheduler {
     let any = SocketAddr::from(([127, 0, 0, 1], 0));
     let mut listener = PeerListener::bind(any, ListenLimits::default())
         .await
@@ -268,7 +268,7 @@ async fn side(options: EmbeddedOptions) -> Side {
     let incoming = listener.route(Protocol::Agent);
     rt::spawn("listener", listener.run(shutdown.clone())).detach();
     let (driver, events) = EmbeddedDriver::start(key(1), incoming, options, shutdown);
-    Side {
+    TestScheduler {
         address,
         driver,
         events,
@@ -276,7 +276,7 @@ async fn side(options: EmbeddedOptions) -> Side {
     }
 }
 
-impl Side {
+impl TestScheduler {
     async fn event(&self) -> DriverEvent {
         soon("an event", self.events.recv()).await.unwrap()
     }

@@ -7,7 +7,7 @@ use super::*;
 /// Silence ends no connection: what happens here happens because somebody says so.
 fn patient(schedulers: &[SocketAddr]) -> SessionConfig {
     let mut config = config(schedulers, 1);
-    config.timing.dead_after = PATIENCE * 10;
+    config.timing.dead_after = TIMEOUT * 10;
     config
 }
 
@@ -116,7 +116,7 @@ fn only_an_agent_that_waits_is_kept_waiting() {
         };
         for waits in [false, true] {
             let stream = TcpStream::connect(side.address).await.unwrap();
-            let dialed = frames::dial(stream, Protocol::Agent, &key(1), 1 << 20, PATIENCE).await;
+            let dialed = frames::dial(stream, Protocol::Agent, &key(1), 1 << 20, TIMEOUT).await;
             let mut connection = dialed.unwrap();
             connection.writer.feed(&hello);
             if waits {

@@ -80,12 +80,12 @@ pub(crate) fn corrupt(mut bytes: Vec<u8>, rng: &mut Rng) -> Vec<u8> {
 
 /// A target directory with monitored surroundings. It is nested deeply, so that even broken code stays in the
 /// temporary directory.
-pub(crate) struct Arena {
+pub(crate) struct MonitoredDir {
     top: TempDir,
     target: PathBuf,
 }
 
-impl Arena {
+impl MonitoredDir {
     pub(crate) fn new() -> Self {
         let top = TempDir::new().unwrap();
         let parent = top.path().join("n/".repeat(12));

@@ -5,7 +5,7 @@ pub(crate) mod fixture;
 use super::resolve::Missing;
 use super::*;
 use crate::base::rng::Rng;
-use fixture::{Arena, is_root, stranger};
+use fixture::{MonitoredDir, is_root, stranger};
 use rustix::fs::{Mode, OFlags, fstat, mkdirat, openat};
 use rustix::process::{self, Signal};
 use std::fs::{self, File, Permissions};
@@ -19,7 +19,7 @@ use tempfile::TempDir;
 
 #[test]
 fn fallback_walk_agrees_with_openat2() {
-    let arena = Arena::new();
+    let arena = MonitoredDir::new();
     let outcome = |opened: io::Result<OwnedFd>| {
         opened
             .map(|fd| fstat(fd).unwrap().st_ino)

@@ -25,7 +25,7 @@ const JOBS: [(&str, &str, Policy); 4] = [
 ];
 
 #[derive(Default)]
-struct Judge {
+struct Checker {
     /// The last position that was read.
     read: u64,
     tables: Tables,
@@ -36,7 +36,7 @@ struct Judge {
     missed: u64,
 }
 
-impl Judge {
+impl Checker {
     fn read(&mut self, world: &World) {
         let news = world.log.iter().filter(|(at, _)| *at > self.read);
         let news: Vec<_> = news.cloned().collect();
@@ -190,7 +190,7 @@ fn storm(seed: u64, losses: usize) -> (u64, u64, u64) {
     let mut world = World::new(seed);
     world.options.cron_zone = "Europe/Berlin".into();
     world.crash(0);
-    let mut judge = Judge::default();
+    let mut judge = Checker::default();
     world.agent_up("x");
     for loss in 0..losses {
         for _ in 0..world.rng.below(12) {

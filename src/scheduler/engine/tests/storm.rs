@@ -1,7 +1,7 @@
 //! Everything at once, at random, with crashes: what must hold whatever happens.
 
 use super::world::{World, config, create, key, kill, seeds, total};
-use crate::domain::lifecycle::{Facts, Outcome, decide};
+use crate::domain::lifecycle::{Outcome, TransitionContext, decide};
 use crate::domain::quota::Consumption;
 use crate::model::{
     AgentId, MilliCpus, Resources, ScheduleStatus as S, ScheduledTask, SlaPolicy, TaskConfig,
@@ -25,7 +25,7 @@ fn fill(config: &mut TaskConfig) {
 
 /// What the outside knows.
 #[derive(Default)]
-struct Judge {
+struct Checker {
     /// Requests by token: id and command.
     asked: BTreeMap<u64, (String, Command)>,
     /// First answers by request id.
@@ -37,7 +37,7 @@ struct Judge {
     judged: usize,
 }
 
-impl Judge {
+impl Checker {
     fn hear(&mut self, world: &World) {
         let new: Vec<_> = world.replies.iter().skip(self.judged).collect();
         self.judged = world.replies.len();
@@ -142,7 +142,7 @@ fn check_history(task: &ScheduledTask) {
         {
             continue;
         }
-        let verdict = decide(Some(pair[0]), Some(pair[1]), Facts::default());
+        let verdict = decide(Some(pair[0]), Some(pair[1]), TransitionContext::default());
         assert_eq!(verdict.outcome, Outcome::Success, "{statuses:?}");
     }
     assert!(task.events.windows(2).all(|pair| pair[0].at <= pair[1].at));
@@ -152,7 +152,7 @@ fn any_job(world: &mut World) -> String {
     format!("j{}", world.rng.below(5))
 }
 
-fn random_command(world: &mut World, judge: &mut Judge) {
+fn random_command(world: &mut World, judge: &mut Checker) {
     let name = any_job(world);
     let hosts = BTreeSet::from([AGENTS[world.rng.index(3)].to_owned()]);
     let command = match world.rng.below(8) {
@@ -217,7 +217,7 @@ fn random_report(world: &mut World) {
     world.report(&agent, &task, state);
 }
 
-fn random_event(world: &mut World, judge: &mut Judge) {
+fn random_event(world: &mut World, judge: &mut Checker) {
     let name = AGENTS[world.rng.index(3)];
     match world.rng.below(100) {
         0..12 => random_command(world, judge),
@@ -267,7 +267,7 @@ fn storm(seed: u64, events: usize) -> BTreeSet<S> {
         options.preemption_interval = Duration::from_secs(1);
         options.preemption_delay = Duration::from_secs(5);
     });
-    let mut judge = Judge::default();
+    let mut judge = Checker::default();
     for _ in 0..events {
         random_event(&mut world, &mut judge);
         judge.hear(&world);

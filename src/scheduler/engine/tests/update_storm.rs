@@ -15,16 +15,16 @@ const AGENTS: [&str; 3] = ["a", "b", "c"];
 
 /// How the world treats the job.
 #[derive(Clone, Copy, PartialEq)]
-enum Weather {
+enum FaultProfile {
     /// Tasks come up in their time; leaders change; people meddle.
     Fair,
     /// Besides, tasks fail and machines come and go.
     Foul,
 }
 
-struct Storm {
+struct StressTest {
     world: World,
-    weather: Weather,
+    weather: FaultProfile,
     /// The most instances an update may have down.
     most: usize,
     instances: u32,
@@ -54,8 +54,8 @@ fn strategy(world: &mut World) -> (UpdateStrategy, usize) {
     }
 }
 
-impl Storm {
-    fn new(seed: u64, weather: Weather) -> Self {
+impl StressTest {
+    fn new(seed: u64, weather: FaultProfile) -> Self {
         let mut world = World::new(seed);
         for agent in AGENTS {
             world.agent_up(agent);
@@ -84,7 +84,7 @@ impl Storm {
     /// update's doing.
     fn start(&mut self) {
         let all_up = self.down() == 0 && self.world.appending.is_empty();
-        if self.active().is_some() || (self.weather == Weather::Fair && !all_up) {
+        if self.active().is_some() || (self.weather == FaultProfile::Fair && !all_up) {
             return;
         }
         let (strategy, most) = strategy(&mut self.world);
@@ -133,8 +133,8 @@ impl Storm {
         let agent = AgentId::new(AGENTS[world.rng.index(3)]);
         let fake = &world.agents[&agent];
         let starting = |s: TaskState| match self.weather {
-            Weather::Fair => s == TaskState::Starting,
-            Weather::Foul => !s.is_terminal(),
+            FaultProfile::Fair => s == TaskState::Starting,
+            FaultProfile::Foul => !s.is_terminal(),
         };
         let tasks = fake.tasks.values().filter(|r| starting(r.state));
         let tasks: Vec<TaskId> = tasks.map(|r| r.task.clone()).collect();
@@ -143,8 +143,8 @@ impl Storm {
         }
         let task = tasks[world.rng.index(tasks.len())].clone();
         let state = match world.rng.below(12) {
-            0 if self.weather == Weather::Foul => TaskState::Failed,
-            1 if self.weather == Weather::Foul => TaskState::Lost,
+            0 if self.weather == FaultProfile::Foul => TaskState::Failed,
+            1 if self.weather == FaultProfile::Foul => TaskState::Lost,
             _ => TaskState::Running,
         };
         world.report(&agent, &task, state);
@@ -158,7 +158,7 @@ impl Storm {
             14..40 => self.world.learn(),
             40..60 => self.world.deliver(),
             60..75 => self.report(),
-            75..78 if self.weather == Weather::Foul => self.world.agent_down(name),
+            75..78 if self.weather == FaultProfile::Foul => self.world.agent_down(name),
             75..84 => self.world.agent_up(name),
             84..97 => {
                 let time = Duration::from_millis(self.world.rng.below(300));
@@ -184,7 +184,7 @@ impl Storm {
     }
 
     fn check(&self, seed: u64) {
-        if self.weather == Weather::Fair {
+        if self.weather == FaultProfile::Fair {
             let down = self.down();
             assert!(
                 down <= self.most,
@@ -213,7 +213,7 @@ impl Storm {
             self.world
                 .command(None, &change(&update, UpdateChange::Resume));
             self.world.pass(Duration::from_millis(500));
-            if self.weather == Weather::Foul {
+            if self.weather == FaultProfile::Foul {
                 // The penalty of tasks that kept failing.
                 self.world.pass(Duration::from_secs(20));
                 self.world.turn();
@@ -242,8 +242,8 @@ fn check_record(record: &UpdateRecord) {
     }
 }
 
-fn storm(seed: u64, weather: Weather, events: usize) -> BTreeSet<S> {
-    let mut storm = Storm::new(seed, weather);
+fn storm(seed: u64, weather: FaultProfile, events: usize) -> BTreeSet<S> {
+    let mut storm = StressTest::new(seed, weather);
     for _ in 0..events {
         storm.happen();
         storm.check(seed);
@@ -258,7 +258,7 @@ fn storm(seed: u64, weather: Weather, events: usize) -> BTreeSet<S> {
 #[test]
 fn in_fair_weather_no_more_instances_are_down_than_the_update_may_have() {
     let seen: BTreeSet<S> = seeds(60, 3_000)
-        .flat_map(|seed| storm(seed, Weather::Fair, 500))
+        .flat_map(|seed| storm(seed, FaultProfile::Fair, 500))
         .collect();
     for status in [S::RolledForward, S::RolledBack, S::RollForwardPaused] {
         assert!(seen.contains(&status), "{status} was not reached");
@@ -268,7 +268,7 @@ fn in_fair_weather_no_more_instances_are_down_than_the_update_may_have() {
 #[test]
 fn in_foul_weather_every_update_ends() {
     let seen: BTreeSet<S> = seeds(60, 3_000)
-        .flat_map(|seed| storm(seed, Weather::Foul, 500))
+        .flat_map(|seed| storm(seed, FaultProfile::Foul, 500))
         .collect();
     for status in S::ALL {
         let never = [S::Aborted, S::Error];

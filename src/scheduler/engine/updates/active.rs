@@ -2,7 +2,7 @@
 
 use super::Pulses;
 use crate::base::clock::{Instant, Now};
-use crate::domain::update::{Direction, Past, Updater};
+use crate::domain::update::{Direction, UpdateHistory, Updater};
 use crate::model::{InstanceId, JobKey, ScheduleStatus, ScheduledTask, UpdateKey, UpdateStatus};
 use crate::scheduler::changes::TaskChange;
 use crate::storage::{Tables, UpdateOp, UpdateRecord};
@@ -170,8 +170,8 @@ impl ActiveUpdates {
 }
 
 /// The progress of an update since it last began to roll, by its events and the history of tasks.
-fn past(tables: &Tables, record: &UpdateRecord, direction: Direction) -> Past {
-    let mut past = Past::default();
+fn past(tables: &Tables, record: &UpdateRecord, direction: Direction) -> UpdateHistory {
+    let mut past = UpdateHistory::default();
     for event in record.instance_events_since_change() {
         if event.action == direction.done() {
             past.done.insert(event.instance);

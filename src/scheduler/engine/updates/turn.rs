@@ -8,7 +8,9 @@ use super::active::{Protection, Rolling};
 use super::{instance_counter, lacks_pulse, pulse_ends, set_status};
 use crate::base::clock::Now;
 use crate::domain::sla::{Permit, may_kill};
-use crate::domain::update::{Act, Direction, Need, Turn, TurnOutcome, awaiting, failed};
+use crate::domain::update::{
+    Direction, InstanceAction, NextStep, Turn, TurnOutcome, awaiting, failed,
+};
 use crate::model::{
     AgentId, InstanceId, InstanceKey, InstanceUpdateEvent, JobKey, ScheduleStatus, ScheduledTask,
     SlaPolicy, UpdateAction, UpdateStatus,
@@ -47,7 +49,7 @@ impl Engine {
             let done = step.done();
             return self.apply_step(now, done);
         }
-        let mut after = After::default();
+        let mut after = TurnEffects::default();
         if rolling.pulse_check <= now.mono
             && let Some(ends) = pulse_ends(update, &step.context.pulses)
         {
@@ -75,7 +77,7 @@ impl Engine {
 
 /// The results of a turn besides its changes.
 #[derive(Default)]
-struct After {
+struct TurnEffects {
     /// Instances to look at later.
     later: Vec<(Duration, Option<InstanceId>)>,
     /// Questions for SLA coordinators.
@@ -85,11 +87,11 @@ struct After {
 }
 
 /// The lists that an act adds to.
-struct Notes<'n> {
+struct ActionOutputs<'n> {
     /// Events of instances.
     events: &'n mut Vec<InstanceUpdateEvent>,
     /// The results of the turn.
-    after: &'n mut After,
+    after: &'n mut TurnEffects,
 }
 
 /// Asks coordinators; one that is busy is asked at the next try.
@@ -113,7 +115,7 @@ fn carry_out(
     rolling: &mut Rolling,
     record: &UpdateRecord,
     turn: &Turn,
-    after: &mut After,
+    after: &mut TurnEffects,
 ) {
     let mut events = Vec::new();
     for act in &turn.acts {
@@ -132,7 +134,7 @@ fn carry_out(
         if matches!(turn.outcome, TurnOutcome::Failed(_)) {
             continue;
         }
-        let notes = Notes {
+        let notes = ActionOutputs {
             events: &mut events,
             after,
         };
@@ -185,19 +187,19 @@ fn do_needed(
     step: &mut Step<'_>,
     rolling: &mut Rolling,
     record: &UpdateRecord,
-    act: &Act,
-    mut notes: Notes<'_>,
+    act: &InstanceAction,
+    mut notes: ActionOutputs<'_>,
 ) {
     let instance = act.instance;
     match act.need {
-        Need::Nothing | Need::Wait => {}
-        Need::Watch(rest) => notes.after.later.push((rest, Some(instance))),
-        Need::Add => {
+        NextStep::Nothing | NextStep::Wait => {}
+        NextStep::Watch(rest) => notes.after.later.push((rest, Some(instance))),
+        NextStep::Add => {
             if let Some(config) = rolling.updater.target(instance).cloned() {
                 step.add_tasks(&config, std::iter::once(instance), None);
             }
         }
-        Need::Kill => {
+        NextStep::Kill => {
             let job = &record.key().job;
             let Some(task) = step.tables.active_instance(job, instance).cloned() else {
                 return;
@@ -225,7 +227,7 @@ fn is_allowed(
     rolling: &mut Rolling,
     record: &UpdateRecord,
     task: &Arc<ScheduledTask>,
-    notes: &mut Notes<'_>,
+    notes: &mut ActionOutputs<'_>,
 ) -> bool {
     let Some(policy) = policy(rolling, record, task.instance) else {
         return true;

@@ -60,7 +60,7 @@ fn written(mut ops: Vec<Op>) -> LogEvent {
 }
 
 /// A scheduler with this key, whose log has been read.
-async fn replayed(key: AgentsKey, log: Vec<LogEvent>) -> Bench {
+async fn replayed(key: AgentsKey, log: Vec<LogEvent>) -> Harness {
     let bench = bench_with(HOUR, Some(key));
     let recovering = LogEvent::Status(ReplicaStatus::Recovering);
     bench.log.send(recovering).await.unwrap();
@@ -72,7 +72,7 @@ async fn replayed(key: AgentsKey, log: Vec<LogEvent>) -> Bench {
     bench
 }
 
-async fn elect(bench: &Bench) {
+async fn elect(bench: &Harness) {
     let ballot = bench.ballot;
     bench.log.send(LogEvent::Leading { ballot }).await.unwrap();
 }

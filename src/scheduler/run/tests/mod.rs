@@ -136,7 +136,7 @@ impl Driver for FakeDriver {
     }
 }
 
-struct Bench {
+struct Harness {
     handle: Handle,
     fiber: Fiber<Result<(), RunError>>,
     log: Sender<LogEvent>,
@@ -154,15 +154,15 @@ struct Bench {
     stands_aside: Arc<AtomicBool>,
 }
 
-fn bench() -> Bench {
+fn bench() -> Harness {
     bench_for(Duration::from_secs(3_600))
 }
 
-fn bench_for(max_leading: Duration) -> Bench {
+fn bench_for(max_leading: Duration) -> Harness {
     bench_with(max_leading, None)
 }
 
-fn bench_with(max_leading: Duration, agents_key: Option<AgentsKey>) -> Bench {
+fn bench_with(max_leading: Duration, agents_key: Option<AgentsKey>) -> Harness {
     let (rounds_in, rounds) = bounded(100);
     let others = Arc::default();
     let asked = Arc::default();
@@ -207,7 +207,7 @@ fn bench_with(max_leading: Duration, agents_key: Option<AgentsKey>) -> Bench {
         coordinators: None,
     };
     let (handle, fiber) = start(options, port, log_events, fake, driver_events, shutdown);
-    Bench {
+    Harness {
         handle,
         fiber,
         log,

@@ -10,7 +10,7 @@ use crate::model::{
     AgentId, Attribute, HostAttributes, InstanceId, MaintenanceMode, NamedPorts, ScheduleStatus,
     ScheduledTask, TaskConfig, TaskEvent, TaskId,
 };
-use crate::storage::answer::{Answer, Reply, ReplyCode};
+use crate::storage::answer::{CachedReply, Reply, ReplyCode};
 use crate::storage::op::{Leader, Op};
 use crate::storage::stored::{Chunk, Interner, Record, StoredError};
 use serde::{Deserialize, Serialize};
@@ -449,7 +449,7 @@ fn ports_v1(ports: &NamedPorts) -> Vec<(String, u16)> {
     ports.iter().map(port).collect()
 }
 
-fn answer_v1(request: &str, answer: &Answer) -> OpV1<'static> {
+fn answer_v1(request: &str, answer: &CachedReply) -> OpV1<'static> {
     OpV1::SetAnswer {
         request: request.to_owned(),
         at_ms: answer.at.0,
@@ -464,8 +464,8 @@ fn answer_model(
     code: u8,
     messages: Vec<String>,
     result: Option<ReplyResultV1>,
-) -> Result<Answer, StoredError> {
-    Ok(Answer {
+) -> Result<CachedReply, StoredError> {
+    Ok(CachedReply {
         at: Timestamp(at_ms),
         reply: Reply {
             code: reply_code(code)?,
