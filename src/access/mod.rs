@@ -7,6 +7,7 @@
 //! This module must not know Thrift, routes, or the state of the cluster.
 
 mod audit;
+mod auth_cache;
 mod authenticate;
 mod caller;
 mod file;
@@ -14,7 +15,6 @@ mod file;
 pub(crate) mod fixture;
 mod ini;
 mod local_users;
-mod logins;
 mod password;
 mod permission;
 mod program;
@@ -31,10 +31,10 @@ use crate::model::JobKey;
 use crate::net::gssapi::{self, Acceptor, ServerKey};
 use crate::net::http1::Response;
 use crate::rt::{self, Shutdown};
+use auth_cache::{CredentialCache, RateLimiter};
 use file::FileRealm;
 use futures_lite::FutureExt;
 use local_users::LocalUsers;
-use logins::{CredentialCache, RateLimiter};
 use program::ProgramRealm;
 use smol::lock::Semaphore;
 use std::path::PathBuf;

@@ -11,8 +11,8 @@ pub mod cgroup;
 pub mod containers;
 mod daemon;
 mod fetch;
-mod first;
 pub mod host;
+mod init;
 pub mod limits;
 pub mod observe;
 mod os;
@@ -23,7 +23,7 @@ pub mod session;
 mod stop;
 
 pub use daemon::{AgentError, AgentOptions, run};
-pub use first::{is_below_first, is_first, run_as_first};
+pub use init::{is_below_first, is_first, run_as_first};
 pub use runner::TaskRunner;
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 //! and `/apibeta`: their caller brings headers and bodies, and knows no Thrift.
 
 mod admin;
-mod admit;
+mod authorize;
 mod call_metrics;
 mod change;
 mod cron;
@@ -155,7 +155,7 @@ impl Api {
             caller,
             request_id: named.as_deref(),
         };
-        let job = admit::job_key(&request).map(call_metrics::job);
+        let job = authorize::job_key(&request).map(call_metrics::job);
         let outcome = match self.admit(caller, &request).await {
             Ok(()) => self.dispatch(origin, request).await,
             Err(refused) => refused,

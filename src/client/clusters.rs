@@ -1,6 +1,6 @@
 //! The clusters that the client knows: `clusters.json`.
 
-use super::world::Settings;
+use super::context::Settings;
 use super::zookeeper;
 use crate::base::config_file::{self, Json};
 use crate::base::secret::hide;

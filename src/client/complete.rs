@@ -1,10 +1,10 @@
 //! Completes job keys for shells: `aurora --complete WORD` prints how the word may go on.
 
+use super::context::{Context, Settings, Time};
 use super::exit::{CommandError, Exit};
 use super::http::HttpTransport;
 use super::scheduler::{COMMAND_FAILURE, Retry, Transport};
 use super::session::{Session, instance_of, task_query};
-use super::world::{Context, Settings, Time};
 use crate::base::clock::{Instant, Timestamp};
 use crate::base::rng::Rng;
 use crate::model::JobKey;

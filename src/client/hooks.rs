@@ -1,13 +1,13 @@
 //! Hooks around calls of the scheduler's API, and plug-ins around commands. Both are Python and run
 //! in the loader, beside the job file.
 
+use super::context::{Context, Settings};
 use super::exit::{CommandError, Exit, Outcome};
 use super::jobfile::{LoadError, LoadedJob, Loader};
 use super::key::ClusterJob;
 use super::render::to_json;
 use super::scheduler::{Retry, expect_ok};
 use super::session::Session;
-use super::world::{Context, Settings};
 use crate::base::argv::{Arity, Flag};
 use crate::thrift::api::{Response, ResponseCode};
 use crate::thrift::service::Request;

@@ -1,9 +1,9 @@
 //! Thrift's binary protocol over HTTP POST, and what else a client asks of schedulers.
 
+use super::auth::Authentication;
+use super::context::Settings;
 use super::local;
-use super::login::Authentication;
 use super::scheduler::{Reply, Transport, TransportError};
-use super::world::Settings;
 use crate::base::secret::hide;
 use crate::net::web::{self, Web};
 use crate::thrift::api::{Response, ResponseCode};

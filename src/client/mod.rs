@@ -6,11 +6,13 @@
 
 pub mod admin;
 pub mod args;
-mod beside;
+mod auth;
 pub mod clusters;
 mod complete;
+pub mod context;
 mod convert;
 mod duration;
+mod exec;
 pub mod exit;
 mod hooks;
 pub mod http;
@@ -18,7 +20,6 @@ mod images;
 pub mod jobfile;
 pub mod key;
 mod local;
-mod login;
 mod netrc;
 mod pending;
 mod plans;
@@ -30,15 +31,14 @@ mod tty;
 mod uptime;
 mod verbs;
 mod wait;
-pub mod world;
 mod zookeeper;
 
 use crate::base::rng::Rng;
+use context::{Context, RealTime, Settings};
 use exit::{CommandError, Outcome};
 use hooks::Hooks;
 use session::{Connect, Session};
 use std::io::Write;
-use world::{Context, RealTime, Settings};
 
 /// Runs the client as a program and returns its exit status. `args` does not include the program's
 /// name; everything else comes from the environment.

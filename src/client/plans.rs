@@ -1,7 +1,7 @@
 //! Plans: updates that `aurora job plan` has shown, kept until somebody carries them out.
 
+use super::context::{Context, Settings};
 use super::exit::CommandError;
-use super::world::{Context, Settings};
 use serde::{Deserialize, Serialize};
 use std::collections::hash_map::DefaultHasher;
 use std::fs::{self, DirBuilder, OpenOptions};

@@ -1,6 +1,6 @@
 //! The progress of a wait.
 
-use super::world::Context;
+use super::context::Context;
 use crate::base::terminal;
 use indicatif::{ProgressBar, ProgressStyle};
 use std::time::Duration;

@@ -5,8 +5,8 @@
 //! such calls are repeated too. With any other scheduler, they are repeated only if they were
 //! certainly not received.
 
+use super::context::Context;
 use super::exit::{CommandError, Exit};
-use super::world::Context;
 use crate::base::rng::Rng;
 use crate::base::secret::hide;
 use crate::thrift::api::{Response, ResponseCode, ResponseResult};

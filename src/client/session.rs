@@ -1,6 +1,7 @@
 //! The state of a command: clusters, connections to their schedulers, pages, job files.
 
 use super::clusters::{Cluster, ClusterError, Clusters};
+use super::context::{Context, Settings};
 use super::convert;
 use super::exit::{CommandError, Exit};
 use super::hooks::Hooks;
@@ -8,7 +9,6 @@ use super::images;
 use super::jobfile::{self, LoadError, LoadRequest, LoadResponse, LoadedJob, LoadedKey};
 use super::key::{Binding, ClusterJob};
 use super::scheduler::{self, COMMAND_FAILURE, Retry, Scheduler, Transport};
-use super::world::{Context, Settings};
 use crate::base::rng::Rng;
 use crate::base::secret::hide;
 use crate::model::JobKey;

@@ -1,8 +1,8 @@
 //! Finds the leader in ZooKeeper, where a cluster's file names one (`zk`).
 
+use super::context::Settings;
 use super::http::HttpTransport;
 use super::scheduler::{Reply, Transport, TransportError};
-use super::world::Settings;
 use crate::discovery::zookeeper::member::{Member, PREFIX};
 use crate::discovery::zookeeper::{Ensemble, read_children};
 use crate::thrift::service::Request;

@@ -6,7 +6,7 @@ use super::notify::Notifier;
 use super::{hardening, logging, open_files, signals};
 use crate::agent;
 use crate::agent::session::Drain;
-use crate::base::stamp;
+use crate::base::version;
 use crate::rt::{self, Shutdown};
 use nix::sys::signal::Signal;
 use std::io::Write;
@@ -41,7 +41,7 @@ pub fn run(args: &[String], out: &mut dyn Write) -> Result<(), Failure> {
     logging::start(log_level)?;
     log::info!(
         "aurora-agent {} starts; its files are in {}",
-        stamp::version(),
+        version::version(),
         options.host.work_dir.display()
     );
     hardening::mask_secrets(&flags);

@@ -1,6 +1,6 @@
 //! Hands the changes of tasks on to those who are to know: the list of endpoints, and the webhook.
 
-use crate::discovery::live::EndpointRegistry;
+use crate::discovery::endpoints::EndpointRegistry;
 use crate::discovery::webhook::Webhook;
 use crate::rt::{self, Shutdown};
 use crate::scheduler::Handle;

@@ -5,6 +5,7 @@
 mod advertise;
 mod agent;
 mod agents_key;
+mod awaited_members;
 mod backups;
 mod discovery;
 mod exit;
@@ -25,7 +26,6 @@ mod scheduler;
 mod signals;
 mod thermos;
 mod tier_config;
-mod waiting;
 
 use exit::Failure;
 use std::io::Write;
@@ -117,7 +117,7 @@ pub fn main() -> ExitCode {
     let (program, args) = Program::pick(args);
     let (mut out, mut err) = (std::io::stdout(), std::io::stderr());
     if args == ["--version"] || args == ["-version"] {
-        let version = crate::base::stamp::version();
+        let version = crate::base::version::version();
         return code(u8::from(
             writeln!(out, "{} {version}", program.name()).is_err(),
         ));

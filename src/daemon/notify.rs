@@ -3,7 +3,7 @@
 //! One datagram of `NAME=value` lines goes to the UNIX socket that the environment names. Without that
 //! variable nothing is sent. A manager that is gone or slow costs its messages, never the daemon.
 
-use super::waiting::AwaitedMembers;
+use super::awaited_members::AwaitedMembers;
 use crate::base::clock::{self, Instant};
 use crate::rt::{self, Shutdown};
 use crate::scheduler::{Handle, Lifecycle, OUTDATED, View};

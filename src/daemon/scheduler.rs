@@ -1,17 +1,17 @@
 //! `aurora-scheduler`: the daemon that decides.
 
 use super::advertise::{advertise, declare};
+use super::awaited_members::AwaitedMembers;
 use super::exit::{self, Failure};
 use super::flags::{SCHEDULER_FLAGS, SchedulerPlan, Values, help};
 use super::log_group::Group;
 use super::notify::{Advice, Notifier};
-use super::waiting::AwaitedMembers;
 use super::{agents_key, discovery, hardening, local_socket, logging, open_files, signals};
 use crate::access::Access;
 use crate::api::Api;
 use crate::base::rng::Rng;
-use crate::base::{stamp, stats};
-use crate::discovery::live::EndpointRegistry;
+use crate::base::{stats, version};
+use crate::discovery::endpoints::EndpointRegistry;
 use crate::discovery::webhook::{Counters, Webhook};
 use crate::driver::embedded::{EmbeddedDriver, TaskCalls};
 use crate::driver::mesos::{self, MesosDriver, MesosOptions};
@@ -264,7 +264,7 @@ struct Advertised {
 fn announce(plan: &SchedulerPlan) {
     log::info!(
         "aurora-scheduler {} starts: cluster {}, log {}{}",
-        stamp::version(),
+        version::version(),
         plan.cluster,
         plan.log.path.display(),
         match plan.log.peers.join(", ") {

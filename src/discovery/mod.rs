@@ -1,6 +1,6 @@
 //! How others find what runs here, and hear what happens to it.
 //!
-//! - [`live`] lists the endpoints of running tasks, for load balancers and Prometheus.
+//! - [`endpoints`] lists the endpoints of running tasks, for load balancers and Prometheus.
 //! - [`webhook`] posts the changes of tasks to a server of the operator's.
 //! - [`ports`] says which ports a task announces.
 //! - [`zookeeper`] keeps and reads entries there, for tasks and for the scheduler.
@@ -8,7 +8,7 @@
 //! Nothing here reads the scheduler's tables by itself: the daemon hands on what it is told. The executor uses
 //! [`ports`] and [`zookeeper`] alone, which need no runtime.
 
-pub mod live;
+pub mod endpoints;
 pub mod ports;
 pub mod webhook;
 pub mod zookeeper;

@@ -5,7 +5,7 @@ use super::vars::json_response;
 use super::{path, stream, tide_adapter};
 use crate::base::clock;
 use crate::base::frame;
-use crate::discovery::live::{Endpoint, Endpoints, Scope};
+use crate::discovery::endpoints::{Endpoint, Endpoints, Scope};
 use crate::model::JobKey;
 use crate::rt;
 use futures_lite::FutureExt;
@@ -138,7 +138,7 @@ fn group(job: &JobKey, endpoint: &Endpoint, port: u16) -> Value {
 #[cfg(test)]
 mod tests {
     use super::super::fixture::{cluster, site, site_with};
-    use crate::discovery::live::EndpointRegistry;
+    use crate::discovery::endpoints::EndpointRegistry;
     use crate::model::{Metadata, ScheduledTask, TaskId};
     use crate::net::http1::{Body, HandlerOutcome, Method, Response};
     use futures_lite::AsyncReadExt;

@@ -95,7 +95,7 @@ impl ProcessClock {
         put("system_free_swap_mb", mb(&memory, "SwapFree"));
         put(
             "build.version",
-            Some(Value::Text(crate::base::stamp::version().to_owned())),
+            Some(Value::Text(crate::base::version::version().to_owned())),
         );
     }
 }

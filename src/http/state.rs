@@ -6,7 +6,7 @@ use super::process::ProcessClock;
 use crate::access::Access;
 use crate::base::clock::Instant;
 use crate::base::stats::{self, Registry};
-use crate::discovery::live::EndpointRegistry;
+use crate::discovery::endpoints::EndpointRegistry;
 use crate::domain::tier::Tiers;
 use crate::model::AgentId;
 use crate::rt::ShutdownTrigger;

@@ -11,11 +11,11 @@
 //! `replica` appears by one rename, after everything in it is durable: there is no half of a
 //! replica.
 
-use super::ahead;
 use super::disk::{Disk, InitialState};
 use super::error::InitializeError;
 use super::evidence::{EvidenceFile, EvidenceOpenError};
 use super::keyspace::FjallStore;
+use super::wal;
 use crate::base::advice;
 use crate::base::clock::{self, Timestamp};
 use crate::base::rng::Rng;
@@ -352,7 +352,7 @@ fn make_replica(directory: &Path, owner: &fs::Metadata, fresh: InitialState) -> 
     // moved.
     drop(store);
     EvidenceFile::create(&directory.join(EVIDENCE), &evidence)?;
-    ahead::blank(&File::create_new(directory.join(AHEAD))?, ahead::FILE_BYTES)?;
+    wal::blank(&File::create_new(directory.join(AHEAD))?, wal::FILE_BYTES)?;
     settle_tree(directory, owner)
 }
 

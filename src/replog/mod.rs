@@ -5,7 +5,7 @@
 //!
 //! A fiber drives the core; a thread of its own owns the disk and turns whatever has queued up into
 //! one commit with its syncs (`writer`, `disk`). The core withholds whatever is not durable yet.
-//! The store behind the disk is a seam (`store`): a write-ahead file (`ahead`) in front of a database. fjall is
+//! The store behind the disk is a seam (`store`): a write-ahead file (`wal`) in front of a database. fjall is
 //! named in `keyspace` and nowhere else; `integrity` verifies its files before it opens them.
 //!
 //! **Durability.** An entry is acknowledged after the write-ahead file has synced it; in a log of one
@@ -15,7 +15,6 @@
 //!
 //! This module must not know what an entry means.
 
-mod ahead;
 mod append;
 mod control;
 mod cursor;
@@ -26,8 +25,8 @@ mod handle;
 mod integrity;
 mod keyspace;
 mod layout;
-mod named;
 mod open;
+mod peer_list;
 mod peers;
 mod raw_file;
 mod reinstate;
@@ -37,6 +36,7 @@ mod store;
 mod stored;
 pub mod tool;
 mod torn;
+mod wal;
 mod wire;
 mod writer;
 
@@ -44,8 +44,8 @@ pub use crate::paxos::{Ballot, Position};
 pub use error::{AppendError, InitializeError, OpenError};
 pub use handle::{EnsembleStatus, LogEvent, LogHandle, LogStats, ReplicaStatus};
 pub use layout::initialize;
-pub use named::Peers;
 pub use open::{LogOptions, NetworkSetup, open};
+pub use peer_list::Peers;
 pub use wire::{MemberStatus, Role};
 
 /// Longest entry.

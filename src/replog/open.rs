@@ -1,6 +1,5 @@
 //! Opening a replica: from a path to a handle.
 
-use super::ahead::{self, WalStore};
 use super::control::{self, Control};
 use super::disk::{Disk, DiskError};
 use super::error::OpenError;
@@ -14,10 +13,11 @@ use super::run::{Empty, Members, Receivers, Runner, Transport};
 use super::store::{Store, StoreError};
 use super::stored::{Evidence, StoredError};
 use super::torn::Torn;
+use super::wal::{self, WalStore};
 use super::wire::Hello;
 use crate::base::advice;
 use crate::base::rng::Rng;
-use crate::base::stamp;
+use crate::base::version;
 use crate::net::keys::SecretKey;
 use crate::net::listener::Incoming;
 use crate::paxos::{Incarnation, Member, Options, Recovered, ReplicaId, Timing};
@@ -269,7 +269,7 @@ fn put_ahead(path: &Path, directory: &Path, database: FjallStore) -> Result<WalS
     WalStore::open(
         Arc::new(database),
         Box::new(file),
-        ahead::FILE_BYTES,
+        wal::FILE_BYTES,
         path.to_path_buf(),
     )
 }
@@ -321,7 +321,7 @@ impl OpenContext {
             Arc::clone(&address),
             peers,
             options.quorum_size,
-            stamp::feature_level(),
+            version::feature_level(),
             &mut boot_rng,
         );
         Self {
@@ -330,7 +330,7 @@ impl OpenContext {
             options: Options {
                 timing: Timing::default(),
                 address,
-                feature_level: stamp::feature_level(),
+                feature_level: version::feature_level(),
                 feature_level_delay: options.feature_level_delay,
                 has_peers,
             },

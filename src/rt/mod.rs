@@ -8,8 +8,8 @@
 
 mod alarm;
 mod allocator;
-mod bell;
 mod channel;
+mod notify;
 mod priority;
 mod reactor;
 mod shutdown;
@@ -17,8 +17,8 @@ mod worker;
 
 pub use alarm::Alarm;
 pub use allocator::Allocator;
-pub use bell::{Notified, Notify};
 pub use channel::{QueueSender, queue};
+pub use notify::{Notified, Notify};
 pub use reactor::Watched;
 pub use shutdown::{Shutdown, ShutdownTrigger};
 pub use worker::{Worker, spawn_apart};

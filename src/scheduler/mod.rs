@@ -8,8 +8,8 @@ mod agent_views;
 pub mod backups;
 pub mod changes;
 pub mod engine;
-mod figures;
 pub mod handle;
+mod metrics;
 mod port;
 mod run;
 pub mod update;
@@ -18,9 +18,9 @@ pub use admin::{AdminCommand, Restored, SlaDecision, SlaReply, SlaRequest};
 pub use agent_views::AgentViews;
 pub use backups::Backups;
 pub use engine::{Effect, Engine, EngineOptions, Entry};
-pub use figures::{publish_sla, publish_slots, publish_usage};
 pub use handle::{
     Command, Handle, Lifecycle, NotReady, OUTDATED, SubmitError, View, WRONG_KEY, request_of,
 };
+pub use metrics::{publish_sla, publish_slots, publish_usage};
 pub use port::LogPort;
 pub use run::{AgentsKey, Options, RunError, SaveKey, SlaCoordinators, framework_id, start};

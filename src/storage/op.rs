@@ -1,6 +1,6 @@
 //! Operations: every change of the tables, as data.
 
-use super::answer::CachedReply;
+use super::reply::CachedReply;
 use super::updates::UpdateOp;
 use crate::base::clock::Timestamp;
 use crate::model::{

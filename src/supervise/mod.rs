@@ -20,7 +20,7 @@
 
 mod checks;
 mod definition;
-mod ends;
+mod exit;
 mod health;
 pub mod limits;
 mod plan;
@@ -32,5 +32,5 @@ pub use checks::CheckId;
 pub use definition::{
     DefinitionError, HealthPolicy, Lifecycle, ProcessDefinition, StatusCheck, TaskDefinition,
 };
-pub use ends::Exit;
+pub use exit::Exit;
 pub use supervisor::{Effect, Endpoint, KillReason, Run, Supervisor};

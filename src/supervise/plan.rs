@@ -1,7 +1,7 @@
 //! Which processes may run: order, failures, repeats, concurrency.
 
 use super::definition::{DefinitionError, TaskDefinition};
-use super::ends::Exit;
+use super::exit::Exit;
 use crate::base::clock::Instant;
 
 /// Most runs of a process. After these it has failed, whatever its limits say.

@@ -2,7 +2,7 @@
 
 use super::checks::{CheckEvent, CheckId, Checks};
 use super::definition::{DefinitionError, TaskDefinition};
-use super::ends::Exit;
+use super::exit::Exit;
 use super::plan::{Phase, Plan, RunEnd};
 use crate::base::clock::Instant;
 use crate::model::TaskState;

@@ -15,10 +15,10 @@ mod ssh;
 mod waiting;
 
 use aurora::base::clock::{Instant, Timestamp};
+use aurora::client::context::{Context, Settings, Time};
 use aurora::client::http::HttpTransport;
 use aurora::client::scheduler::Transport;
 use aurora::client::session::Connect;
-use aurora::client::world::{Context, Settings, Time};
 use aurora::thrift::api::{ResponseCode, ScheduleStatus};
 use fake::{Fake, Mishap};
 use std::cell::Cell;

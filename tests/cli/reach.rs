@@ -2,8 +2,8 @@
 
 use crate::fake::{Fake, Mishap};
 use crate::{Bench, Done, Folder, run, run_over};
+use aurora::client::context::Settings;
 use aurora::client::scheduler::{Reply, Transport, TransportError};
-use aurora::client::world::Settings;
 use aurora::thrift::api::ResponseCode;
 use aurora::thrift::service::Request;
 use std::time::Duration;

@@ -3,9 +3,9 @@
 use crate::world::{AURORA, World, text};
 use aurora::client::{
     self,
+    context::{RealTime, Settings},
     http::HttpTransport,
     scheduler::Transport,
-    world::{RealTime, Settings},
 };
 use std::fs;
 use std::path::Path;
@@ -92,7 +92,7 @@ fn kill_as_user(settings: Settings, role: Option<&'static str>) -> (bool, String
         let job = format!("local/{}/devel/web", role.unwrap_or(&user.name));
         let args = ["job", "killall", "--no-batching", &job].map(str::to_owned);
         let (mut out, mut err) = (Vec::new(), Vec::new());
-        let mut streams = client::world::Context::new(&mut out, &mut err, &RealTime, settings);
+        let mut streams = client::context::Context::new(&mut out, &mut err, &RealTime, settings);
         let connect = |uri: &str, settings: &Settings| -> Box<dyn Transport> {
             Box::new(HttpTransport::new(uri, settings))
         };

@@ -1,6 +1,6 @@
 //! The faults, and their ends.
 
-use crate::damage::Corruption;
+use crate::corruption::Corruption;
 use crate::disk::DiskCondition;
 use crate::machine::Machine;
 use crate::plan::Fault;

@@ -3,15 +3,15 @@
 use crate::checker::ReplicaHistory;
 use crate::checker::ledger::EntryId;
 use crate::clock::{Clock, Nanos};
-use crate::damage::Corruption;
+use crate::corruption::Corruption;
 use crate::disk::{AHEAD_BYTES, Disk, FileKind};
 use cores::paxos::{
     Ballot, Configuration, Entry, Member, Position, Record, Recovered, Replica, ReplicaId, Ticket,
 };
-use cores::replog::ahead::WalStore;
 use cores::replog::cursor::Cursor;
 use cores::replog::disk::{self as durable, DiskError, InitialState};
 use cores::replog::evidence::EvidenceFile;
+use cores::replog::wal::WalStore;
 use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
 use std::sync::Arc;

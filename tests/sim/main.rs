@@ -7,20 +7,20 @@
 
 mod checker;
 mod clock;
-mod damage;
+mod corruption;
 mod disk;
 mod faults;
+mod invariants;
 mod load;
 mod machine;
 #[cfg(feature = "mistakes")]
 mod mistakes;
 mod model;
 mod network;
-mod overhear;
 mod owner;
 mod plan;
 mod scenario;
-mod strike;
+mod targeted_faults;
 mod view;
 mod world;
 

@@ -3,7 +3,7 @@
 //! Some rules are there twice. A member votes only when it has learned of its seat, and no other
 //! life of it is counted. A change goes alone, and nothing after it is counted before it is. If one
 //! rule of such a pair is broken, nothing is lost yet: these mistakes are found by the words of the
-//! replicas (`overhear.rs`), not by a loss. One rule is not in the table: that a newer life of a
+//! replicas (`invariants.rs`), not by a loss. One rule is not in the table: that a newer life of a
 //! peer begins with nothing acknowledged. Everything that an older life can have acknowledged is
 //! learned before the newer one is seated, so breaking the rule changes nothing that anybody could
 //! see. `paxos::peer` tests it.

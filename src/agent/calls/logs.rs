@@ -6,12 +6,12 @@
 //! known again by its inode and its birth, as inodes are used again.
 
 use super::CallHandler;
-use super::begin::{self, LogOffset};
+use super::log_start::{self, LogOffset};
 use crate::agent::host::TaskDirectory;
 use crate::agent::observe::sandbox::{self, Opened};
 use crate::base::clock;
 use crate::executor::checkpoint::{Record, Tail};
-use crate::executor::{folders, paths, states};
+use crate::executor::{log_dirs, paths, states};
 use crate::model::TaskId;
 use crate::net::task_calls::{
     LOG_BYTES_MAX, LogPart, LogPosition, LogQuery, LogStart, LogState, Output, TaskLog,
@@ -177,7 +177,7 @@ impl LogFilter {
             Ok(None) => return TaskLogFiles::Absent,
             Err(error) => return TaskLogFiles::Refused(error.to_string()),
         };
-        let folders = match folders::folders(&order, self.process.as_deref()) {
+        let folders = match log_dirs::folders(&order, self.process.as_deref()) {
             Ok(folders) => folders,
             Err(why) => return TaskLogFiles::Refused(why),
         };
@@ -265,7 +265,7 @@ impl Log {
                 offset: known.offset,
             }),
             None if from.begin == LogStart::default() => None,
-            None => begin::find(self, &runs, &from.begin)?,
+            None => log_start::find(self, &runs, &from.begin)?,
         };
         let first = start.map_or(0, |it| it.run);
         let mut is_torn = false;

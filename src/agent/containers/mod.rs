@@ -7,21 +7,21 @@
 //! image comes from its registry into a [`store`], and the executor itself makes the file system and the
 //! namespaces: see [`RootSpec`](crate::executor::root::RootSpec).
 //!
-//! [`beside`] starts further commands in a container of the engine.
+//! [`exec`] starts further commands in a container of the engine.
 
-mod beside;
 mod credentials;
 mod docker;
 mod engine;
+mod exec;
 mod layer;
 mod linkage;
 mod parameters;
 mod store;
 mod zstd;
 
-pub(super) use beside::ContainerExec;
 pub use docker::Docker;
 pub(super) use docker::{DockerError, StartOptions, name_of};
+pub(super) use exec::ContainerExec;
 pub(super) use store::ImageStore;
 
 use crate::executor::order::Identity;

@@ -2,11 +2,11 @@
 
 use super::config::HostConfig;
 use super::directory::{History, TaskDirectory, to_report};
+use super::disk_space::DiskSpaceMonitor;
 use super::ended::EndedLog;
 use super::error::{HostError, LaunchError, UnknownTask};
 use super::identity::{self, file_error};
 use super::local_task::LocalTask;
-use super::room::DiskSpaceMonitor;
 use super::sandboxes;
 use super::shared::{RetainedSandboxes, Shared, WorkDirState};
 use super::watch::Watch;

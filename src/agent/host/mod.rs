@@ -28,13 +28,14 @@
 //! nothing running before it is reported lost.
 
 mod access_check;
-mod alone;
 mod config;
 mod container;
 mod directory;
+mod disk_space;
 pub mod durable;
 mod ended;
 mod error;
+mod exec;
 #[expect(clippy::module_inception, reason = "the host of the module host")]
 mod host;
 mod identity;
@@ -43,20 +44,19 @@ mod layout;
 mod limits;
 mod local_task;
 mod prepare;
-mod room;
 mod sandboxes;
 mod shared;
+mod standalone;
 mod starter;
 #[cfg(test)]
 mod tests;
-mod visit;
 mod watch;
 mod wrapper;
 
-pub use alone::{StandaloneRun, StandaloneTask};
 pub use config::HostConfig;
 pub(in crate::agent) use directory::TaskDirectory;
+pub use disk_space::DiskSpaceMonitor;
 pub use error::{HostError, LaunchError, UnknownTask};
+pub(in crate::agent) use exec::ExecMethod;
 pub use host::TaskHost;
-pub use room::DiskSpaceMonitor;
-pub(in crate::agent) use visit::ExecMethod;
+pub use standalone::{StandaloneRun, StandaloneTask};

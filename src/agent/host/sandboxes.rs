@@ -4,7 +4,7 @@
 //! touched.
 
 use super::directory::TaskDirectory;
-use super::room::DiskSpaceMonitor;
+use super::disk_space::DiskSpaceMonitor;
 use super::shared::{RetainedSandboxes, Shared};
 use crate::base::clock::{self, Timestamp};
 use crate::rt;

@@ -2,9 +2,9 @@
 
 use super::config::HostConfig;
 use super::directory::TaskDirectory;
+use super::disk_space::DiskSpaceMonitor;
 use super::ended::EndedLog;
 use super::layout::Layout;
-use super::room::DiskSpaceMonitor;
 use crate::agent::containers::{Docker, ImageStore};
 use crate::agent::fetch::Cache;
 use crate::agent::limits::Limiter;

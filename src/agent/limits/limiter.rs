@@ -2,7 +2,7 @@
 
 use super::config::LimitConfig;
 use super::confinement::Confinement;
-use super::shortage::OomCounter;
+use super::oom::OomCounter;
 use super::{disk, memory};
 use crate::agent::cgroup::{CgroupLimits, Cgroups, TaskGroup};
 use crate::base::sync::Mutex;

@@ -9,7 +9,7 @@ mod confinement;
 mod disk;
 mod limiter;
 mod memory;
-mod shortage;
+mod oom;
 
 pub use config::LimitConfig;
 pub(in crate::agent) use disk::usage as disk_usage;

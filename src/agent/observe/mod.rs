@@ -7,25 +7,25 @@
 //! - `mesos_root` finds the tasks of a Mesos agent, which has another layout.
 //! - `sandbox` opens files within a sandbox only.
 //! - `report` describes tasks as text, for the `thermos` command.
-//! - `own` reports on the observer's own process.
+//! - `threads` reports on the observer's own process.
 //! - `follow` reads a log across its rotations, and `log_page` shows it.
-//! - `home` finds the way back to the scheduler's pages.
-//! - `gate` says who may see what.
+//! - `scheduler_url` finds the way back to the scheduler's pages.
+//! - `authorize` says who may see what.
 //! - `target` parses requests, `route` answers them, and `json` and `pages` render the answers.
 
+mod authorize;
 mod follow;
-mod gate;
-mod home;
 mod json;
 mod log_page;
 mod mesos_root;
-mod own;
 mod pages;
 pub mod report;
 mod route;
 pub(in crate::agent) mod sandbox;
+mod scheduler_url;
 mod target;
 mod tasks;
+mod threads;
 mod usage;
 
 use super::session::SessionStatus;
@@ -132,7 +132,7 @@ impl Observer {
 impl Handler for Observer {
     async fn handle(&self, request: Request) -> HandlerOutcome {
         let (inner, mut final_token) = (Arc::clone(&self.inner), None);
-        let refusal = gate::refusal(&self.access, &inner, &request, &mut final_token).await;
+        let refusal = authorize::refusal(&self.access, &inner, &request, &mut final_token).await;
         let mut response = match refusal {
             Some(refusal) => refusal,
             // Reading files blocks, so that it needs a thread of its own.

@@ -1,7 +1,7 @@
 //! The observer's pages.
 
-use super::home::SchedulerUrl;
 use super::sandbox::Entry;
+use super::scheduler_url::SchedulerUrl;
 use super::target::encode;
 use super::tasks::{Process, Run, RunState, TaskView};
 use super::usage::Usage;

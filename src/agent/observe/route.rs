@@ -1,11 +1,11 @@
 //! The observer's routes, which are upstream's.
 
-use super::home::SchedulerUrl;
 use super::pages::PageRequest;
 use super::sandbox::{self, CHUNK_BYTES_MAX, Opened};
+use super::scheduler_url::SchedulerUrl;
 use super::target::Target;
 use super::tasks::{self, TaskView};
-use super::{Inner, json, log_page, own, pages};
+use super::{Inner, json, log_page, pages, threads};
 use crate::net::http1::{Body, Method, Request, Response};
 use serde_json::{Map, Value, json as value};
 use std::fs::File;
@@ -36,8 +36,8 @@ fn dispatch(visit: &PageRequest<'_>, parts: &[&str], target: &Target) -> Option<
     match parts {
         [] => Some(index(visit, &["all"])),
         ["health"] => Some(Response::text(200, "OK")),
-        ["threads"] => Some(Response::text(200, own::threads())),
-        ["profile"] => Some(Response::text(200, own::profile())),
+        ["threads"] => Some(Response::text(200, threads::threads())),
+        ["profile"] => Some(Response::text(200, threads::profile())),
         ["favicon.ico"] => Some(Response::empty(204)),
         ["assets", name] => pages::asset(name),
         ["vars"] => Some(Response::text(200, vars_text(inner))),

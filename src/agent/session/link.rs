@@ -1,6 +1,6 @@
 //! The connection to the scheduler that leads, from its welcome to its end.
 
-use super::ask::LeaderConnection;
+use super::dial::LeaderConnection;
 use super::ledger::SharedLedger;
 use super::order_handler::{self, OrderHandler};
 use super::report_forwarder::ReportForwarder;

@@ -5,7 +5,7 @@
 //! connection, and everything that was not acknowledged is sent again on the next one.
 //!
 //!
-//! - `search` finds the scheduler that leads; `ask` talks to one of them, from dialing to its welcome.
+//! - `search` finds the scheduler that leads; `dial` talks to one of them, from dialing to its welcome.
 //! - `link` is the connection to the leader: first all tasks, then a reading and a writing half.
 //! - `wire` sends and receives single messages.
 //! - `order_handler` carries out orders, except those of a deposed leader.
@@ -13,7 +13,7 @@
 //! - `ledger` knows which reports the scheduler has not acknowledged.
 //! - `drain` is the switch with which the machine stops offering itself.
 
-mod ask;
+mod dial;
 mod drain;
 mod ledger;
 mod link;
@@ -31,8 +31,8 @@ use crate::base::sync::Mutex;
 use crate::model::{AgentSession, Attribute, Ports, Resources, TaskReport};
 use crate::net::keys::SecretKey;
 use crate::rt::{Notified, Notify, Shutdown};
-use ask::LeaderConnection;
 use async_channel::Receiver;
+use dial::LeaderConnection;
 pub use drain::Drain;
 use futures_lite::FutureExt;
 use link::{Change, CloseReason};

@@ -1,6 +1,6 @@
 //! Finds the leading scheduler: all are asked at the same time, and those that do not lead are asked again.
 
-use super::ask::{DialEvent, Dialer, LeaderConnection};
+use super::dial::{DialEvent, Dialer, LeaderConnection};
 use super::{SessionConfig, SessionStatus};
 use crate::agent::runner::TaskRunner;
 use crate::base::clock;

@@ -3,7 +3,7 @@
 
 use super::command::ParsedCommand;
 use super::hosts::{mode, named};
-use super::safety::{Domain, Limit, groups};
+use super::sla::{Domain, Limit, groups};
 use super::{Admin, AdminResult, fail};
 use crate::client::exit::CommandError;
 use crate::thrift::api::MaintenanceMode;

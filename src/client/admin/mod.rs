@@ -9,15 +9,15 @@ mod drain;
 mod hosts;
 mod quota;
 mod recovery;
-mod safety;
+mod sla;
 mod tasks;
 #[cfg(test)]
 mod tests;
 
+use super::context::{Context, RealTime, Settings};
 use super::exit::{CommandError, Exit};
 use super::scheduler::{Retry, Transport, details};
 use super::session::{Connect, Session};
-use super::world::{Context, RealTime, Settings};
 use super::zookeeper;
 use crate::base::rng::Rng;
 use crate::thrift::api::{Response, ResponseCode, ResponseResult};
@@ -100,8 +100,8 @@ fn run_command(
         "scheduler_unload_recovery" => recovery::unload(&mut admin),
         "set_quota" => quota::set(&mut admin, given),
         "sla_host_drain" => hosts::sla_drain(&mut admin, given),
-        "sla_list_safe_domain" => safety::list_safe_domain(&mut admin, given),
-        "sla_probe_hosts" => safety::probe_hosts(&mut admin, given),
+        "sla_list_safe_domain" => sla::list_safe_domain(&mut admin, given),
+        "sla_probe_hosts" => sla::probe_hosts(&mut admin, given),
         other => Err(fail(format!("unknown command {other}"))),
     }
 }

@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::base::clock::{Instant, Timestamp};
+use crate::client::context::Time;
 use crate::client::scheduler::{Reply, TransportError};
-use crate::client::world::Time;
 use crate::thrift::api::{
     AssignedTask, DrainHostsResult, EndMaintenanceResult, ExecutorConfig, GetQuotaResult,
     HostStatus, Hosts, JobKey, MaintenanceMode, MaintenanceStatusResult, QueryRecoveryResult,

@@ -116,7 +116,7 @@ fn asks_help(args: &[Arg]) -> bool {
 }
 
 fn version() -> String {
-    crate::base::stamp::version().to_owned()
+    crate::base::version::version().to_owned()
 }
 
 /// Finds the noun or verb called `word`.

@@ -1,7 +1,7 @@
 //! Reads JSON job files, which need no Python.
 
-use super::places::SourceMap;
 use super::rules::{Binding, JobFile, RawJob};
+use super::source_map::SourceMap;
 use super::{FileErrorKind, LoadError, LoadRequest};
 use crate::base::config_file::{self, Json};
 use serde_json::{Value, json};

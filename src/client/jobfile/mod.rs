@@ -8,9 +8,9 @@ mod config;
 mod json;
 mod lines;
 mod loader;
-mod places;
 mod python;
 mod rules;
+mod source_map;
 mod tiers;
 
 pub use config::{

@@ -1,8 +1,8 @@
 //! Asks the loader to run a job file.
 
 use super::loader::Loader;
-use super::places::{SourceLocation, SourceMap};
 use super::rules::{JobFile, RawJob, ValidationError};
+use super::source_map::{SourceLocation, SourceMap};
 use super::{LoadError, LoadRequest};
 use serde::Deserialize;
 use serde_json::{Value, json};

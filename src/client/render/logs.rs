@@ -1,7 +1,7 @@
 //! Writes the logs of many processes as one text: each line under the names of its instance and process.
 
 use crate::base::terminal;
-use crate::client::world::Context;
+use crate::client::context::Context;
 use crate::net::task_calls::{LogPart, LogPosition, Output};
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -195,7 +195,7 @@ fn push_harmless(line: &[u8], out: &mut Vec<u8>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::world::{RealTime, Settings};
+    use crate::client::context::{RealTime, Settings};
 
     #[test]
     fn a_terminal_gets_colours_and_nothing_else_that_controls_it() {

@@ -2,7 +2,7 @@
 
 use crate::base::rng::Rng;
 use crate::client::args::{CopyLocation, TaskCp};
-use crate::client::beside::ExecCommand;
+use crate::client::exec::ExecCommand;
 use crate::client::exit::{CommandError, Exit, Outcome};
 use crate::client::key::TaskInstance;
 use crate::client::progress::Progress;

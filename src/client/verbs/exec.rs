@@ -1,7 +1,7 @@
 //! `aurora task exec`: a command beside the processes of a task.
 
 use crate::client::args::TaskExec;
-use crate::client::beside::ExecCommand;
+use crate::client::exec::ExecCommand;
 use crate::client::exit::{Exit, Outcome};
 use crate::client::session::Session;
 use crate::client::tty;

@@ -6,12 +6,12 @@
 
 use crate::base::clock::Instant;
 use crate::client::args::{Lines, Since, TaskLogs};
+use crate::client::context::Context;
 use crate::client::exit::{CommandError, Exit, Outcome};
 use crate::client::key::InstanceSpec;
 use crate::client::render::logs::{Names, Printer};
 use crate::client::scheduler::{COMMAND_FAILURE, Retry};
 use crate::client::session::{Session, instance_of, show_instances, task_query};
-use crate::client::world::Context;
 use crate::net::task_calls::{
     LOG_BYTES_MAX, LogPosition, LogQuery, LogStart, LogState, Output, TaskCall, TaskLog,
     TaskPosition, TaskResponse,

@@ -1,12 +1,12 @@
 //! `thermos`: looks at the tasks of this machine without the agent, and runs some, as upstream's program of this name.
 
-mod line;
+mod args;
 mod run;
 
 use super::exit::{FAILED, OK};
 use crate::agent::observe::report::{Tasks, records};
 use crate::base::terminal::Escaping;
-use line::CommandLine;
+use args::CommandLine;
 use regex_lite::Regex;
 use std::io::Write;
 use std::os::unix::process::CommandExt;

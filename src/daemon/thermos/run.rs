@@ -1,6 +1,6 @@
 //! Runs tasks of job files on this machine, without a scheduler and an agent.
 
-use super::line::{CommandLine, RunOptions};
+use super::args::{CommandLine, RunOptions};
 use crate::agent::host::{StandaloneRun, StandaloneTask};
 use crate::agent::observe::report::Tasks;
 use crate::base::clock;

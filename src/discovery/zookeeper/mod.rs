@@ -5,15 +5,15 @@
 //! while its tasks run on.) A second client for scheduler and command line would be one too many.
 //!
 //! - [`session`] is the protocol: bytes in, bytes out, no clock and no socket of its own.
-//! - [`line`] is a connection to one of several servers that never blocks.
+//! - [`connection`] is a connection to one of several servers that never blocks.
 //! - [`Registration`] keeps a node, over lost connections and sessions, until it is told to leave.
 //! - [`RegistrationThread`] does so on a thread of its own.
 //! - [`read_children`] reads the nodes of a directory.
 //! - [`access`] has logins and access lists, [`ensemble`] the servers, [`member`] what upstream writes into a node.
 
 pub mod access;
+mod connection;
 pub mod ensemble;
-mod line;
 pub mod member;
 mod read;
 mod registration;

@@ -1,8 +1,8 @@
 //! Reads the nodes of a directory, such as the members of a server set.
 
 use super::access::Access;
+use super::connection::{Connection, ConnectionEvent};
 use super::ensemble::Ensemble;
-use super::line::{Connection, ConnectionEvent};
 use super::session::{Event, NO_NODE, Request, Response};
 use super::thread::{look_up, wait};
 use crate::base::clock::{self, Instant};

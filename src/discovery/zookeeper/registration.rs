@@ -5,8 +5,8 @@
 //! knows whether it is there, the session is ended and a new one begun: there are never two.
 
 use super::access::{Access, Acl};
+use super::connection::{Connection, ConnectionEvent};
 use super::ensemble::Ensemble;
-use super::line::{Connection, ConnectionEvent};
 use super::session::{BAD_RIGHTS, Event, NO_NODE, NO_RIGHT, NODE_EXISTS, Request, Response};
 use crate::base::clock::Instant;
 use std::net::SocketAddr;

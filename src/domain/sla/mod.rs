@@ -3,8 +3,8 @@
 //! [`may_kill`] is asked before an instance is taken down for maintenance or by an update that minds the
 //! job's promise. It looks only at what it is given: the caller gathers the job's tasks.
 
-mod figures;
+mod metrics;
 mod policy;
 
-pub use figures::{Metric, MetricSelection, Window, figures};
+pub use metrics::{Metric, MetricSelection, Window, figures};
 pub use policy::{Permit, SlaRules, may_kill};

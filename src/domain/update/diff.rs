@@ -1,6 +1,6 @@
 //! The difference that an update would make.
 
-use super::alike::{ConfigMatcher, by_description, by_equal_description};
+use super::config_match::{ConfigMatcher, by_description, by_equal_description};
 use crate::model::{InstanceConfig, InstanceId, InstanceRange, TaskConfig};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;

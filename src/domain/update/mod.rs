@@ -15,7 +15,7 @@
 //! leader. And an update whose pulses stop is blocked when the time is over, not only when something
 //! happens to it next.
 
-mod alike;
+mod config_match;
 mod diff;
 mod instance;
 mod settings;
@@ -25,7 +25,7 @@ mod strategy;
 mod tests;
 mod updater;
 
-pub use alike::by_description;
+pub use config_match::by_description;
 pub use diff::{Diff, diff, group};
 pub use instance::{NextStep, need};
 pub use settings::{check_metadata, check_settings, irrelevant};

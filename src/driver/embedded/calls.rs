@@ -3,7 +3,7 @@
 //!
 //! An agent dials this connection when a scheduler has welcomed it, and says its id. Agents of earlier versions do not.
 
-use super::questions::{CallError, PendingCalls};
+use super::pending_calls::{CallError, PendingCalls};
 use crate::base::clock;
 use crate::base::sync::Mutex;
 use crate::model::AgentId;

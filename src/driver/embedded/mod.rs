@@ -4,14 +4,14 @@
 //!   as one step (an agent is up, an order goes to its connection) happens under its lock, and nothing
 //!   under that lock waits.
 //! - `link` is one connection: handshake, hello, tasks, then a reading and a writing half.
-//! - `calls` passes calls into tasks on to agents, over another connection of each; `questions` holds those that wait.
+//! - `calls` passes calls into tasks on to agents, over another connection of each; `pending_calls` tracks them.
 //!
 //! An agent that cannot take its orders fast enough loses its connection rather than an order in the
 //! middle: when it comes back, the scheduler reconciles.
 
 mod calls;
 mod link;
-mod questions;
+mod pending_calls;
 mod registry;
 
 use super::{Driver, DriverCommand, DriverEvent};
@@ -22,7 +22,7 @@ use crate::rt::{self, Shutdown, Worker};
 use async_channel::Receiver;
 pub use calls::TaskCalls;
 use futures_lite::FutureExt;
-pub use questions::CallError;
+pub use pending_calls::CallError;
 use registry::Registry;
 use std::sync::Arc;
 use std::time::Duration;

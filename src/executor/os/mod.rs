@@ -5,16 +5,16 @@
 )]
 
 mod detach;
+mod exec;
 mod mounts;
 pub mod proc;
 mod signals;
 mod spawn;
-mod visitor;
 mod wait;
 
 pub(super) use detach::{Detached, Isolation, Ready, detach};
+pub(super) use exec::{ExecContext, Namespaces, become_visitor, take_streams};
 pub(super) use mounts::Tree;
 pub(super) use signals::{hear_of_children, signal_group};
 pub(super) use spawn::{Output, Program, Spawn, Spawned};
-pub(super) use visitor::{ExecContext, Namespaces, become_visitor, take_streams};
 pub(super) use wait::{Children, peek, reap};

@@ -1,7 +1,7 @@
 //! The schedule and the runs of a cron job, for its page.
 
 use super::super::cron::policy;
-use super::figures::Severity;
+use super::job_summary::Severity;
 use super::layout::Context;
 use super::text;
 use crate::domain::cron::next_run;

@@ -1,6 +1,6 @@
 //! All instances of a job at a glance: one square each, or one for a range where there are many.
 
-use super::figures::Severity;
+use super::job_summary::Severity;
 use super::parts::mark;
 use super::text;
 use crate::model::InstanceId;

@@ -3,10 +3,10 @@
 
 use super::super::path::{self, parameter};
 use super::super::state::Shared;
-use super::figures::{JobRow, Jobs, Kind, State};
+use super::job_summary::{JobRow, Jobs, Kind, State};
 use super::layout::{Context, Page, missing, render};
 use super::parts::{bar, pager, sorted_by};
-use super::{cron, figures, text};
+use super::{cron, job_summary, text};
 use crate::model::{JobKey, Resources};
 use maud::{Markup, html};
 use std::cmp::Reverse;
@@ -109,9 +109,9 @@ fn quota_tiles(context: &Context, role: &str, quota: Option<Resources>) -> Marku
     let tile = |title: &str, used: i64, all: i64, show: fn(i64) -> String| {
         let percent = usize::try_from(text::percent(used, all)).unwrap_or(0);
         let mood = if percent >= 90 {
-            figures::Severity::Waiting
+            job_summary::Severity::Waiting
         } else {
-            figures::Severity::Good
+            job_summary::Severity::Good
         };
         html! {
             div.tile {

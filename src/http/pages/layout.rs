@@ -4,13 +4,13 @@ use super::super::path;
 use super::super::probe::is_serving;
 use super::super::state::{Leadership, Shared};
 use super::super::tide_adapter;
-use super::reach::ObserverLinks;
+use super::observer_links::ObserverLinks;
+use super::pending::MaxResources;
 use super::text;
 use super::version::tag_of;
-use super::waiting::MaxResources;
 use crate::base::clock::{self, Timestamp};
 use crate::base::page::{SCRIPT, STYLE};
-use crate::base::stamp;
+use crate::base::version;
 use crate::model::TaskId;
 use crate::rt;
 use crate::scheduler::{OUTDATED, View};
@@ -287,7 +287,7 @@ fn notice(context: &Context) -> Markup {
         return html! {
             div.notice role="alert" {
                 strong { "A newer version has written the log." }
-                " This scheduler (version " (stamp::version()) ") accepts entries, but does not apply them and does \
+                " This scheduler (version " (version::version()) ") accepts entries, but does not apply them and does \
                  not lead. Install the newer version again."
             }
         };
@@ -348,7 +348,7 @@ fn footer(context: &Context) -> Markup {
             a href="/graphview" { "Graphs" }
             a href="/logconfig" { "Logging" }
             a href="/apiclient/api.html" { "API" }
-            span { "aurora " (stamp::version()) }
+            span { "aurora " (version::version()) }
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::super::path::parameter;
 use super::super::state::Shared;
-use super::figures::Severity;
+use super::job_summary::Severity;
 use super::jobs::job_path;
 use super::layout::{Context, Page, missing, render};
 use super::parts::{bar, pager, sorted_by};

@@ -1,6 +1,6 @@
 //! Small pieces that many pages are made of.
 
-use super::figures::Severity;
+use super::job_summary::Severity;
 use super::layout::Context;
 use crate::model::{ScheduleStatus, ScheduledTask};
 use maud::{Markup, html};

@@ -1,11 +1,11 @@
 //! Tables of tasks.
 
-use super::figures::Severity;
 use super::health::is_failure;
+use super::job_summary::Severity;
 use super::jobs::job_path;
 use super::layout::Context;
 use super::parts::{chip, task_chip};
-use super::{text, waiting};
+use super::{pending, text};
 use crate::model::{ScheduleStatus, ScheduledTask, TaskEvent};
 use maud::{Markup, html};
 use std::sync::Arc;
@@ -50,7 +50,7 @@ fn why(context: &Context, task: &ScheduledTask) -> Markup {
     let before = task.ancestor.as_ref().and_then(|id| tables.task(id));
     let failed = before.filter(|before| is_failure(before));
     let waits = if task.status == ScheduleStatus::Pending {
-        waiting::reason_of(context, task)
+        pending::reason_of(context, task)
     } else {
         String::new()
     };

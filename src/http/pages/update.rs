@@ -3,9 +3,9 @@
 use super::super::path::{self, parameter};
 use super::super::state::Shared;
 use super::config::changes;
-use super::figures::Severity;
 use super::grid::{Square, grid};
 use super::health::is_failure;
+use super::job_summary::Severity;
 use super::jobs::{job_path, role_path};
 use super::layout::{Context, Page, missing, render};
 use super::update_list::{Progress, chip, status_mood};

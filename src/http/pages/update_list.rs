@@ -2,7 +2,7 @@
 
 use super::super::path;
 use super::super::state::Shared;
-use super::figures::Severity;
+use super::job_summary::Severity;
 use super::jobs::job_path;
 use super::layout::{Context, Page, render};
 use super::parts::{bar, pager};

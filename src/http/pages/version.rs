@@ -1,7 +1,7 @@
 //! The state that a page shows, as a tag: a browser that has the page of this tag needs no other.
 
 use crate::base::clock::Timestamp;
-use crate::base::stamp;
+use crate::base::version;
 use crate::scheduler::View;
 use crate::storage::Tables;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -13,7 +13,7 @@ const BUCKET_MS: i64 = 60_000;
 pub(super) fn tag_of(tables: &Tables, view: &View, now: Timestamp) -> String {
     let mut hasher = DefaultHasher::new();
     let out = &mut hasher;
-    (stamp::version(), now.as_ms() / BUCKET_MS).hash(out);
+    (version::version(), now.as_ms() / BUCKET_MS).hash(out);
     (view.lifecycle, view.replica, &view.obstacle, &view.leader).hash(out);
     for group in &view.pending {
         (&group.config.job, group.tasks.len(), &group.reasons).hash(out);

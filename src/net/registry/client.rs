@@ -2,7 +2,7 @@
 //!
 //! Everything but a tag is named by the digest of its content, and is checked against it.
 
-use super::login::Credentials;
+use super::credentials::Credentials;
 use super::reference::Reference;
 use crate::base::base64;
 use crate::net::web::{Web, explain};

@@ -2,9 +2,9 @@
 //! them what a tag stands for.
 
 mod client;
-mod login;
+mod credentials;
 mod reference;
 
 pub use client::{Blob, DigestReader, Manifest, Registry, RegistryError, escape};
-pub use login::Credentials;
+pub use credentials::Credentials;
 pub use reference::{BadName, Reference};

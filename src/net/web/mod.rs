@@ -6,9 +6,9 @@
 
 mod connect;
 mod forward;
+mod no_proxy;
 mod proxies;
 mod socket;
-mod spared;
 #[cfg(test)]
 mod tests;
 mod tls;

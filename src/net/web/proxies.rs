@@ -1,6 +1,6 @@
 //! The proxy for each request, by the variables that curl reads.
 
-use super::spared::NoProxy;
+use super::no_proxy::NoProxy;
 use std::net::IpAddr;
 use ureq::http::Uri;
 use ureq::{Error, Proxy};

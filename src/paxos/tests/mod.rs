@@ -5,9 +5,9 @@ mod conformance;
 mod election;
 mod ensemble;
 mod leading;
+mod member_slots;
 mod membership;
 mod reads;
-mod seats;
 mod warm;
 
 use super::acceptor::Acceptor;

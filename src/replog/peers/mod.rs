@@ -3,7 +3,7 @@
 //! In: addresses to keep connected, messages to send, how this replica is. Out: who has come and
 //! gone, and their messages. Every replica dials every address, again and again with a jittered
 //! backoff, unless the peer that listens there is connected already. A connection begins with a
-//! [`Hello`](super::wire::Hello) each way; `memory` judges it: another ensemble, an older disk than
+//! [`Hello`](super::wire::Hello) each way; `history` judges it: another ensemble, an older disk than
 //! the peer has shown before, a copy that runs twice are refused with words for the operator, and
 //! nothing of such a peer reaches the core. If both sides have dialed at once, both keep the
 //! connection that the lower id has dialed.
@@ -17,8 +17,8 @@
 //! This module must not know what a message means, only which ones are long, and which repeat (`pace`).
 
 mod dial;
+mod history;
 mod link;
-mod memory;
 mod network;
 mod pace;
 mod queue;

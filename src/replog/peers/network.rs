@@ -1,8 +1,8 @@
 //! The connected replicas, and those to connect to.
 
 use super::dial;
+use super::history::{self, PeerHistory};
 use super::link::{self, Established};
-use super::memory::{self, PeerHistory};
 use super::queue::Queue;
 use crate::base::clock::{self, Instant};
 use crate::base::rng::Rng;
@@ -305,7 +305,7 @@ impl Inner {
             if link.hello.boot != hello.boot {
                 // The one that has run for longer stays.
                 if hello.uptime_ms <= link.hello.uptime_ms.saturating_add(ran_ms) {
-                    return Err(Refusal::Twice(memory::twice(&hello, &link.hello.address)));
+                    return Err(Refusal::Twice(history::twice(&hello, &link.hello.address)));
                 }
             } else if link.is_dialed_here != is_dialed_here {
                 let dialer = if is_dialed_here { &me } else { &hello };

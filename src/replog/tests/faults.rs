@@ -3,12 +3,12 @@
 
 use super::Opened;
 use super::ensemble::{Node, addresses, append, everybody_has, formed, leader, stop, until};
-use crate::replog::ahead::{self, WalStore};
 use crate::replog::disk::{Disk, DiskError};
 use crate::replog::evidence::EvidenceFile;
 use crate::replog::keyspace::FjallStore;
 use crate::replog::open::start;
 use crate::replog::raw_file::RawFile;
+use crate::replog::wal::{self, WalStore};
 use crate::replog::{LogEvent, LogOptions, NetworkSetup, OpenError, layout};
 use crate::rt;
 use std::fs::File;
@@ -104,7 +104,7 @@ fn opener(
         let store = WalStore::open(
             Arc::new(database),
             newest,
-            ahead::FILE_BYTES,
+            wal::FILE_BYTES,
             options.path.clone(),
         );
         let found = Disk::open(Arc::new(store.unwrap()), EvidenceFile::over(evidence));

@@ -1,6 +1,5 @@
 //! The log on a real disk: appending, closing, reopening, refusing.
 
-mod ahead;
 mod busy;
 mod conformance;
 mod cursor;
@@ -19,6 +18,7 @@ mod replaying;
 mod scenarios;
 mod slow;
 mod sweep;
+mod wal;
 
 use super::*;
 use crate::base::rng::Rng;

@@ -1,6 +1,6 @@
 //! `aurora-log benchmark`: the trace replay that it always had, and a load mode.
 
-use super::place::{ReplicaSetup, RunningReplica, refuse_zookeeper};
+use super::setup::{ReplicaSetup, RunningReplica, refuse_zookeeper};
 use super::{Failure, args, args::required};
 use crate::base::clock::{self, Instant};
 use crate::base::rng::Rng;

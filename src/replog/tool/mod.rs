@@ -5,13 +5,13 @@
 //! `help`, and 1 for everything else, asking a command for `--help` included, as it always was.
 
 mod args;
-mod ask;
 mod benchmark;
 mod force;
 mod initialize;
-mod place;
 mod read;
+mod remote;
 mod replica;
+mod setup;
 mod status;
 mod verify;
 
@@ -61,16 +61,16 @@ pub fn main(args: Vec<String>, out: &mut dyn Write, err: &mut dyn Write) -> u8 {
 
 fn run(command: Command, out: &mut dyn Write) -> Result<(), Failure> {
     match command {
-        Command::AddMember(options) => ask::add(&options, out),
+        Command::AddMember(options) => remote::add(&options, out),
         Command::Benchmark(options) => benchmark::run(options, out),
         Command::ForceNewEnsemble(options) => force::run(&options, out),
         Command::Initialize(options) => initialize::run(options),
         Command::Read(options) => read::run(options, out),
-        Command::RemoveMember(options) => ask::remove(&options, out),
+        Command::RemoveMember(options) => remote::remove(&options, out),
         Command::Replica(options) => replica::run(options),
-        Command::ReplaceMember(options) => ask::replace(&options, out),
-        Command::SetQuorum(options) => ask::set_quorum(&options, out),
-        Command::Status(options) if options.peer.is_some() => ask::status(&options, out),
+        Command::ReplaceMember(options) => remote::replace(&options, out),
+        Command::SetQuorum(options) => remote::set_quorum(&options, out),
+        Command::Status(options) if options.peer.is_some() => remote::status(&options, out),
         Command::Status(options) => status::run(&options, out),
         Command::Verify(options) => verify::run(&options, out),
     }

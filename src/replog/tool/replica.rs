@@ -1,7 +1,7 @@
 //! `aurora-log replica`: a replica that votes and leads nothing.
 
 use super::args;
-use super::place::{ReplicaSetup, refuse_zookeeper};
+use super::setup::{ReplicaSetup, refuse_zookeeper};
 use super::{Failure, args::required};
 use crate::replog::LogEvent;
 use crate::rt;

@@ -1,15 +1,15 @@
 //! Backups as files, and the recovery from one of them.
 //!
-//! `folder` has the directory and its files. `keeper` decides when a backup is due, holds the one
+//! `folder` has the directory and its files. `service` decides when a backup is due, holds the one
 //! that is staged, and leaves the blocking work to a fiber of its own.
 //!
 //! A backup is taken from committed tables, whose clone costs nothing: nobody waits for it. It becomes
 //! visible under its name only after it is on the disk and has been read back.
 
 mod folder;
-mod keeper;
+mod service;
 #[cfg(test)]
 mod tests;
 
 pub use folder::{BackupFolder, LoadError, SaveError};
-pub use keeper::{BackupOptions, Backups, RecoveryError};
+pub use service::{BackupOptions, Backups, RecoveryError};

@@ -2,7 +2,7 @@
 //! newer program are kept, but neither applied nor led.
 
 use super::{Loop, RunError};
-use crate::base::stamp;
+use crate::base::version;
 use crate::replog::Position;
 use crate::scheduler::handle::OUTDATED;
 use crate::scheduler::port::LogPort;
@@ -13,8 +13,8 @@ impl<L: LogPort> Loop<L> {
     /// Tells the engine what all members can read.
     pub(super) fn look_at_level(&mut self) {
         let level = self.log.feature_level();
-        self.engine.set_level(level.min(stamp::feature_level()));
-        if level > stamp::feature_level() {
+        self.engine.set_level(level.min(version::feature_level()));
+        if level > version::feature_level() {
             self.fall_behind(level);
         }
     }
@@ -69,8 +69,8 @@ impl<L: LogPort> Loop<L> {
         log::error!(
             "the log has entries of feature level {level}, and this version {} reads up to level {}: it accepts \
              entries, but does not apply them and does not lead. Install the newer version again",
-            stamp::version(),
-            stamp::feature_level()
+            version::version(),
+            version::feature_level()
         );
     }
 }

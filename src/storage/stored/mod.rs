@@ -12,7 +12,7 @@ mod v1;
 pub use interner::Interner;
 
 use super::op::Op;
-use crate::base::{frame, stamp};
+use crate::base::{frame, version};
 use serde::Serialize;
 use thiserror::Error;
 
@@ -121,7 +121,7 @@ pub fn encode_at(record: &Record, level: u32) -> Vec<u8> {
 ///
 /// Anything that is not exactly one whole record of a known version.
 pub fn decode(bytes: &[u8]) -> Result<Record, StoredError> {
-    decode_up_to(bytes, stamp::feature_level(), None)
+    decode_up_to(bytes, version::feature_level(), None)
 }
 
 /// Decodes one of many records.
@@ -130,7 +130,7 @@ pub fn decode(bytes: &[u8]) -> Result<Record, StoredError> {
 ///
 /// As of [`decode`].
 pub fn decode_with(bytes: &[u8], interner: &mut Interner) -> Result<Record, StoredError> {
-    decode_up_to(bytes, stamp::feature_level(), Some(interner))
+    decode_up_to(bytes, version::feature_level(), Some(interner))
 }
 
 /// Decodes a record in a program that knows versions up to `known`.

@@ -7,8 +7,8 @@ use crate::model::{
     AgentId, CronJob, CronRun, InstanceId, JobKey, NamedPorts, ScheduledTask, TaskConfig,
     TaskEvent, TaskId,
 };
-use crate::storage::answer::CachedReply;
 use crate::storage::op::{ApplyError, Op};
+use crate::storage::reply::CachedReply;
 use arcstr::ArcStr;
 use std::sync::Arc;
 

@@ -17,8 +17,8 @@ mod trie;
 
 pub(super) use load::Loader;
 
-use super::answer::CachedReply;
 use super::op::Leader;
+use super::reply::CachedReply;
 use super::updates::Updates;
 use crate::base::clock::Timestamp;
 use crate::domain::quota::Consumption;

@@ -1,7 +1,5 @@
 //! The parts of the log's service that need no threads and no fibers.
 
-#[path = "../../../src/replog/ahead/mod.rs"]
-pub mod ahead;
 #[path = "../../../src/replog/append.rs"]
 mod append;
 #[path = "../../../src/replog/cursor.rs"]
@@ -16,3 +14,5 @@ pub mod raw_file;
 pub mod store;
 #[path = "../../../src/replog/stored.rs"]
 pub mod stored;
+#[path = "../../../src/replog/wal/mod.rs"]
+pub mod wal;

@@ -15,26 +15,26 @@
 mod checker;
 #[path = "../clock.rs"]
 mod clock;
-#[path = "../damage.rs"]
-mod damage;
+#[path = "../corruption.rs"]
+mod corruption;
 #[path = "../disk.rs"]
 mod disk;
 #[path = "../faults.rs"]
 mod faults;
+#[path = "../invariants.rs"]
+mod invariants;
 #[path = "../load.rs"]
 mod load;
 #[path = "../machine.rs"]
 mod machine;
 #[path = "../network.rs"]
 mod network;
-#[path = "../overhear.rs"]
-mod overhear;
 #[path = "../owner.rs"]
 mod owner;
 #[path = "../plan.rs"]
 mod plan;
-#[path = "../strike.rs"]
-mod strike;
+#[path = "../targeted_faults.rs"]
+mod targeted_faults;
 #[path = "../view.rs"]
 mod view;
 #[path = "../world.rs"]
@@ -42,11 +42,11 @@ mod world;
 
 mod agents;
 mod clients;
-mod judge;
-mod life;
-mod stage;
+mod log_checker;
+mod process;
+mod simulation;
 
-use stage::{Outcome, Simulation};
+use simulation::{Outcome, Simulation};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
 fn number(variable: &str) -> Option<u64> {

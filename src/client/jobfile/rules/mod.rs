@@ -21,7 +21,7 @@ mod tests;
 pub(super) use node::ValidationError;
 pub(super) use render::Binding;
 
-use super::places::SourceMap;
+use super::source_map::SourceMap;
 use super::{FileError, FileErrorKind, LoadError, LoadResponse, LoadedJob, LoadedKey};
 use node::Node;
 use render::{Renderer, UnboundRef};

@@ -3,7 +3,7 @@
 mod agents_key;
 
 use super::*;
-use crate::base::stamp;
+use crate::base::version;
 use crate::driver::{AgentOffer, DriverCommand};
 use crate::model::{
     AgentId, AgentSession, Container, JobConfiguration, JobKey, Ports, Resources, ScheduleStatus,
@@ -647,7 +647,7 @@ fn what_a_newer_program_wrote_is_not_applied_and_ends_nothing() {
             ticket: None,
             payload: payload.into(),
         };
-        let above = stamp::feature_level() + 1;
+        let above = version::feature_level() + 1;
         let newer = learned(2, encode_at(&newer, above));
         bench.log.send(newer).await.unwrap();
         until(handle, |v| v.replica == OUTDATED).await;
@@ -670,7 +670,7 @@ fn what_a_newer_program_wrote_is_not_applied_and_ends_nothing() {
 fn entries_are_written_for_the_level_that_the_log_has_and_a_newer_log_is_not_led() {
     rt::block_on(async {
         let bench = bench();
-        let above = stamp::feature_level() + 1;
+        let above = version::feature_level() + 1;
         bench.level.store(above, Ordering::Relaxed);
         let voting = LogEvent::Status(ReplicaStatus::Voting);
         bench.log.send(voting).await.unwrap();

@@ -10,8 +10,8 @@ use crate::model::{
     AgentId, Attribute, HostAttributes, InstanceId, MaintenanceMode, NamedPorts, ScheduleStatus,
     ScheduledTask, TaskConfig, TaskEvent, TaskId,
 };
-use crate::storage::answer::{CachedReply, Reply, ReplyCode};
 use crate::storage::op::{Leader, Op};
+use crate::storage::reply::{CachedReply, Reply, ReplyCode};
 use crate::storage::stored::{Chunk, Interner, Record, StoredError};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;

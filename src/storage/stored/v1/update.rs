@@ -7,7 +7,7 @@ use crate::model::{
     InstanceConfig, InstanceRange, InstanceUpdateEvent, JobUpdate, Metadata, PulseStatus,
     UpdateAction, UpdateEvent, UpdateKey, UpdateSettings, UpdateStatus, UpdateStrategy,
 };
-use crate::storage::answer::ReplyResult;
+use crate::storage::reply::ReplyResult;
 use crate::storage::stored::StoredError;
 use crate::storage::updates::UpdateOp;
 use serde::{Deserialize, Serialize};

@@ -3,11 +3,11 @@
 use super::super::path;
 use super::super::probe::is_serving;
 use super::super::state::Shared;
-use super::figures::{Jobs, RoleRow, roles};
 use super::health::UnhealthyJob;
+use super::job_summary::{Jobs, RoleRow, roles};
 use super::jobs::{job_path, role_path};
 use super::layout::{Context, Page, render};
-use super::{machines, text, update_list, waiting};
+use super::{machines, pending, text, update_list};
 use crate::model::{JobKey, ScheduleStatus};
 use maud::{Markup, html};
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,7 +27,7 @@ pub(in super::super) async fn now(request: Request<Shared>) -> tide::Result {
             h1 { (headline) }
             (numbers(context))
             (broken(context, &jobs.broken))
-            (waiting::section(context, EXTRACT))
+            (pending::section(context, EXTRACT))
             @if !updates.is_empty() {
                 h2 { "Updates" small { a href="/updates" { "all updates" } } }
                 (update_list::table(context, &updates[..updates.len().min(EXTRACT)], true))

@@ -1,7 +1,7 @@
 //! Finds where a log begins of which only the last lines or the last minutes are wanted.
 
 use super::logs::{Log, Segment};
-use super::stamp;
+use super::timestamp;
 use crate::net::task_calls::LogStart;
 use jiff::tz::TimeZone;
 use std::io;
@@ -151,7 +151,7 @@ impl Segment {
         for (index, line) in block.split_inclusive(|it| *it == b'\n').enumerate() {
             // The first one may be the end of a line.
             if (index > 0 || start == 0)
-                && let Some(time) = stamp::read(line, local)
+                && let Some(time) = timestamp::read(line, local)
             {
                 found.push((at, time));
             }

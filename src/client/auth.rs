@@ -1,7 +1,7 @@
 //! What shows a scheduler who calls: a Kerberos ticket, or a login from `.netrc`.
 
+use super::context::Settings;
 use super::netrc;
-use super::world::Settings;
 use crate::base::{base64, config_file};
 use crate::net::gssapi;
 use std::io::ErrorKind;

@@ -11,7 +11,7 @@
 //!
 //! **Going round.** When an area is full, the records go on in the other one. Before that, everything in the other
 //! one has to be in the database, durably. A thread sees to it while commits go on; a commit waits only if that
-//! thread is late. Until then the changes are kept in memory ([`waiting`]), where readers find them.
+//! thread is late. Until then the changes are kept in memory ([`pending`]), where readers find them.
 //!
 //! **Opening.** From the state of the database on, record after record is taken that follows. They are kept in memory
 //! like any others, so that nothing has been written when [`super::disk`] looks whether it is all that was
@@ -35,8 +35,8 @@
 //! **Older programs** know only the database. A log that was closed has everything there, so that they can go on
 //! with it; the records are over then. From one that was not closed, the evidence keeps them away.
 
+mod pending;
 mod record;
-mod waiting;
 
 use super::disk::DiskError;
 use super::raw_file::RawFile;
@@ -46,12 +46,12 @@ use crate::base::advice;
 use crate::base::frame;
 use crate::base::mistake;
 use crate::base::sync::Mutex;
+use pending::PendingChanges;
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::ControlFlow;
 use std::path::PathBuf;
 use std::sync::Arc;
-use waiting::PendingChanges;
 
 /// The length of the file. An area bounds what is kept in memory, and what a start has to take over.
 pub const FILE_BYTES: usize = 8 << 20;
@@ -301,7 +301,7 @@ impl Store for WalStore {
         loop {
             // ORDER: first what waits. What it lacks by then is in the database already.
             let (changes, end) = self.waiting.lock().part(&from);
-            let flow = waiting::scan_merged(
+            let flow = pending::scan_merged(
                 self.database.as_ref(),
                 &from,
                 changes,

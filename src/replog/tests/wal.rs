@@ -3,11 +3,11 @@
 use super::Scratch;
 use super::disk::Memory;
 use crate::base::rng::Rng;
-use crate::replog::ahead::WalStore;
 use crate::replog::disk::DiskError;
 use crate::replog::raw_file::RawFile;
 use crate::replog::store::{Batch, Store};
 use crate::replog::stored::META_KEY;
+use crate::replog::wal::WalStore;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;

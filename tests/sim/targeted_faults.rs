@@ -1,6 +1,6 @@
 //! Trouble with an aim: at a change of the ensemble under way, and at lives that are over.
 
-use crate::damage::Corruption;
+use crate::corruption::Corruption;
 use crate::faults::Undo;
 use crate::world::{World, trace};
 use std::time::Duration;

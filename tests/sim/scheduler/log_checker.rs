@@ -4,7 +4,7 @@
 
 use crate::agents;
 use crate::clients::INSTANCES;
-use crate::life::unwrap;
+use crate::process::unwrap;
 use aurora::base::clock::Timestamp;
 use aurora::domain::cron::{Schedule, Zone};
 use aurora::domain::update::can_go;

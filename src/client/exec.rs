@@ -4,13 +4,13 @@
 //! One thread asks for output, the other one brings input. Both say how far they have come, so the command goes on
 //! through a new leader or a broken connection as if nothing had happened.
 
+use super::context::Settings;
 use super::exit::{CommandError, Exit};
 use super::http::HttpTransport;
 use super::key::TaskInstance;
 use super::scheduler::{Transport, TransportError};
 use super::session::Session;
 use super::tty;
-use super::world::Settings;
 use crate::base::clock;
 use crate::base::rng::Rng;
 use crate::net::task_calls::{
