@@ -1,182 +1,8 @@
-//! Checks on the tree itself: layers, crate confinement, sizes, banned spellings, the top level.
-//!
-//! The tables below are the rules; nothing else in the project repeats them.
+//! Rules of the source tree that the compiler does not enforce: I/O-free cores, sizes, the top level.
 #![expect(clippy::unwrap_used, reason = "a test may stop at the first surprise")]
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-
-/// Each layer and the layers that it may name. Order: bottom to top; arrows point down only.
-const LAYERS: &[(&str, &[&str])] = &[
-    ("base", &[]),
-    ("rt", &["base"]),
-    ("net", &["base", "rt"]),
-    ("model", &["base"]),
-    ("thrift", &["base", "model"]),
-    ("paxos", &["base"]),
-    ("domain", &["base", "model"]),
-    ("supervise", &["base", "model"]),
-    ("replog", &["base", "rt", "net", "paxos"]),
-    ("storage", &["base", "model", "domain"]),
-    ("discovery", &["base", "rt", "net", "model", "thrift"]),
-    (
-        "executor",
-        &["base", "model", "thrift", "supervise", "discovery"],
-    ),
-    ("access", &["base", "rt", "net", "model"]),
-    (
-        "agent",
-        &[
-            "base",
-            "rt",
-            "net",
-            "model",
-            "supervise",
-            "executor",
-            "access",
-        ],
-    ),
-    (
-        "driver",
-        &["base", "rt", "net", "model", "thrift", "discovery", "agent"],
-    ),
-    (
-        "scheduler",
-        &[
-            "base", "rt", "model", "domain", "storage", "paxos", "replog", "driver",
-        ],
-    ),
-    (
-        "api",
-        &[
-            "base",
-            "rt",
-            "model",
-            "access",
-            "thrift",
-            "domain",
-            "storage",
-            "scheduler",
-        ],
-    ),
-    (
-        "http",
-        &[
-            "base",
-            "rt",
-            "net",
-            "model",
-            "access",
-            "thrift",
-            "domain",
-            "storage",
-            "scheduler",
-            "api",
-            "discovery",
-        ],
-    ),
-    (
-        "client",
-        &["base", "rt", "net", "model", "thrift", "discovery"],
-    ),
-    (
-        "daemon",
-        &[
-            "base",
-            "rt",
-            "net",
-            "model",
-            "thrift",
-            "paxos",
-            "domain",
-            "supervise",
-            "replog",
-            "discovery",
-            "storage",
-            "executor",
-            "access",
-            "agent",
-            "driver",
-            "scheduler",
-            "api",
-            "http",
-            "client",
-        ],
-    ),
-];
-
-/// Each outside crate and the only folders or files (below `src/`) that may name it.
-const CRATES: &[(&str, &[&str])] = &[
-    ("tide", &["http"]),
-    ("http_types", &["http"]),
-    ("async_std", &["http"]),
-    ("fjall", &["replog"]),
-    ("lsm_tree", &["replog"]),
-    (
-        "smol",
-        &["access", "rt", "net", "replog", "agent", "driver", "http"],
-    ),
-    ("libmimalloc_sys", &["rt/allocator.rs"]),
-    ("snow", &["net"]),
-    ("futures_rustls", &["net"]),
-    ("httparse", &["net"]),
-    ("flate2", &["agent/containers", "agent/fetch", "http/gzip"]),
-    ("ruzstd", &["agent/containers"]),
-    (
-        "tar",
-        &["agent/containers", "agent/fetch", "client/verbs/copy.rs"],
-    ),
-    (
-        "ureq",
-        &[
-            "client",
-            "agent/fetch",
-            "net/registry",
-            "net/web",
-            "discovery/webhook",
-            "http/coordinator.rs",
-        ],
-    ),
-    ("argh", &["client", "replog/tool", "daemon"]),
-    ("maud", &["http", "agent"]),
-    ("simple_logger", &["daemon/logging.rs"]),
-    ("indicatif", &["client", "daemon"]),
-    ("argon2", &["access"]),
-    ("bcrypt", &["access"]),
-    ("sha_crypt", &["access"]),
-    ("subtle", &["access"]),
-    ("imbl", &["storage", "scheduler", "domain"]),
-    ("regex_lite", &["domain", "daemon/thermos"]),
-    ("crc32c", &["base", "replog"]),
-    (
-        "serde_json",
-        &[
-            "access",
-            "base/config_file",
-            "thrift",
-            "discovery",
-            "executor",
-            "supervise",
-            "agent",
-            "driver",
-            "api",
-            "http",
-            "client",
-            "daemon",
-            "domain",
-            "net/registry",
-        ],
-    ),
-];
-
-/// The places of unsafe code.
-const UNSAFE: &[&str] = &[
-    "agent/os/",
-    "executor/os/",
-    "net/gssapi/library.rs",
-    "rt/allocator.rs",
-];
 
 /// Folders that must stay free of input, output and waiting.
 const PURE: &[&str] = &[
@@ -184,8 +10,9 @@ const PURE: &[&str] = &[
     "thrift",
     "paxos",
     "domain",
-    "supervise",
-    "scheduler/engine",
+    "protocol",
+    "executor/supervise",
+    "engine",
 ];
 
 /// What a pure folder may not name.
@@ -280,117 +107,8 @@ fn code(text: &str) -> Vec<(usize, String)> {
     lines
 }
 
-fn names(line: &str, word: &str) -> bool {
-    let boundary = |c: Option<char>| !c.is_some_and(|c| c.is_alphanumeric() || c == '_');
-    line.match_indices(word).any(|(at, _)| {
-        boundary(line[..at].chars().next_back()) && boundary(line[at + word.len()..].chars().next())
-    })
-}
-
 fn is_test(file: &str) -> bool {
     file.ends_with("tests.rs") || file.contains("tests/")
-}
-
-/// The layers that a line names by `crate::layer`, also within braces.
-fn layers_named(line: &str) -> Vec<String> {
-    let mut found = Vec::new();
-    for (at, _) in line.match_indices("crate::") {
-        let rest = &line[at + "crate::".len()..];
-        let group = match rest.strip_prefix('{') {
-            Some(group) => group.split('}').next().unwrap_or(""),
-            None => rest,
-        };
-        for part in group.split(',') {
-            let name: String = part
-                .trim()
-                .chars()
-                .take_while(|c| c.is_alphanumeric() || *c == '_')
-                .collect();
-            found.push(name);
-            if !rest.starts_with('{') {
-                break;
-            }
-        }
-    }
-    found
-}
-
-#[test]
-fn layers_point_down_only() {
-    let table: BTreeMap<&str, &[&str]> = LAYERS.iter().copied().collect();
-    for (index, (layer, below)) in LAYERS.iter().enumerate() {
-        for name in *below {
-            let at = LAYERS.iter().position(|(l, _)| l == name).unwrap();
-            assert!(
-                at < index,
-                "{layer} may not name {name}: it is not below it"
-            );
-        }
-    }
-    let mut wrong = Vec::new();
-    for (file, text) in rust_files("src") {
-        let Some((layer, _)) = file.split_once('/') else {
-            continue;
-        };
-        if layer == "bin" || is_test(&file) {
-            continue;
-        }
-        let allowed = table
-            .get(layer)
-            .unwrap_or_else(|| panic!("src/{layer} is not in the table"));
-        for (number, line) in code(&text) {
-            for name in layers_named(&line) {
-                if table.contains_key(name.as_str()) && name != layer && !allowed.contains(&&*name)
-                {
-                    wrong.push(format!("src/{file}:{number}: {layer} names {name}"));
-                }
-            }
-        }
-    }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-}
-
-#[test]
-fn crates_are_named_where_they_belong_only() {
-    let mut wrong = Vec::new();
-    for (file, text) in rust_files("src") {
-        if is_test(&file) {
-            continue;
-        }
-        for (number, line) in code(&text) {
-            for (name, places) in CRATES {
-                let used =
-                    names(&line, &format!("{name}::")) || line.contains(&format!("use {name};"));
-                let used = used
-                    || line.contains(&format!("{name}::"))
-                        && line.find(&format!("{name}::")).is_some_and(|at| {
-                            !line[..at]
-                                .ends_with(|c: char| c.is_alphanumeric() || c == '_' || c == ':')
-                        });
-                let allowed = places.iter().any(|p| {
-                    file == *p || file.starts_with(&format!("{p}/")) || file == format!("{p}.rs")
-                });
-                if used && !allowed {
-                    wrong.push(format!("src/{file}:{number}: names {name}"));
-                }
-            }
-        }
-    }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-}
-
-#[test]
-fn unsafe_code_stays_in_its_rooms() {
-    for (file, text) in rust_files("src") {
-        let room = UNSAFE.iter().any(|place| file.starts_with(place));
-        let uses = code(&text)
-            .iter()
-            .any(|(_, l)| names(l, "unsafe") && !l.contains("unsafe_code"));
-        assert!(
-            room || !uses,
-            "src/{file}: unsafe code belongs in {UNSAFE:?}"
-        );
-    }
 }
 
 #[test]
@@ -412,31 +130,6 @@ fn pure_folders_do_no_input_or_output() {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-}
-
-#[test]
-fn the_executor_stays_small() {
-    for (file, text) in rust_files("src") {
-        if !(file.starts_with("executor/") || file.starts_with("supervise/")) {
-            continue;
-        }
-        for (number, line) in code(&text) {
-            for word in [
-                "smol",
-                "async_channel",
-                "fjall",
-                "tide",
-                "snow",
-                "ureq",
-                "futures_lite",
-            ] {
-                assert!(
-                    !names(&line, word),
-                    "src/{file}:{number}: the executor names {word}"
-                );
-            }
-        }
-    }
 }
 
 #[test]
@@ -490,30 +183,31 @@ fn banned_spellings_do_not_occur() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-#[test]
-fn no_async_runtime_but_smol_is_in_the_tree() {
-    let tree = std::process::Command::new(env!("CARGO"))
-        .args([
-            "tree",
-            "--offline",
-            "--edges",
-            "normal,build",
-            "--prefix",
-            "none",
-        ])
+/// Asserts that `package` links `expected` and none of `banned`, directly or indirectly.
+fn check_dependencies(package: &str, expected: &str, banned: &[&str]) {
+    let output = std::process::Command::new(env!("CARGO"))
+        .args(["tree", "--offline", "--edges=normal", "--prefix=none"])
+        .args(["--package", package])
         .current_dir(root())
         .output()
         .unwrap();
-    let tree = String::from_utf8(tree.stdout).unwrap();
-    assert!(
-        tree.lines().any(|l| l.starts_with("smol v")),
-        "cargo tree says nothing: {tree}"
-    );
-    for line in tree.lines() {
-        for name in ["tokio v", "async-h1 v"] {
-            assert!(!line.starts_with(name), "{line} has come into the tree");
-        }
+    let tree = String::from_utf8_lossy(&output.stdout);
+    let links = |name| tree.lines().any(|it| it.split(' ').next() == Some(name));
+    assert!(links(expected), "{output:?}");
+    for name in banned {
+        assert!(!links(name), "{package} depends on {name}");
     }
+}
+
+#[test]
+fn smol_is_the_only_runtime() {
+    check_dependencies("aurora", "smol", &["tokio", "async-h1"]);
+}
+
+#[test]
+fn executor_links_no_runtime_tls_or_database() {
+    let banned = ["futures-lite", "rustls", "snow", "fjall"];
+    check_dependencies("aurora-executor", "nix", &banned);
 }
 
 #[test]

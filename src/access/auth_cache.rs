@@ -1,9 +1,9 @@
 //! Logins that were right a moment ago need no second check; those that keep being wrong have to wait.
 
-use crate::base::clock::Instant;
-use crate::base::rng::secret_bytes;
-use crate::base::sync::Mutex;
-use crate::net::http1::Peer;
+use aurora_base::clock::Instant;
+use aurora_base::rng::secret_bytes;
+use aurora_base::sync::Mutex;
+use aurora_net::http1::Peer;
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
 use std::net::IpAddr;

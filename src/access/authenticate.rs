@@ -1,10 +1,10 @@
 //! Authentication: from the credentials of a request to its [`Caller`].
 
 use super::{Access, AccessError, Caller, Claim, Entry, Mechanism, Realm, is_name};
-use crate::base::{base64, clock};
-use crate::net::gssapi::{Acceptor, Refused};
-use crate::net::http1::Peer;
-use crate::rt;
+use aurora_base::{base64, clock};
+use aurora_net::gssapi::{Acceptor, Refused};
+use aurora_net::http1::Peer;
+use aurora_net::rt;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! The other end of a request, as somebody with a name.
 
-use crate::model::UNSECURE;
-use crate::net::http1::Peer;
+use aurora_model::UNSECURE;
+use aurora_net::http1::Peer;
 use std::sync::Arc;
 
 /// What a request says about who sends it.

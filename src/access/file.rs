@@ -2,8 +2,8 @@
 
 use super::password::Password;
 use super::security_file::SecurityFile;
-use crate::base::config_file;
-use crate::base::sync::{Mutex, RwLock};
+use aurora_base::config_file;
+use aurora_base::sync::{Mutex, RwLock};
 use std::fs::{self, Metadata};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};

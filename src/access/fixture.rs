@@ -1,8 +1,9 @@
 //! Rules for tests of those who ask.
+#![expect(clippy::unwrap_used, reason = "test code")]
 
 use super::{Access, AccessOptions, Claim, Mechanism, RealmSource};
-use crate::base::base64;
-use crate::net::http1::Peer;
+use aurora_base::base64;
+use aurora_net::http1::Peer;
 use std::fs;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -19,7 +20,7 @@ webapp = thrift.AuroraSchedulerManager:*:webapp
 ";
 
 /// Logins by name and password, with the three users above.
-pub(crate) fn basic(protects_reads: bool) -> Arc<Access> {
+pub fn basic(protects_reads: bool) -> Arc<Access> {
     static COUNT: AtomicU32 = AtomicU32::new(0);
     let count = COUNT.fetch_add(1, Ordering::Relaxed);
     let name = format!("aurora-access-{}-{count}.ini", std::process::id());
@@ -36,12 +37,12 @@ pub(crate) fn basic(protects_reads: bool) -> Arc<Access> {
 }
 
 /// The value of `Authorization` for `name:password`.
-pub(crate) fn login(text: &str) -> String {
+pub fn login(text: &str) -> String {
     format!("Basic {}", base64::encode(text.as_bytes()))
 }
 
 /// What somebody at the local socket says, who is `uid` on this machine.
-pub(super) fn local(uid: u32) -> Claim<'static> {
+pub fn local(uid: u32) -> Claim<'static> {
     Claim {
         peer: Peer {
             uid: Some(uid),

@@ -3,7 +3,7 @@
 //! Shiro has only full-line comments. We also accept them at the end of a line: text that looks commented out must
 //! never grant anything.
 
-use crate::base::config_file::ParseError;
+use aurora_base::config_file::ParseError;
 
 /// A section header or definition that is being assembled from physical lines.
 #[derive(Default)]
@@ -106,7 +106,7 @@ fn starts_definition(line: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::super::security_file::SecurityFile;
-    use crate::base::rng::Rng;
+    use aurora_base::rng::Rng;
 
     #[test]
     fn comments_after_a_password_remove_roles_and_keep_the_password() {

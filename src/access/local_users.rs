@@ -1,8 +1,8 @@
 //! The names of this machine's users.
 
-use crate::base::clock::{self, Instant};
-use crate::base::sync::Mutex;
-use crate::rt;
+use aurora_base::clock::{self, Instant};
+use aurora_base::sync::Mutex;
+use aurora_net::rt;
 use nix::unistd::{Uid, User};
 use std::collections::HashMap;
 use std::sync::Arc;

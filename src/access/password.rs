@@ -151,11 +151,11 @@ pub(super) mod tests {
 
     thread_local! {
         /// How often this thread has compared in constant time.
-        pub(in crate::access) static COMPARED: Cell<u32> = const { Cell::new(0) };
+        pub(crate) static COMPARED: Cell<u32> = const { Cell::new(0) };
     }
 
     /// `apple`, as argon2-cffi, `openssl passwd -6`, `openssl passwd -5` and libxcrypt hash it.
-    pub(in crate::access) const HASHES: &[&str] = &[
+    pub(crate) const HASHES: &[&str] = &[
         "$argon2id$v=19$m=64,t=1,p=1$9XAvTduOlzuFqecRc3tzlg$gCVPpPaQl/OS5dXV8ViJ5QSm93fUvi/Ch182mZoAw7s",
         "$6$.hwqZT4io4s51p65$V.uFmMuKirrAwaD6ldJK0X6CRPwVe9A4brQP1osTH/HDOLZS05JODpIgDNsb5fGO.mY5hnl9QvSpRUEMVRFYA1",
         "$5$d01BJMbEU3bFq8iH$OAwSa5B1Y.GZZa//V7baKxBNY/8j9CSwO.bFwKihMJB",

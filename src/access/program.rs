@@ -9,8 +9,8 @@
 //! | `{"id":2,"ask":"permission","user":"sally","permission":"x:y"}` | `{"id":2,"permitted":true}` |
 
 use super::AccessError;
-use crate::base::clock::{self, Instant};
-use crate::rt;
+use aurora_base::clock::{self, Instant};
+use aurora_net::rt;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use serde_json::{Value, json};
 use std::io::{self, Read, Write};
@@ -225,7 +225,7 @@ fn start(path: &Path) -> io::Result<RealmProcess> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::rt::block_on;
+    use aurora_net::rt::block_on;
     use std::fs;
     use std::os::unix::fs::PermissionsExt;
 

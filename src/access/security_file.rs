@@ -4,7 +4,7 @@
 use super::ini;
 use super::password::Password;
 use super::permission::Permission;
-use crate::base::config_file::{Json, ParseError};
+use aurora_base::config_file::{Json, ParseError};
 use serde::Deserialize;
 use serde::de::{Deserializer, Error as _, MapAccess, Visitor};
 use std::collections::BTreeMap;

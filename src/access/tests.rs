@@ -2,8 +2,8 @@
 
 use super::fixture::{basic, local, login};
 use super::*;
-use crate::net::http1::Peer;
-use crate::rt::block_on;
+use aurora_net::http1::Peer;
+use aurora_net::rt::block_on;
 use futures_lite::future::poll_once;
 use std::net::SocketAddr;
 
@@ -174,7 +174,7 @@ fn throttle_applies_to_cached_credentials() {
     let (access, right) = (basic(false), login("sally:apple"));
     identify(&access, Some(&right)).unwrap();
     // Failures dated ahead keep the throttle active however slowly the test runs.
-    let later = crate::base::clock::now() + Duration::from_secs(600);
+    let later = aurora_base::clock::now() + Duration::from_secs(600);
     while access
         .guesses
         .admit(from_afar(), "sally", later, || None::<()>)

@@ -1,6 +1,6 @@
 //! Resources that this machine gives to tasks: detected, or set by flags.
 
-use crate::model::{Attribute, MilliCpus, PortRange, Ports, Resources};
+use aurora_model::{Attribute, MilliCpus, PortRange, Ports, Resources};
 use nix::sys::statvfs::statvfs;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

@@ -1,7 +1,7 @@
 //! The interface between the session and what runs the tasks: [`TaskHost`], or a fake in tests.
 
 use super::host::{HostError, LaunchError, TaskHost, UnknownTask};
-use crate::model::{AgentId, LaunchOrder, TaskId, TaskReport};
+use aurora_model::{AgentId, LaunchOrder, TaskId, TaskReport};
 
 /// Runs tasks. All clones share one state. Each method keeps the contract of the [`TaskHost`] method with its name.
 pub trait TaskRunner: Clone + Send + Sync + 'static {

@@ -2,8 +2,8 @@
 
 use super::host::TaskHost;
 use super::session::Drain;
-use crate::base::clock;
-use crate::rt::{self, Shutdown, ShutdownTrigger};
+use aurora_base::clock;
+use aurora_net::rt::{self, Shutdown, ShutdownTrigger};
 use std::collections::BTreeSet;
 use std::time::Duration;
 

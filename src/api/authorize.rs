@@ -1,12 +1,12 @@
 //! Who may make a call.
 
 use super::{Api, Outcome, respond};
-use crate::access::{AccessError, BAD_REQUESTS, Caller, Requirement};
-use crate::base::stats;
-use crate::thrift::Request;
-use crate::thrift::api::{JobConfiguration, JobKey, ResponseCode};
-use crate::thrift::convert;
-use crate::thrift::service::Scope;
+use aurora_access::{AccessError, BAD_REQUESTS, Caller, Requirement};
+use aurora_base::stats;
+use aurora_thrift::Request;
+use aurora_thrift::api::{JobConfiguration, JobKey, ResponseCode};
+use aurora_thrift::convert;
+use aurora_thrift::service::Scope;
 
 impl Api {
     /// Lets a call in.
@@ -87,12 +87,12 @@ pub(super) fn job_key(request: &Request) -> Option<&JobKey> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::access::fixture::basic;
-    use crate::api::tests::services;
-    use crate::net::http1::Peer;
-    use crate::rt::block_on;
-    use crate::scheduler::View;
-    use crate::storage::{Reply, Tables};
+    use crate::tests::services;
+    use aurora_access::fixture::basic;
+    use aurora_engine::view::View;
+    use aurora_net::http1::Peer;
+    use aurora_net::rt::block_on;
+    use aurora_storage::{Reply, Tables};
 
     /// The arguments of `method`, about the job `www/prod/web` if it is about one.
     fn arguments(method: &str) -> String {

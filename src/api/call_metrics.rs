@@ -1,11 +1,11 @@
 //! Statistics and log lines of calls.
 
 use super::Outcome;
-use crate::access::Caller;
-use crate::base::stats;
-use crate::thrift::Request;
-use crate::thrift::api::{Hosts, JobConfiguration, JobKey, JobUpdateKey, Response, ResponseResult};
-use crate::thrift::service::Scope;
+use aurora_access::Caller;
+use aurora_base::stats;
+use aurora_thrift::Request;
+use aurora_thrift::api::{Hosts, JobConfiguration, JobKey, JobUpdateKey, Response, ResponseResult};
+use aurora_thrift::service::Scope;
 use std::time::Duration;
 
 /// The longest subject that is logged, in characters: a call may name ten thousand instances.
@@ -164,7 +164,7 @@ fn workload(response: &Response) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::thrift::service::{DrainHosts, KillTasks, StartCronJob};
+    use aurora_thrift::service::{DrainHosts, KillTasks, StartCronJob};
 
     fn key() -> Option<JobKey> {
         Some(JobKey {

@@ -2,10 +2,10 @@
 
 use super::respond::{self, Refusal};
 use super::{Api, Origin, Outcome, update_changes, validate};
-use crate::domain::validate::check_runnable;
-use crate::scheduler::{Command, SubmitError};
-use crate::thrift::convert;
-use crate::thrift::service::{AddInstances, CreateJob, KillTasks, RestartShards};
+use aurora_domain::validate::check_runnable;
+use aurora_engine::command::{Command, SubmitError};
+use aurora_thrift::convert;
+use aurora_thrift::service::{AddInstances, CreateJob, KillTasks, RestartShards};
 
 pub(super) fn refused(refusal: impl Into<Refusal>) -> Outcome {
     let Refusal(response) = refusal.into();

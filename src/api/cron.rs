@@ -2,11 +2,11 @@
 
 use super::change::refused;
 use super::{Api, Origin, Outcome, respond, validate};
-use crate::domain::cron::Schedule;
-use crate::domain::validate::check_runnable;
-use crate::scheduler::Command;
-use crate::thrift::api;
-use crate::thrift::service::{DescheduleCronJob, StartCronJob};
+use aurora_domain::cron::Schedule;
+use aurora_domain::validate::check_runnable;
+use aurora_engine::command::Command;
+use aurora_thrift::api;
+use aurora_thrift::service::{DescheduleCronJob, StartCronJob};
 
 impl Api {
     /// `scheduleCronJob`, and `replaceCronTemplate` if `replace`.

@@ -1,12 +1,12 @@
 //! Calls and answers as bytes: `/api` in Thrift's encodings, `/apibeta` in plain JSON.
 
 use super::{Api, Outcome, media, respond};
-use crate::access::{AccessError, Caller};
-use crate::thrift::api::{Response, ResponseCode};
-use crate::thrift::message::{ApplicationException, encode_exception, encode_reply};
-use crate::thrift::protocol::plain_json::{self, PlainJsonInput};
-use crate::thrift::stream::Chunks;
-use crate::thrift::{Protocol, Request, message};
+use aurora_access::{AccessError, Caller};
+use aurora_thrift::api::{Response, ResponseCode};
+use aurora_thrift::message::{ApplicationException, encode_exception, encode_reply};
+use aurora_thrift::protocol::plain_json::{self, PlainJsonInput};
+use aurora_thrift::stream::Chunks;
+use aurora_thrift::{Protocol, Request, message};
 
 /// An answer to send over HTTP.
 #[derive(Debug)]

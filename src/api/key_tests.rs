@@ -1,11 +1,11 @@
 //! Invalid job keys, in every call that can hold one.
 
 use super::tests::{ask, description, key, said, services};
-use crate::scheduler::View;
-use crate::storage::{Reply, Tables};
-use crate::thrift::Request;
-use crate::thrift::api::*;
-use crate::thrift::service::*;
+use aurora_engine::view::View;
+use aurora_storage::{Reply, Tables};
+use aurora_thrift::Request;
+use aurora_thrift::api::*;
+use aurora_thrift::service::*;
 
 fn bad_key() -> Option<JobKey> {
     Some(key("a b"))

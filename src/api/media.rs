@@ -1,6 +1,6 @@
 //! The encodings of calls and answers, by media type.
 
-use crate::thrift::Protocol;
+use aurora_thrift::Protocol;
 
 /// The media type of the binary protocol.
 pub const BINARY: &str = "application/vnd.apache.thrift.binary";

@@ -1,12 +1,12 @@
 //! Queries for tasks and machines.
 
 use super::respond::{self, Refusal};
-use crate::base::{clock, stats};
-use crate::model::{HostAttributes, JobKey, ScheduledTask, TaskId};
-use crate::storage::{Tables, TaskQuery};
-use crate::thrift::api;
-use crate::thrift::convert;
-use crate::thrift::protocol::plain_json;
+use aurora_base::{clock, stats};
+use aurora_model::{HostAttributes, JobKey, ScheduledTask, TaskId};
+use aurora_storage::{Tables, TaskQuery};
+use aurora_thrift::api;
+use aurora_thrift::convert;
+use aurora_thrift::protocol::plain_json;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -3,13 +3,13 @@
 use super::query::{fetch, show, task_query};
 use super::respond::{self, Listing, ReadResult};
 use super::{Api, validate};
-use crate::model::{Quota, ScheduleStatus, ScheduledTask};
-use crate::thrift::api::*;
-use crate::thrift::convert::{quota_to_wire, scheduled_task_to_wire, task_config_to_wire};
-use crate::thrift::service::{
+use aurora_model::{Quota, ScheduleStatus, ScheduledTask};
+use aurora_thrift::api::*;
+use aurora_thrift::convert::{quota_to_wire, scheduled_task_to_wire, task_config_to_wire};
+use aurora_thrift::service::{
     GetPendingReason, GetQuota, GetTasksStatus, GetTasksWithoutConfigs, PopulateJobConfig,
 };
-use crate::thrift::stream::Rows;
+use aurora_thrift::stream::Rows;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -113,7 +113,7 @@ impl Api {
     }
 }
 
-fn without_data(task: &ScheduledTask) -> crate::thrift::api::ScheduledTask {
+fn without_data(task: &ScheduledTask) -> aurora_thrift::api::ScheduledTask {
     let mut wire = scheduled_task_to_wire(task);
     let config = wire.assigned_task.as_mut().and_then(|t| t.task.as_mut());
     if let Some(executor) = config.and_then(|config| config.executor_config.as_mut()) {

@@ -3,19 +3,20 @@
 use super::query::task_query;
 use super::respond::{self, ReadResult, Refusal};
 use super::{Api, Origin, Outcome, upstream_backup};
-use crate::model::TaskId;
-use crate::rt;
-use crate::scheduler::backups::{LoadError, RecoveryError};
-use crate::scheduler::handle::View;
-use crate::scheduler::{AdminCommand, Backups, Command, Restored};
-use crate::storage::backup::BackupError;
-use crate::storage::{Tables, TaskQuery};
-use crate::thrift::api::{
+use aurora_engine::command::{AdminCommand, Command, Restored};
+use aurora_engine::view::View;
+use aurora_model::TaskId;
+use aurora_net::rt;
+use aurora_scheduler::Backups;
+use aurora_scheduler::backups::{LoadError, RecoveryError};
+use aurora_storage::backup::BackupError;
+use aurora_storage::{Tables, TaskQuery};
+use aurora_thrift::api::{
     ListBackupsResult, QueryRecoveryResult, Response, ResponseCode, ResponseResult,
 };
-use crate::thrift::convert;
-use crate::thrift::service::{DeleteRecoveryTasks, QueryRecovery, StageRecovery};
-use crate::thrift::stream::Rows;
+use aurora_thrift::convert;
+use aurora_thrift::service::{DeleteRecoveryTasks, QueryRecovery, StageRecovery};
+use aurora_thrift::stream::Rows;
 use std::path::Path;
 
 /// The most tasks that an answer names.

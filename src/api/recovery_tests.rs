@@ -2,15 +2,17 @@
 
 use super::tests::{ask, said, services, tables};
 use super::*;
-use crate::base::rng::Rng;
-use crate::model::ScheduleStatus as S;
-use crate::rt::block_on;
-use crate::scheduler::backups::{BackupFolder, BackupOptions, Backups};
-use crate::scheduler::handle::{Command, View};
-use crate::scheduler::{AdminCommand, Handle};
-use crate::storage::{Reply, Tables};
-use crate::thrift::api::*;
-use crate::thrift::service::*;
+use aurora_base::rng::Rng;
+use aurora_engine::command::AdminCommand;
+use aurora_engine::command::Command;
+use aurora_engine::view::View;
+use aurora_model::ScheduleStatus as S;
+use aurora_net::rt::block_on;
+use aurora_scheduler::Handle;
+use aurora_scheduler::backups::{BackupFolder, BackupOptions, Backups};
+use aurora_storage::{Reply, Tables};
+use aurora_thrift::api::*;
+use aurora_thrift::service::*;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -192,12 +194,12 @@ fn a_repeated_commit_gets_the_answer_that_the_recovery_brought_along() {
     let mut tables = jobs();
     let request = plain("commit");
     let content = message::encode_call(Protocol::Binary, 0, &request);
-    let answer = crate::storage::CachedReply {
+    let answer = aurora_storage::CachedReply {
         at: clock::Timestamp(0),
         reply: Reply::ok(),
     };
     let named = request_of("once", &content);
-    let set = crate::storage::Op::SetAnswer {
+    let set = aurora_storage::Op::SetAnswer {
         request: named,
         answer,
     };

@@ -1,14 +1,13 @@
 //! Builders of answers.
 
-use crate::domain::validate::Invalid;
-use crate::model;
-use crate::scheduler::NotReady;
-use crate::storage::{Reply, ReplyCode};
-use crate::thrift::api::{
+use aurora_domain::validate::Invalid;
+use aurora_scheduler::NotReady;
+use aurora_storage::{Reply, ReplyCode};
+use aurora_thrift::api::{
     JobKey, JobUpdateKey, Response, ResponseCode, ResponseDetail, ResponseResult,
 };
-use crate::thrift::convert::{self, ConvertError};
-use crate::thrift::stream::Rows;
+use aurora_thrift::convert::{self, ConvertError};
+use aurora_thrift::stream::Rows;
 
 /// An answer that refuses a request, with the reason.
 #[derive(Debug)]
@@ -72,12 +71,14 @@ pub(super) fn never_initialized() -> Response {
 ///
 /// COMPAT: as upstream, an invalid key is an ERROR here, and an INVALID_REQUEST only within the description of
 /// a job (`an_invalid_key_is_an_error_except_in_a_description`).
-pub(super) fn asserted_key(key: Option<&JobKey>) -> Result<model::JobKey, Refusal> {
+pub(super) fn asserted_key(key: Option<&JobKey>) -> Result<aurora_model::JobKey, Refusal> {
     convert::job_key(key).map_err(|none| error(none.to_string()))
 }
 
 /// The update key in an argument of its own; see [`asserted_key`].
-pub(super) fn asserted_update(key: Option<&JobUpdateKey>) -> Result<model::UpdateKey, Refusal> {
+pub(super) fn asserted_update(
+    key: Option<&JobUpdateKey>,
+) -> Result<aurora_model::UpdateKey, Refusal> {
     convert::update_key(key).map_err(|none| error(none.to_string()))
 }
 

@@ -2,14 +2,14 @@
 
 use super::Api;
 use super::respond::{self, ReadResult};
-use crate::base::clock;
-use crate::domain::cron;
-use crate::domain::update::by_description;
-use crate::model::{self, JobKey, ScheduleStatus, ScheduledTask};
-use crate::storage::Tables;
-use crate::thrift::api::*;
-use crate::thrift::convert;
-use crate::thrift::service::{GetConfigSummary, GetJobSummary, GetJobs};
+use aurora_base::clock;
+use aurora_domain::cron;
+use aurora_domain::update::by_description;
+use aurora_model::{JobKey, ScheduleStatus, ScheduledTask};
+use aurora_storage::Tables;
+use aurora_thrift::api::*;
+use aurora_thrift::convert;
+use aurora_thrift::service::{GetConfigSummary, GetJobSummary, GetJobs};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -92,7 +92,10 @@ impl Api {
         let tables = self.scheduler.read().await?;
         let tasks = tables.active_tasks_of_job(&job);
         let groups = by_description(tasks.map(|task| (task.instance, &task.config)));
-        let group = |(config, instances): (Arc<model::TaskConfig>, Vec<model::InstanceId>)| {
+        let group = |(config, instances): (
+            Arc<aurora_model::TaskConfig>,
+            Vec<aurora_model::InstanceId>,
+        )| {
             let mut ranges = Vec::new();
             // Ordered by instance, so ranges grow at their end.
             instances
@@ -133,7 +136,7 @@ fn jobs<'a>(
 fn cron_jobs<'a>(
     tables: &'a Tables,
     role: Option<&'a str>,
-) -> impl Iterator<Item = &'a Arc<model::CronJob>> {
+) -> impl Iterator<Item = &'a Arc<aurora_model::CronJob>> {
     let wanted = move |key: &JobKey| role.is_none_or(|role| role == key.role());
     tables.cron_jobs().filter(move |cron| wanted(&cron.job.key))
 }
@@ -176,7 +179,7 @@ fn stats(tasks: &[&Arc<ScheduledTask>]) -> JobStats {
 }
 
 /// Adds an instance to ranges; instances come in rising order.
-fn extend(ranges: &mut Vec<Range>, instance: model::InstanceId) {
+fn extend(ranges: &mut Vec<Range>, instance: aurora_model::InstanceId) {
     let instance = instance.cast_signed();
     match ranges.last_mut() {
         Some(range) if range.last.checked_add(1) == Some(instance) => range.last = instance,

@@ -2,14 +2,14 @@
 
 use super::respond::{self, Refusal};
 use super::{Api, Origin, Outcome, validate};
-use crate::domain::update::{check_metadata, check_settings};
-use crate::model::{self, UpdateKey};
-use crate::scheduler::update::{UpdateChange, UpdateCommand, UpdateRequest};
-use crate::scheduler::{Command, SubmitError};
-use crate::storage::{Reply, ReplyResult};
-use crate::thrift::api::*;
-use crate::thrift::convert;
-use crate::thrift::service::{PulseJobUpdate, StartJobUpdate};
+use aurora_domain::update::{check_metadata, check_settings};
+use aurora_engine::command::{Command, SubmitError};
+use aurora_engine::command::{UpdateChange, UpdateCommand, UpdateRequest};
+use aurora_model::UpdateKey;
+use aurora_storage::{Reply, ReplyResult};
+use aurora_thrift::api::*;
+use aurora_thrift::convert;
+use aurora_thrift::service::{PulseJobUpdate, StartJobUpdate};
 use std::sync::Arc;
 
 /// The longest message that goes with a change of an update, in characters.
@@ -121,8 +121,8 @@ impl Api {
             ReplyResult::Pulse(status) => {
                 ResponseResult::PulseJobUpdateResult(PulseJobUpdateResult {
                     status: Some(match status {
-                        model::PulseStatus::Ok => JobUpdatePulseStatus::Ok,
-                        model::PulseStatus::Finished => JobUpdatePulseStatus::Finished,
+                        aurora_model::PulseStatus::Ok => JobUpdatePulseStatus::Ok,
+                        aurora_model::PulseStatus::Finished => JobUpdatePulseStatus::Finished,
                     }),
                 })
             }

@@ -2,14 +2,14 @@
 
 use super::respond::{self, Listing, ReadResult, Refusal};
 use super::{Api, Outcome};
-use crate::base::{clock, stats};
-use crate::domain::update::{diff, group};
-use crate::model::{InstanceConfig, InstanceId, JobKey, TaskConfig, UpdateKey, UpdateStatus};
-use crate::storage::{Tables, UpdateRecord};
-use crate::thrift::api::*;
-use crate::thrift::convert;
-use crate::thrift::service::{GetJobUpdateDetails, GetJobUpdateDiff, GetJobUpdateSummaries};
-use crate::thrift::stream::Rows;
+use aurora_base::{clock, stats};
+use aurora_domain::update::{diff, group};
+use aurora_model::{InstanceConfig, InstanceId, JobKey, TaskConfig, UpdateKey, UpdateStatus};
+use aurora_storage::{Tables, UpdateRecord};
+use aurora_thrift::api::*;
+use aurora_thrift::convert;
+use aurora_thrift::service::{GetJobUpdateDetails, GetJobUpdateDiff, GetJobUpdateSummaries};
+use aurora_thrift::stream::Rows;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

@@ -2,13 +2,13 @@
 
 use super::tests::{ask, description, key, said, services, stored, tables};
 use super::*;
-use crate::base::clock::Timestamp;
-use crate::model;
-use crate::scheduler::handle::{Command, View};
-use crate::scheduler::update::{UpdateCommand, UpdateRequest};
-use crate::storage::{Op, Reply, ReplyResult, Tables, UpdateOp};
-use crate::thrift::api::*;
-use crate::thrift::service::*;
+use aurora_base::clock::Timestamp;
+use aurora_engine::command::Command;
+use aurora_engine::command::{UpdateCommand, UpdateRequest};
+use aurora_engine::view::View;
+use aurora_storage::{Op, Reply, ReplyResult, Tables, UpdateOp};
+use aurora_thrift::api::*;
+use aurora_thrift::service::*;
 use std::sync::Arc;
 
 fn request(change: impl FnOnce(&mut JobUpdateRequest)) -> JobUpdateRequest {
@@ -35,52 +35,52 @@ fn start(request: JobUpdateRequest) -> Request {
     }))
 }
 
-fn update_key(id: &str) -> model::UpdateKey {
-    model::UpdateKey {
+fn update_key(id: &str) -> aurora_model::UpdateKey {
+    aurora_model::UpdateKey {
         job: stored("web").key,
         id: id.into(),
     }
 }
 
 /// Tables with a running job, and an update of it for each id, started one after the other.
-fn with_updates(ids: &[(&str, model::UpdateStatus)]) -> Tables {
-    let running = model::ScheduleStatus::Running;
+fn with_updates(ids: &[(&str, aurora_model::UpdateStatus)]) -> Tables {
+    let running = aurora_model::ScheduleStatus::Running;
     let mut tables = tables(&[("web", &[(0, running), (1, running), (4, running)])]);
     for (n, (id, status)) in ids.iter().enumerate() {
         let at = Timestamp(1_000 * i64::try_from(n).unwrap());
-        let event = |status| model::UpdateEvent {
+        let event = |status| aurora_model::UpdateEvent {
             at,
             status,
             user: Some("jane".into()),
             message: None,
         };
-        let range = model::InstanceRange { first: 0, last: 1 };
+        let range = aurora_model::InstanceRange { first: 0, last: 1 };
         let settings = JobUpdateSettings {
             update_group_size: 1,
             ..JobUpdateSettings::default()
         };
-        let update = Arc::new(model::JobUpdate {
+        let update = Arc::new(aurora_model::JobUpdate {
             key: update_key(id),
             user: "jane".into(),
             metadata: Default::default(),
             initial: Vec::new(),
-            desired: Some(model::InstanceConfig {
+            desired: Some(aurora_model::InstanceConfig {
                 config: stored("web").task,
                 instances: vec![range],
             }),
-            settings: crate::thrift::convert::update_settings(&settings).unwrap(),
+            settings: aurora_thrift::convert::update_settings(&settings).unwrap(),
         });
-        let instance = model::InstanceUpdateEvent {
+        let instance = aurora_model::InstanceUpdateEvent {
             instance: 1,
             at,
-            action: model::UpdateAction::Updating,
+            action: aurora_model::UpdateAction::Updating,
             message: None,
         };
         let key = || update_key(id);
         let ops = [
             UpdateOp::Start {
                 update,
-                event: event(model::UpdateStatus::RollingForward),
+                event: event(aurora_model::UpdateStatus::RollingForward),
             },
             UpdateOp::InstanceEvents {
                 key: key(),
@@ -102,7 +102,7 @@ fn with_updates(ids: &[(&str, model::UpdateStatus)]) -> Tables {
 fn a_start_becomes_a_command_with_what_was_left_open_filled_in() {
     let key = update_key("u1");
     let answer = Reply::ok().telling(ReplyResult::Update(key));
-    let tables = with_updates(&[("u1", model::UpdateStatus::RollingForward)]);
+    let tables = with_updates(&[("u1", aurora_model::UpdateStatus::RollingForward)]);
     let (api, seen) = services(tables, View::default(), Ok(answer));
     let response = ask(&api, start(request(|_| ())));
     assert_eq!(response.response_code, Some(ResponseCode::Ok));
@@ -133,7 +133,7 @@ fn a_start_becomes_a_command_with_what_was_left_open_filled_in() {
     assert_eq!((*instance_count, user.as_str()), (3, "UNSECURE"));
     assert_eq!(message.as_deref(), Some("why"));
     assert_eq!(config.tier.as_deref(), Some("preemptible"));
-    let queue = model::UpdateStrategy::Queue { group_size: 1 };
+    let queue = aurora_model::UpdateStrategy::Queue { group_size: 1 };
     assert_eq!(settings.strategy, queue);
 }
 
@@ -233,7 +233,7 @@ fn what_upstream_does_not_check_of_an_update_is_not_checked() {
 fn the_update_that_stands_in_the_way_is_named() {
     let key = update_key("u1");
     let refused = Reply::invalid("no").telling(ReplyResult::Update(key));
-    let tables = with_updates(&[("u1", model::UpdateStatus::RollForwardPaused)]);
+    let tables = with_updates(&[("u1", aurora_model::UpdateStatus::RollForwardPaused)]);
     let (api, _) = services(tables, View::default(), Ok(refused));
     let response = ask(&api, start(request(|_| ())));
     assert_eq!(said(&response), (ResponseCode::InvalidRequest, vec!["no"]));
@@ -245,7 +245,7 @@ fn the_update_that_stands_in_the_way_is_named() {
 
 #[test]
 fn summaries_are_found_last_changed_first() {
-    use model::UpdateStatus as S;
+    use aurora_model::UpdateStatus as S;
     let tables = with_updates(&[("a", S::Failed), ("b", S::RolledForward), ("c", S::Aborted)]);
     let (api, _) = services(tables, View::default(), Ok(Reply::ok()));
     let find = |query: JobUpdateQuery| {
@@ -287,9 +287,9 @@ fn summaries_are_found_last_changed_first() {
 
 #[test]
 fn details_are_found_by_query_and_by_the_old_key() {
-    let tables = with_updates(&[("b", model::UpdateStatus::RolledForward)]);
+    let tables = with_updates(&[("b", aurora_model::UpdateStatus::RolledForward)]);
     let (api, _) = services(tables, View::default(), Ok(Reply::ok()));
-    let wire = |id: &str| crate::thrift::convert::update_key_to_wire(&update_key(id));
+    let wire = |id: &str| aurora_thrift::convert::update_key_to_wire(&update_key(id));
     let details = |key, query| {
         let args = GetJobUpdateDetails { key, query };
         ask(&api, Request::GetJobUpdateDetails(Box::new(args)))
@@ -361,9 +361,9 @@ fn a_diff_shows_what_an_update_would_do() {
 
 #[test]
 fn changes_and_pulses_name_their_update() {
-    let answer = Reply::ok().telling(ReplyResult::Pulse(model::PulseStatus::Finished));
+    let answer = Reply::ok().telling(ReplyResult::Pulse(aurora_model::PulseStatus::Finished));
     let (api, seen) = services(Tables::default(), View::default(), Ok(answer));
-    let key = Some(crate::thrift::convert::update_key_to_wire(&update_key("u")));
+    let key = Some(aurora_thrift::convert::update_key_to_wire(&update_key("u")));
     let response = ask(
         &api,
         Request::PulseJobUpdate(Box::new(PulseJobUpdate { key: key.clone() })),

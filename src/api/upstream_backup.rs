@@ -1,15 +1,15 @@
 //! Reads the backups of Apache Aurora's own scheduler, so that a cluster can move over with all that it has.
 
-use crate::base::clock::{Timestamp, wall};
-use crate::model::{
+use aurora_base::clock::{Timestamp, wall};
+use aurora_model::{
     AgentId, Attribute, CronJob, HostAttributes, InstanceConfig, InstanceRange,
     InstanceUpdateEvent, JobUpdate, MaintenanceMode, MaintenanceRequest, ScheduledTask, SlaPolicy,
     TaskConfig, TaskEvent, TaskId, UpdateAction, UpdateEvent,
 };
-use crate::storage::{Op, Tables, UpdateOp};
-use crate::thrift::protocol::binary::BinaryInput;
-use crate::thrift::storage::Snapshot;
-use crate::thrift::{Value as _, api, convert};
+use aurora_storage::{Op, Tables, UpdateOp};
+use aurora_thrift::protocol::binary::BinaryInput;
+use aurora_thrift::storage::Snapshot;
+use aurora_thrift::{Value as _, api, convert};
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -256,7 +256,7 @@ fn instance_event(event: &api::JobInstanceUpdateEvent) -> Option<InstanceUpdateE
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{JobKey, MilliCpus, ScheduleStatus, UpdateStatus};
+    use aurora_model::{JobKey, MilliCpus, ScheduleStatus, UpdateStatus};
 
     /// Made by Apache's Thrift library: see `tests/thrift_oracle/backup.py`.
     const BACKUP: &[u8] = include_bytes!("../../tests/fixtures/upstream_backup.bin");

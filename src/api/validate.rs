@@ -1,11 +1,10 @@
 //! Validation of jobs, from a client's description to what the scheduler stores.
 
-use crate::domain::validate::{
+use aurora_domain::validate::{
     Invalid, ResourceKind, Rules, check_key_length, check_owner, refuse,
 };
-use crate::model;
-use crate::thrift::api::{JobConfiguration, Resource, TaskConfig};
-use crate::thrift::convert;
+use aurora_thrift::api::{JobConfiguration, Resource, TaskConfig};
+use aurora_thrift::convert;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -17,7 +16,7 @@ use std::sync::Arc;
 pub(super) fn job(
     rules: &Rules,
     job: &JobConfiguration,
-) -> Result<model::JobConfiguration, Invalid> {
+) -> Result<aurora_model::JobConfiguration, Invalid> {
     let Some(config) = &job.task_config else {
         return refuse("Job configuration must have taskConfig set.");
     };
@@ -57,7 +56,7 @@ pub(super) fn task(
     rules: &Rules,
     config: &TaskConfig,
     instances: u32,
-) -> Result<model::TaskConfig, Invalid> {
+) -> Result<aurora_model::TaskConfig, Invalid> {
     let mut task = convert::task_config(config).map_err(text)?;
     // COMPAT: any environment will do, as the job may be older than the rule for new ones.
     check_key_length(&task.job)?;

@@ -4,16 +4,16 @@
 //! other build has none, and the compiler removes what asks for them.
 
 /// Whether the mistake `name` is being made.
-#[cfg(not(feature = "mistakes"))]
+#[cfg(not(inject_bugs))]
 #[inline(always)]
 pub const fn is_on(_name: &str) -> bool {
     false
 }
 
-#[cfg(feature = "mistakes")]
+#[cfg(inject_bugs)]
 pub use switched::{is_on, names_asked, set};
 
-#[cfg(feature = "mistakes")]
+#[cfg(inject_bugs)]
 mod switched {
     use std::cell::{Cell, RefCell};
     use std::collections::BTreeSet;

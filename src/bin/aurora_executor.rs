@@ -1,5 +1,5 @@
 //! The program `aurora-executor`: runs one task.
 
 fn main() -> std::process::ExitCode {
-    aurora::executor::main()
+    aurora_executor::main()
 }

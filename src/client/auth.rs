@@ -2,8 +2,8 @@
 
 use super::context::Settings;
 use super::netrc;
-use crate::base::{base64, config_file};
-use crate::net::gssapi;
+use aurora_base::{base64, config_file};
+use aurora_net::gssapi;
 use std::io::ErrorKind;
 use std::path::Path;
 

@@ -2,9 +2,9 @@
 
 use super::context::Settings;
 use super::zookeeper;
-use crate::base::config_file::{self, Json};
-use crate::base::secret::hide;
-use crate::discovery::zookeeper::Ensemble;
+use aurora_base::config_file::{self, Json};
+use aurora_base::secret::hide;
+use aurora_zookeeper::Ensemble;
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -1,8 +1,8 @@
 //! The surroundings of a command, apart from the scheduler: two streams, a clock, settings.
 
 use super::local;
-use crate::base::clock::{self, Instant, Timestamp};
-use crate::base::terminal;
+use aurora_base::clock::{self, Instant, Timestamp};
+use aurora_base::terminal;
 use serde_json::{Map, Value};
 use std::io::{BufRead, Write};
 use std::path::PathBuf;

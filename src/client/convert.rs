@@ -4,8 +4,8 @@ use super::jobfile::{
     CollisionPolicy, JobConstraint, JobContainer, JobImage, JobPair, JobResource, JobSlaPolicy,
     JobTask, JobTaskConstraint, JobVolume, LoadedJob, UpdateSettings, UpdateStrategy, VolumeMode,
 };
-use crate::model::{InstanceRange, JobKey as ModelKey};
-use crate::thrift::api::{
+use aurora_model::{InstanceRange, JobKey as ModelKey};
+use aurora_thrift::api::{
     AppcImage, BatchJobUpdateStrategy, Constraint, Container, CoordinatorSlaPolicy, CountSlaPolicy,
     CronCollisionPolicy, DockerContainer, DockerImage, DockerParameter, ExecutorConfig, Identity,
     Image, JobConfiguration, JobKey, JobUpdateSettings, JobUpdateStrategy, LimitConstraint,

@@ -11,13 +11,13 @@ use super::key::TaskInstance;
 use super::scheduler::{Transport, TransportError};
 use super::session::Session;
 use super::tty;
-use crate::base::clock;
-use crate::base::rng::Rng;
-use crate::net::task_calls::{
+use aurora_base::clock;
+use aurora_base::rng::Rng;
+use aurora_protocol::task_calls::{
     CommandCall, CommandOutput, CommandProgress, Input, Output, STEP_BYTES_MAX, TaskCall,
     TaskResponse, Terminal, Work,
 };
-use crate::thrift::api::{ACTIVE_STATES, ScheduledTask};
+use aurora_thrift::api::{ACTIVE_STATES, ScheduledTask};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::Signal;

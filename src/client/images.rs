@@ -3,8 +3,8 @@
 //! The job then names the image by its content. So all its instances run the same one, whenever they start, and a tag
 //! that has moved is a change of the job.
 
-use crate::base::config_file::{self, Json};
-use crate::net::registry::{Credentials, Reference, Registry};
+use aurora_base::config_file::{self, Json};
+use aurora_registry::{Credentials, Reference, Registry};
 use std::path::PathBuf;
 
 /// The registry of clusters that name none. Images leave it out.

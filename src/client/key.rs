@@ -1,6 +1,6 @@
 //! Job keys and instances, as written on the command line.
 
-use crate::model::JobKey;
+use aurora_model::JobKey;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;

@@ -1,6 +1,6 @@
 //! Parser of `.netrc`, with the quoting, comments and macros that curl accepts.
 
-use crate::base::config_file::ParseError;
+use aurora_base::config_file::ParseError;
 
 /// The credentials for one host.
 #[derive(Debug, PartialEq, Eq)]
@@ -137,7 +137,7 @@ impl Tokens<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::rng::Rng;
+    use aurora_base::rng::Rng;
 
     fn login(text: &str, host: &str) -> Option<String> {
         let found = find(text, host).unwrap();

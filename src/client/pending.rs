@@ -5,8 +5,8 @@ use super::key::ClusterJob;
 use super::render::diff::ranges;
 use super::scheduler::Retry;
 use super::session::{Session, instance_of, task_query};
-use crate::thrift::api::{ResponseResult, ScheduledTask};
-use crate::thrift::service::{GetPendingReason, Request};
+use aurora_thrift::api::{ResponseResult, ScheduledTask};
+use aurora_thrift::service::{GetPendingReason, Request};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns the reason for each pending task of a job, by task id.

@@ -1,7 +1,7 @@
 //! The progress of a wait.
 
 use super::context::Context;
-use crate::base::terminal;
+use aurora_base::terminal;
 use indicatif::{ProgressBar, ProgressStyle};
 use std::time::Duration;
 

@@ -7,10 +7,10 @@
 
 use super::context::Context;
 use super::exit::{CommandError, Exit};
-use crate::base::rng::Rng;
-use crate::base::secret::hide;
-use crate::thrift::api::{Response, ResponseCode, ResponseResult};
-use crate::thrift::service::{Request, Scope};
+use aurora_base::rng::Rng;
+use aurora_base::secret::hide;
+use aurora_thrift::api::{Response, ResponseCode, ResponseResult};
+use aurora_thrift::service::{Request, Scope};
 use std::time::Duration;
 use thiserror::Error;
 
@@ -68,7 +68,7 @@ pub trait Transport {
     /// There is no reply.
     fn exchange(&mut self, request: &Request, id: Option<&str>) -> Result<Reply, TransportError>;
 
-    /// Sends a call into tasks once and returns the answer; both are those of [`crate::net::task_calls`].
+    /// Sends a call into tasks once and returns the answer; both are those of [`aurora_protocol::task_calls`].
     ///
     /// # Errors
     ///
@@ -329,7 +329,7 @@ impl Scheduler {
 
 /// Joins the messages of a reply.
 pub fn details(response: &Response) -> String {
-    let text = |d: &crate::thrift::api::ResponseDetail| {
+    let text = |d: &aurora_thrift::api::ResponseDetail| {
         d.message
             .clone()
             .unwrap_or_else(|| "Unknown error".to_owned())

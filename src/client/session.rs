@@ -9,14 +9,14 @@ use super::images;
 use super::jobfile::{self, LoadError, LoadRequest, LoadResponse, LoadedJob, LoadedKey};
 use super::key::{Binding, ClusterJob};
 use super::scheduler::{self, COMMAND_FAILURE, Retry, Scheduler, Transport};
-use crate::base::rng::Rng;
-use crate::base::secret::hide;
-use crate::model::JobKey;
-use crate::net::task_calls::{TaskCall, TaskResponse};
-use crate::thrift::api::{
+use aurora_base::rng::Rng;
+use aurora_base::secret::hide;
+use aurora_model::JobKey;
+use aurora_protocol::task_calls::{TaskCall, TaskResponse};
+use aurora_thrift::api::{
     ACTIVE_STATES, Response, ResponseResult, ScheduleStatus, ScheduledTask, TaskQuery,
 };
-use crate::thrift::service::{GetTasksWithoutConfigs, NoArguments, Request};
+use aurora_thrift::service::{GetTasksWithoutConfigs, NoArguments, Request};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};

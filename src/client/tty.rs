@@ -1,6 +1,6 @@
 //! The terminal that the client runs on, and the signals that come from it.
 
-use crate::net::task_calls::Terminal;
+use aurora_protocol::task_calls::Terminal;
 use nix::sys::signal::{SigSet, Signal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::sys::termios::{SetArg, Termios, cfmakeraw, tcgetattr, tcsetattr};

@@ -2,8 +2,8 @@
 //!
 //! They are computed from tasks, as in upstream's client: an instance is up since it first ran.
 
-use crate::base::clock::Timestamp;
-use crate::thrift::api::{ScheduleStatus, ScheduledTask};
+use aurora_base::clock::Timestamp;
+use aurora_thrift::api::{ScheduleStatus, ScheduledTask};
 use std::collections::BTreeMap;
 
 /// States of tasks that may be up.
@@ -62,7 +62,7 @@ pub fn reached(uptimes: &BTreeMap<i32, i64>, percentile: f64) -> Option<i64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::thrift::api::{AssignedTask, TaskEvent};
+    use aurora_thrift::api::{AssignedTask, TaskEvent};
 
     fn task(instance_id: i32, first_ran: i64) -> ScheduledTask {
         let event = |timestamp, status| TaskEvent {

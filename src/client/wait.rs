@@ -5,7 +5,7 @@ use super::key::ClusterJob;
 use super::pending::reasons;
 use super::progress::Progress;
 use super::session::{Session, instance_of};
-use crate::thrift::api::{LIVE_STATES, ScheduleStatus, ScheduledTask, TERMINAL_STATES};
+use aurora_thrift::api::{LIVE_STATES, ScheduleStatus, ScheduledTask, TERMINAL_STATES};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -174,7 +174,7 @@ fn summary(states: &BTreeMap<u32, ScheduleStatus>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::thrift::api::{AssignedTask, TaskEvent};
+    use aurora_thrift::api::{AssignedTask, TaskEvent};
 
     fn task(instance: i32, born: i64, status: ScheduleStatus) -> ScheduledTask {
         ScheduledTask {

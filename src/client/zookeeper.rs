@@ -3,9 +3,9 @@
 use super::context::Settings;
 use super::http::HttpTransport;
 use super::scheduler::{Reply, Transport, TransportError};
-use crate::discovery::zookeeper::member::{Member, PREFIX};
-use crate::discovery::zookeeper::{Ensemble, read_children};
-use crate::thrift::service::Request;
+use aurora_thrift::service::Request;
+use aurora_zookeeper::member::{Member, PREFIX};
+use aurora_zookeeper::{Ensemble, read_children};
 use std::time::Duration;
 
 /// The beginning of an address that names a place in ZooKeeper.

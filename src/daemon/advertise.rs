@@ -2,13 +2,14 @@
 //!
 //! Who leads is decided by the log alone. A lost session costs the entry for a moment, and nobody their scheduler.
 
-use crate::base::stats;
-use crate::discovery::zookeeper::member::{Endpoint, Member, PREFIX};
-use crate::discovery::zookeeper::{
+use aurora_base::stats;
+use aurora_engine::view::Lifecycle;
+use aurora_net::rt::{self, Shutdown};
+use aurora_scheduler::Handle;
+use aurora_zookeeper::member::{Endpoint, Member, PREFIX};
+use aurora_zookeeper::{
     Access, Ensemble, Node, Registration, RegistrationEvent, RegistrationThread,
 };
-use crate::rt::{self, Shutdown};
-use crate::scheduler::{Handle, Lifecycle};
 use futures_lite::FutureExt;
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -4,10 +4,9 @@ use super::exit::Failure;
 use super::flags::{AGENT_FLAGS, AgentPlan, Values, help};
 use super::notify::Notifier;
 use super::{hardening, logging, open_files, signals};
-use crate::agent;
-use crate::agent::session::Drain;
-use crate::base::version;
-use crate::rt::{self, Shutdown};
+use aurora_agent::session::Drain;
+use aurora_base::version;
+use aurora_net::rt::{self, Shutdown};
 use nix::sys::signal::Signal;
 use std::io::Write;
 
@@ -23,8 +22,8 @@ pub fn run(args: &[String], out: &mut dyn Write) -> Result<(), Failure> {
         write!(out, "{}", help("aurora-agent", purpose, AGENT_FLAGS))?;
         return Ok(());
     }
-    if agent::is_first() {
-        return match agent::run_as_first(args)? {
+    if aurora_agent::is_first() {
+        return match aurora_agent::run_as_first(args)? {
             0 => Ok(()),
             status => Err(Failure::with_status(
                 format!("the agent has ended with status {status}"),
@@ -51,7 +50,7 @@ pub fn run(args: &[String], out: &mut dyn Write) -> Result<(), Failure> {
         hardening::leave_no_core();
     }
     // When the first process of a container ends, all others do.
-    let follows = ends_with_parent && !agent::is_below_first();
+    let follows = ends_with_parent && !aurora_agent::is_below_first();
     if follows && !signals::follow_parent() {
         return Ok(());
     }
@@ -82,7 +81,9 @@ pub fn run(args: &[String], out: &mut dyn Write) -> Result<(), Failure> {
         }
     })
     .detach();
-    let result = rt::block_on(agent::run(options, shutdown, |text| notifier.ready(text)));
+    let result = rt::block_on(aurora_agent::run(options, shutdown, |text| {
+        notifier.ready(text)
+    }));
     logging::flush();
     result.map_err(|e| Failure::new(e.to_string()))
 }

@@ -2,11 +2,12 @@
 //! with another key must not lead: agents would refuse it.
 
 use super::exit::Failure;
-use crate::net::Protocol;
-use crate::net::compare::holds_same_key;
-use crate::net::keys::{self, KeyError, KeyKind, SecretKey};
-use crate::rt::{self, Shutdown};
-use crate::scheduler::{AgentsKey, Handle, Lifecycle, SaveKey};
+use aurora_engine::view::Lifecycle;
+use aurora_net::Protocol;
+use aurora_net::compare::holds_same_key;
+use aurora_net::keys::{self, KeyError, KeyKind, SecretKey};
+use aurora_net::rt::{self, Shutdown};
+use aurora_scheduler::{AgentsKey, Handle, SaveKey};
 use futures_lite::FutureExt;
 use std::io::ErrorKind;
 use std::path::Path;

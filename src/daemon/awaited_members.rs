@@ -5,8 +5,8 @@
 //! same time share a member, which agrees to one of them; the rest of the other would be left without an
 //! ensemble. Waiting for the others is no fault of this machine, so its start counts as done.
 
-use crate::replog::{EnsembleStatus, LogHandle, MemberStatus, ReplicaStatus, Role};
-use crate::rt::{self, Shutdown};
+use aurora_net::rt::{self, Shutdown};
+use aurora_replog::{EnsembleStatus, LogHandle, MemberStatus, ReplicaStatus, Role};
 use futures_lite::FutureExt;
 use std::time::Duration;
 
@@ -99,7 +99,7 @@ fn join(parts: impl Iterator<Item = String>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::replog::{Ballot, Position};
+    use aurora_replog::{Ballot, Position};
 
     fn member(address: &str, status: Option<ReplicaStatus>, is_connected: bool) -> MemberStatus {
         MemberStatus {

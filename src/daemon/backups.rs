@@ -1,9 +1,9 @@
 //! The directory of backups, and advice on them when the log is lost.
 
 use super::exit::Failure;
-use crate::replog::OpenError;
-use crate::scheduler::RunError;
-use crate::scheduler::backups::{BackupOptions, Backups};
+use aurora_replog::OpenError;
+use aurora_scheduler::RunError;
+use aurora_scheduler::backups::{BackupOptions, Backups};
 use std::any::Any;
 use std::path::PathBuf;
 
@@ -105,8 +105,8 @@ impl BackupPlan {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::scheduler::backups::BackupFolder;
-    use crate::storage::ReplayError;
+    use aurora_scheduler::backups::BackupFolder;
+    use aurora_storage::ReplayError;
     use std::time::Duration;
 
     #[test]

@@ -1,11 +1,11 @@
 //! Hands the changes of tasks on to those who are to know: the list of endpoints, and the webhook.
 
-use crate::discovery::endpoints::EndpointRegistry;
-use crate::discovery::webhook::Webhook;
-use crate::rt::{self, Shutdown};
-use crate::scheduler::Handle;
-use crate::scheduler::changes::TaskChange;
-use crate::storage::Tables;
+use aurora_discovery::endpoints::EndpointRegistry;
+use aurora_discovery::webhook::Webhook;
+use aurora_engine::TaskChange;
+use aurora_net::rt::{self, Shutdown};
+use aurora_scheduler::Handle;
+use aurora_storage::Tables;
 use futures_lite::FutureExt;
 use std::sync::Arc;
 use std::time::Duration;

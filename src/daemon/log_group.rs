@@ -4,14 +4,14 @@
 //! kept beside the log: later starts need neither ZooKeeper nor the others.
 
 use super::exit::Failure;
-use crate::agent::host::durable;
-use crate::base::clock;
-use crate::base::config_file;
-use crate::discovery::zookeeper::member::{Endpoint, Member, PREFIX};
-use crate::discovery::zookeeper::{
+use aurora_agent::host::durable;
+use aurora_base::clock;
+use aurora_base::config_file;
+use aurora_net::rt;
+use aurora_zookeeper::member::{Endpoint, Member, PREFIX};
+use aurora_zookeeper::{
     Access, Ensemble, Node, ReadError, Registration, RegistrationThread, read_children,
 };
-use crate::rt;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;

@@ -1,8 +1,8 @@
 //! `aurora-log`: the log's own tool, and the keys that an initialised machine needs.
 
 use super::{exit, logging};
-use crate::net::keys::{self, KeyKind};
-use crate::replog::tool;
+use aurora_net::keys::{self, KeyKind};
+use aurora_replog::tool;
 use log::LevelFilter;
 use std::io::Write;
 use std::os::unix::fs::MetadataExt;

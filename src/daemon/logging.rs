@@ -4,10 +4,10 @@
 //! real stderr: file descriptor 2 becomes a pipe, which a thread of this process drains into the real one. That
 //! thread drops what the real one does not take. A dead or blocked stderr costs lines, not the daemon.
 
-use crate::base::secret::hide;
-use crate::base::terminal;
-use crate::rt::{self, QueueSender};
 use async_channel::{Receiver, TrySendError};
+use aurora_base::secret::hide;
+use aurora_base::terminal;
+use aurora_net::rt::{self, QueueSender};
 use log::{Level, LevelFilter, Log, Metadata, Record};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::unistd;
@@ -310,7 +310,7 @@ mod tests {
 
     #[test]
     fn whatever_a_stream_takes_each_of_its_lines_is_the_beginning_of_a_line_that_was_logged() {
-        let mut rng = crate::base::rng::Rng::from_seed(7);
+        let mut rng = aurora_base::rng::Rng::from_seed(7);
         for _ in 0..2_000 {
             let mut lines = Lines::default();
             let mut taken = Vec::new();

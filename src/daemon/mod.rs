@@ -117,16 +117,16 @@ pub fn main() -> ExitCode {
     let (program, args) = Program::pick(args);
     let (mut out, mut err) = (std::io::stdout(), std::io::stderr());
     if args == ["--version"] || args == ["-version"] {
-        let version = crate::base::version::version();
+        let version = aurora_base::version::version();
         return code(u8::from(
             writeln!(out, "{} {version}", program.name()).is_err(),
         ));
     }
     let result = match program {
-        Program::Admin => return code(crate::client::admin::main(&args, &mut out, &mut err)),
+        Program::Admin => return code(aurora_client::admin::main(&args, &mut out, &mut err)),
         Program::Agent => agent::run(&args, &mut out),
-        Program::Client => return code(crate::client::main(&args, &mut out, &mut err)),
-        Program::Executor => return crate::executor::main(),
+        Program::Client => return code(aurora_client::main(&args, &mut out, &mut err)),
+        Program::Executor => return aurora_executor::main(),
         Program::Log => return code(log_tool::run(&args, &mut out, &mut err)),
         Program::Observer => observer::run(&args, &mut out),
         Program::Quickstart => signals::listen()

@@ -4,9 +4,10 @@
 //! variable nothing is sent. A manager that is gone or slow costs its messages, never the daemon.
 
 use super::awaited_members::AwaitedMembers;
-use crate::base::clock::{self, Instant};
-use crate::rt::{self, Shutdown};
-use crate::scheduler::{Handle, Lifecycle, OUTDATED, View};
+use aurora_base::clock::{self, Instant};
+use aurora_engine::view::{Lifecycle, OUTDATED, View};
+use aurora_net::rt::{self, Shutdown};
+use aurora_scheduler::Handle;
 use std::fmt::Write as _;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
@@ -305,7 +306,7 @@ impl Report {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::Tables;
+    use aurora_storage::Tables;
 
     fn handle(lifecycle: Lifecycle, replica: &'static str, leader: Option<&str>) -> Handle {
         let view = View {
@@ -315,7 +316,7 @@ mod tests {
             ..View::default()
         };
         Handle::scripted(Tables::default(), view, |_, _| {
-            Err(crate::scheduler::SubmitError::NotReady)
+            Err(aurora_engine::command::SubmitError::NotReady)
         })
     }
 
@@ -408,7 +409,7 @@ mod tests {
             ..View::default()
         };
         let handle = Handle::scripted(Tables::default(), view, |_, _| {
-            Err(crate::scheduler::SubmitError::NotReady)
+            Err(aurora_engine::command::SubmitError::NotReady)
         });
         let said = report().look(Instant::ZERO, &handle, None);
         assert_eq!(said, ["READY=1\nSTATUS=Must not lead: another key"]);

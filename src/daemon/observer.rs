@@ -3,10 +3,10 @@
 use super::exit::Failure;
 use super::flags::{OBSERVER_FLAGS, ObserverPlan, Values, help};
 use super::{logging, signals};
-use crate::agent::observe::{self, Observer};
-use crate::net::http1::Listeners;
-use crate::net::tls::ServerTls;
-use crate::rt::{self, Shutdown};
+use aurora_agent::observe::{self, Observer};
+use aurora_net::http1::Listeners;
+use aurora_net::rt::{self, Shutdown};
+use aurora_net::tls::ServerTls;
 use nix::sys::signal::Signal;
 use std::io::Write;
 use std::net::TcpListener;

@@ -1,6 +1,6 @@
 //! How many files a daemon may open: each connection takes one.
 
-use crate::net::listener::ListenLimits;
+use aurora_net::listener::ListenLimits;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
 /// More is of no use, and some programs that tasks start take long over as many.

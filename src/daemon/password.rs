@@ -1,7 +1,7 @@
 //! `aurora-scheduler hash-password`: makes a hash for the security file, so that no password stands in it.
 
 use super::exit::Failure;
-use crate::access::hash_password;
+use aurora_access::hash_password;
 use nix::sys::termios::{LocalFlags, SetArg, Termios, tcgetattr, tcsetattr};
 use std::io::{self, IsTerminal, Write};
 

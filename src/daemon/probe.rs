@@ -1,7 +1,7 @@
 //! A health check of a daemon on this machine.
 
-use crate::net::http1::client::{self, ClientLimits};
-use crate::rt;
+use aurora_net::http1::client::{self, ClientLimits};
+use aurora_net::rt;
 use std::net::SocketAddr;
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 
 use super::exit::Failure;
 use super::log_tool::{self, AGENT_KEY, REPLICA_KEY};
-use crate::net::keys::{self, KeyKind, SecretKey};
+use aurora_net::keys::{self, KeyKind, SecretKey};
 use std::path::{Path, PathBuf};
 
 /// Reads the key that all replicas share, and returns it with its path.

@@ -7,27 +7,27 @@ use super::flags::{SCHEDULER_FLAGS, SchedulerPlan, Values, help};
 use super::log_group::Group;
 use super::notify::{Advice, Notifier};
 use super::{agents_key, discovery, hardening, local_socket, logging, open_files, signals};
-use crate::access::Access;
-use crate::api::Api;
-use crate::base::rng::Rng;
-use crate::base::{stats, version};
-use crate::discovery::endpoints::EndpointRegistry;
-use crate::discovery::webhook::{Counters, Webhook};
-use crate::driver::embedded::{EmbeddedDriver, TaskCalls};
-use crate::driver::mesos::{self, MesosDriver, MesosOptions};
-use crate::driver::{Driver, DriverEvent};
-use crate::http::coordinator;
-use crate::http::{HttpState, LogLevels, Operator, TaskPeers};
-use crate::model::AgentId;
-use crate::net::Protocol;
-use crate::net::http1::{Drained, Limits, Listeners};
-use crate::net::listener::PeerListener;
-use crate::net::tls::ServerTls;
-use crate::replog::{self, LogEvent, LogHandle, NetworkSetup};
-use crate::rt::{self, Fiber, Shutdown, ShutdownTrigger};
-use crate::scheduler::backups::Backups;
-use crate::scheduler::{self, Handle, RunError};
 use async_channel::Receiver;
+use aurora_access::Access;
+use aurora_api::Api;
+use aurora_base::rng::Rng;
+use aurora_base::{stats, version};
+use aurora_discovery::endpoints::EndpointRegistry;
+use aurora_discovery::webhook::{Counters, Webhook};
+use aurora_driver::embedded::{EmbeddedDriver, TaskCalls};
+use aurora_driver::mesos::{self, MesosDriver, MesosOptions};
+use aurora_http::coordinator;
+use aurora_http::{HttpState, LogLevels, Operator, TaskPeers};
+use aurora_model::AgentId;
+use aurora_net::Protocol;
+use aurora_net::http1::{Drained, Limits, Listeners};
+use aurora_net::listener::PeerListener;
+use aurora_net::rt::{self, Fiber, Shutdown, ShutdownTrigger};
+use aurora_net::tls::ServerTls;
+use aurora_protocol::driver::{Driver, DriverEvent};
+use aurora_replog::{LogEvent, LogHandle, NetworkSetup};
+use aurora_scheduler::backups::Backups;
+use aurora_scheduler::{Handle, RunError};
 use futures_lite::future::Boxed;
 use log::LevelFilter;
 use nix::sys::signal::Signal;
@@ -171,7 +171,7 @@ async fn serve(mut plan: SchedulerPlan, signals: Receiver<Signal>) -> Result<(),
     let mesos = mesos.map(|(it, _)| MesosDriver::new(known_as(it, scheme, &advertised.http)));
     let (driver, driver_events) = choose_driver(mesos.as_ref(), own);
     rt::spawn("peer listener", peers.run(shutdown.clone())).detach();
-    let (handle, running) = scheduler::start(
+    let (handle, running) = aurora_scheduler::start(
         loop_options(&plan, &advertised, &backups),
         log.clone(),
         log_events,
@@ -220,7 +220,7 @@ fn serve_http(
     };
     rt::spawn(
         "http",
-        crate::http::serve(listeners, state, limits, shutdown),
+        aurora_http::serve(listeners, state, limits, shutdown),
     )
 }
 
@@ -292,10 +292,10 @@ async fn open_log(
     reach: Option<NetworkSetup>,
 ) -> Result<(LogHandle, Receiver<LogEvent>), Failure> {
     let (opened, is_opened) = Shutdown::new();
-    let alive = crate::http::serve_opening(port, is_opened);
+    let alive = aurora_http::serve_opening(port, is_opened);
     let alive = rt::spawn("http while opening", alive);
     let options = plan.log.clone();
-    let open = || replog::open(options, reach, Rng::from_os());
+    let open = || aurora_replog::open(options, reach, Rng::from_os());
     let log = match rt::unblock(move || catch_unwind(AssertUnwindSafe(open))).await {
         Ok(Ok(log)) => log,
         Ok(Err(error)) => return Err(plan.backups.refusal(&error)),
@@ -319,7 +319,7 @@ fn confirm(handle: &Handle) -> mesos::Confirm {
         let handle = handle.clone();
         Box::pin(async move {
             let tables = handle.read().await.ok()?;
-            let framework = scheduler::framework_id(&tables).map(str::to_owned);
+            let framework = aurora_scheduler::framework_id(&tables).map(str::to_owned);
             Some(mesos::Leadership { framework })
         })
     })
@@ -329,10 +329,10 @@ fn loop_options(
     plan: &SchedulerPlan,
     advertised: &Advertised,
     backups: &Backups,
-) -> scheduler::Options {
+) -> aurora_scheduler::Options {
     // A Mesos master's agents do not ask for the key.
     let agents_key = plan.mesos.is_none().then_some(&plan.agents_key.1);
-    scheduler::Options {
+    aurora_scheduler::Options {
         coordinators: Some(coordinator::start(&plan.cluster, plan.coordinator_timeout)),
         engine: plan.engine.clone(),
         queue: QUEUE,
@@ -394,12 +394,12 @@ fn publish(plan: &SchedulerPlan, handle: &Handle, log: &LogHandle) {
     declare();
     drop(Counters::global());
     let (wanted, interval) = plan.sla_metrics.clone();
-    let sla = scheduler::publish_sla(handle.clone(), wanted, interval);
+    let sla = aurora_scheduler::publish_sla(handle.clone(), wanted, interval);
     rt::spawn("sla statistics", sla).detach();
     let (tasks, slots) = plan.usage_intervals;
-    let usage = scheduler::publish_usage(handle.clone(), tasks);
+    let usage = aurora_scheduler::publish_usage(handle.clone(), tasks);
     rt::spawn("usage statistics", usage).detach();
-    let slots = scheduler::publish_slots(handle.clone(), slots);
+    let slots = aurora_scheduler::publish_slots(handle.clone(), slots);
     rt::spawn("slot statistics", slots).detach();
     rt::spawn("log statistics", publish_log(log.clone())).detach();
 }

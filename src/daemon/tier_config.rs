@@ -1,8 +1,8 @@
 //! The file of tiers that `-tier_config` names.
 
 use super::exit::Failure;
-use crate::base::config_file::{self, Json, ParseError};
-use crate::domain::tier::{Tier, Tiers};
+use aurora_base::config_file::{self, Json, ParseError};
+use aurora_domain::tier::{Tier, Tiers};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 

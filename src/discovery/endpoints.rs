@@ -3,11 +3,11 @@
 //! A task is in the list while it is RUNNING, which it becomes by passing its health check, and if its job announces
 //! a port. The leader keeps the list up to date by what the log learns, so that reading it costs no search.
 
-use super::ports::{Announcement, resolve};
-use crate::base::sync::Mutex;
-use crate::model::{InstanceId, JobKey, ScheduleStatus, ScheduledTask, TaskConfig, TaskId};
 use arcstr::ArcStr;
 use async_channel::{Receiver, Sender, bounded};
+use aurora_base::sync::Mutex;
+use aurora_model::ports::{Announcement, resolve};
+use aurora_model::{InstanceId, JobKey, ScheduleStatus, ScheduledTask, TaskConfig, TaskId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -139,7 +139,6 @@ impl EndpointRegistry {
     }
 }
 
-#[cfg(test)]
 impl EndpointRegistry {
     /// How many readers wait.
     pub fn readers(&self) -> usize {

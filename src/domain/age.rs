@@ -6,7 +6,7 @@
 //! clock jumped against the monotonic one, and leaves the jumps out. A time that lies in the future was stored before
 //! the clock was set back, or by another leader: the event is at least as old as this term.
 
-use crate::base::clock::{Now, Timestamp};
+use aurora_base::clock::{Now, Timestamp};
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -95,7 +95,7 @@ pub fn is_ahead(now: Now, at: Timestamp) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::clock::Instant;
+    use aurora_base::clock::Instant;
 
     const START: i64 = 1_000_000_000;
 

@@ -3,10 +3,10 @@
 //! A penalty follows from the history and the ids of tasks alone, so that every later leader finds the same.
 
 use super::age::Age;
-use crate::base::backoff::Backoff;
-use crate::base::frame;
-use crate::base::rng::Rng;
-use crate::model::{ScheduleStatus, ScheduledTask, TaskId};
+use aurora_base::backoff::Backoff;
+use aurora_base::frame;
+use aurora_base::rng::Rng;
+use aurora_model::{ScheduleStatus, ScheduledTask, TaskId};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -123,9 +123,9 @@ fn words(duration: Duration) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::clock::Timestamp;
-    use crate::model::{Container, JobKey, Resources, TaskConfig, TaskEvent};
     use ScheduleStatus as S;
+    use aurora_base::clock::Timestamp;
+    use aurora_model::{Container, JobKey, Resources, TaskConfig, TaskEvent};
     use std::collections::{BTreeMap, BTreeSet};
 
     fn task(name: u64, history: &[(i64, S)]) -> Arc<ScheduledTask> {

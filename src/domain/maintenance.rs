@@ -2,7 +2,7 @@
 
 use super::age::Age;
 use super::sla::{Permit, SlaRules, may_kill};
-use crate::model::{MaintenanceRequest, ScheduledTask};
+use aurora_model::{MaintenanceRequest, ScheduledTask};
 
 /// Returns how many milliseconds are left until tasks are moved away despite all promises: zero or less once that is
 /// so.
@@ -34,9 +34,9 @@ pub fn may_drain<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::clock::Timestamp;
-    use crate::domain::fixture;
-    use crate::model::{ScheduleStatus, SlaPolicy};
+    use aurora_base::clock::Timestamp;
+    use aurora_model::{ScheduleStatus, SlaPolicy};
+    use aurora_testkit::tasks;
 
     #[test]
     fn promises_hold_until_the_timeout_and_the_tasks_own_comes_first() {
@@ -54,11 +54,11 @@ mod tests {
             for_non_production: true,
             min_instances: 0,
         };
-        let plain = fixture::task(0, ScheduleStatus::Running, 0, |_| {});
-        let bound = fixture::task(1, ScheduleStatus::Running, 0, |c| {
+        let plain = tasks::task(0, ScheduleStatus::Running, 0, |_| {});
+        let bound = tasks::task(1, ScheduleStatus::Running, 0, |c| {
             c.sla_policy = Some(count(1))
         });
-        let other = fixture::task(2, ScheduleStatus::Starting, 0, |_| {});
+        let other = tasks::task(2, ScheduleStatus::Starting, 0, |_| {});
         let ask = |task: &ScheduledTask, at| {
             may_drain(
                 &rules,

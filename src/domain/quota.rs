@@ -1,6 +1,6 @@
 //! Quota: the resources that a role's production work may use, and those that it uses.
 
-use crate::model::{Quota, Resources, TaskConfig};
+use aurora_model::{Quota, Resources, TaskConfig};
 
 /// The resources that a role uses, by kind of work. Only processor time, memory and disk count.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -245,7 +245,7 @@ fn larger(a: Resources, b: Resources) -> Resources {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{Constraint, ConstraintKind, JobKey, MilliCpus};
+    use aurora_model::{Constraint, ConstraintKind, JobKey, MilliCpus};
     use std::collections::{BTreeMap, BTreeSet};
 
     fn config(production: bool, dedicated: bool, cores: i64) -> TaskConfig {

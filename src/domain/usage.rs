@@ -1,8 +1,8 @@
 //! Figures of what jobs use and what machines have left, under upstream's names.
 
 use super::quota::is_dedicated;
-use crate::base::stats::clean_name;
-use crate::model::{Attribute, MilliCpus, Quota, Resources, TaskConfig};
+use aurora_base::stats::clean_name;
+use aurora_model::{Attribute, MilliCpus, Quota, Resources, TaskConfig};
 use std::collections::BTreeMap;
 
 /// Returns what active tasks use by kind of work, in total and by role, and how much quota was given out.
@@ -118,8 +118,8 @@ pub fn empty_slots<'a>(machines: impl Iterator<Item = FreeResources<'a>>) -> BTr
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::domain::fixture;
-    use crate::model::{Constraint, ConstraintKind, JobKey};
+    use aurora_model::{Constraint, ConstraintKind, JobKey};
+    use aurora_testkit::tasks;
 
     fn amount(cores: i64, ram_mb: i64, disk_mb: i64) -> Resources {
         Resources {
@@ -133,7 +133,7 @@ mod tests {
     #[test]
     fn every_task_counts_once_in_all_and_once_by_its_kind() {
         let of = |role: &str, production: bool, dedicated: bool| {
-            fixture::config("j", |c| {
+            tasks::config("j", |c| {
                 c.job = JobKey::new(role, "prod", "j").unwrap();
                 c.production = production;
                 c.resources = amount(2, 30, 400);

@@ -4,7 +4,7 @@
 //! file: the executor cuts it away before it appends again, a reader waits for the rest. The header is on disk
 //! before the first process starts, so that a task whose header cannot be read has never been started.
 
-use crate::base::frame;
+use aurora_base::frame;
 use nix::fcntl::{FallocateFlags, fallocate};
 use serde::{Deserialize, Serialize};
 use std::fs::File;
@@ -342,7 +342,7 @@ mod tests {
     }
 
     fn scratch(name: &str) -> File {
-        let id = crate::base::rng::Rng::from_os().next_u64();
+        let id = aurora_base::rng::Rng::from_os().next_u64();
         let path = std::env::temp_dir().join(format!("aurora-checkpoint-{name}-{id:x}"));
         let mut options = OpenOptions::new();
         let file = options.read(true).write(true).create_new(true).open(&path);

@@ -4,7 +4,7 @@
 //! the checkpoint": one on connecting, one for each change and one for each [`Command::Ping`]. The end of the stream
 //! is the earliest sign that the executor is gone.
 
-use crate::base::frame;
+use aurora_base::frame;
 use serde::{Deserialize, Serialize};
 
 /// The most bytes a command may have.

@@ -1,13 +1,13 @@
 //! Reads a task from its order: parses the job's JSON, fills in ports and names.
 
-use super::container::ContainerSpec;
 use super::json::{self, Field, JsonError};
 use super::logger::Logger;
 use super::mustache::{ReferenceError, Values};
-use super::order::Order;
 use super::paths;
-use crate::discovery::ports::{self, Announcement};
 use crate::supervise::{HealthPolicy, Lifecycle, ProcessDefinition, StatusCheck, TaskDefinition};
+use aurora_model::ports::{self, Announcement};
+use aurora_protocol::container::ContainerSpec;
+use aurora_protocol::order::Order;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -333,7 +333,46 @@ fn read_lifecycle(
 #[cfg(test)]
 mod tests {
     use super::super::logger::Destination;
-    use super::super::order::tests::order;
+    use aurora_protocol::order::{Identity, Uri};
+
+    fn order(data: &str) -> Order {
+        Order {
+            task: "www-prod-web-0-x".to_owned(),
+            role: "www".to_owned(),
+            environment: "prod".to_owned(),
+            job: "web".to_owned(),
+            instance: 3,
+            executor: "AuroraExecutor".to_owned(),
+            data: data.to_owned(),
+            cpus_milli: 250,
+            ram_mb: 64,
+            disk_mb: 128,
+            gpus: 0,
+            ports: vec![("http".to_owned(), 31_000)],
+            metadata: vec![("k".to_owned(), "v".to_owned())],
+            hostname: "one.example".to_owned(),
+            identity: Identity {
+                user: "www".to_owned(),
+                uid: 33,
+                gid: 33,
+                groups: vec![33, 4],
+                home: "/srv".to_owned(),
+                is_switched: true,
+            },
+            kill_wait_ms: 60_000,
+            taken_at_ms: 1_700_000_000_000,
+            flags: "--nosetuid".to_owned(),
+            wrapper: Some("/opt/wrap".to_owned()),
+            wrapper_files: vec!["/opt/executor".to_owned()],
+            uris: vec![Uri {
+                value: "/f.tar".to_owned(),
+                extract: true,
+                output_file: Some("g".to_owned()),
+                is_cached: false,
+            }],
+        }
+    }
+
     use super::*;
 
     const JOB: &str = r#"{

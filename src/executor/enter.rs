@@ -10,14 +10,14 @@
 //! in the task's directory. The exit status goes back over that.
 
 use super::confinement;
-use super::container::ContainerSpec;
 use super::environment::Inherited;
 use super::flags::ExecutorFlags;
-use super::main::{close_inherited, enter_directory, shell};
-use super::order::Order;
 use super::os::{ExecContext, Namespaces, become_visitor, take_streams};
 use super::paths;
 use super::root::RootSpec;
+use super::startup::{close_inherited, enter_directory, shell};
+use aurora_protocol::container::ContainerSpec;
+use aurora_protocol::order::Order;
 use nix::sys::prctl::set_no_new_privs;
 use nix::sys::signal::SigSet;
 use std::ffi::OsString;

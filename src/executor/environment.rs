@@ -2,9 +2,9 @@
 
 use super::confined::exists_for;
 use super::flags::ExecutorFlags;
-use super::order::Identity;
 use super::paths;
 use super::root::ImageSpec;
+use aurora_protocol::order::Identity;
 use std::path::Path;
 
 /// A file in the sandbox that each shell reads before its command.

@@ -4,9 +4,9 @@
 //! early; the agent carries out some of them, the executor the rest.
 
 use super::logger::{self, Destination, Logger};
-use crate::base::argv::{Arg, ArgvError, Arity, Flag, Table};
-use crate::discovery::zookeeper::Ensemble;
-use crate::discovery::zookeeper::ensemble::check_path;
+use aurora_base::argv::{Arg, ArgvError, Arity, Flag, Table};
+use aurora_zookeeper::Ensemble;
+use aurora_zookeeper::ensemble::check_path;
 use std::time::Duration;
 use thiserror::Error;
 

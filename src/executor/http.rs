@@ -5,7 +5,7 @@
 
 use super::answer::Answer;
 use super::redirect::{Place, RedirectError};
-use crate::base::clock::Instant;
+use aurora_base::clock::Instant;
 use nix::errno::Errno;
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, connect, socket};
 use nix::sys::socket::{SockaddrIn, SockaddrIn6};

@@ -14,6 +14,6 @@ pub(super) fn open() -> io::Result<()> {
 
 /// Writes a line. A log that cannot be written stops nothing.
 pub(super) fn note(text: Arguments<'_>) {
-    let line = format!("{} {text}\n", crate::base::clock::wall());
+    let line = format!("{} {text}\n", aurora_base::clock::wall());
     drop(io::stderr().write_all(line.as_bytes()));
 }

@@ -3,8 +3,8 @@
 use super::definition::Definition;
 use super::flags::ExecutorFlags;
 use super::logger::Destination;
-use super::order::Order;
 use super::paths;
+use aurora_protocol::order::Order;
 
 /// Returns the folders below [`paths::LOGS`] that together hold each line once: those of the processes, and the one
 /// that they share if it has lines that no other has. With `process`, only the one that has its output.

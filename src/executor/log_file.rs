@@ -4,7 +4,7 @@
 //! file has reached its size. So a file exceeds its size by part of one line at most, and only a line longer than the
 //! size is torn. While a log cannot be written, its output is dropped and counted; then it goes on with a whole line.
 
-use crate::base::clock::Instant;
+use aurora_base::clock::Instant;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
@@ -228,8 +228,8 @@ fn rename(from: &Path, to: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::clock;
-    use crate::base::rng::Rng;
+    use aurora_base::clock;
+    use aurora_base::rng::Rng;
 
     struct Scratch(PathBuf);
 

@@ -187,7 +187,7 @@ mod tests {
 
     #[test]
     fn both_versions_are_read() {
-        let id = crate::base::rng::Rng::from_os().next_u64();
+        let id = aurora_base::rng::Rng::from_os().next_u64();
         let root = std::env::temp_dir().join(format!("aurora-memory-{id:x}"));
         let (v1, v2) = (root.join("v1"), root.join("v2"));
         for (directory, files) in [

@@ -4,7 +4,7 @@ use super::answer::Answer;
 use super::definition::HttpProbe;
 use super::http::{Call, Method};
 use super::os::{Spawned, signal_group};
-use crate::base::clock::Instant;
+use aurora_base::clock::Instant;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::sys::signal::Signal;
 use std::fs::File;

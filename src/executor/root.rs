@@ -7,9 +7,9 @@
 //! own file systems, mounts by descriptor, and lets no mount hide a path that the executor uses later.
 
 use super::confined::{Root, as_user};
-use super::order::Identity;
 use super::os::{Isolation, Tree};
 use super::paths;
+use aurora_protocol::order::Identity;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::prctl::set_no_new_privs;
 use nix::unistd::{chdir, fchdir, pivot_root};

@@ -1,7 +1,7 @@
 //! Converts between the states of the model and those on disk.
 
 use super::checkpoint::TaskStateRecord;
-use crate::model::TaskState;
+use aurora_model::TaskState;
 
 /// The state as it is recorded.
 pub fn to_record(state: TaskState) -> TaskStateRecord {

@@ -2,7 +2,7 @@
 
 use super::state::Shared;
 use super::{origin, tide_adapter};
-use crate::access::{Access, AccessError, Caller, Claim, Entry, Requirement};
+use aurora_access::{Access, AccessError, Caller, Claim, Entry, Requirement};
 use tide::{Endpoint, Request, Response};
 
 /// The header with the user in whose name a request is sent.

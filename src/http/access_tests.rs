@@ -2,10 +2,10 @@
 
 use super::access::RouteGuard;
 use super::fixture::{Site, cluster, open, site, site_with};
-use crate::access::fixture::{basic, login};
-use crate::net::http1::{HandlerOutcome, Method};
-use crate::net::task_calls::{CommandCall, LogQuery, LogStart, TaskCall, TaskPosition, Work};
-use crate::thrift::Request;
+use aurora_access::fixture::{basic, login};
+use aurora_net::http1::{HandlerOutcome, Method};
+use aurora_protocol::task_calls::{CommandCall, LogQuery, LogStart, TaskCall, TaskPosition, Work};
+use aurora_thrift::Request;
 
 /// A path that the pattern of a route matches.
 fn concrete(pattern: &str) -> String {
@@ -164,8 +164,8 @@ fn what_changes_something_is_never_open_by_default() {
     free.sort_unstable();
     let expected = [
         "/api",
-        crate::http::pages::STYLE_PATH,
-        crate::http::pages::SCRIPT_PATH,
+        crate::pages::STYLE_PATH,
+        crate::pages::SCRIPT_PATH,
         "/favicon.ico",
         "/health",
         "/leaderhealth",

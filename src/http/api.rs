@@ -3,10 +3,10 @@
 use super::access;
 use super::state::Shared;
 use super::tide_adapter::{self, Hangup};
-use crate::access::Caller;
-use crate::api::Api;
+use aurora_access::Caller;
+use aurora_api::Api;
 
-pub use crate::api::ApiReply;
+pub use aurora_api::ApiReply;
 use std::future::Future;
 use std::pin::Pin;
 use tide::{Request, Response};

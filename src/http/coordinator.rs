@@ -4,13 +4,14 @@
 //! boolean from the response; anything else counts as no.
 
 use super::lenient;
-use crate::base::clock;
-use crate::net::web::{self, Web};
-use crate::rt;
-use crate::scheduler::{SlaCoordinators, SlaDecision, SlaReply, SlaRequest};
-use crate::thrift::convert::scheduled_task_to_wire;
-use crate::thrift::protocol::plain_json;
 use async_channel::{Receiver, Sender, bounded};
+use aurora_base::clock;
+use aurora_engine::command::{SlaDecision, SlaReply, SlaRequest};
+use aurora_net::rt;
+use aurora_net::web::{self, Web};
+use aurora_scheduler::SlaCoordinators;
+use aurora_thrift::convert::scheduled_task_to_wire;
+use aurora_thrift::protocol::plain_json;
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;

@@ -6,9 +6,9 @@
 use super::path;
 use super::state::Shared;
 use super::vars::json_response;
-use crate::base::clock::{self, Timestamp};
-use crate::domain::cron::{Schedule, next_run};
-use crate::model::{CronCollisionPolicy, CronJob, CronOutcome, CronRun, CronTrigger, JobKey};
+use aurora_base::clock::{self, Timestamp};
+use aurora_domain::cron::{Schedule, next_run};
+use aurora_model::{CronCollisionPolicy, CronJob, CronOutcome, CronRun, CronTrigger, JobKey};
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
 use tide::Request;

@@ -3,11 +3,11 @@
 use super::state::Shared;
 use super::vars::json_response;
 use super::{path, stream, tide_adapter};
-use crate::base::clock;
-use crate::base::frame;
-use crate::discovery::endpoints::{Endpoint, Endpoints, Scope};
-use crate::model::JobKey;
-use crate::rt;
+use aurora_base::clock;
+use aurora_base::frame;
+use aurora_discovery::endpoints::{Endpoint, Endpoints, Scope};
+use aurora_model::JobKey;
+use aurora_net::rt;
 use futures_lite::FutureExt;
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
@@ -138,9 +138,9 @@ fn group(job: &JobKey, endpoint: &Endpoint, port: u16) -> Value {
 #[cfg(test)]
 mod tests {
     use super::super::fixture::{cluster, site, site_with};
-    use crate::discovery::endpoints::EndpointRegistry;
-    use crate::model::{Metadata, ScheduledTask, TaskId};
-    use crate::net::http1::{Body, HandlerOutcome, Method, Response};
+    use aurora_discovery::endpoints::EndpointRegistry;
+    use aurora_model::{Metadata, ScheduledTask, TaskId};
+    use aurora_net::http1::{Body, HandlerOutcome, Method, Response};
     use futures_lite::AsyncReadExt;
     use serde_json::Value;
     use std::sync::Arc;
@@ -201,7 +201,7 @@ mod tests {
                 panic!("not streamed");
             };
             let mut text = String::new();
-            crate::rt::block_on(body.read_to_string(&mut text)).unwrap();
+            aurora_net::rt::block_on(body.read_to_string(&mut text)).unwrap();
             text
         });
         let groups: Value = serde_json::from_str(&compact).unwrap();

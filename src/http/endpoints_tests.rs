@@ -2,9 +2,9 @@
 //! A comment names the test that checks more.
 
 use super::fixture::{Fixed, Site, cluster, open, site, site_with};
-use crate::base::clock::Instant;
-use crate::net::http1::{Body, HandlerOutcome, Method};
-use crate::scheduler::{Lifecycle, View};
+use aurora_base::clock::Instant;
+use aurora_engine::view::{Lifecycle, View};
+use aurora_net::http1::{Body, HandlerOutcome, Method};
 use std::sync::Arc;
 
 const TEXT: &str = "text/plain";
@@ -342,7 +342,7 @@ fn long_answers_are_packed_for_those_who_take_it_on_get_and_post() {
 
 #[test]
 fn the_tiers_are_those_of_this_cluster() {
-    use crate::domain::tier::{Tier, Tiers};
+    use aurora_domain::tier::{Tier, Tiers};
     let tier = Tier {
         preemptible: false,
         revocable: true,

@@ -4,20 +4,20 @@ use super::access::RouteGuard;
 use super::api::{ApiCall, ApiService, BoxFuture};
 use super::state::{App, HttpState, Source};
 use super::tide_adapter::TideAdapter;
-use crate::api::ApiReply;
-use crate::base::clock::{self, Instant, Timestamp};
-use crate::base::stats::Registry;
-use crate::model::{
+use aurora_api::ApiReply;
+use aurora_base::clock::{self, Instant, Timestamp};
+use aurora_base::stats::Registry;
+use aurora_engine::view::{AgentView, PendingGroup};
+use aurora_engine::view::{Lifecycle, View};
+use aurora_model::{
     AgentId, AgentSession, Attribute, Container, ExecutorConfig, JobKey, MaintenanceMode,
     MilliCpus, PortRange, Ports, Resources, ScheduleStatus, TaskConfig, TaskEvent, TaskId,
 };
-use crate::net::http1::{
+use aurora_net::http1::{
     Body, Handler, HandlerOutcome, Headers, Method, Peer, Request, Response, Version,
 };
-use crate::rt::{self, Shutdown};
-use crate::scheduler::handle::{AgentView, PendingGroup};
-use crate::scheduler::{Lifecycle, View};
-use crate::storage::{Op, Tables};
+use aurora_net::rt::{self, Shutdown};
+use aurora_storage::{Op, Tables};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! Gzip for clients that accept it.
 
 use super::stream::LazyBody;
-use crate::net::http1::{Body, Response};
-use crate::rt;
+use aurora_net::http1::{Body, Response};
+use aurora_net::rt;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use std::io::Write;

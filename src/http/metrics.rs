@@ -5,7 +5,7 @@
 //! Prometheus computes them itself. So are texts; the version is a label of `aurora_build_info`.
 
 use super::state::Shared;
-use crate::base::stats::Value;
+use aurora_base::stats::Value;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use tide::{Request, Response};
@@ -54,7 +54,7 @@ pub(super) async fn metrics(request: Request<Shared>) -> tide::Result {
 fn render<'a>(values: impl Iterator<Item = (&'a str, &'a Value, Kind)>) -> String {
     let mut out = String::new();
     let mut seen = BTreeMap::new();
-    let version = crate::base::version::version();
+    let version = aurora_base::version::version();
     out.push_str("# HELP aurora_build_info What runs here.\n# TYPE aurora_build_info gauge\n");
     writeln!(out, "aurora_build_info{{version=\"{version}\"}} 1").expect("a string takes all");
     for (name, value, kind) in values {

@@ -3,7 +3,7 @@
 //! A page of another origin can make a browser post here, with the credentials that the browser has stored. Another
 //! port of the same host is another origin too: any task can listen on one.
 
-use crate::net::http1::{Method, Request};
+use aurora_net::http1::{Method, Request};
 
 /// Whether a request may reach its route. `cors_origin` is the value of `-enable_cors_for`.
 pub(super) fn is_allowed(request: &Request, cors_origin: Option<&str>) -> bool {

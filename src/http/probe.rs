@@ -1,9 +1,9 @@
 //! Health checks for monitors and load balancers: alive, ready, leading.
 
 use super::state::{Leadership, Shared};
-use crate::base::clock::{self, Instant};
-use crate::net::http1;
-use crate::scheduler::Lifecycle;
+use aurora_base::clock::{self, Instant};
+use aurora_engine::view::Lifecycle;
+use aurora_net::http1;
 use std::fmt::Write;
 use tide::{Request, Response};
 

@@ -3,9 +3,9 @@
 //! There is no JVM, but its names stay because dashboards use them. The environment and the arguments are
 //! not shown, as they may hold secrets.
 
-use crate::base::clock::{self, Instant};
-use crate::base::stats::Value;
-use crate::base::sync::Mutex;
+use aurora_base::clock::{self, Instant};
+use aurora_base::stats::Value;
+use aurora_base::sync::Mutex;
 use std::collections::BTreeMap;
 use std::fs;
 use std::sync::MutexGuard;
@@ -95,7 +95,7 @@ impl ProcessClock {
         put("system_free_swap_mb", mb(&memory, "SwapFree"));
         put(
             "build.version",
-            Some(Value::Text(crate::base::version::version().to_owned())),
+            Some(Value::Text(aurora_base::version::version().to_owned())),
         );
     }
 }

@@ -1,9 +1,9 @@
 //! Every route over a small fixed cluster.
 
 use super::fixture::{EVIL, Fixed, cluster, open, site, site_with};
-use crate::base::clock::{self, Instant};
-use crate::net::http1::{HandlerOutcome, Method};
-use crate::scheduler::{Lifecycle, View};
+use aurora_base::clock::{self, Instant};
+use aurora_engine::view::{Lifecycle, View};
+use aurora_net::http1::{HandlerOutcome, Method};
 use std::sync::Arc;
 
 fn waiting(view: View) -> Fixed {

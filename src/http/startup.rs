@@ -1,7 +1,7 @@
 //! The scheduler's port while it opens its log: alive, but not ready.
 
-use crate::net::http1::{self, Handler, HandlerOutcome, Limits, Listeners, Response};
-use crate::rt::Shutdown;
+use aurora_net::http1::{self, Handler, HandlerOutcome, Limits, Listeners, Response};
+use aurora_net::rt::Shutdown;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,7 +54,7 @@ impl Handler for StartupHandler {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::rt;
+    use aurora_net::rt;
     use std::io::{Read, Write};
     use std::net::{TcpListener, TcpStream};
 

@@ -2,10 +2,10 @@
 
 use super::path;
 use super::state::Shared;
-use crate::net::http1::Body;
-use crate::rt::{Fiber, Worker};
-use crate::thrift::stream::CHUNK_BYTES;
 use async_channel::{Receiver, bounded};
+use aurora_net::http1::Body;
+use aurora_net::rt::{Fiber, Worker};
+use aurora_thrift::stream::CHUNK_BYTES;
 use futures_lite::future::yield_now;
 use futures_lite::{AsyncRead, Stream};
 use serde_json::Value;

@@ -4,10 +4,10 @@
 use super::path;
 use super::state::Shared;
 use super::vars::json_response;
-use crate::api::fetch_hosts;
-use crate::model::{MaintenanceMode, PortRange, Resources};
-use crate::scheduler::handle::{AgentView, PendingGroup};
-use crate::storage::Tables;
+use aurora_api::fetch_hosts;
+use aurora_engine::view::{AgentView, PendingGroup};
+use aurora_model::{MaintenanceMode, PortRange, Resources};
+use aurora_storage::Tables;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 use tide::Request;

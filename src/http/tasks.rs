@@ -8,13 +8,13 @@ use super::access;
 use super::probe::plain;
 use super::state::{App, Shared};
 use super::tide_adapter;
-use crate::access::{Caller, Entry, Requirement};
-use crate::model::{AgentId, InstanceId, JobKey, TaskId};
-use crate::net::task_calls::{
+use aurora_access::{Caller, Entry, Requirement};
+use aurora_model::{AgentId, InstanceId, JobKey, TaskId};
+use aurora_net::rt;
+use aurora_protocol::task_calls::{
     CommandCall, LOG_BYTES_MAX, LogQuery, LogState, TaskCall, TaskLog, TaskPosition, TaskResponse,
     WAIT_MS_MAX, Work,
 };
-use crate::rt;
 use futures_lite::FutureExt;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

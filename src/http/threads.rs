@@ -3,7 +3,7 @@
 use super::probe::{is_serving, plain};
 use super::state::Shared;
 use super::vars::json_response;
-use crate::scheduler::Lifecycle;
+use aurora_engine::view::Lifecycle;
 use serde_json::{Value, json};
 use std::fmt::Write;
 use std::fs;

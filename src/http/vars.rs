@@ -1,11 +1,11 @@
 //! `/vars` and `/vars.json`.
 
 use super::state::Shared;
-use crate::base::clock;
-use crate::base::stats::Value;
-use crate::model::ScheduleStatus;
-use crate::scheduler::{Lifecycle, View};
-use crate::storage::Tables;
+use aurora_base::clock;
+use aurora_base::stats::Value;
+use aurora_engine::view::{Lifecycle, View};
+use aurora_model::ScheduleStatus;
+use aurora_storage::Tables;
 use serde_json::{Map, Number};
 use std::collections::BTreeMap;
 use tide::{Request, Response};

@@ -2,7 +2,7 @@
 //! the latest runs.
 
 use super::job::JobConfiguration;
-use crate::base::clock::Timestamp;
+use aurora_base::clock::Timestamp;
 use std::sync::Arc;
 
 /// How many of a job's latest runs are remembered.

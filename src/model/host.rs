@@ -1,8 +1,8 @@
 //! Machines as the scheduler knows them.
 
 use super::task::SlaPolicy;
-use crate::base::clock::Timestamp;
 use arcstr::ArcStr;
+use aurora_base::clock::Timestamp;
 use std::collections::BTreeSet;
 use std::fmt;
 

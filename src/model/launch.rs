@@ -4,7 +4,7 @@ use super::container::{Container, Volume};
 use super::job::JobKey;
 use super::resources::{NamedPorts, Resources};
 use super::task::{FetcherUri, InstanceId, TaskId};
-use crate::base::clock::Timestamp;
+use aurora_base::clock::Timestamp;
 
 /// An order to run a task, with all that the agent needs for it.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,8 +2,8 @@
 
 use super::job::JobKey;
 use super::task::{InstanceId, Metadata, TaskConfig};
-use crate::base::clock::Timestamp;
 use arcstr::ArcStr;
+use aurora_base::clock::Timestamp;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;

@@ -36,8 +36,8 @@ pub async fn holds_same_key(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::net::keys::KeyKind;
-    use crate::net::listener::{ListenLimits, PeerListener};
+    use crate::keys::KeyKind;
+    use crate::listener::{ListenLimits, PeerListener};
     use crate::rt::Shutdown;
     use std::net::SocketAddr;
 

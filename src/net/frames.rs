@@ -7,8 +7,8 @@
 use super::keys::SecretKey;
 use super::noise::{self, BadRecord, Cipher, HandshakeError, RECORD_BYTES_MAX, TAG_BYTES};
 use super::preamble::Protocol;
-use crate::base::frame::{self, FrameError};
 use crate::rt;
+use aurora_base::frame::{self, FrameError};
 use futures_lite::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use smol::net::TcpStream;
 use std::io;
@@ -389,9 +389,9 @@ async fn in_time(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::rng::Rng;
-    use crate::net::PREAMBLE_BYTES;
-    use crate::net::keys::KeyKind;
+    use crate::PREAMBLE_BYTES;
+    use crate::keys::KeyKind;
+    use aurora_base::rng::Rng;
     use futures_lite::future::zip;
     use futures_lite::io::Cursor;
     use smol::net::unix::UnixStream;

@@ -4,8 +4,8 @@
 //! refused, and so is a file that everyone may read. A byte-order mark, blank lines and line ends of either
 //! kind, which editors add, do no harm.
 
-use crate::base::rng::{Rng, secret_bytes};
-use crate::base::{advice, config_file};
+use aurora_base::rng::{Rng, secret_bytes};
+use aurora_base::{advice, config_file};
 use snow::params::HashChoice;
 use snow::resolvers::{CryptoResolver, DefaultResolver};
 use std::fmt;
@@ -220,7 +220,7 @@ pub fn save(path: &Path, key: &SecretKey, owner: Option<(u32, u32)>) -> Result<(
         }
         None => Ok(()),
     };
-    let written = write_draft(&draft, key)
+    let written = write_new(&draft, key)
         .and_then(given)
         .and_then(|()| publish(&draft, path));
     if let Err(error) = fs::remove_file(&draft)
@@ -231,13 +231,12 @@ pub fn save(path: &Path, key: &SecretKey, owner: Option<(u32, u32)>) -> Result<(
     written
 }
 
-/// Writes a given key, for tests that run several programs with it.
-#[cfg(test)]
-pub(crate) fn write_for_test(path: &Path, key: &SecretKey) {
-    write_draft(path, key).expect("a scratch directory can be written");
-}
-
-fn write_draft(draft: &Path, key: &SecretKey) -> Result<(), KeyError> {
+/// Writes `key` to a new file.
+///
+/// # Errors
+///
+/// The file exists or cannot be written.
+pub fn write_new(draft: &Path, key: &SecretKey) -> Result<(), KeyError> {
     let mut file = OpenOptions::new()
         .write(true)
         .create_new(true)

@@ -10,10 +10,10 @@ use super::frames::{self, Connection, ConnectionError};
 use super::keys::SecretKey;
 use super::preamble::{PREAMBLE_BYTES, Protocol};
 use super::throttle::Throttle;
-use crate::base::clock::{self, Instant};
-use crate::base::sync::Mutex;
 use crate::rt::{self, QueueSender, Shutdown};
 use async_channel::{Receiver, Sender, TrySendError};
+use aurora_base::clock::{self, Instant};
+use aurora_base::sync::Mutex;
 use futures_lite::{AsyncReadExt, AsyncWriteExt, FutureExt};
 use smol::Async;
 use smol::net::{TcpListener, TcpStream};
@@ -412,7 +412,7 @@ impl Drop for Slot {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::net::keys::KeyKind;
+    use crate::keys::KeyKind;
     use crate::rt::ShutdownTrigger;
 
     const LIMIT: usize = 1024;

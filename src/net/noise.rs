@@ -266,10 +266,10 @@ async fn read_exact<S: AsyncRead + Unpin>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::rng::Rng;
-    use crate::net::PREAMBLE_BYTES;
-    use crate::net::keys::KeyKind;
+    use crate::PREAMBLE_BYTES;
+    use crate::keys::KeyKind;
     use crate::rt;
+    use aurora_base::rng::Rng;
     use futures_lite::future::zip;
     use smol::net::unix::UnixStream;
 

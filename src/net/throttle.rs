@@ -1,7 +1,7 @@
 //! Keeps hostile peers from filling the log.
 
-use crate::base::clock::Instant;
-use crate::base::sync::Mutex;
+use aurora_base::clock::Instant;
+use aurora_base::sync::Mutex;
 use std::time::Duration;
 
 /// Lets one line through per interval and counts the others.

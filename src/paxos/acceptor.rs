@@ -3,7 +3,7 @@
 use super::ballot::Ballot;
 use super::entry::{Entry, Position, Run};
 use super::status::Status;
-use crate::base::mistake;
+use aurora_base::mistake;
 use std::collections::VecDeque;
 
 /// The state of an acceptor. It runs ahead of the disk: what it has asked to be made durable counts

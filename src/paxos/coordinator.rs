@@ -6,8 +6,8 @@ use super::membership::Pending;
 use super::peer::Peer;
 use super::quorum;
 use super::read::Reads;
-use crate::base::clock::Instant;
-use crate::base::mistake;
+use aurora_base::clock::Instant;
+use aurora_base::mistake;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

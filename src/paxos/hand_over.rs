@@ -4,8 +4,8 @@ use super::ballot::{Ballot, ReplicaId};
 use super::coordinator::{HandOver, Role};
 use super::message::Body;
 use super::replica::Replica;
-use crate::base::clock::Instant;
-use crate::base::rng::Rng;
+use aurora_base::clock::Instant;
+use aurora_base::rng::Rng;
 use std::collections::BTreeSet;
 
 impl Replica {

@@ -1,6 +1,6 @@
 //! The rhythm in which the leader is heard: election timeouts adapt to it.
 
-use crate::base::clock::Instant;
+use aurora_base::clock::Instant;
 use std::time::Duration;
 
 /// The gaps between a leader's signs of life.

@@ -7,8 +7,8 @@ use super::entry::{Position, Run, Value};
 use super::message::Body;
 use super::replica::Replica;
 use super::status::Status;
-use crate::base::clock::Instant;
-use crate::base::rng::Rng;
+use aurora_base::clock::Instant;
+use aurora_base::rng::Rng;
 use std::sync::Arc;
 
 /// A peer's answer to a leader.

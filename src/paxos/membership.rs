@@ -26,9 +26,9 @@ use super::quorum;
 use super::read::Requester;
 use super::replica::Replica;
 use super::status::Status;
-use crate::base::clock::Instant;
-use crate::base::mistake;
-use crate::base::rng::Rng;
+use aurora_base::clock::Instant;
+use aurora_base::mistake;
+use aurora_base::rng::Rng;
 use std::sync::Arc;
 
 /// A change that waits to be appended.

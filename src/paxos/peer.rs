@@ -3,8 +3,8 @@
 use super::ballot::Incarnation;
 use super::entry::Position;
 use super::status::Status;
-use crate::base::clock::Instant;
-use crate::base::mistake;
+use aurora_base::clock::Instant;
+use aurora_base::mistake;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

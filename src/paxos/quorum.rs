@@ -2,7 +2,7 @@
 
 use super::ballot::{Incarnation, ReplicaId};
 use super::entry::{Configuration, Position};
-use crate::base::mistake;
+use aurora_base::mistake;
 
 /// The smallest number that is more than half of `size`.
 pub(super) fn majority(size: usize) -> u32 {
@@ -40,7 +40,7 @@ pub(super) fn watermark(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::paxos::MemberSlot;
+    use crate::MemberSlot;
     use std::collections::BTreeMap;
 
     fn configuration(size: u64) -> Configuration {

@@ -11,9 +11,9 @@ use super::effect::Effect;
 use super::entry::Position;
 use super::message::Body;
 use super::replica::Replica;
-use crate::base::clock::Instant;
-use crate::base::mistake;
-use crate::base::rng::Rng;
+use aurora_base::clock::Instant;
+use aurora_base::mistake;
+use aurora_base::rng::Rng;
 use std::collections::VecDeque;
 
 /// Reads under way in one term.

@@ -9,9 +9,9 @@ use super::lead::PeerResponse;
 use super::message::{Body, Message};
 use super::replica::Replica;
 use super::status::Status;
-use crate::base::clock::Instant;
-use crate::base::mistake;
-use crate::base::rng::Rng;
+use aurora_base::clock::Instant;
+use aurora_base::mistake;
+use aurora_base::rng::Rng;
 
 impl Replica {
     /// Handles a message. Whatever it says, it cannot make this replica break the protocol's rules.

@@ -2,7 +2,7 @@
 
 use super::ballot::{Incarnation, ReplicaId};
 use super::entry::Position;
-use crate::base::clock::Instant;
+use aurora_base::clock::Instant;
 
 /// The part that a replica takes. Stored as the numbers of the Mesos log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

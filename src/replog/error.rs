@@ -1,8 +1,8 @@
 //! The reasons why a replica does not open, is not made, or takes no entry.
 
-use super::disk::DiskError;
-use crate::base::advice;
-use crate::paxos::Position;
+use aurora_base::advice;
+use aurora_logstore::disk::DiskError;
+use aurora_paxos::Position;
 use std::path::PathBuf;
 use thiserror::Error;
 

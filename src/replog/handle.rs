@@ -4,16 +4,16 @@ use super::ENTRY_BYTES_MAX;
 use super::error::AppendError;
 use super::peers::Network;
 use super::wire::{Change, Response};
-use crate::base::clock;
-use crate::base::sync::Mutex;
-use crate::paxos::{Ballot, Configuration, Member, Position};
 use async_channel::{Receiver, Sender};
+use aurora_base::clock;
+use aurora_base::sync::Mutex;
+use aurora_paxos::{Ballot, Configuration, Member, Position};
 use std::ops::Deref;
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 pub use super::wire::StatusReport as EnsembleStatus;
-pub use crate::paxos::Status as ReplicaStatus;
+pub use aurora_paxos::Status as ReplicaStatus;
 
 /// An event of the log. Events come in order; their channel is bounded and pushes back.
 #[derive(Clone, Debug)]

@@ -9,9 +9,9 @@
 //!
 //! The formats are those of the fjall and lsm-tree versions pinned in `Cargo.toml`.
 
-use super::store::{self, StoreError};
 use super::torn;
-use crate::base::advice;
+use aurora_base::advice;
+use aurora_logstore::store::{self, StoreError};
 use lsm_tree::CompressionType;
 use lsm_tree::checksum::ChecksummedWriter;
 use lsm_tree::table::Block;

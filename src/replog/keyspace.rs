@@ -15,10 +15,10 @@
 //! where its end is seen.
 
 use super::integrity;
-use super::store::{self, Batch, Changes, Store, StoreError, Usage, Visit};
-use super::stored::META_KEY;
 use super::torn::Torn;
-use crate::base::advice;
+use aurora_base::advice;
+use aurora_logstore::store::{self, Batch, Changes, Store, StoreError, Usage, Visit};
+use aurora_logstore::stored::META_KEY;
 use fjall::compaction::Leveled;
 use fjall::{AbstractTree, Database, Keyspace, KeyspaceCreateOptions, PersistMode, SeqNo};
 use std::error::Error as _;

@@ -11,15 +11,15 @@
 //! `replica` appears by one rename, after everything in it is durable: there is no half of a
 //! replica.
 
-use super::disk::{Disk, InitialState};
 use super::error::InitializeError;
-use super::evidence::{EvidenceFile, EvidenceOpenError};
 use super::keyspace::FjallStore;
-use super::wal;
-use crate::base::advice;
-use crate::base::clock::{self, Timestamp};
-use crate::base::rng::Rng;
-use crate::paxos::{Ballot, Configuration, Incarnation, Member, Replica, ReplicaId};
+use aurora_base::advice;
+use aurora_base::clock::{self, Timestamp};
+use aurora_base::rng::Rng;
+use aurora_logstore::disk::{Disk, InitialState};
+use aurora_logstore::evidence::{EvidenceFile, EvidenceOpenError};
+use aurora_logstore::wal;
+use aurora_paxos::{Ballot, Configuration, Incarnation, Member, Replica, ReplicaId};
 use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
@@ -345,7 +345,7 @@ fn make_replica(directory: &Path, owner: &fs::Metadata, fresh: InitialState) -> 
         Err(error) => return Err(error),
     }
     DirBuilder::new().mode(0o750).create(directory)?;
-    let failed = |error: super::store::StoreError| io::Error::other(error.to_string());
+    let failed = |error: aurora_logstore::store::StoreError| io::Error::other(error.to_string());
     let store = FjallStore::open(&directory.join(STORE)).map_err(failed)?;
     let evidence = Disk::create(&store, fresh).map_err(failed)?;
     // The database writes in the background: it has to be closed before its files are synced and

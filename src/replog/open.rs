@@ -1,28 +1,28 @@
 //! Opening a replica: from a path to a handle.
 
 use super::control::{self, Control};
-use super::disk::{Disk, DiskError};
 use super::error::OpenError;
-use super::evidence::{EvidenceFile, EvidenceOpenError};
 use super::handle::{Command, Commands, LogEvent, LogHandle, ReplicaStatus, Shared};
 use super::keyspace::FjallStore;
 use super::layout::{self, PathContent};
 use super::peers::{Network, NetworkOptions};
 use super::reinstate::reinstate;
 use super::run::{Empty, Members, Receivers, Runner, Transport};
-use super::store::{Store, StoreError};
-use super::stored::{Evidence, StoredError};
 use super::torn::Torn;
-use super::wal::{self, WalStore};
 use super::wire::Hello;
-use crate::base::advice;
-use crate::base::rng::Rng;
-use crate::base::version;
-use crate::net::keys::SecretKey;
-use crate::net::listener::Incoming;
-use crate::paxos::{Incarnation, Member, Options, Recovered, ReplicaId, Timing};
-use crate::rt::Worker;
 use async_channel::{Receiver, Sender};
+use aurora_base::advice;
+use aurora_base::rng::Rng;
+use aurora_base::version;
+use aurora_logstore::disk::{Disk, DiskError};
+use aurora_logstore::evidence::{EvidenceFile, EvidenceOpenError};
+use aurora_logstore::store::{Store, StoreError};
+use aurora_logstore::stored::{Evidence, StoredError};
+use aurora_logstore::wal::{self, WalStore};
+use aurora_net::keys::SecretKey;
+use aurora_net::listener::Incoming;
+use aurora_net::rt::Worker;
+use aurora_paxos::{Incarnation, Member, Options, Recovered, ReplicaId, Timing};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -275,7 +275,7 @@ fn put_ahead(path: &Path, directory: &Path, database: FjallStore) -> Result<WalS
 }
 
 fn check_quorum(options: &LogOptions, recovered: &Recovered) -> Result<(), OpenError> {
-    let is_formed = recovered.configured > crate::paxos::Position::ZERO;
+    let is_formed = recovered.configured > aurora_paxos::Position::ZERO;
     let (given, stored) = (options.quorum_size, recovered.configuration.quorum);
     let members = recovered.configuration.members.len();
     let largest = members.max(options.peers.len());
@@ -365,7 +365,7 @@ impl OpenContext {
                 network: connected.clone(),
             };
             let serving = control::serve(control, reach.operators);
-            crate::rt::spawn("operators", serving).detach();
+            aurora_net::rt::spawn("operators", serving).detach();
             network = Some(connected.clone());
             transport = Some(Transport {
                 network: connected,

@@ -13,11 +13,11 @@
 //!
 //! Without such a placeholder, what happened since is unknown, and nothing is reinstated.
 
-use super::disk::Disk;
 use super::error::OpenError;
 use super::layout;
 use super::open::{lock, open_directory, open_disk};
-use crate::paxos::{Ballot, Position, Recovered};
+use aurora_logstore::disk::Disk;
+use aurora_paxos::{Ballot, Position, Recovered};
 use std::path::Path;
 
 /// Returns the replica that was set aside in `path` if it may replace `opened`, or else `opened`.

@@ -3,8 +3,8 @@
 use super::handle::PublishedState;
 use super::peers::PeerInfo;
 use super::wire::{MemberStatus, Role, StatusReport};
-use crate::base::clock::Instant;
-use crate::paxos::{Ballot, Configuration, Member, MemberSlot, Position, ReplicaId};
+use aurora_base::clock::Instant;
+use aurora_paxos::{Ballot, Configuration, Member, MemberSlot, Position, ReplicaId};
 use std::collections::BTreeMap;
 
 /// Reports every member and every connected replica.

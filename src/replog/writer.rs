@@ -3,12 +3,12 @@
 //! It waits on a plain channel. A wait with a time limit on a channel for fibers would set a timer,
 //! and wake the reactor's thread, with every commit.
 
-use super::disk::{CommitStats, Disk, DiskError};
-use super::store::{Store, StoreError, Usage};
-use crate::base::clock::{self, Instant};
-use crate::paxos::{Record, Run, Ticket, Value};
-use crate::rt::Allocator;
 use async_channel::Sender;
+use aurora_base::clock::{self, Instant};
+use aurora_logstore::disk::{CommitStats, Disk, DiskError};
+use aurora_logstore::store::{Store, StoreError, Usage};
+use aurora_net::rt::Allocator;
+use aurora_paxos::{Record, Run, Ticket, Value};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::thread::JoinHandle;

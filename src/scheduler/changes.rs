@@ -1,23 +1,14 @@
 //! Committed changes of tasks, for those who follow them: they arrive as the log learns them, and nobody has to
 //! search the tables.
 
-use crate::base::sync::Mutex;
-use crate::model::ScheduledTask;
-use crate::rt::{self, QueueSender};
 use async_channel::Receiver;
+use aurora_base::sync::Mutex;
+use aurora_engine::TaskChange;
+use aurora_net::rt::{self, QueueSender};
 use std::sync::Arc;
 
 /// How many batches a follower may be behind.
 const BEHIND: usize = 4_096;
-
-/// A task that was made, changed or removed.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TaskChange {
-    /// As it was; `None` for a new one.
-    pub before: Option<Arc<ScheduledTask>>,
-    /// As it is; `None` if it was removed.
-    pub after: Option<Arc<ScheduledTask>>,
-}
 
 /// The changes of one turn of the loop, in their order.
 pub type TaskChanges = Arc<[TaskChange]>;

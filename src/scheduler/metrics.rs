@@ -1,11 +1,11 @@
 //! Statistics of jobs and machines, computed now and then outside the scheduler's loop.
 
 use super::handle::Handle;
-use crate::base::{clock, stats};
-use crate::domain::age::Ages;
-use crate::domain::sla::{MetricSelection, Window, figures};
-use crate::domain::usage::{FreeResources, consumption, empty_slots};
-use crate::rt;
+use aurora_base::{clock, stats};
+use aurora_domain::age::Ages;
+use aurora_domain::sla::{MetricSelection, Window, figures};
+use aurora_domain::usage::{FreeResources, consumption, empty_slots};
+use aurora_net::rt;
 use std::sync::Arc;
 use std::time::Duration;
 

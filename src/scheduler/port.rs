@@ -1,10 +1,10 @@
 //! The part of the log that the scheduler uses, so that tests can put another in its place.
 
-use crate::replog::{AppendError, Ballot, LogHandle, Position};
+use aurora_replog::{AppendError, Ballot, LogHandle, Position};
 use std::future::Future;
 
 /// The replicated log as the scheduler sees it. The outcome of each entry comes back as a
-/// [`crate::replog::LogEvent`].
+/// [`aurora_replog::LogEvent`].
 pub trait LogPort: Send + Sync + 'static {
     /// Appends an entry under a ballot, after all that were appended before.
     ///
@@ -30,7 +30,7 @@ pub trait LogPort: Send + Sync + 'static {
     ) -> impl Future<Output = Result<(), AppendError>> + Send;
 
     /// Asks a quorum whether this scheduler still leads. The answer is
-    /// [`crate::replog::LogEvent::ReadReady`], after every entry that had been acknowledged before
+    /// [`aurora_replog::LogEvent::ReadReady`], after every entry that had been acknowledged before
     /// the call, or `ReadFailed`.
     ///
     /// # Errors

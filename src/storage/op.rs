@@ -2,12 +2,12 @@
 
 use super::reply::CachedReply;
 use super::updates::UpdateOp;
-use crate::base::clock::Timestamp;
-use crate::model::{
+use arcstr::ArcStr;
+use aurora_base::clock::Timestamp;
+use aurora_model::{
     AgentId, CronJob, CronRun, HostAttributes, InstanceId, JobKey, MaintenanceRequest, NamedPorts,
     Quota, ScheduledTask, TaskConfig, TaskEvent, TaskId, UpdateKey,
 };
-use arcstr::ArcStr;
 use std::sync::Arc;
 use thiserror::Error;
 

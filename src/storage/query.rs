@@ -1,7 +1,7 @@
 //! Task queries as the API defines them.
 
 use super::tables::Tables;
-use crate::model::{InstanceId, JobKey, ScheduleStatus, ScheduledTask, TaskId};
+use aurora_model::{InstanceId, JobKey, ScheduleStatus, ScheduledTask, TaskId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -126,9 +126,9 @@ impl TaskQuery {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::clock::Timestamp;
-    use crate::model::{AgentId, Container, Resources, TaskConfig, TaskEvent};
-    use crate::storage::Op;
+    use crate::Op;
+    use aurora_base::clock::Timestamp;
+    use aurora_model::{AgentId, Container, Resources, TaskConfig, TaskEvent};
     use std::collections::BTreeMap;
 
     fn event(status: ScheduleStatus) -> TaskEvent {

@@ -209,9 +209,9 @@ fn apply_all(tables: &mut Tables, version: u64, ops: &[Op]) -> Result<(), Replay
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::Snapshot;
-    use crate::storage::op::Leader;
-    use crate::storage::stored::encode;
+    use crate::Snapshot;
+    use crate::op::Leader;
+    use crate::stored::encode;
     use std::sync::Arc;
 
     /// A change that says who leads. `mark` tells it from others of its term and version.

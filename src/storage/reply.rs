@@ -1,7 +1,7 @@
 //! Answers to commands, kept for a while so that a repeated request gets the first answer again.
 
-use crate::base::clock::Timestamp;
-use crate::model::{PulseStatus, UpdateKey};
+use aurora_base::clock::Timestamp;
+use aurora_model::{PulseStatus, UpdateKey};
 
 /// The outcome of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

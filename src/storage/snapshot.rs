@@ -7,7 +7,7 @@ use super::op::Op;
 use super::stored::Chunk;
 use super::tables::Tables;
 use super::updates::Cursor;
-use crate::model::{TaskConfig, TaskId};
+use aurora_model::{TaskConfig, TaskId};
 use std::mem::discriminant;
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
 //! Stored job updates: what was asked for, and all that has happened since.
 
 use super::op::ApplyError;
-use crate::base::clock::Timestamp;
-use crate::model::{
+use aurora_base::clock::Timestamp;
+use aurora_model::{
     InstanceId, InstanceUpdateEvent, JobKey, JobUpdate, UpdateAction, UpdateEvent, UpdateKey,
     UpdateStatus,
 };
@@ -342,7 +342,7 @@ impl Cursor {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{UpdateSettings, UpdateStrategy};
+    use aurora_model::{UpdateSettings, UpdateStrategy};
 
     fn update(id: &str) -> Arc<JobUpdate> {
         Arc::new(JobUpdate {

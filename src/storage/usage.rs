@@ -1,8 +1,8 @@
 //! Resources that roles use, by the rules of quota.
 
 use super::tables::Tables;
-use crate::domain::quota::Consumption;
-use crate::model::InstanceConfig;
+use aurora_domain::quota::Consumption;
+use aurora_model::InstanceConfig;
 
 impl Tables {
     /// Returns what a role's jobs use now, cron templates among them.

@@ -14,19 +14,19 @@ macro_rules! shape_type {
 /// The wire type of a field.
 macro_rules! shape_kind {
     (plain $ty:ty) => {
-        <$ty as crate::thrift::value::Value>::KIND
+        <$ty as crate::value::Value>::KIND
     };
     (opt $ty:ty) => {
-        <$ty as crate::thrift::value::Value>::KIND
+        <$ty as crate::value::Value>::KIND
     };
     (list $ty:ty) => {
-        crate::thrift::value::Kind::List
+        crate::value::Kind::List
     };
     (set $ty:ty) => {
-        crate::thrift::value::Kind::Set
+        crate::value::Kind::Set
     };
     (map $ty:ty) => {
-        crate::thrift::value::Kind::Map
+        crate::value::Kind::Map
     };
 }
 
@@ -39,13 +39,13 @@ macro_rules! shape_doc {
         None
     };
     (list) => {
-        Some(crate::thrift::catalog::Collection::List)
+        Some(crate::catalog::Collection::List)
     };
     (set) => {
-        Some(crate::thrift::catalog::Collection::Set)
+        Some(crate::catalog::Collection::Set)
     };
     (map) => {
-        Some(crate::thrift::catalog::Collection::Map)
+        Some(crate::catalog::Collection::Map)
     };
 }
 
@@ -63,10 +63,10 @@ macro_rules! shape_default {
 #[cfg(test)]
 macro_rules! shape_sample {
     ($shape:ident $ty:ty, $rng:ident) => {
-        crate::thrift::shape::$shape::sample::<$ty>($rng)
+        crate::shape::$shape::sample::<$ty>($rng)
     };
     (opt $ty:ty, $rng:ident, $default:expr) => {
-        Some(<$ty as crate::thrift::value::Value>::sample($rng))
+        Some(<$ty as crate::value::Value>::sample($rng))
     };
 }
 
@@ -82,51 +82,51 @@ macro_rules! thrift_struct {
         #[derive(Clone, Debug, PartialEq)]
         pub struct $name { $(
             #[doc = concat!("Field ", $id, ", `", $idl, "`.")]
-            pub $field: crate::thrift::describe::shape_type!($shape $ty),
+            pub $field: crate::describe::shape_type!($shape $ty),
         )* }
 
         impl Default for $name {
             fn default() -> Self {
-                Self { $( $field: crate::thrift::describe::shape_default!($($default)?), )* }
+                Self { $( $field: crate::describe::shape_default!($($default)?), )* }
             }
         }
 
-        impl crate::thrift::value::Value for $name {
-            const DOC: crate::thrift::catalog::TypeDoc =
-                crate::thrift::catalog::TypeDoc::Struct(&crate::thrift::catalog::StructDoc {
+        impl crate::value::Value for $name {
+            const DOC: crate::catalog::TypeDoc =
+                crate::catalog::TypeDoc::Struct(&crate::catalog::StructDoc {
                     rust_name: stringify!($name),
                     is_union: false,
-                    fields: &[ $( crate::thrift::catalog::FieldDoc {
+                    fields: &[ $( crate::catalog::FieldDoc {
                         id: $id,
                         name: $idl,
-                        collection: crate::thrift::describe::shape_doc!($shape),
-                        of: <$ty as crate::thrift::value::Value>::DOC,
+                        collection: crate::describe::shape_doc!($shape),
+                        of: <$ty as crate::value::Value>::DOC,
                     }, )* ],
                 });
-            const KIND: crate::thrift::value::Kind = crate::thrift::value::Kind::Struct;
+            const KIND: crate::value::Kind = crate::value::Kind::Struct;
 
-            fn write(&self, out: &mut dyn crate::thrift::value::Output) {
+            fn write(&self, out: &mut dyn crate::value::Output) {
                 out.struct_begin();
-                $( crate::thrift::shape::$shape::write(&self.$field, $id, $idl, out); )*
+                $( crate::shape::$shape::write(&self.$field, $id, $idl, out); )*
                 out.struct_end();
             }
 
             fn read(
-                input: &mut dyn crate::thrift::value::Input,
-            ) -> crate::thrift::value::Read<Self> {
-                const FIELDS: &[crate::thrift::value::FieldInfo] = &[ $(
-                    crate::thrift::value::FieldInfo {
+                input: &mut dyn crate::value::Input,
+            ) -> crate::value::Read<Self> {
+                const FIELDS: &[crate::value::FieldInfo] = &[ $(
+                    crate::value::FieldInfo {
                         id: $id,
                         name: $idl,
-                        kind: crate::thrift::describe::shape_kind!($shape $ty),
+                        kind: crate::describe::shape_kind!($shape $ty),
                     },
                 )* ];
                 let mut value = Self::default();
                 input.struct_begin()?;
-                while let Some(field) = crate::thrift::value::next_field(input, FIELDS)? {
+                while let Some(field) = crate::value::next_field(input, FIELDS)? {
                     match field.id {
                         $( $id => {
-                            value.$field = crate::thrift::shape::$shape::read::<$ty>(input)
+                            value.$field = crate::shape::$shape::read::<$ty>(input)
                                 .map_err(|error| error.in_field($idl))?;
                         } )*
                         other => unreachable!("field {other} is not in FIELDS"),
@@ -137,8 +137,8 @@ macro_rules! thrift_struct {
             }
 
             #[cfg(test)]
-            fn sample(rng: &mut crate::base::rng::Rng) -> Self {
-                Self { $( $field: crate::thrift::describe::shape_sample!(
+            fn sample(rng: &mut aurora_base::rng::Rng) -> Self {
+                Self { $( $field: crate::describe::shape_sample!(
                     $shape $ty, rng $(, $default)?
                 ), )* }
             }
@@ -167,26 +167,26 @@ macro_rules! thrift_union {
             )?
         }
 
-        impl crate::thrift::value::Value for $name {
-            const DOC: crate::thrift::catalog::TypeDoc =
-                crate::thrift::catalog::TypeDoc::Struct(&crate::thrift::catalog::StructDoc {
+        impl crate::value::Value for $name {
+            const DOC: crate::catalog::TypeDoc =
+                crate::catalog::TypeDoc::Struct(&crate::catalog::StructDoc {
                     rust_name: stringify!($name),
                     is_union: true,
-                    fields: &[ $( crate::thrift::catalog::FieldDoc {
+                    fields: &[ $( crate::catalog::FieldDoc {
                         id: $id,
                         name: $idl,
                         collection: None,
-                        of: <$ty as crate::thrift::value::Value>::DOC,
+                        of: <$ty as crate::value::Value>::DOC,
                     }, )* ],
                 });
-            const KIND: crate::thrift::value::Kind = crate::thrift::value::Kind::Struct;
+            const KIND: crate::value::Kind = crate::value::Kind::Struct;
 
-            fn write(&self, out: &mut dyn crate::thrift::value::Output) {
+            fn write(&self, out: &mut dyn crate::value::Output) {
                 out.union_begin();
                 let member = match self {
                     $(
                         Self::$variant(value) => {
-                            crate::thrift::shape::plain::write(value, $id, $idl, out);
+                            crate::shape::plain::write(value, $id, $idl, out);
                             Some($idl)
                         }
                     )*
@@ -196,25 +196,25 @@ macro_rules! thrift_union {
             }
 
             fn read(
-                input: &mut dyn crate::thrift::value::Input,
-            ) -> crate::thrift::value::Read<Self> {
-                const FIELDS: &[crate::thrift::value::FieldInfo] = &[ $(
-                    crate::thrift::value::FieldInfo {
+                input: &mut dyn crate::value::Input,
+            ) -> crate::value::Read<Self> {
+                const FIELDS: &[crate::value::FieldInfo] = &[ $(
+                    crate::value::FieldInfo {
                         id: $id,
                         name: $idl,
-                        kind: <$ty as crate::thrift::value::Value>::KIND,
+                        kind: <$ty as crate::value::Value>::KIND,
                     },
                 )* ];
                 let start = input.offset();
                 let mut value = None;
                 input.struct_begin()?;
-                while let Some(field) = crate::thrift::value::next_field(input, FIELDS)? {
+                while let Some(field) = crate::value::next_field(input, FIELDS)? {
                     if value.is_some() {
                         let reason = concat!("several members of union ", stringify!($name));
-                        return Err(crate::thrift::error::ThriftError::new(start, reason));
+                        return Err(crate::error::ThriftError::new(start, reason));
                     }
                     value = Some(match field.id {
-                        $( $id => crate::thrift::value::Value::read(input)
+                        $( $id => crate::value::Value::read(input)
                             .map(Self::$variant)
                             .map_err(|error| error.in_field($idl))?, )*
                         other => unreachable!("field {other} is not in FIELDS"),
@@ -224,14 +224,14 @@ macro_rules! thrift_union {
                 let value = value$( .or(Some(Self::$unknown)) )?;
                 value.ok_or_else(|| {
                     let reason = concat!("no known member of union ", stringify!($name));
-                    crate::thrift::error::ThriftError::new(start, reason)
+                    crate::error::ThriftError::new(start, reason)
                 })
             }
 
             #[cfg(test)]
-            fn sample(rng: &mut crate::base::rng::Rng) -> Self {
-                let makers: &[fn(&mut crate::base::rng::Rng) -> Self] = &[ $(
-                    |rng| Self::$variant(crate::thrift::value::Value::sample(rng)),
+            fn sample(rng: &mut aurora_base::rng::Rng) -> Self {
+                let makers: &[fn(&mut aurora_base::rng::Rng) -> Self] = &[ $(
+                    |rng| Self::$variant(crate::value::Value::sample(rng)),
                 )* ];
                 makers[rng.index(makers.len())](rng)
             }
@@ -291,36 +291,36 @@ macro_rules! thrift_enum {
             }
         }
 
-        impl crate::thrift::value::Value for $name {
-            const DOC: crate::thrift::catalog::TypeDoc =
-                crate::thrift::catalog::TypeDoc::Enum(&crate::thrift::catalog::EnumDoc {
+        impl crate::value::Value for $name {
+            const DOC: crate::catalog::TypeDoc =
+                crate::catalog::TypeDoc::Enum(&crate::catalog::EnumDoc {
                     name: stringify!($name),
                     members: Self::MEMBERS,
                 });
-            const KIND: crate::thrift::value::Kind = crate::thrift::value::Kind::I32;
+            const KIND: crate::value::Kind = crate::value::Kind::I32;
 
-            fn write(&self, out: &mut dyn crate::thrift::value::Output) {
+            fn write(&self, out: &mut dyn crate::value::Output) {
                 out.member(self.name(), self.number());
             }
 
             fn read(
-                input: &mut dyn crate::thrift::value::Input,
-            ) -> crate::thrift::value::Read<Self> {
+                input: &mut dyn crate::value::Input,
+            ) -> crate::value::Read<Self> {
                 let offset = input.offset();
-                <Self as crate::thrift::value::Value>::read_optional(input)?.ok_or_else(|| {
+                <Self as crate::value::Value>::read_optional(input)?.ok_or_else(|| {
                     let reason = concat!("unknown member of enum ", stringify!($name));
-                    crate::thrift::error::ThriftError::new(offset, reason)
+                    crate::error::ThriftError::new(offset, reason)
                 })
             }
 
             fn read_optional(
-                input: &mut dyn crate::thrift::value::Input,
-            ) -> crate::thrift::value::Read<Option<Self>> {
+                input: &mut dyn crate::value::Input,
+            ) -> crate::value::Read<Option<Self>> {
                 Ok(input.member(Self::MEMBERS)?.and_then(Self::from_number))
             }
 
             #[cfg(test)]
-            fn sample(rng: &mut crate::base::rng::Rng) -> Self {
+            fn sample(rng: &mut aurora_base::rng::Rng) -> Self {
                 Self::ALL[rng.index(Self::ALL.len())]
             }
         }
@@ -328,7 +328,7 @@ macro_rules! thrift_enum {
 }
 
 #[cfg(test)]
-pub(in crate::thrift) use shape_sample;
-pub(in crate::thrift) use {
+pub(crate) use shape_sample;
+pub(crate) use {
     shape_default, shape_doc, shape_kind, shape_type, thrift_enum, thrift_struct, thrift_union,
 };

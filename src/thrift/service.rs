@@ -7,7 +7,7 @@ use super::error::ThriftError;
 use super::value::{Input, Kind, Output, Read, Value, next_field};
 
 #[cfg(test)]
-use crate::base::rng::Rng;
+use aurora_base::rng::Rng;
 
 /// The callers that a method is for, once logins are required.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

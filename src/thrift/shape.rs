@@ -5,7 +5,7 @@
 
 /// Bool, number: a plain value, always written; unset is the default.
 pub mod plain {
-    use crate::thrift::value::{Input, Output, Read, Value};
+    use crate::value::{Input, Output, Read, Value};
 
     /// Writes the field.
     pub fn write<T: Value>(value: &T, id: i16, name: &'static str, out: &mut dyn Output) {
@@ -20,14 +20,14 @@ pub mod plain {
     }
 
     #[cfg(test)]
-    pub fn sample<T: Value>(rng: &mut crate::base::rng::Rng) -> T {
+    pub fn sample<T: Value>(rng: &mut aurora_base::rng::Rng) -> T {
         T::sample(rng)
     }
 }
 
 /// String, enum, struct, union: `Option`, written if set.
 pub mod opt {
-    use crate::thrift::value::{Input, Output, Read, Value};
+    use crate::value::{Input, Output, Read, Value};
 
     /// Writes the field if it is set.
     pub fn write<T: Value>(value: &Option<T>, id: i16, name: &'static str, out: &mut dyn Output) {
@@ -42,7 +42,7 @@ pub mod opt {
     }
 
     #[cfg(test)]
-    pub fn sample<T: Value>(rng: &mut crate::base::rng::Rng) -> Option<T> {
+    pub fn sample<T: Value>(rng: &mut aurora_base::rng::Rng) -> Option<T> {
         if rng.one_in(3) {
             None
         } else {
@@ -51,11 +51,11 @@ pub mod opt {
     }
 }
 
-fn write_seq<T: crate::thrift::value::Value>(
+fn write_seq<T: crate::value::Value>(
     values: &[T],
-    kind: crate::thrift::value::Kind,
+    kind: crate::value::Kind,
     (id, name): (i16, &'static str),
-    out: &mut dyn crate::thrift::value::Output,
+    out: &mut dyn crate::value::Output,
 ) {
     out.field_begin(id, name, kind);
     out.seq_begin(kind, T::KIND, values.len());
@@ -69,7 +69,7 @@ fn write_seq<T: crate::thrift::value::Value>(
 
 /// List: `Vec`, always written; unset is empty.
 pub mod list {
-    use crate::thrift::value::{Input, Kind, Output, Read, Value};
+    use crate::value::{Input, Kind, Output, Read, Value};
 
     /// Writes the field.
     pub fn write<T: Value>(values: &[T], id: i16, name: &'static str, out: &mut dyn Output) {
@@ -89,7 +89,7 @@ pub mod list {
     }
 
     #[cfg(test)]
-    pub fn sample<T: Value>(rng: &mut crate::base::rng::Rng) -> Vec<T> {
+    pub fn sample<T: Value>(rng: &mut aurora_base::rng::Rng) -> Vec<T> {
         let most = if rng.one_in(20) { 20 } else { 3 };
         (0..rng.below(most)).map(|_| T::sample(rng)).collect()
     }
@@ -97,7 +97,7 @@ pub mod list {
 
 /// Set: `Vec` in the order received, always written; unset is empty. Equal members may repeat.
 pub mod set {
-    use crate::thrift::value::{Kind, Output, Value};
+    use crate::value::{Kind, Output, Value};
 
     pub use super::list::read;
     #[cfg(test)]
@@ -111,7 +111,7 @@ pub mod set {
 
 /// Map from strings: `BTreeMap`, always written; unset is empty.
 pub mod map {
-    use crate::thrift::value::{Input, Kind, Output, Read, Value};
+    use crate::value::{Input, Kind, Output, Read, Value};
     use std::collections::BTreeMap;
 
     /// Writes the field.
@@ -146,7 +146,7 @@ pub mod map {
     }
 
     #[cfg(test)]
-    pub fn sample<T: Value>(rng: &mut crate::base::rng::Rng) -> BTreeMap<String, T> {
+    pub fn sample<T: Value>(rng: &mut aurora_base::rng::Rng) -> BTreeMap<String, T> {
         (0..rng.below(4))
             .map(|_| (String::sample(rng), T::sample(rng)))
             .collect()

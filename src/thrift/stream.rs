@@ -200,9 +200,9 @@ impl Output for Splitter<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::rng::Rng;
-    use crate::thrift::api::{ResponseResult, ScheduleStatusResult, ScheduledTask};
-    use crate::thrift::protocol::plain_json;
+    use crate::api::{ResponseResult, ScheduleStatusResult, ScheduledTask};
+    use crate::protocol::plain_json;
+    use aurora_base::rng::Rng;
 
     #[test]
     fn chunks_are_bounded_and_equal_the_complete_encoding() {

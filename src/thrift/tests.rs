@@ -3,7 +3,7 @@ use super::message::*;
 use super::protocol::plain_json;
 use super::service::*;
 use super::*;
-use crate::base::rng::Rng;
+use aurora_base::rng::Rng;
 use proptest::prelude::*;
 
 fn some_response(rng: &mut Rng) -> Response {

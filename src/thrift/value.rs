@@ -4,7 +4,7 @@ use super::catalog::TypeDoc;
 use super::error::ThriftError;
 
 #[cfg(test)]
-use crate::base::rng::Rng;
+use aurora_base::rng::Rng;
 
 /// The result of reading.
 pub type Read<T> = Result<T, ThriftError>;

@@ -2,10 +2,10 @@
 //! write are the judge of what ran and how often.
 
 use crate::fixture::{Directory, TIMEOUT, executor_path, processes_of};
-use aurora::agent::host::{HostConfig, TaskHost};
-use aurora::base::rng::Rng;
-use aurora::model::{JobKey, LaunchOrder, Resources, TaskId, TaskState};
-use aurora::rt;
+use aurora_agent::host::{HostConfig, TaskHost};
+use aurora_base::rng::Rng;
+use aurora_model::{JobKey, LaunchOrder, Resources, TaskId, TaskState};
+use aurora_net::rt;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{BufRead, BufReader, Write};

@@ -1,7 +1,7 @@
 //! The executor alone: orders, processes, ends.
 
 use crate::fixture::{Directory, Task, chown_to_task, processes_of, until};
-use aurora::executor::checkpoint::{ProcessEvent, Record, TaskStateRecord};
+use aurora_executor::checkpoint::{ProcessEvent, Record, TaskStateRecord};
 use std::fs;
 
 fn one(cmdline: &str) -> String {
@@ -219,7 +219,7 @@ fn a_second_executor_does_nothing_and_neither_does_a_later_one() {
     task.kill();
     task.wait_for(TaskStateRecord::Killed);
     until("the executor is gone", || {
-        let left = aurora::executor::os::proc::stat(task.executor());
+        let left = aurora_executor::os::proc::stat(task.executor());
         left.is_none_or(|it| it.is_zombie).then_some(())
     });
     let before = task.records();

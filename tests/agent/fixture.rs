@@ -1,12 +1,13 @@
 //! A directory of one test, and one task in it that is run without an agent.
 
-use aurora::base::clock::{self, Instant};
-use aurora::executor::checkpoint::{
+use aurora_base::clock::{self, Instant};
+use aurora_executor::checkpoint::{
     ProcessEvent, ProcessRecord, Record, Tail, TaskRecord, TaskStateRecord,
 };
-use aurora::executor::control::Command as Control;
-use aurora::executor::order::{Identity, Order};
-use aurora::executor::{flags, os::proc, paths};
+use aurora_executor::control::Command as Control;
+use aurora_executor::os::proc;
+use aurora_executor::{flags, paths};
+use aurora_protocol::order::{Identity, Order};
 use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io::{Read, Write};

@@ -1,7 +1,7 @@
 //! HTTP health checks and shutdown endpoints: who is asked, how, and what is said of the answer.
 
 use crate::fixture::{Directory, Task, skip};
-use aurora::executor::checkpoint::TaskStateRecord;
+use aurora_executor::checkpoint::TaskStateRecord;
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;

@@ -1,11 +1,11 @@
 //! The host: launching, adopting, ending.
 
 use crate::fixture::{Directory, TIMEOUT, executor_path, processes_of, until};
-use aurora::agent::host::{HostConfig, LaunchError, TaskHost};
-use aurora::base::clock::{self, Instant};
-use aurora::executor::checkpoint::{Record, Tail};
-use aurora::model::{JobKey, LaunchOrder, Resources, TaskId, TaskReport, TaskState};
-use aurora::rt;
+use aurora_agent::host::{HostConfig, LaunchError, TaskHost};
+use aurora_base::clock::{self, Instant};
+use aurora_executor::checkpoint::{Record, Tail};
+use aurora_model::{JobKey, LaunchOrder, Resources, TaskId, TaskReport, TaskState};
+use aurora_net::rt;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, Uid};
 use std::fs::{self, File};
@@ -228,7 +228,7 @@ fn an_end_that_came_while_no_agent_was_there_is_reported() {
     drop(agent);
     fs::write(sandbox.join("go"), "").unwrap();
     until("the executor has ended", || {
-        let stat = aurora::executor::os::proc::stat(executor);
+        let stat = aurora_executor::os::proc::stat(executor);
         stat.is_none_or(|it| it.is_zombie).then_some(())
     });
     let agent = Agent::open(config(&root.0));
@@ -272,7 +272,7 @@ fn without_groups_one_that_dropped_its_environment_is_found_by_its_session() {
     });
     agent.kill_executor("t");
     agent.wait("t", TaskState::Lost);
-    let left = aurora::executor::os::proc::stat(pid);
+    let left = aurora_executor::os::proc::stat(pid);
     assert!(left.is_none_or(|it| it.is_zombie), "{left:?}");
 }
 

@@ -2,12 +2,12 @@
 //! them and lets us, and without.
 
 use crate::fixture::{Directory, TIMEOUT, executor_path, skip, until};
-use aurora::agent::host::{HostConfig, TaskHost};
-use aurora::base::clock;
-use aurora::executor::checkpoint::{Record, Tail};
-use aurora::executor::os::proc;
-use aurora::model::{JobKey, LaunchOrder, Resources, TaskId, TaskReport, TaskState};
-use aurora::rt;
+use aurora_agent::host::{HostConfig, TaskHost};
+use aurora_base::clock;
+use aurora_executor::checkpoint::{Record, Tail};
+use aurora_executor::os::proc;
+use aurora_model::{JobKey, LaunchOrder, Resources, TaskId, TaskReport, TaskState};
+use aurora_net::rt;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, Uid};
@@ -41,7 +41,7 @@ fn config(root: &Path) -> HostConfig {
 /// Whether tasks get control groups here; says why a test is skipped if not.
 fn has_groups(test: &str) -> bool {
     let name = format!("probe-{}", std::process::id());
-    match aurora::agent::cgroup::Cgroups::open(CGROUP_ROOT, &format!("{name}-{test}")) {
+    match aurora_agent::cgroup::Cgroups::open(CGROUP_ROOT, &format!("{name}-{test}")) {
         Ok(groups) => {
             groups.remove_if_empty();
             true
@@ -562,7 +562,7 @@ fn a_task_is_in_every_group_of_its_own_with_every_limit_and_goes_no_sooner_than_
         serde_json::Value::from(script)
     );
     world.launch_with(&process, 16, 0, |order| {
-        order.resources.cpus = aurora::model::MilliCpus(1_500);
+        order.resources.cpus = aurora_model::MilliCpus(1_500);
     });
     let output = until("it wrote", || {
         Some(world.output("main")).filter(|it| it.ends_with("end\n"))
@@ -628,7 +628,7 @@ fn a_task_on_what_was_lent_comes_last_and_goes_first() {
     let line = serde_json::Value::from(line);
     let processes = format!(r#"{{"name": "main", "cmdline": {line}}}"#);
     world.launch_with(&processes, 64, 64, |order| {
-        order.resources.cpus = aurora::model::MilliCpus(2_000);
+        order.resources.cpus = aurora_model::MilliCpus(2_000);
         let pair = (LaunchOrder::REVOCABLE.to_owned(), "true".to_owned());
         order.metadata.push(pair);
     });

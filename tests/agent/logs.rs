@@ -1,9 +1,9 @@
 //! What processes write, and where it goes.
 
 use crate::fixture::{Directory, Task, chown_to_task, processes_of, until};
-use aurora::base::clock;
-use aurora::executor::checkpoint::TaskStateRecord;
-use aurora::executor::order::Order;
+use aurora_base::clock;
+use aurora_executor::checkpoint::TaskStateRecord;
+use aurora_protocol::order::Order;
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;

@@ -1,7 +1,7 @@
 //! Children that behave badly. Whatever they do, the task ends when it should and leaves nothing.
 
 use crate::fixture::{Directory, Task, until};
-use aurora::executor::checkpoint::{ProcessEvent, TaskStateRecord};
+use aurora_executor::checkpoint::{ProcessEvent, TaskStateRecord};
 use nix::sys::signal::{SigSet, Signal};
 use std::fs;
 use std::path::Path;
@@ -28,7 +28,7 @@ fn wait_for_file(path: &Path) {
 
 /// The processes whose command line holds `mark`: for those that hide their environment.
 fn with_mark(mark: &str) -> Vec<i32> {
-    let all = aurora::executor::os::proc::all().unwrap();
+    let all = aurora_executor::os::proc::all().unwrap();
     let is_marked = |pid: i32| {
         let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
         String::from_utf8_lossy(&line).contains(mark)

@@ -2,8 +2,8 @@
 //! before the checkpoint says so.
 
 use crate::fixture::{Directory, Task, own_identity, processes_of, skip, until};
-use aurora::executor::checkpoint::{ProcessEvent, TaskStateRecord};
-use aurora::executor::order::Identity;
+use aurora_executor::checkpoint::{ProcessEvent, TaskStateRecord};
+use aurora_protocol::order::Identity;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, Uid};
 use std::fs;
@@ -128,7 +128,7 @@ fn shells_of_another_user_die_with_their_executor_too() {
     let shell = shell.unwrap();
     kill(Pid::from_raw(task.executor()), Signal::SIGKILL).unwrap();
     until("the shell is gone", || {
-        let left = aurora::executor::os::proc::stat(shell);
+        let left = aurora_executor::os::proc::stat(shell);
         left.is_none_or(|it| it.is_zombie).then_some(())
     });
     // What the shell itself has started is the next agent's to find; here nobody else looks.
@@ -170,7 +170,7 @@ fn nothing_starts_while_the_header_cannot_be_written() {
     if started.status.success() {
         until("it runs", || {
             let found = processes_of(&task.sandbox()).into_iter().next()?;
-            let stat = aurora::executor::os::proc::stat(found)?;
+            let stat = aurora_executor::os::proc::stat(found)?;
             kill(Pid::from_raw(stat.parent), Signal::SIGKILL).ok()
         });
     }

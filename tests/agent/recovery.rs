@@ -2,12 +2,12 @@
 
 use crate::fixture::{Directory, executor_path, processes_of, until};
 use crate::host::{Agent, config, order};
-use aurora::base::{clock, frame};
-use aurora::executor::checkpoint::{Header, ProcessEvent, ProcessRecord, Record, TaskRecord};
-use aurora::executor::checkpoint::{Tail, TaskStateRecord};
-use aurora::executor::os::proc;
-use aurora::model::TaskState;
-use aurora::rt;
+use aurora_base::{clock, frame};
+use aurora_executor::checkpoint::{Header, ProcessEvent, ProcessRecord, Record, TaskRecord};
+use aurora_executor::checkpoint::{Tail, TaskStateRecord};
+use aurora_executor::os::proc;
+use aurora_model::TaskState;
+use aurora_net::rt;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::fs;
@@ -365,7 +365,7 @@ fn on_a_full_disk_old_sandboxes_go_and_live_and_untold_ones_stay() {
 fn executors_killed_at_random_moments_leave_nothing_that_runs_unseen() {
     let root = Directory::new("survive-random");
     let agent = Agent::open(config(&root.0));
-    let mut rng = aurora::base::rng::Rng::from_os();
+    let mut rng = aurora_base::rng::Rng::from_os();
     for round in 0..40 {
         let task = format!("t{round}");
         agent

@@ -2,8 +2,8 @@
 
 use crate::fixture::{Directory, skip};
 use crate::host::{Agent, config, data, order, role};
-use aurora::model::TaskState;
-use aurora::rt;
+use aurora_model::TaskState;
+use aurora_net::rt;
 use nix::unistd::Uid;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;

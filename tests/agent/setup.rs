@@ -2,8 +2,8 @@
 
 use crate::fixture::{Directory, executor_path, processes_of, until};
 use crate::host::{Agent, config, data, order};
-use aurora::model::{ExecutorSetup, FetcherUri, LaunchOrder, TaskId, TaskState};
-use aurora::rt;
+use aurora_model::{ExecutorSetup, FetcherUri, LaunchOrder, TaskId, TaskState};
+use aurora_net::rt;
 use nix::unistd::Uid;
 use std::fs;
 use std::io::Write;

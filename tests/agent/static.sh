@@ -9,7 +9,7 @@ root=$(mktemp -d)
 trap 'rm -rf "$root"' EXIT
 chmod 755 "$root"
 # The flag is for the program alone, so that all that it is made of is what the tests have built already.
-cargo rustc --quiet --bin aurora-executor -- -C target-feature=+crt-static
+cargo rustc -p aurora --quiet --bin aurora-executor -- -C target-feature=+crt-static
 cp "$target/debug/aurora-executor" "$root/executor"
 if readelf -l "$root/executor" | grep -q INTERP || readelf -d "$root/executor" 2>/dev/null | grep -q NEEDED; then
     echo "the executor needs a loader or shared libraries" >&2

@@ -1,7 +1,7 @@
 //! How a task is told to end: who gets SIGTERM, in which order, and how long everybody has.
 
 use crate::fixture::{Directory, Task, until};
-use aurora::executor::checkpoint::{ProcessEvent, TaskStateRecord};
+use aurora_executor::checkpoint::{ProcessEvent, TaskStateRecord};
 use std::fs;
 
 fn one(cmdline: &str) -> String {

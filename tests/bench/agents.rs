@@ -19,17 +19,17 @@ mod ensemble;
 mod figures;
 mod program;
 
-use aurora::agent::TaskRunner;
-use aurora::agent::host::{HostError, LaunchError, UnknownTask};
-use aurora::agent::session::{self, SessionConfig, SessionStatus, Timing};
-use aurora::model::{
+use aurora_agent::TaskRunner;
+use aurora_agent::host::{HostError, LaunchError, UnknownTask};
+use aurora_agent::session::{self, SessionConfig, SessionStatus, Timing};
+use aurora_model::{
     AgentId, AgentSession, LaunchOrder, MilliCpus, Ports, Resources, TaskId, TaskReport,
 };
-use aurora::net::Protocol;
-use aurora::net::frames::{self, Connection};
-use aurora::net::keys::{self, KeyKind, SecretKey};
-use aurora::net::task_calls::{CallMessage, MESSAGE_BYTES_MAX};
-use aurora::rt::{self, Shutdown};
+use aurora_net::Protocol;
+use aurora_net::frames::{self, Connection};
+use aurora_net::keys::{self, KeyKind, SecretKey};
+use aurora_net::rt::{self, Shutdown};
+use aurora_protocol::task_calls::{CallMessage, MESSAGE_BYTES_MAX};
 use ensemble::Ensemble;
 use futures_lite::FutureExt;
 use smol::net::TcpStream;

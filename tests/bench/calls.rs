@@ -4,11 +4,11 @@
     reason = "a benchmark may stop at the first surprise"
 )]
 
-use aurora::thrift::api::{
+use aurora_thrift::api::{
     ExecutorConfig, Identity, JobConfiguration, JobKey, Resource, ResponseCode, TaskConfig,
 };
-use aurora::thrift::message;
-use aurora::thrift::service::{CreateJob, Request};
+use aurora_thrift::message;
+use aurora_thrift::service::{CreateJob, Request};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::time::Duration;
@@ -85,7 +85,7 @@ pub fn job_key(name: &str) -> JobKey {
 /// Whether this scheduler acknowledged a request. `name` tells it from others.
 pub fn call(port: u16, name: &str, request: &Request) -> bool {
     const BINARY: &str = "application/vnd.apache.thrift.binary";
-    let body = message::encode_call(aurora::thrift::Protocol::Binary, 1, request);
+    let body = message::encode_call(aurora_thrift::Protocol::Binary, 1, request);
     let mut bytes = format!(
         "POST /api HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Type: {BINARY}\r\nAccept: {BINARY}\r\n\
          X-Aurora-Request-Id: {name}\r\nContent-Length: {}\r\n\r\n",
@@ -98,7 +98,7 @@ pub fn call(port: u16, name: &str, request: &Request) -> bool {
         return false;
     }
     let at = answer.windows(4).position(|w| w == b"\r\n\r\n").unwrap() + 4;
-    let Ok(reply) = message::decode_reply(aurora::thrift::Protocol::Binary, &answer[at..]) else {
+    let Ok(reply) = message::decode_reply(aurora_thrift::Protocol::Binary, &answer[at..]) else {
         return false;
     };
     let response = reply.outcome.unwrap();

@@ -1,10 +1,10 @@
 //! The clusters that benchmarks place tasks on: upstream's fixtures.
 
-use aurora::driver::AgentOffer;
-use aurora::model::{
+use aurora_model::{
     AgentId, AgentSession, Attribute, Container, JobKey, MilliCpus, PortRange, Ports, Resources,
     TaskConfig,
 };
+use aurora_protocol::driver::AgentOffer;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// So many thousandths of a core, megabytes of memory and of disk.

@@ -32,13 +32,13 @@ mod figures;
 mod world;
 
 use async_channel::Receiver;
-use aurora::agent::host::{HostConfig, TaskHost};
-use aurora::executor::checkpoint::{Record, Tail};
-use aurora::executor::os::proc;
-use aurora::model::{
+use aurora_agent::host::{HostConfig, TaskHost};
+use aurora_executor::checkpoint::{Record, Tail};
+use aurora_executor::os::proc;
+use aurora_model::{
     Container, Image, JobKey, LaunchOrder, Resources, TaskId, TaskReport, TaskState,
 };
-use aurora::rt;
+use aurora_net::rt;
 use nix::sys::signal::Signal;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};

@@ -21,7 +21,7 @@ mod figures;
 mod program;
 mod puppet;
 
-use aurora::thrift::service::{KillTasks, Request};
+use aurora_thrift::service::{KillTasks, Request};
 use calls::{call, create, job_key};
 use ensemble::Ensemble;
 use puppet::Counts;

@@ -17,17 +17,17 @@
 mod cluster;
 mod figures;
 
-use aurora::access::{Access, AccessOptions, Mechanism, RealmSource, hash_password};
-use aurora::base::clock::{Instant, Timestamp};
-use aurora::http::{self, ApiCall, ApiReply, ApiService, BoxFuture, HttpState, Source};
-use aurora::model::{
+use aurora_access::{Access, AccessOptions, Mechanism, RealmSource, hash_password};
+use aurora_base::clock::{Instant, Timestamp};
+use aurora_engine::view::{AgentView, PendingGroup};
+use aurora_engine::view::{Lifecycle, View};
+use aurora_http::{ApiCall, ApiReply, ApiService, BoxFuture, HttpState, Source};
+use aurora_model::{
     AgentId, AgentSession, MaintenanceMode, Ports, Resources, ScheduleStatus, TaskEvent, TaskId,
 };
-use aurora::net::http1::Limits;
-use aurora::rt::{self, Shutdown};
-use aurora::scheduler::handle::{AgentView, PendingGroup};
-use aurora::scheduler::{Lifecycle, View};
-use aurora::storage::{Op, Tables};
+use aurora_net::http1::Limits;
+use aurora_net::rt::{self, Shutdown};
+use aurora_storage::{Op, Tables};
 use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags, EpollTimeout};
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown as Direction, SocketAddr, TcpListener, TcpStream};
@@ -175,7 +175,7 @@ fn start_ours() -> SocketAddr {
     state.access = rules();
     rt::spawn(
         "server",
-        http::serve(listener, state, Limits::default(), shutdown),
+        aurora_http::serve(listener, state, Limits::default(), shutdown),
     )
     .detach();
     address

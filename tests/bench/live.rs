@@ -6,17 +6,18 @@
 )]
 
 use super::figures;
-use aurora::access::Caller;
-use aurora::api::{Api, ApiConfig, BINARY};
-use aurora::base::clock::wall;
-use aurora::base::rng::Rng;
-use aurora::driver::{AgentOffer, Driver, DriverCommand, DriverEvent};
-use aurora::model::{TaskReport, TaskState};
-use aurora::replog::{self, LogEvent, LogHandle, LogOptions};
-use aurora::rt::{self, Fiber, Shutdown, ShutdownTrigger};
-use aurora::scheduler::{self, EngineOptions, Handle, RunError};
-use aurora::thrift::api::{Response, ResponseCode};
-use aurora::thrift::{Protocol, Request, message};
+use aurora_access::Caller;
+use aurora_api::{Api, ApiConfig, BINARY};
+use aurora_base::clock::wall;
+use aurora_base::rng::Rng;
+use aurora_engine::EngineOptions;
+use aurora_model::{TaskReport, TaskState};
+use aurora_net::rt::{self, Fiber, Shutdown, ShutdownTrigger};
+use aurora_protocol::driver::{AgentOffer, Driver, DriverCommand, DriverEvent};
+use aurora_replog::{LogEvent, LogHandle, LogOptions};
+use aurora_scheduler::{Handle, RunError};
+use aurora_thrift::api::{Response, ResponseCode};
+use aurora_thrift::{Protocol, Request, message};
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -136,13 +137,13 @@ fn log_options(path: &Path) -> LogOptions {
 
 /// Opens a log alone.
 pub fn open(path: &Path) -> (LogHandle, async_channel::Receiver<LogEvent>) {
-    replog::open(log_options(path), None, Rng::from_os()).unwrap()
+    aurora_replog::open(log_options(path), None, Rng::from_os()).unwrap()
 }
 
 impl Live {
     /// Makes a log in `path` and starts on it.
     pub fn new(path: &Path, engine: EngineOptions, offers: Vec<AgentOffer>, reports: bool) -> Self {
-        replog::initialize(path, &mut Rng::from_os()).unwrap();
+        aurora_replog::initialize(path, &mut Rng::from_os()).unwrap();
         Self::start(path, engine, offers, reports)
     }
 
@@ -166,7 +167,7 @@ impl Live {
         let carried = Arc::clone(&machines);
         std::thread::spawn(move || carried.carry());
         let (trigger, shutdown) = Shutdown::new();
-        let options = scheduler::Options {
+        let options = aurora_scheduler::Options {
             engine,
             queue: 4_096,
             address: "localhost:1".into(),
@@ -178,7 +179,7 @@ impl Live {
             coordinators: None,
         };
         let driver = Arc::clone(&machines);
-        let (handle, running) = scheduler::start(
+        let (handle, running) = aurora_scheduler::start(
             options,
             log.clone(),
             log_events,

@@ -26,16 +26,16 @@
 mod cluster;
 mod figures;
 mod live;
-mod validator;
 
-use aurora::model::{
+use aurora_engine::EngineOptions;
+use aurora_model::{
     Constraint, ConstraintKind, ExecutorConfig, JobConfiguration, Resources, ScheduleStatus,
     TaskConfig,
 };
-use aurora::rt;
-use aurora::scheduler::EngineOptions;
-use aurora::thrift::convert::{job_configuration_to_wire, quota_to_wire};
-use aurora::thrift::service::{CreateJob, Request, SetQuota};
+use aurora_net::rt;
+use aurora_thrift::convert::{job_configuration_to_wire, quota_to_wire};
+use aurora_thrift::service::{CreateJob, Request, SetQuota};
+use aurora_validator::Validator;
 use cluster::amount;
 use live::{Live, Place, call};
 use std::collections::BTreeSet;
@@ -43,7 +43,6 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use validator::Validator;
 
 /// Instances of a job: as many as it may have by default.
 const JOB: u64 = 4_000;
@@ -199,8 +198,8 @@ fn validate(path: &Path, tasks: u64, hosts: u64) -> u64 {
     rt::block_on(async {
         while let Ok(event) = events.recv().await {
             match event {
-                aurora::replog::LogEvent::Learned { payload, .. } => validator.entry(&payload),
-                aurora::replog::LogEvent::Leading { .. } => break,
+                aurora_replog::LogEvent::Learned { payload, .. } => validator.entry(&payload),
+                aurora_replog::LogEvent::Leading { .. } => break,
                 _ => {}
             }
         }

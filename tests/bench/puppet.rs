@@ -4,17 +4,17 @@
     reason = "a benchmark may stop at the first surprise"
 )]
 
-use aurora::agent::proto::{
-    AgentMessage, Hello, MESSAGE_BYTES_MAX, Order, REPORTS_PER_MESSAGE, SchedulerMessage, VERSION,
-};
-use aurora::base::clock::wall;
-use aurora::model::{
+use aurora_base::clock::wall;
+use aurora_model::{
     AgentId, AgentSession, MilliCpus, Ports, Resources, TaskId, TaskReport, TaskState,
 };
-use aurora::net::Protocol;
-use aurora::net::frames::{self, Connection};
-use aurora::net::keys::{self, KeyKind, SecretKey};
-use aurora::rt;
+use aurora_net::Protocol;
+use aurora_net::frames::{self, Connection};
+use aurora_net::keys::{self, KeyKind, SecretKey};
+use aurora_net::rt;
+use aurora_protocol::agent::{
+    AgentMessage, Hello, MESSAGE_BYTES_MAX, Order, REPORTS_PER_MESSAGE, SchedulerMessage, VERSION,
+};
 use smol::net::TcpStream as AsyncStream;
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -10,18 +10,20 @@
 
 mod figures;
 
-use aurora::base::clock::Timestamp;
-use aurora::base::rng::Rng;
-use aurora::driver::{Driver, DriverCommand};
-use aurora::model::{
+use aurora_base::clock::Timestamp;
+use aurora_base::rng::Rng;
+use aurora_engine::EngineOptions;
+use aurora_engine::command::{AdminCommand, Command, Restored};
+use aurora_model::{
     AgentId, Container, ExecutorConfig, JobKey, MilliCpus, Resources, ScheduleStatus,
     ScheduledTask, TaskConfig, TaskEvent, TaskId,
 };
-use aurora::replog::{self, LogHandle, LogOptions};
-use aurora::rt::{self, Shutdown, ShutdownTrigger};
-use aurora::scheduler::backups::{BackupFolder, BackupOptions, Backups};
-use aurora::scheduler::{self, AdminCommand, Command, EngineOptions, Handle, Options, Restored};
-use aurora::storage::{Op, Tables};
+use aurora_net::rt::{self, Shutdown, ShutdownTrigger};
+use aurora_protocol::driver::{Driver, DriverCommand};
+use aurora_replog::{LogHandle, LogOptions};
+use aurora_scheduler::backups::{BackupFolder, BackupOptions, Backups};
+use aurora_scheduler::{Handle, Options};
+use aurora_storage::{Op, Tables};
 use figures::{Report, argument, median, now};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -122,7 +124,7 @@ fn start(path: &Path) -> (Handle, LogHandle, ShutdownTrigger) {
         peers: Vec::new(),
         address: String::new(),
     };
-    let (log, log_events) = replog::open(options, None, Rng::from_os()).unwrap();
+    let (log, log_events) = aurora_replog::open(options, None, Rng::from_os()).unwrap();
     let (trigger, shutdown) = Shutdown::new();
     let (held, driver_events) = async_channel::bounded(1);
     let options = Options {
@@ -137,7 +139,7 @@ fn start(path: &Path) -> (Handle, LogHandle, ShutdownTrigger) {
         coordinators: None,
     };
     let driver = Arc::new(Nothing);
-    let (handle, running) = scheduler::start(
+    let (handle, running) = aurora_scheduler::start(
         options,
         log.clone(),
         log_events,
@@ -170,7 +172,7 @@ fn main() {
     let log_path = dir.join("db");
     let mut report = Report::new("restore");
     rt::block_on(async {
-        replog::initialize(&log_path, &mut Rng::from_os()).unwrap();
+        aurora_replog::initialize(&log_path, &mut Rng::from_os()).unwrap();
         let backups = Backups::start(BackupOptions {
             folder: BackupFolder {
                 dir: dir.join("backups"),

@@ -23,11 +23,11 @@ mod cluster;
 mod figures;
 mod live;
 
-use aurora::model::{ExecutorConfig, JobConfiguration, ScheduleStatus};
-use aurora::rt;
-use aurora::scheduler::EngineOptions;
-use aurora::thrift::convert::job_configuration_to_wire;
-use aurora::thrift::service::{CreateJob, NoArguments, Request};
+use aurora_engine::EngineOptions;
+use aurora_model::{ExecutorConfig, JobConfiguration, ScheduleStatus};
+use aurora_net::rt;
+use aurora_thrift::convert::job_configuration_to_wire;
+use aurora_thrift::service::{CreateJob, NoArguments, Request};
 use cluster::amount;
 use live::{Live, Place, call};
 use std::path::Path;
@@ -51,7 +51,7 @@ fn options() -> EngineOptions {
     }
 }
 
-fn offers(tasks: u64) -> Vec<aurora::driver::AgentOffer> {
+fn offers(tasks: u64) -> Vec<aurora_protocol::driver::AgentOffer> {
     let hosts = tasks.div_ceil(PER_HOST) + 10;
     let offer = |n| cluster::offer(n, amount(64_000, 256 << 10, 4 << 20));
     (0..hosts).map(offer).collect()

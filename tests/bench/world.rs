@@ -6,13 +6,14 @@
 )]
 
 use super::{cluster, figures};
-use aurora::base::clock::{Instant, Now, Timestamp};
-use aurora::base::rng::Rng;
-use aurora::driver::DriverEvent;
-use aurora::model::{
+use aurora_base::clock::{Instant, Now, Timestamp};
+use aurora_base::rng::Rng;
+use aurora_engine::command::{AdminCommand, Command};
+use aurora_engine::{Effect, Engine, EngineOptions};
+use aurora_model::{
     AgentId, JobConfiguration, Resources, ScheduleStatus, TaskConfig, TaskId, TaskReport, TaskState,
 };
-use aurora::scheduler::{AdminCommand, Command, Effect, Engine, EngineOptions};
+use aurora_protocol::driver::DriverEvent;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,7 +48,7 @@ impl World {
     /// So many of upstream's hosts. An attempt places up to `batch` tasks.
     pub fn new(hosts: u64, batch: usize) -> Self {
         // The scheduler's loop, which is left out here, does so for a large cluster.
-        aurora::rt::Allocator::expect_many();
+        aurora_net::rt::Allocator::expect_many();
         let options = EngineOptions {
             max_tasks_per_job: u32::MAX,
             max_tasks_per_attempt: batch,

@@ -1,6 +1,6 @@
 //! A fake scheduler behind real HTTP on the loopback.
 
-use aurora::thrift::api::{
+use aurora_thrift::api::{
     AssignedTask, ConfigGroup, ConfigSummary, ConfigSummaryResult, GetJobUpdateDetailsResult,
     GetJobUpdateDiffResult, GetJobUpdateSummariesResult, GetJobsResult, GetPendingReasonResult,
     GetQuotaResult, GetTierConfigResult, InstanceTaskConfig, JobConfiguration,
@@ -10,8 +10,8 @@ use aurora::thrift::api::{
     Response, ResponseCode, ResponseDetail, ResponseResult, ScheduleStatus, ScheduleStatusResult,
     ScheduledTask, StartJobUpdateResult, TaskConfig, TaskEvent, TaskQuery, TierConfig,
 };
-use aurora::thrift::message::{Protocol, decode_call, encode_reply};
-use aurora::thrift::service::Request;
+use aurora_thrift::message::{Protocol, decode_call, encode_reply};
+use aurora_thrift::service::Request;
 use std::collections::VecDeque;
 use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};

@@ -14,12 +14,12 @@ mod refusals;
 mod ssh;
 mod waiting;
 
-use aurora::base::clock::{Instant, Timestamp};
-use aurora::client::context::{Context, Settings, Time};
-use aurora::client::http::HttpTransport;
-use aurora::client::scheduler::Transport;
-use aurora::client::session::Connect;
-use aurora::thrift::api::{ResponseCode, ScheduleStatus};
+use aurora_base::clock::{Instant, Timestamp};
+use aurora_client::context::{Context, Settings, Time};
+use aurora_client::http::HttpTransport;
+use aurora_client::scheduler::Transport;
+use aurora_client::session::Connect;
+use aurora_thrift::api::{ResponseCode, ScheduleStatus};
 use fake::{Fake, Mishap};
 use std::cell::Cell;
 use std::io::Write;
@@ -59,7 +59,7 @@ struct Folder(PathBuf);
 
 impl Folder {
     fn new() -> Self {
-        let name = format!("aurora-cli-{}", aurora::base::rng::Rng::from_os().uuid());
+        let name = format!("aurora-cli-{}", aurora_base::rng::Rng::from_os().uuid());
         let path = std::env::temp_dir().join(name);
         std::fs::create_dir(&path).unwrap();
         Self(path)
@@ -174,7 +174,7 @@ fn run_over(folder: &Path, line: &str, connect: Connect<'_>) -> Done {
         interactive: false,
     };
     let mut world = Context::new(&mut out, &mut err, &time, settings);
-    let status = aurora::client::run(&args, &mut world, connect);
+    let status = aurora_client::run(&args, &mut world, connect);
     Done {
         status,
         out: String::from_utf8(out).unwrap(),
@@ -215,8 +215,7 @@ fn create_waits_until_the_tasks_run() {
     let line = "job create --wait-until=RUNNING west/www/prod/hello JOB --bind=greeting=hi";
     let done = bench.run(line);
     assert_eq!(done.status, 0, "{done:?}");
-    let running =
-        |t: &aurora::thrift::api::ScheduledTask| t.status == Some(ScheduleStatus::Running);
+    let running = |t: &aurora_thrift::api::ScheduledTask| t.status == Some(ScheduleStatus::Running);
     assert!(bench.fake.state().tasks.iter().all(running));
     assert!(done.took > Duration::ZERO, "it looked twice");
     assert!(
@@ -460,7 +459,7 @@ fn kill_takes_batches_and_leaves_out_what_is_not_there() {
             .status,
         6
     );
-    let killed = |t: &&aurora::thrift::api::ScheduledTask| t.status == Some(ScheduleStatus::Killed);
+    let killed = |t: &&aurora_thrift::api::ScheduledTask| t.status == Some(ScheduleStatus::Killed);
     assert_eq!(bench.fake.state().tasks.iter().filter(killed).count(), 3);
 }
 

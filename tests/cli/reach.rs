@@ -2,10 +2,10 @@
 
 use crate::fake::{Fake, Mishap};
 use crate::{Bench, Done, Folder, run, run_over};
-use aurora::client::context::Settings;
-use aurora::client::scheduler::{Reply, Transport, TransportError};
-use aurora::thrift::api::ResponseCode;
-use aurora::thrift::service::Request;
+use aurora_client::context::Settings;
+use aurora_client::scheduler::{Reply, Transport, TransportError};
+use aurora_thrift::api::ResponseCode;
+use aurora_thrift::service::Request;
 use std::time::Duration;
 
 fn at(uri: &str) -> Folder {

@@ -1,7 +1,7 @@
 //! Reasons for pending instances, in all places that show them.
 
 use crate::Bench;
-use aurora::thrift::api::ScheduleStatus;
+use aurora_thrift::api::ScheduleStatus;
 
 /// Two instances that stay pending for as many queries.
 fn full(looks: u32) -> Bench {

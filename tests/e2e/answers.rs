@@ -3,9 +3,9 @@
 
 use crate::job;
 use crate::world::{World, text, wait};
-use aurora::thrift::api::Response;
-use aurora::thrift::protocol::plain_json;
-use aurora::thrift::service::Request;
+use aurora_thrift::api::Response;
+use aurora_thrift::protocol::plain_json;
+use aurora_thrift::service::Request;
 use std::ffi::OsString;
 use std::process::Command;
 

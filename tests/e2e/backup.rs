@@ -3,8 +3,8 @@
 use crate::ensemble::Ensemble;
 use crate::job::{self, Outcome, create, id_of, job_of, status_of};
 use crate::world::{AURORA, World, text, wait};
-use aurora::thrift::api::ScheduleStatus;
-use aurora::thrift::service::Request;
+use aurora_thrift::api::ScheduleStatus;
+use aurora_thrift::service::Request;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;

@@ -8,9 +8,9 @@ use crate::job::{
     tasks_at_last,
 };
 use crate::world::{World, now, wait};
-use aurora::base::rng::Rng;
-use aurora::thrift::api::{ScheduleStatus, ScheduledTask};
-use aurora::thrift::service::Request;
+use aurora_base::rng::Rng;
+use aurora_thrift::api::{ScheduleStatus, ScheduledTask};
+use aurora_thrift::service::Request;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;

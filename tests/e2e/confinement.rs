@@ -4,7 +4,7 @@ use crate::containers::{create, ended, job_file, last_words, output, sleeping, w
 use crate::engine::{self, Engine};
 use crate::job::status_of;
 use crate::world::{World, text};
-use aurora::thrift::api::ScheduleStatus;
+use aurora_thrift::api::ScheduleStatus;
 use serde_json::json;
 use std::fs;
 use std::path::Path;

@@ -2,7 +2,7 @@
 
 use crate::job::{create, id_of, status_of, tasks};
 use crate::world::{AURORA, WAIT_TIMEOUT, World, free_port, now, processes_below, wait};
-use aurora::thrift::api::ScheduleStatus;
+use aurora_thrift::api::ScheduleStatus;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::fs;
@@ -84,7 +84,7 @@ fn levels_change_while_the_scheduler_runs() {
     world.post("/api", &JSON, ROLES).unwrap();
     let form = [("Content-Type", "application/x-www-form-urlencoded")];
     let set = |level: &str| {
-        let body = format!("logger=aurora::api&level={level}");
+        let body = format!("logger=aurora_api&level={level}");
         world.post("/logconfig", &form, body.as_bytes()).unwrap().0
     };
     assert_eq!(lines(&world), 0, "calls are logged at INFO");

@@ -7,8 +7,8 @@ use crate::chaos::{
 };
 use crate::job::{create, status_of};
 use crate::world::{AURORA, World, exchange, free_ports, now, text, wait};
-use aurora::base::rng::Rng;
-use aurora::thrift::api::ScheduleStatus;
+use aurora_base::rng::Rng;
+use aurora_thrift::api::ScheduleStatus;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::fs;

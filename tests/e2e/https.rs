@@ -1,12 +1,9 @@
 //! A scheduler with a certificate of the company's own authority.
 
 use crate::world::{AURORA, World, text};
-use aurora::client::{
-    self,
-    context::{RealTime, Settings},
-    http::HttpTransport,
-    scheduler::Transport,
-};
+use aurora_client::context::{RealTime, Settings};
+use aurora_client::http::HttpTransport;
+use aurora_client::scheduler::Transport;
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
@@ -92,11 +89,12 @@ fn kill_as_user(settings: Settings, role: Option<&'static str>) -> (bool, String
         let job = format!("local/{}/devel/web", role.unwrap_or(&user.name));
         let args = ["job", "killall", "--no-batching", &job].map(str::to_owned);
         let (mut out, mut err) = (Vec::new(), Vec::new());
-        let mut streams = client::context::Context::new(&mut out, &mut err, &RealTime, settings);
+        let mut streams =
+            aurora_client::context::Context::new(&mut out, &mut err, &RealTime, settings);
         let connect = |uri: &str, settings: &Settings| -> Box<dyn Transport> {
             Box::new(HttpTransport::new(uri, settings))
         };
-        let status = client::run(&args, &mut streams, &connect);
+        let status = aurora_client::run(&args, &mut streams, &connect);
         (status == 0, String::from_utf8(err).unwrap())
     });
     client.join().unwrap()

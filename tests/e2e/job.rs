@@ -1,9 +1,9 @@
 //! Jobs and calls for the tests, over the real wire.
 
 use crate::world::{World, role, wait};
-use aurora::thrift::api::*;
-use aurora::thrift::service::{CreateJob, GetTasksStatus, KillTasks, Request};
-use aurora::thrift::{Protocol, message};
+use aurora_thrift::api::*;
+use aurora_thrift::service::{CreateJob, GetTasksStatus, KillTasks, Request};
+use aurora_thrift::{Protocol, message};
 
 /// The outcome of a call.
 pub enum Outcome {

@@ -2,9 +2,9 @@
 
 use crate::job::{self, Outcome, call, create, is_ok, status_of};
 use crate::world::{AURORA, WAIT_TIMEOUT, World, exchange, role, text, wait};
-use aurora::net::task_calls::{LogQuery, LogStart, TaskCall, TaskPosition, TaskResponse};
-use aurora::thrift::Request;
-use aurora::thrift::api::ScheduleStatus;
+use aurora_protocol::task_calls::{LogQuery, LogStart, TaskCall, TaskPosition, TaskResponse};
+use aurora_thrift::Request;
+use aurora_thrift::api::ScheduleStatus;
 use serde_json::{Value, json};
 use std::fs;
 use std::io::{Read, Write};

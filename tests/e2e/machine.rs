@@ -4,7 +4,7 @@ use crate::chaos::insist;
 use crate::ensemble::Ensemble;
 use crate::job::{create, id_of, job_of, tasks_at_last};
 use crate::world::{AURORA, World, exchange, processes_below, wait};
-use aurora::thrift::api::ScheduleStatus;
+use aurora_thrift::api::ScheduleStatus;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::signal::Signal;
 use std::fs::{self, File};

@@ -2,8 +2,8 @@
 
 use crate::job::{self, Outcome};
 use crate::world::{AURORA, WAIT_TIMEOUT, World, free_port, text, wait};
-use aurora::thrift::api::*;
-use aurora::thrift::service::Request;
+use aurora_thrift::api::*;
+use aurora_thrift::service::Request;
 use futures_rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 use futures_rustls::rustls::{ServerConfig, ServerConnection, StreamOwned};
 use std::collections::{BTreeMap, BTreeSet};

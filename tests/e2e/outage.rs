@@ -3,7 +3,7 @@
 use crate::chaos::{batch_line, insist, is_sleeping, service_line, verdict};
 use crate::job::{create, id_of, job_of, status_of, tasks};
 use crate::world::{World, processes_below, wait};
-use aurora::thrift::api::{ScheduleStatus, ScheduledTask};
+use aurora_thrift::api::{ScheduleStatus, ScheduledTask};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::collections::BTreeMap;

@@ -7,7 +7,7 @@
 use crate::chaos::{Job, Stopping, judge_the_end, load, repeat_everything};
 use crate::ensemble::{Ensemble, begin, status};
 use crate::world::wait;
-use aurora::base::rng::Rng;
+use aurora_base::rng::Rng;
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};

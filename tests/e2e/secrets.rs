@@ -3,8 +3,8 @@
 
 use crate::job::{self, Outcome, create, id_of, key, status_of, tasks, tasks_at_last};
 use crate::world::{AURORA, World, exchange, processes_below, text, wait};
-use aurora::thrift::api::{MesosFetcherUri, ScheduleStatus, ScheduledTask};
-use aurora::thrift::service::Request;
+use aurora_thrift::api::{MesosFetcherUri, ScheduleStatus, ScheduledTask};
+use aurora_thrift::service::Request;
 use std::fs;
 use std::io::Write;
 use std::net::TcpStream;

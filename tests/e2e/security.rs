@@ -2,9 +2,9 @@
 
 use crate::job::{create, key};
 use crate::world::{AURORA, World, text, wait};
-use aurora::thrift::protocol::plain_json;
-use aurora::thrift::service::Request;
-use aurora::thrift::{Protocol, message};
+use aurora_thrift::protocol::plain_json;
+use aurora_thrift::service::Request;
+use aurora_thrift::{Protocol, message};
 use serde_json::Value;
 use std::fs;
 use std::path::Path;

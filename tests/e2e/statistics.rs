@@ -255,12 +255,11 @@ fn beta(world: &World, method: &str, args: &Value) -> Value {
 
 /// A job as plain JSON, changed.
 fn described(name: &str, instances: i32, line: &str, change: impl FnOnce(&mut Value)) -> Value {
-    let aurora::thrift::service::Request::CreateJob(call) =
-        job::create(name, instances, true, line)
+    let aurora_thrift::service::Request::CreateJob(call) = job::create(name, instances, true, line)
     else {
         panic!("no job");
     };
-    let bytes = aurora::thrift::protocol::plain_json::to_bytes(&call.description.unwrap());
+    let bytes = aurora_thrift::protocol::plain_json::to_bytes(&call.description.unwrap());
     let mut job: Value = serde_json::from_slice(&bytes).unwrap();
     change(&mut job);
     json!({ "description": job })

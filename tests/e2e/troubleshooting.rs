@@ -31,7 +31,7 @@
 
 use crate::job::{create, status_of, tasks};
 use crate::world::{AURORA, World, text, wait};
-use aurora::thrift::api::ScheduleStatus;
+use aurora_thrift::api::ScheduleStatus;
 use std::fs;
 use std::path::Path;
 

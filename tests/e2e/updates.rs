@@ -2,7 +2,7 @@
 
 use crate::job::{job_of, status_of, tasks};
 use crate::world::{AURORA, World, role, text, wait};
-use aurora::thrift::api::{ScheduleStatus, ScheduledTask};
+use aurora_thrift::api::{ScheduleStatus, ScheduledTask};
 use std::fs;
 use std::process::{Command, Output, Stdio};
 

@@ -4,10 +4,10 @@
 use crate::job;
 use crate::wire::{Wire, binary_call, fields, json_call, numbers, structs, text, texts};
 use crate::world::{World, wait};
-use aurora::thrift::api::{
+use aurora_thrift::api::{
     JobUpdateKey, Response, ResponseCode, ResponseResult, ScheduleStatus, ScheduledTask,
 };
-use aurora::thrift::{Protocol, message};
+use aurora_thrift::{Protocol, message};
 use flate2::read::GzDecoder;
 use std::io::Read;
 

@@ -5,7 +5,7 @@ use crate::chaos::insist;
 use crate::ensemble::{Ensemble, page, status};
 use crate::job::{create, id_of, tasks};
 use crate::world::{AURORA, World, text, wait};
-use aurora::thrift::api::ScheduleStatus;
+use aurora_thrift::api::ScheduleStatus;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -1,6 +1,6 @@
 //! A scheduler and an agent as real processes, with a directory of their own.
 
-use aurora::net::http1::chunked::Decoder;
+use aurora_net::http1::chunked::Decoder;
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};

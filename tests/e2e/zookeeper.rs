@@ -7,8 +7,8 @@ use crate::job::{call, create, key, kill, status_of, tasks_at_last};
 use crate::program::Program;
 use crate::world::{World, free_ports, now, text, wait};
 use crate::zookeeper_servers::Servers;
-use aurora::thrift::api::ScheduleStatus;
-use aurora::thrift::service::Request;
+use aurora_thrift::api::ScheduleStatus;
+use aurora_thrift::service::Request;
 use nix::sys::signal::{Signal, kill as signal};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
@@ -180,7 +180,7 @@ fn announced(name: &str, instances: i32) -> Request {
     let mut whole: Value = serde_json::from_str(data).unwrap();
     whole["announce"] = json!({"primary_port": "http", "portmap": {"stats": "http"}});
     *data = whole.to_string();
-    let port = aurora::thrift::api::Resource::NamedPort("http".to_owned());
+    let port = aurora_thrift::api::Resource::NamedPort("http".to_owned());
     task.resources.push(port);
     Request::CreateJob(request)
 }
@@ -223,7 +223,7 @@ fn running(world: &World) -> Vec<String> {
     let tasks = tasks
         .iter()
         .filter(|it| status_of(it) == ScheduleStatus::Running);
-    let name = |task: &aurora::thrift::api::ScheduledTask| {
+    let name = |task: &aurora_thrift::api::ScheduledTask| {
         let assigned = task.assigned_task.as_ref().unwrap();
         let port = assigned.assigned_ports["http"];
         format!(

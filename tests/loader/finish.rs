@@ -4,7 +4,7 @@
 //! Without an answer, the job file itself is read. The reply is a line with the jobs, their keys,
 //! or an error.
 
-use aurora::client::jobfile::{self, LoadError, LoadRequest, Loader};
+use aurora_client::jobfile::{self, LoadError, LoadRequest, Loader};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::io::{self, Write};

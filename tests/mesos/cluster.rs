@@ -191,7 +191,7 @@ impl Mesos {
 
     /// Announces that the machine leaves in so many seconds, or, without a number, that it stays.
     pub fn schedule_maintenance(&self, leaves_in: Option<i64>) {
-        let now = aurora::base::clock::wall().as_ms();
+        let now = aurora_base::clock::wall().as_ms();
         let window = |seconds: i64| {
             let start = (now + seconds * 1_000) * 1_000_000;
             serde_json::json!({

@@ -3,19 +3,21 @@
 use crate::cluster::Mesos;
 use crate::world::{World, current_user, free_ports, role};
 use async_channel::Receiver;
-use aurora::driver::embedded::{EmbeddedDriver, EmbeddedOptions};
-use aurora::driver::mesos::{
+use aurora_driver::embedded::{EmbeddedDriver, EmbeddedOptions};
+use aurora_driver::mesos::{
     AURORA_EXECUTOR, Leadership, MesosDriver, MesosOptions, OfferRules, TaskInfos, aurora_executor,
 };
-use aurora::driver::{AgentOffer, Driver, DriverCommand, DriverEvent, KnownTask, KnownWork};
-use aurora::model::{
+use aurora_model::{
     Attribute, Container, ExecutorConfig, ExecutorSetup, HostAttributes, JobKey, LaunchOrder,
     MilliCpus, Resources, ScheduleStatus, ScheduledTask, TaskConfig, TaskId, TaskReport, TaskState,
 };
-use aurora::net::Protocol;
-use aurora::net::keys::{self, KeyKind};
-use aurora::net::listener::{ListenLimits, PeerListener};
-use aurora::rt::{self, Shutdown};
+use aurora_net::Protocol;
+use aurora_net::keys::{self, KeyKind};
+use aurora_net::listener::{ListenLimits, PeerListener};
+use aurora_net::rt::{self, Shutdown};
+use aurora_protocol::driver::{
+    AgentOffer, Driver, DriverCommand, DriverEvent, KnownTask, KnownWork,
+};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;

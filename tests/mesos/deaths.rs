@@ -5,7 +5,7 @@ use crate::cluster::{Mesos, start_scheduler, wait_until_registered};
 use crate::job::create;
 use crate::life::{ask, count};
 use crate::world::{World, wait};
-use aurora::thrift::api::ScheduleStatus as S;
+use aurora_thrift::api::ScheduleStatus as S;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::fs;

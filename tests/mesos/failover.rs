@@ -4,7 +4,7 @@ use crate::cluster::{Mesos, arguments, start_scheduler, wait_until_registered};
 use crate::job::{create, status_of, tasks};
 use crate::life::{ask, count, lines, service};
 use crate::world::{World, free_ports, text, wait};
-use aurora::thrift::api::ScheduleStatus as S;
+use aurora_thrift::api::ScheduleStatus as S;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 

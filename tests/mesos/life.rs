@@ -3,12 +3,12 @@
 use crate::cluster::{Mesos, arguments, start_scheduler, wait_until_registered};
 use crate::job::{self, Outcome, call, create, is_ok, kill, status_of};
 use crate::world::{AURORA, World, exchange, role, wait};
-use aurora::thrift::Value as _;
-use aurora::thrift::api::{
+use aurora_thrift::Value as _;
+use aurora_thrift::api::{
     AssignedTask, ExecutorConfig, Hosts, MaintenanceMode, ResponseResult, ScheduleStatus as S,
 };
-use aurora::thrift::protocol::binary::BinaryInput;
-use aurora::thrift::service::{MaintenanceStatus, Request};
+use aurora_thrift::protocol::binary::BinaryInput;
+use aurora_thrift::service::{MaintenanceStatus, Request};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;

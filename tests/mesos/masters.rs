@@ -5,7 +5,7 @@ use crate::job::create;
 use crate::life::{ask, count, lines, service};
 use crate::world::{World, wait};
 use crate::zookeeper_servers::Servers;
-use aurora::thrift::api::ScheduleStatus as S;
+use aurora_thrift::api::ScheduleStatus as S;
 
 #[test]
 fn a_cluster_goes_on_with_the_next_master_when_the_leading_one_is_killed() {

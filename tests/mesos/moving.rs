@@ -4,7 +4,7 @@ use crate::cluster::{Mesos, arguments, start_scheduler, wait_until_registered};
 use crate::job::{self, create, id_of, kill};
 use crate::life::{ask, count, lines, service};
 use crate::world::{World, text, wait};
-use aurora::thrift::api::ScheduleStatus as S;
+use aurora_thrift::api::ScheduleStatus as S;
 use std::fs;
 use std::net::TcpListener;
 use std::process::Command;

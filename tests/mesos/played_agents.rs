@@ -7,7 +7,7 @@
     reason = "tests and benchmarks may stop at a surprise"
 )]
 
-use aurora::base::clock::wall;
+use aurora_base::clock::wall;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::atomic::{AtomicU64, Ordering};

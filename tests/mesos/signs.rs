@@ -4,7 +4,7 @@ use crate::cluster::{Mesos, arguments};
 use crate::job::create;
 use crate::life::{ask, count};
 use crate::world::{World, wait};
-use aurora::thrift::api::ScheduleStatus as S;
+use aurora_thrift::api::ScheduleStatus as S;
 use std::fs;
 
 fn sign(world: &World, name: &str) -> Option<i64> {

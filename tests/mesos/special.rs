@@ -6,8 +6,8 @@ use crate::job::create;
 use crate::life::{ask, count};
 use crate::played_agents::{Agents, Machine};
 use crate::world::{World, wait};
-use aurora::thrift::api::{Resource, ScheduleStatus as S, TaskConfig};
-use aurora::thrift::service::Request;
+use aurora_thrift::api::{Resource, ScheduleStatus as S, TaskConfig};
+use aurora_thrift::service::Request;
 
 fn job(name: &str, change: impl FnOnce(&mut TaskConfig)) -> Request {
     let mut request = create(name, 1, true, "true");

@@ -4,7 +4,7 @@ use crate::cluster::{Mesos, start_scheduler};
 use crate::job::key;
 use crate::life::{count, lines};
 use crate::world::{World, text, wait};
-use aurora::thrift::api::ScheduleStatus as S;
+use aurora_thrift::api::ScheduleStatus as S;
 use std::fs;
 
 const JOBS: &str = r#"

@@ -1,6 +1,6 @@
 //! The time of the world, and the clocks of its machines, which disagree about it.
 
-use cores::base::clock::Instant;
+use aurora_base::clock::Instant;
 
 /// Nanoseconds of true time.
 pub type Nanos = u64;

@@ -1,7 +1,7 @@
 //! Damage to disks: every silent loss that fjall was seen to take, and worse.
 
 use crate::disk::{AHEAD_BYTES, Disk, FileKind};
-use cores::base::rng::Rng;
+use aurora_base::rng::Rng;
 
 /// One way to lose or change what was durable. The store reports none of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

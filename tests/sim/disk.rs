@@ -2,10 +2,10 @@
 //! write-ahead file. At a crash it forgets what was not synced, and tears what was being written. It can be
 //! damaged in every way that fjall was seen to take without an error.
 
-use cores::base::rng::Rng;
-use cores::replog::raw_file::RawFile;
-use cores::replog::store::{Batch, Changes, Store, StoreError, Stored, Usage, Visit};
-use cores::replog::stored::META_KEY;
+use aurora_base::rng::Rng;
+use aurora_logstore::raw_file::RawFile;
+use aurora_logstore::store::{Batch, Changes, Store, StoreError, Stored, Usage, Visit};
+use aurora_logstore::stored::META_KEY;
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Bound;

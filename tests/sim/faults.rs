@@ -5,7 +5,7 @@ use crate::disk::DiskCondition;
 use crate::machine::Machine;
 use crate::plan::Fault;
 use crate::world::{Event, World, trace};
-use cores::paxos::{Change, Replica};
+use aurora_paxos::{Change, Replica};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -290,7 +290,7 @@ impl World {
     }
 
     /// Whether the change that was just asked for may still be open.
-    fn changing_may_be_open(&self, leader: usize, ballot: cores::paxos::Ballot) -> bool {
+    fn changing_may_be_open(&self, leader: usize, ballot: aurora_paxos::Ballot) -> bool {
         let process = self.machines[leader].process.as_ref();
         process.is_some_and(|process| process.leading == Some(ballot))
     }

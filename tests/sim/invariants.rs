@@ -6,7 +6,7 @@
 
 use crate::machine::Process;
 use crate::world::{Event, World, nanos};
-use cores::paxos::{
+use aurora_paxos::{
     Ballot, Body, Configuration, Entry, Incarnation, Member, Message, Position, ReplicaId, Value,
 };
 use std::collections::BTreeMap;

@@ -1,7 +1,7 @@
 //! The clients: they append, truncate, and keep using handles of terms that have ended.
 
 use crate::world::{Event, World};
-use cores::paxos::{Position, ProposeError, Replica, Value};
+use aurora_paxos::{Position, ProposeError, Replica, Value};
 
 impl World {
     /// Does one thing that a client does, and schedules the next.

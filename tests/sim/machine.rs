@@ -5,13 +5,13 @@ use crate::checker::ledger::EntryId;
 use crate::clock::{Clock, Nanos};
 use crate::corruption::Corruption;
 use crate::disk::{AHEAD_BYTES, Disk, FileKind};
-use cores::paxos::{
+use aurora_logstore::cursor::Cursor;
+use aurora_logstore::disk::{self as durable, DiskError, InitialState};
+use aurora_logstore::evidence::EvidenceFile;
+use aurora_logstore::wal::WalStore;
+use aurora_paxos::{
     Ballot, Configuration, Entry, Member, Position, Record, Recovered, Replica, ReplicaId, Ticket,
 };
-use cores::replog::cursor::Cursor;
-use cores::replog::disk::{self as durable, DiskError, InitialState};
-use cores::replog::evidence::EvidenceFile;
-use cores::replog::wal::WalStore;
 use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -5,24 +5,10 @@
 //! cargo test --test sim` runs many seeds, from `AURORA_FIRST` on if that is set.
 #![expect(clippy::unwrap_used, reason = "a test may stop at the first surprise")]
 
-mod checker;
-mod clock;
-mod corruption;
-mod disk;
-mod faults;
-mod invariants;
-mod load;
-mod machine;
-#[cfg(feature = "mistakes")]
+#[cfg(inject_bugs)]
 mod mistakes;
 mod model;
-mod network;
-mod owner;
-mod plan;
 mod scenario;
-mod targeted_faults;
-mod view;
-mod world;
 
 use scenario::{Outcome, run};
 use std::panic::{RefUnwindSafe, catch_unwind};
@@ -78,7 +64,7 @@ fn seeds(
     what: &str,
     first: u64,
     fixed: u64,
-    plan: impl Fn(u64) -> plan::Plan + RefUnwindSafe,
+    plan: impl Fn(u64) -> aurora_sim::plan::Plan + RefUnwindSafe,
 ) -> Sum {
     let is_long = std::env::var("AURORA_LONG").is_ok_and(|long| long == "1");
     let long = number("AURORA_SEEDS").unwrap_or(fixed * 20);
@@ -100,7 +86,7 @@ fn seeds(
 
 #[test]
 fn ensembles_lose_nothing_under_faults() {
-    let sum = seeds("ensembles", 100, 60, plan::Plan::from_seed);
+    let sum = seeds("ensembles", 100, 60, aurora_sim::plan::Plan::from_seed);
     assert!(sum.acknowledged > 50 * sum.runs, "too little: {sum:?}");
 }
 
@@ -108,7 +94,7 @@ fn ensembles_lose_nothing_under_faults() {
 #[test]
 fn aimed_trouble_loses_nothing() {
     let mut all = Sum::default();
-    for (what, plan) in plan::Plan::AIMED {
+    for (what, plan) in aurora_sim::plan::Plan::AIMED {
         let sum = seeds(what, 1, 12, plan);
         all.configurations += sum.configurations;
         all.struck += sum.struck;
@@ -125,9 +111,9 @@ fn replay() {
     if let Some(seed) = number("AURORA_SEED") {
         let mut sum = Sum::default();
         let aim = std::env::var("AURORA_PLAN").ok();
-        let mut aimed = plan::Plan::AIMED.into_iter();
+        let mut aimed = aurora_sim::plan::Plan::AIMED.into_iter();
         let aimed = aimed.find(|(name, _)| Some(*name) == aim.as_deref());
-        let plan = aimed.map_or(plan::Plan::from_seed as _, |(_, plan)| plan)(seed);
+        let plan = aimed.map_or(aurora_sim::plan::Plan::from_seed as _, |(_, plan)| plan)(seed);
         println!("{plan:#?}");
         sum.add(&run(plan));
         sum.report(&format!("seed {seed}"));

@@ -8,9 +8,9 @@
 //! learned before the newer one is seated, so breaking the rule changes nothing that anybody could
 //! see. `paxos::peer` tests it.
 
-use crate::plan::Plan;
 use crate::scenario::live;
-use cores::base::{clock, mistake};
+use aurora_base::{clock, mistake};
+use aurora_sim::plan::Plan;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 

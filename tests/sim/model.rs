@@ -12,9 +12,9 @@
 //! its replica is called again, or the replica has crashed before it. States are told apart by a
 //! 128-bit hash of everything in them, and each state is visited once.
 
-use cores::base::clock::Instant;
-use cores::base::rng::Rng;
-use cores::paxos::{
+use aurora_base::clock::Instant;
+use aurora_base::rng::Rng;
+use aurora_paxos::{
     Ballot, Body, Configuration, Effect, Incarnation, Member, MemberSlot, Message, Options,
     Position, Record, Recovered, Replica, ReplicaId, Run, Status, Ticket, Value,
 };
@@ -718,9 +718,9 @@ fn every_behaviour_of_a_tiny_ensemble_is_safe() {
     let mut all = vec![SMALL];
     all.extend(LONG.into_iter().filter(|_| is_long));
     for bounds in all {
-        let started = cores::base::clock::now();
+        let started = aurora_base::clock::now();
         let searched = search(bounds);
-        let took: Duration = cores::base::clock::now().since(started);
+        let took: Duration = aurora_base::clock::now().since(started);
         println!("model check: {searched:?} in {:.1} s", took.as_secs_f64());
         assert!(searched.is_complete, "it has not ended");
         assert!(searched.learned > 1000, "little has happened");
@@ -728,22 +728,22 @@ fn every_behaviour_of_a_tiny_ensemble_is_safe() {
 }
 
 /// A search of everything finds mistakes without luck.
-#[cfg(feature = "mistakes")]
+#[cfg(inject_bugs)]
 #[test]
 fn mistakes_of_the_protocol_are_found_by_looking_at_everything() {
-    use cores::base::mistake;
+    use aurora_base::mistake;
     std::panic::set_hook(Box::new(|_| {}));
     let mut missed = Vec::new();
     for name in MISTAKES {
         mistake::set(Some(name));
-        let started = cores::base::clock::now();
+        let started = aurora_base::clock::now();
         // With refusals, messages that only a broken rule would accept are kept.
         let bounds = Bounds {
             has_refusals: name.ends_with("lower-ballot"),
             ..SMALL
         };
         let result = std::panic::catch_unwind(|| search(bounds));
-        let took = cores::base::clock::now().since(started);
+        let took = aurora_base::clock::now().since(started);
         mistake::set(None);
         println!(
             "{name}: {:?} in {} ms",
@@ -758,7 +758,7 @@ fn mistakes_of_the_protocol_are_found_by_looking_at_everything() {
     assert!(missed.is_empty(), "not found: {missed:?}");
 }
 
-#[cfg(feature = "mistakes")]
+#[cfg(inject_bugs)]
 const MISTAKES: &[&str] = &[
     "accept-lower-ballot",
     "accept-without-promise",

@@ -2,8 +2,8 @@
 
 use crate::clock::Nanos;
 use crate::plan::NetworkPlan;
-use cores::base::rng::Rng;
-use cores::paxos::Message;
+use aurora_base::rng::Rng;
+use aurora_paxos::Message;
 use std::time::Duration;
 
 /// One direction between two machines.

@@ -2,7 +2,7 @@
 
 use crate::machine::Machine;
 use crate::world::{Event, World, address, trace};
-use cores::paxos::{Configuration, MemberSlot, Position, Status, Value};
+use aurora_paxos::{Configuration, MemberSlot, Position, Status, Value};
 use std::time::Duration;
 
 impl World {

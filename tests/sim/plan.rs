@@ -1,6 +1,6 @@
 //! The decisions of a seed before anything runs: the ensemble, the faults, the load.
 
-use cores::base::rng::Rng;
+use aurora_base::rng::Rng;
 use std::time::Duration;
 
 /// The settings of a run.

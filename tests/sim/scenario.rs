@@ -1,8 +1,8 @@
 //! One run from beginning to end: trouble, calm, and the conditions that must hold then.
 
-use crate::plan::Plan;
-use crate::world::{World, nanos};
-use cores::base::clock;
+use aurora_base::clock;
+use aurora_sim::plan::Plan;
+use aurora_sim::world::{World, nanos};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 
 use crate::machine::{Machine, Process};
 use crate::world::World;
-use cores::paxos::Status;
+use aurora_paxos::Status;
 
 impl World {
     /// The machine that leads, and is not about to be deposed.

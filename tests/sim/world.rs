@@ -8,15 +8,16 @@ use crate::invariants::Observations;
 use crate::machine::{Commit, Machine, Process, Refusal, ReplicaEvent};
 use crate::network::Network;
 use crate::plan::Plan;
-use cores::base::clock::Instant;
-use cores::base::rng::Rng;
-use cores::paxos::{
+use aurora_base::clock::Instant;
+use aurora_base::rng::Rng;
+use aurora_logstore::cursor::Cursor;
+use aurora_logstore::disk::DiskError;
+use aurora_logstore::evidence::EvidenceFile;
+use aurora_logstore::store::Store;
+use aurora_paxos::{
     Ballot, Effect, Entry, Incarnation, Member, Message, Options, Position, Replica, ReplicaId,
     Run, Status,
 };
-use cores::replog::evidence::EvidenceFile;
-use cores::replog::store::Store;
-use cores::replog::{cursor::Cursor, disk::DiskError};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 use std::sync::Arc;

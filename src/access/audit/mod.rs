@@ -10,9 +10,9 @@ mod sink;
 mod tests;
 
 use super::{AccessError, Caller};
-use crate::base::clock::{self, Timestamp};
-use crate::base::secret::hide;
-use crate::base::sync::Mutex;
+use aurora_base::clock::{self, Timestamp};
+use aurora_base::secret::hide;
+use aurora_base::sync::Mutex;
 use serde::{Deserialize, Serialize};
 use sink::Sink;
 use std::collections::VecDeque;

@@ -1,8 +1,8 @@
 //! Writes audit entries to rotated files or to the journal.
 
 use super::{AuditTarget, Entry, RecentEntries};
-use crate::base::advice;
-use crate::base::clock::{self, Instant};
+use aurora_base::advice;
+use aurora_base::clock::{self, Instant};
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufRead, BufReader, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};

@@ -1,8 +1,8 @@
 //! Storage, rotation and limits of the audit log.
 
 use super::*;
-use crate::net::http1::Peer;
-use crate::rt::block_on;
+use aurora_net::http1::Peer;
+use aurora_net::rt::block_on;
 use std::fs;
 use std::os::unix::net::UnixDatagram;
 

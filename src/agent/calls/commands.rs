@@ -1,11 +1,11 @@
 //! The commands that run beside the processes of this machine's tasks.
 
 use super::running::{RunningCommand, SILENCE_MAX};
-use crate::agent::host::TaskHost;
-use crate::base::sync::Mutex;
-use crate::model::TaskId;
-use crate::net::task_calls::{CommandCall, TaskResponse, WAIT_MS_MAX, Work};
-use crate::rt;
+use crate::host::TaskHost;
+use aurora_base::sync::Mutex;
+use aurora_model::TaskId;
+use aurora_net::rt;
+use aurora_protocol::task_calls::{CommandCall, TaskResponse, WAIT_MS_MAX, Work};
 use smol::lock::OnceCell;
 use std::collections::BTreeMap;
 use std::io;

@@ -1,17 +1,19 @@
 //! The connection over which the scheduler passes calls on.
 
 use super::CallHandler;
-use crate::agent::host::TaskHost;
-use crate::agent::session::{SessionStatus, Timing};
-use crate::base::backoff::Backoff;
-use crate::base::rng::Rng;
-use crate::base::sync::Mutex;
-use crate::net::Protocol;
-use crate::net::frames::{self, Connection, ConnectionError, FrameReader, FrameWriter};
-use crate::net::keys::SecretKey;
-use crate::net::task_calls::{CallMessage, DecodeError, HEARTBEAT, MESSAGE_BYTES_MAX, SILENCE_MAX};
-use crate::rt::{self, Notified, Notify, Shutdown};
+use crate::host::TaskHost;
+use crate::session::{SessionStatus, Timing};
 use async_channel::{Receiver, Sender};
+use aurora_base::backoff::Backoff;
+use aurora_base::rng::Rng;
+use aurora_base::sync::Mutex;
+use aurora_net::Protocol;
+use aurora_net::frames::{self, Connection, ConnectionError, FrameReader, FrameWriter};
+use aurora_net::keys::SecretKey;
+use aurora_net::rt::{self, Notified, Notify, Shutdown};
+use aurora_protocol::task_calls::{
+    CallMessage, DecodeError, HEARTBEAT, MESSAGE_BYTES_MAX, SILENCE_MAX,
+};
 use futures_lite::FutureExt;
 use smol::lock::Semaphore;
 use smol::net::TcpStream;
@@ -40,7 +42,7 @@ enum LinkError {
 }
 
 /// Answers the calls of whichever scheduler the agent obeys, until `shutdown`.
-pub(in crate::agent) async fn run(
+pub(crate) async fn run(
     host: TaskHost,
     key: SecretKey,
     timing: Timing,

@@ -2,7 +2,7 @@
 
 use super::logs::{Log, Segment};
 use super::timestamp;
-use crate::net::task_calls::LogStart;
+use aurora_protocol::task_calls::LogStart;
 use jiff::tz::TimeZone;
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};

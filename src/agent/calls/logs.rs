@@ -7,17 +7,17 @@
 
 use super::CallHandler;
 use super::log_start::{self, LogOffset};
-use crate::agent::host::TaskDirectory;
-use crate::agent::observe::sandbox::{self, Opened};
-use crate::base::clock;
-use crate::executor::checkpoint::{Record, Tail};
-use crate::executor::{log_dirs, paths, states};
-use crate::model::TaskId;
-use crate::net::task_calls::{
+use crate::host::TaskDirectory;
+use crate::observe::sandbox::{self, Opened};
+use aurora_base::clock;
+use aurora_executor::checkpoint::{Record, Tail};
+use aurora_executor::{log_dirs, paths, states};
+use aurora_model::TaskId;
+use aurora_net::rt;
+use aurora_protocol::task_calls::{
     LOG_BYTES_MAX, LogPart, LogPosition, LogQuery, LogStart, LogState, Output, TaskLog,
     TaskPosition, WAIT_MS_MAX,
 };
-use crate::rt;
 use smol::lock::SemaphoreGuardArc;
 use std::collections::BTreeSet;
 use std::fs::File;

@@ -1,9 +1,9 @@
 //! Logs that are read while they are written, rotated and ended.
 
 use super::*;
-use crate::base::rng::Rng;
-use crate::executor::checkpoint::{TaskRecord, TaskStateRecord};
-use crate::executor::order::{Identity, Order};
+use aurora_base::rng::Rng;
+use aurora_executor::checkpoint::{TaskRecord, TaskStateRecord};
+use aurora_protocol::order::{Identity, Order};
 use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
 use std::io::Write;

@@ -16,8 +16,8 @@ mod running;
 mod streams;
 mod timestamp;
 
-use crate::agent::host::TaskHost;
-use crate::net::task_calls::{TaskCall, TaskResponse};
+use crate::host::TaskHost;
+use aurora_protocol::task_calls::{TaskCall, TaskResponse};
 use commands::Commands;
 pub(super) use link::run;
 use smol::lock::{Semaphore, SemaphoreGuardArc};

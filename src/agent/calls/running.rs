@@ -4,14 +4,14 @@
 //! it does. So neither a slow client nor a lost connection costs a byte, or memory.
 
 use super::streams::Streams;
-use crate::agent::host::ExecMethod;
-use crate::agent::os::Terminal;
-use crate::base::clock::{self, Instant};
-use crate::base::sync::Mutex;
-use crate::net::task_calls::{
+use crate::host::ExecMethod;
+use crate::os::Terminal;
+use aurora_base::clock::{self, Instant};
+use aurora_base::sync::Mutex;
+use aurora_net::rt::{self, Fiber, Notify};
+use aurora_protocol::task_calls::{
     self, CommandCall, CommandOutput, CommandProgress, Input, Output, STEP_BYTES_MAX,
 };
-use crate::rt::{self, Fiber, Notify};
 use futures_lite::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;

@@ -1,7 +1,7 @@
 //! The streams of a command: a terminal, or three pipes.
 
-use crate::agent::os::Terminal;
-use crate::net::task_calls::{self, Output};
+use crate::os::Terminal;
+use aurora_protocol::task_calls::{self, Output};
 use std::fs::File;
 use std::io;
 use std::os::fd::OwnedFd;

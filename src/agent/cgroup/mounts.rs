@@ -44,7 +44,7 @@ pub(super) fn hierarchies(mountinfo: &str) -> Vec<Hierarchy> {
 }
 
 /// All mount points in the content of `/proc/self/mountinfo`.
-pub(in crate::agent) fn mount_points(mountinfo: &str) -> impl Iterator<Item = PathBuf> {
+pub(crate) fn mount_points(mountinfo: &str) -> impl Iterator<Item = PathBuf> {
     let fields = mountinfo.lines().filter_map(|line| line.split(' ').nth(4));
     fields.map(|field| unescape(field).into())
 }

@@ -340,14 +340,14 @@ fn make_v1(top: &Path, place: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::agent::cgroup::mounts::hierarchies;
+    use crate::cgroup::mounts::hierarchies;
 
     /// Directories that look like groups, gone at the end.
     struct Tree(PathBuf);
 
     impl Tree {
         fn new(groups: &[&str]) -> Self {
-            let id = crate::base::rng::Rng::from_os().uuid();
+            let id = aurora_base::rng::Rng::from_os().uuid();
             let tree = Self(std::env::temp_dir().join(format!("aurora-groups-{id}")));
             for group in [""].iter().chain(groups) {
                 let mut path = tree.0.clone();

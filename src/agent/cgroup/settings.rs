@@ -1,6 +1,6 @@
 //! The settings of a task's group: which value goes into which file. Pure.
 
-use crate::supervise::limits::MB;
+use aurora_executor::supervise::limits::MB;
 
 /// Period of a quota of processor time, in microseconds.
 const PERIOD_US: i64 = 100_000;

@@ -1,13 +1,13 @@
 //! Real groups, where this machine has them and lets us.
 
 use super::{CgroupLimits, Cgroups};
-use crate::supervise::limits::MB;
+use aurora_executor::supervise::limits::MB;
 use std::fs;
 use std::io::Write;
 
 /// A parent of its own, or the reason why there is none.
 fn open(test: &str) -> Option<Cgroups> {
-    let id = crate::base::rng::Rng::from_os().next_u64();
+    let id = aurora_base::rng::Rng::from_os().next_u64();
     match Cgroups::open("aurora-test", &format!("{id:x}")) {
         Ok(groups) => Some(groups),
         Err(why) => {

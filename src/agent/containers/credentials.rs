@@ -1,7 +1,7 @@
 //! The files in which agents find the logins of registries.
 
-use crate::base::config_file::{self, Json};
-use crate::net::registry::{Credentials, Reference};
+use aurora_base::config_file::{self, Json};
+use aurora_registry::{Credentials, Reference};
 use nix::libc;
 use std::fs::{File, OpenOptions};
 use std::io::{self, ErrorKind, Read};
@@ -23,7 +23,7 @@ pub(super) fn find(
     own: Option<&Path>,
 ) -> Result<Option<Credentials>, String> {
     // A link in the sandbox may lead to somebody else's file.
-    let fetched = crate::executor::confined::open_as_owner(sandbox, Path::new(OWN_FILE));
+    let fetched = aurora_executor::confined::open_as_owner(sandbox, Path::new(OWN_FILE));
     let fetched = read(fetched).unwrap_or_default();
     if let Some(login) = fetched.and_then(|text| Credentials::find(image, &text)) {
         return Ok(Some(login));

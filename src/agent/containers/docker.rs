@@ -12,15 +12,15 @@
 use super::engine::{Engine, EngineError};
 use super::parameters::Request;
 use super::{ContainerConfig, credentials, holds_socket, linkage};
-use crate::agent::cgroup::mount_points;
-use crate::agent::limits::LimitConfig;
-use crate::base::rng::Rng;
-use crate::executor::confinement::{self, ProcessLimits};
-use crate::executor::container::ContainerSpec;
-use crate::executor::order::Order;
-use crate::executor::paths;
-use crate::net::http1::Method;
-use crate::net::registry::{Reference, escape};
+use crate::cgroup::mount_points;
+use crate::limits::LimitConfig;
+use aurora_base::rng::Rng;
+use aurora_executor::confinement::{self, ProcessLimits};
+use aurora_executor::paths;
+use aurora_net::http1::Method;
+use aurora_protocol::container::ContainerSpec;
+use aurora_protocol::order::Order;
+use aurora_registry::{Reference, escape};
 use nix::unistd::{Gid, Uid};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
@@ -45,7 +45,7 @@ const SHARES_PER_CORE: i64 = 1_024;
 
 /// Why a task cannot have its container.
 #[derive(Debug, Error)]
-pub(in crate::agent) enum DockerError {
+pub(crate) enum DockerError {
     /// The engine is not there: the task may run elsewhere.
     #[error("{0}")]
     Away(EngineError),
@@ -67,17 +67,17 @@ impl From<EngineError> for DockerError {
 
 /// What a container is made of.
 #[derive(Debug)]
-pub(in crate::agent) struct StartOptions<'a> {
+pub(crate) struct StartOptions<'a> {
     /// The task's directory.
-    pub(in crate::agent) directory: &'a Path,
+    pub(crate) directory: &'a Path,
     /// The task.
-    pub(in crate::agent) order: &'a Order,
+    pub(crate) order: &'a Order,
     /// The executor's program.
-    pub(in crate::agent) executor: &'a Path,
+    pub(crate) executor: &'a Path,
     /// Flags for the executor.
-    pub(in crate::agent) words: &'a [String],
+    pub(crate) words: &'a [String],
     /// Limits for all tasks.
-    pub(in crate::agent) limits: &'a LimitConfig,
+    pub(crate) limits: &'a LimitConfig,
 }
 
 /// A Docker engine that runs tasks.
@@ -92,13 +92,13 @@ fn parse(image: &str) -> Result<Reference, DockerError> {
 }
 
 /// The name of a task's container.
-pub(in crate::agent) fn name_of(task: &str) -> String {
+pub(crate) fn name_of(task: &str) -> String {
     format!("aurora-{task}")
 }
 
 impl Docker {
     /// An engine is asked only when a task needs it.
-    pub(in crate::agent) fn new(config: &ContainerConfig) -> Self {
+    pub(crate) fn new(config: &ContainerConfig) -> Self {
         Self {
             engine: Engine {
                 socket: config.docker_socket.clone(),
@@ -117,13 +117,13 @@ impl Docker {
     }
 
     /// Whether the engine has the image.
-    pub(in crate::agent) async fn has_image(&self, image: &str) -> Result<bool, DockerError> {
+    pub(crate) async fn has_image(&self, image: &str) -> Result<bool, DockerError> {
         parse(image)?;
         Ok(self.look_at(image).await?.is_some())
     }
 
     /// Pulls an image. `tell` hears how many bytes have come, and how many are to come.
-    pub(in crate::agent) async fn pull(
+    pub(crate) async fn pull(
         &self,
         image: &str,
         sandbox: &Path,
@@ -142,10 +142,7 @@ impl Docker {
     }
 
     /// Makes and starts the container. If an earlier agent has already started it, that is enough.
-    pub(in crate::agent) async fn start(
-        &self,
-        start: &StartOptions<'_>,
-    ) -> Result<(), DockerError> {
+    pub(crate) async fn start(&self, start: &StartOptions<'_>) -> Result<(), DockerError> {
         let spec = ContainerSpec::of(start.order).unwrap_or_default();
         let Some((image, parameters)) = &spec.docker else {
             return Err(DockerError::Bad(
@@ -181,7 +178,7 @@ impl Docker {
     }
 
     /// Where the engine keeps what the container changes in its image, if it says so.
-    pub(in crate::agent) async fn layer_of(&self, name: &str) -> Option<PathBuf> {
+    pub(crate) async fn layer_of(&self, name: &str) -> Option<PathBuf> {
         let target = format!("/containers/{}/json", escape(name));
         let found = self.engine.call(Method::Get, &target, None).await.ok()?;
         let layer = found.pointer("/GraphDriver/Data/UpperDir")?.as_str()?;
@@ -189,7 +186,7 @@ impl Docker {
     }
 
     /// Whether the container is there and runs.
-    pub(in crate::agent) async fn is_running(&self, name: &str) -> Result<bool, EngineError> {
+    pub(crate) async fn is_running(&self, name: &str) -> Result<bool, EngineError> {
         let target = format!("/containers/{}/json", escape(name));
         match self.engine.call(Method::Get, &target, None).await {
             Ok(found) => Ok(found.pointer("/State/Running") == Some(&Value::Bool(true))),
@@ -231,7 +228,7 @@ impl Docker {
     }
 
     /// Ends a container and removes it, if it is there.
-    pub(in crate::agent) async fn remove(&self, name: &str) -> Result<(), EngineError> {
+    pub(crate) async fn remove(&self, name: &str) -> Result<(), EngineError> {
         let target = format!("/containers/{}?force=true&v=true", escape(name));
         match self.engine.call(Method::Delete, &target, None).await {
             Ok(_) => Ok(()),

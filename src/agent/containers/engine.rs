@@ -1,10 +1,10 @@
 //! The HTTP API of a Docker engine, on its socket. Podman speaks it too.
 
-use crate::base::base64;
-use crate::net::http1::Method;
-use crate::net::http1::client::{Client, ClientError, ClientLimits, Outgoing};
-use crate::net::registry::{Credentials, Reference, escape};
-use crate::rt;
+use aurora_base::base64;
+use aurora_net::http1::Method;
+use aurora_net::http1::client::{Client, ClientError, ClientLimits, Outgoing};
+use aurora_net::rt;
+use aurora_registry::{Credentials, Reference, escape};
 use serde_json::{Value, json};
 use smol::Async;
 use std::collections::BTreeMap;
@@ -25,7 +25,7 @@ const LINE_BYTES_MAX: usize = 1 << 20;
 
 /// Why the engine has not done what it was asked for.
 #[derive(Debug, Error)]
-pub(in crate::agent) enum EngineError {
+pub(crate) enum EngineError {
     /// It is not there, or does not answer in time.
     #[error("the Docker engine at {socket} does not answer: {why}", socket = .socket.display())]
     Silent {

@@ -5,9 +5,9 @@
 //! exit status there: pipes and terminals are the agent's own, as for any other task.
 
 use super::docker::{Docker, name_of};
-use crate::base::rng::Rng;
-use crate::executor::enter::ENTER_CONTAINER;
-use crate::rt;
+use aurora_base::rng::Rng;
+use aurora_executor::enter::ENTER_CONTAINER;
+use aurora_net::rt;
 use futures_lite::{AsyncReadExt, FutureExt};
 use nix::sys::socket::{ControlMessage, MsgFlags, getsockopt, sendmsg, sockopt::PeerCredentials};
 use nix::unistd::{Pid, Uid};
@@ -29,24 +29,24 @@ const KILLED: i32 = 128 + 9;
 
 /// Starts commands in the container of one task.
 #[derive(Debug)]
-pub(in crate::agent) struct ContainerExec {
-    pub(in crate::agent) docker: Docker,
-    pub(in crate::agent) task: String,
+pub(crate) struct ContainerExec {
+    pub(crate) docker: Docker,
+    pub(crate) task: String,
     /// The task's directory.
-    pub(in crate::agent) directory: PathBuf,
+    pub(crate) directory: PathBuf,
 }
 
 /// A command that runs in a container.
 #[derive(Debug)]
-pub(in crate::agent) struct ContainerCommand {
+pub(crate) struct ContainerCommand {
     /// The number of its session and its first process group.
-    pub(in crate::agent) pid: Pid,
+    pub(crate) pid: Pid,
     stream: Async<UnixStream>,
 }
 
 impl ContainerCommand {
     /// Waits for its end and returns its exit status.
-    pub(in crate::agent) async fn end(mut self) -> i32 {
+    pub(crate) async fn end(mut self) -> i32 {
         let mut told = Vec::new();
         match self.stream.read_to_end(&mut told).await {
             Ok(_) => told.last().map_or(KILLED, |status| (*status).into()),
@@ -90,7 +90,7 @@ impl ContainerExec {
     /// # Errors
     ///
     /// The reason why it cannot be started.
-    pub(in crate::agent) async fn start(
+    pub(crate) async fn start(
         &self,
         words: &[String],
         terminal: Option<&str>,

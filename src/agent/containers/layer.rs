@@ -3,8 +3,8 @@
 //! A layer says by a name what it removes from those below. Links are followed as the image's own programs would follow
 //! them: none leads out of the directory.
 
-use crate::agent::fetch::{TarMember, read_tar};
-use crate::executor::confined::Root;
+use crate::fetch::{TarMember, read_tar};
+use aurora_executor::confined::Root;
 use rustix::fs::{FileType, OFlags, XattrFlags, fsetxattr};
 use std::ffi::OsStr;
 use std::fs::{File, Permissions};
@@ -111,8 +111,8 @@ fn set_access(file: &File, header: &Header) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::rng::Rng;
-    use crate::executor::confined::fixture::{MonitoredDir, archive, corrupt, is_root};
+    use aurora_base::rng::Rng;
+    use aurora_executor::confined::fixture::{MonitoredDir, archive, corrupt, is_root};
     use std::fs;
     use std::os::unix::fs::{FileTypeExt, MetadataExt, symlink};
     use std::path::PathBuf;

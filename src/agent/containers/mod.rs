@@ -5,7 +5,7 @@
 //!
 //! [`docker`] has a Docker engine make the container, by the engine's HTTP API ([`engine`]). Without an engine, the
 //! image comes from its registry into a [`store`], and the executor itself makes the file system and the
-//! namespaces: see [`RootSpec`](crate::executor::root::RootSpec).
+//! namespaces: see [`RootSpec`](aurora_executor::root::RootSpec).
 //!
 //! [`exec`] starts further commands in a container of the engine.
 
@@ -24,8 +24,8 @@ pub(super) use docker::{DockerError, StartOptions, name_of};
 pub(super) use exec::ContainerExec;
 pub(super) use store::ImageStore;
 
-use crate::executor::order::Identity;
-use crate::model::Container;
+use aurora_model::Container;
+use aurora_protocol::order::Identity;
 use std::path::{Path, PathBuf};
 
 /// Settings for containers.

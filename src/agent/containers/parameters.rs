@@ -155,7 +155,7 @@ impl Request {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::DockerParameter;
+    use aurora_model::DockerParameter;
 
     #[test]
     fn every_parameter_that_jobs_may_name_is_there() {

@@ -13,13 +13,13 @@
 
 use super::zstd::ZstdReader;
 use super::{credentials, layer};
-use crate::base::clock;
-use crate::base::rng::Rng;
-use crate::base::sync::Mutex;
-use crate::executor::confined::remove_tree;
-use crate::executor::paths;
-use crate::executor::root::{ImageSpec, RootSpec};
-use crate::net::registry::{Blob, Credentials, Reference, Registry, RegistryError};
+use aurora_base::clock;
+use aurora_base::rng::Rng;
+use aurora_base::sync::Mutex;
+use aurora_executor::confined::remove_tree;
+use aurora_executor::paths;
+use aurora_executor::root::{ImageSpec, RootSpec};
+use aurora_registry::{Blob, Credentials, Reference, Registry, RegistryError};
 use flate2::read::MultiGzDecoder;
 use nix::unistd::syncfs;
 use serde::{Deserialize, Serialize};
@@ -64,7 +64,7 @@ struct State {
 
 /// The store.
 #[derive(Debug)]
-pub(in crate::agent) struct ImageStore {
+pub(crate) struct ImageStore {
     directory: PathBuf,
     bytes_max: u64,
     logins: Option<PathBuf>,
@@ -88,7 +88,7 @@ fn cannot(image: &Reference, why: impl std::fmt::Display) -> String {
 }
 
 impl ImageStore {
-    pub(in crate::agent) fn new(config: &super::ContainerConfig, work_dir: &Path) -> Self {
+    pub(crate) fn new(config: &super::ContainerConfig, work_dir: &Path) -> Self {
         let own = || work_dir.join("images");
         Self {
             directory: config.image_store_dir.clone().unwrap_or_else(own),
@@ -108,7 +108,7 @@ impl ImageStore {
     }
 
     /// Notes which layers the task in `directory` uses, as its file says. For tasks that an earlier agent has started.
-    pub(in crate::agent) fn resume(&self, directory: &Path) {
+    pub(crate) fn resume(&self, directory: &Path) {
         let text = fs::read(directory.join(paths::ROOT)).unwrap_or_default();
         let root: Option<RootSpec> = serde_json::from_slice(&text).ok();
         if let Some(image) = root.and_then(|it| it.image) {
@@ -118,7 +118,7 @@ impl ImageStore {
     }
 
     /// The task in `directory` has ended.
-    pub(in crate::agent) fn release(&self, directory: &Path) {
+    pub(crate) fn release(&self, directory: &Path) {
         self.state.lock().leases.remove(directory);
     }
 
@@ -128,7 +128,7 @@ impl ImageStore {
     /// # Errors
     ///
     /// The message for the task.
-    pub(in crate::agent) fn provide(
+    pub(crate) fn provide(
         &self,
         name: &str,
         directory: &Path,
@@ -290,7 +290,7 @@ impl ImageStore {
     }
 
     /// Removes images until the store has its size again, the least recently used first, and none that a task uses.
-    pub(in crate::agent) fn make_room(&self) {
+    pub(crate) fn make_room(&self) {
         if let Err(error) = self.shrink(self.bytes_max) {
             log::warn!("{}: {error}", self.directory.display());
         }
@@ -336,7 +336,7 @@ impl ImageStore {
     }
 
     /// Removes what an earlier agent has not finished. Must be called before anything is pulled.
-    pub(in crate::agent) fn clean(&self) {
+    pub(crate) fn clean(&self) {
         for entry in read_directory(&self.directory).unwrap_or_default() {
             if entry.file_name().to_string_lossy().starts_with(NEW) {
                 remove_tree(&entry.path()).unwrap_or_default();
@@ -397,7 +397,7 @@ impl<R: Read> Read for CountingReader<'_, R> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::agent::containers::ContainerConfig;
+    use crate::containers::ContainerConfig;
 
     /// A store with layers of four bytes each, and images that have them, the oldest first.
     fn store(name: &str, images: &[&[&str]]) -> ImageStore {

@@ -7,8 +7,8 @@ use super::extract::{self, Guard, MEMBER_BYTES, MEMBERS_MAX, copy, member, place
 use super::tar_reader::{TarMember, read_tar};
 use super::unpacker::Unpacker;
 use super::zip;
-use crate::executor::confined::Root;
-use crate::executor::order::Identity;
+use aurora_executor::confined::Root;
+use aurora_protocol::order::Identity;
 use flate2::read::MultiGzDecoder;
 use std::fs::File;
 use std::io::{self, BufReader, Read, Seek};

@@ -10,9 +10,9 @@
 
 use super::error::Cause;
 use super::extract::Guard;
-use crate::base::sync::Mutex;
-use crate::executor::confined::remove_tree;
-use crate::executor::order::Identity;
+use aurora_base::sync::Mutex;
+use aurora_executor::confined::remove_tree;
+use aurora_protocol::order::Identity;
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
@@ -66,7 +66,7 @@ struct State {
 
 /// Cache of fetched files.
 #[derive(Debug)]
-pub(in crate::agent) struct Cache {
+pub(crate) struct Cache {
     directory: PathBuf,
     bytes_max: u64,
     state: Mutex<State>,
@@ -95,11 +95,7 @@ impl Cache {
     /// # Errors
     ///
     /// The directory cannot be created, or others could put files into it.
-    pub(in crate::agent) fn open(
-        directory: &Path,
-        agent: &str,
-        bytes_max: u64,
-    ) -> io::Result<Self> {
+    pub(crate) fn open(directory: &Path, agent: &str, bytes_max: u64) -> io::Result<Self> {
         let mut builder = DirBuilder::new();
         builder.recursive(true).mode(0o755).create(directory)?;
         let meta = fs::metadata(directory)?;
@@ -192,7 +188,7 @@ impl Cache {
     }
 
     /// Removes all unused files, for a disk that is too full. Returns how many bytes that were.
-    pub(in crate::agent) fn remove_unused(&self) -> u64 {
+    pub(crate) fn remove_unused(&self) -> u64 {
         let mut state = self.lock();
         let before = state.bytes;
         while state.remove_oldest() {}

@@ -3,9 +3,9 @@
 use super::cache::{Cache, Key, Lookup};
 use super::tests::{Scratch, tar, uri};
 use super::{FetchJob, fetch};
-use crate::agent::fetch::error::Cause;
-use crate::agent::fetch::extract::Guard;
-use crate::executor::order::Uri;
+use crate::fetch::error::Cause;
+use crate::fetch::extract::Guard;
+use aurora_protocol::order::Uri;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use std::fs;

@@ -1,6 +1,6 @@
 //! Errors of fetching.
 
-use crate::net::web;
+use aurora_net::web;
 use std::io;
 use thiserror::Error;
 
@@ -58,7 +58,7 @@ impl Cause {
 
 /// Failure to fetch the files of a task.
 #[derive(Debug, Error)]
-pub(in crate::agent) enum FetchError {
+pub(crate) enum FetchError {
     /// A file cannot be fetched.
     #[error("Failed to fetch '{uri}': {cause}")]
     File {

@@ -5,7 +5,7 @@
 //! of the directory.
 
 use super::error::Cause;
-use crate::executor::confined::{Entry, Root};
+use aurora_executor::confined::{Entry, Root};
 use rustix::io::Errno;
 use std::io::{ErrorKind, Read, Write};
 use std::path::{Component, Path};

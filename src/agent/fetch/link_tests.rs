@@ -1,9 +1,9 @@
 //! Links and names in archives: what they may, and that they never lead a write out of the sandbox.
 
 use super::tests::{Scratch, tar, uri, zip};
-use crate::base::rng::Rng;
-use crate::executor::confined::fixture::{MonitoredDir, corrupt, stranger};
-use crate::executor::order::Uri;
+use aurora_base::rng::Rng;
+use aurora_executor::confined::fixture::{MonitoredDir, corrupt, stranger};
+use aurora_protocol::order::Uri;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};

@@ -5,10 +5,10 @@ use super::cache::{Cache, Key, Lease, Lookup, PendingEntry};
 use super::error::{Cause, FetchError};
 use super::extract::{self, Guard};
 use super::source::{self, Source};
-use crate::base::clock::{self, Instant};
-use crate::base::secret::hide;
-use crate::executor::confined::{Entry, Root, remove_tree};
-use crate::executor::order::{Identity, Uri};
+use aurora_base::clock::{self, Instant};
+use aurora_base::secret::hide;
+use aurora_executor::confined::{Entry, Root, remove_tree};
+use aurora_protocol::order::{Identity, Uri};
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Read};
 use std::os::unix::fs::{DirBuilderExt, lchown};
@@ -28,27 +28,27 @@ const BUFFER_BYTES: usize = 64 << 10;
 /// Attempts to get a file from a server.
 const TRIES_MAX: u32 = 6;
 /// Pause after the first attempt. It doubles each time, so that a server has half a minute to come back.
-pub(in crate::agent) const RETRY_PAUSE: Duration = Duration::from_secs(1);
+pub(crate) const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// Interval between checks whether the files are still wanted.
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
 /// Files to fetch for a task.
 #[derive(Clone, Debug)]
-pub(in crate::agent) struct FetchJob {
+pub(crate) struct FetchJob {
     /// The directory for the files. It is emptied first.
-    pub(in crate::agent) sandbox: PathBuf,
+    pub(crate) sandbox: PathBuf,
     /// The user who gets them.
-    pub(in crate::agent) identity: Identity,
+    pub(crate) identity: Identity,
     /// The files.
-    pub(in crate::agent) uris: Vec<Uri>,
+    pub(crate) uris: Vec<Uri>,
     /// The task's limit on its disk; zero is none.
-    pub(in crate::agent) disk_mb: i64,
+    pub(crate) disk_mb: i64,
     /// Pause after the first attempt at a server; usually [`RETRY_PAUSE`].
-    pub(in crate::agent) retry_pause: Duration,
+    pub(crate) retry_pause: Duration,
     /// The cache, if there is one.
-    pub(in crate::agent) cache: Option<Arc<Cache>>,
+    pub(crate) cache: Option<Arc<Cache>>,
     /// Set when the files are no longer wanted.
-    pub(in crate::agent) is_cancelled: Arc<AtomicBool>,
+    pub(crate) is_cancelled: Arc<AtomicBool>,
 }
 
 /// Place of a fetched file.
@@ -98,7 +98,7 @@ impl Guard for Budget<'_> {
 /// # Errors
 ///
 /// The error names the URI. The sandbox still belongs to the agent, with anything in it.
-pub(in crate::agent) fn fetch(job: &FetchJob) -> Result<(), FetchError> {
+pub(crate) fn fetch(job: &FetchJob) -> Result<(), FetchError> {
     // Left by an interrupted fetch.
     remove_tree(&job.sandbox)?;
     DirBuilder::new().mode(0o700).create(&job.sandbox)?;

@@ -1,9 +1,9 @@
 //! Sources of files: this machine, and HTTP servers.
 
 use super::error::Cause;
-use crate::executor::confined::{Root, as_user};
-use crate::executor::order::Identity;
-use crate::net::web::Web;
+use aurora_executor::confined::{Root, as_user};
+use aurora_net::web::Web;
+use aurora_protocol::order::Identity;
 use rustix::fs::{PROC_SUPER_MAGIC, fstatfs};
 use std::fs::File;
 use std::io::{self, ErrorKind, Read};

@@ -1,10 +1,10 @@
 //! Fetching as a whole: from this machine, by HTTP, out of good and bad archives.
 
 use super::{FetchJob, fetch};
-use crate::base::rng::Rng;
-pub(super) use crate::executor::confined::fixture::archive as tar;
-use crate::executor::confined::fixture::{is_root, set_acl, stranger};
-use crate::executor::order::{Identity, Uri};
+use aurora_base::rng::Rng;
+pub(super) use aurora_executor::confined::fixture::archive as tar;
+use aurora_executor::confined::fixture::{is_root, set_acl, stranger};
+use aurora_protocol::order::{Identity, Uri};
 use flate2::Compression;
 use flate2::write::{DeflateEncoder, GzEncoder};
 use std::fs;

@@ -1,6 +1,6 @@
 //! The system's programs for formats that are not read here. They run as the task's user.
 
-use crate::executor::order::Identity;
+use aurora_protocol::order::Identity;
 use std::fs::File;
 use std::io::{self, Read};
 use std::os::unix::process::CommandExt;

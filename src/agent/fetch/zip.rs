@@ -3,7 +3,7 @@
 
 use super::error::Cause;
 use super::extract::{self, Guard, member};
-use crate::executor::confined::Root;
+use aurora_executor::confined::Root;
 use flate2::Crc;
 use flate2::read::DeflateDecoder;
 use std::ffi::OsStr;

@@ -1,8 +1,8 @@
 //! Permission checks for the users of tasks: they must reach their sandboxes and run programs there, and must not
 //! have access to the cluster's keys.
 
-use crate::executor::confined::as_user;
-use crate::executor::order::Identity;
+use aurora_executor::confined::as_user;
+use aurora_protocol::order::Identity;
 use nix::sys::statvfs::{FsFlags, statvfs};
 use std::fs::File;
 use std::io::ErrorKind;
@@ -90,7 +90,7 @@ pub(super) fn warnings(directory: &Path, is_root: bool) -> Vec<String> {
 mod tests {
     use super::super::tests::Scratch;
     use super::*;
-    use crate::executor::confined::fixture::{is_root, set_acl, stranger};
+    use aurora_executor::confined::fixture::{is_root, set_acl, stranger};
     use std::fs::{self, Permissions};
     use std::os::unix::fs::{PermissionsExt, chown};
 

@@ -1,7 +1,7 @@
 //! Settings of a host of tasks.
 
-use crate::agent::containers::ContainerConfig;
-use crate::agent::limits::LimitConfig;
+use crate::containers::ContainerConfig;
+use crate::limits::LimitConfig;
 use std::path::PathBuf;
 use std::time::Duration;
 

@@ -1,12 +1,13 @@
 //! The directory of one task: its order, checkpoint, verdict and lock.
 
 use super::durable;
-use crate::base::clock::{self, Timestamp};
-use crate::executor::checkpoint::{self, Header, ProcessEvent, Record, Tail, TaskRecord};
-use crate::executor::confined::{Root, remove_tree};
-use crate::executor::order::{Identity, Order};
-use crate::executor::{os::proc, paths, states};
-use crate::model::{TaskId, TaskReport, TaskState};
+use aurora_base::clock::{self, Timestamp};
+use aurora_executor::checkpoint::{self, Header, ProcessEvent, Record, Tail, TaskRecord};
+use aurora_executor::confined::{Root, remove_tree};
+use aurora_executor::os::proc;
+use aurora_executor::{paths, states};
+use aurora_model::{TaskId, TaskReport, TaskState};
+use aurora_protocol::order::{Identity, Order};
 use nix::unistd::{Gid, Uid, chown};
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions, TryLockError};
@@ -24,7 +25,7 @@ const NAME_BYTES_MAX: usize = 255;
 
 /// The directory of a task.
 #[derive(Clone, Debug)]
-pub(in crate::agent) struct TaskDirectory {
+pub(crate) struct TaskDirectory {
     path: PathBuf,
 }
 
@@ -110,22 +111,22 @@ fn name_of(task: &TaskId) -> String {
 
 impl TaskDirectory {
     /// The directory of a task whose id is path safe.
-    pub(in crate::agent) fn of(tasks: &Path, task: &TaskId) -> Self {
+    pub(crate) fn of(tasks: &Path, task: &TaskId) -> Self {
         Self {
             path: tasks.join(name_of(task)),
         }
     }
 
     /// The directory at `path`, an entry of the directory of tasks.
-    pub(in crate::agent) fn at(path: PathBuf) -> Self {
+    pub(crate) fn at(path: PathBuf) -> Self {
         Self { path }
     }
 
-    pub(in crate::agent) fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
-    pub(in crate::agent) fn sandbox(&self) -> PathBuf {
+    pub(crate) fn sandbox(&self) -> PathBuf {
         self.path.join(paths::SANDBOX)
     }
 
@@ -176,7 +177,7 @@ impl TaskDirectory {
     }
 
     /// Opens one of the executor's files, if it exists. Under Mesos, a job can put links and FIFOs in their place.
-    pub(in crate::agent) fn open_file(&self, name: &str) -> io::Result<Option<File>> {
+    pub(crate) fn open_file(&self, name: &str) -> io::Result<Option<File>> {
         // The directory itself is trusted, and may be named by a symlink.
         let root = Root::beneath(&self.path.join("."));
         match root.and_then(|root| root.open_file(Path::new(name))) {
@@ -199,12 +200,12 @@ impl TaskDirectory {
     }
 
     /// Reads the order; returns `None` if it is missing or damaged.
-    pub(in crate::agent) fn read_order(&self) -> io::Result<Option<Order>> {
+    pub(crate) fn read_order(&self) -> io::Result<Option<Order>> {
         Ok(Order::decode(&self.read_file(paths::ORDER)?).ok())
     }
 
     /// Reads the verdict, if there is one: an end that the agent has decided.
-    pub(in crate::agent) fn read_verdict(&self) -> io::Result<Option<TaskRecord>> {
+    pub(crate) fn read_verdict(&self) -> io::Result<Option<TaskRecord>> {
         let bytes = self.read_file(paths::VERDICT)?;
         Ok(match Record::decode(&bytes, 0) {
             Some((Record::Task(record), _)) => Some(record),

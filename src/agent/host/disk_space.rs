@@ -4,8 +4,8 @@
 //! offers nothing, so that tasks go elsewhere, and offers itself again when there is space.
 
 use super::durable;
-use crate::base::sync::Mutex;
 use async_channel::{Receiver, Sender};
+use aurora_base::sync::Mutex;
 use nix::sys::statvfs::statvfs;
 use std::fs;
 use std::io;
@@ -52,7 +52,7 @@ impl DiskSpaceMonitor {
     }
 
     /// Waits until the shortage differs from `told`. Only one caller may wait.
-    pub(in crate::agent) async fn differs_from(&self, told: &Option<String>) {
+    pub(crate) async fn differs_from(&self, told: &Option<String>) {
         while self.shortage() == *told {
             if self.0.woken.recv().await.is_err() {
                 std::future::pending::<()>().await;
@@ -147,7 +147,7 @@ fn probe(work_dir: &Path) -> io::Result<()> {
 mod tests {
     use super::super::tests::Scratch;
     use super::*;
-    use crate::rt;
+    use aurora_net::rt;
     use std::time::Duration;
 
     #[test]

@@ -1,9 +1,9 @@
 //! The ids of tasks that have ended here: they are never started again.
 
 use super::durable;
-use crate::base::clock::Timestamp;
-use crate::base::frame;
-use crate::model::TaskId;
+use aurora_base::clock::Timestamp;
+use aurora_base::frame;
+use aurora_model::TaskId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};

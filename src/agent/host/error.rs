@@ -1,6 +1,6 @@
 //! Errors of a host of tasks.
 
-use crate::model::TaskId;
+use aurora_model::TaskId;
 use std::io;
 use std::path::PathBuf;
 use thiserror::Error;

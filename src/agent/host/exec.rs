@@ -3,17 +3,17 @@
 use super::directory::History;
 use super::host::TaskHost;
 use super::starter::inherited;
-use crate::agent::containers::ContainerExec;
-use crate::executor::container::ContainerSpec;
-use crate::executor::enter::ENTER;
-use crate::executor::os::proc;
-use crate::model::TaskId;
+use crate::containers::ContainerExec;
+use aurora_executor::enter::ENTER;
+use aurora_executor::os::proc;
+use aurora_model::TaskId;
+use aurora_protocol::container::ContainerSpec;
 use std::io;
 use std::process::Command;
 
 /// How a command gets into a task.
 #[derive(Debug)]
-pub(in crate::agent) enum ExecMethod {
+pub(crate) enum ExecMethod {
     /// This program takes its words as further arguments.
     Program(Command),
     /// The engine that has the task's container lets it in.
@@ -26,7 +26,7 @@ impl TaskHost {
     /// # Errors
     ///
     /// The task does not run here, or its directory cannot be read.
-    pub(in crate::agent) fn way_into(&self, task: &TaskId) -> io::Result<ExecMethod> {
+    pub(crate) fn way_into(&self, task: &TaskId) -> io::Result<ExecMethod> {
         let directory = self.shared.with(task, |entry| {
             let is_over = entry.report.state.is_terminal();
             (!is_over).then(|| entry.directory.clone())

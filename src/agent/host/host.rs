@@ -11,12 +11,12 @@ use super::sandboxes;
 use super::shared::{RetainedSandboxes, Shared, WorkDirState};
 use super::watch::Watch;
 use super::{access_check, container, durable, launch, limits};
-use crate::base::clock::{self, Timestamp};
-use crate::base::sync::Mutex;
-use crate::executor::checkpoint::TaskRecord;
-use crate::model::{AgentId, LaunchOrder, TaskId, TaskReport, TaskState};
-use crate::rt::{self, Fiber};
 use async_channel::{Receiver, Sender};
+use aurora_base::clock::{self, Timestamp};
+use aurora_base::sync::Mutex;
+use aurora_executor::checkpoint::TaskRecord;
+use aurora_model::{AgentId, LaunchOrder, TaskId, TaskReport, TaskState};
+use aurora_net::rt::{self, Fiber};
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions, TryLockError};
 use std::io;
@@ -236,12 +236,12 @@ impl TaskHost {
     }
 
     /// The directory with those of all tasks.
-    pub(in crate::agent) fn tasks_dir(&self) -> &Path {
+    pub(crate) fn tasks_dir(&self) -> &Path {
         &self.shared.tasks_dir
     }
 
     /// Whether a task has not ended yet.
-    pub(in crate::agent) fn is_alive(&self, task: &TaskId) -> bool {
+    pub(crate) fn is_alive(&self, task: &TaskId) -> bool {
         let alive = self
             .shared
             .with(task, |entry| !entry.report.state.is_terminal());
@@ -344,7 +344,7 @@ impl TaskHost {
     }
 
     /// Sets the message that a task reports when it is killed. It is not stored.
-    pub(in crate::agent) fn set_kill_reason(&self, task: &TaskId, reason: &'static str) {
+    pub(crate) fn set_kill_reason(&self, task: &TaskId, reason: &'static str) {
         self.shared
             .with(task, |entry| entry.kill_reason = Some(reason));
     }

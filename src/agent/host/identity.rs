@@ -2,9 +2,9 @@
 
 use super::durable;
 use super::error::HostError;
-use crate::base::frame;
-use crate::base::rng::Rng;
-use crate::model::AgentId;
+use aurora_base::frame;
+use aurora_base::rng::Rng;
+use aurora_model::AgentId;
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::path::{Path, PathBuf};

@@ -5,7 +5,7 @@
 
 use super::directory::TaskDirectory;
 use super::host::create_directory;
-use crate::model::AgentId;
+use aurora_model::AgentId;
 use std::fs;
 use std::io;
 use std::os::unix::fs::symlink;
@@ -87,7 +87,7 @@ impl Layout {
 mod tests {
     use super::super::tests::Scratch;
     use super::*;
-    use crate::model::TaskId;
+    use aurora_model::TaskId;
 
     #[test]
     fn a_task_is_found_as_upstreams_client_looks_for_it() {

@@ -1,10 +1,10 @@
 //! Fibers that measure what tasks use, and fail those above their limits.
 
 use super::shared::Shared;
-use crate::base::clock;
-use crate::model::TaskId;
-use crate::rt;
-use crate::supervise::limits::Exceeded;
+use aurora_base::clock;
+use aurora_executor::supervise::limits::Exceeded;
+use aurora_model::TaskId;
+use aurora_net::rt;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 

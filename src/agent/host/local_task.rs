@@ -2,11 +2,11 @@
 
 use super::directory::{History, TaskDirectory, to_report};
 use super::shared::Shared;
-use crate::base::clock::Instant;
-use crate::executor::paths;
-use crate::model::TaskId;
-use crate::rt;
 use async_channel::Receiver;
+use aurora_base::clock::Instant;
+use aurora_executor::paths;
+use aurora_model::TaskId;
+use aurora_net::rt;
 use futures_lite::FutureExt;
 use std::io;
 use std::sync::Arc;

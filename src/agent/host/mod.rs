@@ -54,9 +54,9 @@ mod watch;
 mod wrapper;
 
 pub use config::HostConfig;
-pub(in crate::agent) use directory::TaskDirectory;
+pub(crate) use directory::TaskDirectory;
 pub use disk_space::DiskSpaceMonitor;
 pub use error::{HostError, LaunchError, UnknownTask};
-pub(in crate::agent) use exec::ExecMethod;
+pub(crate) use exec::ExecMethod;
 pub use host::TaskHost;
 pub use standalone::{StandaloneRun, StandaloneTask};

@@ -3,10 +3,10 @@
 use super::container;
 use super::local_task::LocalTask;
 use super::wrapper;
-use crate::agent::fetch::{self, FetchJob, RETRY_PAUSE};
-use crate::executor::order::Order;
-use crate::executor::paths;
-use crate::rt;
+use crate::fetch::{self, FetchJob, RETRY_PAUSE};
+use aurora_executor::paths;
+use aurora_net::rt;
+use aurora_protocol::order::Order;
 use futures_lite::FutureExt;
 use std::fs::File;
 use std::io;

@@ -6,9 +6,9 @@
 use super::directory::TaskDirectory;
 use super::disk_space::DiskSpaceMonitor;
 use super::shared::{RetainedSandboxes, Shared};
-use crate::base::clock::{self, Timestamp};
-use crate::rt;
 use async_channel::Receiver;
+use aurora_base::clock::{self, Timestamp};
+use aurora_net::rt;
 use futures_lite::FutureExt;
 use nix::sys::statvfs::statvfs;
 use std::collections::BTreeMap;

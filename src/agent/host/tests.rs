@@ -2,9 +2,10 @@
 
 use super::directory::TaskDirectory;
 use super::host::create_directory;
-use crate::executor::checkpoint::{Header, Record};
-use crate::executor::{os::proc, paths};
-use crate::model::TaskState;
+use aurora_executor::checkpoint::{Header, Record};
+use aurora_executor::os::proc;
+use aurora_executor::paths;
+use aurora_model::TaskState;
 use std::fs::{self, File};
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
@@ -14,7 +15,7 @@ pub(super) struct Scratch(pub(super) PathBuf);
 
 impl Scratch {
     pub(super) fn new(name: &str) -> Self {
-        let id = crate::base::rng::Rng::from_os().next_u64();
+        let id = aurora_base::rng::Rng::from_os().next_u64();
         let path = std::env::temp_dir().join(format!("aurora-host-{name}-{id:x}"));
         fs::create_dir_all(&path).unwrap();
         Self(path)

@@ -6,11 +6,11 @@
 
 use super::local_task::LocalTask;
 use super::starter::{inherited, with_program};
-use crate::agent::os::OrphanProcesses;
-use crate::base::clock;
-use crate::executor::order::Order;
-use crate::executor::paths;
-use crate::rt;
+use crate::os::OrphanProcesses;
+use aurora_base::clock;
+use aurora_executor::paths;
+use aurora_net::rt;
+use aurora_protocol::order::Order;
 use nix::sys::signal::{Signal, killpg};
 use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
 use nix::unistd::{Pid, Uid};

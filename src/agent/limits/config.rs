@@ -1,6 +1,6 @@
 //! Settings of the limits on tasks.
 
-use crate::supervise::limits::MB;
+use aurora_executor::supervise::limits::MB;
 use std::time::Duration;
 
 /// Limits on the resources of tasks.

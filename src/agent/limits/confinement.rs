@@ -1,8 +1,8 @@
 //! The control group and resource limits that a process gets before it starts.
 
-use crate::agent::os;
-use crate::executor::confinement::{self, ProcessLimits};
-use crate::executor::paths;
+use crate::os;
+use aurora_executor::confinement::{self, ProcessLimits};
+use aurora_executor::paths;
 use std::fs::OpenOptions;
 use std::io;
 use std::path::PathBuf;

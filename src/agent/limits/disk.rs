@@ -3,7 +3,7 @@
 //! The task may change the tree while it is read. So no link is followed, and each step leads from an open
 //! directory to one of its entries.
 
-use crate::base::clock;
+use aurora_base::clock;
 use nix::libc::{O_DIRECTORY, O_NOFOLLOW};
 use std::collections::BTreeSet;
 use std::fs::{File, OpenOptions, ReadDir, read_dir};
@@ -51,7 +51,7 @@ fn through(directory: &File) -> PathBuf {
 /// # Errors
 ///
 /// `root` cannot be read. Entries below it that vanish or cannot be read are left out.
-pub(in crate::agent) fn usage(root: &Path) -> io::Result<u64> {
+pub(crate) fn usage(root: &Path) -> io::Result<u64> {
     let first = Level::open(root)?;
     let device = first.directory.metadata()?.dev();
     let mut levels = vec![first];
@@ -101,7 +101,7 @@ mod tests {
 
     #[test]
     fn blocks_in_use_are_counted_once_and_nothing_outside() {
-        let id = crate::base::rng::Rng::from_os().next_u64();
+        let id = aurora_base::rng::Rng::from_os().next_u64();
         let root = std::env::temp_dir().join(format!("aurora-disk-{id:x}"));
         let sandbox = root.join("sandbox");
         fs::create_dir_all(sandbox.join("a/b")).unwrap();

@@ -4,14 +4,15 @@ use super::config::LimitConfig;
 use super::confinement::Confinement;
 use super::oom::OomCounter;
 use super::{disk, memory};
-use crate::agent::cgroup::{CgroupLimits, Cgroups, TaskGroup};
-use crate::base::sync::Mutex;
-use crate::executor::confinement::ProcessLimits;
-use crate::executor::memory::MemoryGroup;
-use crate::executor::order::Order;
-use crate::executor::{os::proc, paths};
-use crate::model::{LaunchOrder, TaskId};
-use crate::supervise::limits::{Exceeded, MB, MemoryCounters, check_disk, check_memory};
+use crate::cgroup::{CgroupLimits, Cgroups, TaskGroup};
+use aurora_base::sync::Mutex;
+use aurora_executor::confinement::ProcessLimits;
+use aurora_executor::memory::MemoryGroup;
+use aurora_executor::os::proc;
+use aurora_executor::paths;
+use aurora_executor::supervise::limits::{Exceeded, MB, MemoryCounters, check_disk, check_memory};
+use aurora_model::{LaunchOrder, TaskId};
+use aurora_protocol::order::Order;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
@@ -412,7 +413,7 @@ mod tests {
 
     #[test]
     fn the_next_agent_does_not_take_an_old_shortage_of_the_machine_for_the_tasks_own() {
-        let id = crate::base::rng::Rng::from_os().next_u64();
+        let id = aurora_base::rng::Rng::from_os().next_u64();
         let root = std::env::temp_dir().join(format!("aurora-limiter-{id:x}"));
         let group = root.join("group");
         fs::create_dir_all(&group).unwrap();

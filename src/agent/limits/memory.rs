@@ -1,6 +1,6 @@
 //! Measures the memory of a task's processes where no control group counts it.
 
-use crate::executor::os::proc::{ProcessStat, with_descendants};
+use aurora_executor::os::proc::{ProcessStat, with_descendants};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
@@ -96,7 +96,7 @@ mod tests {
     #[test]
     fn this_process_holds_something() {
         let own = i32::try_from(std::process::id()).unwrap();
-        let all = crate::executor::os::proc::all().unwrap();
+        let all = aurora_executor::os::proc::all().unwrap();
         let stat = *all.iter().find(|it| it.pid == own).unwrap();
         assert!(stat.rss_pages * page_bytes() > 100_000);
         if let Some(exact) = exact_bytes(&all, own) {

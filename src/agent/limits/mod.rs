@@ -12,5 +12,5 @@ mod memory;
 mod oom;
 
 pub use config::LimitConfig;
-pub(in crate::agent) use disk::usage as disk_usage;
-pub(in crate::agent) use limiter::Limiter;
+pub(crate) use disk::usage as disk_usage;
+pub(crate) use limiter::Limiter;

@@ -45,13 +45,13 @@ impl OomCounter {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::agent::cgroup::{CgroupLimits, Cgroups};
-    use crate::supervise::limits::MB;
+    use crate::cgroup::{CgroupLimits, Cgroups};
+    use aurora_executor::supervise::limits::MB;
     use std::process::{Command, Stdio};
 
     #[test]
     fn page_cache_at_the_limit_is_no_shortage_and_a_hog_is() {
-        let id = crate::base::rng::Rng::from_os().next_u64();
+        let id = aurora_base::rng::Rng::from_os().next_u64();
         let Ok(groups) = Cgroups::open("aurora-test", &format!("{id:x}")) else {
             return;
         };

@@ -3,10 +3,10 @@
 use super::Inner;
 use super::target::Target;
 use super::tasks;
-use crate::access::{Access, AccessError, Claim, Requirement};
-use crate::model::JobKey;
-use crate::net::http1::{Request, Response};
-use crate::rt;
+use aurora_access::{Access, AccessError, Claim, Requirement};
+use aurora_model::JobKey;
+use aurora_net::http1::{Request, Response};
+use aurora_net::rt;
 use std::sync::Arc;
 
 /// Pages that are not about one task, by the first part of their paths. Every other one shows what a task's processes

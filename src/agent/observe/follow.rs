@@ -146,7 +146,7 @@ fn whole(bytes: &[u8]) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::rng::Rng;
+    use aurora_base::rng::Rng;
     use std::fs;
     use std::path::PathBuf;
 

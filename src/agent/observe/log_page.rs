@@ -5,7 +5,7 @@ use super::pages::{PageRequest, badge, below, link, result, show};
 use super::sandbox::open_file;
 use super::target::Target;
 use super::tasks::{Process, Run, RunState, TaskView};
-use crate::net::http1::Response;
+use aurora_net::http1::Response;
 use maud::{Markup, html};
 use serde_json::json;
 

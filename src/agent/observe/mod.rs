@@ -21,7 +21,7 @@ mod mesos_root;
 mod pages;
 pub mod report;
 mod route;
-pub(in crate::agent) mod sandbox;
+pub(crate) mod sandbox;
 mod scheduler_url;
 mod target;
 mod tasks;
@@ -29,11 +29,11 @@ mod threads;
 mod usage;
 
 use super::session::SessionStatus;
-use crate::access::Access;
-use crate::net::http1::{
+use aurora_access::Access;
+use aurora_net::http1::{
     Handler, HandlerOutcome, Limits, Listeners, Request, Response, serve as serve_http,
 };
-use crate::rt::{self, Shutdown};
+use aurora_net::rt::{self, Shutdown};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

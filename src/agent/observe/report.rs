@@ -2,11 +2,11 @@
 
 use super::tasks::{self, Run, RunState, TaskView};
 use super::{DEPTH_MAX, find_work_dir};
-use crate::agent::host::TaskDirectory;
-use crate::executor::checkpoint::{Record, Tail};
-use crate::executor::control::Command;
-use crate::executor::paths;
-use crate::model::TaskId;
+use crate::host::TaskDirectory;
+use aurora_executor::checkpoint::{Record, Tail};
+use aurora_executor::control::Command;
+use aurora_executor::paths;
+use aurora_model::TaskId;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::fd::AsRawFd;

@@ -6,7 +6,7 @@ use super::scheduler_url::SchedulerUrl;
 use super::target::Target;
 use super::tasks::{self, TaskView};
 use super::{Inner, json, log_page, pages, threads};
-use crate::net::http1::{Body, Method, Request, Response};
+use aurora_net::http1::{Body, Method, Request, Response};
 use serde_json::{Map, Value, json as value};
 use std::fs::File;
 use std::io;

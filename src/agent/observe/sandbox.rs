@@ -1,6 +1,6 @@
 //! Access to the files of a sandbox, and to nothing else: its owner may fill it with links that lead out.
 
-use crate::executor::confined::open_as_owner;
+use aurora_executor::confined::open_as_owner;
 use std::fs::{self, File, Metadata};
 use std::io;
 use std::os::fd::AsRawFd;
@@ -8,22 +8,22 @@ use std::os::unix::fs::FileExt;
 use std::path::{Component, Path, PathBuf};
 
 /// Maximum number of bytes read for one response.
-pub(in crate::agent) const CHUNK_BYTES_MAX: u64 = 1 << 20;
+pub(crate) const CHUNK_BYTES_MAX: u64 = 1 << 20;
 
 /// Maximum number of entries listed of a directory.
 const ENTRIES_MAX: usize = 10_000;
 
 /// An entry of a directory.
 #[derive(Debug)]
-pub(in crate::agent) struct Entry {
-    pub(in crate::agent) name: String,
+pub(crate) struct Entry {
+    pub(crate) name: String,
     /// Metadata of the entry itself; links are not followed.
-    pub(in crate::agent) meta: Metadata,
+    pub(crate) meta: Metadata,
 }
 
 /// An open file, or the entries of a directory.
 #[derive(Debug)]
-pub(in crate::agent) enum Opened {
+pub(crate) enum Opened {
     Directory(Vec<Entry>),
     File(File),
 }
@@ -33,7 +33,7 @@ pub(in crate::agent) enum Opened {
 /// # Errors
 ///
 /// The path does not exist, leads outside, or is neither a regular file nor a directory.
-pub(in crate::agent) fn open_below(root: &Path, path: &str) -> io::Result<Opened> {
+pub(crate) fn open_below(root: &Path, path: &str) -> io::Result<Opened> {
     look(open_as_owner(root, &clean(path)?)?)
 }
 
@@ -79,7 +79,7 @@ fn look(file: File) -> io::Result<Opened> {
 /// # Errors
 ///
 /// Those of [`open_below`], or the path is a directory.
-pub(in crate::agent) fn open_file(root: &Path, path: &str) -> io::Result<File> {
+pub(crate) fn open_file(root: &Path, path: &str) -> io::Result<File> {
     match open_below(root, path)? {
         Opened::File(file) => Ok(file),
         Opened::Directory(_) => Err(io::ErrorKind::NotFound.into()),
@@ -91,11 +91,7 @@ pub(in crate::agent) fn open_file(root: &Path, path: &str) -> io::Result<File> {
 /// # Errors
 ///
 /// The file cannot be read.
-pub(in crate::agent) fn read_part(
-    file: &File,
-    offset: u64,
-    length: Option<u64>,
-) -> io::Result<Vec<u8>> {
+pub(crate) fn read_part(file: &File, offset: u64, length: Option<u64>) -> io::Result<Vec<u8>> {
     let left = file.metadata()?.len().saturating_sub(offset);
     let length = length.unwrap_or(u64::MAX).min(CHUNK_BYTES_MAX).min(left);
     let mut bytes = vec![0; usize::try_from(length).unwrap_or(0)];
@@ -113,7 +109,7 @@ pub(in crate::agent) fn read_part(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::rng::Rng;
+    use aurora_base::rng::Rng;
     use nix::sys::stat::Mode;
     use std::os::unix::fs::symlink;
 

@@ -5,7 +5,7 @@
 
 use super::Inner;
 use super::target::{decode, encode};
-use crate::net::http1::Request;
+use aurora_net::http1::Request;
 
 const COOKIE: &str = "aurora-scheduler";
 /// The usual port of the scheduler's pages.

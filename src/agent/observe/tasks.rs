@@ -1,13 +1,13 @@
 //! Tasks, read from their orders and their executors' checkpoints.
 
 use super::mesos_root;
-use crate::agent::host::TaskDirectory;
-use crate::executor::checkpoint::{
+use crate::host::TaskDirectory;
+use aurora_executor::checkpoint::{
     Header, ProcessEvent, Record, Tail, TaskRecord, TaskStateRecord,
 };
-use crate::executor::order::Order;
-use crate::executor::paths;
-use crate::model::TaskId;
+use aurora_executor::paths;
+use aurora_model::TaskId;
+use aurora_protocol::order::Order;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;

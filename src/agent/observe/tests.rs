@@ -1,12 +1,12 @@
 use super::*;
-use crate::access::fixture::{basic, login};
-use crate::base::rng::Rng;
-use crate::executor::checkpoint::{
+use aurora_access::fixture::{basic, login};
+use aurora_base::rng::Rng;
+use aurora_executor::checkpoint::{
     Header, ProcessEvent, ProcessRecord, Record, TaskRecord, TaskStateRecord,
 };
-use crate::executor::order::{Identity, Order};
-use crate::executor::paths;
-use crate::net::http1::{Body, Headers, Method, Peer, Version};
+use aurora_executor::paths;
+use aurora_net::http1::{Body, Headers, Method, Peer, Version};
+use aurora_protocol::order::{Identity, Order};
 use futures_lite::AsyncReadExt;
 use serde_json::{Value, json};
 use std::fs;
@@ -206,13 +206,13 @@ fn what_a_living_task_uses_is_shown_and_an_ended_one_uses_nothing() {
     let observer = observer();
     let work_dir = observer.inner.work_dir();
     let own = i32::try_from(std::process::id()).unwrap();
-    let start_ticks = crate::executor::os::proc::stat(own).unwrap().start_ticks;
+    let start_ticks = aurora_executor::os::proc::stat(own).unwrap().start_ticks;
     let mut bytes = Vec::new();
     let header = Header {
         task: "t1".to_owned(),
         pid: own,
         start_ticks,
-        boot_id: crate::executor::os::proc::boot_id(),
+        boot_id: aurora_executor::os::proc::boot_id(),
         at_ms: 1,
     };
     let running = ProcessEvent::Running {

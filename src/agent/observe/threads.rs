@@ -1,6 +1,6 @@
 //! The observer's own process: its threads and their processor time.
 
-use crate::base::clock;
+use aurora_base::clock;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;

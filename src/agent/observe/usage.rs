@@ -1,10 +1,10 @@
 //! Resource usage of a task's processes, measured on request.
 
-use crate::agent::limits::disk_usage;
-use crate::base::clock::{self, Instant};
-use crate::base::sync::Mutex;
-use crate::executor::checkpoint::Header;
-use crate::executor::os::proc::{self, ProcessStat};
+use crate::limits::disk_usage;
+use aurora_base::clock::{self, Instant};
+use aurora_base::sync::Mutex;
+use aurora_executor::checkpoint::Header;
+use aurora_executor::os::proc::{self, ProcessStat};
 use nix::unistd::{SysconfVar, sysconf};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

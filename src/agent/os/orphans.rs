@@ -4,7 +4,7 @@
 //! inherit it; or if it is in a session that the executor recorded and that is still the same one; or if it
 //! descends from such a process. A bare process id proves nothing: ids are used again.
 
-use crate::executor::os::proc::{self, ProcessStat};
+use aurora_executor::os::proc::{self, ProcessStat};
 use nix::sys::signal::Signal;
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,6 +1,6 @@
 //! Looks up the users of tasks.
 
-use crate::executor::order::Identity;
+use aurora_protocol::order::Identity;
 use nix::unistd::{Gid, Uid, User, getgrouplist};
 use std::ffi::CString;
 use thiserror::Error;

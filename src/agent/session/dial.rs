@@ -7,14 +7,14 @@
 
 use super::wire::{LinkError, flush_in_time};
 use super::{OfferState, SessionConfig, SessionStatus, hello};
-use crate::agent::proto::{AgentMessage, MESSAGE_BYTES_MAX, SchedulerMessage};
-use crate::agent::runner::TaskRunner;
-use crate::base::backoff::Backoff;
-use crate::base::rng::Rng;
-use crate::net::Protocol;
-use crate::net::frames::{self, Connection, ConnectionError};
-use crate::rt;
+use crate::runner::TaskRunner;
 use async_channel::{Receiver, Sender};
+use aurora_base::backoff::Backoff;
+use aurora_base::rng::Rng;
+use aurora_net::Protocol;
+use aurora_net::frames::{self, Connection, ConnectionError};
+use aurora_net::rt;
+use aurora_protocol::agent::{AgentMessage, MESSAGE_BYTES_MAX, SchedulerMessage};
 use futures_lite::FutureExt;
 use smol::net::TcpStream;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! Draining: an operator stops new tasks from coming to this machine. The choice is stored in the work directory.
 
-use crate::base::sync::Mutex;
 use async_channel::{Receiver, Sender};
+use aurora_base::sync::Mutex;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -40,7 +40,7 @@ impl Default for Drain {
 
 impl Drain {
     /// Restores the state from `work_dir`. From now on, changes are stored there.
-    pub(in crate::agent) fn open(&self, work_dir: &Path) {
+    pub(crate) fn open(&self, work_dir: &Path) {
         let file = work_dir.join(FILE);
         if file.exists() {
             self.0.is_on.store(true, Ordering::Release);
@@ -60,7 +60,7 @@ impl Drain {
         self.0.wake.try_send(()).unwrap_or_default();
     }
 
-    pub(in crate::agent) fn is_host_shutting_down(&self) -> bool {
+    pub(crate) fn is_host_shutting_down(&self) -> bool {
         self.0.is_host_shutting_down.load(Ordering::Acquire)
     }
 
@@ -97,8 +97,8 @@ impl Drain {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::rng::Rng;
-    use crate::rt;
+    use aurora_base::rng::Rng;
+    use aurora_net::rt;
 
     #[test]
     fn it_is_remembered_and_wakes_whoever_waits() {

@@ -1,8 +1,8 @@
 //! Keeps track of reports that the scheduler has not acknowledged.
 
-use crate::base::clock::Instant;
-use crate::base::sync::Mutex;
-use crate::model::{TaskId, TaskReport};
+use aurora_base::clock::Instant;
+use aurora_base::sync::Mutex;
+use aurora_model::{TaskId, TaskReport};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,8 +66,8 @@ impl Ledger {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::clock::Timestamp;
-    use crate::model::TaskState;
+    use aurora_base::clock::Timestamp;
+    use aurora_model::TaskState;
 
     const AFTER: Duration = Duration::from_secs(10);
 

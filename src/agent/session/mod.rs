@@ -23,15 +23,15 @@ mod search;
 mod wire;
 
 use super::host::DiskSpaceMonitor;
-use super::proto::{Hello, VERSION};
 use super::runner::TaskRunner;
-use crate::base::backoff::Backoff;
-use crate::base::rng::Rng;
-use crate::base::sync::Mutex;
-use crate::model::{AgentSession, Attribute, Ports, Resources, TaskReport};
-use crate::net::keys::SecretKey;
-use crate::rt::{Notified, Notify, Shutdown};
 use async_channel::Receiver;
+use aurora_base::backoff::Backoff;
+use aurora_base::rng::Rng;
+use aurora_base::sync::Mutex;
+use aurora_model::{AgentSession, Attribute, Ports, Resources, TaskReport};
+use aurora_net::keys::SecretKey;
+use aurora_net::rt::{Notified, Notify, Shutdown};
+use aurora_protocol::agent::{Hello, VERSION};
 use dial::LeaderConnection;
 pub use drain::Drain;
 use futures_lite::FutureExt;
@@ -110,7 +110,7 @@ pub struct SessionStatus {
 
 /// Reasons why a machine offers nothing, if there are any.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct OfferState {
+pub struct OfferState {
     drains: bool,
     shortage: Option<String>,
 }
@@ -248,11 +248,7 @@ async fn serve_for_ever<R: TaskRunner>(
 /// Describes this machine in the first message of a connection.
 ///
 /// A machine that drains or cannot store a task offers nothing, so that no new task fits. It keeps its tasks.
-pub(crate) fn hello<R: TaskRunner>(
-    runner: &R,
-    config: &SessionConfig,
-    offering: &OfferState,
-) -> Hello {
+pub fn hello<R: TaskRunner>(runner: &R, config: &SessionConfig, offering: &OfferState) -> Hello {
     let offers_nothing = offering.drains || offering.shortage.is_some();
     let (total, ports) = if offers_nothing {
         (Resources::default(), Ports::default())

@@ -1,12 +1,12 @@
 //! Carries out orders, one after the other, unless they come from a deposed leader.
 
 use super::ledger::SharedLedger;
-use crate::agent::host::{HostError, LaunchError};
-use crate::agent::proto::{AgentMessage, Order, UNKNOWN_TASK_SEQUENCE};
-use crate::agent::runner::TaskRunner;
-use crate::base::clock;
-use crate::model::{AgentSession, LaunchOrder, TaskId, TaskReport, TaskState};
+use crate::host::{HostError, LaunchError};
+use crate::runner::TaskRunner;
 use async_channel::Sender;
+use aurora_base::clock;
+use aurora_model::{AgentSession, LaunchOrder, TaskId, TaskReport, TaskState};
+use aurora_protocol::agent::{AgentMessage, Order, UNKNOWN_TASK_SEQUENCE};
 use std::collections::BTreeMap;
 use thiserror::Error;
 

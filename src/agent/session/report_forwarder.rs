@@ -1,9 +1,9 @@
 //! Forwards the host's reports to the current connection.
 
-use crate::agent::proto::AgentMessage;
-use crate::base::sync::Mutex;
-use crate::model::TaskReport;
 use async_channel::{Receiver, Sender, TrySendError};
+use aurora_base::sync::Mutex;
+use aurora_model::TaskReport;
+use aurora_protocol::agent::AgentMessage;
 
 /// Forwards reports to the current connection. The host never waits for it.
 #[derive(Debug, Default)]

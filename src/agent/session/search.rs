@@ -2,10 +2,10 @@
 
 use super::dial::{DialEvent, Dialer, LeaderConnection};
 use super::{SessionConfig, SessionStatus};
-use crate::agent::runner::TaskRunner;
-use crate::base::clock;
-use crate::rt::{self, Fiber};
+use crate::runner::TaskRunner;
 use async_channel::{Receiver, Sender};
+use aurora_base::clock;
+use aurora_net::rt::{self, Fiber};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;

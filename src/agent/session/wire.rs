@@ -1,10 +1,10 @@
 //! Messages on one connection, within their time limits, and the errors that end it.
 
 use super::order_handler::OrderError;
-use crate::agent::host::HostError;
-use crate::agent::proto::{ProtoError, SchedulerMessage};
-use crate::net::frames::{ConnectionError, FrameReader, FrameWriter};
-use crate::rt;
+use crate::host::HostError;
+use aurora_net::frames::{ConnectionError, FrameReader, FrameWriter};
+use aurora_net::rt;
+use aurora_protocol::agent::{ProtoError, SchedulerMessage};
 use std::time::Duration;
 use thiserror::Error;
 

@@ -3,17 +3,17 @@
 use super::query::{fetch_host, task_query};
 use super::respond::{self, Refusal};
 use super::{Api, Origin, Outcome};
-use crate::base::stats;
-use crate::domain::quota;
-use crate::model::{MaintenanceMode, SlaPolicy, TaskId};
-use crate::scheduler::{AdminCommand, Command};
-use crate::storage::Tables;
-use crate::thrift::api::{
+use aurora_base::stats;
+use aurora_domain::quota;
+use aurora_engine::command::{AdminCommand, Command};
+use aurora_model::{MaintenanceMode, SlaPolicy, TaskId};
+use aurora_storage::Tables;
+use aurora_thrift::api::{
     DrainHostsResult, EndMaintenanceResult, HostStatus, Hosts, MaintenanceStatusResult, Resource,
     ResponseCode, ResponseResult, StartMaintenanceResult,
 };
-use crate::thrift::convert;
-use crate::thrift::service::{
+use aurora_thrift::convert;
+use aurora_thrift::service::{
     DrainHosts, EndMaintenance, ForceTaskState, MaintenanceStatus, PruneTasks, SetQuota,
     SlaDrainHosts, StartMaintenance, TriggerExplicitTaskReconciliation,
 };
@@ -44,8 +44,8 @@ fn names(hosts: Option<&Hosts>) -> Result<BTreeSet<String>, Refusal> {
     Ok(names.cloned().collect())
 }
 
-fn wire_mode(mode: MaintenanceMode) -> crate::thrift::api::MaintenanceMode {
-    use crate::thrift::api::MaintenanceMode as Wire;
+fn wire_mode(mode: MaintenanceMode) -> aurora_thrift::api::MaintenanceMode {
+    use aurora_thrift::api::MaintenanceMode as Wire;
     match mode {
         MaintenanceMode::None => Wire::None,
         MaintenanceMode::Scheduled => Wire::Scheduled,
@@ -252,7 +252,7 @@ fn quota_command(args: &SetQuota) -> Result<AdminCommand, Refusal> {
     if role.trim().is_empty() {
         return Err(respond::error("ownerRole is not set"));
     }
-    if !crate::model::is_identifier(role) {
+    if !aurora_model::is_identifier(role) {
         let shown: String = role.chars().take(300).collect();
         let message = format!("Role contains illegal characters: {shown}");
         return Err(respond::invalid(message));

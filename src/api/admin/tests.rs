@@ -1,16 +1,17 @@
 //! Operators' methods over fixed tables.
 
 use super::*;
-use crate::access::Caller;
-use crate::api::ApiConfig;
-use crate::model::{AgentId, HostAttributes, MilliCpus, Resources};
-use crate::rt::block_on;
-use crate::scheduler::{Handle, View};
-use crate::storage::{Op, Reply};
-use crate::thrift::api::{
+use crate::ApiConfig;
+use aurora_access::Caller;
+use aurora_engine::view::View;
+use aurora_model::{AgentId, HostAttributes, MilliCpus, Resources};
+use aurora_net::rt::block_on;
+use aurora_scheduler::Handle;
+use aurora_storage::{Op, Reply};
+use aurora_thrift::api::{
     CountSlaPolicy, ExplicitReconciliationSettings, ResourceAggregate, ScheduleStatus, TaskQuery,
 };
-use crate::thrift::service::Request;
+use aurora_thrift::service::Request;
 use std::sync::{Arc, Mutex};
 
 type RecordedCommands = Arc<Mutex<Vec<Command>>>;
@@ -140,7 +141,7 @@ fn orders_about_machines_answer_with_the_modes_of_those_that_are_known() {
     let names = BTreeSet::from(["one".to_owned(), "unknown".to_owned()]);
     let status = HostStatus {
         host: Some("one".into()),
-        mode: Some(crate::thrift::api::MaintenanceMode::Draining),
+        mode: Some(aurora_thrift::api::MaintenanceMode::Draining),
     };
     let statuses = vec![status];
     let (_, _, order, result) = ask(Request::DrainHosts(Box::new(DrainHosts { hosts: hosts() })));
@@ -169,7 +170,7 @@ fn orders_about_machines_answer_with_the_modes_of_those_that_are_known() {
             timeout_secs: 5,
         })))
     };
-    let policy = Some(crate::thrift::api::SlaPolicy::CountSlaPolicy(policy));
+    let policy = Some(aurora_thrift::api::SlaPolicy::CountSlaPolicy(policy));
     let (_, _, order, _) = sla(policy);
     let Some(AdminCommand::DrainHosts {
         default_policy: SlaPolicy::Count { count: 3, .. },
@@ -217,7 +218,7 @@ fn tasks_are_forced_pruned_and_reconciled() {
     };
     let expected = AdminCommand::ForceTaskState {
         task: TaskId::new("t"),
-        status: crate::model::ScheduleStatus::Lost,
+        status: aurora_model::ScheduleStatus::Lost,
         user: "UNSECURE".into(),
     };
     let lost = Some(ScheduleStatus::Lost);

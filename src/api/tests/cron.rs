@@ -65,8 +65,8 @@ fn a_schedule_that_is_none_is_answered_with_the_reason() {
 fn stored_jobs_with_an_appc_image_neither_grow_nor_start() {
     let with_image = || {
         let mut job = stored("web");
-        Arc::make_mut(&mut job.task).container = model::Container::Mesos {
-            image: Some(model::Image::Appc {
+        Arc::make_mut(&mut job.task).container = aurora_model::Container::Mesos {
+            image: Some(aurora_model::Image::Appc {
                 name: "nginx".to_owned(),
                 image_id: "1".to_owned(),
             }),
@@ -77,10 +77,10 @@ fn stored_jobs_with_an_appc_image_neither_grow_nor_start() {
     let mut all = Tables::default();
     let add = Op::AddTasks {
         config: with_image().task,
-        tasks: vec![(0, model::TaskId::new("t"))],
+        tasks: vec![(0, aurora_model::TaskId::new("t"))],
         event: event(State::Running, 1),
     };
-    let cron = model::CronJob {
+    let cron = aurora_model::CronJob {
         job: Arc::new(with_image()),
         zone: "GMT".into(),
         version: 1,
@@ -115,7 +115,7 @@ fn stored_jobs_with_an_appc_image_neither_grow_nor_start() {
 fn a_cron_job_says_when_it_runs_next() {
     let mut job = stored("web");
     job.cron_schedule = Some("0 0 1 1 *".into());
-    let cron = model::CronJob {
+    let cron = aurora_model::CronJob {
         job: Arc::new(job),
         zone: "GMT".into(),
         version: 1,

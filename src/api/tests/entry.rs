@@ -5,7 +5,7 @@ use super::*;
 #[test]
 fn calls_are_counted_by_method_and_by_code() {
     let count = || {
-        let stats = crate::base::stats::global();
+        let stats = aurora_base::stats::global();
         let work = stats.counter("scheduler_thrift_workload_getConfigSummary");
         let codes = stats.counter("scheduler_thrift_response_OK");
         (work.value(), codes.value())

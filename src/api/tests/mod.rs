@@ -5,19 +5,19 @@ mod entry;
 mod read;
 
 use super::*;
-use crate::base::clock::Timestamp;
-use crate::model;
-use crate::net::http1::Peer;
-use crate::rt::block_on;
-use crate::scheduler::SubmitError;
-use crate::scheduler::handle::{Command, PendingGroup, View};
-use crate::storage::{Op, Reply, Tables};
-use crate::thrift::api::*;
-use crate::thrift::message::{decode_reply, encode_call};
-use crate::thrift::protocol::plain_json;
-use crate::thrift::service::*;
-use crate::thrift::stream::Chunks;
-use crate::thrift::{Protocol, convert};
+use aurora_base::clock::Timestamp;
+use aurora_engine::command::Command;
+use aurora_engine::command::SubmitError;
+use aurora_engine::view::{PendingGroup, View};
+use aurora_net::http1::Peer;
+use aurora_net::rt::block_on;
+use aurora_storage::{Op, Reply, Tables};
+use aurora_thrift::api::*;
+use aurora_thrift::message::{decode_reply, encode_call};
+use aurora_thrift::protocol::plain_json;
+use aurora_thrift::service::*;
+use aurora_thrift::stream::Chunks;
+use aurora_thrift::{Protocol, convert};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -53,12 +53,12 @@ pub(super) fn description(name: &str) -> JobConfiguration {
     }
 }
 
-pub(super) fn stored(name: &str) -> model::JobConfiguration {
+pub(super) fn stored(name: &str) -> aurora_model::JobConfiguration {
     validate::job(&Rules::default(), &description(name)).expect("the description is good")
 }
 
-fn event(status: model::ScheduleStatus, at: i64) -> model::TaskEvent {
-    model::TaskEvent {
+fn event(status: aurora_model::ScheduleStatus, at: i64) -> aurora_model::TaskEvent {
+    aurora_model::TaskEvent {
         at: Timestamp(at),
         status,
         message: None,
@@ -67,12 +67,12 @@ fn event(status: model::ScheduleStatus, at: i64) -> model::TaskEvent {
 }
 
 /// Tables with these instances of `www/prod/NAME`, each in a state.
-pub(super) fn tables(jobs: &[(&str, &[(u32, model::ScheduleStatus)])]) -> Tables {
+pub(super) fn tables(jobs: &[(&str, &[(u32, aurora_model::ScheduleStatus)])]) -> Tables {
     let mut tables = Tables::default();
     for (name, instances) in jobs {
         let config = stored(name).task;
         for (instance, status) in *instances {
-            let id = model::TaskId::new(&format!("{name}-{instance}-{status}"));
+            let id = aurora_model::TaskId::new(&format!("{name}-{instance}-{status}"));
             let add = Op::AddTasks {
                 config: Arc::clone(&config),
                 tasks: vec![(*instance, id)],
@@ -156,7 +156,7 @@ fn tasks_in(response: Response) -> Vec<ScheduledTask> {
     }
 }
 
-use model::ScheduleStatus as State;
+use aurora_model::ScheduleStatus as State;
 
 #[test]
 fn a_good_job_becomes_one_command_and_every_answer_names_the_cluster() {
@@ -265,7 +265,7 @@ fn populating_says_what_createjob_would_and_allows_cron() {
 #[test]
 fn commands_carry_what_the_client_named_and_never_more() {
     let (api, seen) = services(Tables::default(), View::default(), Ok(Reply::ok()));
-    let job = model::JobKey::new("www", "prod", "web").expect("a key");
+    let job = aurora_model::JobKey::new("www", "prod", "web").expect("a key");
     let user = "UNSECURE".to_owned();
     ask(
         &api,

@@ -199,7 +199,7 @@ fn quota_is_three_resources_and_what_a_role_uses() {
     let Some(ResponseResult::GetQuotaResult(found)) = response.result else {
         panic!("{response:?}");
     };
-    let zero = convert::quota_to_wire(model::Quota::default());
+    let zero = convert::quota_to_wire(aurora_model::Quota::default());
     assert_eq!(found.quota, Some(zero.clone()));
     assert_eq!(found.prod_shared_consumption, Some(zero));
     let used = [

@@ -2,7 +2,7 @@
 
 use super::command::ParsedCommand;
 use super::{Admin, AdminResult, fail};
-use crate::base::secret::hide;
+use aurora_base::secret::hide;
 use serde_json::{Map, Value};
 
 pub(super) fn get_scheduler(admin: &mut Admin<'_, '_>) -> AdminResult {

@@ -1,8 +1,8 @@
 //! The table of commands and options, and the parser of command lines.
 
 use super::fail;
-use crate::base::argv::{Arg, Arity, Flag, Table, nearest};
-use crate::client::exit::{CommandError, Exit};
+use crate::exit::{CommandError, Exit};
+use aurora_base::argv::{Arg, Arity, Flag, Table, nearest};
 use std::collections::BTreeMap;
 use std::fmt::Write;
 

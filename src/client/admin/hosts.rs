@@ -2,14 +2,14 @@
 
 use super::command::ParsedCommand;
 use super::{Admin, AdminResult, fail};
-use crate::base::config_file;
-use crate::client::duration::Span;
-use crate::client::exit::CommandError;
-use crate::client::scheduler::Retry;
-use crate::thrift::api::{
+use crate::duration::Span;
+use crate::exit::CommandError;
+use crate::scheduler::Retry;
+use aurora_base::config_file;
+use aurora_thrift::api::{
     HostStatus, Hosts, MaintenanceMode, PercentageSlaPolicy, ResponseResult, SlaPolicy,
 };
-use crate::thrift::service::{
+use aurora_thrift::service::{
     DrainHosts, EndMaintenance, MaintenanceStatus, Request, SlaDrainHosts, StartMaintenance,
 };
 use std::collections::BTreeSet;

@@ -19,9 +19,9 @@ use super::exit::{CommandError, Exit};
 use super::scheduler::{Retry, Transport, details};
 use super::session::{Connect, Session};
 use super::zookeeper;
-use crate::base::rng::Rng;
-use crate::thrift::api::{Response, ResponseCode, ResponseResult};
-use crate::thrift::service::Request;
+use aurora_base::rng::Rng;
+use aurora_thrift::api::{Response, ResponseCode, ResponseResult};
+use aurora_thrift::service::Request;
 use command::{Invocation, ParsedCommand};
 use std::io::Write;
 

@@ -2,10 +2,10 @@
 
 use super::command::ParsedCommand;
 use super::{Admin, AdminResult, fail};
-use crate::client::exit::CommandError;
-use crate::client::scheduler::Retry;
-use crate::thrift::api::{Resource, ResourceAggregate, ResponseResult};
-use crate::thrift::service::{GetQuota, Request, SetQuota};
+use crate::exit::CommandError;
+use crate::scheduler::Retry;
+use aurora_thrift::api::{Resource, ResourceAggregate, ResponseResult};
+use aurora_thrift::service::{GetQuota, Request, SetQuota};
 
 /// CPUs in cores, memory and disk in MB.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]

@@ -2,10 +2,10 @@
 
 use super::command::ParsedCommand;
 use super::{Admin, AdminResult, fail};
-use crate::client::exit::CommandError;
-use crate::client::scheduler::Retry;
-use crate::thrift::api::{ACTIVE_STATES, ResponseResult, TaskQuery};
-use crate::thrift::service::{
+use crate::exit::CommandError;
+use crate::scheduler::Retry;
+use aurora_thrift::api::{ACTIVE_STATES, ResponseResult, TaskQuery};
+use aurora_thrift::service::{
     DeleteRecoveryTasks, GetTasksWithoutConfigs, NoArguments, QueryRecovery, Request, StageRecovery,
 };
 use std::time::Duration;

@@ -6,12 +6,12 @@
 use super::command::ParsedCommand;
 use super::hosts::{lines, listed, named};
 use super::{Admin, AdminResult, fail};
-use crate::client::duration::Span;
-use crate::client::exit::CommandError;
-use crate::client::scheduler::Retry;
-use crate::client::uptime::{LIVE_STATES, share_up, uptimes};
-use crate::thrift::api::{ResponseResult, ScheduledTask, TaskQuery};
-use crate::thrift::service::{GetTasksWithoutConfigs, Request};
+use crate::duration::Span;
+use crate::exit::CommandError;
+use crate::scheduler::Retry;
+use crate::uptime::{LIVE_STATES, share_up, uptimes};
+use aurora_thrift::api::{ResponseResult, ScheduledTask, TaskQuery};
+use aurora_thrift::service::{GetTasksWithoutConfigs, Request};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The percentage of a job's instances that must stay up, and the uptime from which on an instance

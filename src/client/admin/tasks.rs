@@ -3,15 +3,15 @@
 use super::command::ParsedCommand;
 use super::hosts::listed;
 use super::{Admin, AdminResult, fail};
-use crate::base::terminal;
-use crate::client::exit::CommandError;
-use crate::client::scheduler::Retry;
-use crate::thrift::api::{
+use crate::exit::CommandError;
+use crate::scheduler::Retry;
+use aurora_base::terminal;
+use aurora_thrift::api::{
     ACTIVE_STATES, ExplicitReconciliationSettings, ResponseResult, ScheduleStatus, ScheduledTask,
     TaskQuery,
 };
-use crate::thrift::protocol::plain_json;
-use crate::thrift::service::{
+use aurora_thrift::protocol::plain_json;
+use aurora_thrift::service::{
     GetTasksStatus, GetTasksWithoutConfigs, NoArguments, PruneTasks, Request,
     TriggerExplicitTaskReconciliation,
 };

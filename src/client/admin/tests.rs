@@ -1,16 +1,16 @@
 //! The operators' client against a fake scheduler.
 
 use super::*;
-use crate::base::clock::{Instant, Timestamp};
-use crate::client::context::Time;
-use crate::client::scheduler::{Reply, TransportError};
-use crate::thrift::api::{
+use crate::context::Time;
+use crate::scheduler::{Reply, TransportError};
+use aurora_base::clock::{Instant, Timestamp};
+use aurora_thrift::api::{
     AssignedTask, DrainHostsResult, EndMaintenanceResult, ExecutorConfig, GetQuotaResult,
     HostStatus, Hosts, JobKey, MaintenanceMode, MaintenanceStatusResult, QueryRecoveryResult,
     Resource, ResourceAggregate, Response, ResponseDetail, ScheduleStatus, ScheduleStatusResult,
     ScheduledTask, SlaPolicy, StartMaintenanceResult, TaskConfig, TaskEvent,
 };
-use crate::thrift::service::SlaDrainHosts;
+use aurora_thrift::service::SlaDrainHosts;
 use std::cell::{Cell, RefCell};
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -205,6 +205,7 @@ fn tool(line: &str) -> (u8, String, String, Vec<Request>) {
 fn tool_told(line: &str, answers: &str) -> (u8, String, String, Vec<Request>) {
     let fixture = concat!(
         env!("CARGO_MANIFEST_DIR"),
+        "/../..",
         "/tests/fixtures/admin_clusters.json"
     );
     let (mut out, mut err) = (Vec::new(), Vec::new());

@@ -1,6 +1,6 @@
 //! `aurora cron`.
 
-use crate::client::key::{Binding, ClusterJob};
+use crate::key::{Binding, ClusterJob};
 use argh::{ArgsInfo, FromArgs};
 use std::path::PathBuf;
 

@@ -1,6 +1,6 @@
 //! `aurora job`.
 
-use crate::client::key::{Binding, ClusterJob, InstanceSpec, PageKey, PartialKey, TaskInstance};
+use crate::key::{Binding, ClusterJob, InstanceSpec, PageKey, PartialKey, TaskInstance};
 use argh::{ArgsInfo, FromArgs};
 use std::path::PathBuf;
 use std::str::FromStr;

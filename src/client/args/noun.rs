@@ -5,7 +5,7 @@ use super::job::Job;
 use super::sla::Sla;
 use super::task::Task;
 use super::update::Update;
-use crate::client::key::{Binding, RoleKey};
+use crate::key::{Binding, RoleKey};
 use argh::{ArgsInfo, FromArgs};
 use std::path::PathBuf;
 

@@ -1,7 +1,7 @@
 //! The verbs of `aurora sla`.
 
-use crate::client::duration::{BadDuration, Span};
-use crate::client::key::ClusterJob;
+use crate::duration::{BadDuration, Span};
+use crate::key::ClusterJob;
 use argh::{ArgsInfo, FromArgs};
 use std::str::FromStr;
 use thiserror::Error;

@@ -3,9 +3,9 @@
 
 use super::noun::{Aurora, Noun};
 use super::task::part_command;
-use crate::base::argv::{self, Arg, Arity, Flag, Table};
-use crate::client::exit::CommandError;
+use crate::exit::CommandError;
 use argh::{ArgsInfo, CommandInfoWithArgs, FlagInfo, FlagInfoKind, FromArgs, Optionality};
+use aurora_base::argv::{self, Arg, Arity, Flag, Table};
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
 
@@ -116,7 +116,7 @@ fn asks_help(args: &[Arg]) -> bool {
 }
 
 fn version() -> String {
-    crate::base::version::version().to_owned()
+    aurora_base::version::version().to_owned()
 }
 
 /// Finds the noun or verb called `word`.
@@ -333,8 +333,8 @@ fn given(level: &CommandInfoWithArgs, table: &Table, parsed: &[Arg]) -> Map<Stri
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::args::{JobVerb, WaitUntil};
-    use crate::client::exit::Exit;
+    use crate::args::{JobVerb, WaitUntil};
+    use crate::exit::Exit;
 
     fn parse(line: &str) -> Result<Invocation, CommandError> {
         let args: Vec<String> = line.split_whitespace().map(str::to_owned).collect();

@@ -1,6 +1,6 @@
 //! The verbs of `aurora task` that go by way of `ssh`.
 
-use crate::client::key::InstanceSpec;
+use crate::key::InstanceSpec;
 use argh::{ArgsInfo, FromArgs};
 use std::path::PathBuf;
 use std::str::FromStr;

@@ -1,7 +1,7 @@
 //! `aurora task`.
 
 use super::ssh::{TaskRun, TaskScp, TaskSsh};
-use crate::client::key::{InstanceSpec, TaskInstance};
+use crate::key::{InstanceSpec, TaskInstance};
 use argh::{ArgsInfo, FromArgs};
 use std::path::PathBuf;
 

@@ -1,8 +1,8 @@
 //! `aurora update`.
 
-use crate::client::key::{Binding, ClusterJob, PageKey};
-use crate::thrift::api::JobUpdateStatus;
+use crate::key::{Binding, ClusterJob, PageKey};
 use argh::{ArgsInfo, FromArgs};
+use aurora_thrift::api::JobUpdateStatus;
 use std::str::FromStr;
 
 /// Start job updates, follow them, and end them.
@@ -155,8 +155,8 @@ impl FromStr for States {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        use crate::thrift::api::{ACTIVE_JOB_UPDATE_STATES, AWAITING_PULSE_JOB_UPDATE_STATES};
         use JobUpdateStatus as S;
+        use aurora_thrift::api::{ACTIVE_JOB_UPDATE_STATES, AWAITING_PULSE_JOB_UPDATE_STATES};
         let all = (0..11).filter_map(S::from_number);
         let is_active = |s: &S| ACTIVE_JOB_UPDATE_STATES.contains(s);
         let states: Vec<S> = match text {

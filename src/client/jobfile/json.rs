@@ -3,7 +3,7 @@
 use super::rules::{Binding, JobFile, RawJob};
 use super::source_map::SourceMap;
 use super::{FileErrorKind, LoadError, LoadRequest};
-use crate::base::config_file::{self, Json};
+use aurora_base::config_file::{self, Json};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::io::ErrorKind;

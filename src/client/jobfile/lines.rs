@@ -1,6 +1,6 @@
 //! Finds the lines of fields in JSON text.
 
-use crate::base::config_file::Json;
+use aurora_base::config_file::Json;
 
 /// Returns the line of a field such as `jobs[0].task.name` in valid JSON. For a missing field, it
 /// is the line of the innermost value around it.

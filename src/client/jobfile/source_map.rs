@@ -1,7 +1,7 @@
 //! The places of a job's fields in its file.
 
 use super::lines;
-use crate::base::config_file::Json;
+use aurora_base::config_file::Json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

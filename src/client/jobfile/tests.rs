@@ -1,11 +1,10 @@
 //! Loading with a real `python3`.
 
 use super::*;
-use std::path::Path;
 
 fn request(file: &str) -> LoadRequest {
     LoadRequest {
-        file: Path::new(env!("CARGO_MANIFEST_DIR")).join(file),
+        file: aurora_testkit::repository().join(file),
         bindings: Vec::new(),
         select: None,
         read_json: false,

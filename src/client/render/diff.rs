@@ -1,8 +1,8 @@
 //! Formats changes of jobs.
 
 use super::to_json;
-use crate::base::terminal;
-use crate::thrift::api::TaskConfig;
+use aurora_base::terminal;
+use aurora_thrift::api::TaskConfig;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -65,7 +65,7 @@ fn sort_keys(value: &mut Value) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::thrift::api::{ExecutorConfig, Resource};
+    use aurora_thrift::api::{ExecutorConfig, Resource};
 
     #[test]
     fn neighbours_make_ranges() {

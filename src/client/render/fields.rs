@@ -1,7 +1,7 @@
 //! The differences of two task configurations, field by field.
 
 use super::to_json;
-use crate::thrift::api::TaskConfig;
+use aurora_thrift::api::TaskConfig;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -169,7 +169,7 @@ fn changed_lines(old: &str, new: &str) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::thrift::api::{ExecutorConfig, Resource};
+    use aurora_thrift::api::{ExecutorConfig, Resource};
 
     fn config(data: &Value, ram: i64) -> TaskConfig {
         TaskConfig {

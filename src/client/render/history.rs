@@ -1,9 +1,9 @@
 //! Formats what has run.
 
-use crate::base::clock::Timestamp as Now;
-use crate::client::session::instance_of;
-use crate::model::MISSED_COUNTED;
-use crate::thrift::api::{ScheduleStatus, ScheduledTask, TERMINAL_STATES, TaskEvent};
+use crate::session::instance_of;
+use aurora_base::clock::Timestamp as Now;
+use aurora_model::MISSED_COUNTED;
+use aurora_thrift::api::{ScheduleStatus, ScheduledTask, TERMINAL_STATES, TaskEvent};
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, Zoned};
 use serde::Deserialize;
@@ -270,7 +270,7 @@ pub fn table(runs: &[Run], now: Now, zone: &TimeZone) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::thrift::api::AssignedTask;
+    use aurora_thrift::api::AssignedTask;
 
     fn task(instance: i32, events: &[(i64, ScheduleStatus, Option<&str>)]) -> ScheduledTask {
         let event =

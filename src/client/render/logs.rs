@@ -1,8 +1,8 @@
 //! Writes the logs of many processes as one text: each line under the names of its instance and process.
 
-use crate::base::terminal;
-use crate::client::context::Context;
-use crate::net::task_calls::{LogPart, LogPosition, Output};
+use crate::context::Context;
+use aurora_base::terminal;
+use aurora_protocol::task_calls::{LogPart, LogPosition, Output};
 use serde_json::json;
 use std::collections::BTreeSet;
 
@@ -195,7 +195,7 @@ fn push_harmless(line: &[u8], out: &mut Vec<u8>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::context::{RealTime, Settings};
+    use crate::context::{RealTime, Settings};
 
     #[test]
     fn a_terminal_gets_colours_and_nothing_else_that_controls_it() {

@@ -9,8 +9,8 @@ pub mod quota;
 pub mod status;
 pub mod update;
 
-use crate::thrift::Value as Thrift;
-use crate::thrift::protocol::plain_json;
+use aurora_thrift::Value as Thrift;
+use aurora_thrift::protocol::plain_json;
 use serde_json::Value;
 
 /// Converts a Thrift value to JSON with the API's names.

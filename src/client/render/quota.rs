@@ -1,7 +1,7 @@
 //! Formats quotas.
 
 use super::to_json;
-use crate::thrift::api::{GetQuotaResult, Resource, ResourceAggregate};
+use aurora_thrift::api::{GetQuotaResult, Resource, ResourceAggregate};
 use std::fmt::Write;
 
 /// Formats a quota for people.

@@ -1,9 +1,9 @@
 //! Formats tasks for `job status`.
 
 use super::to_json;
-use crate::client::key::{ClusterJob, PartialKey};
-use crate::client::session::instance_of;
-use crate::thrift::api::{
+use crate::key::{ClusterJob, PartialKey};
+use crate::session::instance_of;
+use aurora_thrift::api::{
     ACTIVE_STATES, Mode, Resource, ScheduleStatus, ScheduledTask, TaskConfig, TaskEvent,
 };
 use jiff::Timestamp;
@@ -222,7 +222,7 @@ fn as_numbers(value: &mut Value) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::thrift::api::{AssignedTask, JobKey, Metadata};
+    use aurora_thrift::api::{AssignedTask, JobKey, Metadata};
 
     fn sample() -> ScheduledTask {
         let text = |text: &str| Some(text.to_owned());

@@ -1,6 +1,6 @@
 //! Formats job updates.
 
-use crate::thrift::api::{ACTIVE_JOB_UPDATE_STATES, JobUpdateDetails, JobUpdateSummary, Metadata};
+use aurora_thrift::api::{ACTIVE_JOB_UPDATE_STATES, JobUpdateDetails, JobUpdateSummary, Metadata};
 use serde_json::{Map, Value, json};
 use std::fmt::Write;
 

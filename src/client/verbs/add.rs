@@ -2,14 +2,14 @@
 
 use super::create::wait_until;
 use super::{instances_of, warn_of_sla_policy};
-use crate::client::args::Add;
-use crate::client::convert;
-use crate::client::exit::{CommandError, Exit, Outcome};
-use crate::client::hooks::HookedCall;
-use crate::client::scheduler::{COMMAND_FAILURE, Retry};
-use crate::client::session::Session;
-use crate::thrift::api::InstanceKey;
-use crate::thrift::service::{AddInstances, Request};
+use crate::args::Add;
+use crate::convert;
+use crate::exit::{CommandError, Exit, Outcome};
+use crate::hooks::HookedCall;
+use crate::scheduler::{COMMAND_FAILURE, Retry};
+use crate::session::Session;
+use aurora_thrift::api::InstanceKey;
+use aurora_thrift::service::{AddInstances, Request};
 use serde_json::json;
 use std::collections::BTreeSet;
 

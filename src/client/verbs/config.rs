@@ -1,9 +1,9 @@
 //! `aurora config`.
 
-use crate::client::args::ConfigList;
-use crate::client::exit::{CommandError, Exit, Outcome};
-use crate::client::jobfile;
-use crate::client::session::{JobSource, Session};
+use crate::args::ConfigList;
+use crate::exit::{CommandError, Exit, Outcome};
+use crate::jobfile;
+use crate::session::{JobSource, Session};
 
 /// Lists the jobs of a file.
 pub fn list(session: &mut Session<'_, '_>, args: &ConfigList) -> Outcome {

@@ -1,13 +1,13 @@
 //! `aurora task cp`: files to and from tasks, as a tar archive through a command beside their processes.
 
-use crate::base::rng::Rng;
-use crate::client::args::{CopyLocation, TaskCp};
-use crate::client::exec::ExecCommand;
-use crate::client::exit::{CommandError, Exit, Outcome};
-use crate::client::key::TaskInstance;
-use crate::client::progress::Progress;
-use crate::client::session::Session;
-use crate::net::task_calls::{Output, STEP_BYTES_MAX, Work};
+use crate::args::{CopyLocation, TaskCp};
+use crate::exec::ExecCommand;
+use crate::exit::{CommandError, Exit, Outcome};
+use crate::key::TaskInstance;
+use crate::progress::Progress;
+use crate::session::Session;
+use aurora_base::rng::Rng;
+use aurora_protocol::task_calls::{Output, STEP_BYTES_MAX, Work};
 use nix::fcntl::{FcntlArg, fcntl};
 use std::ffi::OsStr;
 use std::fs::{self, File};

@@ -1,14 +1,14 @@
 //! `aurora job create`.
 
-use crate::client::args::{Create, WaitUntil};
-use crate::client::convert;
-use crate::client::exit::{CommandError, Exit, Outcome};
-use crate::client::hooks::HookedCall;
-use crate::client::key::ClusterJob;
-use crate::client::scheduler::Retry;
-use crate::client::session::{JobSource, Session};
-use crate::client::wait::{Goal, first_launch_failure, wait};
-use crate::thrift::service::{CreateJob, Request};
+use crate::args::{Create, WaitUntil};
+use crate::convert;
+use crate::exit::{CommandError, Exit, Outcome};
+use crate::hooks::HookedCall;
+use crate::key::ClusterJob;
+use crate::scheduler::Retry;
+use crate::session::{JobSource, Session};
+use crate::wait::{Goal, first_launch_failure, wait};
+use aurora_thrift::service::{CreateJob, Request};
 use serde_json::json;
 use std::collections::BTreeSet;
 

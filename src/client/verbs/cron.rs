@@ -1,13 +1,13 @@
 //! `aurora cron`: schedule, deschedule, start, show.
 
-use crate::client::args::{CronDeschedule, CronSchedule, CronShow, CronStart};
-use crate::client::convert;
-use crate::client::exit::{CommandError, Exit, Outcome};
-use crate::client::hooks::HookedCall;
-use crate::client::scheduler::{COMMAND_FAILURE, Retry};
-use crate::client::session::{JobSource, Session};
-use crate::thrift::api::ResponseResult;
-use crate::thrift::service::{DescheduleCronJob, GetJobs, Request, ScheduleCronJob, StartCronJob};
+use crate::args::{CronDeschedule, CronSchedule, CronShow, CronStart};
+use crate::convert;
+use crate::exit::{CommandError, Exit, Outcome};
+use crate::hooks::HookedCall;
+use crate::scheduler::{COMMAND_FAILURE, Retry};
+use crate::session::{JobSource, Session};
+use aurora_thrift::api::ResponseResult;
+use aurora_thrift::service::{DescheduleCronJob, GetJobs, Request, ScheduleCronJob, StartCronJob};
 use serde_json::json;
 
 /// Creates a cron job or replaces its template.

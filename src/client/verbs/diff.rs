@@ -1,17 +1,17 @@
 //! `aurora job diff`: a file against the running job.
 
 use super::plan::{instances, populated};
-use crate::base::rng::Rng;
-use crate::client::args::Diff;
-use crate::client::convert;
-use crate::client::exit::{CommandError, Exit, Outcome};
-use crate::client::key::ClusterJob;
-use crate::client::render::diff::{dump, ranges};
-use crate::client::render::fields::{self, differences};
-use crate::client::scheduler::{COMMAND_FAILURE, Retry};
-use crate::client::session::{JobSource, Session};
-use crate::thrift::api::{ConfigGroup, ResponseResult, TaskConfig};
-use crate::thrift::service::{GetConfigSummary, Request};
+use crate::args::Diff;
+use crate::convert;
+use crate::exit::{CommandError, Exit, Outcome};
+use crate::key::ClusterJob;
+use crate::render::diff::{dump, ranges};
+use crate::render::fields::{self, differences};
+use crate::scheduler::{COMMAND_FAILURE, Retry};
+use crate::session::{JobSource, Session};
+use aurora_base::rng::Rng;
+use aurora_thrift::api::{ConfigGroup, ResponseResult, TaskConfig};
+use aurora_thrift::service::{GetConfigSummary, Request};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::OpenOptions;
@@ -209,7 +209,7 @@ fn compare(program: &str, remote: &str, local: &str) -> Result<String, CommandEr
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::thrift::api::Range;
+    use aurora_thrift::api::Range;
 
     #[test]
     fn instances_come_go_change_and_stay() {

@@ -1,11 +1,11 @@
 //! `aurora task exec`: a command beside the processes of a task.
 
-use crate::client::args::TaskExec;
-use crate::client::exec::ExecCommand;
-use crate::client::exit::{Exit, Outcome};
-use crate::client::session::Session;
-use crate::client::tty;
-use crate::net::task_calls::{Output, Work};
+use crate::args::TaskExec;
+use crate::exec::ExecCommand;
+use crate::exit::{Exit, Outcome};
+use crate::session::Session;
+use crate::tty;
+use aurora_protocol::task_calls::{Output, Work};
 
 /// Runs the command, and returns its exit status.
 pub fn exec(session: &mut Session<'_, '_>, args: &TaskExec) -> Outcome {

@@ -1,12 +1,12 @@
 //! `aurora job history` and `aurora cron history`: what ran, for how long, and how it ended. For cron jobs also what
 //! did not run, and why.
 
-use crate::client::args::{CronHistory, JobHistory};
-use crate::client::exit::{CommandError, Exit, Outcome};
-use crate::client::key::ClusterJob;
-use crate::client::render::history::{Decision, Run, table};
-use crate::client::session::Session;
-use crate::thrift::api::ScheduledTask;
+use crate::args::{CronHistory, JobHistory};
+use crate::exit::{CommandError, Exit, Outcome};
+use crate::key::ClusterJob;
+use crate::render::history::{Decision, Run, table};
+use crate::session::Session;
+use aurora_thrift::api::ScheduledTask;
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;

@@ -1,10 +1,10 @@
 //! `aurora job inspect`.
 
-use crate::client::args::Inspect;
-use crate::client::convert;
-use crate::client::exit::{Exit, Outcome};
-use crate::client::render::inspect as render;
-use crate::client::session::{JobSource, Session};
+use crate::args::Inspect;
+use crate::convert;
+use crate::exit::{Exit, Outcome};
+use crate::render::inspect as render;
+use crate::session::{JobSource, Session};
 
 /// Loads a job and shows it.
 pub fn inspect(session: &mut Session<'_, '_>, args: &Inspect) -> Outcome {

@@ -1,16 +1,16 @@
 //! `aurora job kill` and `aurora job killall`.
 
 use super::{check_limits, instances_of, warn_of_sla_policy};
-use crate::client::args::{Kill, KillAll};
-use crate::client::convert;
-use crate::client::exit::{CommandError, Exit, Outcome};
-use crate::client::hooks::HookedCall;
-use crate::client::key::ClusterJob;
-use crate::client::scheduler::Retry;
-use crate::client::session::{Session, instance_of, show_instances, wire_instances};
-use crate::client::wait::{Goal, KILL_LIMIT, wait};
-use crate::thrift::api::{ScheduleStatus, ScheduledTask};
-use crate::thrift::service::{KillTasks, Request};
+use crate::args::{Kill, KillAll};
+use crate::convert;
+use crate::exit::{CommandError, Exit, Outcome};
+use crate::hooks::HookedCall;
+use crate::key::ClusterJob;
+use crate::scheduler::Retry;
+use crate::session::{Session, instance_of, show_instances, wire_instances};
+use crate::wait::{Goal, KILL_LIMIT, wait};
+use aurora_thrift::api::{ScheduleStatus, ScheduledTask};
+use aurora_thrift::service::{KillTasks, Request};
 use serde_json::json;
 use std::collections::BTreeSet;
 

@@ -1,15 +1,15 @@
 //! `aurora job list`, `status` and `open`: jobs by patterns.
 
-use crate::client::args::{List, Open, Status};
-use crate::client::exit::{CommandError, Exit, Outcome};
-use crate::client::key::{ClusterJob, PartialKey};
-use crate::client::pending;
-use crate::client::render::status::{self, JobTasks};
-use crate::client::scheduler::{COMMAND_FAILURE, Retry};
-use crate::client::session::Session;
-use crate::model::JobKey;
-use crate::thrift::api::{JobKey as ApiKey, ResponseResult};
-use crate::thrift::service::{GetJobs, Request};
+use crate::args::{List, Open, Status};
+use crate::exit::{CommandError, Exit, Outcome};
+use crate::key::{ClusterJob, PartialKey};
+use crate::pending;
+use crate::render::status::{self, JobTasks};
+use crate::scheduler::{COMMAND_FAILURE, Retry};
+use crate::session::Session;
+use aurora_model::JobKey;
+use aurora_thrift::api::{JobKey as ApiKey, ResponseResult};
+use aurora_thrift::service::{GetJobs, Request};
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::io::IsTerminal;

@@ -4,20 +4,20 @@
 //! scheduler, an agent or the network fails under way. Of an instance that was restarted or moved, the new task's log
 //! begins where the old one's has ended.
 
-use crate::base::clock::Instant;
-use crate::client::args::{Lines, Since, TaskLogs};
-use crate::client::context::Context;
-use crate::client::exit::{CommandError, Exit, Outcome};
-use crate::client::key::InstanceSpec;
-use crate::client::render::logs::{Names, Printer};
-use crate::client::scheduler::{COMMAND_FAILURE, Retry};
-use crate::client::session::{Session, instance_of, show_instances, task_query};
-use crate::net::task_calls::{
+use crate::args::{Lines, Since, TaskLogs};
+use crate::context::Context;
+use crate::exit::{CommandError, Exit, Outcome};
+use crate::key::InstanceSpec;
+use crate::render::logs::{Names, Printer};
+use crate::scheduler::{COMMAND_FAILURE, Retry};
+use crate::session::{Session, instance_of, show_instances, task_query};
+use aurora_base::clock::Instant;
+use aurora_protocol::task_calls::{
     LOG_BYTES_MAX, LogPosition, LogQuery, LogStart, LogState, Output, TaskCall, TaskLog,
     TaskPosition, TaskResponse,
 };
-use crate::thrift::api::{ACTIVE_STATES, ResponseResult, ScheduledTask, TaskQuery};
-use crate::thrift::service::{GetTasksStatus, Request};
+use aurora_thrift::api::{ACTIVE_STATES, ResponseResult, ScheduledTask, TaskQuery};
+use aurora_thrift::service::{GetTasksStatus, Request};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;

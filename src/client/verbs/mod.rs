@@ -23,7 +23,7 @@ use super::args::{ConfigVerb, CronVerb, JobVerb, Noun, QuotaVerb, SlaVerb, TaskV
 use super::exit::{CommandError, Outcome};
 use super::key::KeyError;
 use super::session::{Session, instance_of};
-use crate::thrift::api::{ScheduledTask, SlaPolicy};
+use aurora_thrift::api::{ScheduledTask, SlaPolicy};
 use update::Change;
 
 impl From<KeyError> for CommandError {

@@ -1,21 +1,21 @@
 //! `aurora job plan`: what an update would change, before anybody starts it.
 
-use crate::base::rng::Rng;
-use crate::client::args::{JobPlan, UpdateStart};
-use crate::client::convert;
-use crate::client::exit::{CommandError, Exit, Outcome};
-use crate::client::key::{Binding, InstanceSpec};
-use crate::client::plans::{Plan, fingerprint};
-use crate::client::render::diff::ranges;
-use crate::client::render::fields::{self, differences};
-use crate::client::render::to_json;
-use crate::client::scheduler::{COMMAND_FAILURE, Retry};
-use crate::client::session::{JobSource, Session};
-use crate::thrift::api::{
+use crate::args::{JobPlan, UpdateStart};
+use crate::convert;
+use crate::exit::{CommandError, Exit, Outcome};
+use crate::key::{Binding, InstanceSpec};
+use crate::plans::{Plan, fingerprint};
+use crate::render::diff::ranges;
+use crate::render::fields::{self, differences};
+use crate::render::to_json;
+use crate::scheduler::{COMMAND_FAILURE, Retry};
+use crate::session::{JobSource, Session};
+use aurora_base::rng::Rng;
+use aurora_thrift::api::{
     ConfigGroup, GetJobUpdateDiffResult, JobConfiguration, JobUpdateInstructions, JobUpdateRequest,
     Metadata, Range, ResponseResult, TaskConfig,
 };
-use crate::thrift::service::{GetJobUpdateDiff, PopulateJobConfig, Request};
+use aurora_thrift::service::{GetJobUpdateDiff, PopulateJobConfig, Request};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;

@@ -1,12 +1,12 @@
 //! `aurora quota`.
 
-use crate::client::args::QuotaGet;
-use crate::client::exit::{CommandError, Exit, Outcome};
-use crate::client::render::quota as render;
-use crate::client::scheduler::{COMMAND_FAILURE, Retry};
-use crate::client::session::Session;
-use crate::thrift::api::ResponseResult;
-use crate::thrift::service::{GetQuota, Request};
+use crate::args::QuotaGet;
+use crate::exit::{CommandError, Exit, Outcome};
+use crate::render::quota as render;
+use crate::scheduler::{COMMAND_FAILURE, Retry};
+use crate::session::Session;
+use aurora_thrift::api::ResponseResult;
+use aurora_thrift::service::{GetQuota, Request};
 
 /// Shows a role's quota.
 pub fn get(session: &mut Session<'_, '_>, args: &QuotaGet) -> Outcome {

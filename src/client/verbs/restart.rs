@@ -1,17 +1,17 @@
 //! `aurora job restart`: the client restarts a batch, watches it, and takes the next.
 
 use super::{check_limits, instances_of, warn_of_sla_policy};
-use crate::base::clock::Instant;
-use crate::client::args::Restart;
-use crate::client::convert;
-use crate::client::exit::{CommandError, Exit, Outcome};
-use crate::client::hooks::HookedCall;
-use crate::client::key::ClusterJob;
-use crate::client::progress::Progress;
-use crate::client::scheduler::Retry;
-use crate::client::session::{Session, instance_of, show_instances, wire_instances};
-use crate::thrift::api::{Response, ResponseCode, ScheduleStatus, ScheduledTask};
-use crate::thrift::service::{Request, RestartShards};
+use crate::args::Restart;
+use crate::convert;
+use crate::exit::{CommandError, Exit, Outcome};
+use crate::hooks::HookedCall;
+use crate::key::ClusterJob;
+use crate::progress::Progress;
+use crate::scheduler::Retry;
+use crate::session::{Session, instance_of, show_instances, wire_instances};
+use aurora_base::clock::Instant;
+use aurora_thrift::api::{Response, ResponseCode, ScheduleStatus, ScheduledTask};
+use aurora_thrift::service::{Request, RestartShards};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;

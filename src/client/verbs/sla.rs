@@ -1,10 +1,10 @@
 //! `aurora sla`.
 
-use crate::client::args::{JobUptime, TaskUpCount};
-use crate::client::duration::Span;
-use crate::client::exit::{Exit, Outcome};
-use crate::client::session::Session;
-use crate::client::uptime::{LIVE_STATES, reached, share_up, uptimes};
+use crate::args::{JobUptime, TaskUpCount};
+use crate::duration::Span;
+use crate::exit::{Exit, Outcome};
+use crate::session::Session;
+use crate::uptime::{LIVE_STATES, reached, share_up, uptimes};
 use serde_json::{Value, json};
 
 /// Shows the uptime that given percentages of a job's instances have reached.

@@ -1,10 +1,10 @@
 //! `aurora task run`, `ssh` and `scp`: the system's `ssh` goes to the machines of a job's tasks.
 
-use crate::client::args::{TaskRun, TaskScp, TaskSsh};
-use crate::client::exit::{CommandError, Exit, Outcome};
-use crate::client::key::{ClusterJob, InstanceSpec, TaskInstance};
-use crate::client::session::Session;
-use crate::thrift::api::{AssignedTask, LIVE_STATES};
+use crate::args::{TaskRun, TaskScp, TaskSsh};
+use crate::exit::{CommandError, Exit, Outcome};
+use crate::key::{ClusterJob, InstanceSpec, TaskInstance};
+use crate::session::Session;
+use aurora_thrift::api::{AssignedTask, LIVE_STATES};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader};

@@ -1,23 +1,23 @@
 //! `aurora update`.
 
 use super::plan::{Intent, MARK, instances, is_as_checked, update_diff};
-use crate::client::args::{UpdateInfo, UpdateList, UpdateRollback, UpdateStart, UpdateWait};
-use crate::client::convert;
-use crate::client::exit::{CommandError, Exit, Outcome};
-use crate::client::hooks::HookedCall;
-use crate::client::key::ClusterJob;
-use crate::client::pending;
-use crate::client::progress::Progress;
-use crate::client::render::diff::ranges;
-use crate::client::render::update as render;
-use crate::client::scheduler::{COMMAND_FAILURE, Retry, details, expect_ok};
-use crate::client::session::Session;
-use crate::thrift::api::{
+use crate::args::{UpdateInfo, UpdateList, UpdateRollback, UpdateStart, UpdateWait};
+use crate::convert;
+use crate::exit::{CommandError, Exit, Outcome};
+use crate::hooks::HookedCall;
+use crate::key::ClusterJob;
+use crate::pending;
+use crate::progress::Progress;
+use crate::render::diff::ranges;
+use crate::render::update as render;
+use crate::scheduler::{COMMAND_FAILURE, Retry, details, expect_ok};
+use crate::session::Session;
+use aurora_thrift::api::{
     ACTIVE_JOB_UPDATE_STATES, GetJobUpdateDiffResult, JobUpdateDetails, JobUpdateKey,
     JobUpdateQuery, JobUpdateStatus, JobUpdateSummary, Metadata, Response, ResponseCode,
     ResponseResult, ScheduleStatus, StartJobUpdateResult,
 };
-use crate::thrift::service::{
+use aurora_thrift::service::{
     AbortJobUpdate, GetJobUpdateDetails, GetJobUpdateSummaries, PauseJobUpdate, Request,
     ResumeJobUpdate, RollbackJobUpdate, StartJobUpdate,
 };
@@ -310,7 +310,7 @@ pub fn list(session: &mut Session<'_, '_>, args: &UpdateList) -> Outcome {
     let path: Vec<&str> = args.filter.path.iter().map(String::as_str).collect();
     let job = match path.as_slice() {
         [role, environment, name] => {
-            let job = crate::model::JobKey::new(role, environment, name);
+            let job = aurora_model::JobKey::new(role, environment, name);
             let job = job.map_err(|error| CommandError::parameter(error.to_string()))?;
             Some(convert::job_key(&job))
         }

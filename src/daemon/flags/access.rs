@@ -1,9 +1,9 @@
 //! The flags that say who may do what, which the scheduler and the agent's pages share.
 
 use super::Values;
-use crate::access::{Access, AccessOptions, AuditTarget, Mechanism, RealmSource};
 use crate::daemon::exit::Failure;
-use crate::net::gssapi::ServerKey;
+use aurora_access::{Access, AccessOptions, AuditTarget, Mechanism, RealmSource};
+use aurora_net::gssapi::ServerKey;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -21,7 +21,7 @@ pub enum Bound {
 pub(super) fn refuse(flag: &Flag, value: &str) -> Option<&'static str> {
     let amount = match flag.kind {
         Kind::Float | Kind::Int => value.parse::<f64>().ok()?,
-        Kind::Time => crate::base::units::parse_duration(value)
+        Kind::Time => aurora_base::units::parse_duration(value)
             .ok()?
             .as_secs_f64(),
         Kind::Bool | Kind::Data | Kind::Text => return None,

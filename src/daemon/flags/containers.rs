@@ -1,7 +1,7 @@
 //! Reads the scheduler's flags for containers.
 
 use crate::daemon::exit::Failure;
-use crate::model::{DockerParameter, Volume, VolumeMode};
+use aurora_model::{DockerParameter, Volume, VolumeMode};
 
 fn items(text: &str) -> impl Iterator<Item = &str> {
     text.split(',')

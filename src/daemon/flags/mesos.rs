@@ -1,13 +1,13 @@
 //! The options of the Mesos driver, made of the scheduler's flags.
 
 use super::{Values, containers};
-use crate::base::config_file::{self, Json, ParseError};
 use crate::daemon::exit::Failure;
-use crate::driver::mesos::{
+use aurora_base::config_file::{self, Json, ParseError};
+use aurora_driver::mesos::{
     AURORA_EXECUTOR, Credentials, Executor, MesosOptions, OfferRules, TaskInfos, aurora_executor,
     volume,
 };
-use crate::model::{ExecutorSetup, MilliCpus, Resources};
+use aurora_model::{ExecutorSetup, MilliCpus, Resources};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 

@@ -52,9 +52,9 @@ pub use quickstart::{QUICKSTART_FLAGS, QuickstartOptions};
 pub use scheduler::SCHEDULER_FLAGS;
 pub use scheduler_options::SchedulerPlan;
 
-use crate::base::argv::{self, Arg, ArgvError, Arity, Table};
-use crate::base::secret::{HIDDEN, hide};
-use crate::base::units;
+use aurora_base::argv::{self, Arg, ArgvError, Arity, Table};
+use aurora_base::secret::{HIDDEN, hide};
+use aurora_base::units;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

@@ -3,9 +3,9 @@
 use super::Values;
 use super::access::{access, open};
 use super::shared::{address, log_level, system_hostname, tls};
-use crate::access::Access;
 use crate::daemon::exit::Failure;
-use crate::net::tls::ServerTls;
+use aurora_access::Access;
+use aurora_net::tls::ServerTls;
 use log::LevelFilter;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;

@@ -2,7 +2,7 @@
 
 use super::Values;
 use crate::daemon::exit::Failure;
-use crate::net::tls::{ServerTls, TlsFiles};
+use aurora_net::tls::{ServerTls, TlsFiles};
 use log::LevelFilter;
 use std::net::IpAddr;
 

@@ -1,12 +1,12 @@
 //! The flags about ZooKeeper, made into options.
 
 use super::Values;
-use crate::base::secret::hide;
 use crate::daemon::advertise::Advertisement;
 use crate::daemon::exit::Failure;
 use crate::daemon::log_group::{self, Group, PeerDiscovery};
-use crate::discovery::zookeeper::ensemble::check_path;
-use crate::discovery::zookeeper::{Access, Ensemble};
+use aurora_base::secret::hide;
+use aurora_zookeeper::ensemble::check_path;
+use aurora_zookeeper::{Access, Ensemble};
 use std::path::Path;
 
 fn wrong(flags: &Values, name: &'static str) -> impl Fn(&str) -> Failure {

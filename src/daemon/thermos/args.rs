@@ -1,6 +1,6 @@
 //! The command line of `thermos`.
 
-use crate::base::argv::{Arg, Arity, Flag, Table};
+use aurora_base::argv::{Arg, Arity, Flag, Table};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 

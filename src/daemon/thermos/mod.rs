@@ -4,9 +4,9 @@ mod args;
 mod run;
 
 use super::exit::{FAILED, OK};
-use crate::agent::observe::report::{Tasks, records};
-use crate::base::terminal::Escaping;
 use args::CommandLine;
+use aurora_agent::observe::report::{Tasks, records};
+use aurora_base::terminal::Escaping;
 use regex_lite::Regex;
 use std::io::Write;
 use std::os::unix::process::CommandExt;

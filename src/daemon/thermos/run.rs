@@ -1,15 +1,15 @@
 //! Runs tasks of job files on this machine, without a scheduler and an agent.
 
 use super::args::{CommandLine, RunOptions};
-use crate::agent::host::{StandaloneRun, StandaloneTask};
-use crate::agent::observe::report::Tasks;
-use crate::base::clock;
-use crate::base::terminal;
-use crate::client::jobfile::{
+use crate::daemon::signals;
+use aurora_agent::host::{StandaloneRun, StandaloneTask};
+use aurora_agent::observe::report::Tasks;
+use aurora_base::clock;
+use aurora_base::terminal;
+use aurora_client::jobfile::{
     self, JobContainer, JobFile, JobResource, LoadRequest, LoadedJob, LoadedKey, Loader,
 };
-use crate::daemon::signals;
-use crate::model::{
+use aurora_model::{
     Container, ExecutorSetup, JobKey, LaunchOrder, MilliCpus, Resources, TaskId, TaskState,
 };
 use nix::unistd::{Uid, User};

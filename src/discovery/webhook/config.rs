@@ -1,7 +1,7 @@
 //! The file of `-webhook_config`.
 
-use crate::base::config_file::{Json, ParseError};
-use crate::model::ScheduleStatus;
+use aurora_base::config_file::{Json, ParseError};
+use aurora_model::ScheduleStatus;
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -12,16 +12,16 @@ mod tests;
 
 pub use config::WebhookConfig;
 
-use crate::base::backoff::Backoff;
-use crate::base::clock;
-use crate::base::rng::Rng;
-use crate::base::stats::{self, Counter};
-use crate::model::{ScheduleStatus, ScheduledTask, TaskId};
-use crate::net::web::{self, Web};
-use crate::rt;
-use crate::thrift::convert::{scheduled_task_to_wire, status_to_wire};
-use crate::thrift::protocol::plain_json;
 use async_channel::{Receiver, Sender, bounded};
+use aurora_base::backoff::Backoff;
+use aurora_base::clock;
+use aurora_base::rng::Rng;
+use aurora_base::stats::{self, Counter};
+use aurora_model::{ScheduleStatus, ScheduledTask, TaskId};
+use aurora_net::rt;
+use aurora_net::web::{self, Web};
+use aurora_thrift::convert::{scheduled_task_to_wire, status_to_wire};
+use aurora_thrift::protocol::plain_json;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;

@@ -1,8 +1,8 @@
 //! A real socket on this machine as the receiver.
 
 use super::*;
-use crate::base::clock::Timestamp;
-use crate::model::{
+use aurora_base::clock::Timestamp;
+use aurora_model::{
     AgentId, Container, ExecutorConfig, JobKey, MilliCpus, Resources, TaskConfig, TaskEvent,
 };
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,6 +1,6 @@
 //! The decision about a run that is due while the job may still be busy.
 
-use crate::model::CronCollisionPolicy;
+use aurora_model::CronCollisionPolicy;
 
 /// The decision about a run that is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -2,9 +2,9 @@
 
 use super::schedule::Schedule;
 use super::zone::Zone;
-use crate::base::clock::Timestamp;
-use crate::base::units::{UnitError, parse_duration};
-use crate::model::{MISSED_COUNTED, TaskConfig};
+use aurora_base::clock::Timestamp;
+use aurora_base::units::{UnitError, parse_duration};
+use aurora_model::{MISSED_COUNTED, TaskConfig};
 use std::time::Duration;
 
 /// An instant that is not older than this is on time, whatever the window for catching up.

@@ -2,7 +2,7 @@
 
 use super::schedule::Schedule;
 use super::zone::Zone;
-use crate::base::clock::Timestamp;
+use aurora_base::clock::Timestamp;
 use jiff::civil::{DateTime, Time};
 use jiff::tz::Offset;
 use jiff::{SignedDuration, Timestamp as Moment};

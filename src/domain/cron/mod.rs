@@ -53,8 +53,8 @@ pub use rewind::rewound;
 pub use schedule::{Schedule, ScheduleError};
 pub use zone::{Zone, ZoneError};
 
-use crate::base::clock::Timestamp;
-use crate::model::CronJob;
+use aurora_base::clock::Timestamp;
+use aurora_model::CronJob;
 
 /// When a cron job runs next by its schedule, seen from `now`; `None` if its schedule cannot be read.
 pub fn next_run(cron: &CronJob, now: Timestamp) -> Option<Timestamp> {

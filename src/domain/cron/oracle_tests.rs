@@ -5,8 +5,8 @@
 //! change of ten years: a share of the zones, all of them with `AURORA_LONG`.
 
 use super::{Schedule, Zone};
-use crate::base::clock::Timestamp;
-use crate::base::rng::Rng;
+use aurora_base::clock::Timestamp;
+use aurora_base::rng::Rng;
 use chrono::{DateTime, Duration, NaiveDateTime, Offset, TimeZone, Utc};
 use chrono_tz::Tz;
 use croner::parser::{CronParser, Seconds};

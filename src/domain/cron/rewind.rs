@@ -2,9 +2,9 @@
 
 use super::schedule::Schedule;
 use super::zone::Zone;
-use crate::base::clock::Timestamp;
-use crate::domain::age::SMALL;
-use crate::model::{CronJob, CronOutcome, CronTrigger};
+use crate::age::SMALL;
+use aurora_base::clock::Timestamp;
+use aurora_model::{CronJob, CronOutcome, CronTrigger};
 use std::time::Duration;
 
 /// Instants that come again because the clock was set back by at least so much are run again.

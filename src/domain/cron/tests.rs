@@ -1,7 +1,7 @@
 //! The dialect, the two hours, what is due.
 
 use super::*;
-use crate::model::MISSED_COUNTED;
+use aurora_model::MISSED_COUNTED;
 use std::time::Duration;
 
 fn at(text: &str) -> Timestamp {
@@ -336,7 +336,7 @@ fn one_run_makes_up_for_all_that_were_missed() {
 
 #[test]
 fn every_collision_has_its_verdict() {
-    use crate::model::CronCollisionPolicy as Policy;
+    use aurora_model::CronCollisionPolicy as Policy;
     let all = [Policy::KillExisting, Policy::CancelNew, Policy::RunOverlap];
     for policy in all {
         assert_eq!(collide(policy, false, false), Verdict::Start);

@@ -7,7 +7,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-use crate::model::{ScheduleStatus, ScheduledTask};
+use aurora_model::{ScheduleStatus, ScheduledTask};
 
 /// Something that a transition makes happen. Effects happen in the order of this list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -1,11 +1,11 @@
 //! The table of transitions.
 
 use super::{Effect, TransitionContext};
-use crate::model::ScheduleStatus;
 use ScheduleStatus::{
     Assigned, Draining, Failed, Finished, Init, Killed, Killing, Lost, Partitioned, Pending,
     Preempting, Restarting, Running, Starting, Throttled,
 };
+use aurora_model::ScheduleStatus;
 
 /// The rule of a transition. What it does depends on the facts of the task too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -18,10 +18,10 @@
 
 use super::order::{OfferOrder, Ranked};
 use super::veto::{Demand, Host, Limits, NearestFit, VetoKind, evaluate};
-use crate::model::{
+use arcstr::ArcStr;
+use aurora_model::{
     AgentId, AgentSession, Attribute, ConstraintKind, MaintenanceMode, Ports, Resources, TaskConfig,
 };
-use arcstr::ArcStr;
 use foldhash::HashMap;
 use imbl::OrdMap;
 use std::collections::{BTreeMap, BTreeSet};
@@ -395,7 +395,7 @@ impl MachineIndex {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{Constraint, Container, JobKey, MilliCpus};
+    use aurora_model::{Constraint, Container, JobKey, MilliCpus};
 
     fn machine(name: &str, mode: MaintenanceMode) -> Machine {
         Machine {

@@ -11,8 +11,8 @@ pub use machine_index::{Machine, MachineIndex, Refusals, Scan, Search};
 pub use order::{OfferOrder, Ranked};
 pub use veto::{Demand, Host, Limits, NearestFit, Refusal, Veto, VetoKind, evaluate, mismatch};
 
-use crate::base::rng::Rng;
-use crate::model::{NamedPorts, Ports};
+use aurora_base::rng::Rng;
+use aurora_model::{NamedPorts, Ports};
 use std::collections::BTreeSet;
 
 /// How often a port is drawn blindly before all that are free are listed.
@@ -68,7 +68,7 @@ fn drawn(ports: &Ports, rng: &mut Rng, is_free: impl Fn(u16) -> bool) -> Option<
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::PortRange;
+    use aurora_model::PortRange;
 
     /// Every port that is free is given, and none far more often than others: drawn blindly or not.
     #[test]

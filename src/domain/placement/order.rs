@@ -1,6 +1,6 @@
 //! The order in which machines are tried, where an operator wants another than taking turns.
 
-use crate::model::{AgentId, Resources};
+use aurora_model::{AgentId, Resources};
 use std::cmp::Ordering;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -88,7 +88,7 @@ impl Ranked<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::MilliCpus;
+    use aurora_model::MilliCpus;
 
     fn first(list: &str, machines: &[(&str, i64, i64, i64)]) -> String {
         let orders = OfferOrder::parse(list).unwrap();

@@ -1,6 +1,6 @@
 //! Decides whether a machine is suitable for a task, and why not.
 
-use crate::model::{Attribute, ConstraintKind, MaintenanceMode, Resources, TaskConfig};
+use aurora_model::{Attribute, ConstraintKind, MaintenanceMode, Resources, TaskConfig};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -317,7 +317,7 @@ fn missing(need: &Resources, free: &Resources) -> impl Iterator<Item = (&'static
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{Constraint, JobKey, MilliCpus};
+    use aurora_model::{Constraint, JobKey, MilliCpus};
 
     fn config(constraints: &[Constraint]) -> TaskConfig {
         TaskConfig {

@@ -1,9 +1,9 @@
 //! The resources that could be freed on each machine, kept up to date task by task.
 
 use super::victims::VictimFilter;
-use crate::domain::placement::Machine;
-use crate::domain::tier::Tiers;
-use crate::model::{AgentId, Resources, ScheduledTask, TaskConfig};
+use crate::placement::Machine;
+use crate::tier::Tiers;
+use aurora_model::{AgentId, Resources, ScheduledTask, TaskConfig};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -228,9 +228,9 @@ impl Index {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::rng::Rng;
-    use crate::domain::fixture;
-    use crate::model::{AgentSession, JobKey, MilliCpus, Ports, ScheduleStatus};
+    use aurora_base::rng::Rng;
+    use aurora_model::{AgentSession, JobKey, MilliCpus, Ports, ScheduleStatus};
+    use aurora_testkit::tasks;
 
     fn agent(number: u64) -> AgentId {
         AgentId::new(&format!("a{number}"))
@@ -257,7 +257,7 @@ mod tests {
         let tier = ["preferred", "preemptible", "revocable"][rng.index(3)];
         let role = ["x", "y"][rng.index(2)];
         let (cpus, priority) = (500 * (1 + rng.below(6)), rng.below(3));
-        fixture::config("j", |c| {
+        tasks::config("j", |c| {
             c.job = JobKey::new(role, "e", "j").unwrap();
             c.tier = Some(tier.to_owned());
             c.priority = i32::try_from(priority).unwrap();
@@ -281,7 +281,7 @@ mod tests {
                     index.change(Some(&gone), None);
                     continue;
                 }
-                let mut task = fixture::task(instance, ScheduleStatus::Running, 0, |_| {});
+                let mut task = tasks::task(instance, ScheduleStatus::Running, 0, |_| {});
                 let new = Arc::make_mut(&mut task);
                 new.config = Arc::new(random_config(rng));
                 new.agent = Some(agent(rng.below(6)));
@@ -331,12 +331,12 @@ mod tests {
         let mut index = Index::new(Tiers::default(), Resources::default());
         for number in 0..3 {
             index.set_machine(&machine(number));
-            let mut task = fixture::task(0, ScheduleStatus::Running, 0, |_| {});
+            let mut task = tasks::task(0, ScheduleStatus::Running, 0, |_| {});
             Arc::make_mut(&mut task).agent = Some(agent(number));
             index.change(None, Some(&task));
         }
         index.disconnect(&agent(1));
-        let waiting = fixture::config("w", |c| c.tier = Some("preferred".into()));
+        let waiting = tasks::config("w", |c| c.tier = Some("preferred".into()));
         let mut seeker = Preemptor {
             config: &waiting,
             need: waiting.resources,

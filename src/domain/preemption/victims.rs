@@ -1,7 +1,7 @@
 //! Chooses the tasks that must give way on one machine.
 
-use crate::domain::tier::{Tier, Tiers};
-use crate::model::{Resources, ScheduleStatus, ScheduledTask, TaskConfig};
+use crate::tier::{Tier, Tiers};
+use aurora_model::{Resources, ScheduleStatus, ScheduledTask, TaskConfig};
 use std::cmp::Reverse;
 use std::sync::Arc;
 
@@ -92,8 +92,8 @@ pub fn choose<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::domain::fixture;
-    use crate::model::{JobKey, MilliCpus};
+    use aurora_model::{JobKey, MilliCpus};
+    use aurora_testkit::tasks;
 
     fn task(
         instance: usize,
@@ -101,7 +101,7 @@ mod tests {
         ram_mb: i64,
         change: impl FnOnce(&mut TaskConfig),
     ) -> Arc<ScheduledTask> {
-        fixture::task(instance, ScheduleStatus::Running, 0, |c| {
+        tasks::task(instance, ScheduleStatus::Running, 0, |c| {
             c.resources = Resources {
                 cpus: MilliCpus(cpus),
                 ram_mb,
@@ -123,7 +123,7 @@ mod tests {
             VictimFilter { waiting, tiers }.takes(victim)
         };
         let of = |name: &str, role: &str, tier: &str, priority| {
-            fixture::config(name, |c| {
+            tasks::config(name, |c| {
                 c.job = JobKey::new(role, "e", name).unwrap();
                 c.tier = Some(tier.to_owned());
                 c.priority = priority;
@@ -152,7 +152,7 @@ mod tests {
             ram_mb,
             ..Resources::default()
         };
-        let waiting = fixture::config("w", preferred);
+        let waiting = tasks::config("w", preferred);
         let eligible = VictimFilter {
             waiting: &waiting,
             tiers: &Tiers::default(),

@@ -3,9 +3,9 @@
 //! Only services count. Names, groups and formulas are upstream's. All figures are computed from the history of
 //! tasks, so that nothing has to be recorded while nobody asks.
 
-use crate::base::clock::{Now, Timestamp};
-use crate::domain::age::Ages;
-use crate::model::{InstanceId, JobKey, ScheduleStatus, ScheduledTask};
+use crate::age::Ages;
+use aurora_base::clock::{Now, Timestamp};
+use aurora_model::{InstanceId, JobKey, ScheduleStatus, ScheduledTask};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -303,16 +303,16 @@ impl Uptime {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::clock::Instant;
-    use crate::domain::fixture;
-    use crate::model::TaskEvent;
     use ScheduleStatus as S;
+    use aurora_base::clock::Instant;
+    use aurora_model::TaskEvent;
+    use aurora_testkit::tasks;
 
     const NOW: Timestamp = Timestamp(1_000_000);
 
     /// A task of an instance with this history, in seconds.
     fn task(instance: usize, production: bool, history: &[(i64, S)]) -> Arc<ScheduledTask> {
-        let mut task = fixture::task(instance, history[history.len() - 1].1, 0, |c| {
+        let mut task = tasks::task(instance, history[history.len() - 1].1, 0, |c| {
             c.production = production;
         });
         let new = Arc::make_mut(&mut task);
@@ -332,7 +332,7 @@ mod tests {
             production: all.clone(),
             other: all,
         };
-        let job = fixture::config("j", |_| {}).job;
+        let job = tasks::config("j", |_| {}).job;
         let jobs = [(&job, tasks.iter())];
         let now = Now {
             mono: Instant::ZERO,
@@ -399,7 +399,7 @@ mod tests {
         };
         // Started by somebody whose clock was an hour ahead.
         let tasks = [task(0, true, &[(4_500, S::Pending), (4_501, S::Running)])];
-        let job = fixture::config("j", |_| {}).job;
+        let job = tasks::config("j", |_| {}).job;
         let window = Window::before(at(1_000), &ages, Duration::from_secs(60));
         let figures = figures([(&job, tasks.iter())].into_iter(), &wanted, window);
         assert_eq!(figures["sla_r/e/j_job_uptime_50.00_sec"], 200.0);

@@ -1,7 +1,7 @@
 //! Whether an instance may be taken down now.
 
-use crate::domain::age::Age;
-use crate::model::{ScheduleStatus, ScheduledTask, SlaPolicy};
+use crate::age::Age;
+use aurora_model::{ScheduleStatus, ScheduledTask, SlaPolicy};
 use std::time::Duration;
 
 /// The jobs that promises protect. The defaults are those of the flags.
@@ -122,8 +122,8 @@ fn is_up(task: &ScheduledTask, long: Duration, age: Age<'_>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::clock::Timestamp;
-    use crate::domain::fixture;
+    use aurora_base::clock::Timestamp;
+    use aurora_testkit::tasks;
     use std::sync::Arc;
 
     const NOW: Timestamp = Timestamp(1_000_000);
@@ -134,7 +134,7 @@ mod tests {
             .map(|i| {
                 let since = if i < up { 60 } else { 10 };
                 let at = NOW.0 - since * 1_000;
-                fixture::task(i, ScheduleStatus::Running, at, |c| {
+                tasks::task(i, ScheduleStatus::Running, at, |c| {
                     c.production = production;
                 })
             })

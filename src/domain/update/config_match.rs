@@ -3,7 +3,7 @@
 //! Upstream compares every byte, so that whoever changes from one client to another restarts all tasks: clients
 //! order the members of the executor's JSON differently, and each names its user.
 
-use crate::model::{InstanceId, PartitionPolicy, TaskConfig};
+use aurora_model::{InstanceId, PartitionPolicy, TaskConfig};
 use serde_json::Value;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -151,11 +151,11 @@ fn grouped<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::domain::fixture;
-    use crate::model::ExecutorConfig;
+    use aurora_model::ExecutorConfig;
+    use aurora_testkit::tasks;
 
     fn made(change: impl FnOnce(&mut TaskConfig)) -> Arc<TaskConfig> {
-        Arc::new(fixture::config("j", change))
+        Arc::new(tasks::config("j", change))
     }
 
     fn with_data(data: &str) -> Arc<TaskConfig> {

@@ -1,7 +1,7 @@
 //! The difference that an update would make.
 
 use super::config_match::{ConfigMatcher, by_description, by_equal_description};
-use crate::model::{InstanceConfig, InstanceId, InstanceRange, TaskConfig};
+use aurora_model::{InstanceConfig, InstanceId, InstanceRange, TaskConfig};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! The next step that takes one instance to what it should be.
 
-use crate::domain::age::Age;
-use crate::model::{ScheduleStatus, ScheduledTask, TaskConfig};
+use crate::age::Age;
+use aurora_model::{ScheduleStatus, ScheduledTask, TaskConfig};
 use std::sync::Arc;
 use std::time::Duration;
 

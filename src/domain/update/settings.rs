@@ -1,7 +1,7 @@
 //! Checks of an update, before anything is stored.
 
-use crate::domain::validate::Invalid;
-use crate::model::{
+use crate::validate::Invalid;
+use aurora_model::{
     InstanceId, InstanceRange, Metadata, TaskConfig, UpdateSettings, UpdateStrategy,
 };
 use std::collections::BTreeSet;

@@ -1,7 +1,7 @@
 //! The states of an update and the ways between them.
 
-use crate::model::UpdateStatus;
 use UpdateStatus as S;
+use aurora_model::UpdateStatus;
 
 /// Every way between states: from the first to any of the second.
 const TABLE: &[(S, &[S])] = &[

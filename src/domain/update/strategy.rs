@@ -1,6 +1,6 @@
 //! The number of instances that an update takes next.
 
-use crate::model::UpdateStrategy;
+use aurora_model::UpdateStrategy;
 
 /// Returns how many of the idle instances are next.
 ///

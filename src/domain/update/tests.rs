@@ -1,9 +1,9 @@
 //! The tables, rendered; updaters against instances that live and die at random.
 
 use super::*;
-use crate::base::clock::Timestamp;
-use crate::base::rng::Rng;
-use crate::model::{
+use aurora_base::clock::Timestamp;
+use aurora_base::rng::Rng;
+use aurora_model::{
     InstanceConfig, InstanceId, InstanceRange, JobKey, JobUpdate, MilliCpus, Resources,
     ScheduleStatus as T, ScheduledTask, TaskConfig, TaskEvent, TaskId, UpdateKey, UpdateSettings,
     UpdateStatus as S, UpdateStrategy,

@@ -2,8 +2,8 @@
 
 use super::instance::{NextStep, need};
 use super::strategy::next_group;
-use crate::domain::age::Age;
-use crate::model::{
+use crate::age::Age;
+use aurora_model::{
     InstanceConfig, InstanceId, JobUpdate, ScheduleStatus, ScheduledTask, TaskConfig, UpdateAction,
     UpdateStrategy,
 };

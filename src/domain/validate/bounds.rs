@@ -2,7 +2,7 @@
 //! everybody.
 
 use super::{Invalid, refuse};
-use crate::model::{ConstraintKind, Container, ExecutorConfig, Metadata, TaskConfig};
+use aurora_model::{ConstraintKind, Container, ExecutorConfig, Metadata, TaskConfig};
 use std::collections::BTreeSet;
 
 /// How many ports, constraints, links, files, volumes, parameters or pieces of metadata a task may name.

@@ -14,7 +14,7 @@ pub use runnable::check_runnable;
 pub use task::{ContainerType, ResourceKind};
 
 use super::tier::Tiers;
-use crate::model::{DockerParameter, JobKey, is_identifier};
+use aurora_model::{DockerParameter, JobKey, is_identifier};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use thiserror::Error;

@@ -1,7 +1,7 @@
 //! Refuses tasks that would not run as they ask.
 
 use super::{Invalid, refuse};
-use crate::model::{Container, DockerParameter, ExecutorConfig, TaskConfig};
+use aurora_model::{Container, DockerParameter, ExecutorConfig, TaskConfig};
 use serde_json::Value;
 
 /// Checks that a task does not ask for a container that it would not get: it would run on the machine itself.

@@ -1,7 +1,7 @@
 //! Promises about instances that stay up.
 
 use super::{Invalid, Rules};
-use crate::model::{SlaPolicy, TaskConfig};
+use aurora_model::{SlaPolicy, TaskConfig};
 
 impl Rules {
     /// Checks the promise of a job of `instances` instances, whose tier is known.

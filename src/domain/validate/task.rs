@@ -3,7 +3,7 @@
 use super::bounds;
 use super::runnable::{check_parameters, check_runnable};
 use super::{Invalid, Rules, refuse};
-use crate::model::{ConstraintKind, Container, TaskConfig, is_identifier};
+use aurora_model::{ConstraintKind, Container, TaskConfig, is_identifier};
 use std::collections::BTreeSet;
 use std::fmt;
 

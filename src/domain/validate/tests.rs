@@ -1,5 +1,5 @@
 use super::*;
-use crate::model::*;
+use aurora_model::*;
 use std::collections::BTreeMap;
 
 fn config() -> TaskConfig {
@@ -394,7 +394,7 @@ fn keys_leave_room_for_the_ids_of_tasks() {
     assert!(Rules::default().check_key(&key).is_err());
     let key = JobKey::new("www", "prod", &"x".repeat(193)).expect("a key");
     assert!(Rules::default().check_key(&key).is_ok());
-    let mut rng = crate::base::rng::Rng::from_seed(1);
+    let mut rng = aurora_base::rng::Rng::from_seed(1);
     assert!(TaskId::fresh(&key, u32::MAX, &mut rng).as_str().len() <= 255);
 }
 

@@ -4,16 +4,18 @@
 //! An agent dials this connection when a scheduler has welcomed it, and says its id. Agents of earlier versions do not.
 
 use super::pending_calls::{CallError, PendingCalls};
-use crate::base::clock;
-use crate::base::sync::Mutex;
-use crate::model::AgentId;
-use crate::net::Throttle;
-use crate::net::frames::{Connection, ConnectionError, FrameReader, FrameWriter, Hangup};
-use crate::net::keys::SecretKey;
-use crate::net::listener::Incoming;
-use crate::net::task_calls::{CallMessage, DecodeError, HEARTBEAT, MESSAGE_BYTES_MAX, SILENCE_MAX};
-use crate::rt::{self, Shutdown};
 use async_channel::{Receiver, Sender};
+use aurora_base::clock;
+use aurora_base::sync::Mutex;
+use aurora_model::AgentId;
+use aurora_net::Throttle;
+use aurora_net::frames::{Connection, ConnectionError, FrameReader, FrameWriter, Hangup};
+use aurora_net::keys::SecretKey;
+use aurora_net::listener::Incoming;
+use aurora_net::rt::{self, Shutdown};
+use aurora_protocol::task_calls::{
+    CallMessage, DecodeError, HEARTBEAT, MESSAGE_BYTES_MAX, SILENCE_MAX,
+};
 use futures_lite::FutureExt;
 use std::collections::BTreeMap;
 use std::sync::Arc;

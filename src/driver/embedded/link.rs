@@ -2,17 +2,17 @@
 
 use super::Shared;
 use super::registry::{Link, Refusal, SendError, Term};
-use crate::agent::proto::{
+use async_channel::Receiver;
+use aurora_base::clock;
+use aurora_model::{AgentId, TaskReport, TaskState};
+use aurora_net::frames::{Connection, ConnectionError, FrameReader, FrameWriter, Hangup};
+use aurora_net::listener::Incoming;
+use aurora_net::rt::{self, Alarm};
+use aurora_protocol::agent::{
     AgentMessage, Hello, MESSAGE_BYTES_MAX, Order, ProtoError, SchedulerMessage,
     UNKNOWN_TASK_SEQUENCE,
 };
-use crate::base::clock;
-use crate::driver::DriverEvent;
-use crate::model::{AgentId, TaskReport, TaskState};
-use crate::net::frames::{Connection, ConnectionError, FrameReader, FrameWriter, Hangup};
-use crate::net::listener::Incoming;
-use crate::rt::{self, Alarm};
-use async_channel::Receiver;
+use aurora_protocol::driver::DriverEvent;
 use futures_lite::{FutureExt, future};
 use std::time::Duration;
 use thiserror::Error;

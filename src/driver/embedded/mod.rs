@@ -14,12 +14,12 @@ mod link;
 mod pending_calls;
 mod registry;
 
-use super::{Driver, DriverCommand, DriverEvent};
-use crate::net::Throttle;
-use crate::net::keys::SecretKey;
-use crate::net::listener::Incoming;
-use crate::rt::{self, Shutdown, Worker};
 use async_channel::Receiver;
+use aurora_net::Throttle;
+use aurora_net::keys::SecretKey;
+use aurora_net::listener::Incoming;
+use aurora_net::rt::{self, Shutdown, Worker};
+use aurora_protocol::driver::{Driver, DriverCommand, DriverEvent};
 pub use calls::TaskCalls;
 use futures_lite::FutureExt;
 pub use pending_calls::CallError;

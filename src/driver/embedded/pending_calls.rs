@@ -1,7 +1,7 @@
 //! The calls into tasks that wait for the answer of one agent.
 
-use crate::base::sync::Mutex;
 use async_channel::{Receiver, Sender};
+use aurora_base::sync::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use thiserror::Error;

@@ -1,13 +1,13 @@
 //! The term of leadership and the connected agents, under one lock. Nothing waits while it is held.
 
-use crate::agent::proto::{Hello, Order, SchedulerMessage, TASKS_PER_RECONCILE, VERSION};
-use crate::base::clock::{self, Instant};
-use crate::base::sync::Mutex;
-use crate::driver::{AgentOffer, DriverCommand, DriverEvent};
-use crate::model::{AgentId, AgentSession, TaskReport};
-use crate::net::frames::Hangup;
-use crate::rt::QueueSender;
 use async_channel::{Receiver, Sender, TrySendError};
+use aurora_base::clock::{self, Instant};
+use aurora_base::sync::Mutex;
+use aurora_model::{AgentId, AgentSession, TaskReport};
+use aurora_net::frames::Hangup;
+use aurora_net::rt::QueueSender;
+use aurora_protocol::agent::{Hello, Order, SchedulerMessage, TASKS_PER_RECONCILE, VERSION};
+use aurora_protocol::driver::{AgentOffer, DriverCommand, DriverEvent};
 use std::collections::BTreeMap;
 use std::sync::MutexGuard;
 use std::time::Duration;

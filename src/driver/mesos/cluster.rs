@@ -9,13 +9,13 @@
 use super::events::{AttributeValue, Event, InverseOffer, Offer, Status};
 use super::shares::Shares;
 use super::task_info::{Launch, TaskInfoError, TaskInfos};
-use crate::base::clock::{self, Instant, Timestamp};
-use crate::base::rng::Rng;
-use crate::driver::{AgentOffer, DriverCommand, DriverEvent, KnownTask, KnownWork};
-use crate::model::{
+use aurora_base::clock::{self, Instant, Timestamp};
+use aurora_base::rng::Rng;
+use aurora_model::{
     AgentId, AgentSession, Attribute, MilliCpus, PortRange, Ports, Resources, TaskId, TaskReport,
     TaskState,
 };
+use aurora_protocol::driver::{AgentOffer, DriverCommand, DriverEvent, KnownTask, KnownWork};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;

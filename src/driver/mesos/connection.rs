@@ -3,10 +3,10 @@
 use super::MesosError;
 use super::events::Event;
 use super::record_io::RecordIo;
-use crate::base::base64;
-use crate::net::http1::client::{Client, ClientError, ClientLimits, Incoming, Outgoing, connect};
-use crate::net::http1::{Method, Socket};
-use crate::rt;
+use aurora_base::base64;
+use aurora_net::http1::client::{Client, ClientError, ClientLimits, Incoming, Outgoing, connect};
+use aurora_net::http1::{Method, Socket};
+use aurora_net::rt;
 use serde_json::Value;
 use std::borrow::Cow;
 use std::fmt;

@@ -1,9 +1,9 @@
 //! Finds the master to begin with.
 
 use super::MesosError;
-use crate::base::secret::hide;
-use crate::discovery::zookeeper::{Ensemble, read_children};
-use crate::rt;
+use aurora_base::secret::hide;
+use aurora_net::rt;
+use aurora_zookeeper::{Ensemble, read_children};
 use serde_json::Value;
 use std::time::Duration;
 

@@ -26,12 +26,12 @@ pub use cluster::OfferRules;
 pub use connection::Credentials;
 pub use task_info::{AURORA_EXECUTOR, Executor, TaskInfos, aurora_executor, volume};
 
-use super::{Driver, DriverCommand, DriverEvent, KnownWork};
-use crate::base::sync::Mutex;
-use crate::model::Resources;
-use crate::net::http1::client::ClientError;
-use crate::rt::{self, Shutdown, ShutdownTrigger};
 use async_channel::{Receiver, Sender, TrySendError};
+use aurora_base::sync::Mutex;
+use aurora_model::Resources;
+use aurora_net::http1::client::ClientError;
+use aurora_net::rt::{self, Shutdown, ShutdownTrigger};
+use aurora_protocol::driver::{Driver, DriverCommand, DriverEvent, KnownWork};
 use futures_lite::FutureExt;
 use serde_json::Value;
 use std::fmt;

@@ -3,7 +3,7 @@
 //! An offer lists a resource several times if parts of it are reserved or revocable. What a task takes keeps the
 //! marks of the part that it was taken from, or the master refuses it.
 
-use crate::model::{MilliCpus, PortRange, Ports, Resources};
+use aurora_model::{MilliCpus, PortRange, Ports, Resources};
 use serde_json::{Map, Value, json};
 
 /// An amount of one resource with its marks, such as the role that it is reserved for.

@@ -4,14 +4,14 @@
 //! binary protocol.
 
 use super::shares::Shares;
-use crate::base::base64;
-use crate::model::{
+use aurora_base::base64;
+use aurora_model::{
     Container, DockerParameter, ExecutorSetup, FetcherUri, Image, LaunchOrder, Resources,
     ScheduledTask, Volume, VolumeMode,
 };
-use crate::thrift::Value as _;
-use crate::thrift::convert::scheduled_task_to_wire;
-use crate::thrift::protocol::binary::BinaryOutput;
+use aurora_thrift::Value as _;
+use aurora_thrift::convert::scheduled_task_to_wire;
+use aurora_thrift::protocol::binary::BinaryOutput;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -3,12 +3,12 @@
 use super::cluster::Cluster;
 use super::events::Event;
 use super::*;
-use crate::base::clock::Instant;
-use crate::driver::{AgentOffer, KnownTask};
-use crate::model::{
+use aurora_base::clock::Instant;
+use aurora_model::{
     AgentId, AgentSession, Container, ExecutorConfig, ExecutorSetup, HostAttributes, Image, JobKey,
     LaunchOrder, MilliCpus, ScheduleStatus, ScheduledTask, TaskConfig, TaskId, TaskState,
 };
+use aurora_protocol::driver::{AgentOffer, KnownTask};
 use serde_json::json;
 
 const NEEDS: Resources = Resources {

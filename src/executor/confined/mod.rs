@@ -25,6 +25,6 @@ mod user;
 
 pub use entry::{Entry, remove_tree};
 pub use resolve::Root;
-#[cfg(test)]
-pub(crate) use tests::fixture;
+#[cfg(any(test, feature = "testing"))]
+pub mod fixture;
 pub use user::{as_user, exists_for, open_as_owner};

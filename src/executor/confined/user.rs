@@ -3,7 +3,7 @@
 //! Credentials belong to a thread in Linux. These are the raw system calls: libc's wrappers would change all threads.
 
 use super::resolve::{READ, Root};
-use crate::executor::order::Identity;
+use aurora_protocol::order::Identity;
 use rustix::process::{self, DumpableBehavior, Gid, Signal, Uid};
 use rustix::thread::{set_thread_groups, set_thread_res_gid, set_thread_res_uid};
 use std::fs::File;

@@ -5,14 +5,14 @@
 //! lost connection is tried again several times a second, for as long as the agent's recovery may take.
 
 use super::event_stream::EventStream;
-use crate::base::base64;
-use crate::base::clock::{self, Instant};
-use crate::base::rng::secret_bytes;
-use crate::base::units::parse_duration;
-use crate::executor::answer::Answer;
-use crate::executor::http::connect_to;
-use crate::executor::journal;
-use crate::model::TaskState;
+use crate::answer::Answer;
+use crate::http::connect_to;
+use crate::journal;
+use aurora_base::base64;
+use aurora_base::clock::{self, Instant};
+use aurora_base::rng::secret_bytes;
+use aurora_base::units::parse_duration;
+use aurora_model::TaskState;
 use serde_json::{Value, json};
 use std::collections::VecDeque;
 use std::io::{ErrorKind, Read, Write};
@@ -31,7 +31,7 @@ const RECOVERY: Duration = Duration::from_secs(900);
 
 /// Why this is not an executor of Mesos.
 #[derive(Debug, Error)]
-pub(in crate::executor) enum EnvironmentError {
+pub(crate) enum EnvironmentError {
     #[error(
         "the variable {0} is missing: only a Mesos agent starts this program without --task-dir"
     )]
@@ -42,7 +42,7 @@ pub(in crate::executor) enum EnvironmentError {
 
 /// What the agent wants.
 #[derive(Debug)]
-pub(in crate::executor) enum AgentOrder {
+pub(crate) enum AgentOrder {
     Kill,
     /// The subscription is confirmed, on a machine with this name.
     Subscribed {
@@ -71,7 +71,7 @@ struct Update {
 
 /// The link to the agent.
 #[derive(Debug)]
-pub(in crate::executor) struct AgentLink {
+pub(crate) struct AgentLink {
     address: SocketAddr,
     framework: String,
     executor: String,
@@ -95,7 +95,7 @@ pub(in crate::executor) struct AgentLink {
 
 impl AgentLink {
     /// Reads the environment that the agent has made.
-    pub(in crate::executor) fn from_environment(now: Instant) -> Result<Self, EnvironmentError> {
+    pub(crate) fn from_environment(now: Instant) -> Result<Self, EnvironmentError> {
         let optional = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
         let required = |name| optional(name).ok_or(EnvironmentError::Missing(name));
         let endpoint = required("MESOS_AGENT_ENDPOINT")?;
@@ -127,13 +127,13 @@ impl AgentLink {
     }
 
     /// Whether the agent knows all that it has to know, or never will.
-    pub(in crate::executor) fn is_done(&self) -> bool {
+    pub(crate) fn is_done(&self) -> bool {
         let is_told = self.call.is_none() && self.updates.iter().all(|update| update.is_sent);
         self.has_given_up || self.updates.is_empty() || (self.is_dismissed && is_told)
     }
 
     /// Reports a state of the task.
-    pub(in crate::executor) fn report(&mut self, state: TaskState, message: Option<&str>) {
+    pub(crate) fn report(&mut self, state: TaskState, message: Option<&str>) {
         let state = match state {
             TaskState::Failed => "TASK_FAILED",
             TaskState::Finished => "TASK_FINISHED",
@@ -164,14 +164,14 @@ impl AgentLink {
         });
     }
 
-    pub(in crate::executor) fn fds(&self) -> impl Iterator<Item = (BorrowedFd<'_>, bool)> {
+    pub(crate) fn fds(&self) -> impl Iterator<Item = (BorrowedFd<'_>, bool)> {
         let stream = self.stream.iter().map(|it| (it.fd(), it.wants_write()));
         let call = self.call.iter();
         let call = call.map(|it| (it.stream.as_fd(), !it.unsent.is_empty()));
         stream.chain(call)
     }
 
-    pub(in crate::executor) fn deadline(&self) -> Option<Instant> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         let has_news = self.updates.iter().any(|update| !update.is_sent);
         if has_news && self.call.is_none() && self.lost.is_none() {
             return Some(Instant::ZERO);
@@ -203,7 +203,7 @@ impl AgentLink {
     }
 
     /// Makes as much progress as the sockets allow, and returns what the agent wants.
-    pub(in crate::executor) fn poll(&mut self, now: Instant) -> Vec<AgentOrder> {
+    pub(crate) fn poll(&mut self, now: Instant) -> Vec<AgentOrder> {
         let mut orders = Vec::new();
         if self.has_given_up {
             return orders;

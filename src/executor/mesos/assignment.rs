@@ -1,14 +1,14 @@
 //! The order for a task, made of what a Mesos agent launches.
 
 use super::users;
-use crate::base::base64;
-use crate::base::clock;
-use crate::executor::flags::ExecutorFlags;
-use crate::executor::order::Order;
-use crate::model::LaunchOrder;
-use crate::thrift::Value as _;
-use crate::thrift::api::AssignedTask;
-use crate::thrift::protocol::binary::BinaryInput;
+use crate::flags::ExecutorFlags;
+use aurora_base::base64;
+use aurora_base::clock;
+use aurora_model::LaunchOrder;
+use aurora_protocol::order::Order;
+use aurora_thrift::Value as _;
+use aurora_thrift::api::AssignedTask;
+use aurora_thrift::protocol::binary::BinaryInput;
 use serde_json::Value;
 use std::time::Duration;
 

@@ -14,10 +14,10 @@ mod users;
 pub(super) use agent_link::{AgentLink, AgentOrder, EnvironmentError};
 
 use super::flags::ExecutorFlags;
-use super::order::Order;
 use super::paths;
-use crate::base::clock;
-use crate::model::TaskState;
+use aurora_base::clock;
+use aurora_model::TaskState;
+use aurora_protocol::order::Order;
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use std::fs;

@@ -3,9 +3,9 @@
 //! The task's user must traverse it to reach the sandbox. Upstream makes that user its owner, who could then replace
 //! the files that the executor and the observer trust. Here the user's group gets search permission only.
 
-use crate::base::rng::Rng;
-use crate::executor::order::Identity;
-use crate::executor::paths;
+use crate::paths;
+use aurora_base::rng::Rng;
+use aurora_protocol::order::Identity;
 use serde_json::Value;
 use std::fs::{self, DirBuilder, Permissions};
 use std::io;

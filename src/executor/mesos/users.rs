@@ -1,7 +1,7 @@
 //! Finds the user of a task. This program knows no name service, so it reads the files, and asks `getent` for users
 //! that are elsewhere.
 
-use crate::executor::order::Identity;
+use aurora_protocol::order::Identity;
 use nix::unistd::{Gid, Uid};
 use std::fs;
 use std::process::{Command, Stdio};

@@ -14,7 +14,7 @@ const CLONE_INTO_CGROUP: u64 = 0x2_0000_0000;
 
 /// The namespaces that an executor does not share with the machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::executor) enum Isolation {
+pub(crate) enum Isolation {
     /// Of mounts, processes, names and messages.
     All,
     /// Of mounts.
@@ -36,7 +36,7 @@ impl Isolation {
 }
 
 /// Which side of the split this process is.
-pub(in crate::executor) enum Detached {
+pub(crate) enum Detached {
     /// Goes on, in a session of its own; tells by the file that it is ready.
     Executor(Ready),
     /// Ends with this code: 0 when the executor is ready.
@@ -44,22 +44,22 @@ pub(in crate::executor) enum Detached {
 }
 
 /// Tells the starter that the executor is ready.
-pub(in crate::executor) struct Ready(Option<File>);
+pub(crate) struct Ready(Option<File>);
 
 impl Ready {
     /// For an executor that nobody waits for.
-    pub(in crate::executor) fn to_nobody() -> Self {
+    pub(crate) fn to_nobody() -> Self {
         Self(None)
     }
 
-    pub(in crate::executor) fn tell(self) -> io::Result<()> {
+    pub(crate) fn tell(self) -> io::Result<()> {
         self.0.map_or(Ok(()), |mut it| it.write_all(b"r"))
     }
 }
 
 /// Splits this process in two: a starter that waits, and an executor that is nobody's child and in the control
 /// group whose directory is `group`, if there is one. It gets namespaces of its own as `spaces` says.
-pub(in crate::executor) fn detach(group: Option<&Path>, spaces: Isolation) -> io::Result<Detached> {
+pub(crate) fn detach(group: Option<&Path>, spaces: Isolation) -> io::Result<Detached> {
     let (reader, writer) = pipe2(nix::fcntl::OFlag::O_CLOEXEC)?;
     match split(group, spaces)? {
         ForkResult::Parent { .. } => {

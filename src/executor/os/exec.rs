@@ -1,7 +1,7 @@
 //! Makes this process one beside those of a task.
 
 use super::spawn::{default_signals, raise_oom_score, switch};
-use crate::executor::order::Identity;
+use aurora_protocol::order::Identity;
 use nix::errno::Errno;
 use nix::libc;
 use nix::sys::signal::{SigSet, SigmaskHow, sigprocmask};
@@ -23,11 +23,11 @@ const NAMES: [&str; 5] = ["ipc", "uts", "net", "pid", "mnt"];
 
 /// The namespaces in which a process differs from this one.
 #[derive(Default)]
-pub(in crate::executor) struct Namespaces(Vec<(&'static str, File)>);
+pub(crate) struct Namespaces(Vec<(&'static str, File)>);
 
 impl Namespaces {
     /// Opens those of the process `pid`.
-    pub(in crate::executor) fn of(pid: &str) -> io::Result<Self> {
+    pub(crate) fn of(pid: &str) -> io::Result<Self> {
         let mut found = Vec::new();
         for name in NAMES {
             let path = Path::new("/proc").join(pid).join("ns").join(name);
@@ -39,7 +39,7 @@ impl Namespaces {
     }
 
     /// Whether there are other processes in them. This one will not be among those, but its children.
-    pub(in crate::executor) fn has_processes(&self) -> bool {
+    pub(crate) fn has_processes(&self) -> bool {
         self.0.iter().any(|(name, _)| *name == "pid")
     }
 
@@ -53,14 +53,14 @@ impl Namespaces {
 }
 
 /// What such a process is.
-pub(in crate::executor) struct ExecContext<'a> {
-    pub(in crate::executor) identity: &'a Identity,
-    pub(in crate::executor) oom_score: i32,
-    pub(in crate::executor) namespaces: Namespaces,
+pub(crate) struct ExecContext<'a> {
+    pub(crate) identity: &'a Identity,
+    pub(crate) oom_score: i32,
+    pub(crate) namespaces: Namespaces,
 }
 
 /// Takes the input, the output and the place for errors that somebody has sent over `stream`.
-pub(in crate::executor) fn take_streams(stream: &UnixStream) -> io::Result<()> {
+pub(crate) fn take_streams(stream: &UnixStream) -> io::Result<()> {
     let mut byte = [0];
     let mut data = [IoSliceMut::new(&mut byte)];
     let mut space = nix::cmsg_space!([RawFd; 3]);
@@ -88,7 +88,7 @@ pub(in crate::executor) fn take_streams(stream: &UnixStream) -> io::Result<()> {
 
 /// Gives this process a session of its own, with its input as the terminal if it is one, the task's namespaces and its
 /// user.
-pub(in crate::executor) fn become_visitor(visitor: ExecContext<'_>) -> io::Result<()> {
+pub(crate) fn become_visitor(visitor: ExecContext<'_>) -> io::Result<()> {
     // An engine has done that already.
     if getsid(None)? != getpid() {
         setsid()?;

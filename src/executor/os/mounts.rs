@@ -8,11 +8,11 @@ use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 
 /// A directory or file, held for a mount. It leads to where it led when it was taken, whatever becomes of its name.
 #[derive(Debug)]
-pub(in crate::executor) struct Tree(OwnedFd);
+pub(crate) struct Tree(OwnedFd);
 
 impl Tree {
     /// Clones `opened` and all mounts below it.
-    pub(in crate::executor) fn take(opened: impl AsFd) -> io::Result<Self> {
+    pub(crate) fn take(opened: impl AsFd) -> io::Result<Self> {
         let flags = OpenTreeFlags::OPEN_TREE_CLONE
             | OpenTreeFlags::OPEN_TREE_CLOEXEC
             | OpenTreeFlags::AT_EMPTY_PATH
@@ -21,7 +21,7 @@ impl Tree {
     }
 
     /// Adds `nosuid`, `nodev` and optionally `ro` to every mount in it. Unlike a remount, this clears no flag.
-    pub(in crate::executor) fn restrict(self, is_read_only: bool) -> io::Result<Self> {
+    pub(crate) fn restrict(self, is_read_only: bool) -> io::Result<Self> {
         let read_only = if is_read_only {
             libc::MOUNT_ATTR_RDONLY
         } else {
@@ -54,7 +54,7 @@ impl Tree {
     }
 
     /// Mounts it on `target`, and returns the root of the new mount.
-    pub(in crate::executor) fn put(self, target: impl AsFd) -> io::Result<OwnedFd> {
+    pub(crate) fn put(self, target: impl AsFd) -> io::Result<OwnedFd> {
         let flags =
             MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH | MoveMountFlags::MOVE_MOUNT_T_EMPTY_PATH;
         move_mount(&self.0, "", target, "", flags)?;

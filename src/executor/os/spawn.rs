@@ -1,7 +1,7 @@
 //! Starts the shell of one process: own session, own user, own log files.
 
-use crate::executor::confined::as_user;
-use crate::executor::order::Identity;
+use crate::confined::as_user;
+use aurora_protocol::order::Identity;
 use nix::fcntl::{FcntlArg, OFlag, fcntl, open};
 use nix::sys::prctl::set_pdeathsig;
 use nix::sys::signal::{SigHandler, SigSet, SigmaskHow, Signal, signal, sigprocmask};
@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Where a process writes.
-pub(in crate::executor) enum Output {
+pub(crate) enum Output {
     /// To `stdout` and `stderr` in the last of these directories, each of which is made if missing.
     Logs(Vec<PathBuf>),
     /// Nowhere.
@@ -29,7 +29,7 @@ pub(in crate::executor) enum Output {
 
 /// What a process runs.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::executor) enum Program<'a> {
+pub(crate) enum Program<'a> {
     /// These words, without a shell.
     Own(&'a [String]),
     /// A shell with this command.
@@ -54,21 +54,21 @@ impl Program<'_> {
 }
 
 /// A process to start.
-pub(in crate::executor) struct Spawn<'a> {
-    pub(in crate::executor) program: Program<'a>,
-    pub(in crate::executor) directory: &'a Path,
-    pub(in crate::executor) environment: Vec<(String, String)>,
-    pub(in crate::executor) identity: &'a Identity,
+pub(crate) struct Spawn<'a> {
+    pub(crate) program: Program<'a>,
+    pub(crate) directory: &'a Path,
+    pub(crate) environment: Vec<(String, String)>,
+    pub(crate) identity: &'a Identity,
     /// How soon the kernel kills it when memory is short: at least this, whatever the executor has.
-    pub(in crate::executor) oom_score: i32,
-    pub(in crate::executor) output: Output,
+    pub(crate) oom_score: i32,
+    pub(crate) output: Output,
 }
 
 /// A shell that was started.
-pub(in crate::executor) struct Spawned {
-    pub(in crate::executor) pid: i32,
+pub(crate) struct Spawned {
+    pub(crate) pid: i32,
     /// The reading ends: one for [`Output::Pipe`], for [`Output::Pipes`] those of stdout and stderr.
-    pub(in crate::executor) pipes: Vec<OwnedFd>,
+    pub(crate) pipes: Vec<OwnedFd>,
 }
 
 /// The child's preparations before it becomes the shell.
@@ -85,7 +85,7 @@ impl Spawn<'_> {
     ///
     /// The directories and files of the logs are made by the child after it has become the user: nothing that
     /// the user may have put in their place is followed with more rights than the user has.
-    pub(in crate::executor) fn start(self) -> io::Result<Spawned> {
+    pub(crate) fn start(self) -> io::Result<Spawned> {
         let preparation = Preparation {
             parent: nix::unistd::getpid(),
             directory: self.directory.to_owned(),

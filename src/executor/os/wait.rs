@@ -5,23 +5,23 @@ use std::io;
 
 /// A child that has ended and is still a zombie.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::executor) struct Ended {
-    pub(in crate::executor) pid: i32,
+pub(crate) struct Ended {
+    pub(crate) pid: i32,
     /// The status, or the signal's number.
-    pub(in crate::executor) code: i32,
-    pub(in crate::executor) is_signalled: bool,
+    pub(crate) code: i32,
+    pub(crate) is_signalled: bool,
 }
 
 /// The state of the children.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::executor) enum Children {
+pub(crate) enum Children {
     Ended(Ended),
     None,
     Running,
 }
 
 /// Looks for an ended child and leaves it a zombie.
-pub(in crate::executor) fn peek() -> io::Result<Children> {
+pub(crate) fn peek() -> io::Result<Children> {
     let flags = libc::WEXITED | libc::WNOHANG | libc::WNOWAIT;
     // SAFETY: all zeroes is a valid value of this plain C structure.
     let mut info: libc::siginfo_t = unsafe { std::mem::zeroed() };
@@ -47,7 +47,7 @@ pub(in crate::executor) fn peek() -> io::Result<Children> {
 }
 
 /// Reaps the zombie `pid`, a child of this process.
-pub(in crate::executor) fn reap(pid: i32) {
+pub(crate) fn reap(pid: i32) {
     let mut status = 0;
     // SAFETY: the pointer is to an integer of our own.
     let reaped = unsafe { libc::waitpid(pid, &raw mut status, libc::WNOHANG) };

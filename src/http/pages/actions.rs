@@ -11,10 +11,10 @@ use super::jobs::job_path;
 use super::layout::{Context, Page, frame, missing};
 use super::text;
 use super::update_list::update_path;
-use crate::access::Requirement;
-use crate::base::rng::Rng;
-use crate::model::{InstanceId, JobKey, UpdateKey, UpdateStatus};
-use crate::storage::Tables;
+use aurora_access::Requirement;
+use aurora_base::rng::Rng;
+use aurora_model::{InstanceId, JobKey, UpdateKey, UpdateStatus};
+use aurora_storage::Tables;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 use tide::{Request, Response};
@@ -313,7 +313,7 @@ fn is_own(incoming: &Incoming, form: &str) -> bool {
 }
 
 /// Does what a question's form says, and goes where it can be seen.
-pub(in super::super) async fn act(request: Request<Shared>) -> tide::Result {
+pub async fn act(request: Request<Shared>) -> tide::Result {
     let incoming = tide_adapter::incoming(&request);
     let form = String::from_utf8_lossy(&incoming.body).into_owned();
     let context = Context::at(request.state(), request.url().path());
@@ -395,7 +395,7 @@ fn outcome(context: &Context, plan: &Plan, status: u16, why: &str) -> Response {
 #[cfg(test)]
 mod tests {
     use super::super::super::fixture::{cluster, open, site};
-    use crate::net::http1::Method;
+    use aurora_net::http1::Method;
 
     const JOB: &str = "/scheduler/www-data/prod/web";
     const SECRET: &str = "0123456789abcdef0123456789abcdef0123";

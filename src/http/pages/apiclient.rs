@@ -7,13 +7,13 @@
 use super::super::path;
 use super::super::state::Shared;
 use super::layout::{Page, asset, render};
-use crate::thrift::api::{
+use aurora_thrift::api::{
     ACTIVE_JOB_UPDATE_STATES, ACTIVE_STATES, AURORA_EXECUTOR_NAME,
     AWAITING_PULSE_JOB_UPDATE_STATES, BYPASS_LEADER_REDIRECT_HEADER_NAME, JobUpdateStatus,
     LIVE_STATES, SLAVE_ASSIGNED_STATES, ScheduleStatus, TASK_FILESYSTEM_MOUNT_POINT,
     TERMINAL_STATES,
 };
-use crate::thrift::catalog::{FieldDoc, ServiceDoc, StructDoc, TypeDoc, services, types};
+use aurora_thrift::catalog::{FieldDoc, ServiceDoc, StructDoc, TypeDoc, services, types};
 use maud::{Markup, html};
 use serde_json::{Map, Value, json};
 use std::sync::OnceLock;
@@ -27,14 +27,14 @@ const SCRIPT: &str = "application/javascript; charset=utf-8";
 const GOOD_IDENTIFIER: &str = r"^[\w\-\.]+$";
 
 /// Redirects to the page that explains the files.
-pub(in super::super) async fn to_documentation(_: Request<Shared>) -> tide::Result {
+pub async fn to_documentation(_: Request<Shared>) -> tide::Result {
     let mut response = Response::new(302);
     response.insert_header("location", "/apiclient/api.html");
     Ok(response)
 }
 
 /// Serves one of the files.
-pub(in super::super) async fn file(request: Request<Shared>) -> tide::Result {
+pub async fn file(request: Request<Shared>) -> tide::Result {
     let name = path::parameter(&request, "file")?;
     if name == "api.html" {
         return render(request, |_| documentation()).await;
@@ -225,13 +225,12 @@ fn documentation() -> Page {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::thrift;
 
     #[test]
     fn the_scripts_have_every_method_and_every_type_that_is_named_is_defined() {
         let text = type_script();
         let scripts: Vec<String> = services().iter().map(service_script).collect();
-        for method in thrift::Request::METHODS {
+        for method in aurora_thrift::Request::METHODS {
             let found = scripts
                 .iter()
                 .filter(|s| s.contains(&format!("[\"{method}\",[")));

@@ -5,11 +5,11 @@
 
 use super::layout::Context;
 use super::text;
-use crate::access::Entry;
-use crate::base::clock::Timestamp;
-use crate::model::{CronTrigger, JobKey, ScheduleStatus, TaskEvent, UpdateStatus};
-use crate::storage::{Tables, UpdateRecord};
 use arcstr::ArcStr;
+use aurora_access::Entry;
+use aurora_base::clock::Timestamp;
+use aurora_model::{CronTrigger, JobKey, ScheduleStatus, TaskEvent, UpdateStatus};
+use aurora_storage::{Tables, UpdateRecord};
 use maud::{Markup, html};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -216,8 +216,8 @@ fn other_row(context: &Context, change: &Change) -> Markup {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::access::Caller;
-    use crate::net::http1::Peer;
+    use aurora_access::Caller;
+    use aurora_net::http1::Peer;
 
     fn change(at: i64, method: &'static str, user: &str) -> Change {
         Change {

@@ -1,9 +1,9 @@
 //! A task's configuration as facts, and what changes from one to another.
 
 use super::text;
-use crate::base::secret::hide;
-use crate::domain::update::by_description;
-use crate::model::{
+use aurora_base::secret::hide;
+use aurora_domain::update::by_description;
+use aurora_model::{
     Constraint, ConstraintKind, Container, Image, InstanceId, ScheduledTask, TaskConfig,
 };
 use maud::{Markup, html};

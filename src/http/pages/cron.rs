@@ -4,8 +4,8 @@ use super::super::cron::policy;
 use super::job_summary::Severity;
 use super::layout::Context;
 use super::text;
-use crate::domain::cron::next_run;
-use crate::model::{CronJob, CronOutcome, CronRun, CronTrigger, MISSED_COUNTED, ScheduledTask};
+use aurora_domain::cron::next_run;
+use aurora_model::{CronJob, CronOutcome, CronRun, CronTrigger, MISSED_COUNTED, ScheduledTask};
 use maud::{Markup, html};
 use std::sync::Arc;
 

@@ -4,9 +4,9 @@ use super::super::inspect::{dump_of, job_key};
 use super::super::path;
 use super::super::state::Shared;
 use super::layout::{Page, render};
-use crate::base::secret::hide;
-use crate::model::TaskId;
-use crate::thrift::convert::{job_configuration_to_wire, scheduled_task_to_wire};
+use aurora_base::secret::hide;
+use aurora_model::TaskId;
+use aurora_thrift::convert::{job_configuration_to_wire, scheduled_task_to_wire};
 use maud::{Markup, html};
 use serde_json::Value;
 use tide::Request;
@@ -37,7 +37,7 @@ async fn usage(
     render(request, build).await
 }
 
-pub(in super::super) async fn struct_usage(request: Request<Shared>) -> tide::Result {
+pub async fn struct_usage(request: Request<Shared>) -> tide::Result {
     let paths = &[
         "/structdump/task/{task_id}",
         "/structdump/cron/{role}/{environment}/{job}",
@@ -45,12 +45,12 @@ pub(in super::super) async fn struct_usage(request: Request<Shared>) -> tide::Re
     usage(request, "Stored record of a task or cron job", paths).await
 }
 
-pub(in super::super) async fn mname_usage(request: Request<Shared>) -> tide::Result {
+pub async fn mname_usage(request: Request<Shared>) -> tide::Result {
     let paths = &["/mname/{role}/{environment}/{job}/{instance}[/{path}]"];
     usage(request, "The web port of a running instance", paths).await
 }
 
-pub(in super::super) async fn struct_task(request: Request<Shared>) -> tide::Result {
+pub async fn struct_task(request: Request<Shared>) -> tide::Result {
     let name = path::parameter(&request, "task")?;
     let id = TaskId::new(&name);
     let tables = request.state().config.source.tables();
@@ -59,7 +59,7 @@ pub(in super::super) async fn struct_task(request: Request<Shared>) -> tide::Res
     dump(request, format!("Task {name}"), found).await
 }
 
-pub(in super::super) async fn struct_cron(request: Request<Shared>) -> tide::Result {
+pub async fn struct_cron(request: Request<Shared>) -> tide::Result {
     let part = |name| path::parameter(&request, name);
     let name = format!(
         "{}/{}/{}",

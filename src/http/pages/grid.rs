@@ -3,7 +3,7 @@
 use super::job_summary::Severity;
 use super::parts::mark;
 use super::text;
-use crate::model::InstanceId;
+use aurora_model::InstanceId;
 use maud::{Markup, html};
 use std::collections::BTreeMap;
 

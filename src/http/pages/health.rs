@@ -3,9 +3,9 @@
 //! A crash loop shows as tasks that run or wait, one at a time. So an instance counts as broken while it keeps
 //! failing, whatever its task does at this moment.
 
-use crate::base::clock::Timestamp;
-use crate::model::{CronOutcome, InstanceId, JobKey, ScheduleStatus, ScheduledTask, TaskConfig};
-use crate::storage::Tables;
+use aurora_base::clock::Timestamp;
+use aurora_model::{CronOutcome, InstanceId, JobKey, ScheduleStatus, ScheduledTask, TaskConfig};
+use aurora_storage::Tables;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
@@ -159,7 +159,7 @@ fn fails_still(instance: &Instance, active: Option<&ScheduledTask>, now: Timesta
 mod tests {
     use super::super::super::fixture::{self, web};
     use super::*;
-    use crate::base::clock;
+    use aurora_base::clock;
 
     #[test]
     fn an_instance_that_fails_is_broken_until_it_has_stayed_up() {

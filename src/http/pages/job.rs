@@ -12,7 +12,7 @@ use super::layout::{Context, Page, missing, render};
 use super::parts::pager;
 use super::update_list::{self, Progress};
 use super::{actions, changes, config, history, tasks, text};
-use crate::model::{InstanceId, JobKey, ScheduledTask};
+use aurora_model::{InstanceId, JobKey, ScheduledTask};
 use maud::{Markup, html};
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ pub(super) fn job_of(request: &Request<Shared>) -> tide::Result<Result<JobKey, S
 }
 
 /// One job, or a question about what to do with it.
-pub(in super::super) async fn job(request: Request<Shared>) -> tide::Result {
+pub async fn job(request: Request<Shared>) -> tide::Result {
     if let Some(question) = actions::question(&request).await? {
         return Ok(question);
     }
@@ -44,7 +44,7 @@ pub(in super::super) async fn job(request: Request<Shared>) -> tide::Result {
 }
 
 /// One instance of a job, with all that ran as it.
-pub(in super::super) async fn instance(request: Request<Shared>) -> tide::Result {
+pub async fn instance(request: Request<Shared>) -> tide::Result {
     let key = job_of(&request)?;
     let number = parameter(&request, "instance")?;
     render(request, move |context| match (&key, number.parse()) {

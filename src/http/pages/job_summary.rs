@@ -2,9 +2,9 @@
 
 use super::health::{self, UnhealthyJob};
 use super::layout::Context;
-use crate::domain::quota::Consumption;
-use crate::model::{CronRun, JobKey, Resources, ScheduleStatus};
-use crate::storage::Tables;
+use aurora_domain::quota::Consumption;
+use aurora_model::{CronRun, JobKey, Resources, ScheduleStatus};
+use aurora_storage::Tables;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// The meaning of a task's state to somebody who looks for trouble.

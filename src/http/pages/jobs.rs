@@ -7,7 +7,7 @@ use super::job_summary::{JobRow, Jobs, Kind, State};
 use super::layout::{Context, Page, missing, render};
 use super::parts::{bar, pager, sorted_by};
 use super::{cron, job_summary, text};
-use crate::model::{JobKey, Resources};
+use aurora_model::{JobKey, Resources};
 use maud::{Markup, html};
 use std::cmp::Reverse;
 use tide::Request;
@@ -37,7 +37,7 @@ struct Scope<'a> {
 }
 
 /// All jobs.
-pub(in super::super) async fn jobs(request: Request<Shared>) -> tide::Result {
+pub async fn jobs(request: Request<Shared>) -> tide::Result {
     render(request, |context| {
         let title = "Jobs".to_owned();
         let list = list(context, &Jobs::new(context), Scope::default());
@@ -52,13 +52,13 @@ pub(in super::super) async fn jobs(request: Request<Shared>) -> tide::Result {
 }
 
 /// One role.
-pub(in super::super) async fn role(request: Request<Shared>) -> tide::Result {
+pub async fn role(request: Request<Shared>) -> tide::Result {
     let role = parameter(&request, "role")?;
     render(request, move |context| role_page(context, &role, None)).await
 }
 
 /// One role's environment.
-pub(in super::super) async fn environment(request: Request<Shared>) -> tide::Result {
+pub async fn environment(request: Request<Shared>) -> tide::Result {
     let role = parameter(&request, "role")?;
     let environment = parameter(&request, "environment")?;
     render(request, move |context| {
@@ -121,7 +121,7 @@ fn quota_tiles(context: &Context, role: &str, quota: Option<Resources>) -> Marku
             }
         }
     };
-    let cores = |amount| text::cores(crate::model::MilliCpus(amount));
+    let cores = |amount| text::cores(aurora_model::MilliCpus(amount));
     html! {
         div.tiles {
             (tile("Cores of quota", used.cpus.0, quota.cpus.0, cores))

@@ -8,23 +8,21 @@ use super::observer_links::ObserverLinks;
 use super::pending::MaxResources;
 use super::text;
 use super::version::tag_of;
-use crate::base::clock::{self, Timestamp};
-use crate::base::page::{SCRIPT, STYLE};
-use crate::base::version;
-use crate::model::TaskId;
-use crate::rt;
-use crate::scheduler::{OUTDATED, View};
-use crate::storage::Tables;
+use aurora_base::clock::{self, Timestamp};
+use aurora_base::version;
+use aurora_engine::view::{OUTDATED, View};
+use aurora_html::{SCRIPT, STYLE};
+use aurora_model::TaskId;
+use aurora_net::rt;
+use aurora_storage::Tables;
 use maud::{DOCTYPE, Markup, html};
 use std::sync::{Arc, OnceLock};
 use tide::{Request, Response};
 
 /// Where the style sheet is; the version makes browsers fetch it anew after an upgrade.
-pub(in super::super) const STYLE_PATH: &str =
-    concat!("/assets/aurora-", env!("CARGO_PKG_VERSION"), ".css");
+pub const STYLE_PATH: &str = concat!("/assets/aurora-", env!("CARGO_PKG_VERSION"), ".css");
 /// Where the script is.
-pub(in super::super) const SCRIPT_PATH: &str =
-    concat!("/assets/aurora-", env!("CARGO_PKG_VERSION"), ".js");
+pub const SCRIPT_PATH: &str = concat!("/assets/aurora-", env!("CARGO_PKG_VERSION"), ".js");
 
 const ICON: &str = include_str!("icon.svg");
 /// The shortest interval in which a page without script may ask to be loaded again, in seconds.
@@ -88,7 +86,7 @@ pub(super) async fn render(
 }
 
 /// A page of a few things that need no module of their own.
-pub(in super::super) async fn simple(
+pub async fn simple(
     request: Request<Shared>,
     title: &'static str,
     content: Markup,
@@ -354,17 +352,17 @@ fn footer(context: &Context) -> Markup {
 }
 
 /// The style sheet.
-pub(in super::super) async fn style(_: Request<Shared>) -> tide::Result {
+pub async fn style(_: Request<Shared>) -> tide::Result {
     Ok(asset(STYLE, "text/css; charset=utf-8"))
 }
 
 /// The script.
-pub(in super::super) async fn script(_: Request<Shared>) -> tide::Result {
+pub async fn script(_: Request<Shared>) -> tide::Result {
     Ok(asset(SCRIPT, "text/javascript; charset=utf-8"))
 }
 
 /// The icon.
-pub(in super::super) async fn icon(_: Request<Shared>) -> tide::Result {
+pub async fn icon(_: Request<Shared>) -> tide::Result {
     Ok(asset(ICON, "image/svg+xml"))
 }
 

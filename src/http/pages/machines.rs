@@ -7,9 +7,9 @@ use super::jobs::job_path;
 use super::layout::{Context, Page, missing, render};
 use super::parts::{bar, pager, sorted_by};
 use super::{tasks, text};
-use crate::api::{fetch_host, fetch_hosts};
-use crate::model::{Attribute, MaintenanceMode, OBSERVER_PORT, Resources, ScheduledTask};
-use crate::scheduler::handle::AgentView;
+use aurora_api::{fetch_host, fetch_hosts};
+use aurora_engine::view::AgentView;
+use aurora_model::{Attribute, MaintenanceMode, OBSERVER_PORT, Resources, ScheduledTask};
 use maud::{Markup, html};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -98,7 +98,7 @@ fn shares(agent: &AgentView) -> [i64; 3] {
 }
 
 /// All machines with what is used of them, the fullest first.
-pub(in super::super) async fn machines(request: Request<Shared>) -> tide::Result {
+pub async fn machines(request: Request<Shared>) -> tide::Result {
     render(request, |context| {
         let mut agents: Vec<&AgentView> = context.view.agents.iter().collect();
         let total = agents.iter().filter(|agent| agent.connected).fold(
@@ -276,7 +276,7 @@ fn silent(context: &Context) -> Markup {
 }
 
 /// One machine with its tasks.
-pub(in super::super) async fn machine(request: Request<Shared>) -> tide::Result {
+pub async fn machine(request: Request<Shared>) -> tide::Result {
     let host = parameter(&request, "host")?;
     render(request, move |context| machine_page(context, &host)).await
 }

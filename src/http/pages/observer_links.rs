@@ -1,7 +1,7 @@
 //! Where the pages of each machine's agent are.
 
-use crate::model::OBSERVER_PORT;
-use crate::scheduler::View;
+use aurora_engine::view::View;
+use aurora_model::OBSERVER_PORT;
 use std::collections::HashMap;
 
 /// How to reach one machine's pages.

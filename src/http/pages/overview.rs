@@ -8,7 +8,7 @@ use super::job_summary::{Jobs, RoleRow, roles};
 use super::jobs::{job_path, role_path};
 use super::layout::{Context, Page, render};
 use super::{machines, pending, text, update_list};
-use crate::model::{JobKey, ScheduleStatus};
+use aurora_model::{JobKey, ScheduleStatus};
 use maud::{Markup, html};
 use std::collections::{BTreeMap, BTreeSet};
 use tide::Request;
@@ -16,7 +16,7 @@ use tide::Request;
 /// How many rows each part of the page has at most.
 const EXTRACT: usize = 25;
 
-pub(in super::super) async fn now(request: Request<Shared>) -> tide::Result {
+pub async fn now(request: Request<Shared>) -> tide::Result {
     render(request, |context| {
         let jobs = Jobs::new(context);
         let roles = roles(&jobs);
@@ -175,7 +175,7 @@ fn broken_row(context: &Context, key: &JobKey, job: &UnhealthyJob, active: usize
 }
 
 /// What was said of a task's end.
-fn reason(task: Option<&crate::model::ScheduledTask>) -> String {
+fn reason(task: Option<&aurora_model::ScheduledTask>) -> String {
     let said = task.and_then(|task| task.events.last()?.message.as_deref());
     let said = said.unwrap_or("Nothing was said of it.");
     text::cut(said, 300)

@@ -2,7 +2,7 @@
 
 use super::job_summary::Severity;
 use super::layout::Context;
-use crate::model::{ScheduleStatus, ScheduledTask};
+use aurora_model::{ScheduleStatus, ScheduledTask};
 use maud::{Markup, html};
 
 /// A state as a coloured word.

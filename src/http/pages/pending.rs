@@ -3,8 +3,8 @@
 use super::jobs::job_path;
 use super::layout::Context;
 use super::text;
-use crate::model::{MaintenanceMode, MilliCpus, Resources};
-use crate::scheduler::handle::{AgentView, PendingGroup};
+use aurora_engine::view::{AgentView, PendingGroup};
+use aurora_model::{MaintenanceMode, MilliCpus, Resources};
 use maud::{Markup, html};
 
 /// How the reasons begin that speak of an amount.
@@ -88,7 +88,7 @@ fn reasons(group: &PendingGroup, most: &MaxResources) -> String {
 }
 
 /// Why one task waits; empty if nothing is known.
-pub(super) fn reason_of(context: &Context, task: &crate::model::ScheduledTask) -> String {
+pub(super) fn reason_of(context: &Context, task: &aurora_model::ScheduledTask) -> String {
     let mut groups = context.view.pending.iter();
     let group = groups.find(|group| group.config == task.config);
     group.map_or_else(String::new, |group| {

@@ -5,8 +5,8 @@ use super::super::state::Shared;
 use super::jobs::{job_path, matches, role_path};
 use super::layout::{Context, Page, render};
 use super::{text, update_list};
-use crate::model::{JobKey, TaskId};
-use crate::storage::Tables;
+use aurora_model::{JobKey, TaskId};
+use aurora_storage::Tables;
 use maud::{Markup, html};
 use std::collections::BTreeSet;
 use tide::{Request, Response};
@@ -14,7 +14,7 @@ use tide::{Request, Response};
 /// How many of each kind are listed.
 const LISTED: usize = 100;
 
-pub(in super::super) async fn search(request: Request<Shared>) -> tide::Result {
+pub async fn search(request: Request<Shared>) -> tide::Result {
     let asked = path::query(&request, "q").unwrap_or_default();
     let asked = asked.trim().to_owned();
     let source = &request.state().config.source;

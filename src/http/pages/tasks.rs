@@ -6,7 +6,7 @@ use super::jobs::job_path;
 use super::layout::Context;
 use super::parts::{chip, task_chip};
 use super::{pending, text};
-use crate::model::{ScheduleStatus, ScheduledTask, TaskEvent};
+use aurora_model::{ScheduleStatus, ScheduledTask, TaskEvent};
 use maud::{Markup, html};
 use std::sync::Arc;
 

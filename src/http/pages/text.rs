@@ -1,7 +1,7 @@
 //! Quantities as people read them.
 
-use crate::base::clock::Timestamp;
-use crate::model::MilliCpus;
+use aurora_base::clock::Timestamp;
+use aurora_model::MilliCpus;
 
 /// How long ago `at` was, in its two largest units.
 pub(super) fn age(now: Timestamp, at: Timestamp) -> String {

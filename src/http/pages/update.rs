@@ -10,10 +10,10 @@ use super::jobs::{job_path, role_path};
 use super::layout::{Context, Page, missing, render};
 use super::update_list::{Progress, chip, status_mood};
 use super::{actions, text};
-use crate::model::{
+use aurora_model::{
     InstanceId, InstanceRange, JobKey, ScheduledTask, UpdateAction, UpdateKey, UpdateStrategy,
 };
-use crate::storage::UpdateRecord;
+use aurora_storage::UpdateRecord;
 use maud::{Markup, html};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -29,7 +29,7 @@ const SEARCHED: usize = 5_000;
 const COMPARED: usize = 10;
 
 /// One update.
-pub(in super::super) async fn update(request: Request<Shared>) -> tide::Result {
+pub async fn update(request: Request<Shared>) -> tide::Result {
     let (role, environment, name) = (
         parameter(&request, "role")?,
         parameter(&request, "environment")?,

@@ -7,8 +7,8 @@ use super::jobs::job_path;
 use super::layout::{Context, Page, render};
 use super::parts::{bar, pager};
 use super::text;
-use crate::model::{InstanceRange, JobKey, JobUpdate, UpdateAction, UpdateKey, UpdateStatus};
-use crate::storage::UpdateRecord;
+use aurora_model::{InstanceRange, JobKey, JobUpdate, UpdateAction, UpdateKey, UpdateStatus};
+use aurora_storage::UpdateRecord;
 use maud::{Markup, html};
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -160,7 +160,7 @@ pub(super) fn noteworthy(context: &Context) -> Vec<Arc<UpdateRecord>> {
 }
 
 /// The updates of all jobs.
-pub(in super::super) async fn updates(request: Request<Shared>) -> tide::Result {
+pub async fn updates(request: Request<Shared>) -> tide::Result {
     render(request, |context| {
         let all = newest(context.tables.updates().all());
         let (active, ended): (Vec<_>, Vec<_>) = all

@@ -4,9 +4,9 @@ use super::super::path;
 use super::super::probe::plain;
 use super::super::state::Shared;
 use super::layout::{Page, render};
-use crate::domain::quota;
-use crate::model::{Resources, ScheduledTask};
-use crate::storage::Tables;
+use aurora_domain::quota;
+use aurora_model::{Resources, ScheduledTask};
+use aurora_storage::Tables;
 use maud::html;
 use std::collections::BTreeMap;
 use tide::Request;
@@ -92,7 +92,7 @@ fn page(title: &str, what: &str, rows: &[Row]) -> Page {
     }
 }
 
-pub(in super::super) async fn utilization(request: Request<Shared>) -> tide::Result {
+pub async fn utilization(request: Request<Shared>) -> tide::Result {
     render(request, |context| {
         let all = METRICS.map(|(metric, title)| {
             let sums = sums(&context.tables, metric, |_| Some(String::new()));
@@ -112,7 +112,7 @@ fn metric_of(request: &Request<Shared>) -> tide::Result<Option<(&'static str, &'
     Ok(METRICS.into_iter().find(|(metric, _)| *metric == asked))
 }
 
-pub(in super::super) async fn utilization_by_role(request: Request<Shared>) -> tide::Result {
+pub async fn utilization_by_role(request: Request<Shared>) -> tide::Result {
     let Some((metric, title)) = metric_of(&request)? else {
         return Ok(plain(400, "Invalid metric type.\n"));
     };
@@ -129,7 +129,7 @@ pub(in super::super) async fn utilization_by_role(request: Request<Shared>) -> t
     .await
 }
 
-pub(in super::super) async fn utilization_by_job(request: Request<Shared>) -> tide::Result {
+pub async fn utilization_by_job(request: Request<Shared>) -> tide::Result {
     let Some((metric, title)) = metric_of(&request)? else {
         return Ok(plain(400, "Invalid metric type.\n"));
     };

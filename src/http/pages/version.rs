@@ -1,9 +1,9 @@
 //! The state that a page shows, as a tag: a browser that has the page of this tag needs no other.
 
-use crate::base::clock::Timestamp;
-use crate::base::version;
-use crate::scheduler::View;
-use crate::storage::Tables;
+use aurora_base::clock::Timestamp;
+use aurora_base::version;
+use aurora_engine::view::View;
+use aurora_storage::Tables;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 /// Ages grow in the browser, but what counts as lately changes with the clock.

@@ -7,8 +7,8 @@ mod library;
 #[cfg(test)]
 mod tests;
 
-use crate::base::{advice, base64};
 use crate::rt;
+use aurora_base::{advice, base64};
 use library::{Credential, Library};
 use std::fs::File;
 use std::path::PathBuf;

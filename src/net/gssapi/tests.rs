@@ -1,9 +1,9 @@
 //! Logins with a real KDC, kinit and curl.
 
 use super::*;
-use crate::base::rng::Rng;
-use crate::net::http1::{Handler, HandlerOutcome, Limits, Request, Response, serve};
+use crate::http1::{Handler, HandlerOutcome, Limits, Request, Response, serve};
 use crate::rt::Shutdown;
+use aurora_base::rng::Rng;
 use std::fs;
 use std::net::TcpListener;
 use std::path::Path;
@@ -41,7 +41,7 @@ impl Realm {
         fs::create_dir_all(&dir).unwrap();
         let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr();
         let port = free.unwrap().port();
-        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/kerberos/realm.sh");
+        let script = aurora_testkit::repository().join("tests/fixtures/kerberos/realm.sh");
         let log = File::create(dir.join("log")).unwrap();
         let mut command = Command::new("sh");
         command.arg(script).arg(&dir).arg(port.to_string());
@@ -172,7 +172,7 @@ fn a_client_with_a_ticket_is_known_by_its_principal() {
     let realm = Realm::start();
     let program = std::env::current_exe().unwrap();
     let mut member = realm.member(program.to_str().unwrap());
-    let name = "net::gssapi::tests::a_client_with_a_ticket_is_known_by_its_principal";
+    let name = "gssapi::tests::a_client_with_a_ticket_is_known_by_its_principal";
     let done = member
         .args(["--exact", name, "--nocapture"])
         .output()

@@ -8,8 +8,8 @@ use super::head::{self, Framing, ResponseHead, Scan};
 use super::message::{Headers, Method};
 use super::socket::Socket;
 use super::wire::{Fill, Wire};
-use crate::base::clock::{self, Instant};
 use crate::rt;
+use aurora_base::clock::{self, Instant};
 use futures_lite::{AsyncRead, AsyncWrite};
 use smol::Async;
 use std::borrow::Cow;
@@ -405,7 +405,7 @@ fn encode_request(request: &Outgoing<'_>, out: &mut Vec<u8>) -> Result<(), Clien
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::net::http1::pipe;
+    use crate::http1::pipe;
     use futures_lite::{AsyncReadExt, AsyncWriteExt};
 
     fn limits() -> ClientLimits {

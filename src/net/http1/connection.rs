@@ -8,8 +8,8 @@ use super::message::{Body, Handler, HandlerOutcome, Method, Request, Response, V
 use super::peer::Peer;
 use super::server::Shared;
 use super::wire::{Fill, Stop, Wire};
-use crate::base::clock::{self, Instant};
 use crate::rt::Shutdown;
+use aurora_base::clock::{self, Instant};
 use futures_lite::future::yield_now;
 use futures_lite::{AsyncRead, AsyncReadExt, AsyncWrite, FutureExt};
 use std::io;

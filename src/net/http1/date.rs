@@ -1,7 +1,7 @@
 //! The Date header.
 
-use crate::base::clock::Timestamp;
-use crate::base::sync::Mutex;
+use aurora_base::clock::Timestamp;
+use aurora_base::sync::Mutex;
 
 /// The Date header's value, made once a second.
 #[derive(Debug, Default)]

@@ -2,7 +2,7 @@
 
 use super::date::DateCache;
 use super::message::Version;
-use crate::base::clock::Timestamp;
+use aurora_base::clock::Timestamp;
 use std::borrow::Cow;
 use std::io::Write;
 

@@ -5,7 +5,7 @@ use super::head::{
     parse_response,
 };
 use super::message::{Method, Version};
-use crate::base::rng::Rng;
+use aurora_base::rng::Rng;
 use proptest::prelude::*;
 
 #[test]

@@ -2,9 +2,9 @@
 
 use super::message::{Handler, HandlerOutcome, Request, Response};
 use super::{Limits, Listeners, Peer, serve};
-use crate::net::tls::ServerTls;
-use crate::net::tls::tests::{RSA, TestCa};
 use crate::rt::{self, Shutdown, ShutdownTrigger};
+use crate::tls::ServerTls;
+use crate::tls::tests::{RSA, TestCa};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::net::UnixListener;

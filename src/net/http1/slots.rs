@@ -2,8 +2,8 @@
 
 use super::limits::Limits;
 use super::peer::Peer;
-use crate::base::sync::Mutex;
 use async_channel::{Receiver, Sender, bounded};
+use aurora_base::sync::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
 

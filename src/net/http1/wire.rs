@@ -1,7 +1,7 @@
 //! A stream with its read buffer and one lazy timer.
 
-use crate::base::clock::{self, Instant};
 use crate::rt;
+use aurora_base::clock::{self, Instant};
 use futures_lite::{AsyncRead, AsyncWrite};
 use std::cell::RefCell;
 use std::future::{Future, poll_fn};

@@ -20,7 +20,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Returns a client configuration that trusts these DER certificates, or Mozilla's roots if there are none.
-pub(in crate::net) fn config(trusted: BTreeSet<Vec<u8>>) -> Result<ClientConfig, Error> {
+pub(crate) fn config(trusted: BTreeSet<Vec<u8>>) -> Result<ClientConfig, Error> {
     Ok(
         ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()?

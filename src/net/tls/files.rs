@@ -1,7 +1,7 @@
 //! The files of a certificate, and all that can be wrong with them.
 
 use super::x509;
-use crate::base::{advice, config_file, frame};
+use aurora_base::{advice, config_file, frame};
 use futures_rustls::pki_types::pem::{self, PemObject};
 use futures_rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use futures_rustls::rustls::crypto::{CryptoProvider, ring};

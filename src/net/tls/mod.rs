@@ -6,14 +6,14 @@
 pub(super) mod client;
 mod files;
 #[cfg(test)]
-pub(in crate::net) mod tests;
+pub(crate) mod tests;
 mod x509;
 
 pub use files::{TlsError, TlsFiles};
 
-use crate::base::clock;
-use crate::base::sync::{Mutex, RwLock};
 use crate::rt;
+use aurora_base::clock;
+use aurora_base::sync::{Mutex, RwLock};
 use files::Loaded;
 use futures_lite::{AsyncRead, AsyncWrite};
 use futures_rustls::rustls::crypto::ring;

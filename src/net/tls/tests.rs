@@ -1,31 +1,31 @@
 //! Certificates made by openssl: those that are taken, and what is said of the others.
 
 use super::*;
-use crate::base::rng::Rng;
+use aurora_base::rng::Rng;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-pub(in crate::net) const RSA: &[&str] = &["-newkey", "rsa:2048"];
+pub(crate) const RSA: &[&str] = &["-newkey", "rsa:2048"];
 const P384: &[&str] = &["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:secp384r1"];
 
 /// A directory with an authority and the certificates that it has issued.
-pub(in crate::net) struct TestCa(PathBuf);
+pub(crate) struct TestCa(PathBuf);
 
 impl TestCa {
-    pub(in crate::net) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let name = format!("aurora-tls-{}", Rng::from_os().uuid());
         let dir = std::env::temp_dir().join(name);
         fs::create_dir_all(&dir).unwrap();
         Self(dir)
     }
 
-    pub(in crate::net) fn path(&self, name: &str) -> PathBuf {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.0.join(name)
     }
 
-    pub(in crate::net) fn issue(&self, name: &str, key: &[&str]) -> TlsFiles {
-        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/tls/issue.sh");
+    pub(crate) fn issue(&self, name: &str, key: &[&str]) -> TlsFiles {
+        let script = aurora_testkit::repository().join("tests/fixtures/tls/issue.sh");
         let mut command = Command::new("sh");
         command.arg(script).arg(&self.0).arg(name).args(key);
         let made = command.stdin(Stdio::null()).output().unwrap();

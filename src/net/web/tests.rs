@@ -3,7 +3,7 @@
 use super::Web;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::thread;
@@ -63,7 +63,7 @@ fn get(variables: &[(&str, &str)], uri: &str) -> Result<String, ureq::Error> {
 }
 
 fn fixture(name: &str) -> PathBuf {
-    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/tls");
+    let fixtures = aurora_testkit::repository().join("tests/fixtures/tls");
     fixtures.join(name)
 }
 

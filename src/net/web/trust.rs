@@ -1,6 +1,6 @@
 //! Certificate authorities that are trusted. They are read from where OpenSSL looks for them.
 
-use crate::base::config_file;
+use aurora_base::config_file;
 use std::collections::BTreeSet;
 use std::fs;
 use std::io;

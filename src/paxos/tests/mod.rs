@@ -12,8 +12,8 @@ mod warm;
 
 use super::acceptor::Acceptor;
 use super::*;
-use crate::base::clock::Instant;
-use crate::base::rng::Rng;
+use aurora_base::clock::Instant;
+use aurora_base::rng::Rng;
 use std::sync::Arc;
 
 const NOW: Instant = Instant::from_nanos(1);

@@ -2,16 +2,16 @@
 
 use super::link;
 use super::network::Inner;
-use crate::base::backoff::Backoff;
-use crate::base::clock;
-use crate::base::rng::Rng;
-use crate::net::Protocol;
-use crate::net::frames::{self, Connection, ConnectionError};
-use crate::net::listener::Incoming;
-use crate::net::noise::HandshakeError;
-use crate::replog::wire::{FRAME_BYTES_MAX, Frame, Hello, Refusal, WireError};
-use crate::rt;
+use crate::wire::{FRAME_BYTES_MAX, Frame, Hello, Refusal, WireError};
 use async_channel::Receiver;
+use aurora_base::backoff::Backoff;
+use aurora_base::clock;
+use aurora_base::rng::Rng;
+use aurora_net::Protocol;
+use aurora_net::frames::{self, Connection, ConnectionError};
+use aurora_net::listener::Incoming;
+use aurora_net::noise::HandshakeError;
+use aurora_net::rt;
 use smol::net::TcpStream;
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! The judgement of who greets: nothing of a refused replica reaches the core.
 
-use crate::paxos::{Ballot, Member, Status};
-use crate::replog::wire::{Hello, Keepalive, Refusal};
+use crate::wire::{Hello, Keepalive, Refusal};
+use aurora_paxos::{Ballot, Member, Status};
 use std::collections::BTreeMap;
 
 /// Most replicas that are remembered.
@@ -110,7 +110,7 @@ pub fn twice(them: &Hello, elsewhere: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::paxos::{Incarnation, Position, ReplicaId};
+    use aurora_paxos::{Incarnation, Position, ReplicaId};
 
     fn hello(id: u64, boot: u64) -> Hello {
         Hello {

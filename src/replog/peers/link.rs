@@ -4,12 +4,12 @@
 use super::network::{Inner, PeerEvent};
 use super::pace::Pacer;
 use super::queue::Queue;
-use crate::base::clock;
-use crate::net::frames::{Connection, FrameReader, FrameWriter, Hangup};
-use crate::paxos::Body;
-use crate::replog::wire::{Frame, Hello, Refusal};
-use crate::rt;
+use crate::wire::{Frame, Hello, Refusal};
 use async_channel::Sender;
+use aurora_base::clock;
+use aurora_net::frames::{Connection, FrameReader, FrameWriter, Hangup};
+use aurora_net::rt;
+use aurora_paxos::Body;
 use futures_lite::FutureExt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

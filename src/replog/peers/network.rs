@@ -4,17 +4,17 @@ use super::dial;
 use super::history::{self, PeerHistory};
 use super::link::{self, Established};
 use super::queue::Queue;
-use crate::base::clock::{self, Instant};
-use crate::base::rng::Rng;
-use crate::base::sync::Mutex;
-use crate::net::Throttle;
-use crate::net::frames::Hangup;
-use crate::net::keys::SecretKey;
-use crate::net::listener::Incoming;
-use crate::paxos::{Message, ReplicaId};
-use crate::replog::wire::{Hello, Keepalive, MEMBERS_MAX, Refusal};
-use crate::rt::{Fiber, Worker};
+use crate::wire::{Hello, Keepalive, MEMBERS_MAX, Refusal};
 use async_channel::{Receiver, Sender};
+use aurora_base::clock::{self, Instant};
+use aurora_base::rng::Rng;
+use aurora_base::sync::Mutex;
+use aurora_net::Throttle;
+use aurora_net::frames::Hangup;
+use aurora_net::keys::SecretKey;
+use aurora_net::listener::Incoming;
+use aurora_net::rt::{Fiber, Worker};
+use aurora_paxos::{Message, ReplicaId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::{Arc, MutexGuard};
@@ -403,7 +403,7 @@ impl Inner {
     /// Runs a connection to its end.
     pub(super) async fn serve(
         self: &Arc<Self>,
-        connection: crate::net::frames::Connection,
+        connection: aurora_net::frames::Connection,
         established: Established,
     ) {
         let hello = Arc::clone(&established.hello);

@@ -4,8 +4,8 @@
 //! after the other that doubles the messages, although the next write tells the same. The protocol bears messages that
 //! are late or lost, so only the last of a close series is sent. One that begins a round of reads never waits.
 
-use crate::base::clock::Instant;
-use crate::paxos::{Ballot, Body, Message};
+use aurora_base::clock::Instant;
+use aurora_paxos::{Ballot, Body, Message};
 use std::time::Duration;
 
 /// The least time between two heartbeats of one round: a tenth of the time between those of an idle leader.
@@ -55,7 +55,7 @@ impl Pacer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::paxos::{Member, Position};
+    use aurora_paxos::{Member, Position};
 
     const START: Instant = Instant::ZERO;
 

@@ -1,8 +1,8 @@
 //! The messages that wait to be sent to one peer.
 
-use crate::base::sync::Mutex;
-use crate::paxos::{Body, Message, Run};
 use async_channel::{Receiver, Sender, TrySendError};
+use aurora_base::sync::Mutex;
+use aurora_paxos::{Body, Message, Run};
 use std::collections::VecDeque;
 use std::sync::MutexGuard;
 
@@ -131,7 +131,7 @@ impl Queue {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::paxos::{Ballot, Member, Position, Value};
+    use aurora_paxos::{Ballot, Member, Position, Value};
 
     fn message(body: Body) -> Message {
         Message {

@@ -1,8 +1,8 @@
 //! Changes of the ensemble, from the names of operators to the words of the core.
 
-use crate::paxos::{self, Configuration, ReplicaId, Status};
-use crate::replog::peers::PeerInfo;
-use crate::replog::wire::Change;
+use crate::peers::PeerInfo;
+use crate::wire::Change;
+use aurora_paxos::{Configuration, ReplicaId, Status};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -64,7 +64,7 @@ pub(super) fn core_change(
     configuration: &Configuration,
     change: &Change,
     known: &BTreeMap<ReplicaId, PeerInfo>,
-) -> Result<paxos::Change, String> {
+) -> Result<aurora_paxos::Change, String> {
     let newcomer = |address: &str| {
         let mut known = known.iter();
         let found = known.find(|(id, known)| {
@@ -88,18 +88,18 @@ pub(super) fn core_change(
     Ok(match change {
         Change::Add { address } => {
             let (member, address) = newcomer(address)?;
-            paxos::Change::Add { member, address }
+            aurora_paxos::Change::Add { member, address }
         }
-        Change::Remove { member } => paxos::Change::Remove { id: old(member)? },
+        Change::Remove { member } => aurora_paxos::Change::Remove { id: old(member)? },
         Change::Replace { member, address } => {
             let old = old(member)?;
             let (member, address) = newcomer(address)?;
-            paxos::Change::Replace {
+            aurora_paxos::Change::Replace {
                 old,
                 member,
                 address,
             }
         }
-        Change::Quorum { size } => paxos::Change::Quorum { size: *size },
+        Change::Quorum { size } => aurora_paxos::Change::Quorum { size: *size },
     })
 }

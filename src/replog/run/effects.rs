@@ -2,12 +2,12 @@
 
 use super::replay::Replay;
 use super::{ExitReason, QueuedRead, READ_BYTES, READS_MAX, ReadDone, Reader, Runner};
-use crate::base::clock;
-use crate::paxos::{Effect, Position, Record, Run, Value};
-use crate::replog::handle::LogEvent;
-use crate::replog::wire::Keepalive;
-use crate::replog::writer::{Done, Job};
-use crate::rt;
+use crate::handle::LogEvent;
+use crate::wire::Keepalive;
+use crate::writer::{Done, Job};
+use aurora_base::clock;
+use aurora_net::rt;
+use aurora_paxos::{Effect, Position, Record, Run, Value};
 use std::sync::Arc;
 use std::sync::mpsc::TrySendError;
 use std::time::Duration;

@@ -3,15 +3,15 @@
 
 use super::members::{self, Members};
 use super::{Receivers, Runner};
-use crate::base::rng::Rng;
-use crate::paxos::{Ballot, Configuration, Member, Options, Position, Status};
-use crate::replog::error::OpenError;
-use crate::replog::handle::{Command, LogEvent, ReplicaStatus};
-use crate::replog::open;
-use crate::replog::peers::PeerEvent;
-use crate::replog::wire::{Hello, Keepalive, Refusal, Response};
-use crate::rt;
+use crate::error::OpenError;
+use crate::handle::{Command, LogEvent, ReplicaStatus};
+use crate::open;
+use crate::peers::PeerEvent;
+use crate::wire::{Hello, Keepalive, Refusal, Response};
 use async_channel::TrySendError;
+use aurora_base::rng::Rng;
+use aurora_net::rt;
+use aurora_paxos::{Ballot, Configuration, Member, Options, Position, Status};
 use futures_lite::FutureExt;
 use std::path::PathBuf;
 use std::time::Duration;

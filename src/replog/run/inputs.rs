@@ -2,12 +2,12 @@
 
 use super::members;
 use super::{ExitReason, OUTBOX_MAX, ReadDone, Reader, Runner, Transport};
-use crate::base::clock;
-use crate::paxos::{Message, ProposeError, Run, Value};
-use crate::replog::handle::Command;
-use crate::replog::peers::PeerEvent;
-use crate::replog::writer::{Done, JOBS_MAX};
-use crate::rt;
+use crate::handle::Command;
+use crate::peers::PeerEvent;
+use crate::writer::{Done, JOBS_MAX};
+use aurora_base::clock;
+use aurora_net::rt;
+use aurora_paxos::{Message, ProposeError, Run, Value};
 use futures_lite::FutureExt;
 
 /// Most jobs at the writer before commands and entries wait. The core adds a few of its own.
@@ -256,7 +256,7 @@ impl Runner {
 
     /// Proposes a command of `ballot`, together with the queued commands after it under the same
     /// ballot.
-    fn propose(&mut self, ballot: crate::paxos::Ballot, command: Command) {
+    fn propose(&mut self, ballot: aurora_paxos::Ballot, command: Command) {
         let mut values = Vec::new();
         let mut tickets = Vec::new();
         let mut bytes = 0;
@@ -295,7 +295,7 @@ impl Runner {
 
     fn propose_values(
         &mut self,
-        ballot: crate::paxos::Ballot,
+        ballot: aurora_paxos::Ballot,
         values: Vec<Value>,
         tickets: Vec<Option<u64>>,
         bytes: usize,
@@ -308,7 +308,7 @@ impl Runner {
                 let tickets = tickets.into_iter().zip(first.0..);
                 let before = self.in_flight.len();
                 self.in_flight
-                    .extend(tickets.filter_map(|(t, at)| Some((crate::paxos::Position(at), t?))));
+                    .extend(tickets.filter_map(|(t, at)| Some((aurora_paxos::Position(at), t?))));
                 let mut shown = self.shared.lock();
                 shown.stats.appends += (self.in_flight.len() - before) as u64;
                 shown.stats.append_bytes += bytes as u64;

@@ -2,16 +2,14 @@
 
 use super::change::{core_change, describe, is_done, is_seated, member_named};
 use super::{ExitReason, Runner};
-use crate::base::clock::Instant;
-use crate::base::rng::Rng;
-use crate::paxos::{
-    self, Ballot, ChangeError, Configuration, Configured, Position, ReplicaId, Status,
-};
-use crate::replog::disk::Disk;
-use crate::replog::handle::{Command, LogEvent};
-use crate::replog::peers::{PeerEvent, PeerInfo};
-use crate::replog::wire::{Change, Hello, Keepalive, MemberSlot, NO_CHANGE, Refusal, Response};
+use crate::handle::{Command, LogEvent};
+use crate::peers::{PeerEvent, PeerInfo};
+use crate::wire::{Change, Hello, Keepalive, MemberSlot, NO_CHANGE, Refusal, Response};
 use async_channel::{Sender, TrySendError};
+use aurora_base::clock::Instant;
+use aurora_base::rng::Rng;
+use aurora_logstore::disk::Disk;
+use aurora_paxos::{Ballot, ChangeError, Configuration, Configured, Position, ReplicaId, Status};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -167,7 +165,7 @@ impl Members {
     }
 
     /// The first greeting of a replica that has just been opened.
-    pub fn first_hello(&self, disk: &Disk, recovered: &paxos::Recovered) -> Hello {
+    pub fn first_hello(&self, disk: &Disk, recovered: &aurora_paxos::Recovered) -> Hello {
         let pulse = Keepalive {
             sequence: disk.sequence(),
             promised: disk.promised(),
@@ -185,7 +183,7 @@ impl Members {
     /// The greeting of a replica with this configuration.
     pub fn hello(
         &self,
-        member: paxos::Member,
+        member: aurora_paxos::Member,
         configuration: &Configuration,
         is_formed: bool,
         pulse: Keepalive,
@@ -193,14 +191,14 @@ impl Members {
         let mut seats = Vec::new();
         if is_formed {
             seats.extend(configuration.members.iter().map(|(id, seat)| MemberSlot {
-                member: paxos::Member {
+                member: aurora_paxos::Member {
                     id: *id,
                     incarnation: seat.incarnation,
                 },
                 address: Arc::clone(&seat.address),
             }));
             seats.extend(self.invited.iter().map(|address| MemberSlot {
-                member: paxos::Member::default(),
+                member: aurora_paxos::Member::default(),
                 address: Arc::clone(address),
             }));
         }
@@ -305,7 +303,7 @@ impl Runner {
 
     /// Handles news of a peer.
     pub(super) fn hear(&mut self, news: PeerEvent) {
-        let now = crate::base::clock::now();
+        let now = aurora_base::clock::now();
         match news {
             PeerEvent::Message(message) => {
                 self.core.handle_message(now, message, &mut self.rng);
@@ -422,7 +420,7 @@ impl Runner {
             members.len()
         );
         let seats = members.into_iter().map(|(member, address)| {
-            let seat = paxos::MemberSlot {
+            let seat = aurora_paxos::MemberSlot {
                 incarnation: member.incarnation,
                 address,
             };
@@ -438,7 +436,7 @@ impl Runner {
     /// Notes that another configuration is in force.
     pub(super) fn configured(&mut self, configured: &Configured) {
         let configuration = &configured.configuration;
-        self.members.unsaid = Some((crate::base::clock::now(), configured.clone()));
+        self.members.unsaid = Some((aurora_base::clock::now(), configured.clone()));
         if self.core.leading().is_some() {
             self.say_configured(Instant::NEVER);
         }
@@ -562,7 +560,7 @@ impl Runner {
             ),
             None => {
                 self.members
-                    .begin(change, vec![answer], crate::base::clock::now());
+                    .begin(change, vec![answer], aurora_base::clock::now());
                 self.members.due = Instant::ZERO;
             }
         }
@@ -600,7 +598,7 @@ impl Runner {
         });
         if let Some((id, address)) = moved {
             let address = Arc::clone(address);
-            let change = paxos::Change::Move { id, address };
+            let change = aurora_paxos::Change::Move { id, address };
             if let Err(error) = self.core.change(now, ballot, change, &mut self.rng) {
                 log::debug!("the address of {id} is not changed now: {error}");
             }
@@ -649,7 +647,7 @@ impl Runner {
     pub(super) fn asked_to_read(&mut self, ballot: Ballot, token: u64) {
         if self.core.leading() == Some(ballot) {
             self.core
-                .read(crate::base::clock::now(), token, &mut self.rng);
+                .read(aurora_base::clock::now(), token, &mut self.rng);
         } else {
             self.outbox.push_back(LogEvent::ReadFailed { token });
         }
@@ -657,7 +655,7 @@ impl Runner {
 
     /// Lets another replica lead.
     pub(super) fn asked_to_hand_over(&mut self, done: Sender<bool>) {
-        let now = crate::base::clock::now();
+        let now = aurora_base::clock::now();
         if self.core.leading().is_none() || self.core.is_alone() {
             return tell(&done, false);
         }

@@ -14,20 +14,20 @@ mod replay;
 pub use empty::Empty;
 pub use members::Members;
 
-use super::cursor::Cursor;
-use super::disk::Disk;
 use super::handle::{Command, Commands, LogEvent, ReplicaStatus, Shared};
 use super::peers::{Network, PeerEvent};
-use super::store::Store;
 use super::writer::{self, Done, JOBS_MAX, Job};
-use crate::base::clock::{self, Instant};
-use crate::base::rng::Rng;
-use crate::net::listener::Incoming;
-use crate::paxos::{
+use async_channel::{Receiver, Sender, TrySendError};
+use aurora_base::clock::{self, Instant};
+use aurora_base::rng::Rng;
+use aurora_logstore::cursor::Cursor;
+use aurora_logstore::disk::Disk;
+use aurora_logstore::store::Store;
+use aurora_net::listener::Incoming;
+use aurora_net::rt::{self, Worker};
+use aurora_paxos::{
     Ballot, Message, Options, Position, Recovered, Replica, ReplicaId, Run, Ticket,
 };
-use crate::rt::{self, Worker};
-use async_channel::{Receiver, Sender, TrySendError};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::mpsc::SyncSender;

@@ -18,9 +18,9 @@
 //! stream: two slow owners of three would end the term.
 
 use super::{ExitReason, OUTBOX_MAX, Reader, Runner};
-use crate::base::clock;
-use crate::paxos::{Position, Run};
-use crate::replog::handle::LogEvent;
+use crate::handle::LogEvent;
+use aurora_base::clock;
+use aurora_paxos::{Position, Run};
 use std::collections::VecDeque;
 
 /// Most entries, and bytes of them, that wait for the replay to end.
@@ -243,8 +243,8 @@ impl Runner {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::rng::Rng;
-    use crate::paxos::Ballot;
+    use aurora_base::rng::Rng;
+    use aurora_paxos::Ballot;
     use std::collections::BTreeSet;
     use std::sync::Arc;
 

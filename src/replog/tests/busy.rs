@@ -1,9 +1,9 @@
 //! A process whose other fibers get no turn for longer than an election waits.
 
 use super::ensemble::{Node, append, everybody_has, formed, leader, stop, until};
-use crate::base::clock;
-use crate::paxos::Timing;
-use crate::rt;
+use aurora_base::clock;
+use aurora_net::rt;
+use aurora_paxos::Timing;
 use std::sync::mpsc;
 use std::time::Duration;
 

@@ -5,11 +5,10 @@
 
 use super::ensemble::{addresses, append, everybody_has, formed, leader, stop, until};
 use super::{Scratch, leading, opened};
-use crate::paxos::{Position, Record, Run, Value};
-use crate::replog::open::open_disk;
-use crate::rt;
+use crate::open::open_disk;
+use aurora_net::rt;
+use aurora_paxos::{Position, Record, Run, Value};
 use std::fs;
-use std::path::Path;
 
 /// The item, in the numbers of the list of requirements, and what shows it.
 const ITEMS: &[(&str, &[&str])] = &[
@@ -280,7 +279,7 @@ const ITEMS: &[(&str, &[&str])] = &[
 
 #[test]
 fn every_item_has_a_test_that_exists() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let root = aurora_testkit::repository();
     for (item, tests) in ITEMS {
         assert!(!tests.is_empty(), "nothing shows: {item}");
         for test in *tests {
@@ -391,9 +390,9 @@ fn a_second_member_is_wiped_while_the_first_recovers() {
         }
         until(&mut nodes, "everybody has a seat", |nodes| {
             let members = nodes[second].log().ensemble().members;
-            let votes = |m: &&crate::replog::MemberStatus| {
-                let is_seated = m.role != crate::replog::Role::Learner && m.is_connected;
-                is_seated && m.status == Some(crate::replog::ReplicaStatus::Voting)
+            let votes = |m: &&crate::MemberStatus| {
+                let is_seated = m.role != crate::Role::Learner && m.is_connected;
+                is_seated && m.status == Some(crate::ReplicaStatus::Voting)
             };
             members.iter().filter(votes).count() == 5
         })

@@ -1,10 +1,10 @@
 //! Reading page by page.
 
 use super::disk::{Memory, run};
-use crate::base::rng::Rng;
-use crate::paxos::{Position, Run};
-use crate::replog::cursor::Cursor;
-use crate::replog::stored;
+use aurora_base::rng::Rng;
+use aurora_logstore::cursor::Cursor;
+use aurora_logstore::stored;
+use aurora_paxos::{Position, Run};
 use std::sync::atomic::Ordering;
 
 fn put(store: &Memory, run: &Run) {

@@ -1,19 +1,19 @@
 //! The disk and the formats: golden bytes, proofs, and failures that must not be retried.
 
 use super::Scratch;
-use crate::base::rng::Rng;
-use crate::paxos::{
+use crate::handle::{Commands, LogEvent, LogHandle, ReplicaStatus, Shared};
+use crate::run::{Members, Receivers, Runner};
+use aurora_base::rng::Rng;
+use aurora_logstore::cursor::Cursor;
+use aurora_logstore::disk::{Disk, DiskError, InitialState};
+use aurora_logstore::evidence::EvidenceFile;
+use aurora_logstore::store::{Batch, Store, StoreError, Usage, Visit};
+use aurora_logstore::stored::{self, Evidence, META_KEY, Meta, StoredError};
+use aurora_net::rt::{self, Worker};
+use aurora_paxos::{
     Ballot, Configuration, Incarnation, Member, MemberSlot, Options, Position, Record, ReplicaId,
     Run, Status, Value,
 };
-use crate::replog::cursor::Cursor;
-use crate::replog::disk::{Disk, DiskError, InitialState};
-use crate::replog::evidence::EvidenceFile;
-use crate::replog::handle::{Commands, LogEvent, LogHandle, ReplicaStatus, Shared};
-use crate::replog::run::{Members, Receivers, Runner};
-use crate::replog::store::{Batch, Store, StoreError, Usage, Visit};
-use crate::replog::stored::{self, Evidence, META_KEY, Meta, StoredError};
-use crate::rt::{self, Worker};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, ControlFlow};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -119,7 +119,7 @@ fn fresh_from(scratch: &Scratch, round: u64) -> Arc<Memory> {
 fn open(
     scratch: &Scratch,
     store: &Arc<Memory>,
-) -> Result<(Disk, crate::paxos::Recovered), DiskError> {
+) -> Result<(Disk, aurora_paxos::Recovered), DiskError> {
     let evidence = EvidenceFile::open(&scratch.path().join("evidence"));
     Disk::open(Arc::clone(store) as Arc<dyn Store>, evidence.unwrap())
 }
@@ -235,7 +235,7 @@ fn hex(bytes: &[u8]) -> String {
 #[test]
 fn a_newer_version_is_told_apart_from_damage() {
     let mut newer = Vec::new();
-    crate::base::frame::encode(&[1, 2, 3], &mut newer);
+    aurora_base::frame::encode(&[1, 2, 3], &mut newer);
     let error = Meta::decode(&newer).unwrap_err();
     assert!(
         matches!(
@@ -249,7 +249,7 @@ fn a_newer_version_is_told_apart_from_damage() {
         "{error}"
     );
     let mut slot = Vec::new();
-    crate::base::frame::encode(&[2, 2, 3], &mut slot);
+    aurora_base::frame::encode(&[2, 2, 3], &mut slot);
     let error = Evidence::decode(&slot).unwrap_err().to_string();
     assert_eq!(
         error,
@@ -300,7 +300,7 @@ fn bytes_that_mean_nothing_are_errors_even_under_a_right_checksum() {
             }
         }
         let mut bytes = Vec::new();
-        crate::base::frame::encode(&payload, &mut bytes);
+        aurora_base::frame::encode(&payload, &mut bytes);
         // Whatever comes out has not taken more memory than the bytes are worth.
         if let Ok(run) = stored::decode_run(&stored::run_key(&run(1, 5, &[3, 0, 9])), &bytes) {
             assert!(run.values.len() <= payload.len());

@@ -1,15 +1,13 @@
 //! Ensembles in one process: real connections, real disks.
 
 use super::Scratch;
-use crate::base::rng::Rng;
-use crate::net::Protocol;
-use crate::net::keys::{KeyKind, SecretKey};
-use crate::net::listener::{ListenLimits, PeerListener};
-use crate::replog::{
-    Ballot, LogEvent, LogHandle, LogOptions, NetworkSetup, OpenError, initialize, open,
-};
-use crate::rt::{self, Fiber, Shutdown, ShutdownTrigger};
+use crate::{Ballot, LogEvent, LogHandle, LogOptions, NetworkSetup, OpenError, initialize, open};
 use async_channel::Receiver;
+use aurora_base::rng::Rng;
+use aurora_net::Protocol;
+use aurora_net::keys::{KeyKind, SecretKey};
+use aurora_net::listener::{ListenLimits, PeerListener};
+use aurora_net::rt::{self, Fiber, Shutdown, ShutdownTrigger};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -324,13 +322,13 @@ fn three_replicas_form_elect_append_and_survive_the_end_of_the_leader() {
 async fn tool(nodes: &mut [Node], args: &[&str]) -> (u8, String) {
     let scratch = Scratch::new();
     let file = scratch.path().join("replica.key");
-    crate::net::keys::write_for_test(&file, &nodes[0].key);
+    aurora_net::keys::write_new(&file, &nodes[0].key).unwrap();
     let mut args: Vec<String> = args.iter().map(|arg| (*arg).to_owned()).collect();
     args.push(format!("--key={}", file.display()));
     let running = rt::spawn("tool", async move {
         rt::unblock(move || {
             let (mut out, mut err) = (Vec::new(), Vec::new());
-            let status = crate::replog::tool::main(args, &mut out, &mut err);
+            let status = crate::tool::main(args, &mut out, &mut err);
             out.extend(err);
             (status, String::from_utf8(out).unwrap())
         })
@@ -359,7 +357,7 @@ async fn done(nodes: &mut [Node], args: &[&str]) -> String {
 
 pub(super) fn members(node: &Node) -> usize {
     let report = node.log().ensemble();
-    let seated = |m: &&crate::replog::MemberStatus| m.role != crate::replog::Role::Learner;
+    let seated = |m: &&crate::MemberStatus| m.role != crate::Role::Learner;
     report.members.iter().filter(seated).count()
 }
 
@@ -377,12 +375,12 @@ fn a_wiped_member_comes_back_by_itself_without_being_initialised() {
         everybody_has(&mut nodes, "one").await;
         until(&mut nodes, "it votes", |nodes| {
             let report = nodes[leading].log().ensemble();
-            let at = |m: &&crate::replog::MemberStatus| m.address == nodes[lost].address();
+            let at = |m: &&crate::MemberStatus| m.address == nodes[lost].address();
             let mut found = report.members.iter().filter(at);
             found.any(|m| {
                 m.is_connected
-                    && m.role == crate::replog::Role::Follower
-                    && m.status == Some(crate::replog::ReplicaStatus::Voting)
+                    && m.role == crate::Role::Follower
+                    && m.status == Some(crate::ReplicaStatus::Voting)
             })
         })
         .await;
@@ -421,8 +419,7 @@ fn a_damaged_member_comes_back_as_a_new_incarnation() {
                 .iter()
                 .find(|m| m.member.id == report.asked.id);
             own.is_some_and(|m| {
-                m.member.incarnation.0 == 1
-                    && m.status == Some(crate::replog::ReplicaStatus::Voting)
+                m.member.incarnation.0 == 1 && m.status == Some(crate::ReplicaStatus::Voting)
             })
         })
         .await;
@@ -664,7 +661,7 @@ fn a_replica_of_another_ensemble_or_with_another_key_is_kept_out() {
         nodes[out].start(&peers, 2).await;
         append(&mut nodes[..], "two").await;
         let report = nodes[leader(&nodes).unwrap()].log().ensemble();
-        let at = |m: &&crate::replog::MemberStatus| m.address == peers[out];
+        let at = |m: &&crate::MemberStatus| m.address == peers[out];
         assert!(report.members.iter().filter(at).all(|m| !m.is_connected));
         stop(&mut nodes).await;
     });
@@ -682,7 +679,7 @@ fn when_a_quorum_is_gone_the_last_resort_makes_a_new_ensemble_of_what_is_left() 
         let path = format!("--path={}", left.path().display());
         let run = |args: Vec<String>| {
             let (mut out, mut err) = (Vec::new(), Vec::new());
-            let status = crate::replog::tool::main(args, &mut out, &mut err);
+            let status = crate::tool::main(args, &mut out, &mut err);
             out.extend(err);
             (status, String::from_utf8(out).unwrap())
         };
@@ -696,7 +693,7 @@ fn when_a_quorum_is_gone_the_last_resort_makes_a_new_ensemble_of_what_is_left() 
         assert_eq!(run(wrong).0, 1);
         let mut right = command();
         right.push(loss);
-        let forced = crate::base::clock::wall().as_ms();
+        let forced = aurora_base::clock::wall().as_ms();
         let (status, said) = run(right);
         assert_eq!(status, 0, "{said}");
         let own = [left.address()];

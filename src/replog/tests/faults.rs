@@ -3,14 +3,14 @@
 
 use super::Opened;
 use super::ensemble::{Node, addresses, append, everybody_has, formed, leader, stop, until};
-use crate::replog::disk::{Disk, DiskError};
-use crate::replog::evidence::EvidenceFile;
-use crate::replog::keyspace::FjallStore;
-use crate::replog::open::start;
-use crate::replog::raw_file::RawFile;
-use crate::replog::wal::{self, WalStore};
-use crate::replog::{LogEvent, LogOptions, NetworkSetup, OpenError, layout};
-use crate::rt;
+use crate::keyspace::FjallStore;
+use crate::open::start;
+use crate::{LogEvent, LogOptions, NetworkSetup, OpenError, layout};
+use aurora_logstore::disk::{Disk, DiskError};
+use aurora_logstore::evidence::EvidenceFile;
+use aurora_logstore::raw_file::RawFile;
+use aurora_logstore::wal::{self, WalStore};
+use aurora_net::rt;
 use std::fs::File;
 use std::io;
 use std::sync::Arc;
@@ -79,7 +79,7 @@ impl RawFile for FailingFile {
 fn opener(
     kind: Kind,
     fault: &Arc<Fault>,
-) -> impl FnOnce(LogOptions, Option<NetworkSetup>, crate::base::rng::Rng) -> Result<Opened, OpenError>
+) -> impl FnOnce(LogOptions, Option<NetworkSetup>, aurora_base::rng::Rng) -> Result<Opened, OpenError>
 + Send
 + 'static {
     let fault = Arc::clone(fault);

@@ -2,11 +2,11 @@
 //! there is space again.
 
 use super::{Scratch, leading, learned, opened, options, payload};
-use crate::base::rng::Rng;
-use crate::replog::keyspace::FjallStore;
-use crate::replog::store::{Batch, Store};
-use crate::replog::{LogEvent, LogOptions, OpenError, initialize, layout, open, tool};
-use crate::rt;
+use crate::keyspace::FjallStore;
+use crate::{LogEvent, LogOptions, OpenError, initialize, layout, open, tool};
+use aurora_base::rng::Rng;
+use aurora_logstore::store::{Batch, Store};
+use aurora_net::rt;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use std::path::Path;
 use std::sync::mpsc;
@@ -167,7 +167,7 @@ fn a_database_that_cannot_write_tables_says_so_and_does_not_hang() {
                     store.compact()?;
                 }
             }
-            Ok::<(), crate::replog::store::StoreError>(())
+            Ok::<(), aurora_logstore::store::StoreError>(())
         });
         let said = error.unwrap_err().to_string();
         assert!(said.contains(&*scratch.path().to_string_lossy()), "{said}");

@@ -1,12 +1,12 @@
 //! Peers and operators that hold the key and say what they please: none ends a replica, or stops it.
 
 use super::ensemble::{Node, addresses, append, everybody_has, formed, key, stop};
-use crate::base::rng::Rng;
-use crate::net::Protocol;
-use crate::net::frames;
-use crate::paxos::{Ballot, Body, Member, Message, Position, ReplicaId, Run, Value};
-use crate::replog::wire::{CONTROL_BYTES_MAX, FRAME_BYTES_MAX, Frame, Hello, Keepalive};
-use crate::rt;
+use crate::wire::{CONTROL_BYTES_MAX, FRAME_BYTES_MAX, Frame, Hello, Keepalive};
+use aurora_base::rng::Rng;
+use aurora_net::Protocol;
+use aurora_net::frames;
+use aurora_net::rt;
+use aurora_paxos::{Ballot, Body, Member, Message, Position, ReplicaId, Run, Value};
 use smol::net::TcpStream;
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,7 +38,7 @@ fn hello(cluster: u128, from: Member, rng: &mut Rng) -> Hello {
                 round: u64::MAX,
                 replica: from.id,
             },
-            status: crate::paxos::Status::Voting,
+            status: aurora_paxos::Status::Voting,
             is_leading: true,
             first: Position(u64::MAX),
             learned: Position(0),

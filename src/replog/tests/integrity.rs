@@ -2,8 +2,8 @@
 
 use super::Scratch;
 use super::sweep::{held, lone, member};
-use crate::replog::open::open_disk;
-use crate::replog::{OpenError, integrity, layout, tool};
+use crate::open::open_disk;
+use crate::{OpenError, integrity, layout, tool};
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};

@@ -1,9 +1,9 @@
 //! What the log expects of fjall beyond its documentation, seen in its files.
 
 use super::Scratch;
-use crate::replog::keyspace::FjallStore;
-use crate::replog::store::{Changes, Store};
-use crate::replog::stored::META_KEY;
+use crate::keyspace::FjallStore;
+use aurora_logstore::store::{Changes, Store};
+use aurora_logstore::stored::META_KEY;
 use std::fs;
 use std::ops::{ControlFlow, Range};
 

@@ -2,8 +2,8 @@
 //! learned is there afterwards, once, in order.
 
 use super::{Scratch, leading, next, opened};
-use crate::replog::{LogEvent, LogHandle};
-use crate::rt;
+use crate::{LogEvent, LogHandle};
+use aurora_net::rt;
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
 use std::path::PathBuf;
@@ -39,7 +39,7 @@ fn a_child_appends_until_it_is_killed() {
     });
 }
 
-async fn append_for_ever(log: LogHandle, ballot: crate::replog::Ballot, first: u64) {
+async fn append_for_ever(log: LogHandle, ballot: crate::Ballot, first: u64) {
     for number in first.. {
         let mut payload = number.to_be_bytes().to_vec();
         payload.resize(8 + (number % 500) as usize, 1);
@@ -53,7 +53,7 @@ fn number(payload: &[u8]) -> u64 {
 
 fn child(scratch: &Scratch) -> Child {
     Command::new(std::env::current_exe().unwrap())
-        .args(["replog::tests::kill::a_child_appends_until_it_is_killed"])
+        .args(["tests::kill::a_child_appends_until_it_is_killed"])
         .args(["--exact", "--nocapture"])
         .env(PATH_VARIABLE, scratch.path())
         .stdout(Stdio::piped())

@@ -21,9 +21,9 @@ mod sweep;
 mod wal;
 
 use super::*;
-use crate::base::rng::Rng;
-use crate::rt;
 use async_channel::Receiver;
+use aurora_base::rng::Rng;
+use aurora_net::rt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 

@@ -1,14 +1,14 @@
 //! Logs written by older versions of the program: opened whole, and left so that those versions can go on.
 
 use super::{Scratch, leading, learned, opened};
-use crate::paxos::{Ballot, Record, Recovered};
-use crate::replog::disk::{Disk, DiskError};
-use crate::replog::evidence::EvidenceFile;
-use crate::replog::keyspace::FjallStore;
-use crate::replog::layout;
-use crate::replog::open::open_disk;
-use crate::replog::tests::sweep::held;
-use crate::rt;
+use crate::keyspace::FjallStore;
+use crate::layout;
+use crate::open::open_disk;
+use crate::tests::sweep::held;
+use aurora_logstore::disk::{Disk, DiskError};
+use aurora_logstore::evidence::EvidenceFile;
+use aurora_net::rt;
+use aurora_paxos::{Ballot, Record, Recovered};
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::Path;

@@ -4,11 +4,11 @@ use super::Scratch;
 use super::ensemble::{addresses, append, everybody_has, formed, stop};
 use super::older::open_as_version_1;
 use super::sweep::member;
-use crate::paxos::{Ballot, Incarnation, Member, Record, ReplicaId, Status};
-use crate::replog::layout;
-use crate::replog::open::{open_disk, recover_from_peers};
-use crate::replog::reinstate::reinstate;
-use crate::rt;
+use crate::layout;
+use crate::open::{open_disk, recover_from_peers};
+use crate::reinstate::reinstate;
+use aurora_net::rt;
+use aurora_paxos::{Ballot, Incarnation, Member, Record, ReplicaId, Status};
 use std::fs;
 use std::path::Path;
 

@@ -6,9 +6,9 @@
 //! many lives. `AURORA_LOG_SWEEP=all` damages ten times as much. (Every byte and every length: `sweep`.)
 
 use super::ensemble::{Node, addresses, append, everybody_has, formed, leader, stop, until};
-use crate::base::rng::Rng;
-use crate::replog::ReplicaStatus;
-use crate::rt;
+use crate::ReplicaStatus;
+use aurora_base::rng::Rng;
+use aurora_net::rt;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
@@ -81,7 +81,7 @@ async fn run_child(nodes: &mut [Node], victim: usize, end: u64, last: &str) -> O
     fs::remove_file(answer_path(&root)).ok();
     let mut command = Command::new(std::env::current_exe().unwrap());
     command
-        .args(["replog::tests::repair::a_child_runs_a_replica_until_it_holds_everything"])
+        .args(["tests::repair::a_child_runs_a_replica_until_it_holds_everything"])
         .arg("--exact")
         .env(ROOT, &root)
         .env(PORT, nodes[victim].port().to_string())
@@ -216,7 +216,7 @@ fn damage_to_a_replica_in_an_ensemble_is_repaired_or_refused() {
             if round % 3 == 0 {
                 // So that there are tables, too.
                 let path = nodes[victim].path();
-                let (disk, _) = crate::replog::open::open_disk(&path).unwrap();
+                let (disk, _) = crate::open::open_disk(&path).unwrap();
                 disk.store().compact().unwrap();
             }
             let last = format!("round {round}");

@@ -1,9 +1,9 @@
 //! Replicas that give their owners what was learned before, while everything else goes on.
 
 use super::ensemble::{Node, addresses, append, everybody_has, formed, leader, stop, until};
-use crate::paxos::Position;
-use crate::replog::{EnsembleStatus, ReplicaStatus};
-use crate::rt;
+use crate::{EnsembleStatus, ReplicaStatus};
+use aurora_net::rt;
+use aurora_paxos::Position;
 
 /// More entries than the channel of events takes, and more bytes of them than are read at once: whoever takes
 /// none is not done with its replay.

@@ -4,9 +4,9 @@
 //! `AURORA_LOG_SCENARIOS=N` runs that many seeds; `AURORA_LOG_SCENARIO=SEED` one of them.
 
 use super::ensemble::{Node, addresses, append, everybody_has, formed, leader, stop, until};
-use crate::base::rng::Rng;
-use crate::replog::{MemberStatus, ReplicaStatus, Role};
-use crate::rt;
+use crate::{MemberStatus, ReplicaStatus, Role};
+use aurora_base::rng::Rng;
+use aurora_net::rt;
 use std::fs;
 
 /// What happens to one replica.
@@ -81,7 +81,7 @@ async fn scenario(seed: u64, size: usize) {
             Event::Wipe => fs::remove_dir_all(nodes[victim].path()).unwrap(),
             Event::Damage => damage(&nodes[victim], &mut rng),
             Event::Compact => {
-                let (disk, _) = crate::replog::open::open_disk(&nodes[victim].path()).unwrap();
+                let (disk, _) = crate::open::open_disk(&nodes[victim].path()).unwrap();
                 disk.store().compact().unwrap();
             }
         }

@@ -4,14 +4,14 @@
 use super::Opened;
 use super::ensemble::{Node, addresses, append, everybody_has, formed, stop, until};
 use super::faults::lead;
-use crate::base::clock;
-use crate::replog::disk::{Disk, DiskError};
-use crate::replog::evidence::EvidenceFile;
-use crate::replog::keyspace::FjallStore;
-use crate::replog::open::start;
-use crate::replog::store::{Batch, Store, StoreError, Usage, Visit};
-use crate::replog::{LogOptions, NetworkSetup, OpenError, layout};
-use crate::rt;
+use crate::keyspace::FjallStore;
+use crate::open::start;
+use crate::{LogOptions, NetworkSetup, OpenError, layout};
+use aurora_base::clock;
+use aurora_logstore::disk::{Disk, DiskError};
+use aurora_logstore::evidence::EvidenceFile;
+use aurora_logstore::store::{Batch, Store, StoreError, Usage, Visit};
+use aurora_net::rt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
@@ -76,7 +76,7 @@ fn open_slow(
     sync: Arc<Sync>,
     options: LogOptions,
     reach: Option<NetworkSetup>,
-    rng: crate::base::rng::Rng,
+    rng: aurora_base::rng::Rng,
 ) -> Result<Opened, OpenError> {
     let store = FjallStore::open(&layout::store_path(&options.path)).unwrap();
     let evidence = EvidenceFile::open(&layout::evidence_path(&options.path)).unwrap();

@@ -14,17 +14,17 @@
 
 use super::older::open_as_version_1;
 use super::{Scratch, leading, learned, opened};
-use crate::base::rng::Rng;
-use crate::paxos::{
+use crate::error::OpenError;
+use crate::layout;
+use crate::open::{open_disk, recover_from_peers};
+use aurora_base::rng::Rng;
+use aurora_logstore::cursor::Cursor;
+use aurora_logstore::disk::Disk;
+use aurora_net::rt;
+use aurora_paxos::{
     Configuration, Configured, Entry, Incarnation, MemberSlot, Position, Record, Recovered,
     ReplicaId, Run, Status, Value,
 };
-use crate::replog::cursor::Cursor;
-use crate::replog::disk::Disk;
-use crate::replog::error::OpenError;
-use crate::replog::layout;
-use crate::replog::open::{open_disk, recover_from_peers};
-use crate::rt;
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
 use std::fs::{self, File};
@@ -318,7 +318,7 @@ fn payloads(count: u64) -> Vec<String> {
 /// A replica alone with a few dozen entries, some of them in tables, some in the journal, and the newest in the
 /// write-ahead file alone.
 pub(super) fn lone(path: &Path) -> Log {
-    crate::replog::initialize(path, &mut Rng::from_seed(3)).unwrap();
+    crate::initialize(path, &mut Rng::from_seed(3)).unwrap();
     let wanted = payloads(35);
     rt::block_on(async {
         for round in 0..3 {
@@ -360,7 +360,7 @@ pub(super) fn lone(path: &Path) -> Log {
 
 /// A member of an ensemble of three, the evidence of whose last commits may be under way still.
 pub(super) fn member(path: &Path, is_behind: bool) -> Log {
-    crate::replog::initialize(path, &mut Rng::from_seed(5)).unwrap();
+    crate::initialize(path, &mut Rng::from_seed(5)).unwrap();
     let (mut disk, recovered) = open_disk(path).unwrap();
     let seat = |number: u8| MemberSlot {
         incarnation: Incarnation(0),
@@ -375,7 +375,7 @@ pub(super) fn member(path: &Path, is_behind: bool) -> Log {
     })])
     .unwrap();
     let wanted = payloads(20);
-    let ballot = crate::paxos::Ballot {
+    let ballot = aurora_paxos::Ballot {
         round: recovered.promised.round + 1,
         replica: recovered.me.id,
     };
@@ -585,7 +585,7 @@ fn judge(root: &Path, name: &str, logs: &[Log], cases: &[Case], sum: &Mutex<Sum>
         let lines: Vec<String> = portion.iter().map(Case::to_string).collect();
         fs::write(&list, lines.join("\n")).unwrap();
         let child = Command::new(std::env::current_exe().unwrap())
-            .args(["replog::tests::sweep::a_child_says_what_replicas_hold"])
+            .args(["tests::sweep::a_child_says_what_replicas_hold"])
             .args(["--exact", "--nocapture"])
             .env(ROOT_VARIABLE, root)
             .env(LIST_VARIABLE, &list)

@@ -2,12 +2,12 @@
 
 use super::Scratch;
 use super::disk::Memory;
-use crate::base::rng::Rng;
-use crate::replog::disk::DiskError;
-use crate::replog::raw_file::RawFile;
-use crate::replog::store::{Batch, Store};
-use crate::replog::stored::META_KEY;
-use crate::replog::wal::WalStore;
+use aurora_base::rng::Rng;
+use aurora_logstore::disk::DiskError;
+use aurora_logstore::raw_file::RawFile;
+use aurora_logstore::store::{Batch, Store};
+use aurora_logstore::stored::META_KEY;
+use aurora_logstore::wal::WalStore;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;

@@ -1,8 +1,8 @@
 //! The tool's command line: `--name=value`, `-name=value` or `--name value`, with `_` or `-`.
 
 use super::Failure;
-use crate::base::units;
 use argh::{EarlyExit, FromArgs};
+use aurora_base::units;
 use std::path::PathBuf;
 use std::time::Duration;
 

@@ -2,12 +2,12 @@
 
 use super::setup::{ReplicaSetup, RunningReplica, refuse_zookeeper};
 use super::{Failure, args, args::required};
-use crate::base::clock::{self, Instant};
-use crate::base::rng::Rng;
-use crate::base::units;
-use crate::paxos::{Ballot, Position};
-use crate::replog::LogEvent;
-use crate::rt;
+use crate::LogEvent;
+use aurora_base::clock::{self, Instant};
+use aurora_base::rng::Rng;
+use aurora_base::units;
+use aurora_net::rt;
+use aurora_paxos::{Ballot, Position};
 use futures_lite::FutureExt;
 use std::collections::VecDeque;
 use std::fs::File;

@@ -2,13 +2,13 @@
 
 use super::verify::stopped_replica;
 use super::{Failure, args};
-use crate::base::clock;
-use crate::base::rng::Rng;
-use crate::paxos::{
+use crate::layout;
+use aurora_base::clock;
+use aurora_base::rng::Rng;
+use aurora_paxos::{
     Ballot, Configuration, Configured, Entry, Incarnation, Member, Position, Record, Recovered,
     ReplicaId, Run, Status, Value,
 };
-use crate::replog::layout;
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::sync::Arc;

@@ -1,9 +1,9 @@
 //! `aurora-log initialize`.
 
 use super::{Failure, args};
-use crate::base::rng::Rng;
-use crate::replog::layout;
-use crate::rt;
+use crate::layout;
+use aurora_base::rng::Rng;
+use aurora_net::rt;
 use std::time::Duration;
 
 /// Makes the replica. Prints nothing on success.

@@ -15,9 +15,9 @@ mod setup;
 mod status;
 mod verify;
 
-use crate::base::advice;
-use crate::net::keys::{self, KeyError, KeyKind, SecretKey};
 use args::{Command, Parsed};
+use aurora_base::advice;
+use aurora_net::keys::{self, KeyError, KeyKind, SecretKey};
 use std::io::{self, ErrorKind, Write};
 use std::path::Path;
 

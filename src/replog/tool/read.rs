@@ -3,9 +3,9 @@
 use super::initialize::within;
 use super::verify::stopped_replica;
 use super::{Failure, args};
-use crate::paxos::{Entry, Position, Recovered, Value};
-use crate::replog::cursor::Cursor;
-use crate::replog::disk::Disk;
+use aurora_logstore::cursor::Cursor;
+use aurora_logstore::disk::Disk;
+use aurora_paxos::{Entry, Position, Recovered, Value};
 use std::collections::BTreeMap;
 use std::io::Write;
 

@@ -2,15 +2,15 @@
 
 use super::args::{self, PeerTarget, required};
 use super::{Failure, load_key};
-use crate::base::clock;
-use crate::net::Protocol;
-use crate::net::frames::{self, Connection};
-use crate::net::keys::SecretKey;
-use crate::paxos::Status;
-use crate::replog::wire::{
+use crate::wire::{
     CONTROL_BYTES_MAX, Change, MemberStatus, NO_CHANGE, Request, Response, Role, StatusReport,
 };
-use crate::rt;
+use aurora_base::clock;
+use aurora_net::Protocol;
+use aurora_net::frames::{self, Connection};
+use aurora_net::keys::SecretKey;
+use aurora_net::rt;
+use aurora_paxos::Status;
 use smol::net::TcpStream;
 use std::io::Write;
 use std::time::Duration;

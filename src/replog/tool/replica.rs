@@ -3,8 +3,8 @@
 use super::args;
 use super::setup::{ReplicaSetup, refuse_zookeeper};
 use super::{Failure, args::required};
-use crate::replog::LogEvent;
-use crate::rt;
+use crate::LogEvent;
+use aurora_net::rt;
 use std::time::Duration;
 
 /// The pause between attempts to let another replica lead.

@@ -1,13 +1,13 @@
 //! A replica that the tool runs: its files, its peers, and its address.
 
 use super::{Failure, load_key};
-use crate::base::rng::Rng;
-use crate::net::Protocol;
-use crate::net::listener::{ListenLimits, PeerListener};
-use crate::replog::layout::{self, PathContent};
-use crate::replog::{self, LogEvent, LogHandle, LogOptions, NetworkSetup, Peers};
-use crate::rt::{self, Shutdown, ShutdownTrigger};
+use crate::layout::{self, PathContent};
+use crate::{LogEvent, LogHandle, LogOptions, NetworkSetup, Peers};
 use async_channel::Receiver;
+use aurora_base::rng::Rng;
+use aurora_net::Protocol;
+use aurora_net::listener::{ListenLimits, PeerListener};
+use aurora_net::rt::{self, Shutdown, ShutdownTrigger};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -120,7 +120,7 @@ impl ReplicaSetup {
             rt::spawn("peer listener", listener.run(shutdown)).detach();
             reach
         });
-        let opened = rt::unblock(move || replog::open(options, reach, Rng::from_os())).await;
+        let opened = rt::unblock(move || crate::open(options, reach, Rng::from_os())).await;
         let (log, events) =
             opened.map_err(|error| Failure(format!("Failed to recover the log: {error}")))?;
         Ok(RunningReplica {

@@ -2,9 +2,9 @@
 
 use super::verify::{describe, explain};
 use super::{Failure, args};
-use crate::replog::OpenError;
-use crate::replog::layout::{self, PathContent};
-use crate::replog::open::open_disk;
+use crate::OpenError;
+use crate::layout::{self, PathContent};
+use crate::open::open_disk;
 use std::io::Write;
 
 /// Prints the state of the replica in a path. A running one is left alone: its numbers are at

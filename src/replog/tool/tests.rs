@@ -1,6 +1,6 @@
 use super::*;
-use crate::replog::tests::{Scratch, leading, learned, opened};
-use crate::rt;
+use crate::tests::{Scratch, leading, learned, opened};
+use aurora_net::rt;
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::MetadataExt;

@@ -1,12 +1,12 @@
 //! `aurora-log verify`.
 
 use super::{Failure, args};
-use crate::paxos::{Position, Recovered, Run};
-use crate::replog::OpenError;
-use crate::replog::disk::Disk;
-use crate::replog::evidence::EvidenceFile;
-use crate::replog::layout::{self, PathContent};
-use crate::replog::open::open_disk;
+use crate::OpenError;
+use crate::layout::{self, PathContent};
+use crate::open::open_disk;
+use aurora_logstore::disk::Disk;
+use aurora_logstore::evidence::EvidenceFile;
+use aurora_paxos::{Position, Recovered, Run};
 use std::io::Write;
 use std::path::Path;
 

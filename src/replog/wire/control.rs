@@ -3,7 +3,7 @@
 use super::bounded;
 use super::values::{self, BallotV1, MemberV1};
 use super::{ADDRESS_BYTES_MAX, MEMBERS_MAX, WireError};
-use crate::paxos::{Ballot, Member, Position, Status};
+use aurora_paxos::{Ballot, Member, Position, Status};
 use serde::{Deserialize, Serialize};
 
 /// Longest text.

@@ -2,7 +2,7 @@
 
 use super::bounded;
 use super::values::{self, BallotV1, ConfigurationV1, MemberV1, RunV1};
-use crate::paxos::{Body, Configuration, Configured, Incarnation, Join, Message, Position, Run};
+use aurora_paxos::{Body, Configuration, Configured, Incarnation, Join, Message, Position, Run};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 

@@ -1,6 +1,6 @@
 //! The formats between replicas, and between them and the operators' tool, frozen per version.
 //!
-//! A frame of [`crate::net::frames`] holds one postcard envelope. A version that exists is never
+//! A frame of [`aurora_net::frames`] holds one postcard envelope. A version that exists is never
 //! changed: variants are added at the end, or a version beside it. The types here are the wire's own:
 //! the core's values are converted, and what a peer claims is checked while it is read. Every list
 //! has a bound, so that a frame costs memory in proportion to its bytes; no bytes make this panic.

@@ -1,6 +1,6 @@
 use super::*;
-use crate::base::rng::Rng;
-use crate::paxos::{
+use aurora_base::rng::Rng;
+use aurora_paxos::{
     Ballot, Body, Configuration, Configured, Incarnation, Join, Member, Message, Position,
     ReplicaId, Run, Status, Value,
 };
@@ -24,7 +24,7 @@ fn ballot(round: u64) -> Ballot {
 
 fn configuration() -> Configuration {
     let seats = [(1, "a:1"), (2, "b:2"), (3, "")].map(|(id, address)| {
-        let seat = crate::paxos::MemberSlot {
+        let seat = aurora_paxos::MemberSlot {
             incarnation: Incarnation(id as u32),
             address: address.into(),
         };

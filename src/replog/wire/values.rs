@@ -2,7 +2,7 @@
 
 use super::bounded;
 use super::{ADDRESS_BYTES_MAX, MEMBERS_MAX};
-use crate::paxos::{
+use aurora_paxos::{
     Ballot, Configuration, Incarnation, Member, MemberSlot, Position, ReplicaId, Run, Status, Value,
 };
 use serde::{Deserialize, Serialize, Serializer};

@@ -1,9 +1,9 @@
 //! The directory of backups. Everything here blocks.
 
-use crate::base::clock::Timestamp;
-use crate::base::{advice, frame};
-use crate::storage::Tables;
-use crate::storage::backup::{Backup, BackupError, BackupSummary, Decoder, Encoder, Header};
+use aurora_base::clock::Timestamp;
+use aurora_base::{advice, frame};
+use aurora_storage::Tables;
+use aurora_storage::backup::{Backup, BackupError, BackupSummary, Decoder, Encoder, Header};
 use jiff::tz::TimeZone;
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use std::fs::{self, DirBuilder, File, OpenOptions};

@@ -1,14 +1,14 @@
 //! Backups that are taken at intervals, and the one that is staged for a recovery.
 
 use super::folder::{BackupFolder, LoadError, SaveError};
-use crate::base::clock::{self, Instant};
-use crate::base::stats::{self, Counter};
-use crate::base::sync::Mutex;
-use crate::model::{ScheduledTask, TaskId};
-use crate::rt;
-use crate::storage::backup::Header;
-use crate::storage::{Op, Tables, TaskQuery};
 use async_channel::{Receiver, Sender, bounded};
+use aurora_base::clock::{self, Instant};
+use aurora_base::stats::{self, Counter};
+use aurora_base::sync::Mutex;
+use aurora_model::{ScheduledTask, TaskId};
+use aurora_net::rt;
+use aurora_storage::backup::Header;
+use aurora_storage::{Op, Tables, TaskQuery};
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::{Arc, MutexGuard};

@@ -2,12 +2,12 @@
 
 use super::folder::name_of;
 use super::*;
-use crate::base::clock::Timestamp;
-use crate::base::rng::Rng;
-use crate::model::Quota;
-use crate::rt;
-use crate::storage::backup::BackupError;
-use crate::storage::{Op, Tables, TaskQuery};
+use aurora_base::clock::Timestamp;
+use aurora_base::rng::Rng;
+use aurora_model::Quota;
+use aurora_net::rt;
+use aurora_storage::backup::BackupError;
+use aurora_storage::{Op, Tables, TaskQuery};
 use jiff::tz::TimeZone;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -173,7 +173,7 @@ fn files_that_were_copied_together_are_of_the_age_that_their_names_say() {
         let name = format!("scheduler-backup-2025-01-{day}-00-00");
         fs::write(folder.dir.join(name), "x").unwrap();
     }
-    let now = crate::base::clock::wall() + Duration::from_secs(120);
+    let now = aurora_base::clock::wall() + Duration::from_secs(120);
     let path = folder.save(tables(&["a"]), "main", now).unwrap();
     let new = path.file_name().unwrap().to_str().unwrap().to_owned();
     let kept = ["scheduler-backup-2025-01-07-00-00".to_owned(), new];

@@ -21,14 +21,15 @@
 
 use super::leading::hand_over;
 use super::{Loop, RunError};
-use crate::base::clock::{self, Instant};
-use crate::base::sync::Mutex;
-use crate::replog::Ballot;
-use crate::rt;
-use crate::scheduler::admin::{AdminCommand, Restored};
-use crate::scheduler::handle::{Command, Lifecycle, WRONG_KEY};
-use crate::scheduler::port::LogPort;
-use crate::storage::{Op, Tables};
+use crate::port::LogPort;
+use aurora_base::clock::{self, Instant};
+use aurora_base::sync::Mutex;
+use aurora_engine::command::Command;
+use aurora_engine::command::{AdminCommand, Restored};
+use aurora_engine::view::{Lifecycle, WRONG_KEY};
+use aurora_net::rt;
+use aurora_replog::Ballot;
+use aurora_storage::{Op, Tables};
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -4,9 +4,9 @@
 //! `restart_1m_s`). A leader decodes nothing, as it has the tables already.
 
 use super::{Input, Loop, RunError};
-use crate::replog::LogEvent;
-use crate::scheduler::port::LogPort;
-use crate::storage::stored::{Record, StoredError, decode_with};
+use crate::port::LogPort;
+use aurora_replog::LogEvent;
+use aurora_storage::stored::{Record, StoredError, decode_with};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::thread;

@@ -2,12 +2,12 @@
 //! newer program are kept, but neither applied nor led.
 
 use super::{Loop, RunError};
-use crate::base::version;
-use crate::replog::Position;
-use crate::scheduler::handle::OUTDATED;
-use crate::scheduler::port::LogPort;
-use crate::storage::ReplayError;
-use crate::storage::stored::{Record, StoredError};
+use crate::port::LogPort;
+use aurora_base::version;
+use aurora_engine::view::OUTDATED;
+use aurora_replog::Position;
+use aurora_storage::ReplayError;
+use aurora_storage::stored::{Record, StoredError};
 
 impl<L: LogPort> Loop<L> {
     /// Tells the engine what all members can read.

@@ -2,13 +2,13 @@
 
 use super::RunError;
 use super::writer::Refused;
-use crate::base::clock::Instant;
-use crate::driver::DriverEvent;
-use crate::replog::LogEvent;
-use crate::rt::{Alarm, Shutdown};
-use crate::scheduler::admin::SlaReply;
-use crate::scheduler::handle::{Reader, Submission};
+use crate::handle::{Reader, Submission};
 use async_channel::Receiver;
+use aurora_base::clock::Instant;
+use aurora_engine::command::SlaReply;
+use aurora_net::rt::{Alarm, Shutdown};
+use aurora_protocol::driver::DriverEvent;
+use aurora_replog::LogEvent;
 use futures_lite::FutureExt;
 use std::future::pending;
 

@@ -3,8 +3,8 @@
 //! Each entry is one event of `scheduler_log_native_append`, so that the ratio of its two counters' rates
 //! is the mean latency of a write, whatever shared a sync with it.
 
-use crate::base::clock::Instant;
-use crate::base::stats::{self, Counter, Sliding};
+use aurora_base::clock::Instant;
+use aurora_base::stats::{self, Counter, Sliding};
 use std::collections::BTreeMap;
 
 /// The entries on their way, and the statistics of earlier ones.

@@ -1,13 +1,13 @@
 //! Terms: how they begin, how they end or are handed over, and who leads instead.
 
 use super::{LAST_WORDS, Loop, RunError};
-use crate::base::clock::{self, Instant};
-use crate::replog::Ballot;
-use crate::rt;
-use crate::scheduler::handle::Lifecycle;
-use crate::scheduler::port::LogPort;
-use crate::storage::Leader;
+use crate::port::LogPort;
 use async_channel::Sender;
+use aurora_base::clock::{self, Instant};
+use aurora_engine::view::Lifecycle;
+use aurora_net::rt;
+use aurora_replog::Ballot;
+use aurora_storage::Leader;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -3,9 +3,9 @@
 //! The engine has no clock of its own, so it is measured from outside.
 
 use super::Loop;
-use crate::base::clock::{self, Instant, Timestamp};
-use crate::base::stats::{self, Counter, RequestTimer, Sliding};
-use crate::scheduler::port::LogPort;
+use crate::port::LogPort;
+use aurora_base::clock::{self, Instant, Timestamp};
+use aurora_base::stats::{self, Counter, RequestTimer, Sliding};
 
 /// The kind of an input to the engine.
 #[derive(Clone, Copy, Debug)]

@@ -1,10 +1,10 @@
 //! Publishing the view and the tables.
 
 use super::{Loop, VIEW_INTERVAL, VIEW_SHARE};
-use crate::base::clock;
-use crate::scheduler::handle::Lifecycle;
-use crate::scheduler::port::LogPort;
-use crate::storage::Tables;
+use crate::port::LogPort;
+use aurora_base::clock;
+use aurora_engine::view::Lifecycle;
+use aurora_storage::Tables;
 use std::sync::Arc;
 
 impl<L: LogPort> Loop<L> {

@@ -5,11 +5,11 @@
 //! serves all reads that wait; those that arrive meanwhile wait for the next one. The literature
 //! calls this a read index.
 
-use crate::replog::Ballot;
-use crate::scheduler::handle::{NotReady, Reader};
-use crate::scheduler::port::LogPort;
-use crate::storage::Tables;
+use crate::handle::{NotReady, Reader};
+use crate::port::LogPort;
 use async_channel::{Receiver, Sender};
+use aurora_replog::Ballot;
+use aurora_storage::Tables;
 use std::sync::Arc;
 
 /// Reads that have no answer yet.

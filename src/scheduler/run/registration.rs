@@ -4,14 +4,15 @@
 //! the driver first registers with it, so that all schedulers of a log are one framework, for good.
 
 use super::{Loop, RunError};
-use crate::base::clock::{Instant, Now};
-use crate::base::rng::Rng;
-use crate::driver::DriverEvent;
-use crate::model::CronJob;
-use crate::scheduler::admin::{AdminCommand, Restored};
-use crate::scheduler::handle::{Command, Lifecycle};
-use crate::scheduler::port::LogPort;
-use crate::storage::{Op, Tables};
+use crate::port::LogPort;
+use aurora_base::clock::{Instant, Now};
+use aurora_base::rng::Rng;
+use aurora_engine::command::Command;
+use aurora_engine::command::{AdminCommand, Restored};
+use aurora_engine::view::Lifecycle;
+use aurora_model::CronJob;
+use aurora_protocol::driver::DriverEvent;
+use aurora_storage::{Op, Tables};
 use std::sync::Arc;
 
 /// The framework's id in a log; `None` if it has none, or belonged to our own agents.

@@ -3,11 +3,11 @@
 //! Runs in a fiber of its own, as the log may let an appender wait until the loop has taken its
 //! events. It also encodes the entries, which saves the loop that work.
 
-use crate::base::{clock, stats};
-use crate::replog::{AppendError, Ballot, Position};
-use crate::scheduler::engine::Entry;
-use crate::scheduler::port::LogPort;
+use crate::port::LogPort;
 use async_channel::{Receiver, Sender};
+use aurora_base::{clock, stats};
+use aurora_engine::Entry;
+use aurora_replog::{AppendError, Ballot, Position};
 use std::sync::Arc;
 
 /// A change to the log.
@@ -79,9 +79,9 @@ pub(super) async fn write<L: LogPort>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::rt;
-    use crate::storage::stored::Record;
     use async_channel::bounded;
+    use aurora_net::rt;
+    use aurora_storage::stored::Record;
 
     /// Refuses its first entry and takes all others.
     struct Flaky(Sender<u64>);

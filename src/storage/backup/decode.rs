@@ -2,10 +2,10 @@
 
 use super::envelope::{self, Part};
 use super::{Backup, Header, MARK};
-use crate::base::frame::{self, FrameError};
-use crate::storage::ApplyError;
-use crate::storage::stored::{self, Chunk, MAX_RECORD_BYTES, Record, StoredError};
-use crate::storage::tables::Tables;
+use crate::ApplyError;
+use crate::stored::{self, Chunk, MAX_RECORD_BYTES, Record, StoredError};
+use crate::tables::Tables;
+use aurora_base::frame::{self, FrameError};
 use thiserror::Error;
 
 /// The reason why bytes are not a backup. Completes "it ...".

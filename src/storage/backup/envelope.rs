@@ -1,8 +1,8 @@
 //! The frozen form of the header and the end of a backup.
 
 use super::{BackupError, Header};
-use crate::base::clock::Timestamp;
-use crate::base::frame;
+use aurora_base::clock::Timestamp;
+use aurora_base::frame;
 use serde::{Deserialize, Serialize};
 
 /// The content of a frame that is no chunk.

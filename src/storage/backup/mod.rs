@@ -17,8 +17,8 @@ pub use decode::{BackupError, BackupSummary, Decoder};
 use super::snapshot::Snapshot;
 use super::stored::{self, Record};
 use super::tables::Tables;
-use crate::base::clock::Timestamp;
-use crate::base::{frame, version};
+use aurora_base::clock::Timestamp;
+use aurora_base::{frame, version};
 use envelope::Part;
 use std::sync::Arc;
 

@@ -1,12 +1,12 @@
 //! Backups as bytes: there and back, frozen, cut and damaged everywhere.
 
 use super::*;
-use crate::model::{
+use crate::Op;
+use crate::stored::tests::{config, records};
+use aurora_model::{
     AgentId, Attribute, HostAttributes, JobKey, MaintenanceMode, Quota, ScheduleStatus,
     ScheduledTask, TaskConfig, TaskEvent, TaskId,
 };
-use crate::storage::Op;
-use crate::storage::stored::tests::{config, records};
 use std::collections::BTreeSet;
 
 fn task(config: &Arc<TaskConfig>, id: &str, instance: u32) -> Op {

@@ -6,13 +6,13 @@
 
 mod interner;
 #[cfg(test)]
-pub(in crate::storage) mod tests;
+pub(crate) mod tests;
 mod v1;
 
 pub use interner::Interner;
 
 use super::op::Op;
-use crate::base::{frame, version};
+use aurora_base::{frame, version};
 use serde::Serialize;
 use thiserror::Error;
 

@@ -1,9 +1,10 @@
 //! Records as bytes: there and back, frozen, damaged.
 
 use super::*;
-use crate::base::clock::Timestamp;
-use crate::base::rng::Rng;
-use crate::model::{
+use crate::{CachedReply, Leader, Reply, ReplyCode, ReplyResult, UpdateOp};
+use aurora_base::clock::Timestamp;
+use aurora_base::rng::Rng;
+use aurora_model::{
     AgentId, Attribute, Constraint, ConstraintKind, Container, CronCollisionPolicy, CronJob,
     CronOutcome, CronRun, CronTrigger, DockerParameter, ExecutorConfig, FetcherUri, HostAttributes,
     Image, InstanceConfig, InstanceRange, InstanceUpdateEvent, JobConfiguration, JobKey, JobUpdate,
@@ -12,7 +13,6 @@ use crate::model::{
     UpdateAction, UpdateEvent, UpdateKey, UpdateSettings, UpdateStatus, UpdateStrategy, Volume,
     VolumeMode,
 };
-use crate::storage::{CachedReply, Leader, Reply, ReplyCode, ReplyResult, UpdateOp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -97,7 +97,7 @@ fn constraints() -> BTreeSet<Constraint> {
 }
 
 /// A description with something in every field. The variants 0 to 3 have containers and policies of every kind.
-pub(in crate::storage) fn config(variant: usize) -> Arc<TaskConfig> {
+pub(crate) fn config(variant: usize) -> Arc<TaskConfig> {
     Arc::new(TaskConfig {
         job: JobKey::new("role", "prod", &format!("job{variant}")).unwrap(),
         owner: Some("someone".into()),
@@ -392,7 +392,7 @@ fn update_ops() -> Vec<Op> {
 }
 
 /// Records of every kind. Later ones stand at the end, as their lines in the fixture do.
-pub(in crate::storage) fn records() -> Vec<Record> {
+pub(crate) fn records() -> Vec<Record> {
     vec![
         Record::Ops {
             term: 7,

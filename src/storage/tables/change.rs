@@ -2,14 +2,14 @@
 
 use super::task::{fresh, record, with_room};
 use super::{AgentLoad, JobTasks, Tables};
-use crate::base::clock::Timestamp;
-use crate::model::{
+use crate::op::{ApplyError, Op};
+use crate::reply::CachedReply;
+use arcstr::ArcStr;
+use aurora_base::clock::Timestamp;
+use aurora_model::{
     AgentId, CronJob, CronRun, InstanceId, JobKey, NamedPorts, ScheduledTask, TaskConfig,
     TaskEvent, TaskId,
 };
-use crate::storage::op::{ApplyError, Op};
-use crate::storage::reply::CachedReply;
-use arcstr::ArcStr;
 use std::sync::Arc;
 
 /// Is told of a task that was made, changed or removed: as it was, and as it is.

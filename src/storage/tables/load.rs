@@ -7,8 +7,8 @@
 //! and be compared word by word, so tasks are made to share them.
 
 use super::{AgentLoad, Tables};
-use crate::model::{AgentId, JobKey, ScheduledTask, TaskConfig};
-use crate::storage::op::{ApplyError, Op};
+use crate::op::{ApplyError, Op};
+use aurora_model::{AgentId, JobKey, ScheduledTask, TaskConfig};
 use foldhash::HashMap;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -116,9 +116,9 @@ impl Loader {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::rng::Rng;
-    use crate::domain::fixture;
-    use crate::model::{ScheduleStatus as S, TaskId};
+    use aurora_base::rng::Rng;
+    use aurora_model::{ScheduleStatus as S, TaskId};
+    use aurora_testkit::tasks;
 
     /// Tasks as a snapshot of a cluster with a history may hold them: several of one instance, ended ones,
     /// machines that have had other names, ports.
@@ -130,7 +130,7 @@ mod tests {
                 let status = status[rng.index(status.len())];
                 let at = i64::try_from(rng.below(50)).unwrap();
                 let name = ["j", "j-1", "k"][rng.index(3)];
-                let mut task = fixture::task(rng.index(count / 2 + 1), status, at, |config| {
+                let mut task = tasks::task(rng.index(count / 2 + 1), status, at, |config| {
                     config.job = JobKey::new("r", "e", name).unwrap();
                     config.production = name == "k";
                 });

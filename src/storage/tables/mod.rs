@@ -20,13 +20,13 @@ pub(super) use load::Loader;
 use super::op::Leader;
 use super::reply::CachedReply;
 use super::updates::Updates;
-use crate::base::clock::Timestamp;
-use crate::domain::quota::Consumption;
-use crate::model::{
+use arcstr::ArcStr;
+use aurora_base::clock::Timestamp;
+use aurora_domain::quota::Consumption;
+use aurora_model::{
     AgentId, CronJob, HostAttributes, InstanceId, JobKey, MaintenanceRequest, Quota, Resources,
     ScheduleStatus, ScheduledTask, TaskId,
 };
-use arcstr::ArcStr;
 use imbl::{OrdMap, OrdSet};
 use std::ops::Bound;
 use std::sync::Arc;

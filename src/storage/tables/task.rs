@@ -1,6 +1,6 @@
 //! Changes of a single task.
 
-use crate::model::{InstanceId, ScheduleStatus, ScheduledTask, TaskConfig, TaskEvent, TaskId};
+use aurora_model::{InstanceId, ScheduleStatus, ScheduledTask, TaskConfig, TaskEvent, TaskId};
 use std::sync::Arc;
 
 /// Makes a new task with its first event.

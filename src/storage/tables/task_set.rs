@@ -4,7 +4,7 @@
 //! copy a path then, and count up and later down some thirty ids that have long left the caches. Here a change is one
 //! new link in front of the earlier ones.
 
-use crate::model::TaskId;
+use aurora_model::TaskId;
 use std::fmt;
 use std::sync::Arc;
 
@@ -93,7 +93,7 @@ impl fmt::Debug for TaskSet {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::rng::Rng;
+    use aurora_base::rng::Rng;
     use std::collections::BTreeSet;
 
     #[test]

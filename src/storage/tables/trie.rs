@@ -277,7 +277,7 @@ impl<V: Keyed + Clone + fmt::Debug> fmt::Debug for Trie<V> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::rng::Rng;
+    use aurora_base::rng::Rng;
     use std::collections::BTreeMap;
 
     type Record = (String, u32);

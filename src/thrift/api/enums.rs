@@ -1,6 +1,6 @@
 //! Enums of the interface and the sets of states that clients share with the scheduler.
 
-use crate::thrift::describe::thrift_enum;
+use crate::describe::thrift_enum;
 
 thrift_enum! {
     /// The outcome of a call.

@@ -1,7 +1,7 @@
 //! Jobs, quota, queries and hosts.
 
 use super::*;
-use crate::thrift::describe::thrift_struct;
+use crate::describe::thrift_struct;
 
 thrift_struct! {
     /// A bundle of resources, as a quota.

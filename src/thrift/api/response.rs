@@ -1,7 +1,7 @@
 //! Answers.
 
 use super::*;
-use crate::thrift::describe::{thrift_struct, thrift_union};
+use crate::describe::{thrift_struct, thrift_union};
 
 thrift_struct! {
     /// The configuration that a job's instances would get.

@@ -1,7 +1,7 @@
 //! Tasks: their configuration, their place and their history.
 
 use super::*;
-use crate::thrift::describe::{thrift_struct, thrift_union};
+use crate::describe::{thrift_struct, thrift_union};
 
 thrift_struct! {
     /// The owner of a job.

@@ -1,7 +1,7 @@
 //! Job updates.
 
 use super::*;
-use crate::thrift::describe::{thrift_struct, thrift_union};
+use crate::describe::{thrift_struct, thrift_union};
 
 thrift_struct! {
     /// The name of an update.

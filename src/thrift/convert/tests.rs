@@ -1,7 +1,6 @@
 use super::*;
-use crate::base::rng::Rng;
-use crate::model;
-use crate::thrift::{Value, api};
+use crate::{Value, api};
+use aurora_base::rng::Rng;
 use proptest::prelude::*;
 
 fn key() -> api::JobKey {
@@ -38,7 +37,7 @@ fn every_state_has_a_partner() {
         assert_eq!(schedule_status(*status).name(), status.name());
     }
     assert_eq!(
-        model::ScheduleStatus::ALL.len(),
+        aurora_model::ScheduleStatus::ALL.len(),
         api::ScheduleStatus::ALL.len()
     );
 }
@@ -80,7 +79,7 @@ fn resources_keep_thousandths_of_a_core_and_the_names_of_ports() {
         ..api::TaskConfig::default()
     };
     let config = task_config(&config).expect("a key is all it needs");
-    assert_eq!(config.resources.cpus, model::MilliCpus(100));
+    assert_eq!(config.resources.cpus, aurora_model::MilliCpus(100));
     assert_eq!((config.resources.ports, config.names_gpus), (1, true));
     let expected = [
         api::Resource::NumCpus(0.1),

@@ -1,17 +1,16 @@
 //! From the model to the interface.
 
-use crate::model;
-use crate::thrift::api;
+use crate::api;
 use std::collections::BTreeMap;
 
 /// The interface's name for a state.
-pub fn status_to_wire(status: model::ScheduleStatus) -> api::ScheduleStatus {
+pub fn status_to_wire(status: aurora_model::ScheduleStatus) -> api::ScheduleStatus {
     api::ScheduleStatus::from_number(status.number())
         .expect("the interface has every state of the model")
 }
 
 /// A job's name.
-pub fn job_key_to_wire(key: &model::JobKey) -> api::JobKey {
+pub fn job_key_to_wire(key: &aurora_model::JobKey) -> api::JobKey {
     api::JobKey {
         role: Some(key.role().to_owned()),
         environment: Some(key.environment().to_owned()),
@@ -20,15 +19,17 @@ pub fn job_key_to_wire(key: &model::JobKey) -> api::JobKey {
 }
 
 /// A job.
-pub fn job_configuration_to_wire(job: &model::JobConfiguration) -> api::JobConfiguration {
+pub fn job_configuration_to_wire(job: &aurora_model::JobConfiguration) -> api::JobConfiguration {
     api::JobConfiguration {
         key: Some(job_key_to_wire(&job.key)),
         owner: owner(job.owner.as_ref()),
         cron_schedule: job.cron_schedule.clone(),
         cron_collision_policy: Some(match job.cron_collision_policy {
-            model::CronCollisionPolicy::KillExisting => api::CronCollisionPolicy::KillExisting,
-            model::CronCollisionPolicy::CancelNew => api::CronCollisionPolicy::CancelNew,
-            model::CronCollisionPolicy::RunOverlap => api::CronCollisionPolicy::RunOverlap,
+            aurora_model::CronCollisionPolicy::KillExisting => {
+                api::CronCollisionPolicy::KillExisting
+            }
+            aurora_model::CronCollisionPolicy::CancelNew => api::CronCollisionPolicy::CancelNew,
+            aurora_model::CronCollisionPolicy::RunOverlap => api::CronCollisionPolicy::RunOverlap,
         }),
         task_config: Some(task_config_to_wire(&job.task)),
         instance_count: i32::try_from(job.instance_count).unwrap_or(i32::MAX),
@@ -36,7 +37,7 @@ pub fn job_configuration_to_wire(job: &model::JobConfiguration) -> api::JobConfi
 }
 
 /// A quota, or consumption that counts against one: exactly processor time, memory and disk.
-pub fn quota_to_wire(quota: model::Quota) -> api::ResourceAggregate {
+pub fn quota_to_wire(quota: aurora_model::Quota) -> api::ResourceAggregate {
     api::ResourceAggregate {
         resources: vec![
             api::Resource::NumCpus(quota.cpus.as_cores()),
@@ -47,7 +48,7 @@ pub fn quota_to_wire(quota: model::Quota) -> api::ResourceAggregate {
 }
 
 /// A task with its place and its past.
-pub fn scheduled_task_to_wire(task: &model::ScheduledTask) -> api::ScheduledTask {
+pub fn scheduled_task_to_wire(task: &aurora_model::ScheduledTask) -> api::ScheduledTask {
     let ports = task.ports.iter();
     api::ScheduledTask {
         assigned_task: Some(api::AssignedTask {
@@ -68,7 +69,7 @@ pub fn scheduled_task_to_wire(task: &model::ScheduledTask) -> api::ScheduledTask
     }
 }
 
-fn task_event(event: &model::TaskEvent) -> api::TaskEvent {
+fn task_event(event: &aurora_model::TaskEvent) -> api::TaskEvent {
     api::TaskEvent {
         timestamp: event.at.as_ms(),
         status: Some(status_to_wire(event.status)),
@@ -78,7 +79,7 @@ fn task_event(event: &model::TaskEvent) -> api::TaskEvent {
 }
 
 /// The configuration of a task.
-pub fn task_config_to_wire(config: &model::TaskConfig) -> api::TaskConfig {
+pub fn task_config_to_wire(config: &aurora_model::TaskConfig) -> api::TaskConfig {
     let executor = config.executor.as_ref();
     api::TaskConfig {
         job: Some(job_key_to_wire(&config.job)),
@@ -120,7 +121,7 @@ fn owner(owner: Option<&String>) -> Option<api::Identity> {
     })
 }
 
-fn resources(config: &model::TaskConfig) -> Vec<api::Resource> {
+fn resources(config: &aurora_model::TaskConfig) -> Vec<api::Resource> {
     let amounts = config.resources;
     let mut resources = vec![
         api::Resource::NumCpus(amounts.cpus.as_cores()),
@@ -135,12 +136,12 @@ fn resources(config: &model::TaskConfig) -> Vec<api::Resource> {
     resources
 }
 
-fn constraint(constraint: &model::Constraint) -> api::Constraint {
+fn constraint(constraint: &aurora_model::Constraint) -> api::Constraint {
     let kind = match &constraint.kind {
-        model::ConstraintKind::Limit(limit) => {
+        aurora_model::ConstraintKind::Limit(limit) => {
             api::TaskConstraint::Limit(api::LimitConstraint { limit: *limit })
         }
-        model::ConstraintKind::Value { negated, values } => {
+        aurora_model::ConstraintKind::Value { negated, values } => {
             api::TaskConstraint::Value(api::ValueConstraint {
                 negated: *negated,
                 values: values.iter().cloned().collect(),
@@ -153,7 +154,7 @@ fn constraint(constraint: &model::Constraint) -> api::Constraint {
     }
 }
 
-fn fetcher_uri(uri: &model::FetcherUri) -> api::MesosFetcherUri {
+fn fetcher_uri(uri: &aurora_model::FetcherUri) -> api::MesosFetcherUri {
     api::MesosFetcherUri {
         value: Some(uri.value.clone()),
         extract: uri.extract.unwrap_or_default(),
@@ -162,22 +163,22 @@ fn fetcher_uri(uri: &model::FetcherUri) -> api::MesosFetcherUri {
     }
 }
 
-fn sla_policy(policy: &model::SlaPolicy) -> api::SlaPolicy {
+fn sla_policy(policy: &aurora_model::SlaPolicy) -> api::SlaPolicy {
     match policy {
-        model::SlaPolicy::Coordinator { url, status_key } => {
+        aurora_model::SlaPolicy::Coordinator { url, status_key } => {
             api::SlaPolicy::CoordinatorSlaPolicy(api::CoordinatorSlaPolicy {
                 coordinator_url: Some(url.clone()),
                 status_key: Some(status_key.clone()),
             })
         }
-        model::SlaPolicy::Count {
+        aurora_model::SlaPolicy::Count {
             count,
             duration_secs,
         } => api::SlaPolicy::CountSlaPolicy(api::CountSlaPolicy {
             count: *count,
             duration_secs: *duration_secs,
         }),
-        model::SlaPolicy::Percentage {
+        aurora_model::SlaPolicy::Percentage {
             milli_percent,
             duration_secs,
         } => api::SlaPolicy::PercentageSlaPolicy(api::PercentageSlaPolicy {
@@ -187,9 +188,9 @@ fn sla_policy(policy: &model::SlaPolicy) -> api::SlaPolicy {
     }
 }
 
-fn container(container: &model::Container) -> api::Container {
+fn container(container: &aurora_model::Container) -> api::Container {
     match container {
-        model::Container::Docker { image, parameters } => {
+        aurora_model::Container::Docker { image, parameters } => {
             api::Container::Docker(api::DockerContainer {
                 image: Some(image.clone()),
                 parameters: parameters
@@ -201,7 +202,7 @@ fn container(container: &model::Container) -> api::Container {
                     .collect(),
             })
         }
-        model::Container::Mesos {
+        aurora_model::Container::Mesos {
             image: file_system,
             volumes,
         } => api::Container::Mesos(api::MesosContainer {
@@ -211,26 +212,26 @@ fn container(container: &model::Container) -> api::Container {
     }
 }
 
-fn image(image: &model::Image) -> api::Image {
+fn image(image: &aurora_model::Image) -> api::Image {
     match image {
-        model::Image::Appc { name, image_id } => api::Image::Appc(api::AppcImage {
+        aurora_model::Image::Appc { name, image_id } => api::Image::Appc(api::AppcImage {
             name: Some(name.clone()),
             image_id: Some(image_id.clone()),
         }),
-        model::Image::Docker { name, tag } => api::Image::Docker(api::DockerImage {
+        aurora_model::Image::Docker { name, tag } => api::Image::Docker(api::DockerImage {
             name: Some(name.clone()),
             tag: Some(tag.clone()),
         }),
     }
 }
 
-fn volume(volume: &model::Volume) -> api::Volume {
+fn volume(volume: &aurora_model::Volume) -> api::Volume {
     api::Volume {
         container_path: Some(volume.container_path.clone()),
         host_path: Some(volume.host_path.clone()),
         mode: Some(match volume.mode {
-            model::VolumeMode::ReadOnly => api::Mode::Ro,
-            model::VolumeMode::ReadWrite => api::Mode::Rw,
+            aurora_model::VolumeMode::ReadOnly => api::Mode::Ro,
+            aurora_model::VolumeMode::ReadWrite => api::Mode::Rw,
         }),
     }
 }

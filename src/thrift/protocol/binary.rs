@@ -1,8 +1,8 @@
 //! The binary protocol: big-endian, fixed widths.
 
 use super::frames::{Frames, same_kind};
-use crate::thrift::error::ThriftError;
-use crate::thrift::value::{FieldHead, FieldInfo, Input, Kind, MAX_DEPTH, Output, Read};
+use crate::error::ThriftError;
+use crate::value::{FieldHead, FieldInfo, Input, Kind, MAX_DEPTH, Output, Read};
 
 const VERSION_1: u32 = 0x8001_0000;
 const VERSION_MASK: u32 = 0xffff_0000;

@@ -1,8 +1,8 @@
 //! The compact protocol: variable-length numbers, field numbers as differences.
 
 use super::frames::{Frames, same_kind};
-use crate::thrift::error::ThriftError;
-use crate::thrift::value::{FieldHead, FieldInfo, Input, Kind, MAX_DEPTH, Output, Read};
+use crate::error::ThriftError;
+use crate::value::{FieldHead, FieldInfo, Input, Kind, MAX_DEPTH, Output, Read};
 
 const PROTOCOL_ID: u8 = 0x82;
 const VERSION: u8 = 1;

@@ -1,7 +1,7 @@
 //! The bookkeeping of readers: the structs and collections that they are inside of, and the memory they use.
 
-use crate::thrift::error::ThriftError;
-use crate::thrift::value::{Kind, MAX_DEPTH, Read};
+use crate::error::ThriftError;
+use crate::value::{Kind, MAX_DEPTH, Read};
 
 /// The memory that any input may use, however short.
 const FREE_BYTES: usize = 1 << 20;

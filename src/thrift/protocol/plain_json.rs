@@ -6,8 +6,8 @@
 use super::frames::Frames;
 use super::scanner::Scanner;
 use super::text;
-use crate::thrift::error::ThriftError;
-use crate::thrift::value::{FieldHead, FieldInfo, Input, Kind, Output, Read, Value};
+use crate::error::ThriftError;
+use crate::value::{FieldHead, FieldInfo, Input, Kind, Output, Read, Value};
 
 /// `value` in plain JSON.
 pub fn to_bytes<T: Value>(value: &T) -> Vec<u8> {

@@ -1,8 +1,8 @@
 //! The tokens of JSON, with their places.
 
 use super::text;
-use crate::thrift::error::ThriftError;
-use crate::thrift::value::{MAX_DEPTH, Read};
+use crate::error::ThriftError;
+use crate::value::{MAX_DEPTH, Read};
 
 /// Reads tokens one after the other; space between them is passed over.
 pub struct Scanner<'a> {

@@ -3,8 +3,8 @@
 use super::frames::{Frames, same_kind};
 use super::scanner::Scanner;
 use super::text;
-use crate::thrift::error::ThriftError;
-use crate::thrift::value::{FieldHead, FieldInfo, Input, Kind, Output, Read};
+use crate::error::ThriftError;
+use crate::value::{FieldHead, FieldInfo, Input, Kind, Output, Read};
 
 const VERSION: i64 = 1;
 

@@ -1,7 +1,7 @@
 //! Text shared by the encodings: UTF-8, JSON strings, numbers.
 
-use crate::thrift::error::ThriftError;
-use crate::thrift::value::Read;
+use crate::error::ThriftError;
+use crate::value::Read;
 
 /// The text in `bytes`, which begin at `offset`.
 pub fn utf8(offset: usize, bytes: &[u8]) -> Read<String> {

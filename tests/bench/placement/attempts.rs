@@ -3,7 +3,7 @@
 use crate::cluster::{self, amount};
 use crate::figures::{self, Report};
 use crate::world::{World, create, task};
-use aurora::model::{Constraint, ConstraintKind, ScheduleStatus, TaskConfig};
+use aurora_model::{Constraint, ConstraintKind, ScheduleStatus, TaskConfig};
 use std::collections::BTreeSet;
 use std::time::Duration;
 

@@ -4,11 +4,11 @@ use crate::cluster;
 use crate::figures::{self, Report};
 use crate::live::{Live, Place, call};
 use crate::world::{World, create, host, task};
-use aurora::model::{JobConfiguration, ScheduleStatus};
-use aurora::rt;
-use aurora::scheduler::EngineOptions;
-use aurora::thrift::convert::job_configuration_to_wire;
-use aurora::thrift::service::{CreateJob, Request};
+use aurora_engine::EngineOptions;
+use aurora_model::{JobConfiguration, ScheduleStatus};
+use aurora_net::rt;
+use aurora_thrift::convert::job_configuration_to_wire;
+use aurora_thrift::service::{CreateJob, Request};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -160,8 +160,8 @@ fn fill_live(live: &Arc<Live>, tasks: u64, round: u64) -> f64 {
     tasks as f64 / start.elapsed().as_secs_f64()
 }
 
-async fn create_live(live: &Live, mut config: aurora::model::TaskConfig) {
-    config.executor = Some(aurora::model::ExecutorConfig {
+async fn create_live(live: &Live, mut config: aurora_model::TaskConfig) {
+    config.executor = Some(aurora_model::ExecutorConfig {
         name: Some("AuroraExecutor".to_owned()),
         data: Some("{}".to_owned()),
     });

@@ -5,9 +5,9 @@ use crate::cluster;
 use crate::figures::Report;
 use crate::stores::update;
 use crate::world::World;
-use aurora::model::{ScheduleStatus, TaskState};
-use aurora::storage::stored::{Record, decode, encode};
-use aurora::storage::{Op, Replay, Snapshot, Tables, UpdateOp};
+use aurora_model::{ScheduleStatus, TaskState};
+use aurora_storage::stored::{Record, decode, encode};
+use aurora_storage::{Op, Replay, Snapshot, Tables, UpdateOp};
 use std::sync::Arc;
 use std::time::Duration;
 

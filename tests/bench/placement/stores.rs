@@ -4,24 +4,24 @@ use crate::cluster;
 use crate::figures::Report;
 use crate::live::{self, Live, Place, call};
 use crate::world::{World, create, task};
-use aurora::access::Caller;
-use aurora::api::Outcome;
-use aurora::base::clock::Timestamp;
-use aurora::base::rng::Rng;
-use aurora::model::{
+use aurora_access::Caller;
+use aurora_api::Outcome;
+use aurora_base::clock::Timestamp;
+use aurora_base::rng::Rng;
+use aurora_engine::EngineOptions;
+use aurora_model::{
     ExecutorConfig, InstanceConfig, InstanceRange, InstanceUpdateEvent, JobKey, JobUpdate,
     Metadata, ScheduleStatus, TaskConfig, TaskEvent, TaskId, TaskState, UpdateAction, UpdateEvent,
     UpdateKey, UpdateSettings, UpdateStatus, UpdateStrategy,
 };
-use aurora::replog::{self, LogEvent};
-use aurora::rt;
-use aurora::scheduler::EngineOptions;
-use aurora::storage::stored::{Record, encode};
-use aurora::storage::{Op, Tables, TaskQuery, UpdateOp};
-use aurora::thrift::Protocol;
-use aurora::thrift::convert::update_key_to_wire;
-use aurora::thrift::service::{GetJobUpdateDetails, GetTasksStatus, NoArguments, Request};
-use aurora::thrift::stream::Chunks;
+use aurora_net::rt;
+use aurora_replog::LogEvent;
+use aurora_storage::stored::{Record, encode};
+use aurora_storage::{Op, Tables, TaskQuery, UpdateOp};
+use aurora_thrift::Protocol;
+use aurora_thrift::convert::update_key_to_wire;
+use aurora_thrift::service::{GetJobUpdateDetails, GetTasksStatus, NoArguments, Request};
+use aurora_thrift::stream::Chunks;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
@@ -193,7 +193,7 @@ pub fn update(id: &str, events: u32, overrides: u32, metadata: u32) -> Vec<Op> {
 
 /// Makes a log in `path` that holds these changes, each list as one entry.
 fn seed(path: &Path, entries: Vec<Vec<Op>>) {
-    replog::initialize(path, &mut Rng::from_os()).unwrap();
+    aurora_replog::initialize(path, &mut Rng::from_os()).unwrap();
     let (log, events) = live::open(path);
     rt::block_on(async {
         let mut left = entries.len();

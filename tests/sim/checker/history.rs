@@ -1,7 +1,7 @@
 //! A record of everything that one replica has told others in one incarnation. It must be durable
 //! when it is told, and must never be taken back.
 
-use cores::paxos::{Ballot, Body, Message, Position, Record, Recovered};
+use aurora_paxos::{Ballot, Body, Message, Position, Record, Recovered};
 use std::collections::BTreeMap;
 
 /// The record of one incarnation's words.

@@ -1,7 +1,7 @@
 //! The log as everybody outside has seen it. Each position has one value, nothing acknowledged is
 //! lost or there twice, and nobody leads without knowing what earlier terms have chosen.
 
-use cores::paxos::{Ballot, Configuration, Entry, Member, Position, ReplicaId, Value};
+use aurora_paxos::{Ballot, Configuration, Entry, Member, Position, ReplicaId, Value};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

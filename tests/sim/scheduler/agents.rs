@@ -1,12 +1,12 @@
 //! Agents as the scheduler must be able to trust them: what they know survives, and they obey the highest
 //! ballot they have heard.
 
-use aurora::base::clock::Timestamp;
-use aurora::driver::{AgentOffer, DriverCommand};
-use aurora::model::{
+use aurora_base::clock::Timestamp;
+use aurora_model::{
     AgentId, AgentSession, Attribute, MilliCpus, PortRange, Ports, Resources, TaskId, TaskReport,
     TaskState,
 };
+use aurora_protocol::driver::{AgentOffer, DriverCommand};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug)]

@@ -1,12 +1,12 @@
 //! People: they ask for jobs and updates, again until somebody answers, and hold on to what was answered.
 
-use aurora::base::rng::Rng;
-use aurora::model::{
+use aurora_base::rng::Rng;
+use aurora_engine::command::{Command, request_of};
+use aurora_engine::command::{UpdateChange, UpdateCommand, UpdateRequest};
+use aurora_model::{
     Container, CronCollisionPolicy, ExecutorConfig, JobConfiguration, JobKey, MilliCpus, Resources,
     TaskConfig, UpdateKey, UpdateSettings, UpdateStrategy,
 };
-use aurora::scheduler::update::{UpdateChange, UpdateCommand, UpdateRequest};
-use aurora::scheduler::{Command, request_of};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

@@ -5,16 +5,16 @@
 use crate::agents;
 use crate::clients::INSTANCES;
 use crate::process::unwrap;
-use aurora::base::clock::Timestamp;
-use aurora::domain::cron::{Schedule, Zone};
-use aurora::domain::update::can_go;
-use aurora::model::{
+use aurora_base::clock::Timestamp;
+use aurora_domain::cron::{Schedule, Zone};
+use aurora_domain::update::can_go;
+use aurora_model::{
     CronOutcome, CronRun, CronTrigger, JobKey, MISSED_COUNTED, ScheduleStatus, UpdateKey,
     UpdateStatus, UpdateStrategy,
 };
-use aurora::storage::stored::{Record, decode};
-use aurora::storage::{Op, Tables, UpdateOp};
-use cores::paxos::Position;
+use aurora_paxos::Position;
+use aurora_storage::stored::{Record, decode};
+use aurora_storage::{Op, Tables, UpdateOp};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Default)]

@@ -9,36 +9,6 @@
 //! `AURORA_LONG=1` runs until ten thousand leaders have been lost, the default until 600; from the seed
 //! `AURORA_FIRST_SEED` on, if that is set.
 #![expect(clippy::unwrap_used, reason = "a test may stop at the first surprise")]
-#![expect(dead_code, reason = "the log's world has more than is used here")]
-
-#[path = "../checker/mod.rs"]
-mod checker;
-#[path = "../clock.rs"]
-mod clock;
-#[path = "../corruption.rs"]
-mod corruption;
-#[path = "../disk.rs"]
-mod disk;
-#[path = "../faults.rs"]
-mod faults;
-#[path = "../invariants.rs"]
-mod invariants;
-#[path = "../load.rs"]
-mod load;
-#[path = "../machine.rs"]
-mod machine;
-#[path = "../network.rs"]
-mod network;
-#[path = "../owner.rs"]
-mod owner;
-#[path = "../plan.rs"]
-mod plan;
-#[path = "../targeted_faults.rs"]
-mod targeted_faults;
-#[path = "../view.rs"]
-mod view;
-#[path = "../world.rs"]
-mod world;
 
 mod agents;
 mod clients;

@@ -1,9 +1,9 @@
 //! One process' engine: it follows what its replica learns, and leads when its replica does.
 
-use crate::checker::ledger::EntryId;
-use aurora::base::rng::Rng;
-use aurora::scheduler::{Engine, EngineOptions};
-use cores::paxos::{Ballot, Position};
+use aurora_base::rng::Rng;
+use aurora_engine::{Engine, EngineOptions};
+use aurora_paxos::{Ballot, Position};
+use aurora_sim::checker::ledger::EntryId;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 

@@ -1,26 +1,27 @@
 //! The stage: the log's world, an engine on each machine, agents and clients.
 
 use crate::agents::{Agent, addressee};
-use crate::checker::ledger::EntryId;
 use crate::clients::{Acknowledged, BAD, Clients, INSTANCES, key};
-use crate::clock::Nanos;
 use crate::log_checker::LogChecker;
-use crate::machine::ReplicaEvent;
-use crate::plan::{Fault, Plan};
 use crate::process::{SchedulerProcess, unwrap, wrap};
-use crate::world::{World, nanos};
-use aurora::base::clock::{Instant, Now, Timestamp};
-use aurora::base::rng::Rng;
-use aurora::driver::{DriverCommand, DriverEvent};
-use aurora::model::{
+use aurora_base::clock::Instant as LogInstant;
+use aurora_base::clock::{Instant, Now, Timestamp};
+use aurora_base::rng::Rng;
+use aurora_engine::Effect;
+use aurora_engine::command::SubmitError;
+use aurora_engine::command::UpdateChange;
+use aurora_model::{
     AgentId, AgentSession, CronCollisionPolicy as Policy, ScheduleStatus, TaskId, TaskState,
     UpdateStatus,
 };
-use aurora::scheduler::update::UpdateChange;
-use aurora::scheduler::{Effect, SubmitError};
-use aurora::storage::{Leader, Reply, ReplyResult};
-use cores::base::clock::Instant as LogInstant;
-use cores::paxos::{Position, Value};
+use aurora_paxos::{Position, Value};
+use aurora_protocol::driver::{DriverCommand, DriverEvent};
+use aurora_sim::checker::ledger::EntryId;
+use aurora_sim::clock::Nanos;
+use aurora_sim::machine::ReplicaEvent;
+use aurora_sim::plan::{Fault, Plan};
+use aurora_sim::world::{World, nanos};
+use aurora_storage::{Leader, Reply, ReplyResult};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -217,7 +218,7 @@ impl Simulation {
         let until = self.log.now + nanos(time);
         while self.log.now < until {
             let next = self.next_moment(until);
-            let has_news = |machine: &crate::machine::Machine| {
+            let has_news = |machine: &aurora_sim::machine::Machine| {
                 machine.process.as_ref().is_some_and(|p| !p.news.is_empty())
             };
             self.log.run(next, |log| log.machines.iter().any(has_news));
@@ -695,7 +696,7 @@ impl Simulation {
             return;
         };
         let request = waiting.remove(index);
-        let is_well = reply.code == aurora::storage::ReplyCode::Ok;
+        let is_well = reply.code == aurora_storage::ReplyCode::Ok;
         match (request.promise, &reply.result) {
             (Acknowledged::Service(job, instances), _) if is_well => {
                 self.clients.services.insert(job, instances);

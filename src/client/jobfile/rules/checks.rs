@@ -136,7 +136,7 @@ fn idle(job: &Value) -> Vec<&'static str> {
             "`resources` of a process have no effect: only those of the task count",
         ),
         (
-            config["name"] == crate::client::jobfile::AURORA_EXECUTOR && config["data"] != "",
+            config["name"] == crate::jobfile::AURORA_EXECUTOR && config["data"] != "",
             "`data` of executor_config has no effect: AuroraExecutor is given the job",
         ),
     ];

@@ -2,12 +2,12 @@
 
 use super::node::ValidationError;
 use super::pyjson;
-use crate::client::jobfile::config::{
+use crate::jobfile::config::{
     CollisionPolicy, JobConfig, JobConstraint, JobContainer, JobExecutor, JobImage, JobPair,
     JobPartitionPolicy, JobResource, JobSlaPolicy, JobTask, JobTaskConstraint, JobVolume,
     VolumeMode,
 };
-use crate::client::key::MAX_INSTANCES;
+use crate::key::MAX_INSTANCES;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -246,7 +246,7 @@ fn volume(volume: &Value) -> JobVolume {
 fn executor(job: &Value) -> JobExecutor {
     let config = &job["executor_config"];
     let name = text(&config["name"]);
-    if name != crate::client::jobfile::AURORA_EXECUTOR {
+    if name != crate::jobfile::AURORA_EXECUTOR {
         return JobExecutor {
             name,
             data: text(&config["data"]),

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 /// An error in a value, with the path to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::client::jobfile) struct ValidationError {
+pub(in crate::jobfile) struct ValidationError {
     /// Path, such as `.task.resources`.
     pub field: String,
     /// The problem.
@@ -14,10 +14,7 @@ pub(in crate::client::jobfile) struct ValidationError {
 }
 
 impl ValidationError {
-    pub(in crate::client::jobfile) fn new(
-        field: impl Into<String>,
-        message: impl Into<String>,
-    ) -> Self {
+    pub(in crate::jobfile) fn new(field: impl Into<String>, message: impl Into<String>) -> Self {
         Self {
             field: field.into(),
             message: message.into(),

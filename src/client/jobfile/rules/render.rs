@@ -11,14 +11,14 @@ const MAX_REPLACEMENTS: usize = 20_000;
 
 /// A name that is bound to text.
 #[derive(Clone, Debug)]
-pub(in crate::client::jobfile) struct Binding {
+pub(in crate::jobfile) struct Binding {
     pub(super) name: Ref,
     pub(super) value: String,
 }
 
 impl Binding {
     /// Parses the name.
-    pub(in crate::client::jobfile) fn new(name: &str, value: &str) -> Result<Self, String> {
+    pub(in crate::jobfile) fn new(name: &str, value: &str) -> Result<Self, String> {
         Ok(Self {
             name: Ref::parse(name)?,
             value: value.to_owned(),

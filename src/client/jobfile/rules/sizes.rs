@@ -1,9 +1,9 @@
 //! Size limits that no scheduler flag can raise.
 
 use super::node::ValidationError;
-use crate::client::jobfile::AURORA_EXECUTOR;
-use crate::client::jobfile::config::JobExecutor;
-use crate::model::ExecutorConfig;
+use crate::jobfile::AURORA_EXECUTOR;
+use crate::jobfile::config::JobExecutor;
+use aurora_model::ExecutorConfig;
 use serde_json::Value;
 
 /// A command is one argument of `sh -c`. Linux limits that to 32 pages of 4 KiB, including the final NUL

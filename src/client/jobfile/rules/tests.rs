@@ -1,11 +1,11 @@
 //! JSON job files, through all the rules.
 
-use crate::base::rng::Rng;
-use crate::client::jobfile::{self, LoadError, LoadRequest, LoadResponse, Loader, list};
-use std::path::{Path, PathBuf};
+use crate::jobfile::{self, LoadError, LoadRequest, LoadResponse, Loader, list};
+use aurora_base::rng::Rng;
+use std::path::PathBuf;
 
 fn root(path: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
+    aurora_testkit::repository().join(path)
 }
 
 fn load(request: &LoadRequest) -> Result<LoadResponse, LoadError> {

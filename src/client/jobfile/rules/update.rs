@@ -1,7 +1,7 @@
 //! Converts an `update_config` to the settings of an update.
 
 use super::node::ValidationError;
-use crate::client::jobfile::config::{UpdateSettings, UpdateStrategy};
+use crate::jobfile::config::{UpdateSettings, UpdateStrategy};
 use serde_json::Value;
 
 /// Checks and converts an update config. Paths in errors start there.

@@ -1,7 +1,7 @@
 //! Calls into tasks, with a test in the agent's place.
 
 use super::*;
-use crate::net::task_calls::{CallMessage, MESSAGE_BYTES_MAX};
+use aurora_protocol::task_calls::{CallMessage, MESSAGE_BYTES_MAX};
 
 /// A listener for calls, and what passes them on.
 async fn passer() -> (SocketAddr, TaskCalls, ShutdownTrigger) {

@@ -6,26 +6,26 @@ mod hostile;
 mod waiting;
 
 use super::*;
-use crate::agent::TaskRunner;
-use crate::agent::host::{HostError, LaunchError, UnknownTask};
-use crate::agent::proto::{
-    AgentMessage, MESSAGE_BYTES_MAX, Order, SchedulerMessage, UNKNOWN_TASK_SEQUENCE,
-};
-use crate::agent::session::{self, SessionConfig, SessionStatus, Timing};
-use crate::base::clock::Timestamp;
-use crate::base::rng::Rng;
-use crate::driver::AgentOffer;
-use crate::model::{
+use async_channel::Sender;
+use aurora_agent::TaskRunner;
+use aurora_agent::host::{HostError, LaunchError, UnknownTask};
+use aurora_agent::session::{self, SessionConfig, SessionStatus, Timing};
+use aurora_base::clock::Timestamp;
+use aurora_base::rng::Rng;
+use aurora_model::{
     AgentId, AgentSession, JobKey, LaunchOrder, PortRange, Ports, Resources, ScheduleStatus,
     ScheduledTask, TaskConfig, TaskId, TaskReport, TaskState,
 };
-use crate::net::Protocol;
-use crate::net::frames::{self, Connection, ConnectionError, FrameReader, FrameWriter};
-use crate::net::keys::KeyKind;
-use crate::net::listener::{ListenLimits, PeerListener};
-use crate::net::noise::HandshakeError;
-use crate::rt::{Fiber, ShutdownTrigger};
-use async_channel::Sender;
+use aurora_net::Protocol;
+use aurora_net::frames::{self, Connection, ConnectionError, FrameReader, FrameWriter};
+use aurora_net::keys::KeyKind;
+use aurora_net::listener::{ListenLimits, PeerListener};
+use aurora_net::noise::HandshakeError;
+use aurora_net::rt::{Fiber, ShutdownTrigger};
+use aurora_protocol::agent::{
+    AgentMessage, MESSAGE_BYTES_MAX, Order, SchedulerMessage, UNKNOWN_TASK_SEQUENCE,
+};
+use aurora_protocol::driver::AgentOffer;
 use futures_lite::{AsyncReadExt, AsyncWriteExt};
 use smol::net::{TcpListener, TcpStream};
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,8 +1,8 @@
 //! Whoever has another key than the agents does not lead.
 
 use super::*;
-use crate::model::{TaskEvent, TaskId};
-use crate::storage::{Leader, Tables};
+use aurora_model::{TaskEvent, TaskId};
+use aurora_storage::{Leader, Tables};
 use std::sync::atomic::AtomicUsize;
 
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -199,8 +199,8 @@ fn a_restored_backup_takes_the_key_of_who_restores_it() {
         tables
             .apply(&Op::SetFrameworkId("agents-a".to_owned()))
             .unwrap();
-        let restored = crate::scheduler::Restored(Arc::new(tables));
-        let command = Command::Admin(crate::scheduler::AdminCommand::Restore(restored));
+        let restored = aurora_engine::command::Restored(Arc::new(tables));
+        let command = Command::Admin(aurora_engine::command::AdminCommand::Restore(restored));
         // The scheduler ends once it is done, with or without an answer.
         drop(soon(bench.handle.submit(None, command)).await);
         let ended = soon(bench.fiber.join()).await;

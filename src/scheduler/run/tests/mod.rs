@@ -3,16 +3,19 @@
 mod agents_key;
 
 use super::*;
-use crate::base::version;
-use crate::driver::{AgentOffer, DriverCommand};
-use crate::model::{
+use crate::handle::Submission;
+use aurora_base::version;
+use aurora_engine::command::Command;
+use aurora_engine::view::OUTDATED;
+use aurora_model::{
     AgentId, AgentSession, Container, JobConfiguration, JobKey, Ports, Resources, ScheduleStatus,
     TaskConfig, TaskReport, TaskState,
 };
-use crate::replog::ReplicaStatus;
-use crate::scheduler::handle::{Command, OUTDATED, ReplyCode, Submission};
-use crate::storage::Op;
-use crate::storage::stored::{Record, encode, encode_at};
+use aurora_protocol::driver::{AgentOffer, DriverCommand};
+use aurora_replog::ReplicaStatus;
+use aurora_storage::Op;
+use aurora_storage::ReplyCode;
+use aurora_storage::stored::{Record, encode, encode_at};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
@@ -233,7 +236,7 @@ async fn soon<T>(future: impl Future<Output = T>) -> T {
 }
 
 /// Waits until the view satisfies `what`.
-async fn until(handle: &Handle, what: impl Fn(&super::super::handle::View) -> bool) {
+async fn until(handle: &Handle, what: impl Fn(&aurora_engine::view::View) -> bool) {
     soon(async {
         while !what(&handle.view()) {
             rt::sleep(Duration::from_millis(5)).await;

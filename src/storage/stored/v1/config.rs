@@ -1,12 +1,12 @@
 //! Frozen copies of task descriptions.
 
 use super::pool::impossible;
-use crate::model::{
+use crate::stored::StoredError;
+use aurora_model::{
     Constraint, ConstraintKind, Container, DockerParameter, ExecutorConfig, FetcherUri, Image,
     JobKey, Metadata, MilliCpus, PartitionPolicy, Resources, SlaPolicy, TaskConfig, Volume,
     VolumeMode,
 };
-use crate::storage::stored::StoredError;
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Serialize, Deserialize)]

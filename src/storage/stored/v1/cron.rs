@@ -2,11 +2,11 @@
 
 use super::config::JobKeyV1;
 use super::pool::{Reader, Writer, impossible};
-use crate::base::clock::Timestamp;
-use crate::model::{
+use crate::stored::StoredError;
+use aurora_base::clock::Timestamp;
+use aurora_model::{
     CronCollisionPolicy, CronJob, CronOutcome, CronRun, CronTrigger, JobConfiguration,
 };
-use crate::storage::stored::StoredError;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
 //! Frozen copies of orders to drain machines.
 
 use super::config::SlaPolicyV1;
-use crate::base::clock::Timestamp;
-use crate::model::MaintenanceRequest;
+use aurora_base::clock::Timestamp;
+use aurora_model::MaintenanceRequest;
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -1,9 +1,9 @@
 //! Texts and task descriptions, written once per record.
 
 use super::config::TaskConfigV1;
-use crate::model::{JobKey, TaskConfig};
-use crate::storage::stored::{Interner, StoredError};
+use crate::stored::{Interner, StoredError};
 use arcstr::ArcStr;
+use aurora_model::{JobKey, TaskConfig};
 use foldhash::HashMap;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;

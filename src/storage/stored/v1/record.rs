@@ -5,19 +5,19 @@ use super::cron::{CronJobV1, CronRunV1};
 use super::maintenance::MaintenanceV1;
 use super::pool::{PoolV1, Reader, Writer, impossible};
 use super::update::{ReplyResultV1, UpdateOpV1};
-use crate::base::clock::Timestamp;
-use crate::model::{
+use crate::op::{Leader, Op};
+use crate::reply::{CachedReply, Reply, ReplyCode};
+use crate::stored::{Chunk, Interner, Record, StoredError};
+use aurora_base::clock::Timestamp;
+use aurora_model::{
     AgentId, Attribute, HostAttributes, InstanceId, MaintenanceMode, NamedPorts, ScheduleStatus,
     ScheduledTask, TaskConfig, TaskEvent, TaskId,
 };
-use crate::storage::op::{Leader, Op};
-use crate::storage::reply::{CachedReply, Reply, ReplyCode};
-use crate::storage::stored::{Chunk, Interner, Record, StoredError};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(in crate::storage::stored) struct RecordV1<'a> {
+pub(in crate::stored) struct RecordV1<'a> {
     kind: KindV1,
     #[serde(borrow)]
     pool: PoolV1<'a>,
@@ -138,7 +138,7 @@ enum OpV1<'a> {
     },
 }
 
-pub(in crate::storage::stored) fn encode(record: &Record) -> RecordV1<'_> {
+pub(in crate::stored) fn encode(record: &Record) -> RecordV1<'_> {
     let (kind, ops) = match record {
         Record::Ops { term, version, ops } => {
             let (term, version) = (*term, *version);
@@ -163,7 +163,7 @@ pub(in crate::storage::stored) fn encode(record: &Record) -> RecordV1<'_> {
     }
 }
 
-pub(in crate::storage::stored) fn decode(
+pub(in crate::stored) fn decode(
     record: RecordV1<'_>,
     interner: Option<&mut Interner>,
 ) -> Result<Record, StoredError> {

@@ -2,14 +2,14 @@
 
 use super::config::JobKeyV1;
 use super::pool::{Reader, Writer, impossible};
-use crate::base::clock::Timestamp;
-use crate::model::{
+use crate::reply::ReplyResult;
+use crate::stored::StoredError;
+use crate::updates::UpdateOp;
+use aurora_base::clock::Timestamp;
+use aurora_model::{
     InstanceConfig, InstanceRange, InstanceUpdateEvent, JobUpdate, Metadata, PulseStatus,
     UpdateAction, UpdateEvent, UpdateKey, UpdateSettings, UpdateStatus, UpdateStrategy,
 };
-use crate::storage::reply::ReplyResult;
-use crate::storage::stored::StoredError;
-use crate::storage::updates::UpdateOp;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 

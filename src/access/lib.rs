@@ -1,0 +1,386 @@
+//! Who asks, and what they may: the one place that decides it, for every route, page and API method.
+//!
+//! [`Access::identify`] finds the [`Caller`] at the other end of a request. A [`Requirement`] is what the request
+//! takes. [`Access::allow`] compares the two. Nothing else in this program asks who somebody is. [`AuditLog`] keeps
+//! what was asked for.
+//!
+//! This module must not know Thrift, routes, or the state of the cluster.
+#![forbid(unsafe_code)]
+
+mod audit;
+mod auth_cache;
+mod authenticate;
+mod caller;
+mod file;
+#[cfg(any(test, feature = "testing"))]
+pub mod fixture;
+mod ini;
+mod local_users;
+mod password;
+mod permission;
+mod program;
+mod security_file;
+#[cfg(test)]
+mod tests;
+
+pub use audit::{AuditLog, AuditTarget, Entry};
+pub use caller::{Caller, Claim};
+pub use password::hash_password;
+
+use aurora_base::stats;
+use aurora_model::JobKey;
+use aurora_net::gssapi::{self, Acceptor, ServerKey};
+use aurora_net::http1::Response;
+use aurora_net::rt::{self, Shutdown};
+use auth_cache::{CredentialCache, RateLimiter};
+use file::FileRealm;
+use futures_lite::FutureExt;
+use local_users::LocalUsers;
+use program::ProgramRealm;
+use smol::lock::Semaphore;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use thiserror::Error;
+
+/// Logins that are checked at the same time: a hash takes a processor and up to a gigabyte.
+const CHECKS: usize = 2;
+
+/// How often the security file is looked at.
+const LOOK: Duration = Duration::from_secs(1);
+
+/// Upstream's name of the number of requests without the permission for them.
+const FAILURES: &str = "shiro_authorization_failures";
+
+/// Upstream's name of the number of changes that do not say which job they are about.
+pub const BAD_REQUESTS: &str = "shiro_bad_requests";
+
+/// What answering a request takes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Requirement<'a> {
+    /// Nothing: probes.
+    Nothing,
+    /// To see pages, tables and variables.
+    Read,
+    /// To see what a job's processes print, and their sandboxes. Where reading takes a login, it also takes the
+    /// permission `thrift.AuroraSchedulerManager:taskOutput:ROLE:ENVIRONMENT:NAME`.
+    Output(&'a JobKey),
+    /// To change a job, by the permission `thrift.AuroraSchedulerManager:METHOD:ROLE:ENVIRONMENT:NAME`.
+    Job {
+        /// The method of the API, or the work inside of a task: `taskExec`, `taskCopy`.
+        method: &'static str,
+        /// The job.
+        job: &'a JobKey,
+    },
+    /// To operate the cluster, by the permission `thrift.AuroraAdmin:METHOD`.
+    Admin {
+        /// The method.
+        method: &'static str,
+    },
+}
+
+/// The reason why somebody may not do something.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum AccessError {
+    /// Nobody knows who asks: a login is needed, or the one given is wrong.
+    #[error("a login is needed, or the one that was given is wrong")]
+    Login,
+    /// The user lacks a permission. The text names both.
+    #[error("{0}")]
+    Forbidden(String),
+    /// The login is not of the kind that is asked for.
+    #[error("{0}")]
+    Malformed(gssapi::Refused),
+    /// Too many wrong passwords came from there.
+    #[error("too many failed authentication attempts; try again in {} seconds", .0.as_secs().max(1))]
+    Later(Duration),
+    /// A realm program failed, and no other realm accepted the request.
+    #[error("the realm program is unavailable, so access cannot be checked; see the server's log")]
+    Unavailable,
+}
+
+impl AccessError {
+    /// The HTTP status that says it.
+    pub const fn status(&self) -> u16 {
+        match self {
+            Self::Login => 401,
+            Self::Forbidden(_) => 403,
+            Self::Malformed(_) => 400,
+            Self::Later(_) => 429,
+            Self::Unavailable => 503,
+        }
+    }
+
+    /// The result in the audit log.
+    pub const fn code(&self) -> &'static str {
+        match self {
+            Self::Login | Self::Malformed(_) => "LOGIN_REQUIRED",
+            Self::Forbidden(_) => "AUTH_FAILED",
+            Self::Later(_) => "THROTTLED",
+            Self::Unavailable => "REALM_UNAVAILABLE",
+        }
+    }
+}
+
+/// How people are told apart.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Mechanism {
+    /// Not at all: everybody may do everything.
+    #[default]
+    Open,
+    /// Changes are for the users of this machine, each for the role of their name, and root for all.
+    Local,
+    /// By name and password.
+    Basic,
+    /// By a Kerberos ticket.
+    Negotiate,
+}
+
+/// A place that knows users or their permissions.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RealmSource {
+    /// A security file.
+    File(PathBuf),
+    /// A program that is asked.
+    Program(PathBuf),
+}
+
+#[derive(Debug)]
+enum Realm {
+    File(Arc<FileRealm>),
+    Program(ProgramRealm),
+}
+
+/// The settings of [`Access`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AccessOptions {
+    /// How people are told apart.
+    pub mechanism: Mechanism,
+    /// Where users and permissions are. It is enough if one of them knows somebody, or permits something.
+    pub realms: Vec<RealmSource>,
+    /// The key that checks Kerberos tickets, for [`Mechanism::Negotiate`].
+    pub kerberos: Option<ServerKey>,
+    /// Whether reading takes a login too.
+    pub protects_reads: bool,
+    /// Where the audit log goes, besides memory.
+    pub audit: Option<AuditTarget>,
+}
+
+/// The rules of who may do what, and the log of what they did. Cheap to share behind an `Arc`.
+#[derive(Debug)]
+pub struct Access {
+    mechanism: Mechanism,
+    realms: Vec<Realm>,
+    kerberos: Option<Acceptor>,
+    protects_reads: bool,
+    local_users: LocalUsers,
+    known: CredentialCache,
+    guesses: RateLimiter,
+    checks: Arc<Semaphore>,
+    /// The log of changes.
+    pub audit: AuditLog,
+}
+
+impl Default for Access {
+    /// Everybody may do everything.
+    fn default() -> Self {
+        Self::with(AuditLog::default())
+    }
+}
+
+impl Access {
+    fn with(audit: AuditLog) -> Self {
+        Self {
+            mechanism: Mechanism::Open,
+            realms: Vec::new(),
+            kerberos: None,
+            protects_reads: false,
+            local_users: LocalUsers::default(),
+            known: CredentialCache::default(),
+            guesses: RateLimiter::default(),
+            checks: Arc::new(Semaphore::new(CHECKS)),
+            audit,
+        }
+    }
+
+    /// Opens the realms and the audit log. Blocks.
+    ///
+    /// # Errors
+    ///
+    /// A line that names the file and what is wrong with it.
+    pub fn open(options: &AccessOptions) -> Result<Self, String> {
+        // Alerts need them to exist before the first such request.
+        for name in [FAILURES, BAD_REQUESTS] {
+            stats::global().counter(name);
+        }
+        let realm = |source: &RealmSource| match source {
+            RealmSource::File(path) => {
+                FileRealm::open(path).map(|file| Realm::File(Arc::new(file)))
+            }
+            RealmSource::Program(path) => ProgramRealm::new(path, None)
+                .map(Realm::Program)
+                .map_err(|error| format!("the security realm {}: {error}", path.display())),
+        };
+        let audit = match &options.audit {
+            None => AuditLog::default(),
+            Some(target) => AuditLog::open(target)
+                .map_err(|error| format!("the audit log cannot be opened: {error}"))?,
+        };
+        let mut realms: Vec<Realm> = options.realms.iter().map(realm).collect::<Result<_, _>>()?;
+        // Files come first, so that their users never wait for a program.
+        realms.sort_by_key(|realm| matches!(realm, Realm::Program(_)));
+        let kerberos = options.kerberos.as_ref().map(Acceptor::open).transpose();
+        Ok(Self {
+            mechanism: options.mechanism,
+            kerberos: kerberos.map_err(|error| error.to_string())?,
+            realms,
+            protects_reads: options.protects_reads,
+            ..Self::with(audit)
+        })
+    }
+
+    /// Keeps up with changes of the security file until `shutdown`.
+    pub async fn follow(self: Arc<Self>, shutdown: Shutdown) {
+        let files: Vec<Arc<FileRealm>> = self
+            .realms
+            .iter()
+            .filter_map(|realm| match realm {
+                Realm::File(file) => Some(Arc::clone(file)),
+                Realm::Program(_) => None,
+            })
+            .collect();
+        let following = async {
+            while !files.is_empty() {
+                rt::sleep(LOOK).await;
+                for file in &files {
+                    let file = Arc::clone(file);
+                    if rt::unblock(move || file.look_again()).await {
+                        self.known.forget_all();
+                    }
+                }
+            }
+        };
+        following.or(shutdown.wait()).await;
+    }
+
+    /// The value of `WWW-Authenticate` for those who have to log in.
+    pub fn challenge(&self) -> Option<&'static str> {
+        match self.mechanism {
+            Mechanism::Open | Mechanism::Local => None,
+            Mechanism::Basic => Some("Basic realm=\"Apache Aurora Scheduler\""),
+            Mechanism::Negotiate => Some(gssapi::SCHEME),
+        }
+    }
+
+    /// The answer to those who may not do what they ask for.
+    pub fn refuse(&self, refusal: &AccessError) -> Response {
+        let response = Response::text(refusal.status(), format!("{refusal}\n"));
+        match (refusal, self.challenge()) {
+            (AccessError::Login, Some(challenge)) => response.with("www-authenticate", challenge),
+            (AccessError::Later(wait), _) => {
+                response.with("retry-after", wait.as_secs().max(1).to_string())
+            }
+            _ => response,
+        }
+    }
+
+    /// Whether everybody may do everything.
+    pub fn is_open(&self) -> bool {
+        self.mechanism == Mechanism::Open
+    }
+
+    /// Decides if `caller` may do what takes `need`.
+    ///
+    /// # Errors
+    ///
+    /// The reason why not.
+    pub async fn allow(&self, caller: &Caller, need: Requirement<'_>) -> Result<(), AccessError> {
+        if self.is_open() {
+            return Ok(());
+        }
+        let of_job = |method: &str, job: &JobKey| {
+            let (role, environment, name) = (job.role(), job.environment(), job.name());
+            format!("thrift.AuroraSchedulerManager:{method}:{role}:{environment}:{name}")
+        };
+        match need {
+            Requirement::Nothing => Ok(()),
+            Requirement::Read | Requirement::Output(_) if !self.protects_reads => Ok(()),
+            Requirement::Read => self.require_login(caller),
+            Requirement::Output(job) => {
+                let wanted = of_job("taskOutput", job);
+                self.permit(caller, &wanted, Some(job.role())).await
+            }
+            Requirement::Job { method, job } => {
+                let wanted = of_job(method, job);
+                self.permit(caller, &wanted, Some(job.role())).await
+            }
+            Requirement::Admin { method } => {
+                let wanted = format!("thrift.AuroraAdmin:{method}");
+                self.permit(caller, &wanted, None).await
+            }
+        }
+    }
+
+    /// Refuses those whom nobody knows, unless everybody may do everything.
+    ///
+    /// # Errors
+    ///
+    /// The reason, and what to do.
+    pub fn require_login(&self, caller: &Caller) -> Result<(), AccessError> {
+        match self.mechanism {
+            Mechanism::Open => Ok(()),
+            _ if caller.is_known() => Ok(()),
+            Mechanism::Basic | Mechanism::Negotiate => Err(AccessError::Login),
+            Mechanism::Local => Err(AccessError::Forbidden(
+                "this scheduler only takes changes from people on its own machine, who reach it by its local \
+                 socket. To allow them from elsewhere, let people log in (-http_authentication_mechanism=BASIC), \
+                 or let everybody in (-protected_mode=false); security.md explains both"
+                    .to_owned(),
+            )),
+        }
+    }
+
+    /// Asks for a permission; `role` is that of the job, if it is about one.
+    async fn permit(
+        &self,
+        caller: &Caller,
+        wanted: &str,
+        role: Option<&str>,
+    ) -> Result<(), AccessError> {
+        self.require_login(caller)?;
+        let owns = self.mechanism == Mechanism::Local && role == Some(caller.name());
+        if caller.is_root() || owns {
+            return Ok(());
+        }
+        let mut failure = Ok(());
+        for realm in &self.realms {
+            let permits = match realm {
+                Realm::File(file) => Ok(file.content().permits(caller.name(), wanted)),
+                Realm::Program(program) => program.permits(caller.name(), wanted).await,
+            };
+            match permits {
+                Ok(true) => return Ok(()),
+                Ok(false) => {}
+                Err(error) => failure = Err(error),
+            }
+        }
+        failure?;
+        stats::global().counter(FAILURES).increment();
+        let user = caller.name();
+        // COMPAT: upstream says it in two ways, and scripts look for them.
+        let mut text = match role {
+            Some(_) => format!("Subject {user} is not permitted to {wanted}."),
+            None => format!("Subject {user} lacks permission {wanted}"),
+        };
+        if self.mechanism == Mechanism::Local {
+            text.push_str(" (On this machine, you may change jobs of the role of your own name, and root all.)");
+        }
+        Err(AccessError::Forbidden(text))
+    }
+}
+
+/// Whether a text could be the name of a user: such names get into logs and tables.
+fn is_name(text: &str) -> bool {
+    let good = |c: char| !c.is_control() && !c.is_whitespace() && !matches!(c, ':' | ',');
+    (1..=255).contains(&text.len()) && text.chars().all(good)
+}

@@ -1,0 +1,259 @@
+//! The Thrift services as functions: authenticate, validate, submit or read, respond.
+//!
+//! [`Api::call`] answers one call. [`Api::serve`] and [`Api::serve_beta`] do the same with bytes, for `/api`
+//! and `/apibeta`: their caller brings headers and bodies, and knows no Thrift.
+#![forbid(unsafe_code)]
+
+mod admin;
+mod authorize;
+mod call_metrics;
+mod change;
+mod cron;
+mod entry;
+mod media;
+mod query;
+mod read;
+mod recovery;
+mod respond;
+mod summary;
+mod update_changes;
+mod update_reads;
+mod upstream_backup;
+mod validate;
+
+pub use entry::ApiReply;
+pub use media::{BINARY, COMPACT, JSON};
+pub use query::{fetch_host, fetch_hosts};
+
+use aurora_access::{Access, AccessError, Caller, Entry};
+use aurora_base::clock;
+use aurora_domain::validate::Rules;
+use aurora_engine::command::UpdateChange;
+use aurora_engine::command::request_of;
+use aurora_scheduler::{Backups, Handle};
+use aurora_thrift::api::{Response, ResponseCode, ServerInfo};
+use aurora_thrift::service::Scope;
+use aurora_thrift::stream::Rows;
+use aurora_thrift::{Protocol, Request, message};
+use std::sync::Arc;
+
+/// The state of a replica whose log was never initialized.
+const EMPTY: &str = "EMPTY";
+
+/// The settings of the services.
+#[derive(Clone, Debug, Default)]
+pub struct ApiConfig {
+    /// `-cluster_name`
+    pub cluster_name: String,
+    /// `-viz_job_url_prefix`
+    pub stats_url_prefix: String,
+    /// The rules for jobs.
+    pub rules: Rules,
+}
+
+/// The services. Cheap to share behind an `Arc`.
+#[derive(Clone, Debug)]
+pub struct Api {
+    scheduler: Handle,
+    config: ApiConfig,
+    backups: Option<Backups>,
+    access: Arc<Access>,
+}
+
+/// Where a call comes from.
+#[derive(Clone, Copy, Debug)]
+struct Origin<'a> {
+    caller: &'a Caller,
+    /// The key under which the answer to a change is kept.
+    request_id: Option<&'a str>,
+}
+
+impl Origin<'_> {
+    /// The user's name, for the tables.
+    fn user(self) -> String {
+        self.caller.name().to_owned()
+    }
+}
+
+/// The outcome of a call.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Outcome {
+    /// An answer.
+    Answer(Box<Response>),
+    /// A successful response whose list is left empty, and the rows to stream into it.
+    Listing(Box<Response>, Rows),
+    /// Nobody knows who calls, and the method is not for everybody. Over HTTP this is no answer of Thrift's.
+    Refused(AccessError),
+    /// A change was submitted and may or may not have been made: any answer could be wrong.
+    Unknown,
+}
+
+impl From<respond::ReadResult> for Outcome {
+    fn from(answer: respond::ReadResult) -> Self {
+        Self::Answer(match answer {
+            Ok(response) => Box::new(response),
+            Err(respond::Refusal(response)) => response,
+        })
+    }
+}
+
+impl From<respond::Listing> for Outcome {
+    fn from(listing: respond::Listing) -> Self {
+        match listing {
+            Ok((result, rows)) => Self::Listing(Box::new(respond::found(result)), rows),
+            Err(respond::Refusal(response)) => Self::Answer(response),
+        }
+    }
+}
+
+impl Api {
+    /// Services of the scheduler behind `scheduler`.
+    pub fn new(scheduler: Handle, config: ApiConfig) -> Self {
+        query::register();
+        Self {
+            scheduler,
+            config,
+            backups: None,
+            access: Arc::default(),
+        }
+    }
+
+    /// Asks `access` who may call what. Without it, everybody may call everything.
+    #[must_use]
+    pub fn with_access(mut self, access: Arc<Access>) -> Self {
+        self.access = access;
+        self
+    }
+
+    /// Adds the methods for backups.
+    #[must_use]
+    pub fn with_backups(mut self, backups: Backups) -> Self {
+        self.backups = Some(backups);
+        self
+    }
+
+    /// Answers a call. A repeat of a change with the same `request_id` gets the first answer.
+    ///
+    /// # Cancellation
+    ///
+    /// A change that was submitted is made even if the caller goes away.
+    pub async fn call(
+        &self,
+        caller: &Caller,
+        request_id: Option<&str>,
+        request: Request,
+    ) -> Outcome {
+        let (method, scope) = (request.name(), request.scope());
+        let title = match scope {
+            Scope::Open => method.to_owned(),
+            Scope::Job | Scope::Admin => call_metrics::title(&request),
+        };
+        let start = clock::now();
+        let named = request_id.filter(|_| scope != Scope::Open).map(|id| {
+            let content = message::encode_call(Protocol::Binary, 0, &request);
+            request_of(id, &content)
+        });
+        let origin = Origin {
+            caller,
+            request_id: named.as_deref(),
+        };
+        let job = authorize::job_key(&request).map(call_metrics::job);
+        let outcome = match self.admit(caller, &request).await {
+            Ok(()) => self.dispatch(origin, request).await,
+            Err(refused) => refused,
+        };
+        let took = clock::now().since(start);
+        let result = call_metrics::call(method, &title, scope, caller, &outcome, took);
+        if scope != Scope::Open {
+            let mut entry = Entry::new(caller, method, job, (&result.0, &result.1));
+            entry.subject = title[method.len()..].trim().to_owned();
+            self.access.audit.record(entry).await;
+        }
+        match outcome {
+            Outcome::Answer(mut response) => {
+                let is_transient = response.response_code == Some(ResponseCode::ErrorTransient);
+                if is_transient && self.scheduler.view().replica == EMPTY {
+                    *response = respond::never_initialized();
+                }
+                response.server_info = Some(self.server_info());
+                Outcome::Answer(response)
+            }
+            Outcome::Listing(mut response, rows) => {
+                response.server_info = Some(self.server_info());
+                Outcome::Listing(response, rows)
+            }
+            other => other,
+        }
+    }
+
+    async fn dispatch(&self, by: Origin<'_>, request: Request) -> Outcome {
+        use Request as R;
+        use UpdateChange as To;
+        match request {
+            R::GetRoleSummary(_) => self.get_role_summary().await.into(),
+            R::GetJobSummary(args) => self.get_job_summary(&args).await.into(),
+            R::GetTasksStatus(args) => self.get_tasks_status(&args).await.into(),
+            R::GetTasksWithoutConfigs(args) => self.get_tasks_without_configs(&args).await.into(),
+            R::GetPendingReason(args) => self.get_pending_reason(&args).await.into(),
+            R::GetConfigSummary(args) => self.get_config_summary(&args).await.into(),
+            R::GetJobs(args) => self.get_jobs(&args).await.into(),
+            R::GetQuota(args) => self.get_quota(&args).await.into(),
+            R::PopulateJobConfig(args) => self.populate_job_config(&args).into(),
+            R::GetJobUpdateSummaries(args) => self.get_job_update_summaries(&args).await.into(),
+            R::GetJobUpdateDetails(args) => self.get_job_update_details(&args).await,
+            R::GetJobUpdateDiff(args) => self.get_job_update_diff(&args).await.into(),
+            R::GetTierConfigs(_) => Outcome::Answer(Box::new(self.get_tier_configs())),
+            R::CreateJob(args) => self.create_job(by, *args).await,
+            R::ScheduleCronJob(args) => self.schedule_cron_job(by, args.description, false).await,
+            R::DescheduleCronJob(args) => self.deschedule_cron_job(by, *args).await,
+            R::StartCronJob(args) => self.start_cron_job(by, *args).await,
+            R::RestartShards(args) => self.restart_shards(by, *args).await,
+            R::KillTasks(args) => self.kill_tasks(by, *args).await,
+            R::AddInstances(args) => self.add_instances(by, *args).await,
+            R::ReplaceCronTemplate(args) => self.schedule_cron_job(by, args.config, true).await,
+            R::StartJobUpdate(args) => self.start_job_update(by, *args).await,
+            R::PauseJobUpdate(it) => self.change_update(by, To::Pause, it.key, it.message).await,
+            R::ResumeJobUpdate(it) => self.change_update(by, To::Resume, it.key, it.message).await,
+            R::AbortJobUpdate(it) => self.change_update(by, To::Abort, it.key, it.message).await,
+            R::RollbackJobUpdate(it) => {
+                let rollback = To::Rollback;
+                self.change_update(by, rollback, it.key, it.message).await
+            }
+            R::PulseJobUpdate(args) => self.pulse_job_update(by, *args).await,
+            R::SetQuota(args) => self.set_quota(by, *args).await,
+            R::ForceTaskState(args) => self.force_task_state(by, *args).await,
+            R::PerformBackup(_) => self.perform_backup().await.into(),
+            R::ListBackups(_) => self.list_backups().await.into(),
+            R::StageRecovery(args) => self.stage_recovery(&args).await.into(),
+            R::QueryRecovery(args) => self.query_recovery(&args).into(),
+            R::DeleteRecoveryTasks(args) => self.delete_recovery_tasks(&args).into(),
+            R::CommitRecovery(_) => self.commit_recovery(by).await,
+            R::UnloadRecovery(_) => self.unload_recovery().into(),
+            R::StartMaintenance(args) => self.start_maintenance(by, *args).await,
+            R::DrainHosts(args) => self.drain_hosts(by, *args).await,
+            R::MaintenanceStatus(args) => self.maintenance_status(&args).await.into(),
+            R::EndMaintenance(args) => self.end_maintenance(by, *args).await,
+            R::SlaDrainHosts(args) => self.sla_drain_hosts(by, *args).await,
+            R::Snapshot(_) => self.snapshot(by).await,
+            R::TriggerExplicitTaskReconciliation(args) => self.reconcile(by, *args).await,
+            R::TriggerImplicitTaskReconciliation(_) => self.reconcile_implicitly(by).await,
+            R::PruneTasks(args) => self.prune_tasks(by, *args).await,
+        }
+    }
+
+    fn server_info(&self) -> ServerInfo {
+        ServerInfo {
+            cluster_name: Some(self.config.cluster_name.clone()),
+            stats_url_prefix: Some(self.config.stats_url_prefix.clone()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod key_tests;
+#[cfg(test)]
+mod recovery_tests;
+#[cfg(test)]
+mod tests;
+#[cfg(test)]
+mod update_tests;

@@ -1,0 +1,22 @@
+//! The base of all other modules: time, randomness, framing, backoff, units.
+//!
+//! Nothing here belongs to the domain, waits, or starts anything. Only [`advice`] and [`config_file`] open files.
+//! The operating system's clock and entropy are read in [`clock`] and [`rng`] and nowhere else, so every decision
+//! of the layers above can be replayed from a seed and a list of instants.
+#![forbid(unsafe_code)]
+
+pub mod advice;
+pub mod argv;
+pub mod backoff;
+pub mod base64;
+pub mod clock;
+pub mod config_file;
+pub mod frame;
+pub mod mistake;
+pub mod rng;
+pub mod secret;
+pub mod stats;
+pub mod sync;
+pub mod terminal;
+pub mod units;
+pub mod version;

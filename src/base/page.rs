@@ -1,7 +1,0 @@
-//! The style sheet and the script that the pages of schedulers and agents share.
-
-/// For light and dark screens, wide and narrow ones.
-pub const STYLE: &str = include_str!("page.css");
-
-/// Keeps a page new. Pages are whole without it.
-pub const SCRIPT: &str = include_str!("page.js");

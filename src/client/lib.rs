@@ -1,0 +1,111 @@
+//! The command line client: `aurora NOUN VERB ...`.
+//!
+//! [`args`] parses the command line into an [`args::Noun`], and the function of its verb does the
+//! work in a [`session::Session`]. Output and exit statuses are the same as in upstream's client,
+//! because scripts depend on them.
+#![forbid(unsafe_code)]
+
+pub mod admin;
+pub mod args;
+mod auth;
+pub mod clusters;
+mod complete;
+pub mod context;
+mod convert;
+mod duration;
+mod exec;
+pub mod exit;
+mod hooks;
+pub mod http;
+mod images;
+pub mod jobfile;
+pub mod key;
+mod local;
+mod netrc;
+mod pending;
+mod plans;
+mod progress;
+mod render;
+pub mod scheduler;
+pub mod session;
+mod tty;
+mod uptime;
+mod verbs;
+mod wait;
+mod zookeeper;
+
+use aurora_base::rng::Rng;
+use context::{Context, RealTime, Settings};
+use exit::{CommandError, Outcome};
+use hooks::Hooks;
+use session::{Connect, Session};
+use std::io::Write;
+
+/// Runs the client as a program and returns its exit status. `args` does not include the program's
+/// name; everything else comes from the environment.
+pub fn main(args: &[String], out: &mut dyn Write, err: &mut dyn Write) -> u8 {
+    let mut world = Context::new(out, err, &RealTime, Settings::from_env());
+    let connect = |uri: &str, settings: &Settings| -> Box<dyn scheduler::Transport> {
+        zookeeper::transport(uri, settings)
+    };
+    run(args, &mut world, &connect)
+}
+
+/// Runs the client in a given world and returns its exit status.
+pub fn run(args: &[String], world: &mut Context<'_>, connect: Connect<'_>) -> u8 {
+    match command(args, world, connect) {
+        Ok(exit) => {
+            world.conclude(exit.code(), None);
+            exit.code()
+        }
+        Err(error) => {
+            if !error.message.is_empty() {
+                world.complain(&error.message);
+            }
+            world.conclude(error.exit.code(), Some(&error.message));
+            error.exit.code()
+        }
+    }
+}
+
+fn command(args: &[String], world: &mut Context<'_>, connect: Connect<'_>) -> Outcome {
+    if let [option, rest @ ..] = args
+        && option == complete::WORD
+    {
+        let word = rest.last().map_or("", String::as_str);
+        for word in complete::words(word, world.settings.clone()) {
+            world.print(&word);
+        }
+        return Ok(exit::Exit::Ok);
+    }
+    let mut hooks = Hooks::default();
+    let hooks::Dispatched { args, options } = hooks.dispatch(world, args)?;
+    match args::read(&args, &options)? {
+        args::Invocation::Say(text) => {
+            world.print(&text);
+            Ok(exit::Exit::Ok)
+        }
+        args::Invocation::Run {
+            noun,
+            verbose,
+            skip_hooks,
+            json,
+            path,
+            given,
+        } => {
+            world.verbose = verbose;
+            world.json = json;
+            // What happens inside tasks is printed as it comes; a copy prints nothing.
+            let comes_by_itself = path.first().is_some_and(|noun| noun == "task")
+                && path.last().is_some_and(|verb| verb != "cp");
+            world.collects = json && !comes_by_itself;
+            world.skip_hooks = skip_hooks;
+            let mut session = Session::start(world, connect, Rng::from_os())?;
+            session.hooks = hooks;
+            session.around(&path, &given, &args, |session| verbs::run(session, &noun))
+        }
+    }
+}
+
+/// An error with text and status, for programs that use parts of the client.
+pub type Error = CommandError;

@@ -1,0 +1,151 @@
+//! Commands of operators.
+
+use super::step::{Outgoing, Step};
+use super::timers::Timer;
+use super::{Effect, Engine, maintenance};
+use crate::command::AdminCommand;
+use aurora_base::clock::Now;
+use aurora_domain::quota;
+use aurora_model::{AgentId, Quota, ScheduleStatus, ScheduledTask, TaskId};
+use aurora_protocol::driver::DriverCommand;
+use aurora_storage::{Op, TaskQuery};
+use aurora_storage::{Reply, ReplyCode};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The number of tasks that agents are asked about at once, unless the operator gives another.
+pub(super) const RECONCILE_AT_ONCE: usize = 1_000;
+
+/// Carries out a command that changes the tables.
+pub(super) fn run(step: &mut Step<'_>, command: &AdminCommand) -> Result<Reply, Reply> {
+    match command {
+        AdminCommand::DrainHosts {
+            hosts,
+            default_policy,
+            timeout_secs,
+        } => maintenance::drain(step, hosts, default_policy, *timeout_secs),
+        AdminCommand::EndMaintenance { hosts } => maintenance::end(step, hosts),
+        AdminCommand::ForceTaskState { task, status, user } => {
+            let why = format!("Transition forced by {user}");
+            step.transition(task, *status, Some(why));
+        }
+        AdminCommand::PruneTasks { query } => prune(step, query)?,
+        AdminCommand::SetQuota { role, quota } => set_quota(step, role, *quota)?,
+        AdminCommand::StartMaintenance { hosts } => maintenance::start(step, hosts),
+        // These change no table: [`Engine::operate`] has carried them out.
+        AdminCommand::ReconcileExplicitly { .. }
+        | AdminCommand::ReconcileImplicitly
+        | AdminCommand::Restore(_)
+        | AdminCommand::Snapshot => {}
+    }
+    Ok(Reply::ok())
+}
+
+fn set_quota(step: &mut Step<'_>, role: &str, quota: Quota) -> Result<(), Reply> {
+    let used = step.tables.consumption(role);
+    quota::check_quota(quota, &used).map_err(Reply::invalid)?;
+    let role = role.to_owned();
+    step.apply(Op::SetQuota { role, quota });
+    Ok(())
+}
+
+fn prune(step: &mut Step<'_>, query: &TaskQuery) -> Result<(), Reply> {
+    let mut query = query.clone();
+    if query.statuses.iter().any(|status| status.is_active()) {
+        let message = "Tasks in non-terminal state cannot be pruned.";
+        return Err(Reply::with(ReplyCode::Error, message));
+    }
+    if query.statuses.is_empty() {
+        let ended = ScheduleStatus::ALL.into_iter().filter(|s| s.is_terminal());
+        query.statuses = ended.collect();
+    }
+    query.offset = 0;
+    let tasks: Vec<Arc<ScheduledTask>> = query.run(&step.tables);
+    let count = tasks.len() as u64;
+    step.context.count("thrift_workload_pruneTasks", count);
+    step.context.count("tasks_pruned", count);
+    tasks.iter().for_each(|task| step.remove(task));
+    Ok(())
+}
+
+impl Engine {
+    /// Carries out a command that changes no table. Returns `false` for any other command.
+    pub(super) fn operate(&mut self, now: Now, token: u64, command: &AdminCommand) -> bool {
+        match command {
+            AdminCommand::ReconcileExplicitly { batch } => {
+                self.reconcile(now, batch.unwrap_or(RECONCILE_AT_ONCE));
+            }
+            AdminCommand::ReconcileImplicitly => {
+                self.context.ends_unknown = true;
+                self.context.unknown_tasks.clear();
+                self.reconcile_implicitly();
+            }
+            AdminCommand::Snapshot => {
+                self.begin_snapshot();
+                if self.snapshot.is_some() {
+                    self.snapshot_waiters.push(token);
+                    return true;
+                }
+            }
+            AdminCommand::DrainHosts { .. }
+            | AdminCommand::EndMaintenance { .. }
+            | AdminCommand::ForceTaskState { .. }
+            | AdminCommand::PruneTasks { .. }
+            | AdminCommand::Restore(_)
+            | AdminCommand::SetQuota { .. }
+            | AdminCommand::StartMaintenance { .. } => return false,
+        }
+        let result = Ok(Reply::ok());
+        self.open.outbox.push(Outgoing::Reply { token, result });
+        true
+    }
+
+    /// Asks connected agents about all tasks that they should have, by the committed tables: `at_once` now, and more
+    /// after each pause. Returns how long that takes.
+    pub(super) fn reconcile(&mut self, now: Now, at_once: usize) -> Duration {
+        self.context.count("reconciliation_explicit_runs", 1);
+        let machines = self.machines.iter().filter(|machine| machine.connected);
+        let tasks = machines.flat_map(|machine| self.committed.tasks_on_agent(&machine.agent));
+        let tasks: Vec<TaskId> = tasks.map(|task| task.id.clone()).collect();
+        let pauses = tasks.len().saturating_sub(1) / at_once.max(1);
+        let pause = self.context.options.reconcile_pause;
+        self.reconcile_some(now, tasks, at_once);
+        pause.saturating_mul(u32::try_from(pauses).unwrap_or(u32::MAX))
+    }
+
+    /// Asks about the last `at_once` of these tasks, and later about the others.
+    ///
+    /// The launches of those tasks have been sent, and agents get orders in their order.
+    pub(super) fn reconcile_some(&mut self, now: Now, mut tasks: Vec<TaskId>, at_once: usize) {
+        let some = tasks.split_off(tasks.len().saturating_sub(at_once.max(1)));
+        let mut asked: BTreeMap<AgentId, Vec<TaskId>> = BTreeMap::new();
+        for id in some {
+            // It may have ended since the first ones were asked about.
+            let task = self.committed.task(&id);
+            let task = task.filter(|task| task.status.is_assigned());
+            if let Some(agent) = task.and_then(|task| task.agent.clone()) {
+                asked.entry(agent).or_default().push(id);
+            }
+        }
+        for (agent, tasks) in asked {
+            let order = DriverCommand::Reconcile { agent, tasks };
+            self.effects.push_back(Effect::Driver(order));
+        }
+        if !tasks.is_empty() {
+            let at = now.mono + self.context.options.reconcile_pause;
+            self.timers.set(at, Timer::ReconcileMore { tasks, at_once });
+        }
+    }
+
+    /// Asks connected agents to report all their tasks. Unknown ones are killed then.
+    pub(super) fn reconcile_implicitly(&mut self) {
+        self.context.count("reconciliation_implicit_runs", 1);
+        for machine in self.machines.iter().filter(|machine| machine.connected) {
+            let agent = machine.agent.clone();
+            let tasks = Vec::new();
+            self.effects
+                .push_back(Effect::Driver(DriverCommand::Reconcile { agent, tasks }));
+        }
+    }
+}

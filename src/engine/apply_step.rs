@@ -1,0 +1,177 @@
+//! Keeping a step: its changes join the open batch, and the engine's memory follows them.
+
+use super::expiry::has_timer;
+use super::step::{Done, Outgoing};
+use super::timers::Timer;
+use super::{Engine, FULL_BATCH};
+use crate::TaskChange;
+use aurora_base::clock::Now;
+use aurora_model::{InstanceConfig, ScheduleStatus, ScheduledTask};
+use aurora_storage::{Op, UpdateOp};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long a group waits at most after room was made.
+const RETRY_WITHIN: Duration = Duration::from_secs(1);
+
+/// With more groups than this, none is told that room was made.
+const MAX_RETRIED_GROUPS: usize = 1_000;
+
+impl Engine {
+    /// Keeps a step: its tables are the head, its changes part of the open batch.
+    pub(super) fn apply_step(&mut self, now: Now, done: Done) {
+        self.head = done.tables;
+        for op in &done.ops {
+            if let Op::SetHost(host) = op {
+                self.machines.set_mode(&host.host, host.mode);
+            }
+            if let Op::Update(op) = op {
+                let pulses = &mut self.context.pulses;
+                self.updates.follow_op(&self.head, op, pulses);
+            }
+            if let Op::SetMaintenance(request) = op {
+                let host = request.host.clone();
+                self.timers.set(now.mono, Timer::Drain { host });
+            }
+        }
+        self.open.weight += done.ops.iter().map(weight).sum::<usize>();
+        self.follow_cron_ops(now, &done.ops);
+        self.open.ops.extend(done.ops);
+        self.open.outbox.extend(done.outbox);
+        for change in &done.changes {
+            self.follow(now, change);
+            self.updates.follow_task(change);
+        }
+        self.follow_cron_tasks(now, &done.changes);
+        let told = done.changes.into_iter().map(Outgoing::Changed);
+        self.open.outbox.extend(told);
+        if self.open.weight >= FULL_BATCH {
+            self.seal();
+        }
+    }
+
+    fn follow(&mut self, now: Now, change: &TaskChange) {
+        let is = |task: &Option<Arc<ScheduledTask>>, what: fn(ScheduleStatus) -> bool| {
+            task.as_ref().is_some_and(|task| what(task.status))
+        };
+        let (before, after) = (&change.before, &change.after);
+        let pending: fn(ScheduleStatus) -> bool = |s| s == ScheduleStatus::Pending;
+        if let Some(task) = before.as_ref().or(after.as_ref()) {
+            if is(before, has_timer) {
+                self.timers.cancel(&task.id);
+            }
+            if is(before, pending)
+                && !is(after, pending)
+                && let Some(group) = self.pending.remove(task)
+            {
+                let agent = after.as_ref().and_then(|task| task.agent.as_ref());
+                self.waits_no_more(now, group, agent);
+            }
+        }
+        if let Some(index) = self.preemption.index() {
+            index.change(before.as_deref(), after.as_deref());
+        }
+        if is(before, ScheduleStatus::is_assigned) != is(after, ScheduleStatus::is_assigned)
+            && let Some(agent) = before
+                .iter()
+                .chain(after)
+                .find_map(|task| task.agent.as_ref())
+        {
+            if is(before, ScheduleStatus::is_assigned) {
+                self.machines.touch(agent);
+                self.room_was_made(now);
+            } else if !is(before, pending) {
+                // An attempt has noted its own.
+                self.machines.note_placed(agent);
+            }
+        }
+        if let Some(task) = after {
+            self.count_end(before.as_deref().map(|task| task.status), task);
+            if is(after, pending) && !is(before, pending) {
+                let soon = self.context.options.first_schedule_delay;
+                self.pending.add(now.mono, task, soon);
+            }
+            self.watch(now, task);
+        }
+    }
+
+    /// Counts a task that was lost or has failed: by its job, and a lost one by what its machine is.
+    fn count_end(&mut self, before: Option<ScheduleStatus>, task: &ScheduledTask) {
+        let status = task.status;
+        let ends = [ScheduleStatus::Failed, ScheduleStatus::Lost].contains(&status);
+        if !ends || before == Some(status) {
+            return;
+        }
+        let name = format!("tasks_{status}_{}", task.job());
+        self.context.count_job(task.job(), name, 1);
+        if status == ScheduleStatus::Failed {
+            return;
+        }
+        let host = task.host.as_ref().and_then(|host| self.head.host(host));
+        let Some(host) = host.cloned() else {
+            return;
+        };
+        for attribute in &host.attributes {
+            let kind = attribute.name.as_str();
+            if ["rack", "dedicated"].contains(&kind) {
+                for value in &attribute.values {
+                    let name = format!("tasks_lost_{kind}_{}", value.replace('*', "_"));
+                    self.context.count_for(name, 1);
+                }
+            }
+        }
+    }
+
+    /// Who waits for room should not wait out a long penalty now.
+    ///
+    /// At most once a second, and not where a crowd waits, which would be work for every task that ends.
+    pub(super) fn room_was_made(&mut self, now: Now) {
+        if now.mono.since(self.last_retry_soon) >= RETRY_WITHIN
+            && self.pending.len() <= MAX_RETRIED_GROUPS
+        {
+            self.last_retry_soon = now.mono;
+            self.pending.retry_soon(now.mono, RETRY_WITHIN);
+        }
+    }
+}
+
+/// How many bytes an op takes in an entry, roughly.
+fn weight(op: &Op) -> usize {
+    match op {
+        Op::AddTasks { config, tasks, .. } => {
+            let executor = config.executor.as_ref();
+            let data = executor
+                .and_then(|e| e.data.as_ref())
+                .map_or(0, String::len);
+            1_000 + data + 150 * tasks.len()
+        }
+        Op::SetAnswer { answer, .. } => {
+            400 + answer.reply.messages.iter().map(String::len).sum::<usize>()
+        }
+        Op::SetCronJob(cron) => {
+            let executor = cron.job.task.executor.as_ref();
+            let data = executor.and_then(|e| e.data.as_ref());
+            1_000 + data.map_or(0, String::len) + 100 * cron.runs.len()
+        }
+        Op::Update(op) => updates_weight(op),
+        _ => 400,
+    }
+}
+
+fn updates_weight(op: &UpdateOp) -> usize {
+    match op {
+        UpdateOp::Event { .. } | UpdateOp::Remove { .. } => 400,
+        UpdateOp::InstanceEvents { events, .. } => 200 + 20 * events.len(),
+        UpdateOp::Start { update, .. } => {
+            let groups = update.initial.iter().chain(&update.desired);
+            let data = |group: &InstanceConfig| {
+                let executor = group.config.executor.as_ref();
+                let data = executor.and_then(|e| e.data.as_ref());
+                1_000 + data.map_or(0, String::len) + 10 * group.instances.len()
+            };
+            let metadata = update.metadata.iter();
+            let metadata: usize = metadata.map(|m| m.key.len() + m.value.len() + 10).sum();
+            1_000 + metadata + groups.map(data).sum::<usize>()
+        }
+    }
+}

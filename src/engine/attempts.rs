@@ -1,0 +1,305 @@
+//! Attempts to place tasks.
+
+use super::affinity::{Affinity, Reserved};
+use super::capacity::{count_limits, is_revocable, needs};
+use super::failing::FailingAgents;
+use super::options::EngineOptions;
+use super::pending::Group;
+use super::preempt::Preemption;
+use super::revocable::Revocable;
+use super::step::{Done, Step};
+use super::strays::Strays;
+use super::timers::Timer;
+use super::{Engine, MachineIndex};
+use aurora_base::clock::{Instant, Now};
+use aurora_domain::placement::{Demand, Limits, Machine, NearestFit, Scan, Search, assign_ports};
+use aurora_model::{InstanceKey, NamedPorts, ScheduleStatus, ScheduledTask, TaskConfig};
+use aurora_storage::Tables;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// After this long a group looks at all machines again, so that its reasons are not those of long ago.
+const REASONS_LAST: Duration = Duration::from_secs(600);
+
+/// The search for machines for a group. It goes on where the group's last attempt stopped.
+struct GroupSearch<'a> {
+    group: u64,
+    demand: Demand<'a>,
+    is_revocable: bool,
+    limits: Option<Limits>,
+    scan: Scan,
+    /// When all machines were last looked at.
+    scanned: Instant,
+    nearest: NearestFit,
+    /// The last change of the machines when preemption found no room.
+    searched: Option<u64>,
+}
+
+impl<'a> GroupSearch<'a> {
+    fn resume(
+        now: Now,
+        id: u64,
+        group: &Group,
+        config: &'a TaskConfig,
+        tables: &Tables,
+        options: &EngineOptions,
+    ) -> Self {
+        let mut search = Self {
+            group: id,
+            demand: Demand {
+                config,
+                need: needs(config, options.executor_overhead),
+            },
+            is_revocable: is_revocable(config, options),
+            limits: Limits::of(config).map(|limits| count_limits(limits, tables, config)),
+            scan: Scan {
+                seen: group.seen,
+                refused: group.refused,
+                ..Scan::default()
+            },
+            scanned: group.scanned,
+            nearest: group.nearest.clone(),
+            searched: group.searched,
+        };
+        if now.mono.since(search.scanned) >= REASONS_LAST {
+            (search.scan.seen, search.scan.refused) = (0, 0);
+            (search.scanned, search.nearest) = (now.mono, NearestFit::default());
+        }
+        if let (Some(limits), Some(before)) = (&search.limits, &group.limits)
+            && limits.is_below(before)
+        {
+            (search.scan.seen, search.scan.refused) = (0, 0);
+            search.searched = None;
+        }
+        search
+    }
+}
+
+/// The place for a task.
+enum Placement<'e> {
+    /// This machine.
+    Machine(&'e Machine),
+    /// None now, but a machine is reserved for the task.
+    Later,
+    /// None: no equal task fits anywhere either.
+    Nowhere,
+}
+
+/// The parts of the engine that decide where a task may go.
+struct PlacementContext<'e> {
+    now: Now,
+    options: &'e EngineOptions,
+    machines: &'e MachineIndex,
+    affinity: &'e Affinity,
+    failing: &'e FailingAgents,
+    strays: &'e Strays,
+    preemption: &'e Preemption,
+    revocable: &'e Revocable,
+}
+
+impl<'e> PlacementContext<'e> {
+    fn find(
+        &self,
+        search: &mut GroupSearch<'_>,
+        task: &ScheduledTask,
+        tables: &Tables,
+    ) -> Placement<'e> {
+        let (demand, limits) = (&search.demand, search.limits.as_ref());
+        let left = |machine: &Machine| self.revocable.left(tables, machine, self.options);
+        let rank = |machine: &Machine| {
+            let left = left(machine);
+            (left.own, left.revocable)
+        };
+        let is_revocable = search.is_revocable;
+        let free = |machine: &Machine| {
+            let held = self
+                .strays
+                .held(&machine.agent, self.options.executor_overhead);
+            let left = left(machine).seen_by(is_revocable, self.options.revocable);
+            left.minus(held)
+        };
+        let is_closed = |machine: &Machine| {
+            let config = demand.config;
+            self.failing.is_closed(&machine.agent, config, self.now)
+                || self.strays.blocks(&machine.agent, &config.job)
+        };
+        match self
+            .affinity
+            .look(task, self.machines, demand, limits, free)
+        {
+            Reserved::Fits(machine) if !is_closed(machine) => return Placement::Machine(machine),
+            Reserved::Waits => return Placement::Later,
+            Reserved::Fits(_) | Reserved::Nothing => {}
+        }
+        let group = search.group;
+        let query = Search {
+            demand: *demand,
+            limits,
+            free,
+            skip: |machine: &Machine| {
+                self.preemption
+                    .is_reserved_for_others(&machine.agent, group)
+                    || self.affinity.is_reserved(&machine.agent)
+                    || is_closed(machine)
+            },
+            order: &self.options.offer_order,
+            rank: &rank,
+        };
+        let found = self
+            .machines
+            .find(&query, &mut search.nearest, &mut search.scan);
+        found.map_or(Placement::Nowhere, Placement::Machine)
+    }
+}
+
+impl Engine {
+    /// Places the first tasks of a group, as many as one attempt may and machines allow.
+    pub(super) fn attempt(&mut self, now: Now, id: u64) {
+        if self.skip_attempt(now, id) {
+            return;
+        }
+        let options = Arc::clone(&self.context.options);
+        let Some(group) = self.pending.get(id) else {
+            return;
+        };
+        let config = Arc::clone(&group.config);
+        let tasks = group.tasks.values().take(options.max_tasks_per_attempt);
+        let tried = tasks.len();
+        let mut search = GroupSearch::resume(now, id, group, &config, &self.head, &options);
+        let mut placed: Vec<InstanceKey> = Vec::new();
+        let mut step = Step::in_place(now, &mut self.context, &mut self.head);
+        for task in tasks {
+            let task = step.tables.task(task);
+            let task = task.filter(|task| task.status == ScheduleStatus::Pending);
+            let Some(task) = task.cloned() else {
+                continue;
+            };
+            let places = PlacementContext {
+                now,
+                options: &options,
+                machines: &self.machines,
+                affinity: &self.affinity,
+                failing: &self.failing,
+                strays: &self.strays,
+                preemption: &self.preemption,
+                revocable: &self.revocable,
+            };
+            let machine = match places.find(&mut search, &task, &step.tables) {
+                Placement::Machine(machine) => machine,
+                Placement::Later => continue,
+                Placement::Nowhere => break,
+            };
+            let Some(ports) = free_ports(&mut step, &config, machine, &self.strays) else {
+                step.context.count("schedule_attempts_failed", 1);
+                break;
+            };
+            step.assign(&task, &machine.agent, &machine.host, ports);
+            if let Some(limits) = &mut search.limits {
+                limits.add(&machine.attributes);
+            }
+            let agent = machine.agent.clone();
+            self.machines.note_placed(&agent);
+            if let Some(at) = self.failing.note_placed(&agent, &config, now) {
+                self.timers.set(at, Timer::Pause { agent });
+            }
+            placed.push((config.job.clone(), task.instance));
+        }
+        let done = step.done();
+        self.end_attempt(now, search, tried, &placed, done);
+    }
+
+    /// Counts an attempt as failed without a search, if every machine has refused the group and nothing that could
+    /// change that has happened since. Returns whether it has.
+    fn skip_attempt(&mut self, now: Now, id: u64) -> bool {
+        let is_stuck = |group: &&Group| {
+            group.limits.is_none()
+                && now.mono.since(group.scanned) < REASONS_LAST
+                && !self.machines.is_any_better(group.refused)
+                && self.affinity.len() == 0
+        };
+        let Some(group) = self.pending.get(id).filter(is_stuck) else {
+            return false;
+        };
+        let tried = group
+            .tasks
+            .len()
+            .min(self.context.options.max_tasks_per_attempt);
+        self.postpone(now, id, &Scan::default(), tried, 0);
+        self.tell_update(now, id);
+        true
+    }
+
+    /// Counts an attempt, and lets its group wait for the next.
+    fn postpone(&mut self, now: Now, id: u64, scan: &Scan, tried: usize, placed: usize) {
+        let last = self.pending.get(id).map(|g| g.penalty).unwrap_or_default();
+        self.count_attempt(scan, last, tried, placed);
+        let options = &self.context.options;
+        let penalty = match placed {
+            0 => options.schedule_penalty.next(last, &mut self.context.rng),
+            _ => options.first_schedule_delay,
+        };
+        self.pending.postpone(now.mono, id, penalty);
+    }
+
+    /// Keeps the step of an attempt that has tried so many tasks, and lets the group wait for the next.
+    fn end_attempt(
+        &mut self,
+        now: Now,
+        search: GroupSearch<'_>,
+        tried: usize,
+        placed: &[InstanceKey],
+        done: Done,
+    ) {
+        let id = search.group;
+        self.postpone(now, id, &search.scan, tried, placed.len());
+        if let Some(group) = self.pending.get_mut(id) {
+            (group.seen, group.refused) = (search.scan.seen, search.scan.refused);
+            (group.scanned, group.nearest) = (search.scanned, search.nearest);
+            (group.limits, group.searched) = (search.limits, search.searched);
+        }
+        self.apply_step(now, done);
+        self.end_reservations(now, placed);
+        if placed.is_empty() {
+            self.tell_update(now, id);
+        }
+    }
+
+    fn count_attempt(&mut self, scan: &Scan, penalty: Duration, tried: usize, placed: usize) {
+        self.context.count("schedule_attempts_fired", tried as u64);
+        self.context
+            .count("schedule_attempts_no_match", (tried - placed) as u64);
+        let waited = u64::try_from(penalty.as_millis()).unwrap_or(u64::MAX);
+        self.context
+            .count("scheduled_task_penalty_ms_total", waited);
+        self.context.count("scheduled_task_penalty_events", 1);
+        self.context.count("veto_evaluated_offers", scan.evaluated);
+        for (kind, met) in &scan.refusals {
+            self.context.count(kind.counter(), met.vetoes);
+            // The groups count machines, not what each of them lacks.
+            let group = if kind.is_dynamic() {
+                "scheduling_veto_dynamic"
+            } else {
+                "scheduling_veto_static"
+            };
+            self.context.count(group, met.machines);
+        }
+    }
+}
+
+/// Free ports of a machine for a task's names; `None` if there are too few.
+fn free_ports(
+    step: &mut Step<'_>,
+    config: &TaskConfig,
+    machine: &Machine,
+    strays: &Strays,
+) -> Option<NamedPorts> {
+    if config.port_names.is_empty() {
+        return Some(NamedPorts::new());
+    }
+    let load = step.tables.load(&machine.agent);
+    let taken = |port| {
+        load.is_some_and(|load| load.has_port(port)) || strays.has_port(&machine.agent, port)
+    };
+    let rng = &mut step.context.rng;
+    assign_ports(&config.port_names, &machine.ports, taken, rng)
+}

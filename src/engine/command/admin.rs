@@ -1,0 +1,117 @@
+//! Commands of operators, apart from the work on jobs.
+
+use aurora_model::{Quota, ScheduleStatus, ScheduledTask, SlaPolicy, TaskId};
+use aurora_storage::{Tables, TaskQuery};
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::Arc;
+
+/// A command of an operator.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AdminCommand {
+    /// Moves all tasks away from machines. Machines that are not known are left out.
+    DrainHosts {
+        /// The machines' names.
+        hosts: BTreeSet<String>,
+        /// The SLA policy of tasks that have none themselves.
+        default_policy: SlaPolicy,
+        /// After this many seconds SLA policies are ignored; zero or less for at once.
+        timeout_secs: i64,
+    },
+    /// Puts machines back into service.
+    EndMaintenance {
+        /// The machines' names.
+        hosts: BTreeSet<String>,
+    },
+    /// Forces a task into a state, if its lifecycle has a way there.
+    ForceTaskState {
+        /// The task.
+        task: TaskId,
+        /// The state.
+        status: ScheduleStatus,
+        /// Who asks.
+        user: String,
+    },
+    /// Removes ended tasks.
+    PruneTasks {
+        /// Which; it must name ended states only.
+        query: TaskQuery,
+    },
+    /// Asks agents about the tasks that they should have.
+    ReconcileExplicitly {
+        /// How many tasks one order names at most.
+        batch: Option<usize>,
+    },
+    /// Asks agents to report all that they have.
+    ReconcileImplicitly,
+    /// Replaces all stored data by the tables of a backup. The reply comes when the log has learned
+    /// all of it; then the scheduler ends.
+    Restore(Restored),
+    /// Sets a role's quota.
+    SetQuota {
+        /// The role.
+        role: String,
+        /// Its quota.
+        quota: Quota,
+    },
+    /// Takes a snapshot. The reply comes when it is complete.
+    Snapshot,
+    /// Prepares machines for maintenance: they are used only if nothing else fits.
+    StartMaintenance {
+        /// The machines' names.
+        hosts: BTreeSet<String>,
+    },
+}
+
+/// The tables of a backup that is to be restored.
+#[derive(Clone)]
+pub struct Restored(pub Arc<Tables>);
+
+impl PartialEq for Restored {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+impl Eq for Restored {}
+
+impl fmt::Debug for Restored {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Restored({} tasks)", self.0.task_count())
+    }
+}
+
+/// A question to an SLA coordinator: may this task be killed?
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SlaRequest {
+    /// The task.
+    pub task: Arc<ScheduledTask>,
+    /// The coordinator's URL.
+    pub url: String,
+    /// The key in its JSON answer that decides.
+    pub status_key: String,
+    /// Milliseconds until the task is killed whatever the answer is; `None` if it never is.
+    pub countdown_ms: Option<i64>,
+}
+
+/// The decision of an SLA coordinator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SlaDecision {
+    /// The task may be killed.
+    Granted,
+    /// It may not, for now.
+    Denied,
+    /// The answer does not say.
+    Malformed,
+    /// The coordinator could not be asked.
+    Unreachable,
+}
+
+/// A coordinator's answer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SlaReply {
+    /// The task that was asked about.
+    pub task: TaskId,
+    /// The answer.
+    pub decision: SlaDecision,
+}

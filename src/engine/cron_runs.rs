@@ -1,0 +1,258 @@
+//! Steps that start and end runs of cron jobs, and the commands for cron jobs.
+
+use super::commands::{check_not_updating, check_size};
+use super::step::Step;
+use aurora_base::clock::Timestamp;
+use aurora_domain::cron::{CATCH_UP_KEY, Missed, Schedule, Verdict, catch_up_window, collide};
+use aurora_domain::quota;
+use aurora_model::{
+    CronCollisionPolicy, CronJob, CronOutcome, CronRun, CronTrigger, InstanceId, JobConfiguration,
+    JobKey, ScheduleStatus, ScheduledTask,
+};
+use aurora_storage::Op;
+use aurora_storage::{Reply, ReplyCode};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Decides about a run that is due, and carries the decision out.
+pub(super) fn trigger(
+    step: &mut Step<'_>,
+    job: &JobKey,
+    trigger: CronTrigger,
+    at: Timestamp,
+) -> Option<Verdict> {
+    let cron = step.tables.cron_job(job).cloned()?;
+    let tasks: Vec<_> = step.tables.active_tasks_of_job(job).cloned().collect();
+    let policy = cron.job.cron_collision_policy;
+    let verdict = collide(policy, cron.waiting().is_some(), !tasks.is_empty());
+    step.context.count(
+        match verdict {
+            Verdict::Overtake => "cron_job_concurrent_runs",
+            _ => "cron_job_triggers",
+        },
+        1,
+    );
+    if verdict != Verdict::Overtake && !tasks.is_empty() {
+        step.context.count("cron_job_collisions", 1);
+    }
+    let outcome = match verdict {
+        Verdict::Cancel => CronOutcome::Cancelled,
+        Verdict::KillFirst => CronOutcome::Waiting,
+        Verdict::Overtake => CronOutcome::Overtaken,
+        Verdict::RefuseOverlap => CronOutcome::WouldOverlap,
+        Verdict::Start => start(step, &cron.job),
+    };
+    let cursor = match trigger {
+        CronTrigger::Schedule => at,
+        CronTrigger::User(_) => cron.cursor,
+    };
+    let run = CronRun {
+        number: cron.next_number(),
+        trigger,
+        at,
+        decided: step.now.wall,
+        outcome,
+    };
+    note(step, &cron, run, cursor);
+    if verdict == Verdict::KillFirst {
+        for task in tasks {
+            let why = "Killed by cronScheduler".to_owned();
+            step.transition(&task.id, ScheduleStatus::Killing, Some(why));
+        }
+    }
+    Some(verdict)
+}
+
+/// Records scheduled times that are too old to catch up on.
+pub(super) fn miss(step: &mut Step<'_>, cron: &CronJob, missed: Missed) {
+    step.context.count("cron_job_misfires", missed.count.into());
+    let run = CronRun {
+        number: cron.next_number(),
+        trigger: CronTrigger::Schedule,
+        at: missed.last,
+        decided: step.now.wall,
+        outcome: CronOutcome::Missed {
+            first: missed.first,
+            count: missed.count,
+        },
+    };
+    note(step, cron, run, missed.last);
+}
+
+/// Ends the open run of a job without active tasks, and starts the one that waits.
+pub(super) fn close(step: &mut Step<'_>, cron: &CronJob) {
+    for run in cron.open_runs() {
+        let outcome = match run.outcome {
+            CronOutcome::Started { at, instances } => CronOutcome::Ended {
+                started: at,
+                ended: step.now.wall.max(at),
+                failed: instances.saturating_sub(finished(step, &cron.job.key, at)),
+            },
+            CronOutcome::Waiting => start(step, &cron.job),
+            _ => continue,
+        };
+        let run = CronRun {
+            outcome,
+            ..run.clone()
+        };
+        note(step, cron, run, cron.cursor);
+    }
+}
+
+fn note(step: &mut Step<'_>, cron: &CronJob, run: CronRun, cursor: Timestamp) {
+    let job = cron.job.key.clone();
+    step.apply(Op::NoteCronRun { job, run, cursor });
+}
+
+fn start(step: &mut Step<'_>, job: &JobConfiguration) -> CronOutcome {
+    step.add_tasks(&job.task, 0..job.instance_count, None);
+    CronOutcome::Started {
+        at: step.now.wall,
+        instances: job.instance_count,
+    }
+}
+
+/// How many instances of the run that was started at this time have ended well.
+fn finished(step: &Step<'_>, job: &JobKey, started: Timestamp) -> u32 {
+    let mut last: BTreeMap<InstanceId, ScheduleStatus> = BTreeMap::new();
+    let ended = step.tables.job(job).into_iter().flat_map(|job| job.ended());
+    for task in ended.filter_map(|(_, id)| step.tables.task(id)) {
+        if is_of(step, task, started) {
+            last.insert(task.instance, task.status);
+        }
+    }
+    let well = last.values().filter(|s| **s == ScheduleStatus::Finished);
+    u32::try_from(well.count()).unwrap_or(u32::MAX)
+}
+
+/// Whether a task belongs to the run that was started then. The first task of its instance decides:
+/// later ones may have earlier times, if the clock was set back.
+fn is_of(step: &Step<'_>, task: &ScheduledTask, started: Timestamp) -> bool {
+    let mut first = task;
+    while let Some(before) = first.ancestor.as_ref().and_then(|id| step.tables.task(id)) {
+        first = before;
+    }
+    let is_known = first.ancestor.is_none();
+    let made = first.events.first().map(|event| event.at);
+    made.is_some_and(|made| made == started || !is_known && made > started)
+}
+
+/// Creates or replaces a cron job; only replaces one if `replace`.
+pub(super) fn schedule(
+    step: &mut Step<'_>,
+    job: &JobConfiguration,
+    replace: bool,
+) -> Result<Reply, Reply> {
+    let key = &job.key;
+    let Some(text) = job.cron_schedule.as_deref() else {
+        return Err(Reply::invalid(format!("Job {key} has no cron schedule")));
+    };
+    if *key != job.task.job {
+        return Err(Reply::invalid("Job key and task key do not agree."));
+    }
+    check_not_updating(step, key)?;
+    check_size(step, 0, job.instance_count)?;
+    let old = step.tables.cron_job(key).cloned();
+    let active = step.tables.active_tasks_of_job(key).next().is_some();
+    match old {
+        None if replace => return Err(no_such_job("", key)),
+        None if active => return Err(Reply::invalid(format!("Job {key} already exists"))),
+        _ => {}
+    }
+    if text.is_empty() {
+        let message = format!("Job {key} has an empty cron schedule.");
+        return Err(Reply::invalid(message));
+    }
+    if job.cron_collision_policy == CronCollisionPolicy::RunOverlap {
+        let message = "The RUN_OVERLAP collision policy has been removed (AURORA-38).";
+        return Err(Reply::invalid(message));
+    }
+    let schedule = Schedule::parse(text).map_err(|error| Reply::invalid(error.to_string()))?;
+    let default = step.context.options.cron_catch_up;
+    if let Err(error) = catch_up_window(&job.task, default) {
+        return Err(Reply::invalid(format!("Metadata {CATCH_UP_KEY}: {error}")));
+    }
+    let new = successor(step, old.as_deref(), job, &schedule);
+    step.apply(Op::SetCronJob(Arc::new(new)));
+    check_quota(step, job)?;
+    let counter = "thrift_workload_createOrUpdateCronTemplate";
+    step.context.count(counter, job.instance_count.into());
+    Ok(Reply::ok())
+}
+
+/// The new stored form of a job.
+///
+/// As long as the schedule means the same, its cursor stays. A new schedule counts from now on. A
+/// job keeps its time zone until it is descheduled.
+fn successor(
+    step: &Step<'_>,
+    old: Option<&CronJob>,
+    job: &JobConfiguration,
+    schedule: &Schedule,
+) -> CronJob {
+    let job = Arc::new(job.clone());
+    // Rises with the log, so that a job that was removed and comes back gets a new version.
+    let version = step.tables.version() + 1;
+    let Some(old) = old else {
+        return CronJob {
+            job,
+            zone: Arc::clone(&step.context.options.cron_zone),
+            version,
+            cursor: step.now.wall,
+            runs: Vec::new(),
+        };
+    };
+    let before = old.job.cron_schedule.as_deref().unwrap_or_default();
+    let same = Schedule::parse(before).as_ref() == Ok(schedule);
+    let (version, cursor) = if same {
+        (old.version, old.cursor)
+    } else {
+        (version.max(old.version + 1), step.now.wall)
+    };
+    CronJob {
+        job,
+        version,
+        cursor,
+        ..old.clone()
+    }
+}
+
+/// Checks the role's quota with the new template, which has just been stored.
+fn check_quota(step: &Step<'_>, job: &JobConfiguration) -> Result<(), Reply> {
+    let role = job.key.role();
+    let quota = step.tables.quota(role).unwrap_or_default();
+    let used = step.tables.consumption(role);
+    quota::check_addition(quota, &used, &job.task, 0)
+        .map_err(|details| Reply::invalid(format!("Insufficient resource quota: {details}")))
+}
+
+/// Removes a cron job. Its active tasks go on; a run that waits for them never begins.
+pub(super) fn deschedule(step: &mut Step<'_>, job: &JobKey) -> Result<Reply, Reply> {
+    check_not_updating(step, job)?;
+    if step.tables.cron_job(job).is_none() {
+        let message = format!("Job {job} is not scheduled with cron");
+        return Ok(Reply::with(ReplyCode::Ok, message));
+    }
+    step.apply(Op::RemoveCronJob { job: job.clone() });
+    Ok(Reply::ok())
+}
+
+/// Runs a cron job now, whatever its schedule. Its collision policy holds.
+pub(super) fn start_now(step: &mut Step<'_>, job: &JobKey, user: &str) -> Result<Reply, Reply> {
+    let by = CronTrigger::User(user.to_owned());
+    let at = step.now.wall;
+    let verdict = trigger(step, job, by, at);
+    let verdict = verdict.ok_or_else(|| no_such_job("Failed to start cron job - ", job))?;
+    let said = match verdict {
+        Verdict::Start => return Ok(Reply::ok()),
+        Verdict::Cancel => "is still active, and its collision policy is CANCEL_NEW: not started",
+        Verdict::KillFirst => "is still active: it is killed first, and then started",
+        Verdict::Overtake => "has a run that waits for the one before it to end: not started again",
+        Verdict::RefuseOverlap => "is still active, and its runs must not overlap: not started",
+    };
+    Ok(Reply::with(ReplyCode::Ok, format!("Job {job} {said}.")))
+}
+
+fn no_such_job(prefix: &str, job: &JobKey) -> Reply {
+    Reply::invalid(format!("{prefix}No cron job found for {job}."))
+}

@@ -1,0 +1,171 @@
+//! The actions of timers.
+
+use super::Engine;
+use super::step::Step;
+use super::timers::{TaskTimer, Timer};
+use aurora_base::clock::Now;
+use aurora_model::{ScheduleStatus, ScheduledTask, TaskId};
+use std::time::Duration;
+
+/// How often old history and answers are looked for.
+pub(super) const HOUSEKEEPING: Duration = Duration::from_secs(60);
+
+/// How often the offers of connected machines count as made again: who watches
+/// `scheduler_resource_offers` wants to see it rise as long as machines are there, and to see it stand still when the
+/// master that offers them is gone.
+pub(super) const OFFERS: Duration = Duration::from_secs(5);
+
+/// The pause before the next step of pruning, if there may be more to do: history must not grow
+/// because tasks end faster than they are removed.
+pub(super) const MORE_IN: Duration = Duration::from_secs(1);
+
+impl Engine {
+    /// Sets the timer that a task's state asks for.
+    pub(super) fn watch(&mut self, now: Now, task: &ScheduledTask) {
+        use ScheduleStatus as S;
+        let options = &self.context.options;
+        let limit = now.mono + options.transient_timeout;
+        let age = |at| self.context.ages.of(now, at);
+        let since = || age(task.last_event_at().unwrap_or_default());
+        let (at, why) = match task.status {
+            S::Assigned | S::Preempting | S::Restarting | S::Draining => {
+                (limit, TaskTimer::TimedOut)
+            }
+            S::Killing => {
+                let delay = options
+                    .kill_retry
+                    .next(Duration::ZERO, &mut self.context.rng);
+                let at = (now.mono + delay).min(limit);
+                (at, TaskTimer::Kill { delay, limit })
+            }
+            S::Partitioned => {
+                let policy = task.config.partition_policy;
+                if policy.is_some_and(|policy| !policy.reschedule) {
+                    return;
+                }
+                let secs = policy.map_or(0, |policy| policy.delay_secs);
+                let delay = Duration::from_secs(u64::try_from(secs).unwrap_or(0));
+                let rest = delay.saturating_sub(since());
+                (now.mono + rest, TaskTimer::Partitioned)
+            }
+            S::Throttled => {
+                let find = |id: &TaskId| self.head.task(id).cloned();
+                let ended = task.ancestor.as_ref().and_then(find);
+                let penalty = ended.map(|ended| options.flapping.penalty(&ended, find, &age));
+                let penalty = penalty.unwrap_or_default();
+                let rest = penalty.saturating_sub(since());
+                let ms = u64::try_from(penalty.as_millis()).unwrap_or(u64::MAX);
+                self.context.count("task_throttle_ms_total", ms);
+                self.context.count("task_throttle_events", 1);
+                (now.mono + rest, TaskTimer::Throttled)
+            }
+            S::Failed | S::Finished | S::Init | S::Killed | S::Lost => return,
+            S::Pending | S::Running | S::Starting => return,
+        };
+        let task = task.id.clone();
+        self.timers.set(at, Timer::Task { task, why });
+    }
+
+    pub(super) fn expire(&mut self, now: Now, timer: Timer) {
+        self.context.count("async_tasks_completed", 1);
+        match timer {
+            Timer::Affinity { instance } => {
+                self.reservation_for_instance_expires(now, &instance);
+            }
+            Timer::Agent { agent, session } => self.agent_gone(now, &agent, session),
+            Timer::Housekeeping => {
+                let pause = if self.housekeeping(now) {
+                    MORE_IN
+                } else {
+                    HOUSEKEEPING
+                };
+                self.timers.set(now.mono + pause, Timer::Housekeeping);
+            }
+            Timer::Reconcile => {
+                let at_once = self.context.options.reconcile_batch;
+                let takes = self.reconcile(now, at_once);
+                let interval = self.context.options.reconcile.1.max(takes);
+                self.timers.set(now.mono + interval, Timer::Reconcile);
+            }
+            Timer::ReconcileMore { tasks, at_once } => self.reconcile_some(now, tasks, at_once),
+            Timer::Offers => {
+                self.timers.set(now.mono + OFFERS, Timer::Offers);
+                if self.hears_machines {
+                    let connected = self.machines.connected() as u64;
+                    self.context.count("scheduler_resource_offers", connected);
+                }
+            }
+            Timer::Pause { agent } => self.pause_ends(now, &agent),
+            Timer::PruneUpdates => {
+                let interval = if self.prune_updates(now) {
+                    MORE_IN
+                } else {
+                    self.context.options.update_pruning_interval
+                };
+                self.timers.set(now.mono + interval, Timer::PruneUpdates);
+            }
+            Timer::Snapshot => {
+                let interval = self.context.options.snapshot_interval;
+                self.timers.set(now.mono + interval, Timer::Snapshot);
+                self.begin_snapshot();
+            }
+            Timer::Task { task, why } => self.expire_task(now, &task, why),
+            Timer::Drain { host } => self.drain_one(now, &host),
+            Timer::Unavailable { host } => self.drain_unavailable(now, &host),
+            Timer::Maintenance => self.poll_maintenance(now),
+            Timer::Preemption => self.search_slots(now),
+            Timer::ReconcileImplicitly => {
+                let interval = self.context.options.reconcile_implicitly.1;
+                self.timers
+                    .set(now.mono + interval, Timer::ReconcileImplicitly);
+                self.reconcile_implicitly();
+            }
+            Timer::Reservation { agent } => self.reservation_expires(now, &agent),
+        }
+    }
+
+    fn expire_task(&mut self, now: Now, id: &TaskId, why: TaskTimer) {
+        let (to, message) = match why {
+            TaskTimer::Kill { delay, limit } if now.mono < limit => {
+                let delay = self
+                    .context
+                    .options
+                    .kill_retry
+                    .next(delay, &mut self.context.rng);
+                let at = (now.mono + delay).min(limit);
+                let (task, why) = (id.clone(), TaskTimer::Kill { delay, limit });
+                self.timers.set(at, Timer::Task { task, why });
+                self.context.count("task_kill_retries", 1);
+                let mut step = Step::new(now, &mut self.context, &self.head);
+                if let Some(task) = self.head.task(id) {
+                    step.kill(task);
+                }
+                let done = step.done();
+                return self.apply_step(now, done);
+            }
+            TaskTimer::Kill { .. } | TaskTimer::TimedOut => {
+                self.context.count("timed_out_tasks", 1);
+                (ScheduleStatus::Lost, Some("Task timed out"))
+            }
+            TaskTimer::Partitioned => {
+                (ScheduleStatus::Lost, Some("Task partitioned for too long."))
+            }
+            TaskTimer::Throttled => (ScheduleStatus::Pending, None),
+        };
+        let mut step = Step::new(now, &mut self.context, &self.head);
+        step.transition(id, to, message.map(str::to_owned));
+        let done = step.done();
+        self.apply_step(now, done);
+    }
+}
+
+/// Whether [`Engine::watch`] may have set a timer for a task in this state.
+pub(super) fn has_timer(status: ScheduleStatus) -> bool {
+    use ScheduleStatus as S;
+    match status {
+        S::Assigned | S::Draining | S::Killing | S::Partitioned | S::Preempting => true,
+        S::Restarting | S::Throttled => true,
+        S::Failed | S::Finished | S::Init | S::Killed | S::Lost => false,
+        S::Pending | S::Running | S::Starting => false,
+    }
+}

@@ -1,0 +1,126 @@
+//! Pruning: ended tasks that are old or too many, and answers that nobody will ask for again.
+//!
+//! A cluster may keep millions of ended tasks, so no step looks at all of them. Tasks are sorted by
+//! when they ended, which puts those that are too old first. Jobs that have too many are searched
+//! for a share of the jobs at a time.
+
+use super::Engine;
+use super::step::Step;
+use aurora_base::clock::{Now, Timestamp};
+use aurora_domain::age::{SMALL, is_ahead};
+use aurora_model::{JobKey, ScheduledTask, TaskId};
+use aurora_storage::{CachedReply, Op};
+use std::sync::Arc;
+
+/// How many ended tasks are removed in one step.
+const PRUNE_AT_ONCE: usize = 1_000;
+/// How many jobs are looked at in one step.
+const LOOK_AT_ONCE: usize = 10_000;
+
+impl Engine {
+    /// Removes old history and answers that nobody will ask for again. Returns whether there may be
+    /// more.
+    pub(super) fn housekeeping(&mut self, now: Now) -> bool {
+        let forgotten = self.forgotten_before(now);
+        let renewed = self.answers_from_ahead(now);
+        let mut prune = self.too_old(now);
+        self.add_too_many(now, &mut prune, LOOK_AT_ONCE);
+        let has_more = self.prune_cursor.is_some()
+            || prune.len() >= PRUNE_AT_ONCE
+            || renewed.len() >= PRUNE_AT_ONCE;
+        if prune.is_empty() && forgotten.is_none() && renewed.is_empty() {
+            return has_more;
+        }
+        self.context.count("tasks_pruned", prune.len() as u64);
+        let mut step = Step::new(now, &mut self.context, &self.head);
+        prune.iter().for_each(|task| step.remove(task));
+        if let Some(before) = forgotten {
+            step.apply(Op::ForgetAnswers { before });
+        }
+        for (request, answer) in renewed {
+            step.apply(Op::SetAnswer { request, answer });
+        }
+        let done = step.done();
+        self.apply_step(now, done);
+        has_more
+    }
+
+    /// The time before which answers may be forgotten, if there are any.
+    fn forgotten_before(&self, now: Now) -> Option<Timestamp> {
+        let retention = self.context.options.answer_retention;
+        let times = self.head.answer_times().map(|(at, _)| *at);
+        let old = times.take_while(|at| self.context.ages.of(now, *at) > retention);
+        old.last().map(|at| Timestamp(at.0.saturating_add(1)))
+    }
+
+    /// Answers that a wrong clock has dated into the future, with the time of now: they would be
+    /// kept until then.
+    fn answers_from_ahead(&self, now: Now) -> Vec<(String, CachedReply)> {
+        let ahead = self.head.answers_given_after(now.wall + SMALL);
+        let answers = ahead.take(PRUNE_AT_ONCE).filter_map(|(_, request)| {
+            let reply = self.head.answer(request)?.reply.clone();
+            let at = now.wall;
+            Some((request.clone(), CachedReply { at, reply }))
+        });
+        answers.collect()
+    }
+
+    /// Whether a task that ended then is too old for any job to keep.
+    fn is_too_old(&self, now: Now, at: Timestamp) -> bool {
+        let options = &self.context.options;
+        let age = self.context.ages.of(now, at);
+        age >= options.history_retention.max(options.history_min_retention)
+    }
+
+    fn too_old(&self, now: Now) -> Vec<Arc<ScheduledTask>> {
+        let old = |(at, _): &&(Timestamp, TaskId)| self.is_too_old(now, *at);
+        let ahead = self.head.ended_after(now.wall + SMALL).take_while(old);
+        self.head
+            .ended()
+            .take_while(|(at, _)| !is_ahead(now, *at))
+            .take_while(old)
+            .chain(ahead)
+            .filter_map(|(_, id)| self.head.task(id))
+            .take(PRUNE_AT_ONCE)
+            .map(Arc::clone)
+            .collect()
+    }
+
+    /// Adds the oldest tasks of jobs that have too many. Looks at a limited number of jobs; the
+    /// next step goes on where this one stops.
+    pub(super) fn add_too_many(
+        &mut self,
+        now: Now,
+        prune: &mut Vec<Arc<ScheduledTask>>,
+        look_at_once: usize,
+    ) {
+        let options = &self.context.options;
+        let from = self.prune_cursor.take();
+        let mut next: Option<JobKey> = None;
+        for (looked, (key, job)) in self.head.jobs_from(from.as_ref()).enumerate() {
+            if looked >= look_at_once || prune.len() >= PRUNE_AT_ONCE {
+                next = Some(key.clone());
+                break;
+            }
+            let too_many = job.ended_count().saturating_sub(options.history_per_job);
+            for (at, id) in job.ended().take(too_many) {
+                if self.context.ages.of(now, *at) < options.history_min_retention {
+                    break;
+                }
+                // Tasks that are too old have been added before, unless the step was full.
+                if self.is_too_old(now, *at) {
+                    continue;
+                }
+                if prune.len() >= PRUNE_AT_ONCE {
+                    next = Some(key.clone());
+                    break;
+                }
+                prune.extend(self.head.task(id).map(Arc::clone));
+            }
+            if next.is_some() {
+                break;
+            }
+        }
+        self.prune_cursor = next;
+    }
+}

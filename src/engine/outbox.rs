@@ -1,0 +1,103 @@
+//! Messages that leave once the changes before them are learned.
+
+use super::capacity::is_revocable;
+use super::options::EngineOptions;
+use super::step::Outgoing;
+use super::{Effect, Engine};
+use crate::command::SubmitError;
+use aurora_model::{LaunchOrder, ScheduleStatus, ScheduledTask, TaskId};
+use aurora_protocol::driver::DriverCommand;
+use std::sync::Arc;
+
+impl Engine {
+    pub(super) fn refuse(&mut self, outgoing: Outgoing, error: SubmitError) {
+        if let Outgoing::Reply { token, .. } = outgoing {
+            let result = Err(error);
+            self.effects.push_back(Effect::Reply { token, result });
+        }
+    }
+
+    /// Lets go what was withheld.
+    pub(super) fn release(&mut self, outbox: Vec<Outgoing>) {
+        for outgoing in outbox {
+            let effect = match outgoing {
+                Outgoing::Acknowledge {
+                    agent: to,
+                    task,
+                    sequence,
+                } => match self.effects.back_mut() {
+                    // A machine that has come back has its tasks acknowledged at once.
+                    Some(Effect::Driver(DriverCommand::Acknowledge { agent, reports }))
+                        if *agent == to =>
+                    {
+                        reports.push((task, sequence));
+                        None
+                    }
+                    _ => Some(Effect::Driver(DriverCommand::Acknowledge {
+                        agent: to,
+                        reports: vec![(task, sequence)],
+                    })),
+                },
+                Outgoing::Ask(question) => Some(Effect::Ask(question)),
+                Outgoing::Changed(change) => Some(Effect::Changed(change)),
+                Outgoing::Kill { agent, task } => {
+                    // The task may have been reinstated while this order waited for the log.
+                    let is_wanted = self.head.task(&task).is_some_and(|task| {
+                        task.status == ScheduleStatus::Running
+                            && task.agent.as_ref() == Some(&agent)
+                    });
+                    (!is_wanted).then_some(Effect::Driver(DriverCommand::Kill { agent, task }))
+                }
+                Outgoing::Launch { task } => self.launch(&task),
+                Outgoing::Reply { token, result } => Some(Effect::Reply { token, result }),
+                Outgoing::Restored => Some(Effect::Restored),
+            };
+            self.effects.extend(effect);
+        }
+    }
+
+    /// The order to start a task, for the session that its agent has now.
+    ///
+    /// None if the task is no longer to be started, or if the agent is away: when it comes back, the
+    /// task is found missing and launched then.
+    fn launch(&self, task: &TaskId) -> Option<Effect> {
+        let task = self.head.task(task)?;
+        if task.status != ScheduleStatus::Assigned || task.config.container.unsupported().is_some()
+        {
+            return None;
+        }
+        let machine = self.machines.get(task.agent.as_ref()?)?;
+        machine.connected.then(|| {
+            Effect::Driver(DriverCommand::Launch {
+                agent: machine.agent.clone(),
+                session: machine.session,
+                order: Box::new(order(task, &self.context.options)),
+                task: Arc::clone(task),
+            })
+        })
+    }
+}
+
+fn order(task: &ScheduledTask, options: &EngineOptions) -> LaunchOrder {
+    let config = &task.config;
+    let lent = is_revocable(config, options);
+    let lent = lent.then(|| (LaunchOrder::REVOCABLE.to_owned(), "true".to_owned()));
+    let executor = config.executor.as_ref();
+    let pairs = config
+        .metadata
+        .iter()
+        .map(|m| (m.key.clone(), m.value.clone()));
+    LaunchOrder {
+        task: task.id.clone(),
+        job: task.job().clone(),
+        instance: task.instance,
+        executor: executor.and_then(|e| e.name.clone()).unwrap_or_default(),
+        data: executor.and_then(|e| e.data.clone()).unwrap_or_default(),
+        resources: config.resources,
+        ports: task.ports.clone(),
+        metadata: pairs.chain(lent).collect(),
+        container: config.container.clone(),
+        setup: options.executor.clone(),
+        uris: config.fetcher_uris.iter().cloned().collect(),
+    }
+}

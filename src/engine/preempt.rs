@@ -1,0 +1,387 @@
+//! Preemption: room for tasks that have waited for long, and machines that are reserved for them.
+//!
+//! A search goes through the groups of equal tasks whose first task has waited for
+//! `preemption_delay`. It takes a few groups at a time, so that tasks that can never be placed cost
+//! a bounded share of the engine's time. A group for which no room was found is skipped until some
+//! machine has changed.
+//!
+//! Upstream remembers what a search finds until the group's next failed attempt. Here an attempt
+//! comes first, and what is found is used in the same step: victims are told to end, and their
+//! machine is reserved for the group until one of its tasks takes it or the time is over. The time
+//! is extended for victims that need longer to end.
+
+use super::capacity::{count_limits, is_revocable, needs};
+use super::revocable::Revocable;
+use super::step::Step;
+use super::timers::Timer;
+use super::{Engine, EngineOptions};
+use aurora_base::clock::{Instant, Now};
+use aurora_domain::placement::{Demand, Host, Limits, Machine, mismatch};
+use aurora_domain::preemption::{Index, Preemptor, VictimFilter, choose};
+use aurora_model::{AgentId, ScheduleStatus, ScheduledTask, TaskConfig, TaskId};
+use aurora_storage::Tables;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How many groups are searched for at once, and the pause between.
+const GROUPS_AT_ONCE: usize = 4;
+const PAUSE: Duration = Duration::from_millis(20);
+
+/// How long a reservation is extended while victims still end.
+const EXTENSION: Duration = Duration::from_secs(10);
+
+/// The most machines whose tasks are looked at for one group in one search, among those where the
+/// sums say that there could be enough. If so many are of no use, others hardly are.
+const MACHINES_AT_ONCE: usize = 20_000;
+
+/// The reservation of a machine for a group.
+#[derive(Debug)]
+struct Reservation {
+    group: u64,
+    until: Instant,
+}
+
+/// The state of preemption. Only in memory: a new leader searches anew.
+#[derive(Debug, Default)]
+pub(super) struct Preemption {
+    /// Made at the first search.
+    index: Option<Index>,
+    /// Groups that this search has not come to yet.
+    queue: VecDeque<u64>,
+    next_search: Instant,
+    reservations: BTreeMap<AgentId, Reservation>,
+    /// The machine of the last victims: the next search begins after it.
+    after: Option<AgentId>,
+}
+
+impl Preemption {
+    /// Whether a machine is reserved for another group than this.
+    pub(super) fn is_reserved_for_others(&self, agent: &AgentId, group: u64) -> bool {
+        let reservation = self.reservations.get(agent);
+        reservation.is_some_and(|reservation| reservation.group != group)
+    }
+
+    /// The number of reserved machines.
+    pub(super) fn reserved(&self) -> usize {
+        self.reservations.len()
+    }
+
+    /// The index, if it has been made: it has to be kept up to date.
+    pub(super) fn index(&mut self) -> Option<&mut Index> {
+        self.index.as_mut()
+    }
+
+    fn reserved_for(&self, group: u64) -> usize {
+        let all = self.reservations.values();
+        all.filter(|reservation| reservation.group == group).count()
+    }
+}
+
+/// The kind of task, as in names of counters.
+fn kind(config: &TaskConfig) -> &'static str {
+    if config.production {
+        "prod"
+    } else {
+        "non_prod"
+    }
+}
+
+/// Counts under two names: one for the kind of task, one for the job.
+fn count(step: &mut Step<'_>, name: &str, infix: &str, config: &TaskConfig, by: u64) {
+    let kind = kind(config);
+    step.context.count_for(format!("{name}_{infix}{kind}"), by);
+    let name = format!("{name}_{infix}{}", config.job);
+    step.context.count_job(&config.job, name, by);
+}
+
+/// Counts a search that found room for so many of the tasks that wait.
+fn count_search(step: &mut Step<'_>, config: &TaskConfig, found: usize, waiting: usize) {
+    // COMPAT: upstream's name for a job begins otherwise than that for all.
+    let name = format!("preemptor_slot_search_attempts_for_{}", kind(config));
+    step.context.count_for(name, 1);
+    let name = format!("preemption_slot_search_attempts_for_{}", config.job);
+    step.context.count_job(&config.job, name, 1);
+    let unmatched = waiting.saturating_sub(found) as u64;
+    let (good, bad) = (found as u64, u64::from(unmatched > 0));
+    let name = "preemptor_slot_search_successful";
+    count(step, name, "for_", config, good);
+    count(step, "preemptor_slot_search_failed", "for_", config, bad);
+    step.context
+        .count("preemptor_slot_validation_successful", good);
+    let name = format!("preemptor_slot_validation_successful_for_{}", config.job);
+    step.context.count_job(&config.job, name, good);
+    step.context.count("preemptor_unmatched_tasks", unmatched);
+}
+
+/// The search for tasks on a machine that may be ended in favour of another.
+struct Victims<'a> {
+    demand: &'a Demand<'a>,
+    options: &'a EngineOptions,
+    revocable: &'a Revocable,
+}
+
+impl Victims<'_> {
+    /// The tasks whose end makes enough room on a machine; `None` if there are none.
+    fn find(
+        &self,
+        machine: &Machine,
+        limits: Option<&Limits>,
+        tables: &Tables,
+    ) -> Option<Vec<Arc<ScheduledTask>>> {
+        let (config, options) = (self.demand.config, self.options);
+        let host = Host {
+            attributes: &machine.attributes,
+            mode: machine.mode,
+        };
+        if mismatch(self.demand, &host, limits).is_some() {
+            return None;
+        }
+        let eligible = VictimFilter {
+            waiting: config,
+            tiers: &options.tiers,
+        };
+        let is_revocable = is_revocable(config, options);
+        let left = self.revocable.left(tables, machine, options);
+        let left = left.seen_by(is_revocable, options.revocable);
+        let tasks = tables.tasks_on_agent(&machine.agent);
+        let freed = |victim: &TaskConfig| {
+            self.revocable
+                .freed(&machine.agent, victim, is_revocable, options)
+        };
+        let victims = choose(&eligible, &self.demand.need, left, tasks, freed);
+        victims.filter(|victims| !victims.is_empty())
+    }
+}
+
+impl Engine {
+    /// Looks for room for the next groups. A new search begins when all have had their turn.
+    pub(super) fn search_slots(&mut self, now: Now) {
+        let options = Arc::clone(&self.context.options);
+        if self.preemption.queue.is_empty() {
+            self.context.count("preemptor_task_processor_runs", 1);
+            self.preemption.next_search = now.mono + options.preemption_interval;
+            let waits = self.pending.iter().filter(|(_, group)| {
+                let first = group.tasks.values().next();
+                let task = first.and_then(|id| self.head.task(id));
+                task.is_some_and(|task| self.has_waited(task, now))
+            });
+            self.preemption.queue = waits.map(|(id, _)| id).collect();
+        }
+        let mut searched = 0;
+        while searched < GROUPS_AT_ONCE && !self.is_full() {
+            let Some(id) = self.preemption.queue.pop_front() else {
+                break;
+            };
+            searched += usize::from(self.search(now, id));
+        }
+        let at = if self.preemption.queue.is_empty() {
+            self.preemption.next_search
+        } else {
+            now.mono + PAUSE
+        };
+        self.timers.set(at, Timer::Preemption);
+    }
+
+    /// Looks for room for one group. Returns `false` if nothing had to be looked at to know that
+    /// there is none.
+    fn search(&mut self, now: Now, id: u64) -> bool {
+        let Some(group) = self.pending.get(id) else {
+            return false;
+        };
+        if group.searched == Some(self.machines.latest()) {
+            // To know whether limits still hold, all tasks of the job are looked at: that is work
+            // too.
+            if group.limits.is_none() {
+                return false;
+            }
+            if !group.have_limits_fallen(&self.head) {
+                return true;
+            }
+        }
+        // Nobody is preempted for tasks that fit somewhere already.
+        self.attempt(now, id);
+        let options = Arc::clone(&self.context.options);
+        let Some(group) = self.pending.get(id) else {
+            return true;
+        };
+        let config = Arc::clone(&group.config);
+        let wanted = options.preemption_batch;
+        let wanted = wanted.saturating_sub(self.preemption.reserved_for(id));
+        let waiting = group.tasks.values().filter(|task| {
+            let task = self.head.task(task);
+            let task = task.filter(|task| task.status == ScheduleStatus::Pending);
+            task.is_some_and(|task| self.has_waited(task, now))
+        });
+        let waiting: Vec<TaskId> = waiting.take(wanted).cloned().collect();
+        if waiting.is_empty() {
+            return true;
+        }
+        self.make_index(&options);
+        let found = self.make_room(now, id, &config, &waiting);
+        let latest = self.machines.latest();
+        if let Some(group) = self.pending.get_mut(id) {
+            group.searched = (found == 0).then_some(latest);
+        }
+        true
+    }
+
+    fn has_waited(&self, task: &ScheduledTask, now: Now) -> bool {
+        let since = task.last_event_at().unwrap_or_default();
+        self.context.ages.of(now, since) >= self.context.options.preemption_delay
+    }
+
+    fn make_index(&mut self, options: &EngineOptions) {
+        if self.preemption.index.is_some() {
+            return;
+        }
+        let mut index = Index::new(options.tiers.clone(), options.executor_overhead);
+        self.machines
+            .iter()
+            .for_each(|machine| index.set_machine(machine));
+        for agent in self.head.loaded_agents() {
+            for task in self.head.tasks_on_agent(agent) {
+                index.change(None, Some(task));
+            }
+        }
+        self.preemption.index = Some(index);
+    }
+
+    /// Makes room for each of these equal tasks, on a machine of its own. Returns for how many there is some.
+    fn make_room(&mut self, now: Now, id: u64, config: &TaskConfig, waiting: &[TaskId]) -> usize {
+        let options = Arc::clone(&self.context.options);
+        let Some(index) = &self.preemption.index else {
+            return 0;
+        };
+        let demand = Demand {
+            config,
+            need: needs(config, options.executor_overhead),
+        };
+        let only = self.machines.only(config);
+        let seeker = Preemptor {
+            config,
+            need: demand.need,
+            only: only.as_ref(),
+            after: self.preemption.after.as_ref(),
+        };
+        let mut limits = Limits::of(config).map(|l| count_limits(l, &self.head, config));
+        let mut step = Step::new(now, &mut self.context, &self.head);
+        let mut found: Vec<AgentId> = Vec::new();
+        for agent in index.candidates(&seeker).into_iter().take(MACHINES_AT_ONCE) {
+            let Some(task) = waiting.get(found.len()) else {
+                break;
+            };
+            let machine = self.machines.get(agent);
+            let machine = machine.filter(|machine| {
+                machine.connected
+                    && !self.preemption.reservations.contains_key(agent)
+                    && !self.affinity.is_reserved(agent)
+                    && !self.failing.is_closed(agent, config, now)
+                    && !self.strays.blocks(agent, &config.job)
+            });
+            let Some(machine) = machine else {
+                continue;
+            };
+            let victims = Victims {
+                demand: &demand,
+                options: &options,
+                revocable: &self.revocable,
+            };
+            let Some(victims) = victims.find(machine, limits.as_ref(), &step.tables) else {
+                continue;
+            };
+            preempt(&mut step, config, task, &victims);
+            if let Some(limits) = &mut limits {
+                limits.add(&machine.attributes);
+            }
+            found.push(agent.clone());
+        }
+        count_search(&mut step, config, found.len(), waiting.len());
+        let done = step.done();
+        let count = found.len();
+        for agent in found {
+            self.reserve(now, agent, id);
+        }
+        self.apply_step(now, done);
+        count
+    }
+
+    fn reserve(&mut self, now: Now, agent: AgentId, group: u64) {
+        let until = now.mono + self.context.options.reservation;
+        self.preemption.after = Some(agent.clone());
+        let reservation = Reservation { group, until };
+        self.timers.set(
+            until,
+            Timer::Reservation {
+                agent: agent.clone(),
+            },
+        );
+        self.preemption.reservations.insert(agent, reservation);
+    }
+
+    /// Ends a reservation if its time is over and no victim is still ending.
+    pub(super) fn reservation_expires(&mut self, now: Now, agent: &AgentId) {
+        let Some(reservation) = self.preemption.reservations.get_mut(agent) else {
+            return;
+        };
+        if reservation.until > now.mono {
+            return;
+        }
+        let ends = |task: &Arc<ScheduledTask>| task.status == ScheduleStatus::Preempting;
+        if self.head.tasks_on_agent(agent).any(ends) {
+            reservation.until = now.mono + EXTENSION;
+            let agent = agent.clone();
+            let until = reservation.until;
+            return self.timers.set(until, Timer::Reservation { agent });
+        }
+        self.context
+            .count("reservation_cache_expiration_removals", 1);
+        self.release_machine(now, agent.clone());
+    }
+
+    /// Ends the reservations that are not needed once a task waits no more; `agent` is where it was
+    /// placed, if it was.
+    pub(super) fn waits_no_more(&mut self, now: Now, group: u64, agent: Option<&AgentId>) {
+        let taken = agent.filter(|agent| {
+            let reservation = self.preemption.reservations.get(*agent);
+            reservation.is_some_and(|reservation| reservation.group == group)
+        });
+        if let Some(agent) = taken {
+            self.context.count("reservation_cache_explicit_removals", 1);
+            self.release_machine(now, agent.clone());
+        }
+        if self.pending.get(group).is_none() {
+            let of_group = self.preemption.reservations.iter();
+            let of_group = of_group.filter(|(_, reservation)| reservation.group == group);
+            let agents: Vec<AgentId> = of_group.map(|(agent, _)| agent.clone()).collect();
+            for agent in agents {
+                self.release_machine(now, agent);
+            }
+        }
+    }
+
+    fn release_machine(&mut self, now: Now, agent: AgentId) {
+        self.context.count("reservation_cache_removals", 1);
+        self.preemption.reservations.remove(&agent);
+        // Groups that were kept from it may look again.
+        self.machines.touch(&agent);
+        self.room_was_made(now);
+    }
+}
+
+/// Tells victims to end in favour of a task.
+fn preempt(
+    step: &mut Step<'_>,
+    config: &TaskConfig,
+    task: &TaskId,
+    victims: &[Arc<ScheduledTask>],
+) {
+    for victim in victims {
+        let why = format!("Preempting in favor of {task}");
+        step.transition(&victim.id, ScheduleStatus::Preempting, Some(why));
+        count(step, "preemptor_tasks_preempted", "", &victim.config, 1);
+    }
+    let name = format!("preemptor_task_preemptor_{}", config.job);
+    step.context
+        .count_job(&config.job, name, victims.len() as u64);
+}

@@ -1,0 +1,424 @@
+//! Agents that come and go, and their reports about tasks.
+//!
+//! An agent that comes back with a new session keeps its tasks: its own durable record says which
+//! it has and which have ended. If it does not know a task that was assigned to it, the launch was
+//! lost on the way and is sent again, for the new session. That cannot start the task twice, as an
+//! agent refuses the ids that it has or had. The task is given up only if the machine no longer has
+//! room for it.
+
+use super::Engine;
+use super::capacity::{is_revocable, needs};
+use super::rename;
+use super::revocable::Revocable;
+use super::step::{Done, Outgoing, Step};
+use super::strays::{self, AgentStrays};
+use super::timers::Timer;
+use aurora_base::clock::Now;
+use aurora_domain::placement::Machine;
+use aurora_model::{
+    AgentId, AgentSession, HostAttributes, Resources, ScheduleStatus, ScheduledTask, TaskId,
+    TaskReport, TaskState,
+};
+use aurora_protocol::driver::{AgentOffer, KnownTask, KnownWork};
+use aurora_storage::{AgentLoad, Op, Tables};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+impl Engine {
+    /// Takes what a machine offers now, if its tasks are reported one by one.
+    pub(super) fn agent_offers(&mut self, now: Now, offer: AgentOffer) {
+        let machine = self.machine(offer);
+        let mut step = Step::new(now, &mut self.context, &self.head);
+        store_host(&mut step, &machine);
+        let rules = step.context.options.revocable;
+        self.revocable
+            .set(&machine.agent, &machine.attributes, rules);
+        let done = step.done();
+        self.put_machine(now, machine, done);
+    }
+
+    fn machine(&mut self, offer: AgentOffer) -> Machine {
+        self.context.count("scheduler_resource_offers", 1);
+        let known = self.head.host(&offer.host);
+        Machine {
+            agent: offer.agent,
+            session: offer.session,
+            host: offer.host.as_str().into(),
+            total: offer.total,
+            ports: offer.ports,
+            attributes: offer.attributes,
+            mode: known.map(|host| host.mode).unwrap_or_default(),
+            connected: true,
+        }
+    }
+
+    pub(super) fn agent_up(&mut self, now: Now, offer: AgentOffer, reports: &[TaskReport]) {
+        let mut machine = self.machine(offer);
+        let mut step = Step::new(now, &mut self.context, &self.head);
+        self.host_names
+            .connect(&mut step, &self.machines, &mut machine);
+        store_host(&mut step, &machine);
+        let agent = &machine.agent;
+        let missing = missing_tasks(&self.head, agent, reports);
+        let (needs_review, strays) = take_reports(&mut step, &machine, reports);
+        let needs_review = needs_review || !missing.is_empty();
+        if needs_review {
+            rename::move_tasks(&mut step, &machine);
+        }
+        let rules = step.context.options.revocable;
+        self.revocable.set(agent, &machine.attributes, rules);
+        let strays = take_strays(&mut step, &self.revocable, &machine, &strays);
+        self.strays.set(agent, strays);
+        let left = self
+            .revocable
+            .left(&step.tables, &machine, &step.context.options);
+        let ports = step.tables.load(agent).map_or(0, |load| load.used().ports);
+        let has_room = left.is_sound() && ports <= machine.total.ports;
+        for task in missing {
+            let has_room = has_room && !self.strays.blocks(agent, task.job());
+            if !recover(&mut step, &machine, &task, has_room) {
+                continue;
+            }
+            // A launch that still waits for the log leaves by itself.
+            if is_assigned_in(&self.committed, &task.id) {
+                let task = task.id.clone();
+                step.outbox.push(Outgoing::Launch { task });
+            }
+        }
+        if needs_review {
+            take_back(&mut step, &self.revocable, &machine);
+        }
+        let done = step.done();
+        self.put_machine(now, machine, done);
+    }
+
+    /// Keeps the step in which a machine came, and offers the machine to those who wait.
+    fn put_machine(&mut self, now: Now, machine: Machine, done: Done) {
+        let known = self.machines.get(&machine.agent);
+        let has_changed = known != Some(&machine);
+        if known.is_none_or(|known| known.session != machine.session) {
+            self.trust_again(&machine.agent);
+        }
+        if let Some(index) = self.preemption.index() {
+            index.set_machine(&machine);
+        }
+        self.machines.put(machine);
+        self.apply_step(now, done);
+        if has_changed {
+            let soon = self.context.options.first_schedule_delay;
+            self.pending.retry_soon(now.mono, soon);
+        }
+    }
+
+    pub(super) fn agent_down(&mut self, now: Now, agent: &AgentId, session: AgentSession) {
+        if self
+            .machines
+            .get(agent)
+            .is_some_and(|m| m.session == session && m.connected)
+        {
+            self.context.count("offers_rescinded", 1);
+            self.machines.disconnect(agent);
+            if let Some(index) = self.preemption.index() {
+                index.disconnect(agent);
+            }
+            self.watch_agent(now, agent.clone(), Some(session));
+        }
+    }
+
+    /// Gives up on an agent after a while, unless it comes back.
+    pub(super) fn watch_agent(&mut self, now: Now, agent: AgentId, session: Option<AgentSession>) {
+        let at = now.mono + self.context.options.unreachable_agent_grace;
+        self.timers.set(at, Timer::Agent { agent, session });
+    }
+
+    /// Marks the tasks of an agent that has been away for long as PARTITIONED.
+    ///
+    /// Those that are only ASSIGNED have a time limit of their own.
+    pub(super) fn agent_gone(&mut self, now: Now, agent: &AgentId, session: Option<AgentSession>) {
+        let machine = self.machines.get(agent);
+        if machine.is_some_and(|m| m.connected || Some(m.session) != session) {
+            return;
+        }
+        self.context.count("slaves_lost", 1);
+        let tasks: Vec<_> = self.head.tasks_on_agent(agent).cloned().collect();
+        let mut step = Step::new(now, &mut self.context, &self.head);
+        for task in tasks {
+            let left = [ScheduleStatus::Assigned, ScheduleStatus::Partitioned];
+            if !left.contains(&task.status) {
+                let why = "Its agent cannot be reached.";
+                step.transition(&task.id, ScheduleStatus::Partitioned, Some(why.to_owned()));
+            }
+        }
+        let done = step.done();
+        self.apply_step(now, done);
+    }
+
+    pub(super) fn task_unreachable(
+        &mut self,
+        now: Now,
+        agent: &AgentId,
+        task: &TaskId,
+        message: Option<String>,
+    ) {
+        let known = self.head.task(task);
+        if known.is_some_and(|task| task.agent.as_ref() == Some(agent)) {
+            let mut step = Step::new(now, &mut self.context, &self.head);
+            step.transition(task, ScheduleStatus::Partitioned, message);
+            let done = step.done();
+            self.apply_step(now, done);
+        }
+    }
+
+    /// What the log knows of the machines, for a driver that hears of them only in parts.
+    pub fn known_work(&self) -> KnownWork {
+        let options = &self.context.options;
+        let known = |agent: &AgentId, task: &Arc<ScheduledTask>| {
+            let all = needs(&task.config, options.executor_overhead);
+            let lent = if is_revocable(&task.config, options) {
+                options.revocable.part(all)
+            } else {
+                Resources::default()
+            };
+            KnownTask {
+                agent: agent.clone(),
+                task: task.id.clone(),
+                needs: [all.minus(lent), lent],
+                ports: task.ports.values().copied().collect(),
+            }
+        };
+        let agents = self.head.loaded_agents();
+        let tasks = agents.flat_map(|agent| {
+            let here = self.head.tasks_on_agent(agent);
+            here.map(move |task| known(agent, task))
+        });
+        KnownWork {
+            hosts: self
+                .head
+                .hosts()
+                .map(|host| HostAttributes::clone(host))
+                .collect(),
+            tasks: tasks.collect(),
+        }
+    }
+
+    pub(super) fn status(&mut self, now: Now, agent: &AgentId, report: &TaskReport) {
+        let before = self.head.task(&report.task).cloned();
+        let mut step = Step::in_place(now, &mut self.context, &mut self.head);
+        take_report(&mut step, agent, report);
+        let done = step.done();
+        if let Some(before) = before.filter(|task| task.agent.as_ref() == Some(agent)) {
+            self.judge_machine(now, &before, report);
+        }
+        self.apply_step(now, done);
+        if report.state.is_terminal() {
+            self.release_stray(now, agent, &report.task);
+        }
+    }
+}
+
+/// The tasks that an agent should have and does not report.
+fn missing_tasks(
+    tables: &Tables,
+    agent: &AgentId,
+    reports: &[TaskReport],
+) -> Vec<Arc<ScheduledTask>> {
+    let has: BTreeSet<&TaskId> = reports.iter().map(|report| &report.task).collect();
+    let ids = tables.load(agent).into_iter().flat_map(AgentLoad::tasks);
+    let missing = ids.filter(|id| !has.contains(id));
+    missing.filter_map(|id| tables.task(id).cloned()).collect()
+}
+
+/// Takes the reports of an agent that has come. Returns whether any task may be revocable or have another
+/// host name, and the reports of strays, which are left to [`take_strays`].
+///
+/// After a change of leaders all agents come at once, each with thousands of tasks that are known. So each
+/// task is looked up once, which is nearly all that it costs.
+fn take_reports<'r>(
+    step: &mut Step<'_>,
+    machine: &Machine,
+    reports: &'r [TaskReport],
+) -> (bool, Vec<&'r TaskReport>) {
+    let agent = &machine.agent;
+    let (mut known, mut needs_review, mut strays) = (0, false, Vec::new());
+    for report in reports {
+        if let Some(task) = known_by(&step.tables, agent, report) {
+            known += 1;
+            needs_review = needs_review
+                || is_revocable(&task.config, &step.context.options)
+                || task.host.as_ref() != Some(&machine.host);
+            step.outbox.push(acknowledgement(agent, report));
+        } else if strays::is_stray(&step.tables, agent, report) {
+            strays.push(report);
+        } else {
+            needs_review = true;
+            take_report(step, agent, report);
+        }
+    }
+    step.context.count("scheduler_status_update", known);
+    (needs_review, strays)
+}
+
+/// Reinstates or kills each stray, and returns those that were killed.
+fn take_strays(
+    step: &mut Step<'_>,
+    revocable: &Revocable,
+    machine: &Machine,
+    reports: &[&TaskReport],
+) -> AgentStrays {
+    let mut killed = AgentStrays::new();
+    for report in reports {
+        strays::reinstate(step, revocable, machine, report);
+        take_report(step, &machine.agent, report);
+        let is_spared = step.context.unknown_tasks.contains_key(&report.task);
+        if !is_spared && strays::is_stray(&step.tables, &machine.agent, report) {
+            killed.insert(report.task.clone(), step.tables.task(&report.task).cloned());
+        }
+    }
+    killed
+}
+
+/// Decides about a task that its agent does not know. Returns whether it is to be launched again; otherwise
+/// it is LOST.
+fn recover(step: &mut Step<'_>, machine: &Machine, task: &ScheduledTask, has_room: bool) -> bool {
+    let mut ports = task.ports.values();
+    let why = if task.status != ScheduleStatus::Assigned {
+        "Its agent does not know the task."
+    } else if !has_room || !ports.all(|port| machine.ports.contains(*port)) {
+        step.context.count("assigner_launch_failures", 1);
+        "Its machine no longer has room for the task."
+    } else {
+        return true;
+    };
+    step.transition(&task.id, ScheduleStatus::Lost, Some(why.to_owned()));
+    false
+}
+
+fn is_assigned_in(tables: &Tables, task: &TaskId) -> bool {
+    let task = tables.task(task);
+    task.is_some_and(|task| task.status == ScheduleStatus::Assigned)
+}
+
+/// Preempts tasks on revocable resources until they fit into what the machine still offers, the
+/// latest first.
+fn take_back(step: &mut Step<'_>, revocable: &Revocable, machine: &Machine) {
+    let options = Arc::clone(&step.context.options);
+    let here = step.tables.tasks_on_agent(&machine.agent);
+    let lent = here.filter(|task| {
+        let goes = [ScheduleStatus::Killing, ScheduleStatus::Preempting];
+        task.status.is_assigned()
+            && !goes.contains(&task.status)
+            && is_revocable(&task.config, &options)
+    });
+    let mut lent: Vec<Arc<ScheduledTask>> = lent.cloned().collect();
+    lent.sort_by_key(|task| task.last_event_at());
+    let part = |task: &Arc<ScheduledTask>| {
+        let needs = needs(&task.config, options.executor_overhead);
+        options.revocable.part(needs)
+    };
+    let lends = revocable.offered_by(&machine.agent);
+    let held = lent.iter().map(part);
+    let mut held = held.fold(Resources::default(), Resources::plus);
+    while !lends.fits(&held) {
+        let Some(task) = lent.pop() else {
+            return;
+        };
+        held = held.minus(part(&task));
+        let why = "Its machine takes back what it had lent.";
+        step.transition(&task.id, ScheduleStatus::Preempting, Some(why.to_owned()));
+    }
+}
+
+/// Stores a machine's data if they have changed.
+fn store_host(step: &mut Step<'_>, machine: &Machine) {
+    let host = HostAttributes {
+        host: machine.host.to_string(),
+        agent: machine.agent.clone(),
+        attributes: machine.attributes.clone(),
+        mode: machine.mode,
+    };
+    if step
+        .tables
+        .host(&host.host)
+        .is_none_or(|known| **known != host)
+    {
+        step.apply(Op::SetHost(Arc::new(host)));
+    }
+}
+
+/// Takes a report. It is acknowledged whatever it says.
+fn take_report(step: &mut Step<'_>, agent: &AgentId, report: &TaskReport) {
+    step.context.count("scheduler_status_update", 1);
+    if report.state == TaskState::Lost {
+        // Mesos' name for an agent as the source of a report.
+        step.context.count("task_lost_SOURCE_SLAVE", 1);
+    }
+    let task = step.tables.task(&report.task).cloned();
+    match task.filter(|task| task.agent.as_ref() == Some(agent)) {
+        Some(task) => {
+            let to = schedule_status(task.status, report.state);
+            if to == ScheduleStatus::Starting && task.status == to {
+                step.note(&task, report.message.clone());
+            } else {
+                step.transition(&report.task, to, report.message.clone());
+            }
+        }
+        // Left running, as a backup may bring it back.
+        None if !report.state.is_terminal()
+            && step.tables.is_blank()
+            && !step.context.ends_unknown =>
+        {
+            let (task, agent) = (report.task.clone(), agent.clone());
+            step.context.unknown_tasks.insert(task, agent);
+        }
+        // Unknown, or not given to this agent: it must not run there.
+        None if !report.state.is_terminal() => {
+            step.context
+                .count("scheduler_illegal_task_state_transitions", 1);
+            step.outbox.push(Outgoing::Kill {
+                agent: agent.clone(),
+                task: report.task.clone(),
+            });
+        }
+        None => {
+            step.context.unknown_tasks.remove(&report.task);
+        }
+    }
+    step.outbox.push(acknowledgement(agent, report));
+}
+
+fn acknowledgement(agent: &AgentId, report: &TaskReport) -> Outgoing {
+    Outgoing::Acknowledge {
+        agent: agent.clone(),
+        task: report.task.clone(),
+        sequence: report.sequence,
+    }
+}
+
+/// The task of a report that says nothing new.
+fn known_by<'a>(
+    tables: &'a Tables,
+    agent: &AgentId,
+    report: &TaskReport,
+) -> Option<&'a Arc<ScheduledTask>> {
+    let task = tables.task(&report.task)?;
+    let is_known = !report.state.is_terminal()
+        && task.agent.as_ref() == Some(agent)
+        && schedule_status(task.status, report.state) == task.status;
+    is_known.then_some(task)
+}
+
+/// The scheduler's state for an agent's.
+///
+/// A task's lifecycle has no way from PARTITIONED to KILLED. Such a task is gone all the same, so
+/// it counts as LOST: it runs again at once instead of waiting for its partition policy.
+fn schedule_status(from: ScheduleStatus, state: TaskState) -> ScheduleStatus {
+    match state {
+        TaskState::Failed => ScheduleStatus::Failed,
+        TaskState::Finished => ScheduleStatus::Finished,
+        TaskState::Killed if from == ScheduleStatus::Partitioned => ScheduleStatus::Lost,
+        TaskState::Killed => ScheduleStatus::Killed,
+        TaskState::Lost => ScheduleStatus::Lost,
+        TaskState::Running => ScheduleStatus::Running,
+        TaskState::Starting => ScheduleStatus::Starting,
+    }
+}

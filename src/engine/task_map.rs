@@ -1,0 +1,122 @@
+//! A hash map by task id.
+
+use aurora_model::TaskId;
+use foldhash::quality::FixedState;
+use std::collections::HashMap;
+use std::hash::{BuildHasher, BuildHasherDefault, Hasher};
+
+/// How many parts a map has. They grow one by one: growing a single map of a million entries would
+/// be a long pause.
+const PARTS: usize = 256;
+
+/// A hash map by task id, never iterated.
+///
+/// Ids of one job have a long beginning in common, and comparing two of them reads two texts
+/// elsewhere in memory. A look-up in an ordered map of a million tasks does that some twenty times,
+/// which was a seventh of the time of placing them (`cargo bench --bench million`).
+#[derive(Debug)]
+pub(super) struct TaskMap<V> {
+    parts: Vec<HashMap<Key, V, BuildHasherDefault<IdentityHasher>>>,
+}
+
+impl<V> Default for TaskMap<V> {
+    fn default() -> Self {
+        Self { parts: Vec::new() }
+    }
+}
+
+impl<V> TaskMap<V> {
+    /// Inserts a value and returns the one before.
+    pub(super) fn insert(&mut self, task: &TaskId, value: V) -> Option<V> {
+        if self.parts.is_empty() {
+            self.parts.resize_with(PARTS, HashMap::default);
+        }
+        let key = Key::of(task);
+        self.parts[key.part()].insert(key, value)
+    }
+
+    /// Removes the value of an id and returns it.
+    pub(super) fn remove(&mut self, task: &TaskId) -> Option<V> {
+        let key = Key::of(task);
+        let part = self.parts.get_mut(key.part())?;
+        let value = part.remove(&key);
+        // Memory for many entries is given back once they are gone.
+        if part.is_empty() && part.capacity() > 0 {
+            *part = HashMap::default();
+        }
+        value
+    }
+}
+
+/// A task's id with its hash.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Key(u64, TaskId);
+
+impl Key {
+    fn of(task: &TaskId) -> Self {
+        Self(FixedState::default().hash_one(task), task.clone())
+    }
+
+    /// The part of the map, by other bits of the hash than the part itself uses.
+    fn part(&self) -> usize {
+        usize::try_from(self.0 >> 32).unwrap_or(0) % PARTS
+    }
+}
+
+impl std::hash::Hash for Key {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        state.write_u64(self.0);
+    }
+}
+
+/// Passes the hash on as it is.
+#[derive(Clone, Copy, Debug, Default)]
+struct IdentityHasher(u64);
+
+impl Hasher for IdentityHasher {
+    fn finish(&self) -> u64 {
+        self.0
+    }
+
+    fn write(&mut self, bytes: &[u8]) {
+        for byte in bytes {
+            self.write_u64(u64::from(*byte));
+        }
+    }
+
+    fn write_u64(&mut self, number: u64) {
+        self.0 = self.0.rotate_left(5) ^ number;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    fn id(number: u32) -> TaskId {
+        TaskId::new(&format!("role-devel-job-{number}-0f0e0d0c-0b0a"))
+    }
+
+    #[test]
+    fn ids_that_are_alike_stand_apart_and_are_found_again() {
+        let mut map = TaskMap::default();
+        assert_eq!(map.remove(&id(1)), None);
+        for number in 0..10_000 {
+            assert_eq!(map.insert(&id(number), number), None);
+        }
+        assert_eq!(map.insert(&id(7), 8), Some(7));
+        let sizes = map.parts.iter().map(HashMap::len);
+        assert!(sizes.clone().min() > Some(10), "some part is hardly used");
+        assert!(sizes.max() < Some(100), "some part is used too much");
+        let numbers: BTreeSet<u64> = (0..10_000).map(|number| Key::of(&id(number)).0).collect();
+        assert_eq!(numbers.len(), 10_000, "the texts are not compared");
+        assert_eq!(map.remove(&id(7)), Some(8));
+        assert_eq!(map.remove(&id(7)), None);
+        for number in (0..10_000).filter(|number| *number != 7) {
+            assert_eq!(map.remove(&id(number)), Some(number));
+        }
+        let room: usize = map.parts.iter().map(HashMap::capacity).sum();
+        assert_eq!(room, 0, "it holds on to memory");
+    }
+}

@@ -1,0 +1,36 @@
+//! What those who follow the tasks are told, and when.
+
+use super::world::{World, config, create, key};
+use aurora_model::{ScheduleStatus, ScheduledTask, TaskState};
+use std::sync::Arc;
+
+#[test]
+fn each_change_of_a_task_is_told_once_and_only_when_the_log_has_learned_it() {
+    let mut world = World::new(1);
+    world.agent_up("host");
+    world.command(None, &create(config("web", |_| {}), 1));
+    assert!(world.changes.is_empty(), "nothing is certain yet");
+    world.calm();
+    world.all_go(TaskState::Starting, TaskState::Running);
+    world.calm();
+    let status = |task: &Option<Arc<ScheduledTask>>| task.as_ref().map(|task| task.status);
+    let told = world.changes.iter();
+    let told: Vec<_> = told
+        .map(|it| (status(&it.before), status(&it.after)))
+        .collect();
+    use ScheduleStatus::{Assigned, Pending, Running, Starting};
+    let steps = [
+        None,
+        Some(Pending),
+        Some(Assigned),
+        Some(Starting),
+        Some(Running),
+    ];
+    let expected: Vec<_> = steps.windows(2).map(|it| (it[0], it[1])).collect();
+    assert_eq!(told, expected);
+    assert_eq!(world.statuses(&key("web")), [Running]);
+    let before = world.changes.len();
+    world.crash(0);
+    world.calm();
+    assert_eq!(world.changes.len(), before, "a new leader repeats nothing");
+}

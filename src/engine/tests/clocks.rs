@@ -1,0 +1,209 @@
+//! Wall clocks that were wrong and are set right, under one leader and from one to the next.
+
+use super::cron::{all_finish, cron, cron_config, every_minute, minutes, ok, outcomes, schedule};
+use super::updates::{settings, start, version, with_job};
+use super::world::{World, config, create, key, kill};
+use aurora_base::clock::Timestamp;
+use aurora_model::{CronCollisionPolicy, ScheduleStatus as S, TaskState, UpdateStatus};
+use std::time::Duration;
+
+const HOUR: i64 = 3_600_000;
+
+impl World {
+    /// The wall clock is set, by so many milliseconds.
+    fn set_clock(&mut self, by: i64) {
+        self.now.wall = Timestamp(self.now.wall.0 + by);
+    }
+
+    /// Seconds in which the loop looks at its clocks as it does.
+    fn live(&mut self, secs: u64) {
+        for _ in 0..secs {
+            self.pass(Duration::from_secs(1));
+            self.turn();
+            self.learn();
+        }
+    }
+}
+
+/// By a new leader, or by the one that leads.
+fn both(story: impl Fn(&dyn Fn(&mut World))) {
+    story(&|_| {});
+    story(&|world| {
+        world.crash(0);
+        world.agent_up("a");
+    });
+}
+
+#[test]
+fn an_update_waits_no_longer_because_the_clock_was_ahead() {
+    both(|change| {
+        let mut world = with_job(1);
+        world.set_clock(HOUR);
+        world.turn();
+        let update = world.started(&start(version("j", 1), 1, settings(1)));
+        world.run_all();
+        assert_eq!(world.state(&update), UpdateStatus::RollingForward);
+        world.set_clock(-HOUR);
+        change(&mut world);
+        world.live(30);
+        assert_eq!(world.state(&update), UpdateStatus::RolledForward);
+    });
+}
+
+#[test]
+fn a_leap_forward_is_no_time_in_which_an_instance_has_run() {
+    let mut world = with_job(1);
+    let update = world.started(&start(version("j", 1), 1, settings(1)));
+    world.run_all();
+    world.set_clock(HOUR);
+    world.live(5);
+    assert_eq!(world.state(&update), UpdateStatus::RollingForward);
+    world.live(20);
+    assert_eq!(world.state(&update), UpdateStatus::RolledForward);
+}
+
+#[test]
+fn the_history_shows_when_things_really_happened() {
+    let mut world = with_job(1);
+    world.set_clock(-HOUR);
+    world.turn();
+    world.all_go(TaskState::Running, TaskState::Failed);
+    world.learn();
+    let tables = world.tables();
+    let ended = tables
+        .tasks_of_job(&key("j"))
+        .find(|t| t.status == S::Failed);
+    assert_eq!(ended.unwrap().last_event_at(), Some(world.now.wall));
+    // A little is no wrong clock: events stay in order.
+    world.run_all();
+    world.set_clock(-5_000);
+    world.all_go(TaskState::Running, TaskState::Failed);
+    world.learn();
+    for task in world.tables().tasks() {
+        let order = task.events.windows(2).all(|pair| pair[0].at <= pair[1].at);
+        assert!(order || task.events[0].at > world.now.wall + Duration::from_secs(60));
+    }
+}
+
+#[test]
+fn cron_goes_on_at_once_when_the_clock_is_set_back() {
+    both(|change| {
+        let mut world = every_minute(CronCollisionPolicy::KillExisting);
+        minutes(&mut world, 3);
+        all_finish(&mut world);
+        let count = cron(&world).runs.len();
+        world.set_clock(-2 * HOUR);
+        change(&mut world);
+        world.live(1);
+        minutes(&mut world, 3);
+        assert_eq!(cron(&world).runs.len(), count + 3);
+        assert!(cron(&world).cursor <= world.now.wall);
+    });
+}
+
+#[test]
+fn a_clock_that_is_set_back_a_little_makes_nothing_run_twice() {
+    both(|change| {
+        let mut world = every_minute(CronCollisionPolicy::KillExisting);
+        world.live(60);
+        let (cursor, count) = (cron(&world).cursor, cron(&world).runs.len());
+        world.live(60 - world.now.wall.since(cursor).as_secs() + 2);
+        assert_eq!(cron(&world).runs.len(), count + 1);
+        let cursor = cron(&world).cursor;
+        world.set_clock(-15_000);
+        change(&mut world);
+        world.live(30);
+        assert_eq!(
+            (cron(&world).cursor, cron(&world).runs.len()),
+            (cursor, count + 1)
+        );
+        minutes(&mut world, 1);
+        assert_eq!(cron(&world).cursor, cursor + Duration::from_secs(60));
+    });
+}
+
+/// A job of nine o'clock, on a machine that believes that it is `minute` past ten when it is two hours earlier.
+fn two_hours_ahead(minute: i64) -> World {
+    let mut world = World::new(1);
+    world.agent_up("a");
+    let job = schedule(
+        cron_config("j", |_| ()),
+        "0 9 * * *",
+        CronCollisionPolicy::KillExisting,
+        1,
+    );
+    ok(&mut world, &job);
+    // The world begins at 22:13:20.
+    world.set_clock(12 * HOUR + minute * 60_000 - 800_000);
+    world.crash(0);
+    world.agent_up("a");
+    world.live(5);
+    assert_eq!(outcomes(&world), ["MISSED"]);
+    world
+}
+
+#[test]
+fn the_real_nine_oclock_run_is_not_missed_after_a_boot_with_a_clock_ahead() {
+    both(|change| {
+        let mut world = two_hours_ahead(30);
+        world.set_clock(-2 * HOUR);
+        change(&mut world);
+        minutes(&mut world, 20);
+        assert_eq!(outcomes(&world), ["MISSED"]);
+        minutes(&mut world, 12);
+        assert_eq!(outcomes(&world), ["MISSED", "STARTED"]);
+    });
+    // It passes before the clock is right: made up for, as if nobody had led.
+    both(|change| {
+        let mut world = two_hours_ahead(50);
+        world.live(900);
+        world.set_clock(-2 * HOUR);
+        change(&mut world);
+        minutes(&mut world, 1);
+        assert_eq!(outcomes(&world), ["MISSED", "STARTED"]);
+    });
+}
+
+#[test]
+fn a_repeat_is_answered_as_before_though_the_clock_leapt_and_forgotten_though_it_was_ahead() {
+    let mut world = World::new(5);
+    world.agent_up("a");
+    let ask = |world: &mut World| {
+        let token = world.command(Some("id"), &create(config("j", |_| {}), 1));
+        world.calm();
+        world.replies[&token].clone().unwrap()
+    };
+    let first = ask(&mut world);
+    world.set_clock(2 * HOUR);
+    world.live(120);
+    assert_eq!(ask(&mut world), first);
+    world.set_clock(-2 * HOUR);
+    world.live(120);
+    assert_eq!(ask(&mut world), first);
+    world.live(17 * 60);
+    assert_eq!(world.tables().answers().count(), 0);
+}
+
+#[test]
+fn history_is_kept_over_a_weekend_asleep_and_goes_though_it_is_from_the_future() {
+    let mut world = with_job(1);
+    let ended = |world: &World| world.tables().ended().count();
+    world.all_go(TaskState::Running, TaskState::Failed);
+    world.run_all();
+    world.set_clock(62 * HOUR);
+    world.live(200);
+    assert_eq!(ended(&world), 1);
+    world.all_go(TaskState::Running, TaskState::Failed);
+    world.run_all();
+    world.set_clock(-400 * 24 * HOUR);
+    world.live(100);
+    assert_eq!(ended(&world), 2);
+    world.command(None, &kill("j"));
+    world.run_all();
+    for _ in 0..49 {
+        world.pass(Duration::from_secs(3_600));
+        world.live(2);
+    }
+    world.live(100);
+    assert_eq!(ended(&world), 0);
+}

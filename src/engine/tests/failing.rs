@@ -1,0 +1,205 @@
+//! Machines that lose what is started on them.
+
+use super::updates::{settings, start, version, with_job};
+use super::world::{World, config, create, key};
+use crate::command::Command;
+use aurora_model::{
+    AgentId, Container, Image, ScheduleStatus as S, TaskConfig, TaskState, UpdateStatus,
+};
+use aurora_protocol::driver::DriverCommand;
+use aurora_storage::Reply;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// Lets time pass in which `a` loses whatever is started there, as with a full disk, but for every such one, which
+/// starts and finds no room for its output; gives how much that was.
+fn lose_on_a(world: &mut World, secs: u64, but: usize) -> usize {
+    let mut lost = 0;
+    for _ in 0..secs * 10 {
+        world.learn();
+        while let Some(at) = world.orders.iter().position(
+            |order| matches!(order, DriverCommand::Launch { agent, .. } if agent.as_str() == "a"),
+        ) {
+            let Some(DriverCommand::Launch { agent, order, .. }) = world.orders.remove(at) else {
+                panic!("it was a launch");
+            };
+            lost += 1;
+            let end = match lost % but {
+                0 => TaskState::Failed,
+                _ => TaskState::Lost,
+            };
+            world.report(&agent, &order.task, end);
+        }
+        world.deliver();
+        world.pass(Duration::from_millis(100));
+        world.turn();
+        let b = AgentId::new("b");
+        if let Some(fake) = world.agents.get(&b) {
+            let starting = fake
+                .tasks
+                .values()
+                .filter(|it| it.state == TaskState::Starting);
+            let starting: Vec<_> = starting.map(|it| it.task.clone()).collect();
+            for task in starting {
+                world.report(&b, &task, TaskState::Running);
+            }
+        }
+    }
+    lost
+}
+
+#[test]
+fn a_machine_that_loses_what_is_started_is_left_alone_while_another_has_room() {
+    let mut world = World::new(2);
+    world.agent_up("a");
+    world.agent_up("b");
+    for name in ["j", "k", "l"] {
+        world.command(None, &create(config(name, |_| {}), 2));
+    }
+    let lost = lose_on_a(&mut world, 15, 4);
+    assert!((1..=12).contains(&lost), "{lost}");
+    for name in ["j", "k", "l"] {
+        let tables = world.tables();
+        let job = key(name);
+        let mut active = tables.active_tasks_of_job(&job);
+        assert!(active.all(|t| t.status == S::Running && t.host.as_deref() == Some("b")));
+        // Nothing of this was the tasks' fault.
+        let mut all = tables.tasks_of_job(&job).flat_map(|task| &task.events);
+        assert!(all.all(|event| event.status != S::Throttled));
+    }
+}
+
+#[test]
+fn the_only_machine_is_tried_again_more_and_more_rarely_until_it_is_mended() {
+    let mut world = World::new(2);
+    world.agent_up("a");
+    world.command(None, &create(config("j", |_| {}), 1));
+    let (first, then) = (
+        lose_on_a(&mut world, 60, usize::MAX),
+        lose_on_a(&mut world, 600, usize::MAX),
+    );
+    assert!(
+        (3..=14).contains(&first) && (8..=16).contains(&then),
+        "{first} {then}"
+    );
+    let view = world.engine.view();
+    let reason = "Host a pauses: it lost what was last started there";
+    assert_eq!(view.pending[0].reasons, [reason]);
+    // A task of another job may do: the fault may be the first one's.
+    world.command(None, &create(version("k", 1), 1));
+    world.run_all();
+    assert_eq!(world.statuses(&key("k")), [S::Running]);
+    for _ in 0..70 {
+        world.pass(Duration::from_secs(1));
+        world.turn();
+        world.calm();
+    }
+    world.run_all();
+    let tables = world.tables();
+    let job = key("j");
+    assert!(
+        tables
+            .active_tasks_of_job(&job)
+            .all(|task| task.status == S::Running)
+    );
+    assert!(world.engine.view().pending.is_empty());
+}
+
+/// A job whose instance waits out a penalty.
+fn throttled() -> World {
+    let mut world = with_job(1);
+    for _ in 0..2 {
+        world.all_go(TaskState::Running, TaskState::Failed);
+        world.run_all();
+    }
+    assert_eq!(world.tables().count(S::Throttled), 1);
+    world
+}
+
+#[test]
+fn a_restart_ends_the_penalty() {
+    let mut world = throttled();
+    let restart = Command::RestartShards {
+        job: key("j"),
+        shards: BTreeSet::from([0]),
+        user: "jane".into(),
+    };
+    assert_eq!(world.ask(&restart), Reply::ok());
+    world.run_all();
+    assert_eq!(world.tables().count(S::Running), 1);
+}
+
+#[test]
+fn a_new_configuration_starts_at_once_whatever_the_old_one_did() {
+    let mut world = throttled();
+    let update = world.started(&start(version("j", 1), 1, settings(1)));
+    world.run_all();
+    assert_eq!(world.tables().count(S::Running), 1);
+    world.pass(Duration::from_secs(21));
+    world.turn();
+    world.calm();
+    assert_eq!(world.state(&update), UpdateStatus::RolledForward);
+}
+
+#[test]
+fn an_update_whose_instance_ends_again_and_again_while_it_is_watched_fails() {
+    for end in [TaskState::Failed, TaskState::Lost, TaskState::Killed] {
+        let mut world = with_job(1);
+        let mut settings = settings(1);
+        settings.max_per_instance_failures = 2;
+        let update = world.started(&start(version("j", 1), 1, settings));
+        for _ in 0..3 {
+            assert_eq!(
+                world.state(&update),
+                UpdateStatus::RollingForward,
+                "{end:?}"
+            );
+            for _ in 0..100 {
+                world.run_all();
+                if world.tables().count(S::Running) == 1 {
+                    break;
+                }
+            }
+            world.all_go(TaskState::Running, end);
+            world.learn();
+            world.learn();
+        }
+        world.calm();
+        assert_eq!(world.state(&update), UpdateStatus::RollingBack, "{end:?}");
+    }
+}
+
+#[test]
+fn an_update_that_fits_nowhere_says_why() {
+    let mut world = with_job(1);
+    let big = config("j", |c| c.resources.ram_mb = 1 << 20);
+    let update = world.started(&start(big, 1, settings(1)));
+    for _ in 0..40 {
+        world.calm();
+    }
+    let record = world.record(&update);
+    let said = record.instance_events().iter();
+    let said: Vec<&str> = said.filter_map(|event| event.message.as_deref()).collect();
+    assert_eq!(said, ["Waits for a machine: Insufficient: RAM"]);
+}
+
+#[test]
+fn a_task_with_an_image_that_no_agent_runs_is_never_started_on_the_bare_machine() {
+    let mut world = World::new(2);
+    world.agent_up("a");
+    let appc = |c: &mut TaskConfig| {
+        c.container = Container::Mesos {
+            image: Some(Image::Appc {
+                name: "debian".into(),
+                image_id: "1".into(),
+            }),
+            volumes: Vec::new(),
+        };
+    };
+    world.command(None, &create(config("j", appc), 1));
+    world.run_all();
+    assert_eq!(world.statuses(&key("j")), [S::Pending]);
+    let reason = "AppC images are not supported by aurora";
+    assert_eq!(world.engine.view().pending[0].reasons, [reason]);
+    assert!(world.started.is_empty());
+}

@@ -1,0 +1,82 @@
+//! Removing old history.
+
+use super::world::{World, config, create};
+use crate::command::AdminCommand;
+use crate::command::Command;
+use aurora_model::{ScheduleStatus as S, TaskId, TaskState};
+use std::time::Duration;
+
+#[test]
+fn too_long_histories_are_found_a_share_of_the_jobs_at_a_time() {
+    let mut world = World::with(31, |options| options.history_per_job = 1);
+    world.agent_up("a");
+    // Jobs of one, two and three ended tasks: none, one and two too many.
+    for job in 0..9 {
+        for _ in 0..1 + job % 3 {
+            let config = config(&format!("j{job}"), |c| c.is_service = false);
+            world.command(None, &create(config, 1));
+            world.calm();
+            world.all_go(TaskState::Starting, TaskState::Finished);
+            world.calm();
+        }
+    }
+    let share = |world: &mut World, jobs: usize| -> Vec<String> {
+        let (now, mut prune) = (world.now, Vec::new());
+        world.engine.add_too_many(now, &mut prune, jobs);
+        let names = prune.iter().map(|task| task.job().name().to_owned());
+        names.collect()
+    };
+    assert!(share(&mut world, 100).is_empty(), "they ended a moment ago");
+    world.pass(Duration::from_secs(3_700));
+    assert_eq!(share(&mut world, 4), ["j1", "j2", "j2"]);
+    assert_eq!(share(&mut world, 4), ["j4", "j5", "j5", "j7"]);
+    assert_eq!(share(&mut world, 4), ["j8", "j8"]);
+    assert_eq!(share(&mut world, 4), ["j1", "j2", "j2"], "it begins anew");
+}
+
+#[test]
+fn history_shrinks_as_fast_as_tasks_end() {
+    let mut world = World::with(22, |options| options.history_per_job = 0);
+    world.agent_up("a");
+    // Enough for several steps; they end without ever having run anywhere.
+    let tasks = 3_500;
+    world.command(
+        None,
+        &create(config("j", |c| c.resources.ram_mb = 1 << 30), tasks),
+    );
+    world.calm();
+    let ids: Vec<TaskId> = {
+        let tables = world.tables();
+        tables.tasks().map(|task| task.id.clone()).collect()
+    };
+    for id in &ids {
+        // As an operator would force them through.
+        for status in [S::Assigned, S::Killing, S::Killed] {
+            let force = AdminCommand::ForceTaskState {
+                task: id.clone(),
+                status,
+                user: "jane".to_owned(),
+            };
+            let token = world.next_token + 1;
+            world.next_token = token;
+            world
+                .engine
+                .handle_command(world.now, token, None, &Command::Admin(force));
+        }
+        while !world.appending.is_empty() {
+            world.learn();
+        }
+        world.turn();
+    }
+    world.calm();
+    assert_eq!(world.tables().count(S::Killed), i64::from(tasks));
+    world.pass(Duration::from_secs(61 * 60));
+    world.turn();
+    for _ in 0..5 {
+        world.calm();
+        world.pass(Duration::from_secs(1));
+        world.turn();
+    }
+    world.calm();
+    assert_eq!(world.tables().task_count(), 0);
+}

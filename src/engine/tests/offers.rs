@@ -1,0 +1,95 @@
+//! Machines whose driver tells of offers and tasks one by one.
+
+use super::super::expiry::OFFERS;
+use super::world::{World, config, create, key, total};
+use aurora_model::{
+    AgentId, AgentSession, MilliCpus, PortRange, Ports, Resources, ScheduleStatus as S, TaskState,
+};
+use aurora_protocol::driver::{AgentOffer, DriverEvent};
+
+fn offer(world: &mut World, total: Resources) {
+    let offer = AgentOffer {
+        agent: AgentId::new("a"),
+        session: AgentSession(0),
+        host: "a".to_owned(),
+        total,
+        ports: Ports(vec![PortRange {
+            first: 100,
+            last: 109,
+        }]),
+        attributes: Vec::new(),
+    };
+    let event = DriverEvent::AgentOffers(offer);
+    world.engine.handle_driver(world.now, event);
+    world.calm();
+}
+
+#[test]
+fn a_change_of_an_offer_says_nothing_of_tasks() {
+    let mut world = World::new(1);
+    world.agent_up("a");
+    world.command(None, &create(config("j", |_| {}), 2));
+    world.calm();
+    world.all_go(TaskState::Starting, TaskState::Running);
+    world.calm();
+    let none = Resources::default();
+    offer(&mut world, none);
+    assert_eq!(world.statuses(&key("j")), [S::Running, S::Running]);
+    // There is no room for more until the machine offers some.
+    world.command(None, &create(config("k", |_| {}), 1));
+    world.calm();
+    assert_eq!(world.statuses(&key("k")), [S::Pending]);
+    offer(&mut world, total());
+    assert_ne!(world.statuses(&key("k")), [S::Pending]);
+}
+
+#[test]
+fn offers_are_counted_only_while_the_driver_hears_of_the_machines() {
+    let mut world = World::new(1);
+    world.agent_up("a");
+    let counted = |world: &mut World| {
+        let before = world.engine.counted("scheduler_resource_offers");
+        world.pass(OFFERS * 2);
+        world.calm();
+        world.engine.counted("scheduler_resource_offers") - before
+    };
+    assert!(counted(&mut world) > 0);
+    world.engine.set_hears_machines(false);
+    assert_eq!(counted(&mut world), 0);
+    world.engine.set_hears_machines(true);
+    assert!(counted(&mut world) > 0);
+}
+
+#[test]
+fn a_task_whose_machine_cannot_be_reached_is_partitioned_and_comes_back() {
+    let mut world = World::new(1);
+    world.agent_up("a");
+    let job = config("j", |config| {
+        config.partition_policy = Some(aurora_model::PartitionPolicy {
+            reschedule: false,
+            delay_secs: 0,
+        });
+    });
+    world.command(None, &create(job, 1));
+    world.calm();
+    world.all_go(TaskState::Starting, TaskState::Running);
+    world.calm();
+    let task = world.tables().tasks().next().unwrap().id.clone();
+    let agent = AgentId::new("a");
+    let event = DriverEvent::TaskUnreachable {
+        agent: agent.clone(),
+        task: task.clone(),
+        message: None,
+    };
+    world.engine.handle_driver(world.now, event);
+    world.calm();
+    assert_eq!(world.statuses(&key("j")), [S::Partitioned]);
+    world.report(&agent, &task, TaskState::Running);
+    world.calm();
+    assert_eq!(world.statuses(&key("j")), [S::Running]);
+    // What the next driver is told is what the machine's tasks hold.
+    let known = world.engine.known_work();
+    let held = known.tasks[0].needs[0];
+    assert_eq!((known.tasks.len(), known.hosts.len()), (1, 1));
+    assert!(held.cpus > MilliCpus(0));
+}

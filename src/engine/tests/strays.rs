@@ -1,0 +1,179 @@
+//! Agents that return with tasks that were declared LOST.
+
+use super::maintenance::{drain, run_all};
+use super::updates::{settings, start, version};
+use super::world::{World, config, create, key, kill};
+use crate::command::AdminCommand;
+use crate::command::Command;
+use aurora_model::{AgentId, MilliCpus, ScheduleStatus as S, TaskId, TaskState};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// A running task of job `j` on agent `a`, which has just disconnected and is slow to stop tasks.
+fn disconnected() -> (World, TaskId) {
+    let mut world = World::new(1);
+    world.agent_up("a");
+    world.ask(&create(config("j", |_| {}), 1));
+    run_all(&mut world);
+    world.agents.get_mut(&AgentId::new("a")).unwrap().stopping = Some(BTreeSet::new());
+    world.agent_down("a");
+    let task = world.started.keys().next().unwrap().clone();
+    (world, task)
+}
+
+fn pass_grace(world: &mut World) {
+    world.pass(world.options.unreachable_agent_grace);
+    world.calm();
+    assert_eq!(world.statuses(&key("j")), [S::Pending, S::Lost]);
+}
+
+fn lost() -> (World, TaskId) {
+    let (mut world, task) = disconnected();
+    pass_grace(&mut world);
+    (world, task)
+}
+
+fn is_stopping(world: &World, task: &TaskId) -> bool {
+    let stopping = &world.agents[&AgentId::new("a")].stopping;
+    stopping.as_ref().unwrap().contains(task)
+}
+
+fn restart() -> Command {
+    Command::RestartShards {
+        job: key("j"),
+        shards: BTreeSet::from([0]),
+        user: "jane".into(),
+    }
+}
+
+fn assert_kept(mut world: World, task: &TaskId) {
+    for _ in 0..2 {
+        world.agent_up("a");
+        world.calm();
+        assert_eq!(world.statuses(&key("j")), [S::Running]);
+        assert_eq!(world.tables().tasks_on_agent(&AgentId::new("a")).count(), 1);
+        assert_eq!(world.started.len(), 1);
+        assert!(!is_stopping(&world, task));
+        world.crash(0);
+    }
+}
+
+/// Checks that nothing starts until `task` has exited, before and after a failover.
+fn assert_stopped_first(mut world: World, task: &TaskId) {
+    let started = world.started.len();
+    for is_failover in [false, true] {
+        if is_failover {
+            world.crash(0);
+        }
+        world.agent_up("a");
+        world.calm();
+        world.pass(Duration::from_secs(60));
+        world.calm();
+        assert!(is_stopping(&world, task));
+        assert_eq!(world.started.len(), started);
+    }
+    world.report(&AgentId::new("a"), task, TaskState::Killed);
+    world.calm();
+    assert_eq!(world.started.len(), started + 1);
+}
+
+#[test]
+fn healthy_task_is_kept_if_its_replacement_was_never_placed() {
+    let (world, task) = lost();
+    assert_kept(world, &task);
+}
+
+#[test]
+fn healthy_task_is_kept_by_a_new_leader() {
+    let (mut world, task) = lost();
+    world.crash(0);
+    assert_kept(world, &task);
+}
+
+#[test]
+fn kill_that_waits_for_the_log_spares_a_reinstated_task() {
+    let (mut world, task) = disconnected();
+    world.pass(world.options.unreachable_agent_grace);
+    world.turn();
+    assert_eq!(world.engine.head.task(&task).unwrap().status, S::Lost);
+    assert_kept(world, &task);
+}
+
+#[test]
+fn task_is_stopped_first_if_a_replacement_ran_elsewhere() {
+    let (mut world, task) = lost();
+    world.agent_up("b");
+    run_all(&mut world);
+    world.ask(&drain(&["b"], 0));
+    world.calm();
+    assert_stopped_first(world, &task);
+}
+
+#[test]
+fn task_that_is_not_healthy_yet_is_stopped_first() {
+    let (mut world, task) = lost();
+    world.report(&AgentId::new("a"), &task, TaskState::Starting);
+    assert_stopped_first(world, &task);
+}
+
+#[test]
+fn task_of_a_recreated_job_is_stopped_first() {
+    let (mut world, task) = lost();
+    world.ask(&kill("j"));
+    world.ask(&create(config("j", |_| {}), 1));
+    world.agent_up("a");
+    let reasons = &world.engine.view().pending[0].reasons;
+    assert_eq!(reasons, &["Host a is still stopping a lost task"]);
+    assert_stopped_first(world, &task);
+}
+
+#[test]
+fn task_of_an_updated_job_is_stopped_first() {
+    let (mut world, task) = lost();
+    world.started(&start(version("j", 2), 1, settings(1)));
+    world.calm();
+    assert_stopped_first(world, &task);
+}
+
+#[test]
+fn restart_during_or_after_the_grace_period_is_honored() {
+    let (mut world, task) = disconnected();
+    world.ask(&restart());
+    pass_grace(&mut world);
+    assert_stopped_first(world, &task);
+
+    let (mut world, task) = lost();
+    world.ask(&restart());
+    assert_stopped_first(world, &task);
+}
+
+#[test]
+fn pruned_task_is_stopped_first() {
+    let (mut world, task) = lost();
+    let query = Default::default();
+    world.ask(&Command::Admin(AdminCommand::PruneTasks { query }));
+    assert!(world.tables().task(&task).is_none());
+    assert_stopped_first(world, &task);
+}
+
+#[test]
+fn task_is_not_kept_on_a_drained_host() {
+    let (mut world, task) = lost();
+    world.ask(&drain(&["a"], 0));
+    world.agent_up("a");
+    world.calm();
+    assert!(is_stopping(&world, &task));
+    assert_eq!(world.statuses(&key("j")), [S::Pending, S::Lost]);
+}
+
+#[test]
+fn other_jobs_get_only_the_resources_that_a_stray_leaves() {
+    let (mut world, task) = lost();
+    world.ask(&kill("j"));
+    world.agent_up("a");
+    let half = config("k", |it| it.resources.cpus = MilliCpus(1_900));
+    world.ask(&create(half, 2));
+    world.calm();
+    assert_eq!(world.tables().count(S::Starting), 1);
+    assert_stopped_first(world, &task);
+}

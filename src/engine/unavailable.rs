@@ -1,0 +1,81 @@
+//! Machines that the operators of the cluster below have announced to leave, as a Mesos master's maintenance does.
+//!
+//! Such a machine is used only if nothing else fits. It is drained `-unavailability_threshold` before it leaves, and
+//! until then SLA policies count.
+
+use super::Engine;
+use super::maintenance;
+use super::step::Step;
+use super::timers::Timer;
+use aurora_base::clock::{Now, Timestamp};
+use aurora_model::{MaintenanceMode, SlaPolicy};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// Protects nothing: tasks without a policy of their own leave at once.
+const NO_POLICY: SlaPolicy = SlaPolicy::Percentage {
+    milli_percent: 0,
+    duration_secs: 0,
+};
+
+/// The time from now until then; zero if it has come.
+fn until(now: Now, then: Timestamp) -> Duration {
+    let ms = then.as_ms().saturating_sub(now.wall.as_ms());
+    Duration::from_millis(u64::try_from(ms).unwrap_or(0))
+}
+
+impl Engine {
+    pub(super) fn handle_unavailable(&mut self, now: Now, host: String, from: Option<Timestamp>) {
+        let hosts = BTreeSet::from([host.clone()]);
+        let known = self.head.host(&host).map(|host| host.mode);
+        let mut step = Step::new(now, &mut self.context, &self.head);
+        match from {
+            Some(from) => {
+                if known == Some(MaintenanceMode::None) {
+                    maintenance::start(&mut step, &hosts);
+                }
+                let wait =
+                    until(now, from).saturating_sub(step.context.options.unavailability_threshold);
+                self.unavailable.insert(host.clone(), from);
+                self.timers
+                    .set(now.mono + wait, Timer::Unavailable { host });
+            }
+            // An operator's own order to drain it stays.
+            None if self.unavailable.remove(&host).is_some() => maintenance::end(&mut step, &hosts),
+            None => {}
+        }
+        let done = step.done();
+        self.apply_step(now, done);
+    }
+
+    /// Drains a machine that leaves soon.
+    pub(super) fn drain_unavailable(&mut self, now: Now, host: &str) {
+        let Some(from) = self.unavailable.get(host) else {
+            return;
+        };
+        let left = until(now, *from);
+        if left > self.context.options.unavailability_threshold {
+            // It was put off, and has a later timer.
+            return;
+        }
+        let mode = self.head.host(host).map(|host| host.mode);
+        if [
+            Some(MaintenanceMode::Draining),
+            Some(MaintenanceMode::Drained),
+        ]
+        .contains(&mode)
+        {
+            return;
+        }
+        let mut step = Step::new(now, &mut self.context, &self.head);
+        let left = i64::try_from(left.as_secs()).unwrap_or(i64::MAX);
+        maintenance::drain(
+            &mut step,
+            &BTreeSet::from([host.to_owned()]),
+            &NO_POLICY,
+            left,
+        );
+        let done = step.done();
+        self.apply_step(now, done);
+    }
+}

@@ -1,0 +1,192 @@
+//! The state of updates that is only in memory.
+
+use super::Pulses;
+use crate::TaskChange;
+use aurora_base::clock::{Instant, Now};
+use aurora_domain::update::{Direction, UpdateHistory, Updater};
+use aurora_model::{InstanceId, JobKey, ScheduleStatus, ScheduledTask, UpdateKey, UpdateStatus};
+use aurora_storage::{Tables, UpdateOp, UpdateRecord};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// An update that rolls.
+#[derive(Debug)]
+pub(super) struct Rolling {
+    pub(super) key: UpdateKey,
+    pub(super) updater: Updater,
+    /// When its pulses are checked next, if it needs any.
+    pub(super) pulse_check: Instant,
+    /// Instances that an SLA policy protects, or did.
+    pub(super) protected: BTreeMap<InstanceId, Protection>,
+}
+
+/// The updates that roll, and the instances to look at.
+#[derive(Debug, Default)]
+pub(crate) struct ActiveUpdates {
+    pub(super) rolling: BTreeMap<JobKey, Rolling>,
+    marked: BTreeMap<JobKey, BTreeSet<InstanceId>>,
+    due: BTreeSet<(Instant, JobKey, Option<InstanceId>)>,
+}
+
+/// The decision of an SLA policy about an instance that is to be killed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Protection {
+    /// A coordinator allows it.
+    Granted,
+    /// Not now: the pause after the refusal, and when it is over.
+    Refused(Duration, Instant),
+}
+
+impl ActiveUpdates {
+    /// Lets updates that rolled go on, at the beginning of a term.
+    pub(crate) fn begin(&mut self, now: Now, tables: &Tables, pulses: &mut Pulses) {
+        for record in tables.updates().active() {
+            let last = record.events().last();
+            if let Some(at) = last.and_then(|event| super::recovered(event, now)) {
+                pulses.insert(record.key().clone(), at);
+            }
+            self.roll(tables, record);
+        }
+    }
+
+    /// Follows a change of the stored updates.
+    pub(crate) fn follow_op(&mut self, tables: &Tables, op: &UpdateOp, pulses: &mut Pulses) {
+        let key = match op {
+            UpdateOp::Event { key, .. } | UpdateOp::Remove { key } => key,
+            UpdateOp::Start { update, .. } => &update.key,
+            UpdateOp::InstanceEvents { .. } => return,
+        };
+        let record = tables.updates().get(key);
+        if !record.is_some_and(|record| record.status().is_active()) {
+            pulses.remove(key);
+        }
+        if self.rolling.get(&key.job).is_some_and(|it| it.key == *key) {
+            self.rolling.remove(&key.job);
+            self.marked.remove(&key.job);
+        }
+        if let Some(record) = record {
+            self.roll(tables, record);
+        }
+    }
+
+    /// Makes an updater for an update, if it rolls.
+    fn roll(&mut self, tables: &Tables, record: &Arc<UpdateRecord>) {
+        let direction = match record.status() {
+            UpdateStatus::RollingForward => Direction::Forward,
+            UpdateStatus::RollingBack => Direction::Back,
+            UpdateStatus::RollForwardPaused
+            | UpdateStatus::RollBackPaused
+            | UpdateStatus::RolledForward
+            | UpdateStatus::RolledBack
+            | UpdateStatus::Aborted
+            | UpdateStatus::Error
+            | UpdateStatus::Failed
+            | UpdateStatus::RollForwardAwaitingPulse
+            | UpdateStatus::RollBackAwaitingPulse => return,
+        };
+        let job = record.key().job.clone();
+        let rolling = Rolling {
+            key: record.key().clone(),
+            updater: Updater::new(record.update(), direction, &past(tables, record, direction)),
+            pulse_check: Instant::ZERO,
+            protected: BTreeMap::new(),
+        };
+        self.rolling.insert(job.clone(), rolling);
+        self.marked.entry(job).or_default();
+    }
+
+    /// Follows a change of a task.
+    pub(crate) fn follow_task(&mut self, change: &TaskChange) {
+        let Some(task) = change.after.as_ref().or(change.before.as_ref()) else {
+            return;
+        };
+        let Some(rolling) = self.rolling.get_mut(task.job()) else {
+            return;
+        };
+        let ended = |task: &Option<Arc<_>>| {
+            let task: Option<&ScheduledTask> = task.as_deref();
+            task.is_some_and(|task| task.status.is_terminal())
+        };
+        if ended(&change.after) && !ended(&change.before) {
+            rolling.updater.handle_exit(task);
+        }
+        if rolling.updater.is_working(task.instance) {
+            self.mark(task.job().clone(), Some(task.instance));
+        }
+    }
+
+    /// Notes that a coordinator allows a task to be killed.
+    pub(crate) fn grant(&mut self, task: &ScheduledTask) {
+        let Some(rolling) = self.rolling.get_mut(task.job()) else {
+            return;
+        };
+        if let Some(protection) = rolling.protected.get_mut(&task.instance) {
+            *protection = Protection::Granted;
+            self.mark(task.job().clone(), Some(task.instance));
+        }
+    }
+
+    /// Marks an instance to be looked at, or only the update as a whole.
+    fn mark(&mut self, job: JobKey, instance: Option<InstanceId>) {
+        self.marked.entry(job).or_default().extend(instance);
+    }
+
+    /// Marks them at a later time.
+    pub(super) fn mark_at(&mut self, at: Instant, job: JobKey, instance: Option<InstanceId>) {
+        self.due.insert((at, job, instance));
+    }
+
+    /// Takes a job whose update is to be looked at, with its marked instances.
+    pub(super) fn take(&mut self, now: Instant) -> Option<(JobKey, BTreeSet<InstanceId>)> {
+        while self.due.first().is_some_and(|(at, _, _)| *at <= now) {
+            if let Some((_, job, instance)) = self.due.pop_first()
+                && self.rolling.contains_key(&job)
+            {
+                self.mark(job, instance);
+            }
+        }
+        self.marked.pop_first()
+    }
+
+    /// When the next update is to be looked at.
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        if self.marked.is_empty() {
+            self.due.first().map(|(at, _, _)| *at)
+        } else {
+            Some(Instant::ZERO)
+        }
+    }
+}
+
+/// The progress of an update since it last began to roll, by its events and the history of tasks.
+fn past(tables: &Tables, record: &UpdateRecord, direction: Direction) -> UpdateHistory {
+    let mut past = UpdateHistory::default();
+    for event in record.instance_events_since_change() {
+        if event.action == direction.done() {
+            past.done.insert(event.instance);
+        }
+        if event.action == direction.failed() {
+            past.failed.insert(event.instance);
+        }
+        past.touched.insert(event.instance);
+    }
+    let (updates, job) = (record.update(), &record.key().job);
+    let groups = updates.initial.iter().chain(&updates.desired);
+    let is_up = |i: &InstanceId| {
+        let task = tables.active_instance(job, *i);
+        task.is_some_and(|task| task.status == ScheduleStatus::Running)
+    };
+    past.down = groups
+        .flat_map(|group| group.instances())
+        .filter(|i| !is_up(i))
+        .collect();
+    let since = record.events().last().map(|event| event.at);
+    if let Some(job) = tables.job(job).filter(|_| !past.touched.is_empty()) {
+        let ended = job.ended().filter(|(at, _)| Some(*at) >= since);
+        past.ended = ended
+            .filter_map(|(_, id)| tables.task(id).cloned())
+            .collect();
+    }
+    past
+}

@@ -1,0 +1,64 @@
+//! Commands for updates that are under way.
+
+use super::super::step::Step;
+use super::{lacks_pulse, set_status, timeout};
+use crate::command::UpdateChange;
+use aurora_domain::update::{awaiting, can_go, paused, resumed};
+use aurora_model::{PulseStatus, UpdateKey, UpdateStatus};
+use aurora_storage::Reply;
+use aurora_storage::ReplyResult;
+
+/// Pauses, resumes, aborts or rolls back. It is no error if the update is in that state already.
+pub(super) fn change(
+    step: &mut Step<'_>,
+    key: &UpdateKey,
+    change: UpdateChange,
+    message: Option<&str>,
+    user: &str,
+) -> Result<Reply, Reply> {
+    let Some(record) = step.tables.updates().get(key) else {
+        // Upstream's message has a colon in this case alone.
+        let colon = match change {
+            UpdateChange::Resume => ":",
+            UpdateChange::Abort | UpdateChange::Pause | UpdateChange::Rollback => "",
+        };
+        return Err(Reply::invalid(format!(
+            "Update does not exist{colon} {key}"
+        )));
+    };
+    let from = record.status();
+    let is_silent = lacks_pulse(record.update(), &step.context.pulses, step.now);
+    let to = match change {
+        UpdateChange::Abort => UpdateStatus::Aborted,
+        UpdateChange::Pause => paused(from),
+        UpdateChange::Resume if is_silent && !from.is_rolling() => awaiting(from),
+        UpdateChange::Resume => resumed(from),
+        UpdateChange::Rollback => UpdateStatus::RollingBack,
+    };
+    if from == to {
+        return Ok(Reply::ok());
+    }
+    if !can_go(from, to) {
+        let message = format!("Cannot transition update from {from} to {to}");
+        return Err(Reply::invalid(message));
+    }
+    set_status(step, key, to, Some(user), message);
+    Ok(Reply::ok())
+}
+
+/// Takes a pulse. An update that waited for one goes on.
+pub(super) fn pulse(step: &mut Step<'_>, key: &UpdateKey) -> Reply {
+    let record = step.tables.updates().get(key);
+    let status = record
+        .filter(|record| timeout(record.update()).is_some())
+        .map(|record| record.status())
+        .filter(|status| status.is_active());
+    let Some(status) = status else {
+        return Reply::ok().telling(ReplyResult::Pulse(PulseStatus::Finished));
+    };
+    step.context.pulses.insert(key.clone(), step.now.mono);
+    if status.is_awaiting_pulse() {
+        set_status(step, key, resumed(status), None, None);
+    }
+    Reply::ok().telling(ReplyResult::Pulse(PulseStatus::Ok))
+}

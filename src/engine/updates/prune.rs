@@ -1,0 +1,55 @@
+//! Removing old updates.
+
+use super::super::Engine;
+use super::super::step::Step;
+use aurora_base::clock::Now;
+use aurora_model::UpdateKey;
+use aurora_storage::{Op, UpdateOp, UpdateRecord};
+use std::sync::Arc;
+
+/// How many updates are removed in one step.
+const AT_ONCE: usize = 1_000;
+
+impl Engine {
+    /// Removes updates that have ended: old ones, those of jobs without any task, and the oldest of
+    /// a job that has too many. Returns whether there are more.
+    pub(crate) fn prune_updates(&mut self, now: Now) -> bool {
+        let options = Arc::clone(&self.context.options);
+        let tables = &self.head;
+        let ended = tables
+            .updates()
+            .all()
+            .filter(|record| !record.status().is_active());
+        let mut gone: Vec<UpdateKey> = Vec::new();
+        let mut of_job: Vec<&Arc<UpdateRecord>> = Vec::new();
+        let mut ended = ended.peekable();
+        while let Some(record) = ended.next() {
+            let job = &record.key().job;
+            let old = self.context.ages.of(now, record.created()) > options.update_history;
+            if old || tables.job(job).is_none() {
+                gone.push(record.key().clone());
+            } else {
+                of_job.push(record);
+            }
+            if ended.peek().is_none_or(|next| next.key().job != *job) {
+                of_job.sort_by_key(|record| std::cmp::Reverse(record.created()));
+                let beyond = of_job.drain(..).skip(options.updates_per_job);
+                gone.extend(beyond.map(|record| record.key().clone()));
+            }
+        }
+        drop(ended);
+        let has_more = gone.len() > AT_ONCE;
+        gone.truncate(AT_ONCE);
+        if gone.is_empty() {
+            return false;
+        }
+        self.context.count("job_updates_pruned", gone.len() as u64);
+        let mut step = Step::new(now, &mut self.context, &self.head);
+        for key in gone {
+            step.apply(Op::Update(UpdateOp::Remove { key }));
+        }
+        let done = step.done();
+        self.apply_step(now, done);
+        has_more
+    }
+}

@@ -1,0 +1,311 @@
+//! One turn of an update.
+
+use super::super::Engine;
+use super::super::affinity::fits_in_place;
+use super::super::maintenance::Coordination;
+use super::super::step::{Outgoing, Step};
+use super::active::{Protection, Rolling};
+use super::{instance_counter, lacks_pulse, pulse_ends, set_status};
+use crate::command::SlaRequest;
+use aurora_base::clock::Now;
+use aurora_domain::sla::{Permit, may_kill};
+use aurora_domain::update::{
+    Direction, InstanceAction, NextStep, Turn, TurnOutcome, awaiting, failed,
+};
+use aurora_model::{
+    AgentId, InstanceId, InstanceKey, InstanceUpdateEvent, JobKey, ScheduleStatus, ScheduledTask,
+    SlaPolicy, UpdateAction, UpdateStatus,
+};
+use aurora_storage::{Op, UpdateOp, UpdateRecord};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+const SILENCE: &str = "Pulses from external service have timed out.";
+
+impl Engine {
+    /// Lets updates go on as far as they can now.
+    pub(crate) fn run_updates(&mut self, now: Now) {
+        while !self.is_full() {
+            let Some((job, instances)) = self.updates.take(now.mono) else {
+                break;
+            };
+            self.run_update(now, &job, instances);
+        }
+    }
+
+    fn run_update(&mut self, now: Now, job: &JobKey, instances: BTreeSet<InstanceId>) {
+        let Some(rolling) = self.updates.rolling.get_mut(job) else {
+            return;
+        };
+        let Some(record) = self.head.updates().get(&rolling.key).cloned() else {
+            return;
+        };
+        let update = record.update();
+        let mut step = Step::new(now, &mut self.context, &self.head);
+        if lacks_pulse(update, &step.context.pulses, now) {
+            let to = awaiting(record.status());
+            set_status(&mut step, &rolling.key, to, None, Some(SILENCE));
+            let done = step.done();
+            return self.apply_step(now, done);
+        }
+        let mut after = TurnEffects::default();
+        if rolling.pulse_check <= now.mono
+            && let Some(ends) = pulse_ends(update, &step.context.pulses)
+        {
+            rolling.pulse_check = ends;
+            after.later.push((ends.since(now.mono), None));
+        }
+        let head = &self.head;
+        let look = |i| head.active_instance(job, i).cloned();
+        let turn = rolling
+            .updater
+            .evaluate(instances, look, &|at| step.age(at));
+        carry_out(&mut step, rolling, &record, &turn, &mut after);
+        ask(&mut step, &mut self.coordination, after.asked);
+        let done = step.done();
+        for (pause, instance) in after.later {
+            self.updates
+                .mark_at(now.mono + pause, job.clone(), instance);
+        }
+        if let Some(hold) = self.context.options.update_affinity {
+            self.reserve_for_updates(now, after.reserved, hold);
+        }
+        self.apply_step(now, done);
+    }
+}
+
+/// The results of a turn besides its changes.
+#[derive(Default)]
+struct TurnEffects {
+    /// Instances to look at later.
+    later: Vec<(Duration, Option<InstanceId>)>,
+    /// Questions for SLA coordinators.
+    asked: Vec<SlaRequest>,
+    /// Machines to reserve for the instances that they had.
+    reserved: Vec<(InstanceKey, AgentId)>,
+}
+
+/// The lists that an act adds to.
+struct ActionOutputs<'n> {
+    /// Events of instances.
+    events: &'n mut Vec<InstanceUpdateEvent>,
+    /// The results of the turn.
+    after: &'n mut TurnEffects,
+}
+
+/// Asks coordinators; one that is busy is asked at the next try.
+fn ask(step: &mut Step<'_>, coordination: &mut Coordination, asked: Vec<SlaRequest>) {
+    for question in asked {
+        if coordination.admit(&question, step.context) {
+            step.outbox.push(Outgoing::Ask(Box::new(question)));
+        }
+    }
+}
+
+/// Counts attempts to kill an instance that an SLA policy protects.
+fn count(step: &mut Step<'_>, what: &str, task: &ScheduledTask) {
+    let name = format!("updates_sla_kill_{what}_{}", task.job());
+    step.context.count_job(task.job(), name, 1);
+}
+
+/// Carries out the decisions of a turn and stores its events.
+fn carry_out(
+    step: &mut Step<'_>,
+    rolling: &mut Rolling,
+    record: &UpdateRecord,
+    turn: &Turn,
+    after: &mut TurnEffects,
+) {
+    let mut events = Vec::new();
+    for act in &turn.acts {
+        if let Some(action) = act.event {
+            let known = record.knows(act.instance);
+            let begins = action == rolling.updater.direction().begun();
+            let said = record.has_said(act.instance, action);
+            let fresh = events
+                .iter()
+                .any(|e: &InstanceUpdateEvent| e.instance == act.instance);
+            if !said && (known || begins || fresh) {
+                events.push(event(step, record, act.instance, action, None));
+            }
+        }
+        // An update that has failed changes no more instances in this direction.
+        if matches!(turn.outcome, TurnOutcome::Failed(_)) {
+            continue;
+        }
+        let notes = ActionOutputs {
+            events: &mut events,
+            after,
+        };
+        do_needed(step, rolling, record, act, notes);
+    }
+    if !events.is_empty() {
+        for event in &events {
+            step.context.count(instance_counter(event.action), 1);
+        }
+        let key = rolling.key.clone();
+        step.apply(Op::Update(UpdateOp::InstanceEvents { key, events }));
+    }
+    let from = record.status();
+    let (to, message) = match turn.outcome {
+        TurnOutcome::Working => return,
+        TurnOutcome::Pause => (
+            UpdateStatus::RollForwardPaused,
+            Some("Update auto paused".to_owned()),
+        ),
+        TurnOutcome::Succeeded => match rolling.updater.direction() {
+            Direction::Forward => (UpdateStatus::RolledForward, None),
+            Direction::Back => (UpdateStatus::RolledBack, None),
+        },
+        TurnOutcome::Failed(instance) => {
+            let rollback = record.update().settings.rollback_on_failure;
+            let message = format!("Latest failure: instance {instance} exited.");
+            (failed(from, rollback), Some(message))
+        }
+    };
+    set_status(step, &rolling.key, to, None, message.as_deref());
+}
+
+pub(super) fn event(
+    step: &Step<'_>,
+    record: &UpdateRecord,
+    instance: InstanceId,
+    action: UpdateAction,
+    message: Option<&str>,
+) -> InstanceUpdateEvent {
+    let last = record.events().last().map(|event| event.at);
+    InstanceUpdateEvent {
+        instance,
+        at: step.now.wall.max(last.unwrap_or_default()),
+        action,
+        message: message.map(Into::into),
+    }
+}
+
+fn do_needed(
+    step: &mut Step<'_>,
+    rolling: &mut Rolling,
+    record: &UpdateRecord,
+    act: &InstanceAction,
+    mut notes: ActionOutputs<'_>,
+) {
+    let instance = act.instance;
+    match act.need {
+        NextStep::Nothing | NextStep::Wait => {}
+        NextStep::Watch(rest) => notes.after.later.push((rest, Some(instance))),
+        NextStep::Add => {
+            if let Some(config) = rolling.updater.target(instance).cloned() {
+                step.add_tasks(&config, std::iter::once(instance), None);
+            }
+        }
+        NextStep::Kill => {
+            let job = &record.key().job;
+            let Some(task) = step.tables.active_instance(job, instance).cloned() else {
+                return;
+            };
+            if !is_allowed(step, rolling, record, &task, &mut notes) {
+                return;
+            }
+            let why = format!("Killed for job update {}", record.key().id);
+            step.transition(&task.id, ScheduleStatus::Killing, Some(why));
+            let next = rolling.updater.target(instance);
+            let agent = task.agent.clone().filter(|_| task.status.is_assigned());
+            if let Some(agent) = agent
+                && next.is_some_and(|next| fits_in_place(&task.config, next))
+            {
+                let key = (task.job().clone(), instance);
+                notes.after.reserved.push((key, agent));
+            }
+        }
+    }
+}
+
+/// Whether a task may be killed now. If not, it is looked at again later.
+fn is_allowed(
+    step: &mut Step<'_>,
+    rolling: &mut Rolling,
+    record: &UpdateRecord,
+    task: &Arc<ScheduledTask>,
+    notes: &mut ActionOutputs<'_>,
+) -> bool {
+    let Some(policy) = policy(rolling, record, task.instance) else {
+        return true;
+    };
+    let instance = task.instance;
+    let action = rolling.updater.direction().begun();
+    let protection = rolling.protected.get(&instance).copied();
+    if let Some(Protection::Refused(_, until)) = protection
+        && step.now.mono < until
+    {
+        return false;
+    }
+    let text = "Checking SLA before continuing.";
+    if protection.is_none() && !has_told(record, instance, action, text) {
+        let told = event(step, record, instance, action, Some(text));
+        notes.events.push(told);
+    }
+    count(step, "attempt", task);
+    let permit = match protection {
+        Some(Protection::Granted) => Permit::Granted,
+        _ if task.status.is_assigned() => {
+            let active = step.tables.active_tasks_of_job(task.job());
+            let active = active.map(|task| &**task);
+            may_kill(&step.context.options.sla, &policy, task, active, &|at| {
+                step.age(at)
+            })
+        }
+        // It runs nowhere yet.
+        _ => Permit::Granted,
+    };
+    if permit == Permit::Granted {
+        rolling.protected.remove(&instance);
+        let text = "SLA check passed, continuing.";
+        let told = event(step, record, instance, action, Some(text));
+        notes.events.push(told);
+        count(step, "success", task);
+        return true;
+    }
+    if let Permit::Ask { url, status_key } = permit {
+        notes.after.asked.push(SlaRequest {
+            task: Arc::clone(task),
+            url,
+            status_key,
+            countdown_ms: None,
+        });
+    }
+    let last = match protection {
+        Some(Protection::Refused(pause, _)) => pause,
+        Some(Protection::Granted) | None => Duration::ZERO,
+    };
+    let backoff = step.context.options.sla_kill_retry;
+    let pause = backoff.next(last, &mut step.context.rng);
+    let until = step.now.mono + pause;
+    let refused = Protection::Refused(pause, until);
+    rolling.protected.insert(instance, refused);
+    notes.after.later.push((pause, Some(instance)));
+    false
+}
+
+/// Whether the instance has had this event with this message since the update last began to roll.
+pub(super) fn has_told(
+    record: &UpdateRecord,
+    instance: InstanceId,
+    action: UpdateAction,
+    text: &str,
+) -> bool {
+    let mut events = record.instance_events_since_change();
+    events
+        .any(|e| e.instance == instance && e.action == action && e.message.as_deref() == Some(text))
+}
+
+/// The SLA policy that an update has to respect at an instance, if there is one.
+fn policy(rolling: &Rolling, record: &UpdateRecord, instance: InstanceId) -> Option<SlaPolicy> {
+    let update = record.update();
+    let config = match rolling.updater.direction() {
+        Direction::Forward => update.desired.as_ref().map(|group| &group.config),
+        Direction::Back => rolling.updater.target(instance),
+    };
+    let policy = config.and_then(|config| config.sla_policy.clone());
+    policy.filter(|_| update.settings.sla_aware)
+}

@@ -1,0 +1,55 @@
+//! Events that explain why the instances of an update find no machine.
+
+use super::super::Engine;
+use super::super::step::Step;
+use super::turn::{event, has_told};
+use aurora_base::clock::Now;
+use aurora_storage::{Op, UpdateOp};
+use std::time::Duration;
+
+/// An instance that has waited for less needs no explanation: the one before it may still be ending.
+const LONG: Duration = Duration::from_secs(10);
+
+impl Engine {
+    /// Explains why no machine took any task of a group: if an update waits for them, its events
+    /// say so, once for each reason.
+    pub(crate) fn tell_update(&mut self, now: Now, group: u64) {
+        let Some(group) = self.pending.get(group) else {
+            return;
+        };
+        let Some(rolling) = self.updates.rolling.get(&group.config.job) else {
+            return;
+        };
+        let Some(record) = self.head.updates().get(&rolling.key).cloned() else {
+            return;
+        };
+        let reasons = self.reasons(group, now);
+        if reasons.is_empty() {
+            return;
+        }
+        let text = format!("Waits for a machine: {}", reasons.join(", "));
+        let action = rolling.updater.direction().begun();
+        let at_once = self.context.options.max_tasks_per_attempt;
+        let tasks = group.tasks.values().take(at_once);
+        let tasks = tasks.filter_map(|task| self.head.task(task));
+        let waiting = tasks.filter(|task| {
+            let since = task.last_event_at().unwrap_or_default();
+            rolling.updater.is_working(task.instance)
+                && self.context.ages.of(now, since) >= LONG
+                && !has_told(&record, task.instance, action, &text)
+        });
+        let instances: Vec<_> = waiting.map(|task| task.instance).collect();
+        if instances.is_empty() {
+            return;
+        }
+        let key = rolling.key.clone();
+        let mut step = Step::new(now, &mut self.context, &self.head);
+        let events = instances.into_iter();
+        let events = events
+            .map(|instance| event(&step, &record, instance, action, Some(&text)))
+            .collect();
+        step.apply(Op::Update(UpdateOp::InstanceEvents { key, events }));
+        let done = step.done();
+        self.apply_step(now, done);
+    }
+}

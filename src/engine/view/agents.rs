@@ -1,0 +1,51 @@
+//! The machines of a view, listed by the first who reads them.
+//!
+//! Most views are never read. The loop would keep every change waiting while it listed thousands of machines.
+
+use crate::view::AgentView;
+use std::ops::Deref;
+use std::sync::{Arc, LazyLock};
+
+/// All machines at one moment, by agent. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct AgentViews {
+    connected: usize,
+    all: Arc<LazyLock<Vec<AgentView>, Box<dyn FnOnce() -> Vec<AgentView> + Send>>>,
+}
+
+impl AgentViews {
+    pub(crate) fn lazy(
+        connected: usize,
+        list: impl FnOnce() -> Vec<AgentView> + Send + 'static,
+    ) -> Self {
+        Self {
+            connected,
+            all: Arc::new(LazyLock::new(Box::new(list))),
+        }
+    }
+
+    /// Returns how many are connected, without listing them.
+    pub fn connected(&self) -> usize {
+        self.connected
+    }
+}
+
+impl Deref for AgentViews {
+    type Target = [AgentView];
+
+    fn deref(&self) -> &[AgentView] {
+        &self.all
+    }
+}
+
+impl From<Vec<AgentView>> for AgentViews {
+    fn from(all: Vec<AgentView>) -> Self {
+        Self::lazy(all.iter().filter(|it| it.connected).count(), || all)
+    }
+}
+
+impl Default for AgentViews {
+    fn default() -> Self {
+        Vec::new().into()
+    }
+}

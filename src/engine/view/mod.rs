@@ -1,0 +1,169 @@
+//! The scheduler's in-memory state, as published for the web UI, the API and metrics.
+
+mod agents;
+mod build;
+
+pub use agents::AgentViews;
+
+use aurora_model::{
+    AgentId, AgentSession, Attribute, JobKey, MaintenanceMode, Ports, Resources, ScheduledTask,
+    TaskConfig, TaskId,
+};
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The stage of the scheduler's life, by upstream's names.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Lifecycle {
+    /// Leads and schedules.
+    Active,
+    /// Has ended.
+    Dead,
+    /// Not begun.
+    #[default]
+    Idle,
+    /// Leads, and waits for machines or a master.
+    LeaderAwaitingRegistration,
+    /// Opens its log.
+    PreparingStorage,
+    /// Its log is open; it waits to lead.
+    StoragePrepared,
+}
+
+impl Lifecycle {
+    /// All stages, in their order.
+    pub const ALL: [Self; 6] = [
+        Self::Idle,
+        Self::PreparingStorage,
+        Self::StoragePrepared,
+        Self::LeaderAwaitingRegistration,
+        Self::Active,
+        Self::Dead,
+    ];
+
+    /// The name in upper case, as in `scheduler_lifecycle_<name>`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Active => "ACTIVE",
+            Self::Dead => "DEAD",
+            Self::Idle => "IDLE",
+            Self::LeaderAwaitingRegistration => "LEADER_AWAITING_REGISTRATION",
+            Self::PreparingStorage => "PREPARING_STORAGE",
+            Self::StoragePrepared => "STORAGE_PREPARED",
+        }
+    }
+}
+
+impl fmt::Display for Lifecycle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+/// Pending tasks with one description.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PendingGroup {
+    /// Their description.
+    pub config: Arc<TaskConfig>,
+    /// The tasks, first to be placed first.
+    pub tasks: Vec<TaskId>,
+    /// The pause before the next attempt.
+    pub penalty: Duration,
+    /// The reasons why the best match among the machines was refused; empty if none was tried.
+    pub reasons: Vec<String>,
+}
+
+/// A machine as the scheduler sees it now.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AgentView {
+    /// The agent.
+    pub agent: AgentId,
+    /// Its present run.
+    pub session: AgentSession,
+    /// The machine's name.
+    pub host: String,
+    /// Whether it is connected.
+    pub connected: bool,
+    /// Its properties.
+    pub attributes: Vec<Attribute>,
+    /// How far it is out of service.
+    pub mode: MaintenanceMode,
+    /// All that it offers to tasks.
+    pub total: Resources,
+    /// The ports that it offers, taken ones included.
+    pub ports: Ports,
+    /// The free part, with executors subtracted.
+    pub free: Resources,
+    /// The free part of its revocable resources.
+    pub revocable: Resources,
+}
+
+/// The state of a replica whose program is too old for the log: it accepts entries, but does not
+/// apply them and does not lead.
+pub const OUTDATED: &str = "OUTDATED";
+
+/// The state of a replica whose scheduler the agents would refuse: it accepts and applies entries,
+/// but does not lead.
+pub const WRONG_KEY: &str =
+    "VOTING, but this scheduler must not lead: its agent.key is not the agents', see its log";
+
+/// The state of the scheduler for pages and statistics. Published a few times a second at most.
+#[derive(Clone, Debug, Default)]
+pub struct View {
+    /// The stage of its life.
+    pub lifecycle: Lifecycle,
+    /// The state of the log's replica, such as `EMPTY` or `VOTING`; [`OUTDATED`] if a newer program has
+    /// written the log.
+    pub replica: &'static str,
+    /// The reason why this scheduler must not lead, with what to do, if somebody has to do
+    /// something.
+    pub obstacle: Option<Arc<str>>,
+    /// The leader's `host:port` for clients, if one is known.
+    pub leader: Option<String>,
+    /// Tasks that wait for a machine.
+    pub pending: Vec<PendingGroup>,
+    /// All machines that this leader has seen.
+    pub agents: AgentViews,
+    /// Running tasks, with their agents, that a log without any job does not know.
+    pub unknown_tasks: BTreeMap<TaskId, AgentId>,
+    /// Counters and gauges by upstream's names.
+    pub counters: BTreeMap<String, i64>,
+}
+
+impl View {
+    /// The reasons why a pending task waits, joined by commas; empty if none is known.
+    ///
+    /// Searches all groups; for many tasks use [`View::pending_reasons`].
+    pub fn pending_reason(&self, task: &ScheduledTask) -> String {
+        reason(self.pending.iter(), task)
+    }
+
+    /// The reasons of all pending tasks, prepared for many look-ups.
+    pub fn pending_reasons(&self) -> PendingReasons<'_> {
+        let mut by_job: BTreeMap<&JobKey, Vec<&PendingGroup>> = BTreeMap::new();
+        for group in &self.pending {
+            by_job.entry(&group.config.job).or_default().push(group);
+        }
+        PendingReasons(by_job)
+    }
+}
+
+/// The reasons why tasks wait, by job.
+#[derive(Debug)]
+pub struct PendingReasons<'a>(BTreeMap<&'a JobKey, Vec<&'a PendingGroup>>);
+
+impl PendingReasons<'_> {
+    /// The same as [`View::pending_reason`].
+    pub fn of(&self, task: &ScheduledTask) -> String {
+        let groups = self.0.get(task.job());
+        reason(groups.into_iter().flatten().copied(), task)
+    }
+}
+
+fn reason<'a>(mut groups: impl Iterator<Item = &'a PendingGroup>, task: &ScheduledTask) -> String {
+    let group = groups
+        .find(|group| Arc::ptr_eq(&group.config, &task.config) || group.config == task.config);
+    group.map(|g| g.reasons.join(",")).unwrap_or_default()
+}

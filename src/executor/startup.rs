@@ -1,0 +1,391 @@
+//! Takes a task: lock, detach, header, then the loop.
+
+use super::announcer::{Announcer, read_access};
+use super::checkpoint::{self, Header, Record, Tail, TaskRecord, TaskStateRecord, Writer};
+use super::confined::{Root, exists_for};
+use super::confinement;
+use super::definition::Definition;
+use super::enter::{ENTER, ENTER_CONTAINER, enter, enter_container};
+use super::environment::Inherited;
+use super::flags::{ExecutorFlags, FlagsError};
+use super::journal;
+use super::listener::Listener;
+use super::memory::MemoryGroup;
+use super::mesos::{self, AgentLink, EnvironmentError};
+use super::os::{Detached, Isolation, Ready, detach, hear_of_children, proc};
+use super::paths;
+use super::root::RootSpec;
+use super::runner::{Runner, Start};
+use crate::supervise::Supervisor;
+use aurora_base::clock;
+use aurora_model::TaskState;
+use aurora_protocol::container::last_report_of_agent;
+use aurora_protocol::order::{Identity, Order};
+use aurora_zookeeper::Access;
+use nix::sys::prctl::set_child_subreaper;
+use nix::sys::signal::{SigSet, Signal};
+use nix::sys::signalfd::{SfdFlags, SignalFd};
+use nix::sys::stat::{Mode, umask};
+use nix::sys::statfs::{CGROUP_SUPER_MAGIC, CGROUP2_SUPER_MAGIC, fstatfs};
+use rustix::fs::OFlags;
+use std::ffi::OsString;
+use std::fs::{self, File, OpenOptions};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use thiserror::Error;
+
+#[derive(Debug, Error)]
+enum StartupError {
+    #[error("cannot enter its limits: {0}")]
+    Confinement(std::io::Error),
+    #[error("usage: aurora-executor --task-dir=DIR [FLAGS]")]
+    Usage,
+    #[error(transparent)]
+    Flags(#[from] FlagsError),
+    #[error(transparent)]
+    Mesos(#[from] EnvironmentError),
+    #[error("cannot use the task's directory: {0}")]
+    Directory(std::io::Error),
+    #[error("cannot leave the program that started it: {0}")]
+    Detach(std::io::Error),
+    #[error("cannot use '{name}' in the task's directory: {source}")]
+    File {
+        name: &'static str,
+        source: std::io::Error,
+    },
+    #[error("another executor has the task")]
+    Locked,
+    #[error("the agent has given the task up")]
+    GivenUp,
+    #[error("the task was started before, and no task is started twice")]
+    StartedBefore,
+    #[error(transparent)]
+    Order(#[from] aurora_protocol::order::OrderError),
+    #[error("cannot watch over the task's processes: {0}")]
+    System(#[from] nix::Error),
+}
+
+fn file_error(name: &'static str) -> impl FnOnce(std::io::Error) -> StartupError {
+    move |source| StartupError::File { name, source }
+}
+
+/// Runs the executor. Ends with status 0 when the detached executor has taken the task.
+pub fn main() -> ExitCode {
+    match take() {
+        Ok(code) => code,
+        Err(error) => {
+            journal::note(format_args!("{error}"));
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn take() -> Result<ExitCode, StartupError> {
+    let arguments = std::env::args_os().skip(1).map(OsString::into_string);
+    let arguments: Vec<String> = arguments
+        .collect::<Result<_, _>>()
+        .map_err(|_| StartupError::Usage)?;
+    match arguments.split_first() {
+        Some((first, rest)) if first == ENTER => return Ok(enter(rest)),
+        Some((first, rest)) if first == ENTER_CONTAINER => return Ok(enter_container(rest)),
+        Some(_) | None => {}
+    }
+    let flags = ExecutorFlags::parse(&arguments)?;
+    // A wrapper may not have passed its arguments on.
+    let directory = match &flags.task_dir {
+        Some(directory) => OsString::from(directory),
+        None => match std::env::var_os(paths::TASK_DIR_VARIABLE) {
+            Some(directory) => directory,
+            None if std::env::var_os(mesos::VARIABLE).is_some() => return serve_mesos(&flags),
+            None => return Err(StartupError::Usage),
+        },
+    };
+    // Where an image's own command starts.
+    let started_in = std::env::current_dir().unwrap_or_else(|_| PathBuf::from("/"));
+    // Relative names from here on: sockets have short ones.
+    enter_directory(Path::new(&directory)).map_err(StartupError::Directory)?;
+    umask(Mode::from_bits_truncate(0o077));
+    close_inherited();
+    let is_first = std::env::var_os(paths::ENGINE_VARIABLE).is_some();
+    if is_first {
+        journal::open().map_err(file_error(paths::JOURNAL))?;
+    }
+    let lock = private()
+        .open(paths::LOCK)
+        .map_err(file_error(paths::LOCK))?;
+    // Held until the last copy of the descriptor is closed: the starter's end must not release it.
+    lock.try_lock().map_err(|_| StartupError::Locked)?;
+    // ORDER: with the lock, under which the agent writes it.
+    if Path::new(paths::VERDICT).exists() {
+        return Err(StartupError::GivenUp);
+    }
+    let order = Order::decode(&fs::read(paths::ORDER).map_err(file_error(paths::ORDER))?)?;
+    let checkpoint = private()
+        .open(paths::CHECKPOINT)
+        .map_err(file_error(paths::CHECKPOINT))?;
+    let old = Tail::default()
+        .poll(&checkpoint)
+        .map_err(file_error(paths::CHECKPOINT))?;
+    if !old.is_empty() {
+        return Err(StartupError::StartedBefore);
+    }
+    confinement::enter().map_err(StartupError::Confinement)?;
+    let root = RootSpec::read().map_err(file_error(paths::ROOT))?;
+    let detached = if is_first {
+        // The container ends with its first process.
+        Detached::Executor(Ready::to_nobody())
+    } else {
+        let group = std::env::var_os(paths::CGROUP_VARIABLE).map(PathBuf::from);
+        let spaces = root.as_ref().map_or(Isolation::None, RootSpec::spaces);
+        detach(group.as_deref(), spaces).map_err(StartupError::Detach)?
+    };
+    match detached {
+        Detached::Starter(code) => Ok(code),
+        Detached::Executor(ready) => {
+            run(order, checkpoint, &flags, root, started_in, ready)?;
+            Ok(ExitCode::SUCCESS)
+        }
+    }
+}
+
+/// Runs the task in its file system until it has ended.
+fn run(
+    order: Order,
+    checkpoint: File,
+    flags: &ExecutorFlags,
+    root: Option<RootSpec>,
+    started_in: PathBuf,
+    ready: Ready,
+) -> Result<(), StartupError> {
+    // Before the machine's files are out of sight.
+    let (memory, access) = (memory_group(), read_access(&flags.announcer));
+    let entered = root.as_ref().map_or(Ok(()), |it| it.enter(&order.identity));
+    let runner = match entered {
+        Ok(()) => {
+            let place = RunContext {
+                memory,
+                access,
+                started_in,
+                inherited: Inherited::read(flags, root.and_then(|it| it.image)),
+            };
+            prepare(order, checkpoint, flags, place)?.ok()
+        }
+        Err(error) => {
+            let why = format!("Cannot make the task's file system: {error}");
+            fail(&order, checkpoint, &why)?;
+            None
+        }
+    };
+    let runner = runner.map(Runner::begin).transpose();
+    let runner = runner.map_err(file_error(paths::CHECKPOINT))?;
+    // The starter may be gone; the task goes on.
+    drop(ready.tell());
+    if let Some(runner) = runner {
+        runner.run();
+    }
+    Ok(())
+}
+
+/// Runs the one task that a Mesos agent has for this executor.
+fn serve_mesos(flags: &ExecutorFlags) -> Result<ExitCode, StartupError> {
+    let started_in = std::env::current_dir().map_err(StartupError::Directory)?;
+    umask(Mode::from_bits_truncate(0o077));
+    let mut link = AgentLink::from_environment(clock::now())?;
+    let order = mesos::take_order(&mut link, flags).map_err(StartupError::Directory)?;
+    let Some(order) = order else {
+        return Ok(ExitCode::SUCCESS);
+    };
+    let lock = private()
+        .open(paths::LOCK)
+        .map_err(file_error(paths::LOCK))?;
+    // For observers: it shows that the executor lives.
+    lock.try_lock().map_err(|_| StartupError::Locked)?;
+    let checkpoint = private()
+        .open(paths::CHECKPOINT)
+        .map_err(file_error(paths::CHECKPOINT))?;
+    let place = RunContext {
+        memory: memory_group(),
+        access: read_access(&flags.announcer),
+        started_in,
+        inherited: Inherited::read(flags, None),
+    };
+    match prepare(order, checkpoint, flags, place)? {
+        Ok(mut start) => {
+            start.link = Some(link);
+            let runner = Runner::begin(start).map_err(file_error(paths::CHECKPOINT))?;
+            runner.run();
+        }
+        Err(why) => {
+            link.report(TaskState::Failed, Some(&why));
+            mesos::finish(&mut link);
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Makes the task directory the current one. Root accesses the executor's files only relative to it.
+pub(super) fn enter_directory(directory: &Path) -> std::io::Result<()> {
+    let private = std::env::var_os(paths::PRIVATE_DIR_VARIABLE);
+    std::env::set_current_dir(private.as_ref().map_or(directory, Path::new))
+}
+
+/// The path of the task directory for the task's processes.
+fn public_directory() -> std::io::Result<PathBuf> {
+    let private = std::env::var_os(paths::PRIVATE_DIR_VARIABLE);
+    let public = private.and(std::env::var_os(paths::TASK_DIR_VARIABLE));
+    public.map_or_else(std::env::current_dir, |path| Ok(path.into()))
+}
+
+fn private() -> OpenOptions {
+    let mut options = OpenOptions::new();
+    options.read(true).write(true).create(true).truncate(false);
+    options.mode(0o600);
+    options
+}
+
+/// Closes the files that were open in the starter.
+pub(super) fn close_inherited() {
+    let Ok(entries) = fs::read_dir("/proc/self/fd") else {
+        return;
+    };
+    let number =
+        |entry: std::io::Result<fs::DirEntry>| entry.ok()?.file_name().to_str()?.parse().ok();
+    let open: Vec<i32> = entries.filter_map(number).collect();
+    for fd in open.into_iter().filter(|fd| *fd > 2) {
+        // The one that listed the directory is closed already.
+        nix::unistd::close(fd).unwrap_or_default();
+    }
+}
+
+pub(super) fn shell(user: &Identity) -> PathBuf {
+    let bash = Path::new("/bin/bash");
+    if exists_for(user, bash) {
+        bash.to_owned()
+    } else {
+        PathBuf::from("/bin/sh")
+    }
+}
+
+/// What the executor has found where it runs.
+struct RunContext {
+    memory: Option<MemoryGroup>,
+    /// The way into ZooKeeper.
+    access: Result<Access, String>,
+    started_in: PathBuf,
+    inherited: Inherited,
+}
+
+/// Writes the header. The inner error says why the task cannot be run and has failed at once.
+fn prepare(
+    order: Order,
+    checkpoint: File,
+    flags: &ExecutorFlags,
+    place: RunContext,
+) -> Result<Result<Start, String>, StartupError> {
+    hear_of_children()?;
+    set_child_subreaper(true)?;
+    let mut mask = SigSet::empty();
+    for signal in [
+        Signal::SIGCHLD,
+        Signal::SIGHUP,
+        Signal::SIGINT,
+        Signal::SIGTERM,
+    ] {
+        mask.add(signal);
+    }
+    mask.thread_block()?;
+    let signals = SignalFd::with_flags(&mask, SfdFlags::SFD_CLOEXEC | SfdFlags::SFD_NONBLOCK)?;
+    let listener = Listener::bind(Path::new(paths::CONTROL)).map_err(file_error(paths::CONTROL))?;
+    let directory = public_directory().map_err(StartupError::Directory)?;
+    let mut writer = Writer::create(checkpoint).map_err(file_error(paths::CHECKPOINT))?;
+    writer.push(&Record::Header(header(&order)));
+    let supervisor = Definition::parse(&order, flags.logger)
+        .map_err(|error| error.to_string())
+        .and_then(|it| {
+            let supervisor = Supervisor::new(it.task.clone(), clock::now());
+            let announcer = Announcer::prepare(&flags.announcer, place.access, &order, &it)?;
+            Ok((
+                it,
+                supervisor.map_err(|error| error.to_string())?,
+                announcer,
+            ))
+        });
+    match supervisor {
+        Ok((definition, supervisor, announcer)) => Ok(Ok(Start {
+            shell: shell(&order.identity),
+            order,
+            definition,
+            sandbox: directory.join(paths::SANDBOX),
+            started_in: place.started_in,
+            inherited: place.inherited,
+            writer,
+            listener,
+            signals,
+            memory: place.memory,
+            supervisor,
+            announcer,
+            link: None,
+        })),
+        Err(why) => {
+            push_failure(&order, &mut writer, &why)?;
+            Ok(Err(why))
+        }
+    }
+}
+
+/// Ends a task that cannot even begin.
+fn fail(order: &Order, checkpoint: File, why: &str) -> Result<(), StartupError> {
+    let mut writer = Writer::create(checkpoint).map_err(file_error(paths::CHECKPOINT))?;
+    writer.push(&Record::Header(header(order)));
+    push_failure(order, &mut writer, why)
+}
+
+fn push_failure(order: &Order, writer: &mut Writer, why: &str) -> Result<(), StartupError> {
+    journal::note(format_args!("cannot run the task: {why}"));
+    writer.push(&Record::Task(TaskRecord {
+        sequence: last_report_of_agent(order) + 1,
+        state: TaskStateRecord::Failed,
+        message: Some(checkpoint::cut_message(why)),
+        at_ms: clock::wall().as_ms(),
+    }));
+    writer.flush().map_err(file_error(paths::CHECKPOINT))
+}
+
+/// The counters of the control group that the agent has put this process into, if it has.
+fn memory_group() -> Option<MemoryGroup> {
+    let group = if std::env::var_os(paths::ENGINE_VARIABLE).is_some() {
+        container_memory_group()
+    } else {
+        MemoryGroup::open_first(Path::new(&std::env::var_os(paths::MEMORY_VARIABLE)?))
+    };
+    match group {
+        Ok(group) => Some(group),
+        Err(error) => {
+            journal::note(format_args!("cannot see what memory is used: {error}"));
+            None
+        }
+    }
+}
+
+/// Opens the cgroup that an engine mounts into a container, unless the image has covered it with a volume.
+fn container_memory_group() -> std::io::Result<MemoryGroup> {
+    let open = |path: &str| Root::system()?.open(Path::new(path), OFlags::PATH);
+    let group = open("/sys/fs/cgroup/memory").or_else(|_| open("/sys/fs/cgroup"))?;
+    if ![CGROUP_SUPER_MAGIC, CGROUP2_SUPER_MAGIC].contains(&fstatfs(&group)?.filesystem_type()) {
+        return Err(std::io::Error::other("/sys/fs/cgroup is not a cgroup"));
+    }
+    MemoryGroup::open_first(Path::new(&format!("/proc/self/fd/{}", group.as_raw_fd())))
+}
+
+fn header(order: &Order) -> Header {
+    let pid = nix::unistd::getpid().as_raw();
+    Header {
+        task: order.task.clone(),
+        pid,
+        start_ticks: proc::stat(pid).map_or(0, |stat| stat.start_ticks),
+        boot_id: proc::boot_id(),
+        at_ms: clock::wall().as_ms(),
+    }
+}

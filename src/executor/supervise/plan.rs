@@ -1,0 +1,251 @@
+//! Which processes may run: order, failures, repeats, concurrency.
+
+use super::definition::{DefinitionError, TaskDefinition};
+use super::exit::Exit;
+use aurora_base::clock::Instant;
+
+/// Most runs of a process. After these it has failed, whatever its limits say.
+const RUNS_MAX: u32 = 100;
+
+/// The two plans of a task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Phase {
+    Regular,
+    Final,
+}
+
+/// State of a process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum ProcessState {
+    /// May run (again) from this instant.
+    Waiting(Instant),
+    /// Is running.
+    Active,
+    /// Needs no further run.
+    Finished,
+    /// Will not run again.
+    Failed,
+}
+
+/// End of a run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum RunEnd {
+    Exit(Exit),
+    /// The reason.
+    NotStarted(String),
+}
+
+#[derive(Clone, Debug)]
+struct Entry {
+    state: ProcessState,
+    /// Runs begun.
+    runs: u32,
+    failures: u32,
+    last: Option<RunEnd>,
+}
+
+/// The state of both plans.
+#[derive(Clone, Debug)]
+pub(super) struct Plan {
+    definition: TaskDefinition,
+    before: Vec<Vec<usize>>,
+    entries: Vec<Entry>,
+}
+
+impl Plan {
+    pub(super) fn new(definition: TaskDefinition) -> Result<Self, DefinitionError> {
+        let before = definition.predecessors()?;
+        let fresh = Entry {
+            state: ProcessState::Waiting(Instant::ZERO),
+            runs: 0,
+            failures: 0,
+            last: None,
+        };
+        let entries = vec![fresh; definition.processes.len()];
+        Ok(Self {
+            definition,
+            before,
+            entries,
+        })
+    }
+
+    pub(super) fn definition(&self) -> &TaskDefinition {
+        &self.definition
+    }
+
+    fn members(&self, phase: Phase) -> impl Iterator<Item = usize> + '_ {
+        (0..self.entries.len())
+            .filter(move |at| self.definition.processes[*at].is_final == (phase == Phase::Final))
+    }
+
+    fn state(&self, at: usize) -> ProcessState {
+        self.entries[at].state
+    }
+
+    /// The number of the run that is active, from zero.
+    pub(super) fn active_run(&self, at: usize) -> Option<u32> {
+        (self.state(at) == ProcessState::Active).then(|| self.entries[at].runs - 1)
+    }
+
+    pub(super) fn active(&self) -> impl Iterator<Item = usize> + '_ {
+        (0..self.entries.len()).filter(|at| self.state(*at) == ProcessState::Active)
+    }
+
+    fn is_unblocked(&self, at: usize) -> bool {
+        self.before[at]
+            .iter()
+            .all(|first| self.state(*first) == ProcessState::Finished)
+    }
+
+    /// Returns the next process that may start now, with the number of its run, and marks it as running.
+    pub(super) fn poll_start(&mut self, now: Instant, phase: Phase) -> Option<(usize, u32)> {
+        let limit = self.definition.max_concurrency;
+        if limit != 0 && self.active().count() >= limit {
+            return None;
+        }
+        let due =
+            |at: &usize| matches!(self.state(*at), ProcessState::Waiting(from) if from <= now);
+        let at = self
+            .members(phase)
+            .find(|at| due(at) && self.is_unblocked(*at))?;
+        let entry = &mut self.entries[at];
+        let run = entry.runs;
+        entry.state = ProcessState::Active;
+        entry.runs += 1;
+        Some((at, run))
+    }
+
+    /// Takes back a run from `poll_start` that has not begun.
+    pub(super) fn take_back(&mut self, now: Instant, at: usize) {
+        let entry = &mut self.entries[at];
+        debug_assert_eq!(entry.state, ProcessState::Active);
+        entry.state = ProcessState::Waiting(now);
+        entry.runs -= 1;
+    }
+
+    /// The time at which the next process may start that waits for nothing else.
+    pub(super) fn next_start(&self, phase: Phase) -> Option<Instant> {
+        let limit = self.definition.max_concurrency;
+        if limit != 0 && self.active().count() >= limit {
+            return None;
+        }
+        self.members(phase)
+            .filter(|at| self.is_unblocked(*at))
+            .filter_map(|at| match self.state(at) {
+                ProcessState::Waiting(from) => Some(from),
+                ProcessState::Active | ProcessState::Failed | ProcessState::Finished => None,
+            })
+            .min()
+    }
+
+    /// Ends the active run of `at`. A run that could not start has failed. So has one that was ended by a signal:
+    /// whoever sent it, its work is not done, and repeating it again and again would be worse.
+    pub(super) fn end_run(&mut self, now: Instant, at: usize, end: RunEnd) {
+        let process = &self.definition.processes[at];
+        let entry = &mut self.entries[at];
+        let again = ProcessState::Waiting(now + process.min_duration);
+        let mut next = if end == RunEnd::Exit(Exit::Code(0)) {
+            if process.daemon {
+                again
+            } else {
+                ProcessState::Finished
+            }
+        } else {
+            entry.failures += 1;
+            let is_spent = process.max_failures != 0 && entry.failures >= process.max_failures;
+            match (is_spent, process.ephemeral) {
+                (false, _) => again,
+                (true, true) => ProcessState::Finished,
+                (true, false) => ProcessState::Failed,
+            }
+        };
+        if matches!(next, ProcessState::Waiting(_)) && entry.runs >= RUNS_MAX {
+            next = ProcessState::Failed;
+        }
+        entry.last = Some(end);
+        entry.state = next;
+    }
+
+    /// Ends the active run of `at` because the task ends. It counts neither as a failure nor as a success.
+    pub(super) fn stop_run(&mut self, now: Instant, at: usize) {
+        self.entries[at].state = ProcessState::Waiting(now);
+    }
+
+    /// Whether every process that counts has finished or failed.
+    pub(super) fn is_complete(&self, phase: Phase) -> bool {
+        self.members(phase).all(|at| {
+            self.definition.processes[at].ephemeral
+                || matches!(
+                    self.state(at),
+                    ProcessState::Finished | ProcessState::Failed
+                )
+        })
+    }
+
+    /// Whether nothing runs and nothing will, though not every process has finished or failed.
+    pub(super) fn is_deadlocked(&self, phase: Phase) -> bool {
+        !self.is_complete(phase)
+            && self.active().next().is_none()
+            && self.next_start(phase).is_none()
+    }
+
+    /// Whether the regular plan can still end, or has ended, well.
+    pub(super) fn is_healthy(&self) -> bool {
+        let failed = self
+            .members(Phase::Regular)
+            .filter(|at| self.state(*at) == ProcessState::Failed)
+            .count();
+        let limit = self.definition.max_failures as usize;
+        !self.is_deadlocked(Phase::Regular) && (limit == 0 || failed < limit)
+    }
+
+    /// Describes the failure of the regular plan, if it has failed.
+    pub(super) fn failure(&self) -> Option<String> {
+        let mut failed = self
+            .members(Phase::Regular)
+            .filter(|at| self.state(*at) == ProcessState::Failed);
+        let at = failed.next()?;
+        let (entry, more) = (&self.entries[at], failed.count());
+        let what = match entry.last.as_ref()? {
+            RunEnd::NotStarted(why) => format!("could not be started: {why}"),
+            RunEnd::Exit(Exit::Code(0)) => "ended well".to_owned(),
+            RunEnd::Exit(exit) => exit.to_string(),
+        };
+        let what = if entry.runs >= RUNS_MAX {
+            format!("ran {RUNS_MAX} times, which is the limit; the last run {what}")
+        } else {
+            what
+        };
+        let times = match entry.failures {
+            _ if entry.runs >= RUNS_MAX => String::new(),
+            0 | 1 => String::new(),
+            failures => format!(" in the last of {failures} failed runs"),
+        };
+        let others = match more {
+            0 => String::new(),
+            1 => ", and one more process failed".to_owned(),
+            more => format!(", and {more} more processes failed"),
+        };
+        let name = &self.definition.processes[at].name;
+        Some(format!("Process '{name}' {what}{times}{others}."))
+    }
+
+    /// Asserts what must hold whatever happens.
+    pub(super) fn check_invariants(&self) {
+        let limit = self.definition.max_concurrency;
+        let active = self.active().count();
+        assert!(
+            limit == 0 || active <= limit,
+            "{active} run, {limit} allowed"
+        );
+        for at in self.active() {
+            assert!(
+                self.is_unblocked(at),
+                "{at} runs before what it has to wait for"
+            );
+        }
+        for entry in &self.entries {
+            assert!(entry.runs <= RUNS_MAX, "{} runs", entry.runs);
+        }
+    }
+}

@@ -1,0 +1,524 @@
+//! The life of one task, from its first process to its terminal report.
+
+use super::checks::{CheckEvent, CheckId, Checks};
+use super::definition::{DefinitionError, TaskDefinition};
+use super::exit::Exit;
+use super::plan::{Phase, Plan, RunEnd};
+use aurora_base::clock::Instant;
+use aurora_model::TaskState;
+use std::collections::VecDeque;
+use std::time::Duration;
+
+/// Interval between rounds of SIGTERM or SIGKILL while processes are left.
+const ROUND: Duration = Duration::from_millis(100);
+/// Processes that lead others get one part in so many of the time to end these themselves. Then all are signalled.
+const LEADERS_PART: u32 = 2;
+/// Time after which a process that survives SIGKILL hangs in the kernel. The task ends without it.
+const KILL_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// One run of one process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Run {
+    /// The index of the process in the definition.
+    pub process: usize,
+    /// The number of the run, from zero.
+    pub number: u32,
+}
+
+/// The task's own shutdown endpoints.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Endpoint {
+    /// The second one: end now.
+    Abort,
+    /// The first one: end in order.
+    Quit,
+}
+
+/// Reason for killing a task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KillReason {
+    /// The scheduler wants it.
+    Instructed,
+    /// The executor itself was told to stop.
+    ShutDown,
+}
+
+impl KillReason {
+    fn message(self) -> &'static str {
+        match self {
+            Self::Instructed => "Instructed to kill task.",
+            Self::ShutDown => "Told to shut down executor.",
+        }
+    }
+}
+
+/// Action for the executor. Effects are carried out in order.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Effect {
+    /// Make a status check; answered by [`Supervisor::handle_checked`].
+    Check(CheckId),
+    /// The task is over; nothing follows.
+    End,
+    /// SIGKILL to every descendant.
+    KillAll,
+    /// Call an endpoint; answered by [`Supervisor::handle_posted`].
+    Post(Endpoint),
+    /// Record and report a state of the task.
+    Report {
+        /// The state.
+        state: TaskState,
+        /// Why.
+        message: Option<String>,
+    },
+    /// Start a run; answered by `handle_started` or `handle_start_failed`.
+    Start(Run),
+    /// Drop the checks that are under way, if any.
+    StopChecks,
+    /// SIGKILL to the process group of a run whose leader just ended.
+    Sweep(Run),
+    /// SIGTERM to every child that has not had it: the leaders of runs, and processes that have lost their parent.
+    Terminate,
+    /// SIGTERM to every descendant that was there at the first [`Effect::Terminate`] and has not had it.
+    TerminateAll,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    Active,
+    /// `until` is `None` until the endpoint has answered.
+    Asking {
+        endpoint: Endpoint,
+        until: Option<Instant>,
+    },
+    Cleaning {
+        until: Instant,
+        next_round: Instant,
+        /// Time of the round in which all processes are signalled; `None` afterwards.
+        tell_all: Option<Instant>,
+    },
+    Finalizing {
+        until: Instant,
+    },
+    Ending {
+        give_up: Instant,
+        next_round: Instant,
+    },
+    Ended,
+}
+
+/// Supervises one task.
+#[derive(Clone, Debug)]
+pub struct Supervisor {
+    plan: Plan,
+    stage: Stage,
+    effects: VecDeque<Effect>,
+    checks: Checks,
+    is_running: bool,
+    /// Whether no child of any kind is left, as far as is known.
+    is_childless: bool,
+    /// The state and message with which the task has to end, if it does not end by itself.
+    forced: Option<(TaskState, String)>,
+}
+
+impl Supervisor {
+    /// Starts a task. Its first effects are available at once.
+    ///
+    /// # Errors
+    ///
+    /// The rule of planning that the definition breaks.
+    pub fn new(definition: TaskDefinition, now: Instant) -> Result<Self, DefinitionError> {
+        let checks = Checks::new(&definition.checks);
+        let mut new = Self {
+            plan: Plan::new(definition)?,
+            stage: Stage::Active,
+            effects: VecDeque::new(),
+            checks,
+            is_running: false,
+            is_childless: true,
+            forced: None,
+        };
+        new.report(TaskState::Starting, None);
+        new.step(now);
+        Ok(new)
+    }
+
+    /// The definition of the task.
+    pub fn definition(&self) -> &TaskDefinition {
+        self.plan.definition()
+    }
+
+    /// Takes the next effect.
+    pub fn poll_effect(&mut self) -> Option<Effect> {
+        self.effects.pop_front()
+    }
+
+    /// The time for the next call of [`Supervisor::handle_timeout`], if one is needed.
+    pub fn deadline(&self) -> Option<Instant> {
+        let stage = match self.stage {
+            Stage::Active => self.plan.next_start(Phase::Regular),
+            Stage::Asking { until, .. } => until,
+            Stage::Cleaning {
+                until, next_round, ..
+            } => Some(until.min(next_round)),
+            Stage::Finalizing { until } => {
+                let next = self.plan.next_start(Phase::Final);
+                Some(next.map_or(until, |next| next.min(until)))
+            }
+            Stage::Ending {
+                give_up,
+                next_round,
+            } => Some(give_up.min(next_round)),
+            Stage::Ended => None,
+        };
+        match (stage, self.checks.deadline()) {
+            (Some(a), Some(b)) => Some(a.min(b)),
+            (a, b) => a.or(b),
+        }
+    }
+
+    /// Handles the start of a run.
+    pub fn handle_started(&mut self, now: Instant, run: Run) {
+        debug_assert_eq!(self.plan.active_run(run.process), Some(run.number));
+        if !self.is_running && self.stage == Stage::Active {
+            if self.checks.is_empty() {
+                let why = "No health-check defined, task is assumed healthy.";
+                self.run_healthy(why);
+            }
+            self.checks.begin(now);
+        }
+        self.step(now);
+    }
+
+    /// Handles a run that could not start. It counts as a failed run.
+    pub fn handle_start_failed(&mut self, now: Instant, run: Run, why: String) {
+        if self.plan.active_run(run.process) == Some(run.number) {
+            self.plan.end_run(now, run.process, RunEnd::NotStarted(why));
+        }
+        self.step(now);
+    }
+
+    /// Handles the end of a run's leader, which is not yet reaped: the effects must be carried out before that.
+    pub fn handle_exit(&mut self, now: Instant, run: Run, exit: Exit) {
+        if self.plan.active_run(run.process) != Some(run.number) {
+            return;
+        }
+        match self.stage {
+            Stage::Active | Stage::Finalizing { .. } => {
+                // Processes that it leaves in its group end with it.
+                self.effects.push_back(Effect::Sweep(run));
+                self.plan.end_run(now, run.process, RunEnd::Exit(exit));
+            }
+            // It was told to end, or is about to be, so its end is no failure.
+            Stage::Asking { .. } | Stage::Ending { .. } | Stage::Ended => {
+                self.plan.stop_run(now, run.process);
+            }
+            Stage::Cleaning { .. } => {
+                self.plan.stop_run(now, run.process);
+                // The processes that it leaves are signalled now, and have the rest of the time.
+                self.effects.push_back(Effect::Terminate);
+            }
+        }
+        self.step(now);
+    }
+
+    /// Notes that no child of any kind is left. May be called repeatedly.
+    pub fn handle_childless(&mut self, now: Instant) {
+        if self.plan.active().next().is_none() && !self.is_childless {
+            self.is_childless = true;
+            self.step(now);
+        }
+    }
+
+    /// Acts on the time that has passed.
+    pub fn handle_timeout(&mut self, now: Instant) {
+        self.step(now);
+    }
+
+    /// Handles the answer to the last [`Effect::Post`], or the failure to reach the endpoint.
+    pub fn handle_posted(&mut self, now: Instant, is_reached: bool) {
+        let Stage::Asking {
+            endpoint,
+            until: None,
+        } = self.stage
+        else {
+            return;
+        };
+        let wait = match (self.definition().lifecycle, endpoint) {
+            (Some(lifecycle), Endpoint::Quit) if is_reached => lifecycle.graceful_wait,
+            (Some(lifecycle), Endpoint::Abort) if is_reached => lifecycle.shutdown_wait,
+            _ => Duration::ZERO,
+        };
+        self.stage = Stage::Asking {
+            endpoint,
+            until: Some(now + wait),
+        };
+        self.step(now);
+    }
+
+    /// Handles the result of a check; without a `failure`, it was good.
+    pub fn handle_checked(&mut self, now: Instant, check: CheckId, failure: Option<String>) {
+        if self.stage != Stage::Active {
+            return;
+        }
+        let news = self.checks.handle_checked(now, check, failure);
+        self.handle_news(now, news);
+        self.step(now);
+    }
+
+    /// Kills the task. Harmless if it is already ending.
+    pub fn kill(&mut self, now: Instant, reason: KillReason) {
+        let end = || (TaskState::Killed, reason.message().to_owned());
+        match self.stage {
+            Stage::Active => self.shut_down(now, end()),
+            Stage::Cleaning {
+                until,
+                next_round,
+                tell_all,
+            } => {
+                let budget = self.definition().kill_wait;
+                self.forced.get_or_insert_with(end);
+                self.stage = Stage::Cleaning {
+                    until: until.min(now + budget),
+                    next_round,
+                    tell_all: tell_all.map(|at| at.min(now + budget / LEADERS_PART)),
+                };
+            }
+            Stage::Finalizing { until } => {
+                let until = until.min(now + self.definition().kill_wait);
+                self.forced.get_or_insert_with(end);
+                self.stage = Stage::Finalizing { until };
+            }
+            // Being killed already, or its end is decided.
+            Stage::Asking { .. } | Stage::Ending { .. } | Stage::Ended => {}
+        }
+        self.step(now);
+    }
+
+    /// Fails the task with this message, as for an exceeded limit, unless it is already ending.
+    pub fn fail(&mut self, now: Instant, message: String) {
+        self.impose(now, (TaskState::Failed, message));
+    }
+
+    /// Ends the task as lost with this message, as the machine could not hold it, unless it is already ending.
+    pub fn lose(&mut self, now: Instant, message: String) {
+        self.impose(now, (TaskState::Lost, message));
+    }
+
+    fn impose(&mut self, now: Instant, end: (TaskState, String)) {
+        if self.stage == Stage::Active {
+            self.shut_down(now, end);
+        }
+        self.step(now);
+    }
+
+    fn report(&mut self, state: TaskState, message: Option<String>) {
+        self.effects.push_back(Effect::Report { state, message });
+    }
+
+    fn run_healthy(&mut self, message: &str) {
+        self.is_running = true;
+        self.report(TaskState::Running, Some(message.to_owned()));
+    }
+
+    fn handle_news(&mut self, now: Instant, news: Option<CheckEvent>) {
+        match news {
+            None => {}
+            Some(CheckEvent::AllGood) => self.run_healthy("Task is healthy."),
+            Some(CheckEvent::Bad(message)) => self.shut_down(now, (TaskState::Failed, message)),
+            Some(CheckEvent::Begin(check)) => self.effects.push_back(Effect::Check(check)),
+        }
+    }
+
+    fn stop_checks(&mut self) {
+        if self.checks.stop() {
+            self.effects.push_back(Effect::StopChecks);
+        }
+    }
+
+    /// Starts to end an active task.
+    fn shut_down(&mut self, now: Instant, end: (TaskState, String)) {
+        self.forced.get_or_insert(end);
+        self.stop_checks();
+        self.withdraw_starts(now);
+        if self.definition().lifecycle.is_some() {
+            self.ask(Endpoint::Quit);
+        } else {
+            self.enter_cleaning(now, self.definition().kill_wait);
+        }
+    }
+
+    fn ask(&mut self, endpoint: Endpoint) {
+        self.stage = Stage::Asking {
+            endpoint,
+            until: None,
+        };
+        self.effects.push_back(Effect::Post(endpoint));
+    }
+
+    /// Takes back starts that nobody has polled yet: a task that ends starts nothing.
+    fn withdraw_starts(&mut self, now: Instant) {
+        let plan = &mut self.plan;
+        self.effects.retain(|effect| match effect {
+            Effect::Start(run) => {
+                plan.take_back(now, run.process);
+                false
+            }
+            _ => true,
+        });
+    }
+
+    fn enter_cleaning(&mut self, now: Instant, budget: Duration) {
+        self.stop_checks();
+        self.withdraw_starts(now);
+        if !self.is_childless {
+            self.effects.push_back(Effect::Terminate);
+        }
+        self.stage = Stage::Cleaning {
+            until: now + budget,
+            next_round: now + ROUND,
+            tell_all: Some(now + budget / LEADERS_PART),
+        };
+    }
+
+    fn enter_ending(&mut self, now: Instant) {
+        if !self.is_childless {
+            self.effects.push_back(Effect::KillAll);
+        }
+        self.stage = Stage::Ending {
+            give_up: now + KILL_TIMEOUT,
+            next_round: now + ROUND,
+        };
+    }
+
+    fn end(&mut self) {
+        let natural = || {
+            if self.plan.is_healthy() {
+                (TaskState::Finished, "Task finished.".to_owned())
+            } else {
+                let why = self.plan.failure().map(|why| format!(" {why}"));
+                let message = format!("Task failed.{}", why.unwrap_or_default());
+                (TaskState::Failed, message)
+            }
+        };
+        let (state, message) = self.forced.take().unwrap_or_else(natural);
+        self.report(state, Some(message));
+        self.effects.push_back(Effect::End);
+        self.stage = Stage::Ended;
+    }
+
+    fn start_runnable(&mut self, now: Instant, phase: Phase) {
+        while let Some((process, number)) = self.plan.poll_start(now, phase) {
+            self.is_childless = false;
+            self.effects
+                .push_back(Effect::Start(Run { process, number }));
+        }
+    }
+
+    /// Advances the task as far as possible.
+    fn step(&mut self, now: Instant) {
+        loop {
+            let before = self.stage;
+            self.advance(now);
+            if self.stage == before {
+                break;
+            }
+        }
+        while let Some(news) = self.checks.poll(now) {
+            self.handle_news(now, Some(news));
+        }
+        self.check_invariants();
+    }
+
+    fn advance(&mut self, now: Instant) {
+        let nothing_runs = self.plan.active().next().is_none();
+        match self.stage {
+            Stage::Active => {
+                if self.plan.is_complete(Phase::Regular) || !self.plan.is_healthy() {
+                    self.enter_cleaning(now, self.definition().finalization_wait);
+                } else {
+                    self.start_runnable(now, Phase::Regular);
+                }
+            }
+            Stage::Asking { endpoint, until } => {
+                let is_over = until.is_some_and(|until| until <= now);
+                if nothing_runs || (is_over && endpoint == Endpoint::Abort) {
+                    self.enter_cleaning(now, self.definition().kill_wait);
+                } else if is_over {
+                    self.ask(Endpoint::Abort);
+                }
+            }
+            Stage::Cleaning {
+                until,
+                next_round,
+                tell_all,
+            } => {
+                if nothing_runs && self.is_childless {
+                    self.stage = Stage::Finalizing { until };
+                } else if until <= now {
+                    self.enter_ending(now);
+                } else if next_round <= now {
+                    let is_for_all = tell_all.is_some_and(|at| at <= now);
+                    self.effects.push_back(if is_for_all {
+                        Effect::TerminateAll
+                    } else {
+                        Effect::Terminate
+                    });
+                    self.stage = Stage::Cleaning {
+                        until,
+                        next_round: now + ROUND,
+                        tell_all: tell_all.filter(|_| !is_for_all),
+                    };
+                }
+            }
+            Stage::Finalizing { until } => {
+                let is_over =
+                    self.plan.is_complete(Phase::Final) || self.plan.is_deadlocked(Phase::Final);
+                if is_over || until <= now {
+                    self.enter_ending(now);
+                } else {
+                    self.start_runnable(now, Phase::Final);
+                }
+            }
+            Stage::Ending {
+                give_up,
+                next_round,
+            } => {
+                if (nothing_runs && self.is_childless) || give_up <= now {
+                    self.end();
+                } else if next_round <= now {
+                    self.effects.push_back(Effect::KillAll);
+                    self.stage = Stage::Ending {
+                        give_up,
+                        next_round: now + ROUND,
+                    };
+                }
+            }
+            Stage::Ended => {}
+        }
+    }
+
+    /// Asserts what must hold after every call.
+    #[doc(hidden)]
+    pub fn check_invariants(&self) {
+        self.plan.check_invariants();
+        let processes = &self.definition().processes;
+        for at in self.plan.active() {
+            assert!(
+                processes[at].is_final || !matches!(self.stage, Stage::Finalizing { .. }),
+                "a regular process runs while the task finalizes"
+            );
+            assert!(
+                !processes[at].is_final
+                    || matches!(
+                        self.stage,
+                        Stage::Ended | Stage::Ending { .. } | Stage::Finalizing { .. }
+                    ),
+                "a final process runs too early"
+            );
+        }
+        assert!(
+            self.checks.deadline().is_none() || self.stage == Stage::Active,
+            "health is checked of a task that is ending"
+        );
+    }
+}

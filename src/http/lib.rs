@@ -1,0 +1,51 @@
+//! The scheduler's HTTP interface: the API, health checks, variables, tables and pages.
+//!
+//! [`serve`] puts the routes behind the codec of `net::http1`. tide only routes: it gets requests that
+//! have been read in full and returns responses, and never sees a socket.
+//!
+//! Everything is read from the committed tables and the published view ([`Source`]). No page waits for
+//! the engine, and pages are rendered off the reactor's thread.
+//!
+//! This module knows no rule of Aurora: it shows the state and passes requests on to `api`.
+#![forbid(unsafe_code)]
+
+mod access;
+mod api;
+pub mod coordinator;
+mod cron;
+mod endpoints;
+mod formula;
+mod graph;
+mod gzip;
+mod inspect;
+mod lenient;
+mod metrics;
+mod operate;
+mod origin;
+mod pages;
+mod path;
+mod probe;
+mod process;
+mod routes;
+mod startup;
+mod state;
+mod stream;
+mod tables;
+mod tasks;
+mod threads;
+mod tide_adapter;
+mod vars;
+
+#[cfg(test)]
+mod access_tests;
+#[cfg(test)]
+mod endpoints_tests;
+#[cfg(test)]
+mod fixture;
+#[cfg(test)]
+mod routes_tests;
+
+pub use api::{ApiCall, ApiReply, ApiService, BoxFuture};
+pub use startup::serve_opening;
+pub use state::{HttpState, LogLevels, NoLogLevels, NoTaskPeers, Operator, Source, TaskPeers};
+pub use tide_adapter::serve;

@@ -1,0 +1,30 @@
+//! Bytes between machines: HTTP/1, keys, Noise, frames, and the listener for agents and replicas.
+//!
+//! Nothing here knows what a request or a frame means, but for [`task_calls`], which all programs pass on. [`http1`]
+//! is an HTTP server and client, and [`tls`] secures its ports. [`gssapi`] knows callers by Kerberos. [`web`] sends
+//! requests to servers outside the cluster, [`registry`] asks for container images.
+//!
+//! A connection between programs of ours goes through these steps:
+//!
+//! 1. the dialer sends a [`Protocol`]'s preamble in the clear: [`listener`] dispatches by it;
+//! 2. both run a Noise handshake with the pre-shared key of that protocol ([`noise`], [`keys`]);
+//! 3. frames (`base::frame`: length, CRC-32C, payload) flow inside Noise records ([`frames`]).
+//!
+//! Input is hostile until the handshake has shown that the other side holds the key. Until then a connection
+//! may send 128 bytes, for a few seconds, in one of a bounded number of slots.
+
+pub mod compare;
+pub mod frames;
+pub mod gssapi;
+pub mod http1;
+pub mod keys;
+pub mod listener;
+pub mod noise;
+mod preamble;
+pub mod rt;
+mod throttle;
+pub mod tls;
+pub mod web;
+
+pub use preamble::{PREAMBLE_BYTES, Protocol};
+pub use throttle::Throttle;

@@ -1,0 +1,71 @@
+//! A timer for a deadline that changes again and again.
+
+use aurora_base::clock::{self, Instant};
+use std::future::Future;
+use std::future::pending;
+use std::pin::Pin;
+
+/// Waits for one deadline after another, and sets a new timer only if a deadline comes sooner than the timer.
+///
+/// Setting a timer wakes the reactor's thread, and a loop would do so before each of its inputs. With this, a
+/// deadline that only moves later costs nothing until the old one has passed. The gain was too small to be seen in
+/// `cargo bench --bench log`.
+#[derive(Default)]
+pub struct Alarm(Option<(Instant, Pin<Box<dyn Future<Output = ()> + Send + Sync>>)>);
+
+impl std::fmt::Debug for Alarm {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let set = self.0.as_ref().map(|(at, _)| *at);
+        f.debug_tuple("Alarm").field(&set).finish()
+    }
+}
+
+impl Alarm {
+    /// Waits until `deadline`, never less; for [`Instant::NEVER`], for ever.
+    ///
+    /// # Cancellation
+    ///
+    /// Can be dropped at any point. The timer is kept for the next wait.
+    pub async fn until(&mut self, deadline: Instant) {
+        if deadline == Instant::NEVER {
+            return pending().await;
+        }
+        loop {
+            match &mut self.0 {
+                Some((at, timer)) if *at <= deadline => {
+                    timer.await;
+                    self.0 = None;
+                    if clock::now() >= deadline {
+                        return;
+                    }
+                }
+                _ => self.0 = Some((deadline, Box::pin(super::sleep_until(deadline)))),
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::rt;
+    use futures_lite::FutureExt;
+    use std::time::Duration;
+
+    #[test]
+    fn a_deadline_may_come_nearer_or_move_on() {
+        rt::block_on(async {
+            let (mut alarm, begun) = (Alarm::default(), clock::now());
+            let at = |ms: u64| begun + Duration::from_millis(ms);
+            let soon = async {};
+            alarm.until(at(3_600_000)).or(soon).await;
+            alarm.until(at(5)).await;
+            assert!(clock::now() >= at(5), "it ends no sooner than it should");
+            alarm.until(at(10)).or(async {}).await;
+            // What was set fires on the way.
+            alarm.until(at(30)).await;
+            assert!(clock::now() >= at(30));
+            alarm.until(at(0)).await;
+        });
+    }
+}

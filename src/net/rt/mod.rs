@@ -1,0 +1,125 @@
+//! The async twin of `base`: named fibers, sleeping, time limits, shutdown.
+//!
+//! The only user of smol's globals. A *fiber* is a spawned future; the word *task* belongs to Aurora.
+#![expect(
+    clippy::disallowed_methods,
+    reason = "this is the one place that uses smol's globals"
+)]
+
+mod alarm;
+mod allocator;
+mod channel;
+mod notify;
+mod priority;
+mod reactor;
+mod shutdown;
+mod worker;
+
+pub use alarm::Alarm;
+pub use allocator::Allocator;
+pub use channel::{QueueSender, queue};
+pub use notify::{Notified, Notify};
+pub use reactor::Watched;
+pub use shutdown::{Shutdown, ShutdownTrigger};
+pub use worker::{Worker, spawn_apart};
+
+use aurora_base::clock::{self, Instant};
+use futures_lite::FutureExt;
+use futures_lite::future::Boxed;
+use std::future::Future;
+use std::panic::AssertUnwindSafe;
+use std::time::Duration;
+
+/// A running fiber. Dropping it cancels the fiber; [`Fiber::detach`] lets it go on.
+#[derive(Debug)]
+#[must_use = "dropping a fiber cancels it"]
+pub struct Fiber<T>(smol::Task<T>);
+
+impl<T> Fiber<T> {
+    /// Lets the fiber run on by itself.
+    pub fn detach(self) {
+        self.0.detach();
+    }
+
+    /// Stops the fiber and waits until it is gone. Returns its result if it had already ended.
+    pub async fn cancel(self) -> Option<T> {
+        self.0.cancel().await
+    }
+
+    /// Waits for the fiber's result.
+    pub async fn join(self) -> T {
+        self.0.await
+    }
+}
+
+/// Starts `future` as a fiber called `name`.
+///
+/// A panic in it is logged with the name and ends the process: no half of a daemon runs on.
+pub fn spawn<T: Send + 'static>(
+    name: &'static str,
+    future: impl Future<Output = T> + Send + 'static,
+) -> Fiber<T> {
+    Fiber(smol::spawn(named(name, Box::pin(future))))
+}
+
+/// The future is boxed, so that the runtime's code is compiled once for each result and not for each fiber.
+async fn named<T>(name: &'static str, future: Boxed<T>) -> T {
+    match AssertUnwindSafe(future).catch_unwind().await {
+        Ok(value) => value,
+        Err(panic) => {
+            log::error!("fiber {name} panicked; the process ends");
+            std::panic::resume_unwind(panic)
+        }
+    }
+}
+
+/// Runs `future` on this thread until it ends.
+///
+/// The thread sleeps until it is woken. Unlike smol's own `block_on`, it does not poll sockets in place of the
+/// fibers' thread: two threads that took turns at that woke each other about ten times for each append to the log
+/// (`cargo bench --bench log`, one in flight; seen with `perf sched`).
+pub fn block_on<T>(future: impl Future<Output = T>) -> T {
+    futures_lite::future::block_on(future)
+}
+
+/// Runs blocking `work` on a thread of its own and returns its result.
+pub async fn unblock<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    let work: Box<dyn FnOnce() -> T + Send> = Box::new(work);
+    let work = move || {
+        // The pool's threads are started by whoever needs one more.
+        priority::lower();
+        work()
+    };
+    smol::unblock(work).await
+}
+
+/// Waits for `duration`.
+pub async fn sleep(duration: Duration) {
+    smol::Timer::after(duration).await;
+}
+
+/// Waits until `deadline`; for ever if it is [`Instant::NEVER`].
+pub async fn sleep_until(deadline: Instant) {
+    if deadline == Instant::NEVER {
+        return std::future::pending().await;
+    }
+    sleep(deadline.since(clock::now())).await;
+}
+
+/// Error of an operation that has passed its time limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("timed out after {0:?}")]
+pub struct TimedOut(pub Duration);
+
+/// Returns the result of `future`, unless `limit` passes first.
+///
+/// # Cancellation
+///
+/// When the limit passes, `future` is dropped wherever it is.
+pub async fn timeout<T>(limit: Duration, future: impl Future<Output = T>) -> Result<T, TimedOut> {
+    let late = async {
+        sleep(limit).await;
+        Err(TimedOut(limit))
+    };
+    async { Ok(future.await) }.or(late).await
+}

@@ -1,0 +1,204 @@
+//! Names of images: `registry:port/path:tag@digest`, where all but the path may be missing.
+
+use std::fmt;
+use std::net::Ipv6Addr;
+use thiserror::Error;
+
+/// The registry of images that name none.
+const DOCKER_HUB: &str = "docker.io";
+const LATEST: &str = "latest";
+const NAME_BYTES_MAX: usize = 1_024;
+
+/// Which image.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reference {
+    /// Host and port of the registry.
+    pub registry: String,
+    /// The repository's path in it.
+    pub path: String,
+    /// A tag, or a digest such as `sha256:…`.
+    pub version: String,
+}
+
+/// A text that is no name of an image.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error(
+    "'{0}' is not the name of an image: expected [registry/]name[:tag] or [registry/]name@sha256:..."
+)]
+pub struct BadName(String);
+
+impl Reference {
+    /// Reads a name as `docker` does.
+    ///
+    /// # Errors
+    ///
+    /// It is none.
+    pub fn parse(text: &str) -> Result<Self, BadName> {
+        let bad = || BadName(text.chars().take(200).collect());
+        let (name, digest) = match text.split_once('@') {
+            Some((name, digest)) => (name, Some(digest)),
+            None => (text, None),
+        };
+        // A colon before the last slash belongs to the registry's port.
+        let (name, tag) = match name.rsplit_once(':') {
+            Some((name, tag)) if !tag.contains('/') => (name, Some(tag)),
+            _ => (name, None),
+        };
+        let (registry, path) = match name.split_once('/') {
+            Some((first, rest)) if first.contains(['.', ':']) || first == "localhost" => {
+                (first, rest.to_owned())
+            }
+            Some(_) => (DOCKER_HUB, name.to_owned()),
+            None => (DOCKER_HUB, format!("library/{name}")),
+        };
+        let is_letter = |it: char| it.is_ascii_lowercase() || it.is_ascii_digit();
+        let is_part = |part: &str| {
+            part.starts_with(is_letter)
+                && part.chars().all(|it| is_letter(it) || "._-".contains(it))
+        };
+        let is_version = |text: &str| {
+            text.starts_with(|it: char| it.is_ascii_alphanumeric() || it == '_')
+                && text
+                    .chars()
+                    .all(|it| it.is_ascii_alphanumeric() || "._-".contains(it))
+        };
+        let is_digest = |text: &str| {
+            let hex = text.strip_prefix("sha256:").unwrap_or_default();
+            hex.len() == 64 && hex.chars().all(|it| it.is_ascii_hexdigit())
+        };
+        let is_good = text.len() <= NAME_BYTES_MAX
+            && path.split('/').all(is_part)
+            && is_authority(registry)
+            && tag.is_none_or(is_version)
+            && digest.is_none_or(is_digest);
+        if !is_good {
+            return Err(bad());
+        }
+        Ok(Self {
+            registry: registry.to_owned(),
+            path,
+            version: digest.or(tag).unwrap_or(LATEST).to_owned(),
+        })
+    }
+
+    /// Whether it names the content, which never changes.
+    pub fn is_digest(&self) -> bool {
+        self.version.contains(':')
+    }
+
+    /// Registry and path, without tag or digest.
+    pub fn repository(&self) -> String {
+        format!("{}/{}", self.registry, self.path)
+    }
+}
+
+/// Whether a text is a host name or an IP address, with an optional port.
+fn is_authority(text: &str) -> bool {
+    let is_port = |port: &str| !port.starts_with('+') && port.parse::<u16>().is_ok();
+    let with_port = text.rsplit_once(':').filter(|(_, port)| is_port(port));
+    let host = with_port.map_or(text, |(host, _)| host);
+    if let Some(address) = host.strip_prefix('[').and_then(|it| it.strip_suffix(']')) {
+        return address.parse::<Ipv6Addr>().is_ok();
+    }
+    host.starts_with(|it: char| it.is_ascii_alphanumeric())
+        && host
+            .chars()
+            .all(|it| it.is_ascii_alphanumeric() || ".-".contains(it))
+}
+
+impl fmt::Display for Reference {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let sign = if self.is_digest() { '@' } else { ':' };
+        write!(f, "{}{sign}{}", self.repository(), self.version)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_are_read_as_docker_reads_them() {
+        let digest = format!("sha256:{}", "a".repeat(64));
+        for (text, full) in [
+            ("nginx", "docker.io/library/nginx:latest".to_owned()),
+            ("bitnami/redis:7", "docker.io/bitnami/redis:7".to_owned()),
+            ("localhost/a", "localhost/a:latest".to_owned()),
+            ("127.0.0.1:5000/a/b:v1", "127.0.0.1:5000/a/b:v1".to_owned()),
+            ("127.0.0.1:5000/a", "127.0.0.1:5000/a:latest".to_owned()),
+            (
+                &format!("a:1@{digest}"),
+                format!("docker.io/library/a@{digest}"),
+            ),
+        ] {
+            assert_eq!(Reference::parse(text).unwrap().to_string(), full, "{text}");
+        }
+    }
+
+    #[test]
+    fn what_could_be_more_than_a_name_is_refused() {
+        for text in [
+            "",
+            "A",
+            "a b",
+            "a:b:c",
+            "../a",
+            "a//b",
+            "a?x",
+            "a@sha256:1",
+            "a:",
+        ] {
+            assert!(Reference::parse(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn random_references_round_trip_and_stay_in_their_repository() {
+        let digest = format!("@sha256:{}", "a".repeat(64));
+        let usual = [
+            "a",
+            "b/",
+            "/c",
+            "r.example",
+            "127.",
+            "localhost",
+            "[::1]",
+            ":5000",
+            &digest,
+        ];
+        let odd = [
+            "/", ".", "..", ":", "@", "[", "]", "?", "#", "%2e", "\\", " ", "\n", "\0", "é", "A",
+        ];
+        let mut accepted = 0;
+        for seed in 0..20_000 {
+            let mut rng = aurora_base::rng::Rng::from_seed(seed);
+            let mut text = String::new();
+            for _ in 0..rng.below(8) {
+                let pieces: &[&str] = if rng.one_in(4) { &odd } else { &usual };
+                text.push_str(pieces[rng.index(pieces.len())]);
+            }
+            let Ok(image) = Reference::parse(&text) else {
+                continue;
+            };
+            accepted += 1;
+            let context = format!("seed {seed}: {text:?}");
+            assert_eq!(
+                Reference::parse(&image.to_string()),
+                Ok(image.clone()),
+                "{context}"
+            );
+            let path = format!("/v2/{}/manifests/{}", image.path, image.version);
+            let url = format!("https://{}{path}", image.registry);
+            let url: ureq::http::Uri = url.parse().expect(&context);
+            let port = url.port().map(|port| format!(":{}", port.as_str()));
+            let authority = format!("{}{}", url.host().unwrap(), port.unwrap_or_default());
+            assert_eq!(
+                (authority, url.path()),
+                (image.registry, &*path),
+                "{context}"
+            );
+            assert!(!path.contains("/.") && !path.contains("//"), "{context}");
+        }
+        assert!(accepted > 1_000, "{accepted}");
+    }
+}

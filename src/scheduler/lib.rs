@@ -1,0 +1,18 @@
+//! The only part that changes the cluster's state: commands and reports go in; log entries, replies
+//! and orders come out.
+//!
+//! [`handle`] is what the rest of the program sees.
+#![forbid(unsafe_code)]
+
+pub mod backups;
+pub mod changes;
+pub mod handle;
+mod metrics;
+mod port;
+mod run;
+
+pub use backups::Backups;
+pub use handle::{Handle, NotReady};
+pub use metrics::{publish_sla, publish_slots, publish_usage};
+pub use port::LogPort;
+pub use run::{AgentsKey, Options, RunError, SaveKey, SlaCoordinators, framework_id, start};

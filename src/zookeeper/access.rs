@@ -1,0 +1,210 @@
+//! Logins for ZooKeeper, and who may do what with the nodes that we make.
+
+use aurora_base::base64;
+use aurora_base::config_file::{Json, ParseError};
+use serde::Deserialize;
+use sha1_smol::Sha1;
+use std::fmt;
+
+/// ZooKeeper's bits: read, write, create, delete, admin.
+const READ: i32 = 1;
+const ALL: i32 = 31;
+
+/// How a session identifies itself.
+#[derive(Clone, PartialEq, Eq)]
+pub struct AuthInfo {
+    pub(super) scheme: String,
+    pub(super) credential: String,
+}
+
+impl fmt::Debug for AuthInfo {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Login({})", self.scheme)
+    }
+}
+
+/// What somebody may do with a node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Acl {
+    pub(super) permissions: i32,
+    pub(super) scheme: String,
+    pub(super) id: String,
+}
+
+impl Acl {
+    fn new(permissions: i32, scheme: &str, id: &str) -> Self {
+        let (scheme, id) = (scheme.to_owned(), id.to_owned());
+        Self {
+            permissions,
+            scheme,
+            id,
+        }
+    }
+}
+
+/// The logins of a session, and the rights on its nodes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Access {
+    pub(super) logins: Vec<AuthInfo>,
+    pub(super) rights: Vec<Acl>,
+}
+
+impl Default for Access {
+    /// Anybody may do anything.
+    fn default() -> Self {
+        Self {
+            logins: Vec::new(),
+            rights: vec![Acl::new(ALL, "world", "anyone")],
+        }
+    }
+}
+
+/// The file of `--announcer-zookeeper-auth-config`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct File {
+    #[serde(default)]
+    auth: Vec<Credential>,
+    #[serde(default)]
+    acl: Vec<Permitted>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Credential {
+    scheme: String,
+    credential: String,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Permitted {
+    scheme: String,
+    credential: String,
+    permissions: Permissions,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, default)]
+#[derive(Default)]
+struct Permissions {
+    read: bool,
+    write: bool,
+    create: bool,
+    delete: bool,
+    admin: bool,
+}
+
+impl Access {
+    /// The scheduler's: with `user:password`, only who has it may change its nodes, and all may read them.
+    ///
+    /// # Errors
+    ///
+    /// What is expected: there is not exactly one colon.
+    pub fn of_credentials(credentials: &str) -> Result<Self, &'static str> {
+        let (user, password) = credentials.split_once(':').unwrap_or_default();
+        if user.is_empty() || password.is_empty() || password.contains(':') {
+            return Err("USER:PASSWORD, with one colon");
+        }
+        Ok(Self {
+            logins: vec![AuthInfo {
+                scheme: "digest".to_owned(),
+                credential: credentials.to_owned(),
+            }],
+            rights: vec![Acl::new(ALL, "auth", ""), Acl::new(READ, "world", "anyone")],
+        })
+    }
+
+    /// The announcer's, from its file. Without an access list anybody may do anything.
+    ///
+    /// # Errors
+    ///
+    /// What is wrong in the file.
+    pub fn of_file(text: &str) -> Result<Self, ParseError> {
+        let json = Json::new(text);
+        let file: File = json.parse()?;
+        let login = |it: Credential| AuthInfo {
+            scheme: it.scheme,
+            credential: it.credential,
+        };
+        let mut rights = Vec::new();
+        for (index, it) in file.acl.into_iter().enumerate() {
+            let invalid = || {
+                let path = ["acl", &index.to_string(), "credential"];
+                json.error(&path, "acl: a digest credential is USER:PASSWORD")
+            };
+            let digest = (it.scheme == "digest").then(|| hashed(&it.credential));
+            let id = match digest {
+                Some(hashed) => hashed.ok_or_else(invalid)?,
+                None => it.credential,
+            };
+            let can = it.permissions;
+            let bits = [can.read, can.write, can.create, can.delete, can.admin];
+            let bits = bits
+                .iter()
+                .rev()
+                .fold(0, |sum, bit| sum << 1 | i32::from(*bit));
+            rights.push(Acl::new(bits, &it.scheme, &id));
+        }
+        let default = Self::default().rights;
+        Ok(Self {
+            logins: file.auth.into_iter().map(login).collect(),
+            rights: if rights.is_empty() { default } else { rights },
+        })
+    }
+}
+
+/// The form in which ZooKeeper stores `user:password`.
+fn hashed(credential: &str) -> Option<String> {
+    let (user, _) = credential.split_once(':')?;
+    let digest = Sha1::from(credential).digest().bytes();
+    Some(format!("{user}:{}", base64::encode(&digest)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_announcers_file_is_read_as_upstream_does() {
+        let access = Access::of_file(
+            r#"{"auth": [{"scheme": "digest", "credential": "user:pass"}],
+                "acl": [{"scheme": "digest", "credential": "user:pass", "permissions":
+                            {"read": true, "write": true, "create": true, "delete": true, "admin": true}},
+                        {"scheme": "world", "credential": "anyone", "permissions": {"read": true}},
+                        {"scheme": "ip", "credential": "127.0.0.1", "permissions": {"create": true}}]}"#,
+        );
+        let access = access.unwrap();
+        // As ZooKeeper's DigestAuthenticationProvider makes it.
+        let hashed = "user:smGaoVKd/cQkjm7b88GyorAUz20=";
+        let rights = [
+            Acl::new(31, "digest", hashed),
+            Acl::new(1, "world", "anyone"),
+            Acl::new(4, "ip", "127.0.0.1"),
+        ];
+        assert_eq!(access.rights, rights);
+        assert_eq!(access.logins[0].credential, "user:pass");
+        assert!(!format!("{access:?}").contains("pass"));
+        assert_eq!(Access::of_file("{}").unwrap(), Access::default());
+    }
+
+    #[test]
+    fn what_is_wrong_is_said() {
+        for (text, part) in [
+            (r#"{"acls": []}"#, "unknown field `acls`"),
+            (
+                r#"{"auth": [{"scheme": "digest"}]}"#,
+                "missing field `credential`",
+            ),
+            (
+                r#"{"acl": [{"scheme": "digest", "credential": "x", "permissions": {}}]}"#,
+                "USER:PASSWORD",
+            ),
+        ] {
+            let error = Access::of_file(text).unwrap_err().message;
+            assert!(error.contains(part), "{error}");
+        }
+        assert!(Access::of_credentials("a:b:c").is_err());
+        assert!(Access::of_credentials("ab").is_err());
+    }
+}

@@ -1,0 +1,230 @@
+//! The connection of a session, to one server of the ensemble after the other until one answers. Nothing blocks: who
+//! drives it waits for the socket and for the deadline, and looks up names.
+
+use super::access::Access;
+use super::ensemble::Ensemble;
+use super::session::{Event, Session, SessionError};
+use aurora_base::backoff::Backoff;
+use aurora_base::clock::Instant;
+use aurora_base::rng::Rng;
+use nix::errno::Errno;
+use nix::sys::socket::{AddressFamily, SockFlag, SockType, SockaddrStorage, connect, socket};
+use std::io::{ErrorKind, Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
+use std::time::Duration;
+
+/// The pauses after no server has answered.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
+
+/// The shortest time that a server has to greet.
+const GREETING_MIN: Duration = Duration::from_secs(1);
+
+/// What a line has to say.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum ConnectionEvent {
+    Event(Event),
+    /// The connection is gone. It dials again by itself.
+    Lost(String),
+    /// The session is gone as well.
+    Expired,
+}
+
+#[derive(Debug)]
+pub(super) struct Connection {
+    pub(super) session: Session,
+    pub(super) ensemble: Ensemble,
+    timeout: Duration,
+    /// The servers that were not tried yet in this round.
+    addresses: Vec<SocketAddr>,
+    wants_addresses: bool,
+    /// Whether a server was tried since one last answered.
+    has_tried: bool,
+    stream: Option<TcpStream>,
+    greeting_ends: Instant,
+    dial_at: Instant,
+    pause: Duration,
+    rng: Rng,
+}
+
+impl Connection {
+    pub(super) fn new(ensemble: Ensemble, access: &Access, timeout: Duration) -> Self {
+        Self {
+            session: Session::new(timeout, access),
+            ensemble,
+            timeout,
+            addresses: Vec::new(),
+            wants_addresses: false,
+            has_tried: false,
+            stream: None,
+            greeting_ends: Instant::NEVER,
+            dial_at: Instant::ZERO,
+            pause: Duration::ZERO,
+            rng: Rng::from_os(),
+        }
+    }
+
+    /// Whether the names of the servers have to be looked up.
+    pub(super) fn wants_addresses(&self) -> bool {
+        self.wants_addresses
+    }
+
+    pub(super) fn set_addresses(&mut self, now: Instant, mut addresses: Vec<SocketAddr>) {
+        self.wants_addresses = false;
+        if addresses.is_empty() {
+            return self.pause(now);
+        }
+        // So that the clients spread over the servers.
+        let first = self.rng.index(addresses.len());
+        addresses.rotate_left(first);
+        self.addresses = addresses;
+        self.dial_at = now;
+    }
+
+    fn pause(&mut self, now: Instant) {
+        let pauses = Backoff::new(PAUSES.0, PAUSES.1);
+        self.pause = pauses.next(self.pause, &mut self.rng);
+        self.dial_at = now + self.pause;
+    }
+
+    pub(super) fn fd(&self) -> Option<BorrowedFd<'_>> {
+        self.stream.as_ref().map(|stream| stream.as_fd())
+    }
+
+    pub(super) fn wants_write(&mut self) -> bool {
+        !self.session.output().is_empty()
+    }
+
+    /// Whether a request can be made.
+    pub(super) fn is_free(&self) -> bool {
+        self.stream.is_some() && !self.session.is_busy()
+    }
+
+    pub(super) fn deadline(&self) -> Instant {
+        match &self.stream {
+            Some(_) => self.session.deadline().min(self.greeting_ends),
+            None if self.wants_addresses => Instant::NEVER,
+            None => self.dial_at,
+        }
+    }
+
+    /// Ends the connection, and dials again at once.
+    pub(super) fn hang_up(&mut self, now: Instant) {
+        self.stream = None;
+        self.dial_at = now;
+    }
+
+    /// Makes as much progress as it can without waiting.
+    pub(super) fn poll(&mut self, now: Instant) -> Option<ConnectionEvent> {
+        if self.stream.is_none() {
+            self.dial(now);
+        }
+        let stream = self.stream.as_mut()?;
+        let session = &mut self.session;
+        let moved = exchange(stream, session, now);
+        match session.poll(now) {
+            Ok(Some(event)) => {
+                if matches!(event, Event::Resumed | Event::Started) {
+                    (self.has_tried, self.greeting_ends) = (false, Instant::NEVER);
+                    self.pause = Duration::ZERO;
+                }
+                return Some(ConnectionEvent::Event(event));
+            }
+            Ok(None) => {}
+            Err(broken) => return Some(self.lose(now, broken)),
+        }
+        if let Err(why) = moved {
+            self.stream = None;
+            return Some(ConnectionEvent::Lost(why));
+        }
+        let is_late = now >= self.greeting_ends;
+        if is_late || session.keep(now).is_err() {
+            return Some(self.lose(now, SessionError::Silent));
+        }
+        // A sign of life may be due.
+        exchange(stream, session, now).err().map(|why| {
+            self.stream = None;
+            ConnectionEvent::Lost(why)
+        })
+    }
+
+    fn lose(&mut self, now: Instant, broken: SessionError) -> ConnectionEvent {
+        self.stream = None;
+        match broken {
+            SessionError::Expired => {
+                self.dial_at = now;
+                ConnectionEvent::Expired
+            }
+            SessionError::Login => {
+                self.pause(now);
+                ConnectionEvent::Lost("it does not accept the login".to_owned())
+            }
+            SessionError::Malformed => {
+                ConnectionEvent::Lost("its answer makes no sense".to_owned())
+            }
+            SessionError::Silent => ConnectionEvent::Lost("it does not answer".to_owned()),
+        }
+    }
+
+    /// Begins a connection to the next server, if it is time.
+    fn dial(&mut self, now: Instant) {
+        while self.stream.is_none() && !self.wants_addresses && now >= self.dial_at {
+            if let Some(address) = self.addresses.pop() {
+                let count = u32::try_from(self.ensemble.servers().len()).unwrap_or(u32::MAX);
+                let limit = (self.timeout / count.saturating_add(1)).max(GREETING_MIN);
+                (self.has_tried, self.greeting_ends) = (true, now + limit);
+                self.stream = open(address).ok();
+                self.session.greet(now);
+            } else if std::mem::take(&mut self.has_tried) {
+                self.pause(now);
+            } else {
+                match self.ensemble.addresses() {
+                    Some(addresses) => self.set_addresses(now, addresses),
+                    None => self.wants_addresses = true,
+                }
+            }
+        }
+    }
+}
+
+/// Sends and receives what the socket takes and has.
+fn exchange(stream: &mut TcpStream, session: &mut Session, now: Instant) -> Result<(), String> {
+    while !session.output().is_empty() {
+        match stream.write(session.output()) {
+            Ok(written) => drop(session.output().drain(..written)),
+            Err(error) if is_pause(error.kind()) => break,
+            Err(error) => return Err(error.to_string()),
+        }
+    }
+    let mut buffer = [0; 4096];
+    loop {
+        match stream.read(&mut buffer) {
+            Ok(0) => return Err("it closed the connection".to_owned()),
+            Ok(read) => session.take(now, &buffer[..read]),
+            Err(error) if is_pause(error.kind()) => return Ok(()),
+            Err(error) => return Err(error.to_string()),
+        }
+    }
+}
+
+/// Begins a connection without waiting for it.
+fn open(address: SocketAddr) -> nix::Result<TcpStream> {
+    let family = match address {
+        SocketAddr::V4(_) => AddressFamily::Inet,
+        SocketAddr::V6(_) => AddressFamily::Inet6,
+    };
+    let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
+    let socket = socket(family, SockType::Stream, flags, None)?;
+    match connect(socket.as_raw_fd(), &SockaddrStorage::from(address)) {
+        Ok(()) | Err(Errno::EINPROGRESS) => Ok(TcpStream::from(socket)),
+        Err(error) => Err(error),
+    }
+}
+
+/// Whether the socket has to wait: it is not connected yet, or there is no room, or nothing to read.
+fn is_pause(kind: ErrorKind) -> bool {
+    matches!(
+        kind,
+        ErrorKind::Interrupted | ErrorKind::NotConnected | ErrorKind::WouldBlock
+    )
+}

@@ -1,0 +1,311 @@
+//! One node that is there for as long as its owner wants it.
+//!
+//! It survives a lost connection with its session, and is made again after a lost session or when somebody removes it.
+//! Each registration has a session of its own. So if a connection breaks while the node is being made, and nobody
+//! knows whether it is there, the session is ended and a new one begun: there are never two.
+
+use super::access::{Access, Acl};
+use super::connection::{Connection, ConnectionEvent};
+use super::ensemble::Ensemble;
+use super::session::{BAD_RIGHTS, Event, NO_NODE, NO_RIGHT, NODE_EXISTS, Request, Response};
+use aurora_base::clock::Instant;
+use std::net::SocketAddr;
+use std::os::fd::BorrowedFd;
+use std::time::Duration;
+
+/// The pause after the servers have refused the node, as upstream's.
+const REFUSED: Duration = Duration::from_secs(15);
+
+/// A node to keep: a member of the directory, with a number from the server.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Node {
+    /// The directory, which is made if it is missing.
+    pub directory: String,
+    /// The name, without the number.
+    pub name: String,
+    /// The content.
+    pub data: Vec<u8>,
+    /// Whether other nodes of this name are removed: they belong to owners that are gone, but whose sessions are not.
+    pub is_only: bool,
+}
+
+/// Something worth telling.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RegistrationEvent {
+    /// The session has ended, and the node with it.
+    Left,
+    /// The node is there, at this path.
+    Registered(String),
+    /// The node is not there, or nobody knows, for this reason. It is tried again.
+    Trouble(String),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Step {
+    /// Ends a session that may have a node that nobody knows of.
+    Abandon,
+    /// Makes the node.
+    Enter,
+    /// The node is there. It was looked at since the last connection or change, or not.
+    Here(String, bool),
+    /// Ends the session for good.
+    Leave,
+    Left,
+    /// The node is there. Looks for others, or removes these.
+    Clear(String, Option<Vec<String>>),
+    /// Makes this part of the directory, counted from the top.
+    Parent(usize),
+    /// Waits until then after a refusal.
+    Refused(Instant),
+}
+
+/// A node that is kept. See the module's documentation.
+#[derive(Debug)]
+pub struct Registration {
+    line: Connection,
+    node: Node,
+    rights: Vec<Acl>,
+    step: Step,
+}
+
+impl Registration {
+    /// Begins when it is first polled.
+    pub fn new(ensemble: Ensemble, access: &Access, timeout: Duration, node: Node) -> Self {
+        Self {
+            line: Connection::new(ensemble, access, timeout),
+            node,
+            rights: access.rights.clone(),
+            step: Step::Enter,
+        }
+    }
+
+    /// The servers whose names have to be looked up now, if any.
+    pub fn wanted_names(&self) -> Option<&[(String, u16)]> {
+        let wants = self.line.wants_addresses();
+        wants.then(|| self.line.ensemble.servers())
+    }
+
+    /// Sets the addresses of the wanted names; none if they were not found.
+    pub fn set_addresses(&mut self, now: Instant, addresses: Vec<SocketAddr>) {
+        self.line.set_addresses(now, addresses);
+    }
+
+    /// The socket to wait for, and whether it waits to write.
+    pub fn fd(&mut self) -> Option<(BorrowedFd<'_>, bool)> {
+        let wants_write = self.line.wants_write();
+        self.line.fd().map(|fd| (fd, wants_write))
+    }
+
+    /// The time at which it has something to do without the socket.
+    pub fn deadline(&self) -> Instant {
+        match self.step {
+            Step::Refused(until) => until.min(self.line.deadline()),
+            Step::Left => Instant::NEVER,
+            _ => self.line.deadline(),
+        }
+    }
+
+    /// Whether the node is there, as far as it is known.
+    pub fn is_registered(&self) -> bool {
+        matches!(self.step, Step::Clear(..) | Step::Here(..))
+    }
+
+    /// Whether the session has ended for good.
+    pub fn has_left(&self) -> bool {
+        self.step == Step::Left
+    }
+
+    /// Ends the session and so removes the node. Poll on until it says that it has left.
+    pub fn leave(&mut self) {
+        self.step = if self.line.session.is_known() {
+            Step::Leave
+        } else {
+            Step::Left
+        };
+    }
+
+    /// Makes as much progress as it can without waiting.
+    pub fn poll(&mut self, now: Instant) -> Option<RegistrationEvent> {
+        while self.step != Step::Left {
+            let notice = match self.line.poll(now) {
+                Some(heard) => self.hear(now, heard),
+                None if self.line.is_free() && self.ask(now) => None,
+                None => return None,
+            };
+            if notice.is_some() {
+                return notice;
+            }
+        }
+        None
+    }
+
+    /// Makes the request that comes next. False if there is none.
+    fn ask(&mut self, now: Instant) -> bool {
+        let ensemble = &self.line.ensemble;
+        let create = |path: &str, data: &[u8], is_member| Request::Create {
+            path: ensemble.path(path),
+            data: data.to_vec(),
+            rights: self.rights.clone(),
+            is_member,
+        };
+        if matches!(self.step, Step::Refused(until) if until <= now) {
+            self.step = Step::Enter;
+        }
+        let request = match &self.step {
+            Step::Abandon | Step::Leave => Request::Close,
+            Step::Enter => {
+                let directory = self.node.directory.trim_end_matches('/');
+                let path = format!("{directory}/{}", self.node.name);
+                create(&path, &self.node.data, true)
+            }
+            Step::Clear(_, None) => Request::Children {
+                path: ensemble.path(&self.node.directory),
+            },
+            Step::Clear(own, Some(others)) => match others.last() {
+                Some(path) => Request::Remove { path: path.clone() },
+                None => {
+                    self.step = Step::Here(own.clone(), false);
+                    return self.ask(now);
+                }
+            },
+            Step::Here(path, false) => Request::Watch { path: path.clone() },
+            Step::Parent(part) => match parent(&ensemble.path(&self.node.directory), *part) {
+                Some(path) => Request::Create {
+                    path: path.to_owned(),
+                    data: Vec::new(),
+                    rights: self.rights.clone(),
+                    is_member: false,
+                },
+                None => {
+                    self.step = Step::Enter;
+                    return self.ask(now);
+                }
+            },
+            Step::Here(_, true) | Step::Left | Step::Refused(_) => return false,
+        };
+        self.line.session.ask(now, request);
+        true
+    }
+
+    fn hear(&mut self, now: Instant, heard: ConnectionEvent) -> Option<RegistrationEvent> {
+        match heard {
+            ConnectionEvent::Event(Event::Answer(answer)) => self.take(now, answer),
+            ConnectionEvent::Event(Event::Changed | Event::Resumed) => {
+                // On a new connection nobody watches any more.
+                if let Step::Here(path, _) | Step::Clear(path, _) = &self.step {
+                    self.step = self.here(path.clone());
+                }
+                None
+            }
+            ConnectionEvent::Event(Event::Started) => {
+                self.begin_again();
+                None
+            }
+            ConnectionEvent::Lost(why) => {
+                if self.step == Step::Enter {
+                    self.step = Step::Abandon;
+                }
+                Some(RegistrationEvent::Trouble(why))
+            }
+            ConnectionEvent::Expired => {
+                self.begin_again();
+                Some(RegistrationEvent::Trouble(
+                    "the session has ended".to_owned(),
+                ))
+            }
+        }
+    }
+
+    /// The step after the node was made, or may have changed.
+    fn here(&self, path: String) -> Step {
+        if self.node.is_only {
+            Step::Clear(path, None)
+        } else {
+            Step::Here(path, false)
+        }
+    }
+
+    /// In a new session there is no node.
+    fn begin_again(&mut self) {
+        self.step = match self.step {
+            Step::Leave => Step::Left,
+            _ => Step::Enter,
+        };
+    }
+
+    /// Whether the directory has no more parts than these.
+    fn is_last(&self, part: usize) -> bool {
+        parent(&self.line.ensemble.path(&self.node.directory), part + 1).is_none()
+    }
+
+    fn take(&mut self, now: Instant, answer: Response) -> Option<RegistrationEvent> {
+        match (&self.step, answer) {
+            (Step::Abandon, _) => {
+                self.line.session.forget();
+                self.line.hang_up(now);
+                self.step = Step::Enter;
+            }
+            (Step::Leave, Response::Closed) => {
+                self.step = Step::Left;
+                return Some(RegistrationEvent::Left);
+            }
+            // The answer to a request from before.
+            (Step::Leave, _) => {}
+            (Step::Enter, Response::Created(path)) => {
+                self.step = self.here(path.clone());
+                return Some(RegistrationEvent::Registered(path));
+            }
+            (Step::Enter, Response::Failed(NO_NODE)) => self.step = Step::Parent(1),
+            (Step::Clear(own, None), Response::Children(names)) => {
+                let directory = self.line.ensemble.path(&self.node.directory);
+                let others = names.iter().filter(|it| it.starts_with(&self.node.name));
+                let others = others.map(|name| format!("{directory}/{name}"));
+                let others = others.filter(|path| path != own).collect();
+                self.step = Step::Clear(own.clone(), Some(others));
+            }
+            // It is gone, or nobody may remove it.
+            (Step::Clear(own, Some(others)), _) => {
+                let rest = others.split_last().map(|(_, rest)| rest.to_vec());
+                self.step = Step::Clear(own.clone(), rest);
+            }
+            (Step::Here(path, _), Response::There) => self.step = Step::Here(path.clone(), true),
+            (Step::Here(..), Response::Failed(NO_NODE)) => {
+                self.step = Step::Enter;
+                let why = "somebody has removed the node".to_owned();
+                return Some(RegistrationEvent::Trouble(why));
+            }
+            (Step::Parent(part), Response::Created(_) | Response::Failed(NODE_EXISTS)) => {
+                self.step = Step::Parent(part + 1);
+            }
+            // It may be there all the same. If not, the next part finds out.
+            (Step::Parent(part), Response::Failed(NO_RIGHT)) if !self.is_last(*part) => {
+                self.step = Step::Parent(part + 1);
+            }
+            (_, answer) => {
+                self.step = Step::Refused(now + REFUSED);
+                return Some(RegistrationEvent::Trouble(explain(&answer)));
+            }
+        }
+        None
+    }
+}
+
+/// The first parts of a path, as many as `count`. `None` if it has fewer.
+fn parent(path: &str, count: usize) -> Option<&str> {
+    let ends = path.match_indices('/').map(|(at, _)| at).skip(1);
+    let ends = ends.chain([path.len()]);
+    let mut ends = ends.skip(count - 1);
+    let end = ends.next()?;
+    Some(&path[..end]).filter(|part| part.len() > 1)
+}
+
+fn explain(answer: &Response) -> String {
+    match answer {
+        Response::Failed(NO_RIGHT) => {
+            "the servers do not allow it: see their access lists".to_owned()
+        }
+        Response::Failed(BAD_RIGHTS) => "the servers refuse the access list".to_owned(),
+        Response::Failed(number) => format!("the servers refuse it with error {number}"),
+        _ => "the servers' answer makes no sense".to_owned(),
+    }
+}

@@ -1,0 +1,367 @@
+//! A session: one request at a time, and a sign of life when there is none. It outlives connections, and the server
+//! keeps its nodes for as long.
+
+use super::access::{Access, Acl, AuthInfo};
+use super::wire::{Reader, Writer, next_message};
+use aurora_base::clock::Instant;
+use std::time::Duration;
+
+/// The longest message that a server may send: its own limit for a node is 1 MiB, and a directory may have many.
+const MESSAGE_MAX: usize = 64 << 20;
+
+/// A request, without the prefix of the ensemble.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Request {
+    /// The names in a directory.
+    Children { path: String },
+    /// Ends the session, and with it its nodes.
+    Close,
+    /// Makes a node. One that is a member gets a number and lasts as long as the session.
+    Create {
+        path: String,
+        data: Vec<u8>,
+        rights: Vec<Acl>,
+        is_member: bool,
+    },
+    /// What a node holds.
+    Read { path: String },
+    /// Removes a node.
+    Remove { path: String },
+    /// Whether a node is there. Says so once when it changes.
+    Watch { path: String },
+}
+
+/// The answer to a request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Response {
+    Children(Vec<String>),
+    /// The session has ended.
+    Closed,
+    /// The path, with the number.
+    Created(String),
+    /// The server's number of an error.
+    Failed(i32),
+    Read(Vec<u8>),
+    There,
+}
+
+/// The errors that mean something here.
+pub(super) const NO_NODE: i32 = -101;
+pub(super) const NO_RIGHT: i32 = -102;
+pub(super) const NODE_EXISTS: i32 = -110;
+const EXPIRED: i32 = -112;
+pub(super) const BAD_RIGHTS: i32 = -114;
+const LOGIN_FAILED: i32 = -115;
+
+/// What a server says.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Event {
+    Answer(Response),
+    /// A watched node has changed.
+    Changed,
+    /// The session was taken up again.
+    Resumed,
+    /// A new session has begun.
+    Started,
+}
+
+/// Why a connection is of no use any more.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum SessionError {
+    /// The session is over, and its nodes are gone.
+    Expired,
+    /// It does not accept a login.
+    Login,
+    Malformed,
+    /// Nothing was heard for too long.
+    Silent,
+}
+
+/// The numbers of requests that are not numbered in order.
+const EVENT: i32 = -1;
+const PING: i32 = -2;
+const LOGIN: i32 = -4;
+
+#[derive(Debug)]
+pub(super) struct Session {
+    timeout: Duration,
+    logins: Vec<AuthInfo>,
+    id: i64,
+    password: Vec<u8>,
+    last_change: i64,
+    /// The server's answer to the greeting is still to come.
+    is_greeting: bool,
+    input: Vec<u8>,
+    output: Vec<u8>,
+    number: i32,
+    asked: Option<Request>,
+    heard: Instant,
+    sent: Instant,
+}
+
+impl Session {
+    pub(super) fn new(timeout: Duration, access: &Access) -> Self {
+        Self {
+            timeout,
+            logins: access.logins.clone(),
+            id: 0,
+            password: vec![0; 16],
+            last_change: 0,
+            is_greeting: true,
+            input: Vec::new(),
+            output: Vec::new(),
+            number: 0,
+            asked: None,
+            heard: Instant::ZERO,
+            sent: Instant::ZERO,
+        }
+    }
+
+    /// Greets the server on a new connection, with the session if there is one. What was asked on the one before has
+    /// an unknown outcome.
+    pub(super) fn greet(&mut self, now: Instant) {
+        (self.is_greeting, self.heard, self.sent) = (true, now, now);
+        self.input.clear();
+        self.asked = None;
+        let timeout = i32::try_from(self.timeout.as_millis()).unwrap_or(i32::MAX);
+        let greeting = Writer::new().int(0).long(self.last_change).int(timeout);
+        let greeting = greeting.long(self.id).bytes(&self.password).bool(false);
+        self.output = greeting.finish();
+    }
+
+    /// Forgets the session: the next greeting begins a new one.
+    pub(super) fn forget(&mut self) {
+        (self.id, self.last_change) = (0, 0);
+        self.password = vec![0; 16];
+    }
+
+    /// Whether a server knows it.
+    pub(super) fn is_known(&self) -> bool {
+        self.id != 0
+    }
+
+    /// Whether a request is under way.
+    pub(super) fn is_busy(&self) -> bool {
+        self.is_greeting || self.asked.is_some()
+    }
+
+    /// Sends a request. The one before it must be answered.
+    pub(super) fn ask(&mut self, now: Instant, request: Request) {
+        self.number = self.number.wrapping_add(1) & i32::MAX;
+        let message = encode(self.number, &request);
+        self.send(now, message);
+        self.asked = Some(request);
+    }
+
+    fn send(&mut self, now: Instant, message: Vec<u8>) {
+        self.output.extend(message);
+        self.sent = now;
+    }
+
+    /// What is to be sent.
+    pub(super) fn output(&mut self) -> &mut Vec<u8> {
+        &mut self.output
+    }
+
+    /// Takes what has arrived.
+    pub(super) fn take(&mut self, now: Instant, bytes: &[u8]) {
+        self.heard = now;
+        self.input.extend_from_slice(bytes);
+    }
+
+    /// The next thing that the server has said.
+    pub(super) fn poll(&mut self, now: Instant) -> Result<Option<Event>, SessionError> {
+        loop {
+            let message = next_message(&mut self.input, MESSAGE_MAX);
+            let Some(message) = message.map_err(|()| SessionError::Malformed)? else {
+                return Ok(None);
+            };
+            let mut reader = Reader(&message);
+            if self.is_greeting {
+                return self.greeted(now, &mut reader).map(Some);
+            }
+            if let Some(event) = self.heed(&mut reader)? {
+                return Ok(Some(event));
+            }
+        }
+    }
+
+    fn greeted(&mut self, now: Instant, reader: &mut Reader<'_>) -> Result<Event, SessionError> {
+        let mut read = || {
+            reader.int()?;
+            Some((reader.int()?, reader.long()?, reader.bytes()?))
+        };
+        let (timeout, id, password) = read().ok_or(SessionError::Malformed)?;
+        let Some(timeout) = u64::try_from(timeout).ok().filter(|timeout| *timeout > 0) else {
+            self.forget();
+            return Err(SessionError::Expired);
+        };
+        // The server may grant another one.
+        self.timeout = Duration::from_millis(timeout);
+        self.is_greeting = false;
+        let is_known = self.id == id;
+        (self.id, self.password) = (id, password.to_vec());
+        for login in self.logins.clone() {
+            let message = Writer::new().int(LOGIN).int(100).int(0);
+            let message = message.text(&login.scheme).text(&login.credential);
+            self.send(now, message.finish());
+        }
+        Ok(if is_known {
+            Event::Resumed
+        } else {
+            Event::Started
+        })
+    }
+
+    fn heed(&mut self, reader: &mut Reader<'_>) -> Result<Option<Event>, SessionError> {
+        let mut head = || Some((reader.int()?, reader.long()?, reader.int()?));
+        let (number, change, error) = head().ok_or(SessionError::Malformed)?;
+        if change > 0 {
+            self.last_change = change;
+        }
+        match number {
+            EVENT => {
+                let mut read = || Some((reader.int()?, reader.int()?));
+                let (kind, _) = read().ok_or(SessionError::Malformed)?;
+                // A change of the session's own state has no kind.
+                return Ok((kind > 0).then_some(Event::Changed));
+            }
+            LOGIN if error != 0 => return Err(SessionError::Login),
+            LOGIN | PING => return Ok(None),
+            _ => {}
+        }
+        match error {
+            EXPIRED => {
+                self.forget();
+                return Err(SessionError::Expired);
+            }
+            LOGIN_FAILED => return Err(SessionError::Login),
+            _ => {}
+        }
+        if number != self.number {
+            return Err(SessionError::Malformed);
+        }
+        let asked = self.asked.take().ok_or(SessionError::Malformed)?;
+        if error != 0 {
+            return Ok(Some(Event::Answer(Response::Failed(error))));
+        }
+        let answer = match asked {
+            Request::Children { .. } => reader.texts().map(Response::Children),
+            Request::Create { .. } => reader.text().map(Response::Created),
+            Request::Read { .. } => reader.bytes().map(|it| Response::Read(it.to_vec())),
+            Request::Close => Some(Response::Closed),
+            Request::Remove { .. } | Request::Watch { .. } => Some(Response::There),
+        };
+        let answer = answer.ok_or(SessionError::Malformed)?;
+        Ok(Some(Event::Answer(answer)))
+    }
+
+    /// The next time at which [`Session::keep`] has something to do.
+    pub(super) fn deadline(&self) -> Instant {
+        let silent = self.heard + self.timeout * 2 / 3;
+        if self.is_greeting {
+            silent
+        } else {
+            silent.min(self.sent + self.timeout / 3)
+        }
+    }
+
+    /// Gives a sign of life, and notices if the server gives none.
+    pub(super) fn keep(&mut self, now: Instant) -> Result<(), SessionError> {
+        if now >= self.heard + self.timeout * 2 / 3 {
+            return Err(SessionError::Silent);
+        }
+        if !self.is_greeting && now >= self.sent + self.timeout / 3 {
+            self.send(now, Writer::new().int(PING).int(11).finish());
+        }
+        Ok(())
+    }
+}
+
+/// The flags of a node that lasts as long as its session and is numbered.
+const MEMBER: i32 = 3;
+
+fn encode(number: i32, request: &Request) -> Vec<u8> {
+    let head = |kind| Writer::new().int(number).int(kind);
+    let message = match request {
+        Request::Children { path } => head(8).text(path).bool(false),
+        Request::Close => head(-11),
+        Request::Create {
+            path,
+            data,
+            rights,
+            is_member,
+        } => {
+            let count = i32::try_from(rights.len()).unwrap_or(i32::MAX);
+            let message = head(1).text(path).bytes(data).int(count);
+            let message = rights.iter().fold(message, |message, right| {
+                let message = message.int(right.permissions);
+                message.text(&right.scheme).text(&right.id)
+            });
+            message.int(if *is_member { MEMBER } else { 0 })
+        }
+        Request::Read { path } => head(4).text(path).bool(false),
+        Request::Remove { path } => head(2).text(path).int(-1),
+        Request::Watch { path } => head(3).text(path).bool(true),
+    };
+    message.finish()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use aurora_base::rng::Rng;
+
+    fn greeted(id: i64) -> Session {
+        let mut session = Session::new(Duration::from_secs(9), &Access::default());
+        session.greet(Instant::ZERO);
+        let greeting = Writer::new().int(0).int(6_000).long(id).bytes(&[7; 16]);
+        session.take(Instant::ZERO, &greeting.bool(false).finish());
+        session
+    }
+
+    #[test]
+    fn a_session_is_kept_alive_and_given_up_in_the_time_that_the_server_grants() {
+        let mut session = greeted(5);
+        assert_eq!(session.poll(Instant::ZERO), Ok(Some(Event::Started)));
+        session.output().clear();
+        let at = |seconds| Instant::ZERO + Duration::from_secs(seconds);
+        assert_eq!(session.deadline(), at(2));
+        session.keep(at(1)).unwrap();
+        assert!(session.output().is_empty());
+        session.keep(at(2)).unwrap();
+        assert!(!session.output().is_empty());
+        assert_eq!(session.keep(at(4)), Err(SessionError::Silent));
+        session.greet(at(4));
+        let again = Writer::new().int(0).int(6_000).long(5).bytes(&[7; 16]);
+        session.take(at(4), &again.finish());
+        assert_eq!(session.poll(at(4)), Ok(Some(Event::Resumed)));
+        session.greet(at(5));
+        let over = Writer::new().int(0).int(0).long(0).bytes(&[0; 16]);
+        session.take(at(5), &over.finish());
+        assert_eq!(session.poll(at(5)), Err(SessionError::Expired));
+        assert!(!session.is_known());
+    }
+
+    #[test]
+    fn no_answer_makes_it_panic_or_take_memory() {
+        let mut rng = Rng::from_seed(1);
+        for round in 0..20_000 {
+            let mut session = greeted(5);
+            session.poll(Instant::ZERO).unwrap();
+            let path = "/a".to_owned();
+            session.ask(Instant::ZERO, Request::Children { path });
+            let mut message = Writer::new().int(1).long(1).int(0).int(i32::MAX).finish();
+            for _ in 0..rng.index(4) * usize::from(round > 0) {
+                let at = rng.index(message.len());
+                message[at] = u8::try_from(rng.index(256)).unwrap();
+            }
+            session.take(Instant::ZERO, &message);
+            let said = session.poll(Instant::ZERO);
+            assert!(
+                round > 0 || said == Err(SessionError::Malformed),
+                "{said:?}"
+            );
+        }
+    }
+}

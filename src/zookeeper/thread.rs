@@ -1,0 +1,115 @@
+//! A registration on a thread of its own, for programs that have threads and a name service.
+
+use super::registration::{Registration, RegistrationEvent};
+use aurora_base::clock::{self, Instant};
+use nix::errno::Errno;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use std::io::Read;
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::os::fd::{AsFd, BorrowedFd};
+use std::os::unix::net::UnixStream;
+use std::thread::{Builder, JoinHandle};
+use std::time::Duration;
+
+/// How long the end of a session may take.
+const LEAVE: Duration = Duration::from_secs(2);
+
+/// Looks names up. One that is not found does not keep the others away.
+pub(super) fn look_up(names: &[(String, u16)]) -> Vec<SocketAddr> {
+    let find = |(host, port): &(String, u16)| {
+        let host = host.trim_matches(['[', ']']);
+        (host, *port).to_socket_addrs().into_iter().flatten()
+    };
+    names.iter().flat_map(find).collect()
+}
+
+/// Waits until one of the sockets is ready or the deadline has passed.
+pub(super) fn wait(fds: &[(BorrowedFd<'_>, bool)], deadline: Instant) {
+    let flags = |wants_write| {
+        if wants_write {
+            PollFlags::POLLIN | PollFlags::POLLOUT
+        } else {
+            PollFlags::POLLIN
+        }
+    };
+    let mut fds: Vec<PollFd<'_>> = fds
+        .iter()
+        .map(|(fd, wants_write)| PollFd::new(*fd, flags(*wants_write)))
+        .collect();
+    // Rounded up, so that the deadline has passed when the wait is over.
+    let left = deadline.since(clock::now()) + Duration::from_millis(1);
+    let timeout = PollTimeout::try_from(left).unwrap_or(PollTimeout::MAX);
+    match poll(&mut fds, timeout) {
+        Ok(_) | Err(Errno::EINTR) => {}
+        Err(error) => panic!("poll on descriptors that are open: {error}"),
+    }
+}
+
+/// Keeps a registration until it is dropped, which ends the session.
+#[derive(Debug)]
+pub struct RegistrationThread {
+    /// Closed to end it.
+    end: Option<UnixStream>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl RegistrationThread {
+    /// Starts the thread. `tell` hears what happens.
+    ///
+    /// # Errors
+    ///
+    /// The system has no thread or socket left.
+    pub fn start(
+        registration: Registration,
+        tell: impl FnMut(RegistrationEvent) + Send + 'static,
+    ) -> std::io::Result<Self> {
+        let (end, ended) = UnixStream::pair()?;
+        ended.set_nonblocking(true)?;
+        let keep = || keep(registration, ended, tell);
+        let thread = Builder::new().name("zookeeper".to_owned()).spawn(keep)?;
+        Ok(Self {
+            end: Some(end),
+            thread: Some(thread),
+        })
+    }
+}
+
+impl Drop for RegistrationThread {
+    fn drop(&mut self) {
+        self.end = None;
+        if let Some(thread) = self.thread.take()
+            && thread.join().is_err()
+        {
+            log::error!("the thread that kept an entry in ZooKeeper has failed");
+        }
+    }
+}
+
+fn keep(
+    mut registration: Registration,
+    mut ended: UnixStream,
+    mut tell: impl FnMut(RegistrationEvent),
+) {
+    let mut end = Instant::NEVER;
+    while !registration.has_left() && clock::now() < end {
+        while let Some(notice) = registration.poll(clock::now()) {
+            tell(notice);
+        }
+        if let Some(names) = registration.wanted_names() {
+            let addresses = look_up(names);
+            registration.set_addresses(clock::now(), addresses);
+            continue;
+        }
+        let deadline = registration.deadline().min(end);
+        let mut fds: Vec<_> = registration.fd().into_iter().collect();
+        if end == Instant::NEVER {
+            fds.push((ended.as_fd(), false));
+        }
+        wait(&fds, deadline);
+        drop(fds);
+        if end == Instant::NEVER && matches!(ended.read(&mut [0]), Ok(0)) {
+            registration.leave();
+            end = clock::now() + LEAVE;
+        }
+    }
+}

@@ -1,0 +1,16 @@
+//! A simulated cluster of log replicas: network, disks, clocks, faults and invariant checks, driven by one seed.
+
+pub mod checker;
+pub mod clock;
+pub mod corruption;
+pub mod disk;
+pub mod faults;
+pub mod invariants;
+pub mod load;
+pub mod machine;
+pub mod network;
+pub mod owner;
+pub mod plan;
+pub mod targeted_faults;
+pub mod view;
+pub mod world;

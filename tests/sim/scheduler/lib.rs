@@ -1,1 +1,0 @@
-//! Nothing of its own: see `main.rs`.
