@@ -125,37 +125,13 @@ mod tests {
     use super::*;
     use ScheduleStatus as S;
     use aurora_base::clock::Timestamp;
-    use aurora_model::{Container, JobKey, Resources, TaskConfig, TaskEvent};
-    use std::collections::{BTreeMap, BTreeSet};
+    use aurora_model::JobKey;
+    use aurora_testkit::tasks;
+    use std::collections::BTreeMap;
 
     fn task(name: u64, history: &[(i64, S)]) -> Arc<ScheduledTask> {
-        let config = TaskConfig {
-            job: JobKey::new("r", "e", "j").unwrap(),
-            owner: None,
-            is_service: true,
-            priority: 0,
-            max_task_failures: 1,
-            production: false,
-            tier: None,
-            resources: Resources::default(),
-            port_names: BTreeSet::new(),
-            names_gpus: false,
-            constraints: BTreeSet::new(),
-            fetcher_uris: BTreeSet::new(),
-            task_links: BTreeMap::new(),
-            contact_email: None,
-            executor: None,
-            metadata: BTreeSet::new(),
-            partition_policy: None,
-            sla_policy: None,
-            container: Container::default(),
-        };
-        let event = |(secs, status): &(i64, S)| TaskEvent {
-            at: Timestamp(secs * 1_000),
-            status: *status,
-            message: None,
-            scheduler: None,
-        };
+        let config = tasks::minimal_config(JobKey::new("r", "e", "j").unwrap());
+        let event = |(secs, status): &(i64, S)| tasks::event(*status, Timestamp(secs * 1_000));
         Arc::new(ScheduledTask {
             id: TaskId::new(&name.to_string()),
             config: Arc::new(config),

@@ -246,7 +246,7 @@ fn larger(a: Resources, b: Resources) -> Resources {
 mod tests {
     use super::*;
     use aurora_model::{Constraint, ConstraintKind, JobKey, MilliCpus};
-    use std::collections::{BTreeMap, BTreeSet};
+    use aurora_testkit::tasks;
 
     fn config(production: bool, dedicated: bool, cores: i64) -> TaskConfig {
         let constraint = Constraint {
@@ -254,13 +254,7 @@ mod tests {
             kind: ConstraintKind::Limit(1),
         };
         TaskConfig {
-            job: JobKey::new("r", "e", "j").unwrap(),
-            owner: None,
-            is_service: true,
-            priority: 0,
-            max_task_failures: 1,
             production,
-            tier: None,
             resources: Resources {
                 cpus: MilliCpus(cores * 1_000),
                 ram_mb: 2,
@@ -268,17 +262,8 @@ mod tests {
                 ports: 5,
                 gpus: 5,
             },
-            port_names: BTreeSet::new(),
-            names_gpus: false,
             constraints: dedicated.then_some(constraint).into_iter().collect(),
-            fetcher_uris: BTreeSet::new(),
-            task_links: BTreeMap::new(),
-            contact_email: None,
-            executor: None,
-            metadata: BTreeSet::new(),
-            partition_policy: None,
-            sla_policy: None,
-            container: Default::default(),
+            ..tasks::minimal_config(JobKey::new("r", "e", "j").unwrap())
         }
     }
 

@@ -10,14 +10,15 @@ use aurora_base::stats::Registry;
 use aurora_engine::view::{AgentView, PendingGroup};
 use aurora_engine::view::{Lifecycle, View};
 use aurora_model::{
-    AgentId, AgentSession, Attribute, Container, ExecutorConfig, JobKey, MaintenanceMode,
-    MilliCpus, PortRange, Ports, Resources, ScheduleStatus, TaskConfig, TaskEvent, TaskId,
+    AgentId, AgentSession, Attribute, ExecutorConfig, JobKey, MaintenanceMode, MilliCpus,
+    PortRange, Ports, Resources, ScheduleStatus, TaskConfig, TaskEvent, TaskId,
 };
 use aurora_net::http1::{
     Body, Handler, HandlerOutcome, Headers, Method, Peer, Request, Response, Version,
 };
 use aurora_net::rt::{self, Shutdown};
 use aurora_storage::{Op, Tables};
+use aurora_testkit::tasks;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -84,12 +85,8 @@ fn config(key: JobKey) -> Arc<TaskConfig> {
         r#"{{"announce":{{}},"task":{{"processes":[{{"name":"serve","cmdline":"./serve {EVIL}"}}]}}}}"#
     );
     Arc::new(TaskConfig {
-        job: key,
         owner: Some(EVIL.to_owned()),
-        is_service: true,
         priority: 7,
-        max_task_failures: 1,
-        production: false,
         tier: Some("preemptible".to_owned()),
         resources: Resources {
             cpus: MilliCpus(250),
@@ -99,28 +96,19 @@ fn config(key: JobKey) -> Arc<TaskConfig> {
             gpus: 0,
         },
         port_names: BTreeSet::from(["http".to_owned()]),
-        names_gpus: false,
-        constraints: BTreeSet::new(),
-        fetcher_uris: BTreeSet::new(),
-        task_links: BTreeMap::new(),
-        contact_email: None,
         executor: Some(ExecutorConfig {
             name: None,
             data: Some(data),
         }),
-        metadata: BTreeSet::new(),
-        partition_policy: None,
-        sla_policy: None,
-        container: Container::default(),
+        ..tasks::minimal_config(key)
     })
 }
 
 fn event(status: ScheduleStatus, message: Option<&str>) -> TaskEvent {
     TaskEvent {
-        at: Timestamp(clock::wall().as_ms() - 60_000),
-        status,
         message: message.map(Into::into),
         scheduler: Some("here".into()),
+        ..tasks::event(status, Timestamp(clock::wall().as_ms() - 60_000))
     }
 }
 

@@ -1,11 +1,11 @@
 //! The clusters that benchmarks place tasks on: upstream's fixtures.
 
 use aurora_model::{
-    AgentId, AgentSession, Attribute, Container, JobKey, MilliCpus, PortRange, Ports, Resources,
-    TaskConfig,
+    AgentId, Attribute, JobKey, MilliCpus, PortRange, Ports, Resources, TaskConfig,
 };
 use aurora_protocol::driver::AgentOffer;
-use std::collections::{BTreeMap, BTreeSet};
+use aurora_testkit::{agents, tasks};
+use std::collections::BTreeSet;
 
 /// So many thousandths of a core, megabytes of memory and of disk.
 pub fn amount(milli_cpus: i64, ram_mb: i64, disk_mb: i64) -> Resources {
@@ -30,43 +30,25 @@ pub fn offer(number: u64, total: Resources) -> AgentOffer {
         last: 1023,
     }]);
     AgentOffer {
-        agent: AgentId::new(&format!("slave-{number}")),
-        session: AgentSession(1),
-        host: host.clone(),
         total: Resources {
             ports: ports.count(),
             ..total
         },
         ports,
         attributes: vec![
-            attribute("host", host),
+            attribute("host", host.clone()),
             attribute("rack", format!("rack-{rack}")),
             attribute("zone", format!("zone-{}", rack % 2)),
         ],
+        ..agents::offer(AgentId::new(&format!("slave-{number}")), &host)
     }
 }
 
 /// A task of job `role/dev/name` that may be preempted.
 pub fn config(role: &str, name: &str, resources: Resources) -> TaskConfig {
     TaskConfig {
-        job: JobKey::new(role, "devel", name).expect("a good key"),
-        owner: None,
-        is_service: true,
-        priority: 0,
-        max_task_failures: 1,
-        production: false,
         tier: Some("preemptible".into()),
         resources,
-        port_names: BTreeSet::new(),
-        names_gpus: false,
-        constraints: BTreeSet::new(),
-        fetcher_uris: BTreeSet::new(),
-        task_links: BTreeMap::new(),
-        contact_email: None,
-        executor: None,
-        metadata: BTreeSet::new(),
-        partition_policy: None,
-        sla_policy: None,
-        container: Container::default(),
+        ..tasks::minimal_config(JobKey::new(role, "devel", name).expect("a good key"))
     }
 }

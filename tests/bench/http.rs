@@ -28,6 +28,7 @@ use aurora_model::{
 use aurora_net::http1::Limits;
 use aurora_net::rt::{self, Shutdown};
 use aurora_storage::{Op, Tables};
+use aurora_testkit::tasks;
 use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags, EpollTimeout};
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown as Direction, SocketAddr, TcpListener, TcpStream};
@@ -113,12 +114,7 @@ fn large() -> Idle {
     let need = cluster::amount(1_000, 1_024, 1_024);
     let config = Arc::new(cluster::config("www", "large", need));
     let task = |instance: u32| (instance, TaskId::new(&format!("large-{instance}")));
-    let event = TaskEvent {
-        at: Timestamp(0),
-        status: ScheduleStatus::Pending,
-        message: None,
-        scheduler: None,
-    };
+    let event = tasks::event(ScheduleStatus::Pending, Timestamp(0));
     let tasks: Vec<(u32, TaskId)> = (0..10_000).map(task).collect();
     let group = PendingGroup {
         config: Arc::clone(&config),

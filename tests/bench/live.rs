@@ -11,11 +11,12 @@ use aurora_api::{Api, ApiConfig, BINARY};
 use aurora_base::clock::wall;
 use aurora_base::rng::Rng;
 use aurora_engine::EngineOptions;
-use aurora_model::{TaskReport, TaskState};
+use aurora_model::TaskState;
 use aurora_net::rt::{self, Fiber, Shutdown, ShutdownTrigger};
 use aurora_protocol::driver::{AgentOffer, Driver, DriverCommand, DriverEvent};
 use aurora_replog::{LogEvent, LogHandle, LogOptions};
 use aurora_scheduler::{Handle, RunError};
+use aurora_testkit::tasks;
 use aurora_thrift::api::{Response, ResponseCode};
 use aurora_thrift::{Protocol, Request, message};
 use std::fs::{self, File};
@@ -84,13 +85,7 @@ impl Driver for Machines {
         if let DriverCommand::Launch { agent, order, .. } = command
             && self.reports
         {
-            let report = TaskReport {
-                task: order.task,
-                sequence: 1,
-                state: TaskState::Running,
-                message: None,
-                at: wall(),
-            };
+            let report = tasks::report(order.task, 1, TaskState::Running, wall());
             let event = DriverEvent::Status { agent, report };
             self.waiting.lock().unwrap().push(event);
         }

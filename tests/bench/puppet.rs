@@ -15,6 +15,7 @@ use aurora_net::rt;
 use aurora_protocol::agent::{
     AgentMessage, Hello, MESSAGE_BYTES_MAX, Order, REPORTS_PER_MESSAGE, SchedulerMessage, VERSION,
 };
+use aurora_testkit::tasks;
 use smol::net::TcpStream as AsyncStream;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -108,13 +109,7 @@ impl Puppet {
         };
         match order {
             Order::Launch { order, .. } => {
-                let report = TaskReport {
-                    task: order.task.clone(),
-                    sequence: 1,
-                    state: TaskState::Running,
-                    message: None,
-                    at: wall(),
-                };
+                let report = tasks::report(order.task.clone(), 1, TaskState::Running, wall());
                 if self.tasks.insert(order.task, report.clone()).is_none() {
                     counts.live.fetch_add(1, Ordering::Relaxed);
                 }
@@ -125,13 +120,12 @@ impl Puppet {
                 if self.tasks.remove(&task).is_some() {
                     counts.live.fetch_sub(1, Ordering::Relaxed);
                 }
-                Some(AgentMessage::Report(TaskReport {
+                Some(AgentMessage::Report(tasks::report(
                     task,
                     sequence,
-                    state: TaskState::Killed,
-                    message: None,
-                    at: wall(),
-                }))
+                    TaskState::Killed,
+                    wall(),
+                )))
             }
             Order::Acknowledge { .. } => {
                 counts.acknowledged.fetch_add(1, Ordering::Relaxed);

@@ -24,6 +24,7 @@ use aurora_replog::{LogHandle, LogOptions};
 use aurora_scheduler::backups::{BackupFolder, BackupOptions, Backups};
 use aurora_scheduler::{Handle, Options};
 use aurora_storage::{Op, Tables};
+use aurora_testkit::tasks;
 use figures::{Report, argument, median, now};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -44,12 +45,6 @@ impl Driver for Nothing {
 
 fn config(job: u64) -> TaskConfig {
     TaskConfig {
-        job: JobKey::new("role", "prod", &format!("job-{job}")).unwrap(),
-        owner: None,
-        is_service: true,
-        priority: 0,
-        max_task_failures: 1,
-        production: false,
         tier: Some("preemptible".into()),
         resources: Resources {
             cpus: MilliCpus(100),
@@ -59,19 +54,11 @@ fn config(job: u64) -> TaskConfig {
             gpus: 0,
         },
         port_names: BTreeSet::from(["http".to_owned()]),
-        names_gpus: false,
-        constraints: BTreeSet::new(),
-        fetcher_uris: BTreeSet::new(),
-        task_links: BTreeMap::new(),
-        contact_email: None,
         executor: Some(ExecutorConfig {
             name: Some("AuroraExecutor".into()),
             data: Some("x".repeat(2_000)),
         }),
-        metadata: BTreeSet::new(),
-        partition_policy: None,
-        sla_policy: None,
-        container: Container::default(),
+        ..tasks::minimal_config(JobKey::new("role", "prod", &format!("job-{job}")).unwrap())
     }
 }
 
@@ -80,10 +67,8 @@ fn many(count: u64) -> Tables {
     let mut tables = Tables::default();
     let mut rng = Rng::from_seed(1);
     let event = |status, at: i64| TaskEvent {
-        at: Timestamp(1_700_000_000_000 + at),
-        status,
-        message: None,
         scheduler: Some("scheduler.example.org".into()),
+        ..tasks::event(status, Timestamp(1_700_000_000_000 + at))
     };
     for job in 0..count.div_ceil(u64::from(PER_JOB)) {
         let config = Arc::new(config(job));

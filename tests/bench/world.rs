@@ -11,9 +11,10 @@ use aurora_base::rng::Rng;
 use aurora_engine::command::{AdminCommand, Command};
 use aurora_engine::{Effect, Engine, EngineOptions};
 use aurora_model::{
-    AgentId, JobConfiguration, Resources, ScheduleStatus, TaskConfig, TaskId, TaskReport, TaskState,
+    AgentId, JobConfiguration, Resources, ScheduleStatus, TaskConfig, TaskId, TaskState,
 };
 use aurora_protocol::driver::DriverEvent;
+use aurora_testkit::tasks;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -141,13 +142,7 @@ impl World {
     /// A machine tells of a task.
     pub fn report(&mut self, agent: &AgentId, task: &TaskId, state: TaskState) {
         self.reports += 1;
-        let report = TaskReport {
-            task: task.clone(),
-            sequence: self.reports,
-            state,
-            message: None,
-            at: self.now.wall,
-        };
+        let report = tasks::report(task.clone(), self.reports, state, self.now.wall);
         let agent = agent.clone();
         let status = DriverEvent::Status { agent, report };
         self.engine.handle_driver(self.now, status);

@@ -8,8 +8,8 @@ use aurora_driver::mesos::{
     AURORA_EXECUTOR, Leadership, MesosDriver, MesosOptions, OfferRules, TaskInfos, aurora_executor,
 };
 use aurora_model::{
-    Attribute, Container, ExecutorConfig, ExecutorSetup, HostAttributes, JobKey, LaunchOrder,
-    MilliCpus, Resources, ScheduleStatus, ScheduledTask, TaskConfig, TaskId, TaskReport, TaskState,
+    Attribute, ExecutorConfig, ExecutorSetup, HostAttributes, JobKey, LaunchOrder, MilliCpus,
+    Resources, ScheduleStatus, ScheduledTask, TaskConfig, TaskId, TaskReport, TaskState,
 };
 use aurora_net::Protocol;
 use aurora_net::keys::{self, KeyKind};
@@ -18,6 +18,7 @@ use aurora_net::rt::{self, Shutdown};
 use aurora_protocol::driver::{
     AgentOffer, Driver, DriverCommand, DriverEvent, KnownTask, KnownWork,
 };
+use aurora_testkit::{agents, tasks};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -114,25 +115,9 @@ fn task(name: &str, offer: &AgentOffer) -> Arc<ScheduledTask> {
     Arc::new(ScheduledTask {
         id: TaskId::new(&format!("contract-{name}")),
         config: Arc::new(TaskConfig {
-            job,
-            owner: None,
-            is_service: true,
-            priority: 0,
-            max_task_failures: 1,
-            production: false,
-            tier: None,
             resources: NEEDS,
-            port_names: Default::default(),
-            names_gpus: false,
-            constraints: Default::default(),
-            fetcher_uris: Default::default(),
-            task_links: Default::default(),
-            contact_email: None,
             executor: Some(executor),
-            metadata: Default::default(),
-            partition_policy: None,
-            sla_policy: None,
-            container: Container::default(),
+            ..tasks::minimal_config(job)
         }),
         instance: 0,
         status: ScheduleStatus::Assigned,
@@ -199,10 +184,8 @@ fn keep_the_contract(driver: &dyn Driver, events: Receiver<DriverEvent>) {
     // The next leader finds the machine whole and the task on it.
     let known = || KnownWork {
         hosts: vec![HostAttributes {
-            host: offer.host.clone(),
-            agent: offer.agent.clone(),
             attributes: offer.attributes.clone(),
-            mode: Default::default(),
+            ..agents::host(offer.agent.clone(), &offer.host)
         }],
         tasks: vec![KnownTask {
             agent: offer.agent.clone(),

@@ -1,6 +1,8 @@
 //! Fixtures shared by the tests of all crates.
+#![forbid(unsafe_code)]
 #![expect(clippy::unwrap_used, reason = "test code")]
 
+pub mod agents;
 pub mod tasks;
 
 use std::path::Path;

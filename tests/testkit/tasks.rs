@@ -1,27 +1,24 @@
-//! Tasks for tests of decisions.
+//! Builders for tasks. Tests set further fields with struct update syntax.
 
 use aurora_base::clock::Timestamp;
 use aurora_model::{
-    JobKey, MilliCpus, Resources, ScheduleStatus, ScheduledTask, TaskConfig, TaskEvent, TaskId,
+    Container, JobKey, MilliCpus, Resources, ScheduleStatus, ScheduledTask, TaskConfig, TaskEvent,
+    TaskId, TaskReport, TaskState,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// A description of role `r`, with `change` made to it.
-pub fn config(name: &str, change: impl FnOnce(&mut TaskConfig)) -> TaskConfig {
-    let mut config = TaskConfig {
-        job: JobKey::new("r", "e", name).unwrap(),
+/// A service without tier, resources or executor. Every other test configuration derives from it.
+pub fn minimal_config(job: JobKey) -> TaskConfig {
+    TaskConfig {
+        job,
         owner: None,
         is_service: true,
         priority: 0,
         max_task_failures: 1,
         production: false,
-        tier: Some("preemptible".into()),
-        resources: Resources {
-            cpus: MilliCpus(1_000),
-            ram_mb: 100,
-            ..Resources::default()
-        },
+        tier: None,
+        resources: Resources::default(),
         port_names: BTreeSet::new(),
         names_gpus: false,
         constraints: BTreeSet::new(),
@@ -32,25 +29,53 @@ pub fn config(name: &str, change: impl FnOnce(&mut TaskConfig)) -> TaskConfig {
         metadata: BTreeSet::new(),
         partition_policy: None,
         sla_policy: None,
-        container: Default::default(),
+        container: Container::default(),
+    }
+}
+
+/// A preemptible service `r/e/NAME` with one CPU and 100 MB of RAM, modified by `change`.
+pub fn config(name: &str, change: impl FnOnce(&mut TaskConfig)) -> TaskConfig {
+    let mut config = TaskConfig {
+        tier: Some("preemptible".into()),
+        resources: Resources {
+            cpus: MilliCpus(1_000),
+            ram_mb: 100,
+            ..Resources::default()
+        },
+        ..minimal_config(JobKey::new("r", "e", name).unwrap())
     };
     change(&mut config);
     config
 }
 
-/// An instance of job `r/e/j` whose only event, at `at` milliseconds, is that it took `status`.
+/// An event without a message.
+pub fn event(status: ScheduleStatus, at: Timestamp) -> TaskEvent {
+    TaskEvent {
+        at,
+        status,
+        message: None,
+        scheduler: None,
+    }
+}
+
+/// A status report without a message.
+pub fn report(task: TaskId, sequence: u64, state: TaskState, at: Timestamp) -> TaskReport {
+    TaskReport {
+        task,
+        sequence,
+        state,
+        message: None,
+        at,
+    }
+}
+
+/// An instance of job `r/e/j` with one event: it entered `status` at `at` milliseconds.
 pub fn task(
     instance: usize,
     status: ScheduleStatus,
     at: i64,
     change: impl FnOnce(&mut TaskConfig),
 ) -> Arc<ScheduledTask> {
-    let event = TaskEvent {
-        at: Timestamp(at),
-        status,
-        message: None,
-        scheduler: None,
-    };
     Arc::new(ScheduledTask {
         id: TaskId::new(&format!("t{instance}")),
         config: Arc::new(config("j", change)),
@@ -62,6 +87,6 @@ pub fn task(
         agent: None,
         host: None,
         ports: BTreeMap::new(),
-        events: vec![event],
+        events: vec![event(status, Timestamp(at))],
     })
 }

@@ -8,6 +8,7 @@ use aurora_model::{AgentId, HostAttributes, MilliCpus, Resources};
 use aurora_net::rt::block_on;
 use aurora_scheduler::Handle;
 use aurora_storage::{Op, Reply};
+use aurora_testkit::agents;
 use aurora_thrift::api::{
     CountSlaPolicy, ExplicitReconciliationSettings, ResourceAggregate, ScheduleStatus, TaskQuery,
 };
@@ -20,10 +21,8 @@ type RecordedCommands = Arc<Mutex<Vec<Command>>>;
 fn services() -> (Api, RecordedCommands) {
     let mut tables = Tables::default();
     let host = HostAttributes {
-        host: "one".into(),
-        agent: AgentId::new("a"),
-        attributes: Vec::new(),
         mode: MaintenanceMode::Draining,
+        ..agents::host(AgentId::new("a"), "one")
     };
     tables.apply(&Op::SetHost(Arc::new(host))).unwrap();
     let seen = RecordedCommands::default();

@@ -12,6 +12,7 @@ use aurora_engine::view::{PendingGroup, View};
 use aurora_net::http1::Peer;
 use aurora_net::rt::block_on;
 use aurora_storage::{Op, Reply, Tables};
+use aurora_testkit::tasks;
 use aurora_thrift::api::*;
 use aurora_thrift::message::{decode_reply, encode_call};
 use aurora_thrift::protocol::plain_json;
@@ -58,12 +59,7 @@ pub(super) fn stored(name: &str) -> aurora_model::JobConfiguration {
 }
 
 fn event(status: aurora_model::ScheduleStatus, at: i64) -> aurora_model::TaskEvent {
-    aurora_model::TaskEvent {
-        at: Timestamp(at),
-        status,
-        message: None,
-        scheduler: None,
-    }
+    tasks::event(status, Timestamp(at))
 }
 
 /// Tables with these instances of `www/prod/NAME`, each in a state.

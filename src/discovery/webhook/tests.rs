@@ -2,9 +2,8 @@
 
 use super::*;
 use aurora_base::clock::Timestamp;
-use aurora_model::{
-    AgentId, Container, ExecutorConfig, JobKey, MilliCpus, Resources, TaskConfig, TaskEvent,
-};
+use aurora_model::{AgentId, ExecutorConfig, JobKey, MilliCpus, Resources, TaskConfig, TaskEvent};
+use aurora_testkit::tasks;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
 use std::net::TcpListener;
@@ -13,12 +12,7 @@ use std::thread;
 
 fn task(number: u32) -> Arc<ScheduledTask> {
     let config = TaskConfig {
-        job: JobKey::new("www", "prod", "web").unwrap(),
         owner: Some("ann".to_owned()),
-        is_service: true,
-        priority: 0,
-        max_task_failures: 1,
-        production: false,
         tier: Some("preemptible".to_owned()),
         resources: Resources {
             cpus: MilliCpus(100),
@@ -28,19 +22,11 @@ fn task(number: u32) -> Arc<ScheduledTask> {
             gpus: 0,
         },
         port_names: BTreeSet::from(["http".to_owned()]),
-        names_gpus: false,
-        constraints: BTreeSet::new(),
-        fetcher_uris: BTreeSet::new(),
-        task_links: BTreeMap::new(),
-        contact_email: None,
         executor: Some(ExecutorConfig {
             name: Some("AuroraExecutor".to_owned()),
             data: Some("{}".to_owned()),
         }),
-        metadata: BTreeSet::new(),
-        partition_policy: None,
-        sla_policy: None,
-        container: Container::default(),
+        ..tasks::minimal_config(JobKey::new("www", "prod", "web").unwrap())
     };
     Arc::new(ScheduledTask {
         id: TaskId::new(&format!("web-{number}")),
@@ -54,10 +40,8 @@ fn task(number: u32) -> Arc<ScheduledTask> {
         host: Some("host".into()),
         ports: BTreeMap::from([("http".to_owned(), 31_000)]),
         events: vec![TaskEvent {
-            at: Timestamp(1_464_992_060_258),
-            status: ScheduleStatus::Running,
-            message: None,
             scheduler: Some("aurora".into()),
+            ..tasks::event(ScheduleStatus::Running, Timestamp(1_464_992_060_258))
         }],
     })
 }

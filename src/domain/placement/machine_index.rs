@@ -395,7 +395,8 @@ impl MachineIndex {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use aurora_model::{Constraint, Container, JobKey, MilliCpus};
+    use aurora_model::{Constraint, JobKey, MilliCpus};
+    use aurora_testkit::tasks;
 
     fn machine(name: &str, mode: MaintenanceMode) -> Machine {
         Machine {
@@ -411,27 +412,7 @@ mod tests {
     }
 
     fn config() -> TaskConfig {
-        TaskConfig {
-            job: JobKey::new("r", "e", "j").unwrap(),
-            owner: None,
-            is_service: true,
-            priority: 0,
-            max_task_failures: 1,
-            production: false,
-            tier: None,
-            resources: Resources::default(),
-            port_names: BTreeSet::new(),
-            names_gpus: false,
-            constraints: BTreeSet::new(),
-            fetcher_uris: BTreeSet::new(),
-            task_links: BTreeMap::new(),
-            contact_email: None,
-            executor: None,
-            metadata: BTreeSet::new(),
-            partition_policy: None,
-            sla_policy: None,
-            container: Container::default(),
-        }
+        tasks::minimal_config(JobKey::new("r", "e", "j").unwrap())
     }
 
     /// The machine found for a task of so many cores, where each machine has one.

@@ -318,28 +318,12 @@ fn missing(need: &Resources, free: &Resources) -> impl Iterator<Item = (&'static
 mod tests {
     use super::*;
     use aurora_model::{Constraint, JobKey, MilliCpus};
+    use aurora_testkit::tasks;
 
     fn config(constraints: &[Constraint]) -> TaskConfig {
         TaskConfig {
-            job: JobKey::new("r", "e", "j").unwrap(),
-            owner: None,
-            is_service: true,
-            priority: 0,
-            max_task_failures: 1,
-            production: false,
-            tier: None,
-            resources: Resources::default(),
-            port_names: BTreeSet::new(),
-            names_gpus: false,
             constraints: constraints.iter().cloned().collect(),
-            fetcher_uris: BTreeSet::new(),
-            task_links: BTreeMap::new(),
-            contact_email: None,
-            executor: None,
-            metadata: BTreeSet::new(),
-            partition_policy: None,
-            sla_policy: None,
-            container: Default::default(),
+            ..tasks::minimal_config(JobKey::new("r", "e", "j").unwrap())
         }
     }
 

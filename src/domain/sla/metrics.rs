@@ -305,7 +305,7 @@ mod tests {
     use super::*;
     use ScheduleStatus as S;
     use aurora_base::clock::Instant;
-    use aurora_model::TaskEvent;
+
     use aurora_testkit::tasks;
 
     const NOW: Timestamp = Timestamp(1_000_000);
@@ -316,12 +316,7 @@ mod tests {
             c.production = production;
         });
         let new = Arc::make_mut(&mut task);
-        let event = |(secs, status): &(i64, S)| TaskEvent {
-            at: Timestamp(secs * 1_000),
-            status: *status,
-            message: None,
-            scheduler: None,
-        };
+        let event = |(secs, status): &(i64, S)| tasks::event(*status, Timestamp(secs * 1_000));
         new.events = history.iter().map(event).collect();
         task
     }

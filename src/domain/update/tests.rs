@@ -8,6 +8,7 @@ use aurora_model::{
     ScheduleStatus as T, ScheduledTask, TaskConfig, TaskEvent, TaskId, UpdateKey, UpdateSettings,
     UpdateStatus as S, UpdateStrategy,
 };
+use aurora_testkit::tasks;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -140,38 +141,16 @@ PARTITIONED kill     kill     wait
 
 fn config(variant: i64) -> Arc<TaskConfig> {
     Arc::new(TaskConfig {
-        job: JobKey::new("r", "e", "j").unwrap(),
-        owner: None,
-        is_service: true,
-        priority: 0,
-        max_task_failures: 1,
-        production: false,
-        tier: None,
         resources: Resources {
             cpus: MilliCpus(variant),
             ..Resources::default()
         },
-        port_names: BTreeSet::new(),
-        names_gpus: false,
-        constraints: BTreeSet::new(),
-        fetcher_uris: BTreeSet::new(),
-        task_links: BTreeMap::new(),
-        contact_email: None,
-        executor: None,
-        metadata: BTreeSet::new(),
-        partition_policy: None,
-        sla_policy: None,
-        container: Default::default(),
+        ..tasks::minimal_config(JobKey::new("r", "e", "j").unwrap())
     })
 }
 
 fn task(instance: InstanceId, config: &Arc<TaskConfig>, status: T, at: i64) -> ScheduledTask {
-    let event = TaskEvent {
-        at: Timestamp(at),
-        status,
-        message: None,
-        scheduler: None,
-    };
+    let event = tasks::event(status, Timestamp(at));
     ScheduledTask {
         id: TaskId::new(&format!("t-{instance}-{at}")),
         config: Arc::clone(config),

@@ -1,16 +1,11 @@
 use super::*;
 use aurora_model::*;
+use aurora_testkit::tasks;
 use std::collections::BTreeMap;
 
 fn config() -> TaskConfig {
     TaskConfig {
-        job: JobKey::new("www", "prod", "web").expect("a key"),
-        owner: None,
-        is_service: true,
-        priority: 0,
-        max_task_failures: 1,
         production: true,
-        tier: None,
         resources: Resources {
             cpus: MilliCpus(100),
             ram_mb: 1,
@@ -18,20 +13,11 @@ fn config() -> TaskConfig {
             ports: 0,
             gpus: 0,
         },
-        port_names: BTreeSet::new(),
-        names_gpus: false,
-        constraints: BTreeSet::new(),
-        fetcher_uris: BTreeSet::new(),
-        task_links: BTreeMap::new(),
-        contact_email: None,
         executor: Some(ExecutorConfig {
             name: Some("AuroraExecutor".to_owned()),
             data: None,
         }),
-        metadata: BTreeSet::new(),
-        partition_policy: None,
-        sla_policy: None,
-        container: Container::default(),
+        ..tasks::minimal_config(JobKey::new("www", "prod", "web").expect("a key"))
     }
 }
 

@@ -5,10 +5,11 @@ use super::events::Event;
 use super::*;
 use aurora_base::clock::Instant;
 use aurora_model::{
-    AgentId, AgentSession, Container, ExecutorConfig, ExecutorSetup, HostAttributes, Image, JobKey,
-    LaunchOrder, MilliCpus, ScheduleStatus, ScheduledTask, TaskConfig, TaskId, TaskState,
+    AgentId, AgentSession, Container, ExecutorConfig, ExecutorSetup, Image, JobKey, LaunchOrder,
+    MilliCpus, ScheduleStatus, ScheduledTask, TaskConfig, TaskId, TaskState,
 };
 use aurora_protocol::driver::{AgentOffer, KnownTask};
+use aurora_testkit::{agents, tasks};
 use serde_json::json;
 
 const NEEDS: Resources = Resources {
@@ -73,25 +74,9 @@ fn launch(name: &str) -> DriverCommand {
         data: Some("{}".to_owned()),
     };
     let config = TaskConfig {
-        job: job.clone(),
-        owner: None,
-        is_service: true,
-        priority: 0,
-        max_task_failures: 1,
-        production: false,
-        tier: None,
         resources: NEEDS,
-        port_names: Default::default(),
-        names_gpus: false,
-        constraints: Default::default(),
-        fetcher_uris: Default::default(),
-        task_links: Default::default(),
-        contact_email: None,
         executor: Some(executor),
-        metadata: Default::default(),
-        partition_policy: None,
-        sla_policy: None,
-        container: Default::default(),
+        ..tasks::minimal_config(job.clone())
     };
     let order = LaunchOrder {
         task: TaskId::new(name),
@@ -203,12 +188,7 @@ fn the_scheduler_hears_of_the_smaller_total_before_the_end_of_the_task() {
 
 #[test]
 fn a_new_leader_asks_for_all_tasks_until_each_is_answered_for() {
-    let host = HostAttributes {
-        host: "one".to_owned(),
-        agent: AgentId::new("S0"),
-        attributes: Vec::new(),
-        mode: Default::default(),
-    };
+    let host = agents::host(AgentId::new("S0"), "one");
     let task = |name| KnownTask {
         agent: AgentId::new("S0"),
         task: TaskId::new(name),

@@ -15,6 +15,7 @@ use aurora_model::{
 };
 use aurora_storage::Op;
 use aurora_storage::stored::{Record, decode, encode};
+use aurora_testkit::agents;
 use aurora_validator::Validator;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -231,12 +232,11 @@ impl Cluster {
                 last: 109,
             }]);
             validator.machine(aurora_protocol::driver::AgentOffer {
-                agent: agent.clone(),
                 session: aurora_model::AgentSession(0),
-                host: agent.to_string(),
                 total: super::world::total(),
                 ports,
                 attributes: fake.attributes.clone(),
+                ..agents::offer(agent.clone(), &agent.to_string())
             });
         }
         validator

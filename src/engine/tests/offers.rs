@@ -6,18 +6,17 @@ use aurora_model::{
     AgentId, AgentSession, MilliCpus, PortRange, Ports, Resources, ScheduleStatus as S, TaskState,
 };
 use aurora_protocol::driver::{AgentOffer, DriverEvent};
+use aurora_testkit::agents;
 
 fn offer(world: &mut World, total: Resources) {
     let offer = AgentOffer {
-        agent: AgentId::new("a"),
         session: AgentSession(0),
-        host: "a".to_owned(),
         total,
         ports: Ports(vec![PortRange {
             first: 100,
             last: 109,
         }]),
-        attributes: Vec::new(),
+        ..agents::offer(AgentId::new("a"), "a")
     };
     let event = DriverEvent::AgentOffers(offer);
     world.engine.handle_driver(world.now, event);

@@ -7,13 +7,13 @@ use crate::{Effect, Engine, EngineOptions};
 use aurora_base::clock::{Instant, Now, Timestamp};
 use aurora_base::rng::Rng;
 use aurora_model::{
-    AgentId, AgentSession, Attribute, Container, ExecutorConfig, JobConfiguration, JobKey,
-    MilliCpus, PortRange, Ports, Resources, ScheduleStatus, TaskConfig, TaskId, TaskReport,
-    TaskState,
+    AgentId, AgentSession, Attribute, ExecutorConfig, JobConfiguration, JobKey, MilliCpus,
+    PortRange, Ports, Resources, ScheduleStatus, TaskConfig, TaskId, TaskReport, TaskState,
 };
 use aurora_protocol::driver::{AgentOffer, DriverCommand, DriverEvent};
 use aurora_storage::Reply;
 use aurora_storage::Tables;
+use aurora_testkit::{agents, tasks};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -188,15 +188,14 @@ impl World {
         let agent = self.agents.entry(id.clone()).or_default();
         agent.connected = true;
         let offer = AgentOffer {
-            agent: id,
             session: AgentSession(agent.session),
-            host: agent.host.as_deref().unwrap_or(name).to_owned(),
             total: total(),
             ports: Ports(vec![PortRange {
                 first: 100,
                 last: 109,
             }]),
             attributes: agent.attributes.clone(),
+            ..agents::offer(id, agent.host.as_deref().unwrap_or(name))
         };
         let tasks = agent.tasks.values().cloned().collect();
         self.engine
@@ -275,13 +274,7 @@ impl World {
     pub(super) fn report(&mut self, agent: &AgentId, task: &TaskId, state: TaskState) {
         let fake = self.agents.get_mut(agent).unwrap();
         let last = fake.tasks.get(task).map_or(0, |report| report.sequence);
-        let report = TaskReport {
-            task: task.clone(),
-            sequence: last + 1,
-            state,
-            message: None,
-            at: self.now.wall,
-        };
+        let report = tasks::report(task.clone(), last + 1, state, self.now.wall);
         fake.tasks.insert(task.clone(), report.clone());
         if state.is_terminal() {
             fake.ended.insert(task.clone());
@@ -358,12 +351,6 @@ pub(super) fn key(name: &str) -> JobKey {
 
 pub(super) fn config(name: &str, change: impl FnOnce(&mut TaskConfig)) -> TaskConfig {
     let mut config = TaskConfig {
-        job: key(name),
-        owner: None,
-        is_service: true,
-        priority: 0,
-        max_task_failures: 1,
-        production: false,
         tier: Some("preemptible".into()),
         resources: Resources {
             cpus: MilliCpus(490),
@@ -373,19 +360,11 @@ pub(super) fn config(name: &str, change: impl FnOnce(&mut TaskConfig)) -> TaskCo
             gpus: 0,
         },
         port_names: BTreeSet::from(["http".to_owned()]),
-        names_gpus: false,
-        constraints: BTreeSet::new(),
-        fetcher_uris: BTreeSet::new(),
-        task_links: BTreeMap::new(),
-        contact_email: None,
         executor: Some(ExecutorConfig {
             name: Some("AuroraExecutor".into()),
             data: Some("{}".into()),
         }),
-        metadata: BTreeSet::new(),
-        partition_policy: None,
-        sla_policy: None,
-        container: Container::default(),
+        ..tasks::minimal_config(key(name))
     };
     change(&mut config);
     config

@@ -18,6 +18,7 @@ use aurora_net::rt;
 use aurora_replog::LogEvent;
 use aurora_storage::stored::{Record, encode};
 use aurora_storage::{Op, Tables, TaskQuery, UpdateOp};
+use aurora_testkit::tasks;
 use aurora_thrift::Protocol;
 use aurora_thrift::convert::update_key_to_wire;
 use aurora_thrift::service::{GetJobUpdateDetails, GetTasksStatus, NoArguments, Request};
@@ -27,12 +28,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 fn event(status: ScheduleStatus) -> TaskEvent {
-    TaskEvent {
-        at: Timestamp(1),
-        status,
-        message: None,
-        scheduler: None,
-    }
+    tasks::event(status, Timestamp(1))
 }
 
 /// What adds tasks of one job; an id for each.

@@ -7,6 +7,7 @@ use aurora_model::{
     TaskState,
 };
 use aurora_protocol::driver::{AgentOffer, DriverCommand};
+use aurora_testkit::{agents, tasks};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug)]
@@ -49,9 +50,7 @@ impl Agent {
 
     pub fn offer(&self) -> AgentOffer {
         AgentOffer {
-            agent: self.id.clone(),
             session: AgentSession(self.session),
-            host: self.id.as_str().to_owned(),
             total: total(),
             ports: Ports(vec![PortRange {
                 first: 100,
@@ -61,6 +60,7 @@ impl Agent {
                 name: "host".into(),
                 values: BTreeSet::from([self.id.as_str().to_owned()]),
             }],
+            ..agents::offer(self.id.clone(), self.id.as_str())
         }
     }
 
@@ -108,13 +108,7 @@ impl Agent {
     /// A task takes a state; gives the report.
     pub fn note(&mut self, task: &TaskId, state: TaskState, at: Timestamp) -> TaskReport {
         let last = self.tasks.get(task).map_or(0, |report| report.sequence);
-        let report = TaskReport {
-            task: task.clone(),
-            sequence: last + 1,
-            state,
-            message: None,
-            at,
-        };
+        let report = tasks::report(task.clone(), last + 1, state, at);
         self.tasks.insert(task.clone(), report.clone());
         if state.is_terminal() {
             self.ended.insert(task.clone());

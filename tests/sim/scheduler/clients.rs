@@ -4,9 +4,10 @@ use aurora_base::rng::Rng;
 use aurora_engine::command::{Command, request_of};
 use aurora_engine::command::{UpdateChange, UpdateCommand, UpdateRequest};
 use aurora_model::{
-    Container, CronCollisionPolicy, ExecutorConfig, JobConfiguration, JobKey, MilliCpus, Resources,
+    CronCollisionPolicy, ExecutorConfig, JobConfiguration, JobKey, MilliCpus, Resources,
     TaskConfig, UpdateKey, UpdateSettings, UpdateStrategy,
 };
+use aurora_testkit::tasks;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -50,12 +51,7 @@ pub fn key(name: &str) -> JobKey {
 
 pub fn config(name: &str, cpus: i64, is_service: bool) -> TaskConfig {
     TaskConfig {
-        job: key(name),
-        owner: None,
         is_service,
-        priority: 0,
-        max_task_failures: 1,
-        production: false,
         tier: Some("preemptible".into()),
         resources: Resources {
             cpus: MilliCpus(cpus),
@@ -64,20 +60,11 @@ pub fn config(name: &str, cpus: i64, is_service: bool) -> TaskConfig {
             ports: 0,
             gpus: 0,
         },
-        port_names: BTreeSet::new(),
-        names_gpus: false,
-        constraints: BTreeSet::new(),
-        fetcher_uris: BTreeSet::new(),
-        task_links: BTreeMap::new(),
-        contact_email: None,
         executor: Some(ExecutorConfig {
             name: Some("AuroraExecutor".into()),
             data: Some("{}".into()),
         }),
-        metadata: BTreeSet::new(),
-        partition_policy: None,
-        sla_policy: None,
-        container: Container::default(),
+        ..tasks::minimal_config(key(name))
     }
 }
 

@@ -26,6 +26,7 @@ use aurora_protocol::agent::{
     AgentMessage, MESSAGE_BYTES_MAX, Order, SchedulerMessage, UNKNOWN_TASK_SEQUENCE,
 };
 use aurora_protocol::driver::AgentOffer;
+use aurora_testkit::tasks;
 use futures_lite::{AsyncReadExt, AsyncWriteExt};
 use smol::net::{TcpListener, TcpStream};
 use std::collections::{BTreeMap, BTreeSet};
@@ -82,25 +83,8 @@ fn scheduled(n: usize) -> Arc<ScheduledTask> {
     Arc::new(ScheduledTask {
         id: order.task,
         config: Arc::new(TaskConfig {
-            job: order.job,
-            owner: None,
-            is_service: true,
-            priority: 0,
-            max_task_failures: 1,
-            production: false,
-            tier: None,
             resources: order.resources,
-            port_names: Default::default(),
-            names_gpus: false,
-            constraints: Default::default(),
-            fetcher_uris: Default::default(),
-            task_links: Default::default(),
-            contact_email: None,
-            executor: None,
-            metadata: Default::default(),
-            partition_policy: None,
-            sla_policy: None,
-            container: Default::default(),
+            ..tasks::minimal_config(order.job)
         }),
         instance: order.instance,
         status: ScheduleStatus::Assigned,
@@ -148,13 +132,7 @@ impl Fake {
 
     fn report(&self, disk: &mut Disk, task: &TaskId, state: TaskState) {
         let sequence = disk.latest.get(task).map_or(0, |r| r.sequence + 1);
-        let report = TaskReport {
-            task: task.clone(),
-            sequence,
-            state,
-            message: None,
-            at: Timestamp(1),
-        };
+        let report = tasks::report(task.clone(), sequence, state, Timestamp(1));
         disk.latest.insert(task.clone(), report.clone());
         self.reports.try_send(report).unwrap();
     }

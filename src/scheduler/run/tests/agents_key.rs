@@ -1,8 +1,9 @@
 //! Whoever has another key than the agents does not lead.
 
 use super::*;
-use aurora_model::{TaskEvent, TaskId};
+use aurora_model::TaskId;
 use aurora_storage::{Leader, Tables};
+use aurora_testkit::tasks;
 use std::sync::atomic::AtomicUsize;
 
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -30,12 +31,7 @@ fn a_task() -> Op {
     Op::AddTasks {
         config: job.task,
         tasks: vec![(0, TaskId::new("t"))],
-        event: TaskEvent {
-            at: clock::wall(),
-            status: ScheduleStatus::Pending,
-            message: None,
-            scheduler: None,
-        },
+        event: tasks::event(ScheduleStatus::Pending, clock::wall()),
     }
 }
 

@@ -7,15 +7,13 @@ use crate::handle::Submission;
 use aurora_base::version;
 use aurora_engine::command::Command;
 use aurora_engine::view::OUTDATED;
-use aurora_model::{
-    AgentId, AgentSession, Container, JobConfiguration, JobKey, Ports, Resources, ScheduleStatus,
-    TaskConfig, TaskReport, TaskState,
-};
-use aurora_protocol::driver::{AgentOffer, DriverCommand};
+use aurora_model::{AgentId, JobConfiguration, JobKey, ScheduleStatus, TaskState};
+use aurora_protocol::driver::DriverCommand;
 use aurora_replog::ReplicaStatus;
 use aurora_storage::Op;
 use aurora_storage::ReplyCode;
 use aurora_storage::stored::{Record, encode, encode_at};
+use aurora_testkit::{agents, tasks};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
@@ -247,27 +245,7 @@ async fn until(handle: &Handle, what: impl Fn(&aurora_engine::view::View) -> boo
 
 fn job(name: &str) -> Command {
     let key = JobKey::new("role", "prod", name).unwrap();
-    let config = TaskConfig {
-        job: key.clone(),
-        owner: None,
-        is_service: true,
-        priority: 0,
-        max_task_failures: 1,
-        production: false,
-        tier: None,
-        resources: Resources::default(),
-        port_names: Default::default(),
-        names_gpus: false,
-        constraints: Default::default(),
-        fetcher_uris: Default::default(),
-        task_links: Default::default(),
-        contact_email: None,
-        executor: None,
-        metadata: Default::default(),
-        partition_policy: None,
-        sla_policy: None,
-        container: Container::default(),
-    };
+    let config = tasks::minimal_config(key.clone());
     Command::CreateJob {
         job: JobConfiguration {
             key,
@@ -340,14 +318,7 @@ fn a_command_waits_for_leading_and_its_task_goes_through_the_driver() {
         assert_eq!(reply.code, ReplyCode::Ok);
         let tables = handle.read().await.unwrap();
         let task = tables.tasks().next().unwrap().id.clone();
-        let offer = AgentOffer {
-            agent: AgentId::new("a"),
-            session: AgentSession(1),
-            host: "h".into(),
-            total: Resources::default(),
-            ports: Ports::default(),
-            attributes: Vec::new(),
-        };
+        let offer = agents::offer(AgentId::new("a"), "h");
         let up = DriverEvent::AgentUp {
             offer,
             tasks: Vec::new(),
@@ -355,13 +326,7 @@ fn a_command_waits_for_leading_and_its_task_goes_through_the_driver() {
         bench.driver.send(up).await.unwrap();
         let order = soon(bench.orders.recv()).await.unwrap();
         assert!(matches!(order, DriverCommand::Launch { ref order, .. } if order.task == task));
-        let report = TaskReport {
-            task: task.clone(),
-            sequence: 1,
-            state: TaskState::Running,
-            message: None,
-            at: clock::wall(),
-        };
+        let report = tasks::report(task.clone(), 1, TaskState::Running, clock::wall());
         let agent = AgentId::new("a");
         bench
             .driver
