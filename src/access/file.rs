@@ -113,53 +113,41 @@ fn read(path: &Path) -> Result<SecurityFile, String> {
 mod tests {
     use super::super::password::tests::COMPARED;
     use super::*;
+    use aurora_testkit::temp_dir;
 
-    struct TempFile(PathBuf);
-
-    impl TempFile {
-        fn new(name: &str) -> Self {
-            let name = format!("aurora-security-{name}-{}", std::process::id());
-            Self(std::env::temp_dir().join(name))
-        }
-
-        /// Writes as careful editors do.
-        fn write(&self, text: &str) {
-            let new = self.0.with_extension("new");
-            fs::write(&new, text).unwrap();
-            fs::rename(&new, &self.0).unwrap();
-        }
-    }
-
-    impl Drop for TempFile {
-        fn drop(&mut self) {
-            fs::remove_file(&self.0).ok();
-        }
+    /// Replaces the file atomically, as editors do.
+    fn replace(path: &Path, text: &str) {
+        let new = path.with_extension("new");
+        fs::write(&new, text).unwrap();
+        fs::rename(&new, path).unwrap();
     }
 
     #[test]
     fn a_changed_file_is_in_force_unless_it_has_a_mistake() {
-        let place = TempFile::new("change");
-        assert!(FileRealm::open(&place.0).is_err());
-        place.write("[users]\nsally = apple");
-        let realm = FileRealm::open(&place.0).unwrap();
+        let temp = temp_dir("security");
+        let path = temp.path().join("security.ini");
+        assert!(FileRealm::open(&path).is_err());
+        replace(&path, "[users]\nsally = apple");
+        let realm = FileRealm::open(&path).unwrap();
         assert!(realm.knows("sally", "apple") && !realm.look_again());
-        place.write("[users]\nsally = pear");
+        replace(&path, "[users]\nsally = pear");
         assert!(realm.look_again());
         assert!(realm.knows("sally", "pear") && !realm.knows("sally", "apple"));
-        place.write("[users\nsally = plum");
+        replace(&path, "[users\nsally = plum");
         assert!(!realm.look_again() && realm.knows("sally", "pear"));
-        fs::remove_file(&place.0).unwrap();
+        fs::remove_file(&path).unwrap();
         assert!(!realm.look_again() && realm.knows("sally", "pear"));
-        place.write("[users]\nsally = plum");
+        replace(&path, "[users]\nsally = plum");
         assert!(realm.look_again() && realm.knows("sally", "plum"));
     }
 
     /// Otherwise the time of an answer would tell which users there are.
     #[test]
     fn an_unknown_user_takes_as_long_as_a_known_one() {
-        let place = TempFile::new("time");
-        place.write("[users]\nsally = apple\nkerberos = _");
-        let realm = FileRealm::open(&place.0).unwrap();
+        let temp = temp_dir("security");
+        let path = temp.path().join("security.ini");
+        replace(&path, "[users]\nsally = apple\nkerberos = _");
+        let realm = FileRealm::open(&path).unwrap();
         for user in ["sally", "nobody", "kerberos"] {
             let before = COMPARED.get();
             assert!(!realm.knows(user, "pear"));

@@ -6,7 +6,6 @@ use aurora_base::base64;
 use aurora_net::http1::Peer;
 use std::fs;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 
 /// Sally may do everything, Becky all to the jobs of `webapp`, and Steve nothing.
 const USERS: &str = "\
@@ -21,18 +20,14 @@ webapp = thrift.AuroraSchedulerManager:*:webapp
 
 /// Logins by name and password, with the three users above.
 pub fn basic(protects_reads: bool) -> Arc<Access> {
-    static COUNT: AtomicU32 = AtomicU32::new(0);
-    let count = COUNT.fetch_add(1, Ordering::Relaxed);
-    let name = format!("aurora-access-{}-{count}.ini", std::process::id());
-    let path = std::env::temp_dir().join(name);
-    fs::write(&path, USERS).unwrap();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, USERS).unwrap();
     let access = Access::open(&AccessOptions {
         mechanism: Mechanism::Basic,
-        realms: vec![RealmSource::File(path.clone())],
+        realms: vec![RealmSource::File(file.path().to_owned())],
         protects_reads,
         ..AccessOptions::default()
     });
-    fs::remove_file(path).unwrap();
     Arc::new(access.unwrap())
 }
 

@@ -226,24 +226,25 @@ fn start(path: &Path) -> io::Result<RealmProcess> {
 mod tests {
     use super::*;
     use aurora_net::rt::block_on;
+    use aurora_testkit::{TempDir, temp_dir};
     use std::fs;
     use std::os::unix::fs::PermissionsExt;
 
     /// A shell script whose loop answers each line by `body`.
-    fn realm(name: &str, body: &str) -> (PathBuf, ProgramRealm) {
-        let file = format!("aurora-realm-{name}-{}", std::process::id());
-        let path = std::env::temp_dir().join(file);
+    fn realm(name: &str, body: &str) -> (TempDir, ProgramRealm) {
+        let temp = temp_dir(name);
+        let path = temp.path().join("realm");
         let id = r#"id=${line#*'"id":'}; id=${id%%[,\}]*}"#;
         let script = format!("#!/bin/sh\nwhile read -r line; do\n{id}\n{body}\ndone\n");
         fs::write(&path, script).unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
         let realm = ProgramRealm::new(&path, Some(Duration::from_secs(2))).unwrap();
-        (path, realm)
+        (temp, realm)
     }
 
     #[test]
     fn a_program_says_who_somebody_is_and_what_they_may() {
-        let (path, realm) = realm(
+        let (_temp, realm) = realm(
             "good",
             r#"case $line in
                 *'"login"'*'"sally"'*'"apple"'*) echo "{\"id\":$id,\"user\":\"sally\"}" ;;
@@ -258,7 +259,6 @@ mod tests {
         let may = |permission| block_on(realm.permits("sally", permission)).unwrap();
         assert!(may("thrift.AuroraAdmin:setQuota"));
         assert!(!may("thrift.AuroraAdmin:snapshot"));
-        fs::remove_file(path).unwrap();
     }
 
     #[test]
@@ -280,7 +280,7 @@ mod tests {
             ),
             ("hangs", "exec sleep 60".to_owned()),
         ] {
-            let (path, realm) = realm(name, &body);
+            let (_temp, realm) = realm(name, &body);
             let expected = match name {
                 "words" | "names" => Ok(false),
                 _ => Err(AccessError::Unavailable),
@@ -288,7 +288,6 @@ mod tests {
             let login = block_on(realm.login("a", "b"));
             assert_eq!(login.map(|it| it.is_some()), expected, "{name}");
             assert_eq!(block_on(realm.permits("a", "b")), expected, "{name}");
-            fs::remove_file(path).unwrap();
         }
         let realm = ProgramRealm::new(Path::new("/nowhere/realm"), None).unwrap();
         assert_eq!(

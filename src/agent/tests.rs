@@ -4,13 +4,13 @@ use super::host::{HostConfig, HostError};
 use super::resources::{parse_attributes, parse_resources};
 use super::session::{Drain, Timing};
 use super::{AgentError, AgentOptions, run};
-use aurora_base::rng::Rng;
 use aurora_driver::embedded::{EmbeddedDriver, EmbeddedOptions};
 use aurora_net::Protocol;
 use aurora_net::keys::{KeyKind, SecretKey};
 use aurora_net::listener::{ListenLimits, PeerListener};
 use aurora_net::rt::{self, Shutdown};
 use aurora_protocol::driver::{Driver, DriverEvent};
+use aurora_testkit::temp_dir;
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -19,10 +19,6 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn key() -> SecretKey {
     SecretKey::from_bytes(KeyKind::Agent, [1; 32])
-}
-
-fn work_dir() -> PathBuf {
-    std::env::temp_dir().join(format!("aurora-agent-{}", Rng::from_os().uuid()))
 }
 
 fn options(work_dir: &Path, scheduler: SocketAddr, observer: SocketAddr) -> AgentOptions {
@@ -57,7 +53,8 @@ fn an_agent_offers_its_machine_and_stops_when_told() {
         let options_of_driver = EmbeddedOptions::default();
         let (driver, events) = EmbeddedDriver::start(key(), incoming, options_of_driver, shutdown);
         driver.lead(1);
-        let dir = work_dir();
+        let temp = temp_dir("agent");
+        let dir = temp.path().join("work");
         let drain = Drain::default();
         let (trigger, stop) = Shutdown::new();
         let mut own = options(&dir, scheduler, any());
@@ -98,7 +95,8 @@ fn a_busy_port_costs_the_pages_and_not_the_agent_until_it_is_free() {
     let taken = TcpListener::bind(any()).unwrap();
     let address = taken.local_addr().unwrap();
     let (trigger, shutdown) = Shutdown::new();
-    let dir = work_dir();
+    let temp = temp_dir("agent");
+    let dir = temp.path().join("work");
     rt::block_on(async {
         let agent = rt::spawn(
             "agent",
@@ -119,5 +117,4 @@ fn a_busy_port_costs_the_pages_and_not_the_agent_until_it_is_free() {
         trigger.fire();
         assert!(rt::timeout(TIMEOUT, agent.join()).await.unwrap().is_ok());
     });
-    std::fs::remove_dir_all(dir).unwrap();
 }

@@ -2,7 +2,6 @@
 
 use super::tests::{ask, said, services, tables};
 use super::*;
-use aurora_base::rng::Rng;
 use aurora_engine::command::AdminCommand;
 use aurora_engine::command::Command;
 use aurora_engine::view::View;
@@ -11,36 +10,20 @@ use aurora_net::rt::block_on;
 use aurora_scheduler::Handle;
 use aurora_scheduler::backups::{BackupFolder, BackupOptions, Backups};
 use aurora_storage::{Reply, Tables};
+use aurora_testkit::{TempDir, temp_dir};
 use aurora_thrift::api::*;
 use aurora_thrift::service::*;
-use std::path::PathBuf;
 use std::time::Duration;
 
-struct TempDir(PathBuf);
-
-impl Drop for TempDir {
-    fn drop(&mut self) {
-        // Leftovers are in the system's directory for temporary files.
-        std::fs::remove_dir_all(&self.0).unwrap_or_default();
-    }
-}
-
-impl TempDir {
-    fn new() -> Self {
-        let name = format!("aurora-recovery-{}", Rng::from_os().uuid());
-        Self(std::env::temp_dir().join(name))
-    }
-
-    fn backups(&self) -> Backups {
-        Backups::start(BackupOptions {
-            folder: BackupFolder {
-                dir: self.0.clone(),
-                keep: 3,
-            },
-            interval: Duration::from_secs(3_600),
-            cluster: "test".into(),
-        })
-    }
+fn start_backups(dir: &TempDir) -> Backups {
+    Backups::start(BackupOptions {
+        folder: BackupFolder {
+            dir: dir.path().join("backups"),
+            keep: 3,
+        },
+        interval: Duration::from_secs(3_600),
+        cluster: "test".into(),
+    })
 }
 
 fn jobs() -> Tables {
@@ -86,9 +69,9 @@ fn staged_ids(api: &Api, query: TaskQuery) -> Vec<String> {
 
 #[test]
 fn a_backup_is_taken_listed_staged_changed_and_committed() {
-    let place = TempDir::new();
+    let place = temp_dir("recovery");
     let (api, seen) = services(jobs(), View::default(), Ok(Reply::ok()));
-    let api = api.with_backups(place.backups());
+    let api = api.with_backups(start_backups(&place));
     assert_eq!(said(&ask(&api, plain("perform"))).0, ResponseCode::Ok);
     let listed = ask(&api, plain("list"));
     let Some(ResponseResult::ListBackupsResult(found)) = listed.result else {
@@ -153,9 +136,9 @@ fn a_backup_is_taken_listed_staged_changed_and_committed() {
 
 #[test]
 fn what_is_not_staged_is_not_shown_changed_or_committed() {
-    let place = TempDir::new();
+    let place = temp_dir("recovery");
     let (api, seen) = services(jobs(), View::default(), Ok(Reply::ok()));
-    let api = api.with_backups(place.backups());
+    let api = api.with_backups(start_backups(&place));
     let query = || Some(TaskQuery::default());
     let delete = DeleteRecoveryTasks { query: query() };
     for request in [
@@ -168,7 +151,7 @@ fn what_is_not_staged_is_not_shown_changed_or_committed() {
         assert_eq!(said(&response), (ResponseCode::Error, vec![none]));
     }
     let response = ask(&api, stage("scheduler-backup-none"));
-    let path = place.0.join("scheduler-backup-none");
+    let path = place.path().join("backups").join("scheduler-backup-none");
     let missing = format!("Backup {} does not exist.", path.display());
     assert_eq!(said(&response), (ResponseCode::Error, vec![&*missing]));
     let response = ask(&api, stage("../x"));
@@ -178,19 +161,19 @@ fn what_is_not_staged_is_not_shown_changed_or_committed() {
 
 #[test]
 fn only_a_leader_takes_and_stages_backups() {
-    let place = TempDir::new();
-    let api = Api::new(Handle::unready(), ApiConfig::default()).with_backups(place.backups());
+    let place = temp_dir("recovery");
+    let api = Api::new(Handle::unready(), ApiConfig::default()).with_backups(start_backups(&place));
     for request in [plain("perform"), stage("scheduler-backup-x")] {
         let response = ask(&api, request);
         let not_ready = (ResponseCode::ErrorTransient, vec!["Storage is not READY"]);
         assert_eq!(said(&response), not_ready);
     }
-    assert!(!place.0.exists());
+    assert!(!place.path().join("backups").exists());
 }
 
 #[test]
 fn a_repeated_commit_gets_the_answer_that_the_recovery_brought_along() {
-    let place = TempDir::new();
+    let place = temp_dir("recovery");
     let mut tables = jobs();
     let request = plain("commit");
     let content = message::encode_call(Protocol::Binary, 0, &request);
@@ -205,7 +188,7 @@ fn a_repeated_commit_gets_the_answer_that_the_recovery_brought_along() {
     };
     tables.apply(&set).unwrap();
     let (api, seen) = services(tables, View::default(), Ok(Reply::ok()));
-    let api = api.with_backups(place.backups());
+    let api = api.with_backups(start_backups(&place));
     let ok = |id| match block_on(api.call(&Caller::default(), Some(id), plain("commit"))) {
         Outcome::Answer(response) => response.response_code == Some(ResponseCode::Ok),
         Outcome::Listing(..) | Outcome::Refused(_) | Outcome::Unknown => false,

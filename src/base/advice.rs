@@ -262,12 +262,11 @@ mod tests {
         if own_id() != Some(0) {
             return;
         }
-        let id = super::super::rng::Rng::from_os().next_u64();
-        let file = std::env::temp_dir().join(format!("aurora-advice-{id}"));
+        let temp = aurora_testkit::temp_dir("advice");
+        let file = temp.path().join("file");
         fs::write(&file, "").unwrap();
         std::os::unix::fs::chown(&file, Some(54_321), None).unwrap();
         let said = explain(&file, &Error::from_raw_os_error(13));
-        fs::remove_file(&file).unwrap();
         assert!(said.contains("belongs to 54321, and"), "{said}");
         assert!(
             said.contains(&format!("chown root: {}", file.display())),

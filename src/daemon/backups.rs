@@ -111,7 +111,8 @@ mod tests {
 
     #[test]
     fn a_log_that_cannot_be_replayed_says_how_to_go_on() {
-        let log = std::env::temp_dir().join("aurora-no-such-folder/db");
+        let temp = aurora_testkit::temp_dir("replay");
+        let log = temp.path().join("db");
         let folder = BackupFolder {
             dir: log.with_file_name("backups"),
             keep: 1,

@@ -49,8 +49,8 @@ mod tests {
 
     #[test]
     fn a_socket_that_nobody_serves_any_more_is_taken_over_and_nothing_else() {
-        let name = format!("aurora-local-{}.sock", std::process::id());
-        let path = std::env::temp_dir().join(name);
+        let temp = aurora_testkit::temp_dir("local");
+        let path = temp.path().join("socket");
         let first = bind(&path).unwrap();
         let mode = fs::metadata(&path).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o666);
@@ -62,6 +62,5 @@ mod tests {
         fs::write(&path, "a file of somebody").unwrap();
         assert!(bind(&path).is_err());
         assert_eq!(fs::read_to_string(&path).unwrap(), "a file of somebody");
-        fs::remove_file(&path).unwrap();
     }
 }

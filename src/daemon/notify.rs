@@ -418,8 +418,8 @@ mod tests {
     #[test]
     fn messages_arrive_at_a_socket_of_either_kind() {
         let name = format!("aurora-notify-{}", std::process::id());
-        let path = std::env::temp_dir().join(&name);
-        drop(std::fs::remove_file(&path));
+        let temp = aurora_testkit::temp_dir("notify");
+        let path = temp.path().join("socket");
         let abstract_address = SocketAddr::from_abstract_name(&name).unwrap();
         let servers = [
             (
@@ -437,7 +437,6 @@ mod tests {
             let length = server.recv(&mut buffer).unwrap();
             assert_eq!(&buffer[..length], b"READY=1\nSTATUS=a b");
         }
-        std::fs::remove_file(&path).unwrap();
     }
 
     #[test]

@@ -37,11 +37,13 @@ pub fn load(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use aurora_testkit::temp_dir;
     use std::fs;
 
     #[test]
     fn a_machine_that_joins_without_keys_is_told_to_copy_both_before_anything_else() {
-        let folder = std::env::temp_dir().join(format!("aurora-joins-{}", std::process::id()));
+        let temp = temp_dir("joins");
+        let folder = temp.path();
         let log = folder.join("db");
         fs::create_dir_all(&log).unwrap();
         let why = load(None, &log, true).unwrap_err().to_string();
@@ -54,6 +56,5 @@ mod tests {
             let why = load(None, &log, has_peers).unwrap_err().to_string();
             assert!(!why.contains("copy"), "{why}");
         }
-        fs::remove_dir_all(&folder).unwrap();
     }
 }

@@ -230,26 +230,10 @@ mod tests {
     use super::*;
     use aurora_base::clock;
     use aurora_base::rng::Rng;
+    use aurora_testkit::{TempDir, temp_dir};
 
-    struct Scratch(PathBuf);
-
-    impl Scratch {
-        fn new() -> Self {
-            let id = Rng::from_os().next_u64();
-            let path = std::env::temp_dir().join(format!("aurora-log-{id:x}"));
-            fs::create_dir(&path).unwrap();
-            Self(path)
-        }
-
-        fn read(&self, name: &str) -> String {
-            fs::read_to_string(self.0.join(name)).unwrap_or_default()
-        }
-    }
-
-    impl Drop for Scratch {
-        fn drop(&mut self) {
-            fs::remove_dir_all(&self.0).unwrap_or_default();
-        }
+    fn contents(dir: &TempDir, name: &str) -> String {
+        fs::read_to_string(dir.path().join(name)).unwrap_or_default()
     }
 
     fn rotation(log_bytes: u64, backups: u32) -> Option<Rotation> {
@@ -260,9 +244,9 @@ mod tests {
     fn no_line_is_torn_or_lost_however_the_bytes_come() {
         let mut rng = Rng::from_seed(5);
         for _ in 0..8 {
-            let scratch = Scratch::new();
+            let scratch = temp_dir("log");
             let limit = 20 + rng.below(200);
-            let mut log = LogFile::new(scratch.0.join("out"), rotation(limit, 1_000));
+            let mut log = LogFile::new(scratch.path().join("out"), rotation(limit, 1_000));
             let mut all = String::new();
             for line in 0..300 {
                 let length = rng.index(usize::try_from(limit).unwrap() - 8);
@@ -274,13 +258,13 @@ mod tests {
                 assert!(log.write(clock::now(), part).is_none());
                 rest = more;
             }
-            let mut read = scratch.read("out");
+            let mut read = contents(&scratch, "out");
             for number in 1.. {
                 let name = format!("out.{number}");
-                if !scratch.0.join(&name).exists() {
+                if !scratch.path().join(&name).exists() {
                     break;
                 }
-                let old = scratch.read(&name);
+                let old = contents(&scratch, &name);
                 assert!(old.ends_with('\n'));
                 let size = old.len() as u64;
                 assert!((limit..2 * limit).contains(&size), "{size} of {limit}");
@@ -292,20 +276,20 @@ mod tests {
 
     #[test]
     fn an_endless_line_is_cut_and_old_files_go() {
-        let scratch = Scratch::new();
-        let mut log = LogFile::new(scratch.0.join("out"), rotation(10, 2));
+        let scratch = temp_dir("log");
+        let mut log = LogFile::new(scratch.path().join("out"), rotation(10, 2));
         for _ in 0..100 {
             assert!(log.write(clock::now(), b"abc").is_none());
         }
-        assert_eq!(scratch.read("out.1").len(), 10);
-        assert_eq!(scratch.read("out.2").len(), 10);
-        assert!(!scratch.0.join("out.3").exists());
+        assert_eq!(contents(&scratch, "out.1").len(), 10);
+        assert_eq!(contents(&scratch, "out.2").len(), 10);
+        assert!(!scratch.path().join("out.3").exists());
     }
 
     #[test]
     fn a_log_that_cannot_be_written_drops_counts_and_resumes_with_a_whole_line() {
-        let scratch = Scratch::new();
-        let path = scratch.0.join("out");
+        let scratch = temp_dir("log");
+        let path = scratch.path().join("out");
         let mut log = LogFile::new(path.clone(), None);
         let now = clock::now();
         assert!(log.write(now, b"one\ntw").is_none());
@@ -315,33 +299,33 @@ mod tests {
         assert!(log.write(now, b"fo").is_none());
         let news = log.write(now + TRY_AGAIN, b"ur\nfive\n");
         assert!(matches!(news, Some(LogFileEvent::Resumed(13))), "{news:?}");
-        assert_eq!(scratch.read("out"), "one\ntw\nfive\n");
+        assert_eq!(contents(&scratch, "out"), "one\ntw\nfive\n");
         assert!(log.write(now + TRY_AGAIN, b"six\n").is_none());
-        assert_eq!(scratch.read("out"), "one\ntw\nfive\nsix\n");
+        assert_eq!(contents(&scratch, "out"), "one\ntw\nfive\nsix\n");
     }
 
     #[test]
     fn a_log_whose_directory_was_removed_begins_again() {
-        let scratch = Scratch::new();
-        let directory = scratch.0.join("logs");
+        let scratch = temp_dir("log");
+        let directory = scratch.path().join("logs");
         let mut log = LogFile::new(directory.join("out"), rotation(4, 2));
         assert!(log.write(clock::now(), b"one\n").is_none());
         fs::remove_dir_all(&directory).unwrap();
         assert!(log.write(clock::now(), b"two\n").is_none());
-        assert_eq!(scratch.read("logs/out"), "two\n");
+        assert_eq!(contents(&scratch, "logs/out"), "two\n");
     }
 
     #[test]
     fn a_name_that_leads_elsewhere_is_not_followed() {
-        let scratch = Scratch::new();
-        let path = scratch.0.join("out");
-        std::os::unix::fs::symlink(scratch.0.join("other"), &path).unwrap();
+        let scratch = temp_dir("log");
+        let path = scratch.path().join("out");
+        std::os::unix::fs::symlink(scratch.path().join("other"), &path).unwrap();
         let news = LogFile::new(path.clone(), None).write(clock::now(), b"x");
         assert!(matches!(news, Some(LogFileEvent::Stopped(_))));
         fs::remove_file(&path).unwrap();
         nix::unistd::mkfifo(&path, nix::sys::stat::Mode::S_IRWXU).unwrap();
         let news = LogFile::new(path, None).write(clock::now(), b"x");
         assert!(matches!(news, Some(LogFileEvent::Stopped(_))));
-        assert!(!scratch.0.join("other").exists());
+        assert!(!scratch.path().join("other").exists());
     }
 }

@@ -183,12 +183,13 @@ fn number(file: &File) -> io::Result<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use aurora_testkit::temp_dir;
     use std::fs;
 
     #[test]
     fn both_versions_are_read() {
-        let id = aurora_base::rng::Rng::from_os().next_u64();
-        let root = std::env::temp_dir().join(format!("aurora-memory-{id:x}"));
+        let temp = temp_dir("memory");
+        let root = temp.path();
         let (v1, v2) = (root.join("v1"), root.join("v2"));
         for (directory, files) in [
             (
@@ -228,6 +229,5 @@ mod tests {
         fs::write(v2.join("memory.max"), "max\n").unwrap();
         let counters = MemoryGroup::open(&v2).unwrap().read().unwrap();
         assert_eq!((counters.limit, counters.peak), (u64::MAX, 0));
-        fs::remove_dir_all(root).unwrap();
     }
 }

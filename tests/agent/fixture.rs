@@ -8,6 +8,7 @@ use aurora_executor::control::Command as Control;
 use aurora_executor::os::proc;
 use aurora_executor::{flags, paths};
 use aurora_protocol::order::{Identity, Order};
+use aurora_testkit::temp_dir;
 use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io::{Read, Write};
@@ -21,19 +22,12 @@ use std::time::Duration;
 /// Nothing in these tests takes longer on a machine that works.
 pub const TIMEOUT: Duration = Duration::from_secs(180);
 
-/// A fresh directory, removed at the end.
+/// A temporary directory. Dropping it kills the processes that use it, then removes it.
 pub struct Directory(pub PathBuf);
 
 impl Directory {
     pub fn new(name: &str) -> Self {
-        static NEXT: AtomicU32 = AtomicU32::new(0);
-        let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        let path = std::env::temp_dir().join(format!(
-            "aurora-agent-{}-{number}-{name}",
-            std::process::id()
-        ));
-        fs::create_dir_all(&path).unwrap();
-        Self(fs::canonicalize(path).unwrap())
+        Self(fs::canonicalize(temp_dir(name).keep()).unwrap())
     }
 }
 

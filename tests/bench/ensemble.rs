@@ -2,6 +2,7 @@
 
 use super::calls::{free_ports, get};
 use super::{figures, program};
+use aurora_testkit::temp_dir;
 use std::fs;
 use std::path::PathBuf;
 use std::process::{Child, Stdio};
@@ -52,10 +53,7 @@ impl Drop for Ensemble {
 impl Ensemble {
     /// Makes the logs and starts all members. `bench` is in the name of the directory.
     pub fn new(bench: &str) -> Self {
-        let name = format!("aurora-bench-{bench}-{}", std::process::id());
-        let dir = std::env::temp_dir().join(name);
-        drop(fs::remove_dir_all(&dir));
-        fs::create_dir_all(&dir).unwrap();
+        let dir = temp_dir(bench).keep();
         let ports: [u16; 2 * SIZE] = free_ports();
         let member = |pair: &[u16]| Member {
             http: pair[0],

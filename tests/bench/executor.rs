@@ -15,11 +15,7 @@
 )]
 
 #[path = "../e2e/engine.rs"]
-#[expect(
-    dead_code,
-    clippy::print_stdout,
-    reason = "the end-to-end tests need all of it"
-)]
+#[expect(dead_code, reason = "the end-to-end tests need all of it")]
 mod engine;
 mod figures;
 #[path = "../e2e/world.rs"]
@@ -39,6 +35,7 @@ use aurora_model::{
     Container, Image, JobKey, LaunchOrder, Resources, TaskId, TaskReport, TaskState,
 };
 use aurora_net::rt;
+use aurora_testkit::temp_dir;
 use nix::sys::signal::Signal;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -344,7 +341,7 @@ fn main() {
     let tasks = figures::argument("tasks", 500);
     let seconds = figures::argument("seconds", 30);
     let containers = figures::argument("containers", 15);
-    let top = std::env::temp_dir().join(format!("aurora-bench-executor-{}", std::process::id()));
+    let top = temp_dir("bench-executor").keep();
     fs::create_dir_all(top.join("agent")).unwrap();
     let mut report = figures::Report::new("executor");
     let _cleanup = Cleanup(top.clone());

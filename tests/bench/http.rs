@@ -23,12 +23,13 @@ use aurora_engine::view::{AgentView, PendingGroup};
 use aurora_engine::view::{Lifecycle, View};
 use aurora_http::{ApiCall, ApiReply, ApiService, BoxFuture, HttpState, Source};
 use aurora_model::{
-    AgentId, AgentSession, MaintenanceMode, Ports, Resources, ScheduleStatus, TaskEvent, TaskId,
+    AgentId, AgentSession, MaintenanceMode, Ports, Resources, ScheduleStatus, TaskId,
 };
 use aurora_net::http1::Limits;
 use aurora_net::rt::{self, Shutdown};
 use aurora_storage::{Op, Tables};
 use aurora_testkit::tasks;
+use aurora_testkit::temp_dir;
 use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags, EpollTimeout};
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown as Direction, SocketAddr, TcpListener, TcpStream};
@@ -82,7 +83,8 @@ impl ApiService for NoApi {
 
 /// Rules with one user, whose password is hashed.
 fn rules() -> Arc<Access> {
-    let path = std::env::temp_dir().join(format!("aurora-bench-{}.ini", std::process::id()));
+    let temp = temp_dir("bench-http");
+    let path = temp.path().join("security.ini");
     let hash = hash_password("apple").unwrap();
     std::fs::write(&path, format!("[users]\nsally = {hash}\n")).unwrap();
     let access = Access::open(&AccessOptions {
@@ -90,7 +92,6 @@ fn rules() -> Arc<Access> {
         realms: vec![RealmSource::File(path.clone())],
         ..AccessOptions::default()
     });
-    std::fs::remove_file(path).unwrap();
     Arc::new(access.unwrap())
 }
 

@@ -36,11 +36,12 @@ mod figures;
 mod program;
 mod reference;
 
+use aurora_testkit::temp_dir;
 use figures::Report;
 use std::fs::{self, File};
 use std::net::TcpListener;
 use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Stdio};
 
 /// Processes that end with the benchmark, however it ends.
@@ -169,8 +170,8 @@ fn probe(dir: &Path, times: &mut Vec<f64>) {
 }
 
 fn main() {
-    let dir: PathBuf =
-        std::env::temp_dir().join(format!("aurora-bench-log-{}", std::process::id()));
+    let temp = temp_dir("bench-log");
+    let dir = temp.path().join("run");
     let mut report = Report::new("log");
     let appends = figures::argument("rss_appends", 0);
     let kills = figures::argument("kills", 0);
@@ -199,7 +200,6 @@ fn main() {
     } else {
         cases(&dir, &mut report);
     }
-    drop(fs::remove_dir_all(&dir));
     report.finish();
 }
 

@@ -19,11 +19,12 @@ mod figures;
 mod played_agents;
 mod puppet;
 
+use aurora_testkit::{TempDir, temp_dir};
 use calls::{create, free_ports, get};
 use played_agents::{Agents, Machine};
 use puppet::Counts;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -37,7 +38,7 @@ const JOB: u64 = 1_000;
 
 /// A new scheduler. It ends with its files.
 struct Scheduler {
-    dir: PathBuf,
+    dir: TempDir,
     http: u16,
     peer: u16,
     child: Child,
@@ -45,10 +46,8 @@ struct Scheduler {
 
 impl Scheduler {
     fn start(name: &str, flags: &[String]) -> Self {
-        let dir = format!("aurora-bench-mesos-{name}-{}", std::process::id());
-        let dir = std::env::temp_dir().join(dir);
-        drop(fs::remove_dir_all(&dir));
-        fs::create_dir_all(&dir).unwrap();
+        let temp = temp_dir(name);
+        let dir = temp.path();
         let disk = dir.join("db").display().to_string();
         let made = Command::new(AURORA)
             .args(["log", "initialize", &format!("--path={disk}")])
@@ -71,7 +70,7 @@ impl Scheduler {
             .spawn()
             .unwrap();
         Self {
-            dir,
+            dir: temp,
             http,
             peer,
             child,
@@ -105,7 +104,6 @@ impl Drop for Scheduler {
     fn drop(&mut self) {
         drop(self.child.kill());
         drop(self.child.wait());
-        drop(fs::remove_dir_all(&self.dir));
     }
 }
 
@@ -120,26 +118,23 @@ fn wait(what: &str, done: impl Fn() -> bool) {
 
 /// A real master. It ends with its files.
 struct Master {
-    dir: PathBuf,
+    dir: TempDir,
     port: u16,
 }
 
 impl Master {
     fn start() -> Self {
-        let dir = format!("aurora-bench-mesos-master-{}", std::process::id());
-        let dir = std::env::temp_dir().join(dir);
-        drop(fs::remove_dir_all(&dir));
+        let temp = temp_dir("bench-master");
         let [port] = free_ports();
-        let out = tool("start", &dir, &["master", &port.to_string()]);
+        let out = tool("start", temp.path(), &["master", &port.to_string()]);
         assert!(out, "no Mesos master; `sh tests/run mesos` installs one");
-        Self { dir, port }
+        Self { dir: temp, port }
     }
 }
 
 impl Drop for Master {
     fn drop(&mut self) {
-        tool("stop", &self.dir, &[]);
-        drop(fs::remove_dir_all(&self.dir));
+        tool("stop", self.dir.path(), &[]);
     }
 }
 
@@ -164,7 +159,7 @@ fn on_own_agents(tasks: u64, machines: u64) -> f64 {
     let scheduler = Scheduler::start("own", &[]);
     let counts = Arc::new(Counts::default());
     let peers = [format!("127.0.0.1:{}", scheduler.peer)];
-    puppet::start(&peers, &scheduler.dir, machines, &counts);
+    puppet::start(&peers, scheduler.dir.path(), machines, &counts);
     scheduler.wait_for(machines);
     scheduler.place(tasks, &counts.acknowledged)
 }

@@ -15,8 +15,8 @@ use aurora_base::rng::Rng;
 use aurora_engine::EngineOptions;
 use aurora_engine::command::{AdminCommand, Command, Restored};
 use aurora_model::{
-    AgentId, Container, ExecutorConfig, JobKey, MilliCpus, Resources, ScheduleStatus,
-    ScheduledTask, TaskConfig, TaskEvent, TaskId,
+    AgentId, ExecutorConfig, JobKey, MilliCpus, Resources, ScheduleStatus, ScheduledTask,
+    TaskConfig, TaskEvent, TaskId,
 };
 use aurora_net::rt::{self, Shutdown, ShutdownTrigger};
 use aurora_protocol::driver::{Driver, DriverCommand};
@@ -25,8 +25,9 @@ use aurora_scheduler::backups::{BackupFolder, BackupOptions, Backups};
 use aurora_scheduler::{Handle, Options};
 use aurora_storage::{Op, Tables};
 use aurora_testkit::tasks;
+use aurora_testkit::temp_dir;
 use figures::{Report, argument, median, now};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -153,7 +154,8 @@ async fn read(handle: &Handle) -> Arc<Tables> {
 
 fn main() {
     let count = argument("tasks", 100_000);
-    let dir = std::env::temp_dir().join(format!("aurora-bench-{}", Rng::from_os().uuid()));
+    let temp = temp_dir("bench-restore");
+    let dir = temp.path();
     let log_path = dir.join("db");
     let mut report = Report::new("restore");
     rt::block_on(async {
@@ -168,7 +170,7 @@ fn main() {
         });
         let tables = Arc::new(many(count));
         let mut took = Vec::new();
-        let mut path = dir.clone();
+        let mut path = dir.to_owned();
         for _ in 0..3 {
             let begun = now();
             path = backups.save(Arc::clone(&tables)).await.unwrap();
@@ -201,5 +203,4 @@ fn main() {
         log.close().await;
     });
     report.finish();
-    std::fs::remove_dir_all(dir).unwrap();
 }

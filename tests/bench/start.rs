@@ -12,10 +12,11 @@
 mod figures;
 mod program;
 
+use aurora_testkit::temp_dir;
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Stdio};
 use std::thread::sleep;
 use std::time::Duration;
@@ -123,11 +124,10 @@ fn run(dir: &Path) -> [f64; 3] {
 
 fn main() {
     let runs = figures::argument("runs", 5);
-    let dir: PathBuf =
-        std::env::temp_dir().join(format!("aurora-bench-start-{}", std::process::id()));
+    let temp = temp_dir("bench-start");
+    let dir = temp.path().join("run");
     let mut report = figures::Report::new("start");
     let all: Vec<[f64; 3]> = (0..runs).map(|_| run(&dir)).collect();
-    drop(fs::remove_dir_all(&dir));
     let names = [
         ("ready_ms", "ms"),
         ("rss_idle_mb", "MB"),

@@ -274,7 +274,7 @@ plugins = [Ticket()]
 #[test]
 fn plug_ins_see_every_command() {
     let stage = Stage::new("kill");
-    std::fs::create_dir(stage.bench.folder.0.join("plugins")).unwrap();
+    std::fs::create_dir(stage.bench.folder.0.path().join("plugins")).unwrap();
     stage.bench.folder.file("plugins/frozen.py", PLUGIN);
     let run = |line: &str| {
         let line = line.replace("KEY", KEY);
@@ -304,7 +304,7 @@ fn plug_ins_see_every_command() {
 #[test]
 fn a_broken_plug_in_is_no_open_door() {
     let stage = Stage::new("kill");
-    std::fs::create_dir(stage.bench.folder.0.join("plugins")).unwrap();
+    std::fs::create_dir(stage.bench.folder.0.path().join("plugins")).unwrap();
     stage
         .bench
         .folder

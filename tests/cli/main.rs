@@ -19,11 +19,12 @@ use aurora_client::context::{Context, Settings, Time};
 use aurora_client::http::HttpTransport;
 use aurora_client::scheduler::Transport;
 use aurora_client::session::Connect;
+use aurora_testkit::{TempDir, temp_dir};
 use aurora_thrift::api::{ResponseCode, ScheduleStatus};
 use fake::{Fake, Mishap};
 use std::cell::Cell;
 use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -55,26 +56,17 @@ jobs = [Service(cluster = 'west', role = 'www', environment = 'prod', name = 'he
 "#;
 
 /// A folder for one test, gone at its end.
-struct Folder(PathBuf);
+struct Folder(TempDir);
 
 impl Folder {
     fn new() -> Self {
-        let name = format!("aurora-cli-{}", aurora_base::rng::Rng::from_os().uuid());
-        let path = std::env::temp_dir().join(name);
-        std::fs::create_dir(&path).unwrap();
-        Self(path)
+        Self(temp_dir("cli"))
     }
 
     fn file(&self, name: &str, text: &str) -> String {
-        let path = self.0.join(name);
+        let path = self.0.path().join(name);
         std::fs::write(&path, text).unwrap();
         path.to_str().unwrap().to_owned()
-    }
-}
-
-impl Drop for Folder {
-    fn drop(&mut self) {
-        std::fs::remove_dir_all(&self.0).unwrap();
     }
 }
 
@@ -119,7 +111,7 @@ impl Bench {
     }
 
     fn run(&self, line: &str) -> Done {
-        run(&self.folder.0, &line.replace("JOB", &self.job))
+        run(self.folder.0.path(), &line.replace("JOB", &self.job))
     }
 
     /// The program itself, for what needs a process of its own.
@@ -127,8 +119,8 @@ impl Bench {
         let mut command = Command::new(env!("CARGO_BIN_EXE_aurora"));
         command
             .args(args)
-            .env("AURORA_CONFIG_ROOT", &self.folder.0)
-            .env("HOME", self.folder.0.join("nobody"))
+            .env("AURORA_CONFIG_ROOT", self.folder.0.path())
+            .env("HOME", self.folder.0.path().join("nobody"))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
@@ -148,14 +140,15 @@ impl Bench {
     }
 }
 
-fn run(folder: &Path, line: &str) -> Done {
+fn run(folder: impl AsRef<Path>, line: &str) -> Done {
     let connect = |uri: &str, settings: &Settings| -> Box<dyn Transport> {
         Box::new(HttpTransport::new(uri, settings))
     };
     run_over(folder, line, &connect)
 }
 
-fn run_over(folder: &Path, line: &str, connect: Connect<'_>) -> Done {
+fn run_over(folder: impl AsRef<Path>, line: &str, connect: Connect<'_>) -> Done {
+    let folder = folder.as_ref();
     let args: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
     let (mut out, mut err) = (Vec::new(), Vec::new());
     let start = Instant::from_nanos(1);
@@ -708,8 +701,8 @@ fn mistakes_have_one_line_and_their_status() {
         .run("job create west/www/prod/hello")
         .expect(2, "", missing);
     let folder = Folder::new();
-    let done = run(&folder.0, "job list west");
-    let path = folder.0.join("clusters.json");
+    let done = run(folder.0.path(), "job list west");
+    let path = folder.0.path().join("clusters.json");
     let err = format!(
         "unknown cluster 'west'; no clusters are configured in {}\n",
         path.display()
@@ -749,7 +742,7 @@ fn help_and_version_go_to_the_output() {
         "job create --help",
         "update start --help",
     ] {
-        let done = run(&folder.0, line);
+        let done = run(folder.0.path(), line);
         assert_eq!((done.status, done.err.as_str()), (0, ""), "{line}");
         assert!(
             done.out.starts_with("Usage: aurora"),
@@ -758,5 +751,5 @@ fn help_and_version_go_to_the_output() {
         );
     }
     let version = concat!(env!("CARGO_PKG_VERSION"), "\n");
-    run(&folder.0, "--version").expect(0, version, "");
+    run(folder.0.path(), "--version").expect(0, version, "");
 }

@@ -272,10 +272,13 @@ fn lines_of_the_manual_fit_a_screen() {
 fn the_page_of_flags_is_what_the_programs_say() {
     let folder = crate::Folder::new();
     let generate = Path::new(ROOT).join("packaging/generate");
-    let output = Command::new(generate).arg(AURORA).arg(&folder.0).output();
+    let output = Command::new(generate)
+        .arg(AURORA)
+        .arg(folder.0.path())
+        .output();
     let output = output.unwrap();
     assert!(output.status.success(), "{output:?}");
-    let made = fs::read_to_string(folder.0.join("flags.md")).unwrap();
+    let made = fs::read_to_string(folder.0.path().join("flags.md")).unwrap();
     let kept = fs::read_to_string(Path::new(ROOT).join("packaging/manual/flags.md")).unwrap();
     assert!(
         made == kept,

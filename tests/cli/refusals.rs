@@ -55,7 +55,7 @@ fn at_port(status: &str, text: &str) -> (Folder, Receiver<String>) {
 }
 
 fn ask(folder: &Folder) -> Done {
-    run(&folder.0, "job killall west/www/prod/hello")
+    run(folder.0.path(), "job killall west/www/prod/hello")
 }
 
 #[test]
@@ -82,7 +82,7 @@ fn a_refused_request_is_never_repeated_and_its_reason_is_shown() {
 fn who_is_unknown_learns_how_to_log_in() {
     let (folder, heads) = at_port("401 Unauthorized", "");
     let advice = |done: Done| done.err.trim_end().rsplit("; ").next().unwrap().to_owned();
-    let netrc = folder.0.join("netrc").display().to_string();
+    let netrc = folder.0.path().join("netrc").display().to_string();
     let write = format!("write into {netrc}: machine 127.0.0.1 login NAME password PASSWORD");
     assert_eq!(advice(ask(&folder)), write);
     assert!(!heads.recv().unwrap().contains("authorization"));
@@ -95,7 +95,7 @@ fn who_is_unknown_learns_how_to_log_in() {
 #[test]
 fn the_socket_of_this_machines_scheduler_is_found() {
     let (folder, at_port) = at_port("403 Forbidden", "by the port");
-    let socket = folder.0.join("scheduler.sock");
+    let socket = folder.0.path().join("scheduler.sock");
     let is_by = |way: &str| ask(&folder).err.contains(&format!("by the {way}"));
     assert!(is_by("port"), "there is no socket");
     let listener = UnixListener::bind(&socket).unwrap();

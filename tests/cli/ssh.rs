@@ -48,7 +48,7 @@ impl Machine {
             return None;
         };
         let bench = Bench::new();
-        let folder = bench.folder.0.clone();
+        let folder = bench.folder.0.path().to_owned();
         for name in ["host", "user"] {
             let made = Command::new("ssh-keygen")
                 .args(["-q", "-t", "ed25519", "-N", "", "-f"])
@@ -91,7 +91,7 @@ impl Machine {
 
     /// Puts tasks there, with sandboxes where upstream's agents have them.
     fn tasks(bench: &Bench, user: &str) -> (String, [PathBuf; 2]) {
-        let folder = &bench.folder.0;
+        let folder = bench.folder.0.path();
         let clusters = format!(
             r#"[{{"name": "west", "scheduler_uri": "http://{}", "slave_root": "{}/mesos"}}]"#,
             bench.fake.address,
@@ -189,7 +189,7 @@ fn a_shell_opens_in_the_sandbox_and_tunnels_lead_to_ports() {
     task.assigned_ports.insert("http".to_owned(), there.into());
     machine.bench.fake.state().tasks[1].assigned_task = Some(task);
     let here = free_port();
-    let pid_file = machine.bench.folder.0.join("pid");
+    let pid_file = machine.bench.folder.0.path().join("pid");
     let tunnel = format!("{here}:http");
     let args = [
         "task",
@@ -226,7 +226,7 @@ fn files_are_copied_from_and_to_sandboxes() {
         return;
     };
     let there = |path: &str| format!("{}/0:{path}", machine.key);
-    let copy = machine.bench.folder.0.join("copy");
+    let copy = machine.bench.folder.0.path().join("copy");
     let copy = copy.to_str().unwrap();
     let (status, _, err) = machine.execute("scp", &[&there("name"), copy]);
     assert_eq!(status, 0, "{err}");

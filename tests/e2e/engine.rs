@@ -1,6 +1,7 @@
 //! A real Docker engine and a real registry, with a small image in both.
 
 use crate::world::{free_ports, kill_all_below, wait};
+use aurora_testkit::temp_dir;
 use ruzstd::encoding::{CompressionLevel, compress_to_vec};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -69,9 +70,8 @@ pub fn start(name: &str) -> Option<Engine> {
     } else if !missing.is_empty() {
         format!("not installed: {}", missing.join(", "))
     } else {
-        let dir = std::env::temp_dir().join(format!("aurora-engine-{name}-{}", std::process::id()));
-        drop(fs::remove_dir_all(&dir));
-        fs::create_dir_all(&dir).unwrap();
+        // Kept after a failure.
+        let dir = temp_dir(&format!("engine-{name}")).keep();
         let [port, private] = free_ports();
         let mut engine = Engine {
             dir,

@@ -1,6 +1,7 @@
 //! A scheduler and an agent as real processes, with a directory of their own.
 
 use aurora_net::http1::chunked::Decoder;
+use aurora_testkit::temp_dir;
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -43,8 +44,8 @@ impl World {
 
     /// Creates a world without a log; nothing runs.
     pub fn uninitialised(name: &str) -> Self {
-        let dir = std::env::temp_dir().join(format!("aurora-e2e-{name}-{}", std::process::id()));
-        drop(fs::remove_dir_all(&dir));
+        // Kept after a failure.
+        let dir = temp_dir(&format!("e2e-{name}")).keep();
         create_shared_dir(&dir);
         let [http_port, peer_port, observer_port] = free_ports();
         let world = Self {

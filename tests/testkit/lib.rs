@@ -6,6 +6,7 @@ pub mod agents;
 pub mod tasks;
 
 use std::path::Path;
+pub use tempfile::TempDir;
 
 /// The root of the source tree.
 pub fn repository() -> &'static Path {
@@ -13,4 +14,10 @@ pub fn repository() -> &'static Path {
         .ancestors()
         .nth(2)
         .unwrap()
+}
+
+/// Creates a directory that is removed on drop. Its mode follows the umask, so that tasks of other users can enter
+/// it. Keep `label` short: the path of a Unix socket is limited to 107 bytes.
+pub fn temp_dir(label: &str) -> TempDir {
+    TempDir::with_prefix(format!("aurora-{label}-")).unwrap()
 }

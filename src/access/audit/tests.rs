@@ -3,6 +3,7 @@
 use super::*;
 use aurora_net::http1::Peer;
 use aurora_net::rt::block_on;
+use aurora_testkit::temp_dir;
 use std::fs;
 use std::os::unix::net::UnixDatagram;
 
@@ -16,12 +17,6 @@ fn small_sink(target: AuditTarget) -> Sink {
     Sink::open(&target, limits, &mut RecentEntries::default()).unwrap()
 }
 
-fn directory(name: &str) -> PathBuf {
-    let dir = std::env::temp_dir().join(format!("aurora-audit-{name}-{}", std::process::id()));
-    fs::create_dir_all(&dir).unwrap();
-    dir
-}
-
 fn entry(job: &str, result: &str) -> Entry {
     let sally = Caller::named("sally", Peer::default());
     let result = (result, "see http://me:secret@example.org/");
@@ -30,7 +25,8 @@ fn entry(job: &str, result: &str) -> Entry {
 
 #[test]
 fn changes_are_lines_of_a_file_and_are_known_after_a_restart() {
-    let dir = directory("restart");
+    let temp = temp_dir("restart");
+    let dir = temp.path();
     let path = dir.join("audit.log");
     fs::write(&path, "{\"time\":\"cut by a cra").unwrap();
     for round in 1..=2 {
@@ -46,12 +42,12 @@ fn changes_are_lines_of_a_file_and_are_known_after_a_restart() {
     let last: serde_json::Value = serde_json::from_str(text.lines().last().unwrap()).unwrap();
     assert_eq!(last["user"], "sally");
     assert_eq!(last["result"], "AUTH_FAILED");
-    fs::remove_dir_all(dir).unwrap();
 }
 
 #[test]
 fn the_journal_gets_fields_and_may_be_started_again() {
-    let dir = directory("journal");
+    let temp = temp_dir("journal");
+    let dir = temp.path();
     let path = dir.join("socket");
     let target = AuditTarget::Journal(path.clone());
     let error = AuditLog::open(&target).unwrap_err().to_string();
@@ -75,18 +71,18 @@ fn the_journal_gets_fields_and_may_be_started_again() {
         journal = UnixDatagram::bind(&path).unwrap();
     }
     log.close();
-    fs::remove_dir_all(dir).unwrap();
 }
 
 #[test]
 fn a_full_file_is_put_aside_and_the_oldest_goes() {
-    let dir = directory("rotate");
+    let temp = temp_dir("rotate");
+    let dir = temp.path();
     let path = dir.join("audit.log");
     let mut sink = small_sink(AuditTarget::File(path.clone()));
     for _ in 0..50 {
         sink.write(&entry("www/prod/web", "OK"));
     }
-    let mut names: Vec<_> = fs::read_dir(&dir)
+    let mut names: Vec<_> = fs::read_dir(dir)
         .unwrap()
         .map(|it| it.unwrap().file_name().into_string().unwrap())
         .collect();
@@ -100,7 +96,6 @@ fn a_full_file_is_put_aside_and_the_oldest_goes() {
     fs::write(&path, "").unwrap();
     sink.write(&entry("last", "OK"));
     assert_eq!(fs::read_to_string(&path).unwrap().lines().count(), 1);
-    fs::remove_dir_all(dir).unwrap();
 }
 
 #[test]

@@ -1,21 +1,15 @@
 //! Logs that are read while they are written, rotated and ended.
 
 use super::*;
-use aurora_base::rng::Rng;
 use aurora_executor::checkpoint::{TaskRecord, TaskStateRecord};
 use aurora_protocol::order::{Identity, Order};
+use aurora_testkit::{TempDir, temp_dir};
 use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
 use std::io::Write;
 
 /// A directory of tasks with one task in it, whose files the test writes.
-struct Task(PathBuf);
-
-impl Drop for Task {
-    fn drop(&mut self) {
-        fs::remove_dir_all(&self.0).unwrap_or_default();
-    }
-}
+struct Task(TempDir);
 
 fn order(data: &str) -> Order {
     Order {
@@ -54,8 +48,7 @@ const ONE: &str = r#"{"task": {"processes": [{"name": "p", "cmdline": ""}]}}"#;
 
 impl Task {
     fn new(data: &str) -> Self {
-        let root = std::env::temp_dir().join(format!("aurora-calls-{}", Rng::from_os().uuid()));
-        let task = Self(root);
+        let task = Self(temp_dir("calls"));
         fs::create_dir_all(task.path("sandbox")).unwrap();
         fs::write(task.path(paths::ORDER), order(data).encode()).unwrap();
         fs::write(task.path(paths::CHECKPOINT), b"").unwrap();
@@ -63,7 +56,7 @@ impl Task {
     }
 
     fn path(&self, name: &str) -> PathBuf {
-        self.0.join("t").join(name)
+        self.0.path().join("t").join(name)
     }
 
     fn write(&self, name: &str, text: &str) {
@@ -128,7 +121,9 @@ impl Follower {
     }
 
     fn read(&mut self, task: &Task) -> LogState {
-        let log = Reader::open(&task.0, self.query.clone()).read().remove(0);
+        let log = Reader::open(task.0.path(), self.query.clone())
+            .read()
+            .remove(0);
         let from = &mut self.query.tasks[0];
         from.begin = LogStart::default();
         for part in log.parts {

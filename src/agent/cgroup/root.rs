@@ -341,16 +341,16 @@ fn make_v1(top: &Path, place: &Path) -> io::Result<()> {
 mod tests {
     use super::*;
     use crate::cgroup::mounts::hierarchies;
+    use aurora_testkit::{TempDir, temp_dir};
 
     /// Directories that look like groups, gone at the end.
-    struct Tree(PathBuf);
+    struct Tree(TempDir);
 
     impl Tree {
         fn new(groups: &[&str]) -> Self {
-            let id = aurora_base::rng::Rng::from_os().uuid();
-            let tree = Self(std::env::temp_dir().join(format!("aurora-groups-{id}")));
+            let tree = Self(temp_dir("groups"));
             for group in [""].iter().chain(groups) {
-                let mut path = tree.0.clone();
+                let mut path = tree.0.path().to_owned();
                 for part in Path::new(group) {
                     path.push(part);
                 }
@@ -363,7 +363,10 @@ mod tests {
         }
 
         fn open(&self, own: &str) -> Cgroups {
-            let mount = format!("41 31 0:38 / {} rw - cgroup2 cgroup2 rw", self.0.display());
+            let mount = format!(
+                "41 31 0:38 / {} rw - cgroup2 cgroup2 rw",
+                self.0.path().display()
+            );
             open_in(
                 &hierarchies(&mount),
                 &format!("0::{own}\n"),
@@ -374,14 +377,8 @@ mod tests {
 
         fn place(&self, groups: &Cgroups, task: &str) -> String {
             let group = groups.task(task);
-            let path = group.memory().unwrap().strip_prefix(&self.0).unwrap();
+            let path = group.memory().unwrap().strip_prefix(self.0.path()).unwrap();
             path.display().to_string()
-        }
-    }
-
-    impl Drop for Tree {
-        fn drop(&mut self) {
-            fs::remove_dir_all(&self.0).unwrap();
         }
     }
 

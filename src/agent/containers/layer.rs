@@ -113,33 +113,17 @@ mod tests {
     use super::*;
     use aurora_base::rng::Rng;
     use aurora_executor::confined::fixture::{MonitoredDir, archive, corrupt, is_root};
+    use aurora_testkit::temp_dir;
     use std::fs;
     use std::os::unix::fs::{FileTypeExt, MetadataExt, symlink};
     use std::path::PathBuf;
-
-    struct Scratch(PathBuf);
-
-    impl Scratch {
-        fn new(name: &str) -> Self {
-            let id = Rng::from_os().uuid();
-            let path = std::env::temp_dir().join(format!("aurora-layer-{name}-{id}"));
-            fs::create_dir(&path).unwrap();
-            Self(path)
-        }
-    }
-
-    impl Drop for Scratch {
-        fn drop(&mut self) {
-            fs::remove_dir_all(&self.0).unwrap();
-        }
-    }
 
     const FILE: EntryType = EntryType::Regular;
 
     #[test]
     fn nothing_is_written_outside_whatever_names_and_links_say() {
-        let scratch = Scratch::new("inside");
-        let (root, outside) = (scratch.0.join("root"), scratch.0.join("outside"));
+        let scratch = temp_dir("inside");
+        let (root, outside) = (scratch.path().join("root"), scratch.path().join("outside"));
         fs::create_dir(&root).unwrap();
         fs::create_dir(&outside).unwrap();
         let outside_text = outside.display().to_string();
@@ -169,7 +153,7 @@ mod tests {
             );
         }
         assert_eq!(fs::read_dir(&outside).unwrap().count(), 0);
-        assert_eq!(fs::read_dir(&scratch.0).unwrap().count(), 2);
+        assert_eq!(fs::read_dir(scratch.path()).unwrap().count(), 2);
     }
 
     #[test]
@@ -177,22 +161,26 @@ mod tests {
         if !is_root() {
             return;
         }
-        let scratch = Scratch::new("removes");
+        let scratch = temp_dir("removes");
         let bytes = archive(&[("d/.wh.gone", FILE, ""), ("e/.wh..wh..opq", FILE, "")]);
-        unpack(&bytes[..], &scratch.0, 1 << 20).unwrap();
-        let gone = scratch.0.join("d/gone").symlink_metadata().unwrap();
+        unpack(&bytes[..], scratch.path(), 1 << 20).unwrap();
+        let gone = scratch.path().join("d/gone").symlink_metadata().unwrap();
         assert!(gone.file_type().is_char_device());
-        assert!(scratch.0.join("e").is_dir());
-        symlink("loop", scratch.0.join("loop")).unwrap();
-        let refused = unpack(&archive(&[("loop/a", FILE, "")])[..], &scratch.0, 1 << 20);
+        assert!(scratch.path().join("e").is_dir());
+        symlink("loop", scratch.path().join("loop")).unwrap();
+        let refused = unpack(
+            &archive(&[("loop/a", FILE, "")])[..],
+            scratch.path(),
+            1 << 20,
+        );
         assert!(refused.unwrap_err().to_string().contains("symbolic links"));
     }
 
     #[test]
     fn a_layer_above_the_limit_ends_early() {
-        let scratch = Scratch::new("large");
+        let scratch = temp_dir("large");
         let bytes = archive(&[("a", FILE, "12345")]);
-        let error = unpack(&bytes[..], &scratch.0, 512).unwrap_err();
+        let error = unpack(&bytes[..], scratch.path(), 512).unwrap_err();
         assert!(error.to_string().contains("-image_store_size"), "{error}");
     }
 
@@ -209,14 +197,14 @@ mod tests {
 
     #[test]
     fn files_keep_their_mode_and_time_and_replace_directories() {
-        let scratch = Scratch::new("metadata");
+        let scratch = temp_dir("metadata");
         let bytes = archive(&[
             ("a/b", FILE, ""),
             ("a", FILE, "x"),
             ("a", EntryType::Link, "a"),
         ]);
-        unpack(&bytes[..], &scratch.0, 1 << 20).unwrap();
-        let file = scratch.0.join("a").metadata().unwrap();
+        unpack(&bytes[..], scratch.path(), 1 << 20).unwrap();
+        let file = scratch.path().join("a").metadata().unwrap();
         assert_eq!(
             (file.mode(), file.mtime(), file.len()),
             (0o106_755, 1_000, 1)
@@ -225,11 +213,11 @@ mod tests {
 
     #[test]
     fn headers_are_limited_but_contents_are_not() {
-        let scratch = Scratch::new("headers");
+        let scratch = temp_dir("headers");
         let large = "x".repeat(2 << 20);
         let unpack = |kind| {
             let bytes = archive(&[("a", kind, large.as_str()), ("b", FILE, "")]);
-            unpack(&bytes[..], &scratch.0, 1 << 30)
+            unpack(&bytes[..], scratch.path(), 1 << 30)
         };
         unpack(FILE).unwrap();
         for kind in [EntryType::GNULongName, EntryType::XHeader] {

@@ -398,12 +398,11 @@ impl<R: Read> Read for CountingReader<'_, R> {
 mod tests {
     use super::*;
     use crate::containers::ContainerConfig;
+    use aurora_testkit::temp_dir;
 
     /// A store with layers of four bytes each, and images that have them, the oldest first.
-    fn store(name: &str, images: &[&[&str]]) -> ImageStore {
-        let id = Rng::from_os().next_u64();
-        let work = std::env::temp_dir().join(format!("aurora-images-{name}-{id:x}"));
-        let store = ImageStore::new(&ContainerConfig::default(), &work);
+    fn store(work: &Path, images: &[&[&str]]) -> ImageStore {
+        let store = ImageStore::new(&ContainerConfig::default(), work);
         store.make().unwrap();
         for (number, layers) in (1..).zip(images) {
             for layer in *layers {
@@ -437,7 +436,8 @@ mod tests {
 
     #[test]
     fn the_image_that_was_used_least_recently_goes_and_no_layer_that_somebody_needs() {
-        let store = store("shrink", &[&["a", "b"], &["b", "c"], &["d"]]);
+        let temp = temp_dir("images");
+        let store = store(temp.path(), &[&["a", "b"], &["b", "c"], &["d"]]);
         store.shrink(16).unwrap();
         assert_eq!(layers(&store), ["a", "b", "c", "d"]);
         store.shrink(15).unwrap();
@@ -450,16 +450,15 @@ mod tests {
         store.release(task);
         store.shrink(0).unwrap();
         assert_eq!(layers(&store), [""; 0]);
-        fs::remove_dir_all(store.directory.parent().unwrap()).unwrap();
     }
 
     #[test]
     fn an_image_without_one_of_its_layers_is_fetched_again() {
-        let store = store("whole", &[&["a", "b"]]);
+        let temp = temp_dir("images");
+        let store = store(temp.path(), &[&["a", "b"]]);
         let task = Path::new("/task");
         assert!(store.find("1", task).is_some());
         fs::remove_dir_all(store.directory.join(LAYERS).join("a")).unwrap();
         assert!(store.find("1", task).is_none());
-        fs::remove_dir_all(store.directory.parent().unwrap()).unwrap();
     }
 }

@@ -32,7 +32,7 @@ impl Guard for NoLimits {
 /// A scratch place with a cache of so many bytes.
 fn place(bytes: u64) -> (Scratch, Arc<Cache>) {
     let scratch = Scratch::new();
-    let cache = Cache::open(&scratch.0.join("cache"), AGENT, bytes).unwrap();
+    let cache = Cache::open(&scratch.0.path().join("cache"), AGENT, bytes).unwrap();
     (scratch, Arc::new(cache))
 }
 
@@ -46,7 +46,7 @@ fn cached(value: &str) -> Uri {
 /// A job in a sandbox of its own.
 fn job(scratch: &Scratch, cache: &Arc<Cache>, name: &str, value: &str) -> FetchJob {
     FetchJob {
-        sandbox: scratch.0.join(name),
+        sandbox: scratch.0.path().join(name),
         cache: Some(cache.clone()),
         ..scratch.job(vec![cached(value)])
     }
@@ -61,7 +61,7 @@ fn get(scratch: &Scratch, cache: &Arc<Cache>, value: &str, file: &str) -> String
 
 /// How many files are kept, and how many bytes.
 fn kept(scratch: &Scratch) -> (usize, u64) {
-    let files = fs::read_dir(scratch.0.join("cache").join(AGENT)).unwrap();
+    let files = fs::read_dir(scratch.0.path().join("cache").join(AGENT)).unwrap();
     let sizes: Vec<u64> = files
         .map(|it| it.unwrap().metadata().unwrap().len())
         .collect();
@@ -101,7 +101,7 @@ fn a_file_is_fetched_once_for_each_user_and_never_looked_at_again() {
         assert_eq!(get(&scratch, &cache, &value, "file"), "good");
     }
     assert_eq!(requests.load(Ordering::SeqCst), 1);
-    let mode = fs::metadata(scratch.0.join("sandbox/file")).unwrap();
+    let mode = fs::metadata(scratch.0.path().join("sandbox/file")).unwrap();
     assert_eq!(mode.permissions().mode() & 0o7777, 0o644);
     let mut other = job(&scratch, &cache, "other", &value);
     other.identity.user = "other".to_owned();
@@ -320,7 +320,7 @@ fn a_kept_file_that_somebody_has_cut_or_taken_is_fetched_again() {
     let (scratch, cache) = place(1 << 20);
     let path = scratch.put("a", b"whole");
     let the_one = || {
-        let mut files = fs::read_dir(scratch.0.join("cache").join(AGENT)).unwrap();
+        let mut files = fs::read_dir(scratch.0.path().join("cache").join(AGENT)).unwrap();
         files.next().unwrap().unwrap().path()
     };
     assert_eq!(get(&scratch, &cache, &path, "a"), "whole");
@@ -329,7 +329,7 @@ fn a_kept_file_that_somebody_has_cut_or_taken_is_fetched_again() {
     fs::remove_file(the_one()).unwrap();
     assert_eq!(get(&scratch, &cache, &path, "a"), "whole");
     // Without its directory nothing is kept, and all goes on.
-    fs::remove_dir_all(scratch.0.join("cache")).unwrap();
+    fs::remove_dir_all(scratch.0.path().join("cache")).unwrap();
     assert_eq!(get(&scratch, &cache, &path, "a"), "whole");
 }
 
@@ -338,7 +338,7 @@ fn a_new_agent_begins_with_an_empty_cache_and_touches_nothing_else() {
     let (scratch, cache) = place(1 << 20);
     let path = scratch.put("a", b"old");
     assert_eq!(get(&scratch, &cache, &path, "a"), "old");
-    let directory = scratch.0.join("cache");
+    let directory = scratch.0.path().join("cache");
     fs::write(directory.join("other"), "").unwrap();
     drop(cache);
     let cache = Arc::new(Cache::open(&directory, AGENT, 1 << 20).unwrap());
@@ -352,16 +352,20 @@ fn a_new_agent_begins_with_an_empty_cache_and_touches_nothing_else() {
 fn a_directory_that_others_could_change_is_not_used() {
     let scratch = Scratch::new();
     let mode = |mode| {
-        fs::set_permissions(&scratch.0, fs::Permissions::from_mode(mode)).unwrap();
+        fs::set_permissions(scratch.0.path(), fs::Permissions::from_mode(mode)).unwrap();
     };
     mode(0o777);
-    let error = Cache::open(&scratch.0, AGENT, 1).unwrap_err();
+    let error = Cache::open(scratch.0.path(), AGENT, 1).unwrap_err();
     assert!(error.to_string().contains("others"), "{error}");
     // As in /tmp, where nobody can take away what is another's.
     mode(0o1777);
     let outside = scratch.put("outside", b"1");
-    symlink(Path::new(&outside).parent().unwrap(), scratch.0.join(AGENT)).unwrap();
-    Cache::open(&scratch.0, AGENT, 1).unwrap();
+    symlink(
+        Path::new(&outside).parent().unwrap(),
+        scratch.0.path().join(AGENT),
+    )
+    .unwrap();
+    Cache::open(scratch.0.path(), AGENT, 1).unwrap();
     assert!(Path::new(&outside).exists());
-    assert!(!scratch.0.join(AGENT).is_symlink());
+    assert!(!scratch.0.path().join(AGENT).is_symlink());
 }

@@ -13,8 +13,8 @@ use tar::EntryType;
 fn links_lead_out_and_nothing_is_written_through_them() {
     let scratch = Scratch::new();
     let outside = scratch.put("outside", b"old");
-    fs::create_dir(scratch.0.join("elsewhere")).unwrap();
-    let elsewhere = scratch.0.join("elsewhere").display().to_string();
+    fs::create_dir(scratch.0.path().join("elsewhere")).unwrap();
+    let elsewhere = scratch.0.path().join("elsewhere").display().to_string();
     let near = "d/../../elsewhere";
     let bad: [&[(&str, EntryType, &str)]; 8] = [
         &[("../outside", EntryType::Regular, "new")],
@@ -104,7 +104,7 @@ fn an_archive_means_the_same_as_to_tar() {
     assert_eq!(fs::read_to_string(&outside).unwrap(), "old");
     assert!(own("second").is_symlink() && own("env/lib64").symlink_metadata().unwrap().is_dir());
     // The system's own tar makes the same of it.
-    let theirs = scratch.0.join("theirs");
+    let theirs = scratch.0.path().join("theirs");
     fs::create_dir(&theirs).unwrap();
     let mut command = Command::new("tar");
     command.arg("-C").arg(&theirs).args(["-xf", &path]);

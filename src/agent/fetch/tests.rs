@@ -5,6 +5,7 @@ use aurora_base::rng::Rng;
 pub(super) use aurora_executor::confined::fixture::archive as tar;
 use aurora_executor::confined::fixture::{is_root, set_acl, stranger};
 use aurora_protocol::order::{Identity, Uri};
+use aurora_testkit::{TempDir, temp_dir};
 use flate2::Compression;
 use flate2::write::{DeflateEncoder, GzEncoder};
 use std::fs;
@@ -19,24 +20,21 @@ use std::thread;
 use std::time::Duration;
 use tar::EntryType;
 
-pub(super) struct Scratch(pub(super) PathBuf);
+pub(super) struct Scratch(pub(super) TempDir);
 
 impl Scratch {
     pub(super) fn new() -> Self {
-        let id = Rng::from_os().next_u64();
-        let path = std::env::temp_dir().join(format!("aurora-fetch-{id:x}"));
-        fs::create_dir(&path).unwrap();
-        Self(path)
+        Self(temp_dir("fetch"))
     }
 
     pub(super) fn put(&self, name: &str, bytes: &[u8]) -> String {
-        let path = self.0.join(name);
+        let path = self.0.path().join(name);
         fs::write(&path, bytes).unwrap();
         path.display().to_string()
     }
 
     pub(super) fn sandbox(&self) -> PathBuf {
-        self.0.join("sandbox")
+        self.0.path().join("sandbox")
     }
 
     pub(super) fn job(&self, uris: Vec<Uri>) -> FetchJob {
@@ -64,12 +62,6 @@ impl Scratch {
 
     pub(super) fn read(&self, name: &str) -> String {
         fs::read_to_string(self.sandbox().join(name)).unwrap()
-    }
-}
-
-impl Drop for Scratch {
-    fn drop(&mut self) {
-        fs::remove_dir_all(&self.0).unwrap_or_default();
     }
 }
 
@@ -140,12 +132,12 @@ fn a_file_that_the_user_may_not_read_is_not_read_for_the_user() {
         job.identity.is_switched = true;
         fetch(&job).map_err(|error| error.to_string())
     };
-    let link = scratch.0.join("link").display().to_string();
+    let link = scratch.0.path().join("link").display().to_string();
     symlink(&secret, &link).unwrap();
     for path in [&secret, &link] {
         assert!(stranger(path).unwrap_err().contains("may not read it"));
     }
-    let directory = scratch.0.display().to_string();
+    let directory = scratch.0.path().display().to_string();
     mode(&directory, 0o700);
     assert!(stranger(&open).unwrap_err().contains("may not read it"));
     mode(&directory, 0o755);
@@ -183,7 +175,7 @@ fn archives_are_unpacked_with_what_may_be_in_them() {
     }
     let kept = Uri {
         extract: false,
-        ..uri(&scratch.0.join("a.tar").display().to_string())
+        ..uri(&scratch.0.path().join("a.tar").display().to_string())
     };
     scratch.fetch(vec![kept]).unwrap();
     assert_eq!(fs::read_dir(scratch.sandbox()).unwrap().count(), 1);
@@ -474,7 +466,7 @@ fn local_files_obey_acls_and_do_not_expose_the_agent() {
     set_acl(Path::new(&path), 4, 0);
     fetch(&path).unwrap();
     let file = fs::File::open(&path).unwrap();
-    set_acl(&scratch.0, 0, 5);
+    set_acl(scratch.0.path(), 0, 5);
     // The error must not reveal whether the file exists.
     for path in [&path, &format!("{path}-missing")] {
         assert!(fetch(path).unwrap_err().contains("may not read it"));

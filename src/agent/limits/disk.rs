@@ -96,13 +96,14 @@ pub(crate) fn usage(root: &Path) -> io::Result<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use aurora_testkit::temp_dir;
     use std::fs;
     use std::os::unix::fs::symlink;
 
     #[test]
     fn blocks_in_use_are_counted_once_and_nothing_outside() {
-        let id = aurora_base::rng::Rng::from_os().next_u64();
-        let root = std::env::temp_dir().join(format!("aurora-disk-{id:x}"));
+        let temp = temp_dir("disk");
+        let root = temp.path();
         let sandbox = root.join("sandbox");
         fs::create_dir_all(sandbox.join("a/b")).unwrap();
         fs::write(root.join("outside"), vec![1; 1 << 20]).unwrap();
@@ -115,13 +116,12 @@ mod tests {
         let one = usage(&sandbox).unwrap();
         assert!((64 << 10..80 << 10).contains(&one), "{one}");
         fs::hard_link(sandbox.join("a/b/one"), sandbox.join("again")).unwrap();
-        symlink(&root, sandbox.join("a/up")).unwrap();
+        symlink(root, sandbox.join("a/up")).unwrap();
         // A hole takes no blocks.
         let hole = File::create(sandbox.join("hole")).unwrap();
         hole.set_len(1 << 30).unwrap();
         let all = usage(&sandbox).unwrap();
         assert!(all < one + (32 << 10), "{all}");
         assert!(usage(&root.join("none")).is_err());
-        fs::remove_dir_all(root).unwrap();
     }
 }

@@ -410,11 +410,12 @@ fn sample(tasks: &[((i32, u64), &TaskId, u64)]) -> Vec<(TaskId, Exceeded)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use aurora_testkit::temp_dir;
 
     #[test]
     fn the_next_agent_does_not_take_an_old_shortage_of_the_machine_for_the_tasks_own() {
-        let id = aurora_base::rng::Rng::from_os().next_u64();
-        let root = std::env::temp_dir().join(format!("aurora-limiter-{id:x}"));
+        let temp = temp_dir("limiter");
+        let root = temp.path();
         let group = root.join("group");
         fs::create_dir_all(&group).unwrap();
         let write = |name: &str, text: &str| fs::write(group.join(name), text).unwrap();
@@ -455,6 +456,5 @@ mod tests {
         // While no agent was there, all that is known is how full it was.
         write("memory.oom_control", "oom_kill 3\n");
         assert_eq!(resume(), 1);
-        fs::remove_dir_all(root).unwrap();
     }
 }

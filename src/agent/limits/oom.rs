@@ -47,6 +47,7 @@ mod tests {
     use super::*;
     use crate::cgroup::{CgroupLimits, Cgroups};
     use aurora_executor::supervise::limits::MB;
+    use aurora_testkit::temp_dir;
     use std::process::{Command, Stdio};
 
     #[test]
@@ -70,7 +71,8 @@ mod tests {
             group.remove().unwrap();
             return groups.remove_if_empty();
         };
-        let file = std::env::temp_dir().join(format!("aurora-cache-{id:x}"));
+        let temp = temp_dir("cache");
+        let file = temp.path().join("file");
         let run = |script: &str| {
             let enter = format!("echo $$ > {}/cgroup.procs && {script}", memory.display());
             let mut command = Command::new("sh");

@@ -146,15 +146,14 @@ fn whole(bytes: &[u8]) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use aurora_base::rng::Rng;
-    use std::fs;
-    use std::path::PathBuf;
 
-    fn log(text: &str) -> PathBuf {
-        let root = std::env::temp_dir().join(format!("aurora-follow-{}", Rng::from_os().uuid()));
-        fs::create_dir_all(&root).unwrap();
-        fs::write(root.join("out"), text).unwrap();
-        root
+    use aurora_testkit::{TempDir, temp_dir};
+    use std::fs;
+
+    fn log(text: &str) -> TempDir {
+        let temp = temp_dir("follow");
+        fs::write(temp.path().join("out"), text).unwrap();
+        temp
     }
 
     fn rotate(root: &Path, text: &str) {
@@ -167,15 +166,16 @@ mod tests {
 
     #[test]
     fn every_line_comes_once_through_rotations() {
-        let root = log("a\n");
-        let first = end(&root, "out").unwrap();
+        let temp = log("a\n");
+        let root = temp.path();
+        let first = end(root, "out").unwrap();
         assert_eq!((first.text.as_str(), first.has_gap), ("a\n", false));
         fs::write(root.join("out"), "a\nb\n").unwrap();
-        rotate(&root, "c\n");
-        rotate(&root, "d\n");
+        rotate(root, "c\n");
+        rotate(root, "d\n");
         let (mut place, mut seen) = (first.next, String::new());
         for _ in 0..4 {
-            let part = after(&root, "out", place).unwrap();
+            let part = after(root, "out", place).unwrap();
             assert!(!part.has_gap);
             seen.push_str(&part.text);
             place = LogOffset::parse(&part.next.text()).unwrap();
@@ -185,27 +185,29 @@ mod tests {
 
     #[test]
     fn what_is_lost_is_said() {
-        let root = log("a long line\n");
-        let place = end(&root, "out").unwrap().next;
+        let temp = log("a long line\n");
+        let root = temp.path();
+        let place = end(root, "out").unwrap().next;
         fs::write(root.join("out"), "new\n").unwrap();
-        let part = after(&root, "out", place).unwrap();
+        let part = after(root, "out", place).unwrap();
         assert_eq!((part.text.as_str(), part.has_gap), ("new\n", true));
         let gone = LogOffset {
             inode: 1,
             offset: 7,
         };
-        let part = after(&root, "out", gone).unwrap();
+        let part = after(root, "out", gone).unwrap();
         assert_eq!((part.text.as_str(), part.has_gap), ("new\n", true));
-        rotate(&root, "newest\n");
-        assert_eq!(end(&root, "out").unwrap().text, "new\nnewest\n");
-        assert!(after(&root, "none", place).is_err());
+        rotate(root, "newest\n");
+        assert_eq!(end(root, "out").unwrap().text, "new\nnewest\n");
+        assert!(after(root, "none", place).is_err());
         assert_eq!(LogOffset::parse("1"), None);
     }
 
     #[test]
     fn the_end_begins_with_a_whole_line_and_ends_with_a_whole_character() {
-        let root = log(&"0123456789abcde\n".repeat(5_000));
-        let part = end(&root, "out").unwrap();
+        let temp = log(&"0123456789abcde\n".repeat(5_000));
+        let root = temp.path();
+        let part = end(root, "out").unwrap();
         assert!(part.has_gap && part.text.starts_with("0123456789"));
         assert!(part.text.len() as u64 <= CHUNK);
         let bytes = "a\u{20ac}".as_bytes();

@@ -109,12 +109,12 @@ pub(crate) fn read_part(file: &File, offset: u64, length: Option<u64>) -> io::Re
 #[cfg(test)]
 mod tests {
     use super::*;
-    use aurora_base::rng::Rng;
+
+    use aurora_testkit::temp_dir;
     use nix::sys::stat::Mode;
     use std::os::unix::fs::symlink;
 
-    fn sandbox() -> PathBuf {
-        let top = std::env::temp_dir().join(format!("aurora-observe-{}", Rng::from_os().uuid()));
+    fn sandbox(top: &Path) -> PathBuf {
         let root = top.join("sandbox");
         fs::create_dir_all(root.join("dir")).unwrap();
         fs::create_dir_all(top.join("sandbox2")).unwrap();
@@ -132,7 +132,8 @@ mod tests {
 
     #[test]
     fn what_is_inside_can_be_read_and_nothing_else() {
-        let root = sandbox();
+        let temp = temp_dir("observe");
+        let root = sandbox(temp.path());
         for good in ["dir/file", "inside", "./dir//file"] {
             let file = open_file(&root, good).unwrap();
             assert_eq!(read_part(&file, 2, Some(3)).unwrap(), b"234", "{good}");
@@ -158,7 +159,8 @@ mod tests {
 
     #[test]
     fn directories_are_listed_without_following_links() {
-        let Opened::Directory(entries) = open_below(&sandbox(), "").unwrap() else {
+        let temp = temp_dir("observe");
+        let Opened::Directory(entries) = open_below(&sandbox(temp.path()), "").unwrap() else {
             panic!("a directory");
         };
         let names: Vec<&str> = entries.iter().map(|e| e.name.as_str()).collect();
@@ -173,7 +175,8 @@ mod tests {
 
     #[test]
     fn parts_beyond_the_end_are_empty() {
-        let file = open_file(&sandbox(), "dir/file").unwrap();
+        let temp = temp_dir("observe");
+        let file = open_file(&sandbox(temp.path()), "dir/file").unwrap();
         assert_eq!(read_part(&file, 20, None).unwrap(), b"");
         assert_eq!(read_part(&file, 8, None).unwrap(), b"89");
         assert_eq!(read_part(&file, u64::MAX, Some(5)).unwrap(), b"");

@@ -1,12 +1,12 @@
 use super::*;
 use aurora_access::fixture::{basic, login};
-use aurora_base::rng::Rng;
 use aurora_executor::checkpoint::{
     Header, ProcessEvent, ProcessRecord, Record, TaskRecord, TaskStateRecord,
 };
 use aurora_executor::paths;
 use aurora_net::http1::{Body, Headers, Method, Peer, Version};
 use aurora_protocol::order::{Identity, Order};
+use aurora_testkit::{TempDir, temp_dir};
 use futures_lite::AsyncReadExt;
 use serde_json::{Value, json};
 use std::fs;
@@ -100,8 +100,8 @@ fn add_task(work_dir: &Path, id: &str, last: TaskStateRecord) {
     fs::write(dir.join(paths::CHECKPOINT), bytes).unwrap();
 }
 
-fn observer() -> Observer {
-    let work_dir = std::env::temp_dir().join(format!("aurora-pages-{}", Rng::from_os().uuid()));
+fn observer(temp: &TempDir) -> Observer {
+    let work_dir = temp.path().join("agent");
     add_task(&work_dir, "t1", TaskStateRecord::Running);
     add_task(&work_dir, "t2", TaskStateRecord::Failed);
     fs::create_dir_all(work_dir.join("tasks/broken")).unwrap();
@@ -144,7 +144,8 @@ fn get_json(observer: &Observer, target: &str) -> Value {
 
 #[test]
 fn pages_show_tasks_and_never_their_markup() {
-    let observer = observer();
+    let temp = temp_dir("pages");
+    let observer = observer(&temp);
     for target in [
         "/",
         "/main",
@@ -172,7 +173,8 @@ fn pages_show_tasks_and_never_their_markup() {
 
 #[test]
 fn json_has_the_shapes_of_the_original() {
-    let observer = observer();
+    let temp = temp_dir("pages");
+    let observer = observer(&temp);
     assert_eq!(
         get_json(&observer, "/j/task_id_count"),
         json!({"active": 1, "finished": 1, "all": 2})
@@ -203,7 +205,8 @@ fn json_has_the_shapes_of_the_original() {
 
 #[test]
 fn what_a_living_task_uses_is_shown_and_an_ended_one_uses_nothing() {
-    let observer = observer();
+    let temp = temp_dir("pages");
+    let observer = observer(&temp);
     let work_dir = observer.inner.work_dir();
     let own = i32::try_from(std::process::id()).unwrap();
     let start_ticks = aurora_executor::os::proc::stat(own).unwrap().start_ticks;
@@ -252,8 +255,9 @@ fn what_a_living_task_uses_is_shown_and_an_ended_one_uses_nothing() {
 
 #[test]
 fn without_an_agent_its_files_are_found_below_the_given_directory() {
-    let work_dir = observer().inner.work_dir();
-    let root = std::env::temp_dir().join(format!("aurora-alone-{}", Rng::from_os().uuid()));
+    let temp = temp_dir("alone");
+    let work_dir = observer(&temp).inner.work_dir();
+    let root = temp.path().join("root");
     let alone = Observer::alone(root.clone(), "h1".to_owned());
     assert_eq!(get_json(&alone, "/j/task_id_count")["all"], 0);
     // It may come later than the observer.
@@ -269,7 +273,8 @@ fn without_an_agent_its_files_are_found_below_the_given_directory() {
 
 #[test]
 fn files_are_read_in_parts() {
-    let observer = observer();
+    let temp = temp_dir("pages");
+    let observer = observer(&temp);
     let file = "/filedata/t1/.logs/run%20%3Cit%3E/1/stdout";
     let size = get_json(&observer, &format!("{file}?offset=-1&length=5"));
     assert_eq!(size, json!({"offset": 8, "length": 0, "data": ""}));
@@ -288,7 +293,8 @@ fn files_are_read_in_parts() {
 
 #[test]
 fn nothing_outside_is_shown() {
-    let observer = observer();
+    let temp = temp_dir("pages");
+    let observer = observer(&temp);
     for target in [
         "/task/none",
         "/task/broken",
@@ -318,7 +324,8 @@ fn nothing_outside_is_shown() {
 
 #[test]
 fn where_reading_takes_a_login_output_is_for_those_of_the_role() {
-    let protected = |reads| observer().with_access(basic(reads));
+    let temp = temp_dir("pages");
+    let protected = |reads| observer(&temp).with_access(basic(reads));
     let ask = |observer: &Observer, target: &str, who: &str| {
         let text = format!("Authorization{}", login(who));
         let headers = Headers::from_parts(text.clone(), vec![(0..13, 13..text.len())]);
@@ -353,7 +360,8 @@ fn where_reading_takes_a_login_output_is_for_those_of_the_role() {
 
 #[test]
 fn tasks_of_a_mesos_agent_are_found_in_its_layout() {
-    let root = std::env::temp_dir().join(format!("aurora-mesos-{}", Rng::from_os().uuid()));
+    let temp = temp_dir("mesos");
+    let root = temp.path().to_owned();
     let runs = root.join("slaves/S0/frameworks/F/executors/thermos-t1/runs");
     add_task(&runs, "t1", TaskStateRecord::Running);
     fs::create_dir(root.join("meta")).unwrap();
@@ -365,5 +373,4 @@ fn tasks_of_a_mesos_agent_are_found_in_its_layout() {
     assert_eq!(tasks::all(&work_dir).len(), 1);
     assert!(tasks::one(&work_dir, "t1").is_some());
     assert!(tasks::one(&work_dir, "1").is_none());
-    fs::remove_dir_all(root).unwrap();
 }

@@ -97,25 +97,25 @@ impl Drain {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use aurora_base::rng::Rng;
+
     use aurora_net::rt;
+    use aurora_testkit::temp_dir;
 
     #[test]
     fn it_is_remembered_and_wakes_whoever_waits() {
-        let dir = std::env::temp_dir().join(format!("aurora-drain-{}", Rng::from_os().uuid()));
-        fs::create_dir(&dir).unwrap();
+        let temp = temp_dir("drain");
+        let dir = temp.path();
         let drain = Drain::default();
-        drain.open(&dir);
+        drain.open(dir);
         drain.set(true).unwrap();
         rt::block_on(drain.differs_from(false));
         let next = Drain::default();
-        next.open(&dir);
+        next.open(dir);
         assert!(next.is_on());
         next.set(false).unwrap();
         next.set(false).unwrap();
         let last = Drain::default();
-        last.open(&dir);
+        last.open(dir);
         assert!(!last.is_on());
-        fs::remove_dir_all(dir).unwrap();
     }
 }

@@ -9,16 +9,13 @@ use crate::render::diff::{dump, ranges};
 use crate::render::fields::{self, differences};
 use crate::scheduler::{COMMAND_FAILURE, Retry};
 use crate::session::{JobSource, Session};
-use aurora_base::rng::Rng;
 use aurora_thrift::api::{ConfigGroup, ResponseResult, TaskConfig};
 use aurora_thrift::service::{GetConfigSummary, Request};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::OpenOptions;
 use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::PathBuf;
 use std::process::Command;
+use tempfile::NamedTempFile;
 
 /// Says which instances would come, go, change or stay.
 pub fn diff(session: &mut Session<'_, '_>, args: &Diff) -> Outcome {
@@ -155,30 +152,11 @@ fn show(
     Ok(())
 }
 
-/// A file that is gone when this is dropped.
-struct Scratch(PathBuf);
-
-impl Scratch {
-    fn new(text: &str) -> std::io::Result<Self> {
-        let name = format!("aurora-diff-{}", Rng::from_os().uuid());
-        let path = std::env::temp_dir().join(name);
-        let mut file = OpenOptions::new()
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(&path)?;
-        let scratch = Self(path);
-        file.write_all(text.as_bytes())?;
-        Ok(scratch)
-    }
-}
-
-impl Drop for Scratch {
-    fn drop(&mut self) {
-        if let Err(error) = std::fs::remove_file(&self.0) {
-            log::debug!("cannot remove {}: {error}", self.0.display());
-        }
-    }
+/// Writes `text` to a file with mode 0600 that is removed on drop.
+fn temp_file(text: &str) -> std::io::Result<NamedTempFile> {
+    let mut file = NamedTempFile::with_prefix("aurora-diff-")?;
+    file.write_all(text.as_bytes())?;
+    Ok(file)
 }
 
 /// What the user's program says of two texts.
@@ -190,11 +168,11 @@ fn compare(program: &str, remote: &str, local: &str) -> Result<String, CommandEr
     let name = words
         .next()
         .ok_or_else(|| failed("no program".to_owned()))?;
-    let scratch = |text: &str| Scratch::new(text).map_err(|error| failed(error.to_string()));
-    let (remote, local) = (scratch(remote)?, scratch(local)?);
+    let write = |text: &str| temp_file(text).map_err(|error| failed(error.to_string()));
+    let (remote, local) = (write(remote)?, write(local)?);
     let output = Command::new(name)
         .args(words)
-        .args([&remote.0, &local.0])
+        .args([remote.path(), local.path()])
         .stdin(std::process::Stdio::inherit())
         .stderr(std::process::Stdio::inherit())
         .output()

@@ -295,11 +295,11 @@ mod tests {
 
     #[test]
     fn a_login_without_a_password_is_refused_by_the_name_of_its_file() {
-        let path = std::env::temp_dir().join(format!("aurora-login-{}", std::process::id()));
+        let temp = aurora_testkit::temp_dir("mesos");
+        let path = temp.path().join("credentials");
         std::fs::write(&path, "aurora_authentication_principal=me\n").unwrap();
         let flag = format!("-framework_authentication_file={}", path.display());
         let error = options(&[&flag]).unwrap_err().to_string();
-        std::fs::remove_file(&path).unwrap();
         assert!(error.contains("aurora_authentication_secret="), "{error}");
         assert!(error.contains(&path.display().to_string()), "{error}");
     }

@@ -4,6 +4,7 @@ use super::*;
 use crate::http1::{Handler, HandlerOutcome, Limits, Request, Response, serve};
 use crate::rt::Shutdown;
 use aurora_base::rng::Rng;
+use aurora_testkit::{TempDir, temp_dir};
 use std::fs;
 use std::net::TcpListener;
 use std::path::Path;
@@ -15,7 +16,7 @@ use std::time::Duration;
 const MEMBER: &str = "AURORA_TEST_REALM";
 
 struct Realm {
-    dir: PathBuf,
+    dir: TempDir,
     kdc: Child,
 }
 
@@ -23,7 +24,6 @@ impl Drop for Realm {
     fn drop(&mut self) {
         self.kdc.kill().unwrap_or_default();
         drop(self.kdc.wait());
-        fs::remove_dir_all(&self.dir).unwrap_or_default();
     }
 }
 
@@ -36,9 +36,8 @@ fn is_installed(program: &str) -> bool {
 
 impl Realm {
     fn start() -> Self {
-        let name = format!("aurora-realm-{}", Rng::from_os().uuid());
-        let dir = std::env::temp_dir().join(name);
-        fs::create_dir_all(&dir).unwrap();
+        let temp = temp_dir("realm");
+        let dir = temp.path();
         let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr();
         let port = free.unwrap().port();
         let script = aurora_testkit::repository().join("tests/fixtures/kerberos/realm.sh");
@@ -49,29 +48,31 @@ impl Realm {
             .stdin(Stdio::null())
             .stderr(log.try_clone().unwrap());
         let kdc = command.stdout(log).spawn().unwrap();
-        let mut realm = Self { dir, kdc };
+        let mut realm = Self { dir: temp, kdc };
         // Nobody may ask before it listens: who connects to a free port may get that very port as its own.
         while !realm.log().contains("starting...") {
             assert!(realm.kdc.try_wait().unwrap().is_none(), "{}", realm.log());
             thread::sleep(Duration::from_millis(20));
         }
         let mut kinit = realm.member("kinit");
-        kinit.args(["-k", "-t"]).arg(realm.dir.join("sally.keytab"));
+        kinit
+            .args(["-k", "-t"])
+            .arg(realm.dir.path().join("sally.keytab"));
         let done = kinit.arg("sally").output().unwrap();
         assert!(done.status.success(), "{done:?}");
         realm
     }
 
     fn log(&self) -> String {
-        fs::read_to_string(self.dir.join("log")).unwrap_or_default()
+        fs::read_to_string(self.dir.path().join("log")).unwrap_or_default()
     }
 
     /// A program for which this realm is the system's.
     fn member(&self, program: &str) -> Command {
         let mut command = Command::new(program);
-        command.env("KRB5_CONFIG", self.dir.join("krb5.conf"));
-        command.env("KRB5CCNAME", self.dir.join("tickets"));
-        command.env(MEMBER, &self.dir);
+        command.env("KRB5_CONFIG", self.dir.path().join("krb5.conf"));
+        command.env("KRB5CCNAME", self.dir.path().join("tickets"));
+        command.env(MEMBER, self.dir.path());
         command
     }
 }

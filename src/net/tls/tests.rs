@@ -1,7 +1,7 @@
 //! Certificates made by openssl: those that are taken, and what is said of the others.
 
 use super::*;
-use aurora_base::rng::Rng;
+use aurora_testkit::{TempDir, temp_dir};
 use std::fs;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
@@ -10,24 +10,21 @@ pub(crate) const RSA: &[&str] = &["-newkey", "rsa:2048"];
 const P384: &[&str] = &["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:secp384r1"];
 
 /// A directory with an authority and the certificates that it has issued.
-pub(crate) struct TestCa(PathBuf);
+pub(crate) struct TestCa(TempDir);
 
 impl TestCa {
     pub(crate) fn new() -> Self {
-        let name = format!("aurora-tls-{}", Rng::from_os().uuid());
-        let dir = std::env::temp_dir().join(name);
-        fs::create_dir_all(&dir).unwrap();
-        Self(dir)
+        Self(temp_dir("tls"))
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
-        self.0.join(name)
+        self.0.path().join(name)
     }
 
     pub(crate) fn issue(&self, name: &str, key: &[&str]) -> TlsFiles {
         let script = aurora_testkit::repository().join("tests/fixtures/tls/issue.sh");
         let mut command = Command::new("sh");
-        command.arg(script).arg(&self.0).arg(name).args(key);
+        command.arg(script).arg(self.0.path()).arg(name).args(key);
         let made = command.stdin(Stdio::null()).output().unwrap();
         assert!(made.status.success(), "{made:?}");
         TlsFiles {
@@ -38,15 +35,9 @@ impl TestCa {
 
     pub(super) fn openssl(&self, args: &str) {
         let mut command = Command::new("openssl");
-        command.args(args.split(' ')).current_dir(&self.0);
+        command.args(args.split(' ')).current_dir(self.0.path());
         let done = command.stdin(Stdio::null()).output().unwrap();
         assert!(done.status.success(), "{done:?}");
-    }
-}
-
-impl Drop for TestCa {
-    fn drop(&mut self) {
-        fs::remove_dir_all(&self.0).unwrap_or_default();
     }
 }
 

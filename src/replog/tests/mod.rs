@@ -24,32 +24,25 @@ use super::*;
 use async_channel::Receiver;
 use aurora_base::rng::Rng;
 use aurora_net::rt;
-use std::path::{Path, PathBuf};
+use aurora_testkit::{TempDir, temp_dir};
+use std::path::Path;
 use std::time::Duration;
 
 /// A directory that is removed when the test ends.
-pub(super) struct Scratch(PathBuf);
+pub(super) struct Scratch(TempDir);
 
 impl Scratch {
     pub(super) fn new() -> Self {
-        let name = format!("aurora-log-{}", Rng::from_os().uuid());
-        let path = std::env::temp_dir().join(name);
-        std::fs::create_dir_all(&path).unwrap();
-        Self(path)
+        Self(temp_dir("log"))
     }
 
     /// Where syncing costs nothing, if there is such a place.
     pub(super) fn in_memory() -> Self {
-        let name = format!("aurora-log-{}", Rng::from_os().uuid());
-        let path = Path::new("/dev/shm").join(name);
-        match std::fs::create_dir(&path) {
-            Ok(()) => Self(path),
-            Err(_) => Self::new(),
-        }
+        TempDir::with_prefix_in("aurora-log-", "/dev/shm").map_or_else(|_| Self::new(), Self)
     }
 
     pub(super) fn path(&self) -> &Path {
-        &self.0
+        self.0.path()
     }
 
     /// With a replica in it.
@@ -57,12 +50,6 @@ impl Scratch {
         let scratch = Self::new();
         initialize(scratch.path(), &mut Rng::from_seed(1)).unwrap();
         scratch
-    }
-}
-
-impl Drop for Scratch {
-    fn drop(&mut self) {
-        std::fs::remove_dir_all(&self.0).ok();
     }
 }
 

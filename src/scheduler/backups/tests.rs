@@ -3,11 +3,11 @@
 use super::folder::name_of;
 use super::*;
 use aurora_base::clock::Timestamp;
-use aurora_base::rng::Rng;
 use aurora_model::Quota;
 use aurora_net::rt;
 use aurora_storage::backup::BackupError;
 use aurora_storage::{Op, Tables, TaskQuery};
+use aurora_testkit::{TempDir, temp_dir};
 use jiff::tz::TimeZone;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -17,26 +17,16 @@ use std::time::Duration;
 
 const MINUTE: i64 = 60_000;
 
-struct Scratch(PathBuf);
-
-impl Drop for Scratch {
-    fn drop(&mut self) {
-        // Whatever stays is in a directory for what is temporary.
-        fs::remove_dir_all(&self.0).unwrap_or_default();
-    }
-}
+struct Scratch(TempDir);
 
 impl Scratch {
     fn new() -> Self {
-        let name = format!("aurora-backups-{}", Rng::from_os().uuid());
-        let dir = std::env::temp_dir().join(name);
-        fs::create_dir_all(&dir).unwrap();
-        Self(dir)
+        Self(temp_dir("backups"))
     }
 
     fn folder(&self, keep: usize) -> BackupFolder {
         BackupFolder {
-            dir: self.0.join("some/backups"),
+            dir: self.0.path().join("some/backups"),
             keep,
         }
     }
@@ -209,7 +199,7 @@ fn names_that_lead_out_of_the_directory_are_refused() {
     let scratch = Scratch::new();
     let folder = scratch.folder(9);
     folder.prepare().unwrap();
-    fs::write(scratch.0.join("some/outside"), "x").unwrap();
+    fs::write(scratch.0.path().join("some/outside"), "x").unwrap();
     for id in ["../outside", "/etc/passwd", "..", ".", "", "a/b", "./a"] {
         let error = folder.load(id).unwrap_err();
         assert!(matches!(error, LoadError::Name { .. }), "{id}: {error}");
@@ -222,7 +212,7 @@ fn names_that_lead_out_of_the_directory_are_refused() {
 #[test]
 fn a_directory_that_cannot_be_made_is_named() {
     let scratch = Scratch::new();
-    fs::write(scratch.0.join("some"), "a file").unwrap();
+    fs::write(scratch.0.path().join("some"), "a file").unwrap();
     let folder = scratch.folder(9);
     for error in [
         folder.prepare().unwrap_err(),

@@ -1,8 +1,8 @@
 //! JSON job files, through all the rules.
 
 use crate::jobfile::{self, LoadError, LoadRequest, LoadResponse, Loader, list};
-use aurora_base::rng::Rng;
 use std::path::PathBuf;
+use tempfile::NamedTempFile;
 
 fn root(path: &str) -> PathBuf {
     aurora_testkit::repository().join(path)
@@ -22,22 +22,10 @@ fn request(file: PathBuf) -> LoadRequest {
     }
 }
 
-/// A file of its own that goes away with the test.
-struct Scratch(PathBuf);
-
-impl Scratch {
-    fn new(name: &str, text: &str) -> Self {
-        let name = format!("aurora-jobfile-{}-{name}.json", std::process::id());
-        let path = std::env::temp_dir().join(name);
-        std::fs::write(&path, text).unwrap();
-        Self(path)
-    }
-}
-
-impl Drop for Scratch {
-    fn drop(&mut self) {
-        std::fs::remove_file(&self.0).ok();
-    }
+fn job_file(text: &str) -> NamedTempFile {
+    let file = NamedTempFile::with_suffix(".json").unwrap();
+    std::fs::write(&file, text).unwrap();
+    file
 }
 
 /// Line, kind and field of what is wrong with a file, or `fine`.
@@ -62,7 +50,7 @@ fn every_job_of_the_examples_loads_the_same_from_its_json() {
         .filter(|path| path.extension().is_some_and(|end| end == "aurora"))
         .collect();
     files.push(root("tests/loader/cases/everything.aurora"));
-    for (at, file) in files.into_iter().enumerate() {
+    for file in files {
         let mut request = request(file);
         request.read_json = false;
         let answer = load(&request).unwrap();
@@ -70,8 +58,8 @@ fn every_job_of_the_examples_loads_the_same_from_its_json() {
         let text = serde_json::json!({"jobs": jobs}).to_string();
         // An escape has become the braces that it stands for.
         let text = text.replace("{{print}}", "{{&print}}");
-        let scratch = Scratch::new(&format!("example-{at}"), &text);
-        request.file.clone_from(&scratch.0);
+        let file = job_file(&text);
+        request.file = file.path().to_owned();
         request.read_json = true;
         let ours = load(&request).unwrap();
         for (ours, first) in ours.jobs.iter().zip(&answer.jobs) {
@@ -97,8 +85,12 @@ fn expect(old: &str, cases: &[(&str, &str)]) {
     for (new, expected) in cases {
         let text = JOB.replace(old, new);
         assert_ne!(text, JOB);
-        let scratch = Scratch::new(&Rng::from_os().uuid(), &text);
-        assert_eq!(outcome(&request(scratch.0.clone())), *expected, "{new}");
+        let file = job_file(&text);
+        assert_eq!(
+            outcome(&request(file.path().to_owned())),
+            *expected,
+            "{new}"
+        );
     }
 }
 
@@ -267,16 +259,20 @@ fn null_clears_what_may_be_absent() {
         ("service", "2:type: Job.service"),
     ] {
         let text = JOB.replace("\"instances\": 2", &format!("\"{name}\": null"));
-        let scratch = Scratch::new(&format!("null-{name}"), &text);
-        assert_eq!(outcome(&request(scratch.0.clone())), expected, "{name}");
+        let file = job_file(&text);
+        assert_eq!(
+            outcome(&request(file.path().to_owned())),
+            expected,
+            "{name}"
+        );
     }
 }
 
 #[test]
 fn names_are_bound_and_a_job_is_selected() {
     let text = JOB.replace("\"true\"", "\"{{a.b}} {{x[y]}} {{c}}\"");
-    let scratch = Scratch::new("bound", &text);
-    let mut request = request(scratch.0.clone());
+    let file = job_file(&text);
+    let mut request = request(file.path().to_owned());
     for (name, value) in [
         ("a.b", "1"),
         ("x[y]", "{{a.b}}"),
