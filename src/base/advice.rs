@@ -259,7 +259,7 @@ mod tests {
 
     #[test]
     fn files_of_somebody_else_are_to_be_given_to_this_user() {
-        if own_id() != Some(0) {
+        if !aurora_testkit::require_root() {
             return;
         }
         let temp = aurora_testkit::temp_dir("advice");

@@ -53,13 +53,8 @@ fn order(root: &Path, n: u32) -> LaunchOrder {
     }
 }
 
-/// The agent that is killed: this very program, called by the test below. Alone it does nothing.
-#[test]
-fn an_agent_of_the_crash_test() {
-    let (Some(root), Ok(first)) = (std::env::var_os(DIRECTORY), std::env::var(FIRST)) else {
-        return;
-    };
-    let root = Path::new(&root);
+/// Runs in the child process, until it is killed.
+fn run_agent(root: &Path, first: &str) {
     let (host, reports) = TaskHost::open(config(root)).unwrap();
     rt::spawn(
         "drain",
@@ -84,7 +79,7 @@ fn run_and_kill(root: &Path, first: u32, rng: &mut Rng) -> u32 {
     let mut agent = Command::new(std::env::current_exe().unwrap())
         .args([
             "--exact",
-            "crash::an_agent_of_the_crash_test",
+            "crash::an_agent_killed_at_any_moment_loses_no_task_and_starts_none_twice",
             "--nocapture",
         ])
         .env(DIRECTORY, root)
@@ -118,6 +113,9 @@ fn run_and_kill(root: &Path, first: u32, rng: &mut Rng) -> u32 {
 
 #[test]
 fn an_agent_killed_at_any_moment_loses_no_task_and_starts_none_twice() {
+    if let (Some(root), Ok(first)) = (std::env::var_os(DIRECTORY), std::env::var(FIRST)) {
+        return run_agent(Path::new(&root), &first);
+    }
     let root = Directory::new("crash");
     let traces = root.0.join("traces");
     fs::create_dir(&traces).unwrap();

@@ -16,7 +16,6 @@ use std::os::unix::fs::chown;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 /// Nothing in these tests takes longer on a machine that works.
@@ -68,13 +67,6 @@ pub fn until<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> T {
         assert!(clock::now() < deadline, "waited too long until {what}");
         std::thread::sleep(Duration::from_millis(5));
     }
-}
-
-/// Says by name that a test is not run, and why.
-pub fn skip(test: &str, why: &str) {
-    // Not by a macro, whose output the test runner keeps to itself.
-    let line = format!("skipped: {test}: {why}\n");
-    std::io::stderr().write_all(line.as_bytes()).unwrap();
 }
 
 /// The processes that the sandbox of a task leads to: by its directory in their environment.

@@ -1,7 +1,8 @@
 //! HTTP health checks and shutdown endpoints: who is asked, how, and what is said of the answer.
 
-use crate::fixture::{Directory, Task, skip};
+use crate::fixture::{Directory, Task};
 use aurora_executor::checkpoint::TaskStateRecord;
+use aurora_testkit::skip;
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
@@ -84,9 +85,8 @@ fn http_checks_and_shutdown_endpoints_are_called() {
 
 #[test]
 fn a_server_on_the_other_loopback_address_is_asked_there() {
-    let name = "a_server_on_the_other_loopback_address_is_asked_there";
     let Ok(listener) = TcpListener::bind("[::1]:0") else {
-        return skip(name, "this machine has no ::1");
+        return skip("this machine has no ::1");
     };
     let directory = Directory::new("http-six");
     let (port, _requests) = serve(listener, |_| "HTTP/1.1 200 OK\r\n\r\nok".to_owned());

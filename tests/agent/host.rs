@@ -6,6 +6,7 @@ use aurora_base::clock::{self, Instant};
 use aurora_executor::checkpoint::{Record, Tail};
 use aurora_model::{JobKey, LaunchOrder, Resources, TaskId, TaskReport, TaskState};
 use aurora_net::rt;
+use aurora_testkit::require_root;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, Uid};
 use std::fs::{self, File};
@@ -337,7 +338,7 @@ fn an_order_that_is_damaged_before_anything_began_is_a_lost_task() {
 
 #[test]
 fn the_executors_flags_may_name_another_user() {
-    if !Uid::effective().is_root() {
+    if !require_root() {
         return;
     }
     let root = Directory::new("host-user");
@@ -373,7 +374,7 @@ fn a_directory_without_an_order_was_never_promised() {
 fn roles_that_may_not_run_here_fail_with_the_reason() {
     let root = Directory::new("host-role");
     let agent = Agent::open(config(&root.0));
-    if !Uid::effective().is_root() {
+    if !require_root() {
         return;
     }
     for (task, role, message) in [

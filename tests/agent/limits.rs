@@ -1,13 +1,14 @@
 //! What tasks may use, and that nothing of them is left: on the control groups of this machine where it has
 //! them and lets us, and without.
 
-use crate::fixture::{Directory, TIMEOUT, executor_path, skip, until};
+use crate::fixture::{Directory, TIMEOUT, executor_path, until};
 use aurora_agent::host::{HostConfig, TaskHost};
 use aurora_base::clock;
 use aurora_executor::checkpoint::{Record, Tail};
 use aurora_executor::os::proc;
 use aurora_model::{JobKey, LaunchOrder, Resources, TaskId, TaskReport, TaskState};
 use aurora_net::rt;
+use aurora_testkit::skip;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, Uid};
@@ -38,16 +39,16 @@ fn config(root: &Path) -> HostConfig {
     config
 }
 
-/// Whether tasks get control groups here; says why a test is skipped if not.
-fn has_groups(test: &str) -> bool {
-    let name = format!("probe-{}", std::process::id());
-    match aurora_agent::cgroup::Cgroups::open(CGROUP_ROOT, &format!("{name}-{test}")) {
+/// Whether tasks get cgroups here. Reports the test as skipped if not.
+fn has_groups() -> bool {
+    let name = format!("probe-{}", aurora_base::rng::Rng::from_os().uuid());
+    match aurora_agent::cgroup::Cgroups::open(CGROUP_ROOT, &name) {
         Ok(groups) => {
             groups.remove_if_empty();
             true
         }
         Err(why) => {
-            skip(test, &why.to_string());
+            skip(why);
             false
         }
     }
@@ -212,7 +213,7 @@ fn with_argument(argument: &str) -> usize {
 
 #[test]
 fn a_memory_hog_is_killed_and_the_limit_and_the_peak_are_named() {
-    if !has_groups("a_memory_hog_is_killed_and_the_limit_and_the_peak_are_named") {
+    if !has_groups() {
         return;
     }
     let root = Directory::new("hog");
@@ -231,7 +232,7 @@ fn a_memory_hog_is_killed_and_the_limit_and_the_peak_are_named() {
 
 #[test]
 fn a_memory_hog_fails_its_task_though_its_shell_goes_on() {
-    if !has_groups("a_memory_hog_fails_its_task_though_its_shell_goes_on") {
+    if !has_groups() {
         return;
     }
     let root = Directory::new("hog-child");
@@ -243,7 +244,7 @@ fn a_memory_hog_fails_its_task_though_its_shell_goes_on() {
 
 #[test]
 fn a_memory_hog_whose_shell_fails_at_once_is_told_by_its_executor() {
-    if !has_groups("a_memory_hog_whose_shell_fails_at_once_is_told_by_its_executor") {
+    if !has_groups() {
         return;
     }
     let root = Directory::new("hog-shell");
@@ -257,7 +258,7 @@ fn a_memory_hog_whose_shell_fails_at_once_is_told_by_its_executor() {
 
 #[test]
 fn a_memory_hog_found_by_the_next_agent_fails_too() {
-    if !has_groups("a_memory_hog_found_by_the_next_agent_fails_too") {
+    if !has_groups() {
         return;
     }
     let root = Directory::new("hog-later");
@@ -301,7 +302,7 @@ fn without_groups_memory_is_looked_at() {
 
 #[test]
 fn a_fork_bomb_is_bounded_and_ends_with_its_task() {
-    if !has_groups("a_fork_bomb_is_bounded_and_ends_with_its_task") {
+    if !has_groups() {
         return;
     }
     let root = Directory::new("bomb");
@@ -326,8 +327,7 @@ fn a_fork_bomb_is_bounded_and_ends_with_its_task() {
 
 #[test]
 fn who_leaves_session_environment_and_parent_is_gone_with_the_executor() {
-    let name = "who_leaves_session_environment_and_parent_is_gone_with_the_executor";
-    if !has_groups(name) {
+    if !has_groups() {
         return;
     }
     let root = Directory::new("escape");
@@ -346,8 +346,7 @@ fn who_leaves_session_environment_and_parent_is_gone_with_the_executor() {
 
 #[test]
 fn what_is_left_of_a_task_that_ended_is_found_by_its_group() {
-    let name = "what_is_left_of_a_task_that_ended_is_found_by_its_group";
-    if !has_groups(name) {
+    if !has_groups() {
         return;
     }
     let root = Directory::new("stray");
@@ -395,14 +394,13 @@ fn a_disk_hog_fails_with_what_it_reserved_and_used() {
 
 #[test]
 fn a_disk_hog_on_a_small_file_system_fails() {
-    let name = "a_disk_hog_on_a_small_file_system_fails";
     let root = Directory::new("tmpfs");
     let at = root.0.join("work");
     fs::create_dir(&at).unwrap();
     let options = Some("size=16m,mode=755");
     let mounted = mount(Some("none"), &at, Some("tmpfs"), MsFlags::empty(), options);
     if let Err(why) = mounted {
-        return skip(name, &format!("cannot mount a tmpfs: {why}"));
+        return skip(format_args!("cannot mount a tmpfs: {why}"));
     }
     let world = World::open(config(&root.0));
     let script = "while :; do head -c 500000 /dev/zero >> big || exit 1; sleep 0.05; done";
@@ -418,14 +416,13 @@ fn a_disk_hog_on_a_small_file_system_fails() {
 
 #[test]
 fn a_task_that_fills_the_disk_ends_and_its_end_is_told_though_nothing_can_be_written() {
-    let name = "a_task_that_fills_the_disk_ends_and_its_end_is_told_though_nothing_can_be_written";
     let root = Directory::new("full");
     let at = root.0.join("work");
     fs::create_dir(&at).unwrap();
     let options = Some("size=4m,mode=755");
     let mounted = mount(Some("none"), &at, Some("tmpfs"), MsFlags::empty(), options);
     if let Err(why) = mounted {
-        return skip(name, &format!("cannot mount a tmpfs: {why}"));
+        return skip(format_args!("cannot mount a tmpfs: {why}"));
     }
     let mut config = config(&root.0);
     config.limits.disk_interval = Duration::ZERO;
@@ -458,14 +455,13 @@ fn a_task_that_fills_the_disk_ends_and_its_end_is_told_though_nothing_can_be_wri
 
 #[test]
 fn a_log_on_a_full_disk_stops_and_goes_on_when_there_is_room() {
-    let name = "a_log_on_a_full_disk_stops_and_goes_on_when_there_is_room";
     let root = Directory::new("full-log");
     let at = root.0.join("work");
     fs::create_dir(&at).unwrap();
     let options = Some("size=4m,mode=755");
     let mounted = mount(Some("none"), &at, Some("tmpfs"), MsFlags::empty(), options);
     if let Err(why) = mounted {
-        return skip(name, &format!("cannot mount a tmpfs: {why}"));
+        return skip(format_args!("cannot mount a tmpfs: {why}"));
     }
     let mut config = config(&root.0);
     config.limits.disk_interval = Duration::ZERO;
@@ -549,8 +545,6 @@ fn the_sandbox_is_the_roles_alone_and_its_profile_is_read() {
 
 #[test]
 fn a_task_is_in_every_group_of_its_own_with_every_limit_and_goes_no_sooner_than_the_agent() {
-    let name =
-        "a_task_is_in_every_group_of_its_own_with_every_limit_and_goes_no_sooner_than_the_agent";
     let root = Directory::new("inside");
     let mut config = config(&root.0);
     config.limits.is_cpu_capped = true;
@@ -572,7 +566,7 @@ fn a_task_is_in_every_group_of_its_own_with_every_limit_and_goes_no_sooner_than_
     let score = fs::read_to_string("/proc/self/oom_score_adj").unwrap();
     let score: i32 = score.trim().parse().unwrap();
     assert_eq!(lines.next(), Some(score.max(0).to_string().as_str()));
-    if has_groups(name) {
+    if has_groups() {
         // Each group that was made holds the task, and no process of it is anywhere else.
         let groups = world.groups();
         assert!(!groups.is_empty());
@@ -639,11 +633,11 @@ fn a_task_on_what_was_lent_comes_last_and_goes_first() {
     };
     let score = until("the score of the task's processes", || read("score"));
     assert_eq!(score.trim(), "900");
-    if has_groups("lent") {
+    if has_groups() {
         let groups = until("the task's groups", || read("groups"));
         match weight_of(&groups) {
             Some(found) => assert!(["1", "2"].contains(&found.as_str()), "{found}: {groups}"),
-            None => skip("lent", "the weight of a group cannot be seen from here"),
+            None => skip("the weight of a group cannot be seen from here"),
         }
     }
     world.kill();

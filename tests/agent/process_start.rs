@@ -1,11 +1,12 @@
 //! What a process is born with: its user and groups, its signals, its control group; and that nothing is born
 //! before the checkpoint says so.
 
-use crate::fixture::{Directory, Task, own_identity, processes_of, skip, until};
+use crate::fixture::{Directory, Task, own_identity, processes_of, until};
 use aurora_executor::checkpoint::{ProcessEvent, TaskStateRecord};
 use aurora_protocol::order::Identity;
+use aurora_testkit::{require_root, skip};
 use nix::sys::signal::{Signal, kill};
-use nix::unistd::{Pid, Uid};
+use nix::unistd::Pid;
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
@@ -22,9 +23,8 @@ fn one(cmdline: &str, more: &str) -> String {
 }
 
 /// A task that runs as [`USER`]; none where this test may not become another user.
-fn of_another_user(test: &str, root: &Path, data: &str) -> Option<Task> {
-    if !Uid::effective().is_root() {
-        skip(test, "only root can become another user");
+fn of_another_user(root: &Path, data: &str) -> Option<Task> {
+    if !require_root() {
         return None;
     }
     fs::set_permissions(root, fs::Permissions::from_mode(0o755)).unwrap();
@@ -51,11 +51,10 @@ fn has(program: &[&str]) -> bool {
 
 #[test]
 fn a_process_has_no_user_and_no_group_but_those_of_its_role() {
-    let name = "a_process_has_no_user_and_no_group_but_those_of_its_role";
     let root = Directory::new("birth-user");
     let script =
         "grep -E '^(Uid|Gid|Groups):' /proc/self/status; stat -c '%u %g' .logs/main/0/stdout";
-    let Some(mut task) = of_another_user(name, &root.0, &one(script, "")) else {
+    let Some(mut task) = of_another_user(&root.0, &one(script, "")) else {
         return;
     };
     // The executor itself is in groups that are none of the task's.
@@ -63,7 +62,7 @@ fn a_process_has_no_user_and_no_group_but_those_of_its_role() {
     let started = if has(&starter) {
         task.start_by(&starter, "TEST", "1")
     } else {
-        skip(name, "without setpriv there are no groups to be left");
+        skip("cannot set supplementary groups with setpriv");
         task.start()
     };
     assert!(started.status.success(), "{}", task.journal());
@@ -82,7 +81,6 @@ fn a_process_has_no_user_and_no_group_but_those_of_its_role() {
 
 #[test]
 fn files_of_a_rotated_log_are_the_users_and_lead_no_further_than_the_user_could_go() {
-    let name = "files_of_a_rotated_log_are_the_users_and_lead_no_further_than_the_user_could_go";
     let root = Directory::new("birth-logs");
     let rotate = r#"{"mode": "rotate", "rotate": {"log_size": 4096, "backups": 2}}"#;
     let closed = root.0.join("closed");
@@ -96,7 +94,7 @@ fn files_of_a_rotated_log_are_the_users_and_lead_no_further_than_the_user_could_
             "constraints": [{{"order": ["first", "second"]}}]}}}}"#,
         closed.display()
     );
-    let Some(mut task) = of_another_user(name, &root.0, &data) else {
+    let Some(mut task) = of_another_user(&root.0, &data) else {
         return;
     };
     assert!(task.start().status.success(), "{}", task.journal());
@@ -111,10 +109,8 @@ fn files_of_a_rotated_log_are_the_users_and_lead_no_further_than_the_user_could_
 
 #[test]
 fn shells_of_another_user_die_with_their_executor_too() {
-    let name = "shells_of_another_user_die_with_their_executor_too";
     let root = Directory::new("birth-death");
-    let Some(mut task) = of_another_user(name, &root.0, &one("touch here; sleep 1000; true", ""))
-    else {
+    let Some(mut task) = of_another_user(&root.0, &one("touch here; sleep 1000; true", "")) else {
         return;
     };
     assert!(task.start().status.success(), "{}", task.journal());
@@ -181,7 +177,6 @@ fn nothing_starts_while_the_header_cannot_be_written() {
 
 #[test]
 fn an_end_that_cannot_be_written_keeps_the_executor_until_it_can() {
-    let name = "an_end_that_cannot_be_written_keeps_the_executor_until_it_can";
     let limit = |pid: i32, bytes: &str| {
         let words = [format!("--pid={pid}"), format!("--fsize={bytes}:unlimited")];
         let done = Command::new("prlimit").args(words).output();
@@ -197,7 +192,7 @@ fn an_end_that_cannot_be_written_keeps_the_executor_until_it_can() {
     let executor = task.executor();
     // As on a full disk: no file may grow.
     if !limit(executor, "0") {
-        skip(name, "prlimit is not there or may not");
+        skip("cannot set limits with prlimit");
     }
     task.kill();
     until("the process is gone", || {
@@ -256,13 +251,12 @@ fn version_two() -> Option<PathBuf> {
 
 #[test]
 fn an_executor_and_all_its_processes_are_born_in_the_group_that_is_named() {
-    let name = "an_executor_and_all_its_processes_are_born_in_the_group_that_is_named";
     let Some(top) = version_two() else {
-        return skip(name, "no control groups of version 2 are mounted");
+        return skip("cgroup v2 is not mounted");
     };
     let group = top.join(format!("aurora-birth-{}", std::process::id()));
     if let Err(why) = fs::create_dir(&group) {
-        return skip(name, &format!("{}: {why}", group.display()));
+        return skip(format_args!("{}: {why}", group.display()));
     }
     let root = Directory::new("birth-group");
     let mut task = Task::prepare(

@@ -1,10 +1,10 @@
 //! Tasks that cannot run here as they were asked for, and what their owners are told.
 
-use crate::fixture::{Directory, skip};
+use crate::fixture::Directory;
 use crate::host::{Agent, config, data, order, role};
 use aurora_model::TaskState;
 use aurora_net::rt;
-use nix::unistd::Uid;
+use aurora_testkit::require_root;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -33,9 +33,8 @@ fn a_task_that_requires_what_the_agent_does_not_know_never_starts() {
 
 #[test]
 fn a_task_whose_user_cannot_reach_its_sandbox_is_told_the_cure() {
-    if !Uid::effective().is_root() {
-        let name = "a_task_whose_user_cannot_reach_its_sandbox_is_told_the_cure";
-        return skip(name, "only root runs tasks as others");
+    if !require_root() {
+        return;
     }
     let root = Directory::new("refused-closed");
     let home = root.0.join("home");

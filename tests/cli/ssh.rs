@@ -1,10 +1,11 @@
 //! `task run`, `ssh` and `scp` with a real sshd on the loopback.
 
 use crate::Bench;
+use aurora_testkit::require_program;
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
@@ -32,21 +33,10 @@ fn connect(port: u16) -> TcpStream {
     panic!("nobody listens on {port}");
 }
 
-fn sshd() -> Option<&'static str> {
-    ["/usr/sbin/sshd", "/usr/bin/sshd"]
-        .into_iter()
-        .find(|path| Path::new(path).exists())
-}
-
 impl Machine {
     /// Starts it; `None` where there is no sshd.
     fn start() -> Option<Self> {
-        let Some(sshd) = sshd() else {
-            // Not by println, which the test runner keeps for itself.
-            let mut out = std::io::stdout();
-            writeln!(out, "\nskipped: ssh: sshd is not installed").unwrap();
-            return None;
-        };
+        let sshd = require_program("sshd")?;
         let bench = Bench::new();
         let folder = bench.folder.0.path().to_owned();
         for name in ["host", "user"] {

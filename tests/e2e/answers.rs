@@ -3,6 +3,7 @@
 
 use crate::job;
 use crate::world::{World, text, wait};
+use aurora_testkit::skip;
 use aurora_thrift::api::Response;
 use aurora_thrift::protocol::plain_json;
 use aurora_thrift::service::Request;
@@ -13,7 +14,7 @@ use std::process::Command;
 fn python() -> Option<OsString> {
     let python = std::env::var_os("AURORA_THRIFT_PYTHON");
     if python.is_none() {
-        println!("skipped: golden answers of the API: AURORA_THRIFT_PYTHON is not set");
+        skip("AURORA_THRIFT_PYTHON is not set");
     }
     python
 }

@@ -4,6 +4,7 @@ use crate::containers::{create, ended, job_file, last_words, output, sleeping, w
 use crate::engine::{self, Engine};
 use crate::job::status_of;
 use crate::world::{World, text};
+use aurora_testkit::require_root;
 use aurora_thrift::api::ScheduleStatus;
 use serde_json::json;
 use std::fs;
@@ -132,8 +133,7 @@ fn volumes_keep_mount_flags_recursively() {
 
 /// A cluster without a Docker engine, if the test runs as root.
 fn root_world(name: &str) -> Option<World> {
-    if !nix::unistd::geteuid().is_root() {
-        println!("skipped: {name}: needs root");
+    if !require_root() {
         return None;
     }
     let mut world = World::new(name);

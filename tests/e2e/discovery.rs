@@ -1,8 +1,9 @@
 //! Tasks are found, and their changes heard of, by programs that no one here wrote and by the examples of the packages.
 
 use crate::job::{call, create, kill};
-use crate::program::{Program, find};
+use crate::program::Program;
 use crate::world::{World, free_port, text, wait};
+use aurora_testkit::require_program;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -33,7 +34,7 @@ jobs = [Service(cluster = 'local', role = '{role}', environment = 'devel', name 
 
 #[test]
 fn prometheus_scrapes_every_task_while_a_job_is_updated() {
-    let Some(prometheus) = find("prometheus") else {
+    let Some(prometheus) = require_program("prometheus") else {
         return;
     };
     let mut world = World::new("http-sd");

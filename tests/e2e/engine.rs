@@ -1,6 +1,7 @@
 //! A real Docker engine and a real registry, with a small image in both.
 
 use crate::world::{free_ports, kill_all_below, wait};
+use aurora_testkit::skip;
 use aurora_testkit::temp_dir;
 use ruzstd::encoding::{CompressionLevel, compress_to_vec};
 use serde_json::{Value, json};
@@ -66,7 +67,7 @@ pub fn start(name: &str) -> Option<Engine> {
         .filter(|it| find(it).is_none())
         .collect();
     let why = if !nix::unistd::Uid::effective().is_root() {
-        "only root can".to_owned()
+        "needs root".to_owned()
     } else if !missing.is_empty() {
         format!("not installed: {}", missing.join(", "))
     } else {
@@ -93,7 +94,7 @@ pub fn start(name: &str) -> Option<Engine> {
         engine.docker(&["push", &engine.name()]);
         return Some(engine);
     };
-    println!("skipped: {name}: {why}");
+    skip(why);
     None
 }
 

@@ -5,6 +5,7 @@ use crate::chaos::insist;
 use crate::ensemble::{Ensemble, begin};
 use crate::job::create;
 use crate::world::wait;
+use aurora_testkit::require_root;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use std::fs::{self, File};
 use std::io::Write;
@@ -60,8 +61,7 @@ impl Drop for SmallDisk {
 
 #[test]
 fn a_full_disk_ends_its_scheduler_and_the_others_go_on() {
-    if !nix::unistd::geteuid().is_root() {
-        println!("only root can make a small file system: not run");
+    if !require_root() {
         return;
     }
     let mut ensemble = Ensemble::new("full-disk");

@@ -1,6 +1,7 @@
 //! Logins by Kerberos, as the manual sets them up, with a realm of the test's own.
 
 use crate::world::{AURORA, World, free_port, text, wait};
+use aurora_testkit::require_program;
 use std::fs;
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
@@ -16,14 +17,8 @@ impl Drop for Daemon {
 }
 
 fn is_installed() -> bool {
-    let dirs = ["/usr/bin", "/usr/sbin", "/bin", "/sbin"].map(Path::new);
-    for program in ["krb5kdc", "kadmin.local", "kinit", "curl"] {
-        if !dirs.iter().any(|dir| dir.join(program).exists()) {
-            println!("skipped: logins by Kerberos: {program} is not installed");
-            return false;
-        }
-    }
-    true
+    let programs = ["krb5kdc", "kadmin.local", "kinit", "curl"];
+    programs.iter().all(|it| require_program(it).is_some())
 }
 
 /// Starts a realm with sally and the service on localhost.

@@ -4,6 +4,7 @@ use crate::chaos::insist;
 use crate::ensemble::Ensemble;
 use crate::job::{create, id_of, job_of, tasks_at_last};
 use crate::world::{AURORA, World, exchange, processes_below, wait};
+use aurora_testkit::require_root;
 use aurora_thrift::api::ScheduleStatus;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::signal::Signal;
@@ -65,17 +66,9 @@ impl Drop for Disk {
     }
 }
 
-fn is_root() -> bool {
-    let is_root = nix::unistd::geteuid().is_root();
-    if !is_root {
-        println!("only root can do this: not run");
-    }
-    is_root
-}
-
 #[test]
 fn a_machine_with_a_full_disk_gets_no_task_until_there_is_room() {
-    if !is_root() {
+    if !require_root() {
         return;
     }
     let mut world = World::new("no-room");
@@ -145,7 +138,7 @@ impl Drop for Ended {
 
 #[test]
 fn an_agent_that_is_the_first_process_of_a_container_reaps_what_others_leave_to_it() {
-    if !is_root() {
+    if !require_root() {
         return;
     }
     let world = World::new("first");

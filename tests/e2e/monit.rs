@@ -3,22 +3,14 @@
 
 use crate::job::{call, create, kill as kill_job, tasks};
 use crate::world::{AURORA, World, kill_all_below, now, wait};
+use aurora_testkit::{require_program, skip};
 use nix::sys::signal::Signal;
 use nix::unistd::Pid;
 use std::fs;
 use std::io::{BufRead, BufReader};
 use std::os::unix::fs::PermissionsExt;
-use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Duration;
-
-fn monit() -> Option<PathBuf> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    std::env::split_paths(&path)
-        .chain(["/usr/bin".into(), "/usr/sbin".into(), "/sbin".into()])
-        .map(|directory| directory.join("monit"))
-        .find(|file| file.is_file())
-}
 
 fn pid_in(world: &World) -> Option<i32> {
     fs::read_to_string(world.path("scheduler.pid"))
@@ -101,8 +93,7 @@ fn load(world: &World) {
 
 #[test]
 fn monit_sees_a_healthy_scheduler_and_restarts_one_that_hangs() {
-    let Some(monit) = monit() else {
-        println!("skipped: the recipe for monit: monit is not installed");
+    let Some(monit) = require_program("monit") else {
         return;
     };
     let world = World::new("realmonit");
@@ -192,7 +183,7 @@ fn a_stuck_loop_is_sick_while_its_http_port_lives_and_well_when_it_goes_on() {
     let mut out = BufReader::new(holder.stdout.take().unwrap());
     out.read_line(&mut said).unwrap();
     if said != "held\n" {
-        println!("skipped: a stuck loop: this user may not trace processes");
+        skip("ptrace is not permitted");
         holder.wait().unwrap();
         return;
     }

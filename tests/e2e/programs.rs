@@ -1,6 +1,7 @@
 //! The programs, as newcomers and operators use them.
 
 use crate::world::{AURORA, World, exchange, processes_below, role, text, wait};
+use aurora_testkit::{require_root, skip};
 use std::fs;
 use std::net::TcpListener;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
@@ -292,8 +293,7 @@ fn initialize_refuses_what_it_must_not_touch() {
 
 #[test]
 fn initialize_by_root_gives_the_files_to_the_owner_of_the_parent() {
-    if !nix::unistd::Uid::effective().is_root() {
-        println!("skipped: owner of initialised files: not root");
+    if !require_root() {
         return;
     }
     let world = World::uninitialised("owner");
@@ -422,9 +422,7 @@ fn quitquitquit_and_abortabortabort_end_the_scheduler() {
 #[test]
 fn apache_thrift_drives_the_api_in_every_protocol() {
     let Some(python) = std::env::var_os("AURORA_THRIFT_PYTHON") else {
-        println!(
-            "skipped: Apache Thrift as the judge of the wire formats: AURORA_THRIFT_PYTHON is not set"
-        );
+        skip("AURORA_THRIFT_PYTHON is not set");
         return;
     };
     let mut world = World::new("thrift");
@@ -500,7 +498,7 @@ impl Drop for SmallDisk {
 fn a_full_disk_ends_the_scheduler_with_status_70_and_loses_nothing() {
     let mut world = World::uninitialised("full");
     let Some(disk) = SmallDisk::mount(world.path("db"), "size=10m") else {
-        println!("skipped: a full disk: this user or container may not mount one");
+        skip("cannot mount a tmpfs");
         return;
     };
     let path = format!("--path={}", world.path("db").display());

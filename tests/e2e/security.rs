@@ -2,6 +2,7 @@
 
 use crate::job::{create, key};
 use crate::world::{AURORA, World, text, wait};
+use aurora_testkit::{require_program, require_root, skip};
 use aurora_thrift::protocol::plain_json;
 use aurora_thrift::service::Request;
 use aurora_thrift::{Protocol, message};
@@ -33,14 +34,6 @@ fn curl(args: &[&str]) -> (u16, String) {
     let said = text(&output);
     let (body, status) = said.rsplit_once('\n').unwrap();
     (status.parse().unwrap(), body.to_owned())
-}
-
-fn has_curl() -> bool {
-    let found = Command::new("curl").arg("--version").output().is_ok();
-    if !found {
-        println!("skipped: logins by curl: curl is not installed");
-    }
-    found
 }
 
 fn role() -> String {
@@ -184,7 +177,7 @@ fn thrift_calls_are_challenged(world: &World) {
 
 #[test]
 fn curl_gets_what_its_login_may_have_and_a_changed_file_counts_at_once() {
-    if !has_curl() {
+    if require_program("curl").is_none() {
         return;
     }
     let world = World::new("curl");
@@ -246,7 +239,7 @@ fn hash_of(password: &str) -> String {
 
 #[test]
 fn a_protected_scheduler_knows_the_people_on_its_machine() {
-    if !has_curl() {
+    if require_program("curl").is_none() {
         return;
     }
     let world = World::new("local");
@@ -313,9 +306,7 @@ impl Journal {
             "/usr/lib/systemd/systemd-journald",
             "/lib/systemd/systemd-journald",
         ];
-        let skip = |why: &str| println!("skipped: the journal: {why}");
-        if !nix::unistd::getuid().is_root() {
-            skip("only root starts one");
+        if !require_root() {
             return None;
         }
         let Some(program) = DAEMONS.iter().find(|it| Path::new(it).exists()) else {
@@ -333,7 +324,7 @@ impl Journal {
             ended.is_some() || Path::new(&new.socket()).exists()
         });
         if let Some(status) = ended {
-            skip(&format!("systemd-journald has ended: {status}"));
+            skip(format_args!("systemd-journald exited: {status}"));
             return None;
         }
         Some(new)
@@ -460,7 +451,7 @@ fn the_journal_has_what_was_asked_and_a_page_still_knows_it_after_a_restart() {
 
 #[test]
 fn audit_log_records_failed_authentication_and_tells_it_from_a_realm_failure() {
-    if !has_curl() {
+    if require_program("curl").is_none() {
         return;
     }
     let mut world = World::new("failures");

@@ -2,6 +2,7 @@
 
 use crate::world::{AURORA, World, text, wait};
 use crate::{job, names};
+use aurora_testkit::skip;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -180,7 +181,7 @@ fn promtool(world: &World, metrics: &str) {
             let said = text(&output);
             assert!(output.status.success() && said.trim().is_empty(), "{said}");
         }
-        Err(error) => println!("skipped: promtool on /metrics: {error}"),
+        Err(error) => skip(format_args!("cannot run promtool: {error}")),
     }
 }
 

@@ -7,6 +7,7 @@ use crate::job::{call, create, key, kill, status_of, tasks_at_last};
 use crate::program::Program;
 use crate::world::{World, free_ports, now, text, wait};
 use crate::zookeeper_servers::Servers;
+use aurora_testkit::skip;
 use aurora_thrift::api::ScheduleStatus;
 use aurora_thrift::service::Request;
 use nix::sys::signal::{Signal, kill as signal};
@@ -34,7 +35,7 @@ impl ZooKeeper {
             trial.status().is_ok_and(|status| status.success())
         });
         if !has_kazoo {
-            println!("skipped: AURORA_THRIFT_PYTHON names no Python with kazoo");
+            skip("AURORA_THRIFT_PYTHON names no Python with kazoo");
             return None;
         }
         let servers = Servers::start(world, count)?;

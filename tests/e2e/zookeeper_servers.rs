@@ -1,7 +1,8 @@
 //! The servers of a real ZooKeeper.
 
-use crate::program::{Program, find};
+use crate::program::Program;
 use crate::world::{World, free_ports};
+use aurora_testkit::{require_program, skip};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -18,9 +19,9 @@ pub struct Servers {
 impl Servers {
     /// Starts as many servers. `None` if something is not installed.
     pub fn start(world: &World, count: usize) -> Option<Self> {
-        find("java")?;
+        require_program("java")?;
         if !Path::new(JAR).exists() {
-            println!("skipped: zookeeper is not installed");
+            skip("zookeeper is not installed");
             return None;
         }
         let all: [u16; 9] = free_ports();

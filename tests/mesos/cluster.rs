@@ -1,6 +1,7 @@
 //! A real Mesos master and agent, and a scheduler that is a framework there.
 
 use crate::world::{World, free_ports, wait};
+use aurora_testkit::skip;
 use serde_json::Value;
 use std::io::Write;
 use std::net::TcpStream;
@@ -73,10 +74,10 @@ impl Mesos {
         let is_built = built.exists() || std::env::var_os("MESOS_BUILD").is_some();
         let out = self.run("start", args);
         if !out.status.success() && !is_built {
-            println!(
-                "skipped: Mesos cannot be built here: {}",
+            skip(format_args!(
+                "Mesos cannot be built here: {}",
                 crate::world::text(&out)
-            );
+            ));
             return None;
         }
         assert!(out.status.success(), "{}", crate::world::text(&out));

@@ -3,6 +3,7 @@
 use crate::cluster::{Mesos, arguments, start_scheduler, wait_until_registered};
 use crate::job::{self, Outcome, call, create, is_ok, kill, status_of};
 use crate::world::{AURORA, World, exchange, role, wait};
+use aurora_testkit::require_root;
 use aurora_thrift::Value as _;
 use aurora_thrift::api::{
     AssignedTask, ExecutorConfig, Hosts, MaintenanceMode, ResponseResult, ScheduleStatus as S,
@@ -224,8 +225,7 @@ fn an_executor_of_somebody_else_gets_the_whole_task() {
 
 #[test]
 fn task_runs_as_its_role_without_access_to_executor_files() {
-    if !nix::unistd::Uid::effective().is_root() {
-        println!("skipped: task_runs_as_its_role_without_access_to_executor_files: not root");
+    if !require_root() {
         return;
     }
     let mut world = World::new("mesos-role");

@@ -4,6 +4,7 @@ use crate::cluster::{Mesos, arguments, start_scheduler, wait_until_registered};
 use crate::job::{self, create, id_of, kill};
 use crate::life::{ask, count, lines, service};
 use crate::world::{World, text, wait};
+use aurora_testkit::skip;
 use aurora_thrift::api::ScheduleStatus as S;
 use std::fs;
 use std::net::TcpListener;
@@ -15,7 +16,7 @@ const BACKUP: &str = "scheduler-backup-2020-09-13-12-27";
 /// here.
 fn write_backup(world: &World, framework: &str) -> bool {
     let Some(python) = std::env::var_os("AURORA_THRIFT_PYTHON") else {
-        println!("skipped: AURORA_THRIFT_PYTHON is not set");
+        skip("AURORA_THRIFT_PYTHON is not set");
         return false;
     };
     let program = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/thrift_oracle/backup.py");

@@ -1,8 +1,8 @@
 //! The replicated log under every kind of trouble, in simulated time, from one seed.
 //!
-//! `AURORA_SEED=n cargo test --test sim replay` runs one seed again, `AURORA_PLAN=members` with it
+//! `AURORA_SEED=n cargo test -p aurora-sim replay` runs one seed again, `AURORA_PLAN=members` with it
 //! one of that aimed plan, and `AURORA_TRACE=1` prints what happens. `AURORA_LONG=1 AURORA_SEEDS=n
-//! cargo test --test sim` runs many seeds, from `AURORA_FIRST` on if that is set.
+//! cargo test -p aurora-sim` runs many seeds, from `AURORA_FIRST` on if that is set.
 #![expect(clippy::unwrap_used, reason = "a test may stop at the first surprise")]
 
 #[cfg(inject_bugs)]
@@ -108,14 +108,13 @@ fn aimed_trouble_loses_nothing() {
 
 #[test]
 fn replay() {
-    if let Some(seed) = number("AURORA_SEED") {
-        let mut sum = Sum::default();
-        let aim = std::env::var("AURORA_PLAN").ok();
-        let mut aimed = aurora_sim::plan::Plan::AIMED.into_iter();
-        let aimed = aimed.find(|(name, _)| Some(*name) == aim.as_deref());
-        let plan = aimed.map_or(aurora_sim::plan::Plan::from_seed as _, |(_, plan)| plan)(seed);
-        println!("{plan:#?}");
-        sum.add(&run(plan));
-        sum.report(&format!("seed {seed}"));
-    }
+    let seed = number("AURORA_SEED").unwrap_or(1);
+    let mut sum = Sum::default();
+    let aim = std::env::var("AURORA_PLAN").ok();
+    let mut aimed = aurora_sim::plan::Plan::AIMED.into_iter();
+    let aimed = aimed.find(|(name, _)| Some(*name) == aim.as_deref());
+    let plan = aimed.map_or(aurora_sim::plan::Plan::from_seed as _, |(_, plan)| plan)(seed);
+    println!("{plan:#?}");
+    sum.add(&run(plan));
+    sum.report(&format!("seed {seed}"));
 }

@@ -45,7 +45,9 @@ pub fn run(plan: Plan) -> Outcome {
             took: clock::now().since(started),
         },
         Err(cause) => {
-            eprintln!("seed {seed} fails; again: AURORA_SEED={seed} cargo test --test sim replay");
+            eprintln!(
+                "seed {seed} fails; again: AURORA_SEED={seed} cargo test -p aurora-sim replay"
+            );
             resume_unwind(cause)
         }
     }

@@ -3,8 +3,10 @@
 #![expect(clippy::unwrap_used, reason = "test code")]
 
 pub mod agents;
+mod skip;
 pub mod tasks;
 
+pub use skip::{require_program, require_root, skip};
 use std::path::Path;
 pub use tempfile::TempDir;
 

@@ -2,18 +2,17 @@
 
 use super::{CgroupLimits, Cgroups};
 use aurora_executor::supervise::limits::MB;
+use aurora_testkit::skip;
 use std::fs;
 use std::io::Write;
 
 /// A parent of its own, or the reason why there is none.
-fn open(test: &str) -> Option<Cgroups> {
+fn open() -> Option<Cgroups> {
     let id = aurora_base::rng::Rng::from_os().next_u64();
     match Cgroups::open("aurora-test", &format!("{id:x}")) {
         Ok(groups) => Some(groups),
         Err(why) => {
-            // Not by a macro, whose output the test runner keeps to itself.
-            let line = format!("skipped: {test}: {why}\n");
-            std::io::stderr().write_all(line.as_bytes()).unwrap();
+            skip(why);
             None
         }
     }
@@ -31,8 +30,7 @@ fn allowance() -> CgroupLimits {
 
 #[test]
 fn a_group_is_made_with_its_limits_and_removed_with_what_is_in_it() {
-    let Some(groups) = open("a_group_is_made_with_its_limits_and_removed_with_what_is_in_it")
-    else {
+    let Some(groups) = open() else {
         return;
     };
     let group = groups.task("one");
@@ -70,7 +68,7 @@ fn a_group_is_made_with_its_limits_and_removed_with_what_is_in_it() {
 
 #[test]
 fn names_of_any_length_are_taken() {
-    let Some(groups) = open("names_of_any_length_are_taken") else {
+    let Some(groups) = open() else {
         return;
     };
     let long = format!("{}-{}", "a".repeat(300), "end");
@@ -85,7 +83,7 @@ fn names_of_any_length_are_taken() {
 
 #[test]
 fn a_group_whose_limit_is_refused_is_not_used_and_not_left() {
-    let Some(groups) = open("a_group_whose_limit_is_refused_is_not_used_and_not_left") else {
+    let Some(groups) = open() else {
         return;
     };
     let group = groups.task("refused");

@@ -112,11 +112,11 @@ fn set_access(file: &File, header: &Header) -> io::Result<()> {
 mod tests {
     use super::*;
     use aurora_base::rng::Rng;
-    use aurora_executor::confined::fixture::{MonitoredDir, archive, corrupt, is_root};
+    use aurora_executor::confined::fixture::{MonitoredDir, archive, corrupt};
+    use aurora_testkit::require_root;
     use aurora_testkit::temp_dir;
     use std::fs;
     use std::os::unix::fs::{FileTypeExt, MetadataExt, symlink};
-    use std::path::PathBuf;
 
     const FILE: EntryType = EntryType::Regular;
 
@@ -158,7 +158,7 @@ mod tests {
 
     #[test]
     fn what_a_layer_removes_is_marked_and_a_link_without_end_is_refused() {
-        if !is_root() {
+        if !require_root() {
             return;
         }
         let scratch = temp_dir("removes");

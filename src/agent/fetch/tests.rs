@@ -1,10 +1,10 @@
 //! Fetching as a whole: from this machine, by HTTP, out of good and bad archives.
 
 use super::{FetchJob, fetch};
-use aurora_base::rng::Rng;
 pub(super) use aurora_executor::confined::fixture::archive as tar;
-use aurora_executor::confined::fixture::{is_root, set_acl, stranger};
+use aurora_executor::confined::fixture::{set_acl, stranger};
 use aurora_protocol::order::{Identity, Uri};
+use aurora_testkit::require_root;
 use aurora_testkit::{TempDir, temp_dir};
 use flate2::Compression;
 use flate2::write::{DeflateEncoder, GzEncoder};
@@ -451,7 +451,7 @@ fn a_fetch_begins_with_an_empty_sandbox_and_stops_when_nobody_waits() {
 
 #[test]
 fn local_files_obey_acls_and_do_not_expose_the_agent() {
-    if !is_root() {
+    if !require_root() {
         return;
     }
     let scratch = Scratch::new();

@@ -90,13 +90,14 @@ pub(super) fn warnings(directory: &Path, is_root: bool) -> Vec<String> {
 mod tests {
     use super::super::tests::Scratch;
     use super::*;
-    use aurora_executor::confined::fixture::{is_root, set_acl, stranger};
+    use aurora_executor::confined::fixture::{set_acl, stranger};
+    use aurora_testkit::require_root;
     use std::fs::{self, Permissions};
     use std::os::unix::fs::{PermissionsExt, chown};
 
     #[test]
     fn a_closed_directory_on_the_way_is_named_with_the_cure() {
-        if !is_root() {
+        if !require_root() {
             return;
         }
         let scratch = Scratch::new("access");
@@ -133,7 +134,7 @@ mod tests {
 
     #[test]
     fn key_access_by_owner_group_or_acl_is_rejected() {
-        if !is_root() {
+        if !require_root() {
             return;
         }
         let (scratch, user) = (Scratch::new("keys"), stranger());

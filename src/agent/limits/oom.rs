@@ -47,14 +47,16 @@ mod tests {
     use super::*;
     use crate::cgroup::{CgroupLimits, Cgroups};
     use aurora_executor::supervise::limits::MB;
+    use aurora_testkit::skip;
     use aurora_testkit::temp_dir;
     use std::process::{Command, Stdio};
 
     #[test]
     fn page_cache_at_the_limit_is_no_shortage_and_a_hog_is() {
         let id = aurora_base::rng::Rng::from_os().next_u64();
-        let Ok(groups) = Cgroups::open("aurora-test", &format!("{id:x}")) else {
-            return;
+        let groups = match Cgroups::open("aurora-test", &format!("{id:x}")) {
+            Ok(groups) => groups,
+            Err(why) => return skip(why),
         };
         let group = groups.task("hog");
         let limits = CgroupLimits {
@@ -67,7 +69,8 @@ mod tests {
         group.create(&limits).unwrap();
         let memory = group.memory().unwrap().to_owned();
         let Ok(shortages) = OomCounter::listen(&memory) else {
-            // Version 2 says it itself.
+            // cgroup v2 needs no listener: it has a counter.
+            assert!(memory.join("memory.events").exists());
             group.remove().unwrap();
             return groups.remove_if_empty();
         };

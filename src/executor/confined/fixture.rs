@@ -12,15 +12,6 @@ use std::path::{Path, PathBuf};
 use tar::{Builder, EntryType, Header};
 use tempfile::TempDir;
 
-/// Whether the test runs as root. Reports it as skipped otherwise.
-pub fn is_root() -> bool {
-    if !geteuid().is_root() {
-        let thread = std::thread::current();
-        println!("skipped: {}: needs root", thread.name().unwrap_or_default());
-    }
-    geteuid().is_root()
-}
-
 /// A user who owns no files.
 pub fn stranger() -> Identity {
     Identity {
@@ -88,6 +79,7 @@ pub struct MonitoredDir {
 
 impl MonitoredDir {
     /// Creates the directories.
+    #[expect(clippy::new_without_default, reason = "it creates files")]
     pub fn new() -> Self {
         let top = TempDir::new().unwrap();
         let parent = top.path().join("n/".repeat(12));

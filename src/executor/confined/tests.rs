@@ -3,7 +3,8 @@
 use super::resolve::Missing;
 use super::*;
 use aurora_base::rng::Rng;
-use fixture::{MonitoredDir, is_root, stranger};
+use aurora_testkit::require_root;
+use fixture::{MonitoredDir, stranger};
 use rustix::fs::{Mode, OFlags, fstat, mkdirat, openat};
 use rustix::process::{self, Signal};
 use std::fs::{self, File, Permissions};
@@ -84,7 +85,7 @@ fn deep_tree_is_removed_on_a_small_stack() {
 
 #[test]
 fn credentials_change_for_one_thread_and_are_restored() {
-    if !is_root() {
+    if !require_root() {
         return;
     }
     let state = || {
@@ -117,7 +118,7 @@ fn credentials_change_for_one_thread_and_are_restored() {
 
 #[test]
 fn foreign_file_in_a_sandbox_is_read_with_the_owners_permissions() {
-    if !is_root() {
+    if !require_root() {
         return;
     }
     let (sandbox, user) = (TempDir::new().unwrap(), stranger());

@@ -3,7 +3,7 @@
 use super::*;
 use crate::http1::{Handler, HandlerOutcome, Limits, Request, Response, serve};
 use crate::rt::Shutdown;
-use aurora_base::rng::Rng;
+use aurora_testkit::require_program;
 use aurora_testkit::{TempDir, temp_dir};
 use std::fs;
 use std::net::TcpListener;
@@ -27,13 +27,6 @@ impl Drop for Realm {
     }
 }
 
-fn is_installed(program: &str) -> bool {
-    let places = ["/usr/bin", "/usr/sbin", "/bin", "/sbin"];
-    places
-        .iter()
-        .any(|dir| Path::new(dir).join(program).exists())
-}
-
 impl Realm {
     fn start() -> Self {
         let temp = temp_dir("realm");
@@ -43,7 +36,7 @@ impl Realm {
         let script = aurora_testkit::repository().join("tests/fixtures/kerberos/realm.sh");
         let log = File::create(dir.join("log")).unwrap();
         let mut command = Command::new("sh");
-        command.arg(script).arg(&dir).arg(port.to_string());
+        command.arg(script).arg(dir).arg(port.to_string());
         command
             .stdin(Stdio::null())
             .stderr(log.try_clone().unwrap());
@@ -165,8 +158,7 @@ fn a_client_with_a_ticket_is_known_by_its_principal() {
         return in_realm(Path::new(&dir));
     }
     for program in ["krb5kdc", "kadmin.local", "kinit", "curl"] {
-        if !is_installed(program) {
-            println!("skipped: logins by Kerberos: {program} is not installed");
+        if require_program(program).is_none() {
             return;
         }
     }

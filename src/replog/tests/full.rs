@@ -7,6 +7,7 @@ use crate::{LogEvent, LogOptions, OpenError, initialize, layout, open, tool};
 use aurora_base::rng::Rng;
 use aurora_logstore::store::{Batch, Store};
 use aurora_net::rt;
+use aurora_testkit::skip;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use std::path::Path;
 use std::sync::mpsc;
@@ -18,7 +19,11 @@ struct SmallTmpfs(Scratch);
 impl SmallTmpfs {
     fn new(size: &str) -> Option<Self> {
         let scratch = Scratch::new();
-        Self::set(scratch.path(), size, MsFlags::empty()).then_some(Self(scratch))
+        if !Self::set(scratch.path(), size, MsFlags::empty()) {
+            skip("cannot mount a tmpfs");
+            return None;
+        }
+        Some(Self(scratch))
     }
 
     fn set(path: &Path, size: &str, flags: MsFlags) -> bool {
@@ -132,8 +137,8 @@ fn a_replica_that_is_locked_or_may_not_be_written_is_not_taken_for_a_damaged_one
     assert!(refused().contains("in use by another process"));
     drop(other);
     let bind = |from, flags| mount(from, &store, None::<&str>, flags, None::<&str>);
-    if bind(Some(&store), MsFlags::MS_BIND).is_err() {
-        return;
+    if let Err(why) = bind(Some(&store), MsFlags::MS_BIND) {
+        return skip(format_args!("cannot create a bind mount: {why}"));
     }
     let flags = MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY;
     bind(None, flags).unwrap();

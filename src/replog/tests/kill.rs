@@ -6,7 +6,7 @@ use crate::{LogEvent, LogHandle};
 use aurora_net::rt;
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
-use std::path::PathBuf;
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 /// Names the replica that the child process appends to.
@@ -14,14 +14,10 @@ const PATH_VARIABLE: &str = "AURORA_TEST_KILL_PATH";
 /// Marks the child's lines among those of the test harness.
 const MARK: &str = "learned:";
 
-#[test]
-fn a_child_appends_until_it_is_killed() {
-    // Without the variable this is an ordinary run of all tests, and there is nothing to append to.
-    let Some(path) = std::env::var_os(PATH_VARIABLE).map(PathBuf::from) else {
-        return;
-    };
+/// Runs in the child process.
+fn append_until_killed(path: &Path) {
     rt::block_on(async {
-        let (log, events) = opened(&path);
+        let (log, events) = opened(path);
         let (ballot, entries) = leading(&events).await;
         let first = entries
             .iter()
@@ -53,7 +49,7 @@ fn number(payload: &[u8]) -> u64 {
 
 fn child(scratch: &Scratch) -> Child {
     Command::new(std::env::current_exe().unwrap())
-        .args(["tests::kill::a_child_appends_until_it_is_killed"])
+        .args(["tests::kill::what_was_learned_before_a_kill_is_there_once_and_in_order"])
         .args(["--exact", "--nocapture"])
         .env(PATH_VARIABLE, scratch.path())
         .stdout(Stdio::piped())
@@ -64,6 +60,9 @@ fn child(scratch: &Scratch) -> Child {
 
 #[test]
 fn what_was_learned_before_a_kill_is_there_once_and_in_order() {
+    if let Some(path) = std::env::var_os(PATH_VARIABLE) {
+        return append_until_killed(Path::new(&path));
+    }
     let scratch = Scratch::initialized();
     let mut acknowledged = BTreeSet::new();
     for round in 0..6_u64 {

@@ -37,12 +37,8 @@ fn line(entries: &BTreeMap<u64, Vec<u8>>) -> String {
     entries.collect::<Vec<_>>().join(";")
 }
 
-#[test]
-fn a_child_runs_a_replica_until_it_holds_everything() {
-    // Without the variable this is an ordinary run of all tests, and there is nothing to run.
-    let Some(root) = std::env::var_os(ROOT).map(PathBuf::from) else {
-        return;
-    };
+/// Runs in the child process, until the replica has all entries.
+fn run_replica(root: PathBuf) {
     let variable = |name: &str| std::env::var(name).unwrap();
     let port = variable(PORT).parse().unwrap();
     let end: u64 = variable(END).parse().unwrap();
@@ -81,7 +77,7 @@ async fn run_child(nodes: &mut [Node], victim: usize, end: u64, last: &str) -> O
     fs::remove_file(answer_path(&root)).ok();
     let mut command = Command::new(std::env::current_exe().unwrap());
     command
-        .args(["tests::repair::a_child_runs_a_replica_until_it_holds_everything"])
+        .args(["tests::repair::damage_to_a_replica_in_an_ensemble_is_repaired_or_refused"])
         .arg("--exact")
         .env(ROOT, &root)
         .env(PORT, nodes[victim].port().to_string())
@@ -192,9 +188,8 @@ impl Plan {
 
 #[test]
 fn damage_to_a_replica_in_an_ensemble_is_repaired_or_refused() {
-    // The child of another test.
-    if std::env::var_os(ROOT).is_some() {
-        return;
+    if let Some(root) = std::env::var_os(ROOT) {
+        return run_replica(root.into());
     }
     let is_long = std::env::var_os("AURORA_LOG_SWEEP").is_some();
     let mut plan = Plan {

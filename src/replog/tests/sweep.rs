@@ -231,13 +231,8 @@ fn answer(path: &Path, is_member: bool) -> String {
     }
 }
 
-#[test]
-fn a_child_says_what_replicas_hold() {
-    // Without the variables this is an ordinary run of all tests, and there is nothing to say.
-    let variable = |name| std::env::var_os(name).map(PathBuf::from);
-    let (Some(root), Some(list)) = (variable(ROOT_VARIABLE), variable(LIST_VARIABLE)) else {
-        return;
-    };
+/// Runs in the child process: reports what the replica holds after each case in `list`.
+fn inspect_cases(root: PathBuf, list: PathBuf) {
     let mut answers = File::create(list.with_extension("answers")).unwrap();
     let logs = [0, 1, 2, 3, 4, 5, 6, 7, 8].map(|log| {
         let mut files = BTreeMap::new();
@@ -585,7 +580,7 @@ fn judge(root: &Path, name: &str, logs: &[Log], cases: &[Case], sum: &Mutex<Sum>
         let lines: Vec<String> = portion.iter().map(Case::to_string).collect();
         fs::write(&list, lines.join("\n")).unwrap();
         let child = Command::new(std::env::current_exe().unwrap())
-            .args(["tests::sweep::a_child_says_what_replicas_hold"])
+            .args(["tests::sweep::no_damage_to_any_file_goes_unnoticed"])
             .args(["--exact", "--nocapture"])
             .env(ROOT_VARIABLE, root)
             .env(LIST_VARIABLE, &list)
@@ -646,8 +641,9 @@ fn wanted_cases() -> Option<std::ops::Range<usize>> {
 
 #[test]
 fn no_damage_to_any_file_goes_unnoticed() {
-    if std::env::var_os(ROOT_VARIABLE).is_some() {
-        return;
+    let variable = |name| std::env::var_os(name).map(PathBuf::from);
+    if let (Some(root), Some(list)) = (variable(ROOT_VARIABLE), variable(LIST_VARIABLE)) {
+        return inspect_cases(root, list);
     }
     let scratch = Scratch::in_memory();
     let root = scratch.path();

@@ -1,6 +1,7 @@
 use super::*;
 use crate::tests::{Scratch, leading, learned, opened};
 use aurora_net::rt;
+use aurora_testkit::require_root;
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -166,7 +167,7 @@ fn a_root_file_system_with_lost_and_found_counts_as_empty() {
 
 #[test]
 fn what_root_makes_belongs_to_the_owner_of_the_nearest_directory() {
-    if !nix::unistd::geteuid().is_root() {
+    if !require_root() {
         return;
     }
     let scratch = Scratch::new();

@@ -56,9 +56,7 @@ fn everything_is_decided_once_whoever_leads() {
 
 #[test]
 fn replay() {
-    if let Some(seed) = number("AURORA_SEED") {
-        println!("{:?}", run(seed));
-    }
+    println!("{:?}", run(number("AURORA_SEED").unwrap_or(1)));
 }
 
 #[test]
