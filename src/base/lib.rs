@@ -1,10 +1,12 @@
 //! The base of all other modules: time, randomness, framing, backoff, units.
 //!
-//! Nothing here belongs to the domain, waits, or starts anything. Only [`advice`] and [`config_file`] open files.
+//! Nothing here belongs to the domain or starts anything. Only [`advice`] and [`config_file`] open files, and only
+//! [`address`] resolves names.
 //! The operating system's clock and entropy are read in [`clock`] and [`rng`] and nowhere else, so every decision
 //! of the layers above can be replayed from a seed and a list of instants.
 #![forbid(unsafe_code)]
 
+pub mod address;
 pub mod advice;
 pub mod argv;
 pub mod backoff;

@@ -2,6 +2,7 @@
 
 use super::context::Settings;
 use super::zookeeper;
+use aurora_base::address::{HostPort, UrlParts};
 use aurora_base::config_file::{self, Json};
 use aurora_base::secret::hide;
 use aurora_zookeeper::Ensemble;
@@ -121,9 +122,9 @@ impl Cluster {
         let path = self.text("scheduler_zk_path")?;
         let path = path.ok_or_else(|| self.wrong("zk needs scheduler_zk_path too".to_owned()))?;
         let wrong = |(name, expected)| self.wrong(format!("{name}: expected {expected}"));
-        let with_port = |server: &str| match server.trim() {
-            server if server.contains(':') => server.to_owned(),
-            server => format!("{server}:{port}"),
+        let with_port = |server: &str| match HostPort::parse(server.trim()) {
+            Some(HostPort { host, port: None }) => HostPort::new(host, port).to_string(),
+            _ => server.to_owned(),
         };
         let servers: Vec<String> = servers.split(',').map(with_port).collect();
         let ensemble = Ensemble::parse(&servers.join(","));
@@ -280,14 +281,8 @@ impl Clusters {
 
 /// Whether the port is out of range. The HTTP client would silently use the default port instead.
 fn has_wrong_port(uri: &str) -> bool {
-    let rest = uri.split_once("://").map_or(uri, |(_, rest)| rest);
-    let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
-    let host = authority.rsplit('@').next().unwrap_or_default();
-    let port = host.rsplit_once(':').map(|(_, port)| port);
-    // The colons in `[::1]` do not start a port.
-    port.is_some_and(|port| {
-        !port.is_empty() && !port.ends_with(']') && !matches!(port.parse::<u16>(), Ok(1..))
-    })
+    let address = UrlParts::split(uri).host_port();
+    address.is_none_or(|it| it.port == Some(0))
 }
 
 #[cfg(test)]

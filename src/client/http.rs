@@ -4,6 +4,7 @@ use super::auth::Authentication;
 use super::context::Settings;
 use super::local;
 use super::scheduler::{Reply, Transport, TransportError};
+use aurora_base::address::UrlParts;
 use aurora_base::secret::hide;
 use aurora_net::web::{self, Web};
 use aurora_thrift::api::{Response, ResponseCode};
@@ -398,26 +399,16 @@ fn keeps_ids(headers: &http::HeaderMap) -> bool {
 fn redirect(from: &str, location: Option<&HeaderValue>) -> Result<String, TransportError> {
     let bad = || TransportError::Refused("a redirection without a usable address".to_owned());
     let location = location.and_then(|v| v.to_str().ok()).ok_or_else(bad)?;
-    if location.starts_with("https://") {
-        return Ok(location.to_owned());
+    let (from, to) = (UrlParts::split(from), UrlParts::split(location));
+    match (from.scheme.ok_or_else(bad)?, to.scheme) {
+        // Never downgrade from HTTPS to plain HTTP.
+        (_, Some("https")) | ("http", Some("http")) => Ok(location.to_owned()),
+        (scheme, None) if location.starts_with("//") => Ok(format!("{scheme}:{location}")),
+        (scheme, None) if location.starts_with('/') => {
+            Ok(format!("{scheme}://{}{location}", from.authority))
+        }
+        _ => Err(bad()),
     }
-    if location.starts_with("http://") {
-        // Never go from HTTPS to plain HTTP.
-        return if from.starts_with("http://") {
-            Ok(location.to_owned())
-        } else {
-            Err(bad())
-        };
-    }
-    let (scheme, rest) = from.split_once("://").ok_or_else(bad)?;
-    if let Some(host) = location.strip_prefix("//") {
-        return Ok(format!("{scheme}://{host}"));
-    }
-    let host = rest.split('/').next().unwrap_or(rest);
-    if !location.starts_with('/') {
-        return Err(bad());
-    }
-    Ok(format!("{scheme}://{host}{location}"))
 }
 
 /// Tells calls that were never sent from calls that may have been carried out. `trusted` is the file of the only

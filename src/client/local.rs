@@ -1,6 +1,6 @@
 //! The socket of the scheduler on this machine. There the kernel says who calls, so that nobody needs a login.
 
-use std::net::{IpAddr, ToSocketAddrs, UdpSocket};
+use aurora_base::address::resolves_to_this_machine;
 use ureq::http::Uri;
 
 /// Where the packages' scheduler listens.
@@ -8,16 +8,8 @@ pub const SOCKET: &str = "/run/aurora/scheduler.sock";
 
 /// Returns whether `url` leads to a port of this machine. Without a port it leads to a proxy or so.
 pub fn is_here(url: &str) -> bool {
-    let Ok(uri) = url.parse::<Uri>() else {
-        return false;
-    };
-    let (Some(host), Some(_)) = (uri.host(), uri.port_u16()) else {
-        return false;
-    };
-    let addresses = (host.trim_matches(['[', ']']), 0).to_socket_addrs();
-    let mut ips = addresses.into_iter().flatten().map(|it| it.ip());
-    // Only addresses of this machine can be bound.
-    ips.any(|ip: IpAddr| !ip.is_unspecified() && UdpSocket::bind((ip, 0)).is_ok())
+    let uri: Uri = url.parse().unwrap_or_default();
+    uri.port().is_some() && uri.host().is_some_and(resolves_to_this_machine)
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Parser of `.netrc`, with the quoting, comments and macros that curl accepts.
 
+use aurora_base::address::strip_brackets;
 use aurora_base::config_file::ParseError;
 
 /// The credentials for one host.
@@ -56,8 +57,7 @@ pub fn find(text: &str, host: &str) -> Result<Option<Credentials>, ParseError> {
 }
 
 fn is_same_host(one: &str, other: &str) -> bool {
-    let [one, other] = [one, other].map(|host| host.trim_matches(['[', ']']));
-    one.eq_ignore_ascii_case(other)
+    strip_brackets(one).eq_ignore_ascii_case(strip_brackets(other))
 }
 
 struct Tokens<'t> {

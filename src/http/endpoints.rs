@@ -3,6 +3,7 @@
 use super::state::Shared;
 use super::vars::json_response;
 use super::{path, stream, tide_adapter};
+use aurora_base::address::HostPort;
 use aurora_base::clock;
 use aurora_base::frame;
 use aurora_discovery::endpoints::{Endpoint, Endpoints, Scope};
@@ -114,11 +115,7 @@ fn entry(endpoint: &Endpoint) -> Value {
 /// A target of its own, as its labels are.
 fn group(job: &JobKey, endpoint: &Endpoint, port: u16) -> Value {
     let host = &endpoint.host;
-    let target = if host.contains(':') {
-        format!("[{host}]:{port}")
-    } else {
-        format!("{host}:{port}")
-    };
+    let target = HostPort::new(host, port).to_string();
     let mut labels = Map::new();
     let mut label = |name: String, value: &str| drop(labels.insert(name, value.into()));
     label("aurora_role".to_owned(), job.role());

@@ -3,6 +3,7 @@
 //! A page of another origin can make a browser post here, with the credentials that the browser has stored. Another
 //! port of the same host is another origin too: any task can listen on one.
 
+use aurora_base::address::UrlParts;
 use aurora_net::http1::{Method, Request};
 
 /// Whether a request may reach its route. `cors_origin` is the value of `-enable_cors_for`.
@@ -19,10 +20,16 @@ fn is_same_origin(request: &Request) -> bool {
         // The browser's own verdict also holds behind a proxy that rewrites Host.
         (Some(site), _) => matches!(site, "same-origin" | "none"),
         // Over plain HTTP, browsers send only Origin.
-        (None, Some(origin)) => origin.split_once("://").is_some_and(|(scheme, authority)| {
-            header("host").is_some_and(|host| host.eq_ignore_ascii_case(authority))
-                && (scheme == "https" || !request.peer.tls)
-        }),
+        (None, Some(origin)) => {
+            let UrlParts {
+                scheme,
+                authority,
+                rest,
+            } = UrlParts::split(origin);
+            rest.is_empty()
+                && header("host").is_some_and(|host| host.eq_ignore_ascii_case(authority))
+                && scheme.is_some_and(|it| it == "https" || !request.peer.tls)
+        }
         // Not a browser.
         (None, None) => true,
     }

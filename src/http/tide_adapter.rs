@@ -4,6 +4,7 @@ use super::routes::{self, Routes};
 use super::state::{App, HttpState, Leadership, Shared};
 use super::stream::LazyBody;
 use super::{graph, gzip, probe};
+use aurora_base::address::HostPort;
 use aurora_base::clock::{self, Instant};
 use aurora_base::stats::{Registry, Sliding};
 use aurora_net::http1::{self, Body, Drained, Handler, HandlerOutcome, Limits, Listeners, Method};
@@ -113,10 +114,7 @@ impl TideAdapter {
     /// Whether a request at the Unix socket is meant for another scheduler on this machine: the client finds the
     /// socket by itself, and knows only the port that it was told.
     fn is_misdirected(&self, request: &http1::Request) -> bool {
-        let port = |host: &str| {
-            host.rsplit_once(':')
-                .and_then(|it| it.1.parse::<u16>().ok())
-        };
+        let port = |host: &str| HostPort::parse_with_port(host)?.port;
         let meant = request.headers.first("host").and_then(port);
         request.peer.address.is_none()
             && meant.is_some_and(|it| Some(it) != port(&self.app.config.advertised))

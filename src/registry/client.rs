@@ -4,12 +4,12 @@
 
 use super::credentials::Credentials;
 use super::reference::Reference;
+use aurora_base::address::is_loopback;
 use aurora_base::base64;
 use aurora_net::web::{Web, explain};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 use std::io::{self, Read};
-use std::net::IpAddr;
 use std::time::Duration;
 use thiserror::Error;
 use ureq::Body;
@@ -94,9 +94,7 @@ pub fn escape(text: &str) -> String {
 /// Whether a URL names a loopback host, which may do without TLS. Uses the parser that the request will use.
 fn is_local(url: &str) -> bool {
     let uri: Uri = url.parse().unwrap_or_default();
-    let host = uri.host().unwrap_or_default();
-    let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
-    host == "localhost" || address.is_ok_and(|it| it.is_loopback())
+    uri.host().is_some_and(is_loopback)
 }
 
 /// Whether the registry at `base` may direct credentials to the token server at `realm`.

@@ -1,6 +1,7 @@
 //! Logins of registries, in the format of the files that `docker login` writes.
 
 use super::reference::Reference;
+use aurora_base::address::UrlParts;
 use aurora_base::base64;
 use serde_json::Value;
 
@@ -23,8 +24,7 @@ impl Credentials {
         // The older format has no level above the registries.
         let all = file.get("auths").unwrap_or(&file).as_object()?;
         let is_meant = |key: &str| {
-            let host = key.split_once("://").map_or(key, |(_, host)| host);
-            let host = host.split('/').next().unwrap_or_default();
+            let host = UrlParts::split(key).authority;
             host == image.registry || host == DOCKER_HUB_KEY && image.registry == "docker.io"
         };
         let (_, entry) = all.iter().find(|(key, _)| is_meant(key))?;

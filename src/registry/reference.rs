@@ -1,5 +1,6 @@
 //! Names of images: `registry:port/path:tag@digest`, where all but the path may be missing.
 
+use aurora_base::address::HostPort;
 use std::fmt;
 use std::net::Ipv6Addr;
 use thiserror::Error;
@@ -94,16 +95,16 @@ impl Reference {
 
 /// Whether a text is a host name or an IP address, with an optional port.
 fn is_authority(text: &str) -> bool {
-    let is_port = |port: &str| !port.starts_with('+') && port.parse::<u16>().is_ok();
-    let with_port = text.rsplit_once(':').filter(|(_, port)| is_port(port));
-    let host = with_port.map_or(text, |(host, _)| host);
-    if let Some(address) = host.strip_prefix('[').and_then(|it| it.strip_suffix(']')) {
-        return address.parse::<Ipv6Addr>().is_ok();
-    }
-    host.starts_with(|it: char| it.is_ascii_alphanumeric())
-        && host
-            .chars()
-            .all(|it| it.is_ascii_alphanumeric() || ".-".contains(it))
+    let Some(address @ HostPort { host, .. }) = HostPort::parse(text) else {
+        return false;
+    };
+    // Docker's grammar is stricter than ours.
+    let is_host = if text.starts_with('[') {
+        host.parse::<Ipv6Addr>().is_ok()
+    } else {
+        host.starts_with(|it: char| it.is_ascii_alphanumeric()) && !host.contains([':', '_'])
+    };
+    is_host && address.has_valid_host() && !text.ends_with(':') && !text.contains('+')
 }
 
 impl fmt::Display for Reference {

@@ -1,7 +1,7 @@
 //! The replicas of an ensemble as the command line names them, and which of them this one is.
 
+use aurora_base::address::{HostPort, resolves_to_this_machine};
 use std::collections::BTreeSet;
-use std::net::{IpAddr, ToSocketAddrs, UdpSocket};
 
 /// Longest `host:port`.
 const ADDRESS_BYTES_MAX: usize = super::wire::ADDRESS_BYTES_MAX;
@@ -87,17 +87,17 @@ impl Peers {
 
 /// Host and port.
 fn split(address: &str) -> Option<(&str, u16)> {
-    let (host, port) = address.rsplit_once(':')?;
-    let port = port.parse().ok().filter(|port| *port != 0)?;
-    let is_host = |c: char| c.is_ascii_alphanumeric() || ".-_:[]".contains(c);
-    (!host.is_empty() && host.chars().all(is_host)).then_some((host, port))
+    let address = HostPort::parse_with_port(address).filter(HostPort::has_valid_host)?;
+    Some((address.host, address.port.filter(|port| *port != 0)?))
 }
 
 /// The one address with this port whose host is this machine.
 fn own_of(addresses: &[String], port: u16) -> Result<String, String> {
     let mut found = Vec::new();
     for address in addresses {
-        if split(address).is_some_and(|(_, given)| given == port) && is_here(address) {
+        if split(address)
+            .is_some_and(|(host, given)| given == port && resolves_to_this_machine(host))
+        {
             found.push(address);
         }
     }
@@ -108,15 +108,6 @@ fn own_of(addresses: &[String], port: u16) -> Result<String, String> {
             "more than one of them is this machine with port {port}"
         )),
     }
-}
-
-/// Whether a name leads to this machine: it can bind only its own addresses.
-fn is_here(address: &str) -> bool {
-    let Ok(resolved) = address.to_socket_addrs() else {
-        return false;
-    };
-    let mut ips = resolved.map(|address| address.ip());
-    ips.any(|ip: IpAddr| !ip.is_unspecified() && UdpSocket::bind((ip, 0)).is_ok())
 }
 
 #[cfg(test)]

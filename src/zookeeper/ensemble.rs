@@ -1,5 +1,6 @@
 //! The servers of a ZooKeeper ensemble.
 
+use aurora_base::address::HostPort;
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
@@ -60,7 +61,6 @@ impl Ensemble {
     /// The addresses, if no name has to be looked up.
     pub fn addresses(&self) -> Option<Vec<SocketAddr>> {
         let address = |(host, port): &(String, u16)| {
-            let host = host.trim_matches(['[', ']']);
             Some(SocketAddr::new(host.parse::<IpAddr>().ok()?, *port))
         };
         self.servers.iter().map(address).collect()
@@ -72,7 +72,7 @@ impl fmt::Display for Ensemble {
         let servers: Vec<String> = self
             .servers
             .iter()
-            .map(|(h, p)| format!("{h}:{p}"))
+            .map(|(h, p)| HostPort::new(h, *p).to_string())
             .collect();
         write!(f, "{}{}", servers.join(","), self.chroot)
     }
@@ -97,15 +97,8 @@ pub fn check_path(path: &str) -> Result<(), &'static str> {
 }
 
 fn server(text: &str) -> Option<(String, u16)> {
-    let (host, port) = match text.rsplit_once(':') {
-        // The colons of a bare IPv6 address begin no port.
-        Some((host, port)) if !host.contains(':') || host.ends_with(']') => {
-            (host, port.parse().ok()?)
-        }
-        _ => (text, PORT),
-    };
-    let is_name = |c: char| c.is_ascii_alphanumeric() || "-._:[]".contains(c);
-    (!host.is_empty() && host.chars().all(is_name)).then(|| (host.to_owned(), port))
+    let server = HostPort::parse(text).filter(HostPort::has_valid_host)?;
+    Some((server.host.to_owned(), server.port.unwrap_or(PORT)))
 }
 
 #[cfg(test)]
@@ -116,7 +109,8 @@ mod tests {
     fn servers_and_paths_are_read_as_zookeepers_clients_do() {
         let read = |text: &str| Ensemble::parse(text).unwrap();
         let all = read("a:1, b,[::1]:3,::1/x/y");
-        assert_eq!(all.to_string(), "a:1,b:2181,[::1]:3,::1:2181/x/y");
+        assert_eq!(all.to_string(), "a:1,b:2181,[::1]:3,[::1]:2181/x/y");
+        assert_eq!(read(&all.to_string()), all);
         assert_eq!(all.path("/z/"), "/x/y/z");
         assert_eq!(read("a").path("/"), "/");
         assert_eq!(all.addresses(), None);

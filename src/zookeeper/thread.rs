@@ -1,11 +1,12 @@
 //! A registration on a thread of its own, for programs that have threads and a name service.
 
 use super::registration::{Registration, RegistrationEvent};
+use aurora_base::address::HostPort;
 use aurora_base::clock::{self, Instant};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use std::io::Read;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::SocketAddr;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::net::UnixStream;
 use std::thread::{Builder, JoinHandle};
@@ -16,10 +17,7 @@ const LEAVE: Duration = Duration::from_secs(2);
 
 /// Looks names up. One that is not found does not keep the others away.
 pub(super) fn look_up(names: &[(String, u16)]) -> Vec<SocketAddr> {
-    let find = |(host, port): &(String, u16)| {
-        let host = host.trim_matches(['[', ']']);
-        (host, *port).to_socket_addrs().into_iter().flatten()
-    };
+    let find = |(host, port): &(String, u16)| HostPort::new(host, *port).resolve();
     names.iter().flat_map(find).collect()
 }
 

@@ -5,6 +5,7 @@
 
 use super::Inner;
 use super::target::{decode, encode};
+use aurora_base::address::{HostPort, UrlParts, is_loopback};
 use aurora_net::http1::Request;
 
 const COOKIE: &str = "aurora-scheduler";
@@ -24,7 +25,8 @@ impl SchedulerUrl {
     pub(super) fn of(inner: &Inner, request: &Request) -> Self {
         let headers = &request.headers;
         let scheduler = inner.session.as_ref().and_then(|it| it.scheduler());
-        let scheduler = scheduler.as_deref().map(host_of);
+        let scheduler = scheduler.as_deref().and_then(HostPort::parse_with_port);
+        let scheduler = scheduler.map(|it| it.host);
         let own = headers.first("host").unwrap_or_default();
         Self::find(
             headers.first("referer"),
@@ -42,12 +44,8 @@ impl SchedulerUrl {
     ) -> Self {
         // Somebody else's page must not get a link that says it is the scheduler's.
         let is_ours = |origin: &str| {
-            let host = origin
-                .split_once("://")
-                .map(|(_, address)| host_of(address));
-            host.is_some_and(|host| {
-                scheduler.is_some_and(|it| is_same(it, host)) || is_same(host_of(own), host)
-            })
+            let known = [scheduler, host_of(own)];
+            host_of(origin).is_some_and(|host| known.iter().flatten().any(|it| is_same(it, host)))
         };
         let came_from = referer.and_then(origin_of);
         let came_from = came_from.filter(|it| !it.ends_with(&format!("://{own}")) && is_ours(it));
@@ -61,7 +59,7 @@ impl SchedulerUrl {
         let mut pairs = cookies.unwrap_or_default().split(';');
         let remembered = pairs.find_map(|pair| pair.trim().strip_prefix(COOKIE)?.strip_prefix('='));
         let remembered = remembered.and_then(|value| origin_of(&decode(value, false)?));
-        let usual = || scheduler.map(|host| format!("http://{host}:{PORT}"));
+        let usual = || scheduler.map(|host| format!("http://{}", HostPort::new(host, PORT)));
         Self {
             origin: remembered.filter(|it| is_ours(it)).or_else(usual),
             cookie: None,
@@ -71,31 +69,19 @@ impl SchedulerUrl {
 
 /// Scheme, host and port of an address.
 fn origin_of(address: &str) -> Option<String> {
-    let (scheme, rest) = address.split_once("://")?;
-    let authority = rest.split('/').next()?;
-    let good = |c: char| c.is_ascii_alphanumeric() || ".-:[]".contains(c);
-    let known = matches!(scheme, "http" | "https") && !authority.is_empty();
-    (known && authority.chars().all(good)).then(|| format!("{scheme}://{authority}"))
+    let url = UrlParts::split(address);
+    let scheme = url.scheme.filter(|it| matches!(*it, "http" | "https"))?;
+    let authority = HostPort::parse(url.authority).filter(HostPort::has_valid_host)?;
+    Some(format!("{scheme}://{authority}"))
 }
 
-/// The host in `host:port`.
-fn host_of(authority: &str) -> &str {
-    match authority.rsplit_once(':') {
-        Some((host, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => host,
-        _ => authority,
-    }
+fn host_of(url: &str) -> Option<&str> {
+    Some(UrlParts::split(url).host_port()?.host)
 }
 
-/// Whether two names mean one machine; this one has many.
+/// Whether two hosts are the same machine. Browsers resolve `*.localhost` to a loopback address.
 fn is_same(one: &str, other: &str) -> bool {
-    let is_own = |host: &str| {
-        host == "localhost"
-            || host.ends_with(".localhost")
-            || host
-                .parse()
-                .is_ok_and(|ip: std::net::Ipv4Addr| ip.is_loopback())
-            || host == "[::1]"
-    };
+    let is_own = |host: &str| is_loopback(host) || host.ends_with(".localhost");
     one.eq_ignore_ascii_case(other) || (is_own(one) && is_own(other))
 }
 

@@ -3,6 +3,7 @@
 use super::MesosError;
 use super::events::Event;
 use super::record_io::RecordIo;
+use aurora_base::address::{HostPort, UrlParts};
 use aurora_base::base64;
 use aurora_net::http1::client::{Client, ClientError, ClientLimits, Incoming, Outgoing, connect};
 use aurora_net::http1::{Method, Socket};
@@ -75,10 +76,9 @@ async fn resolve(authority: &str) -> Result<SocketAddr, MesosError> {
 /// The `HOST:PORT` in the answer of a master that does not lead. It comes without a scheme, and in some versions
 /// without a path.
 fn leader(location: &str) -> Option<String> {
-    let rest = location.strip_prefix("http:").unwrap_or(location);
-    let rest = rest.trim_start_matches('/');
-    let authority = rest.split('/').next().unwrap_or_default();
-    authority.contains(':').then(|| authority.to_owned())
+    let url = UrlParts::split(location);
+    let address = HostPort::parse_with_port(url.authority)?;
+    matches!(url.scheme, None | Some("http")).then(|| address.to_string())
 }
 
 impl Connection {

@@ -1,6 +1,7 @@
 //! Finds the master to begin with.
 
 use super::MesosError;
+use aurora_base::address::HostPort;
 use aurora_base::secret::hide;
 use aurora_net::rt;
 use aurora_zookeeper::{Ensemble, read_children};
@@ -31,15 +32,8 @@ pub(super) async fn master(address: &str) -> Result<String, MesosError> {
 /// The address in a master's node.
 fn leader(node: &[u8]) -> Option<String> {
     let info: Value = serde_json::from_slice(node).ok()?;
-    let (ip, port) = (
-        info["address"]["ip"].as_str()?,
-        info["address"]["port"].as_u64()?,
-    );
-    Some(if ip.contains(':') {
-        format!("[{ip}]:{port}")
-    } else {
-        format!("{ip}:{port}")
-    })
+    let port = info["address"]["port"].as_u64()?.try_into().ok()?;
+    Some(HostPort::new(info["address"]["ip"].as_str()?, port).to_string())
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 //! Functions over bytes. Input is hostile: a fault names the byte where it was noticed.
 
 use super::message::{Headers, Method, Version};
+use aurora_base::address::UrlParts;
 use std::fmt;
 use std::mem::MaybeUninit;
 
@@ -264,21 +265,11 @@ fn target_of(raw: &str, method: Method) -> Option<String> {
     if raw.starts_with('/') || (raw == "*" && method == Method::Options) {
         return Some(raw.to_owned());
     }
-    let scheme_end = raw.find("://")?;
-    if !matches!(
-        raw[..scheme_end].to_ascii_lowercase().as_str(),
-        "http" | "https"
-    ) {
-        return None;
-    }
-    let rest = &raw[scheme_end + 3..];
-    match rest.find(['/', '?']) {
-        Some(0) => None,
-        Some(at) if rest[at..].starts_with('/') => Some(rest[at..].to_owned()),
-        Some(at) => Some(format!("/{}", &rest[at..])),
-        None if rest.is_empty() => None,
-        None => Some("/".to_owned()),
-    }
+    let url = UrlParts::split(raw);
+    let scheme = url.scheme?.to_ascii_lowercase();
+    let slash = if url.rest.starts_with('/') { "" } else { "/" };
+    (matches!(scheme.as_str(), "http" | "https") && !url.authority.is_empty())
+        .then(|| format!("{slash}{}", url.rest))
 }
 
 /// Copies the headers, and returns the offset of each in the head.

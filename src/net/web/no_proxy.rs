@@ -1,5 +1,6 @@
 //! `no_proxy`: servers that are asked without a proxy.
 
+use aurora_base::address::{HostPort, strip_brackets};
 use std::net::IpAddr;
 
 /// The entries of the list. As with curl, `example.org` and `.example.org` stand for the name and all below it,
@@ -17,23 +18,12 @@ impl NoProxy {
 
     /// Returns whether a host, as written in an address, is on the list.
     pub(super) fn has(&self, host: &str, port: Option<u16>) -> bool {
-        let host = host.trim_matches(['[', ']']).to_ascii_lowercase();
-        self.0.iter().any(|entry| {
-            let (entry, only) = split_port(entry);
-            let is_port = only.is_none() || only == port;
-            is_port && (entry == "*" || is_covered(&host, entry))
+        let host = strip_brackets(host).to_ascii_lowercase();
+        let mut entries = self.0.iter().filter_map(|entry| HostPort::parse(entry));
+        entries.any(|entry| {
+            let is_port = entry.port.is_none() || entry.port == port;
+            is_port && (entry.host == "*" || is_covered(&host, entry.host))
         })
-    }
-}
-
-fn split_port(entry: &str) -> (&str, Option<u16>) {
-    match entry.rsplit_once(':') {
-        // The colons of an IPv6 address without brackets begin no port.
-        Some((host, port)) if !host.contains(':') || host.ends_with(']') => match port.parse() {
-            Ok(port) => (host, Some(port)),
-            Err(_) => (entry, None),
-        },
-        _ => (entry, None),
     }
 }
 
@@ -43,7 +33,7 @@ fn is_covered(host: &str, entry: &str) -> bool {
             Some((network, bits)) => (network, Some(bits)),
             None => (entry, None),
         };
-        let Ok(network) = network.trim_matches(['[', ']']).parse::<IpAddr>() else {
+        let Ok(network) = strip_brackets(network).parse::<IpAddr>() else {
             return false;
         };
         return match bits.map(str::parse) {

@@ -1,7 +1,7 @@
 //! The proxy for each request, by the variables that curl reads.
 
 use super::no_proxy::NoProxy;
-use std::net::IpAddr;
+use aurora_base::address::{UrlParts, is_loopback};
 use ureq::http::Uri;
 use ureq::{Error, Proxy};
 
@@ -53,8 +53,8 @@ impl Proxies {
         };
         let host = uri.host().unwrap_or_default();
         let port = uri.port_u16().unwrap_or(port);
-        let is_spared = self.spared.has(host, Some(port))
-            || self.is_this_machine_spared && is_this_machine(host);
+        let is_spared =
+            self.spared.has(host, Some(port)) || self.is_this_machine_spared && is_loopback(host);
         match named {
             Some(named) if !is_spared => match named {
                 Ok(proxy) => Ok(Some(proxy)),
@@ -68,22 +68,14 @@ impl Proxies {
 fn parse(variable: &str, value: &str) -> ProxySetting {
     // The message leaves the value out, as it may hold a password.
     let bad = || format!("{variable} is not the address of a proxy, as http://host:3128 is");
-    let value = value.trim().trim_end_matches('/');
-    let (scheme, place) = value.split_once("://").unwrap_or(("http", value));
-    let uri: Uri = format!("{scheme}://{place}").parse().map_err(|_| bad())?;
-    let port = match (uri.port_u16(), scheme) {
+    let url = UrlParts::split(value.trim());
+    let (scheme, authority) = (url.scheme.unwrap_or("http"), url.authority);
+    let port = match (url.host_port().ok_or_else(bad)?.port, scheme) {
         (Some(_), _) => String::new(),
         (None, "https") => ":443".to_owned(),
         (None, _) => format!(":{PORT}"),
     };
-    let authority = uri.authority().ok_or_else(bad)?;
     Proxy::new(&format!("{scheme}://{authority}{port}")).map_err(|_| bad())
-}
-
-fn is_this_machine(host: &str) -> bool {
-    let bare = host.trim_matches(['[', ']']);
-    let address = bare.parse::<IpAddr>();
-    host.eq_ignore_ascii_case("localhost") || address.is_ok_and(|it| it.is_loopback())
 }
 
 #[cfg(test)]

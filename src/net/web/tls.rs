@@ -1,5 +1,6 @@
 //! TLS over any connection. The connector of `ureq` cannot take our certificate verifier.
 
+use aurora_base::address::strip_brackets;
 use futures_rustls::pki_types::ServerName;
 use futures_rustls::rustls::{ClientConfig, ClientConnection, Stream};
 use std::fmt;
@@ -24,7 +25,7 @@ impl TlsTransport {
         connection: Box<dyn Transport>,
     ) -> Result<Self, Error> {
         let host = details.uri.host().unwrap_or_default();
-        let host = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
+        let host = ServerName::try_from(strip_brackets(host).to_owned());
         let host = host.map_err(|error| Error::Other(error.into()))?;
         let sizes = details.config;
         let mut new = Self {
