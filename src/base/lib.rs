@@ -15,6 +15,7 @@ pub mod clock;
 pub mod config_file;
 pub mod frame;
 pub mod mistake;
+pub mod percent;
 pub mod rng;
 pub mod secret;
 pub mod stats;

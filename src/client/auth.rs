@@ -45,13 +45,12 @@ impl Authentication {
         let Some(entry) = netrc::find(&text, host)? else {
             return Ok(Self::Nobody);
         };
-        let token = base64::encode(format!("{}:{}", entry.user, entry.password).as_bytes());
         let kind = if entry.is_default {
             Self::Default
         } else {
             Self::Password
         };
-        Ok(kind(format!("Basic {token}")))
+        Ok(kind(base64::basic_auth(&entry.user, &entry.password)))
     }
 
     /// Returns the value of `Authorization`.

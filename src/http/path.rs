@@ -1,6 +1,8 @@
 //! Parts of paths and queries, percent-decoded.
 
 use super::state::Shared;
+use aurora_base::percent;
+pub(super) use aurora_base::percent::encode;
 use tide::{Request, StatusCode};
 
 /// Returns a part of the path by its name in the route, decoded.
@@ -10,7 +12,7 @@ use tide::{Request, StatusCode};
 /// 400 if it is not UTF-8 once decoded.
 pub(super) fn parameter(request: &Request<Shared>, name: &str) -> tide::Result<String> {
     let raw = request.param(name)?;
-    decode(raw, false).ok_or_else(|| {
+    decode(raw).ok_or_else(|| {
         tide::Error::from_str(
             StatusCode::BadRequest,
             "malformed percent-encoding in the path",
@@ -25,48 +27,13 @@ pub(super) fn query(request: &Request<Shared>, name: &str) -> Option<String> {
 
 /// The first value under `name` in a form or query, decoded.
 pub(super) fn form(text: &str, name: &str) -> Option<String> {
-    text.split('&')
-        .map(|pair| pair.split_once('=').unwrap_or((pair, "")))
-        .find(|(key, _)| decode(key, true).as_deref() == Some(name))
-        .and_then(|(_, value)| decode(value, true))
+    let (_, value) = percent::decode_pairs(text).find(|(key, _)| key.as_deref() == Some(name))?;
+    value.filter(|it| !it.contains(char::is_control))
 }
 
-/// Decodes `%XX` (and, in forms, `+`); `None` if that is not UTF-8 or holds control characters.
-pub(super) fn decode(text: &str, is_form: bool) -> Option<String> {
-    let mut out = Vec::with_capacity(text.len());
-    let mut bytes = text.bytes();
-    while let Some(byte) = bytes.next() {
-        match byte {
-            b'%' => {
-                let mut digit = || char::from(bytes.next()?).to_digit(16);
-                let value = digit()? << 4 | digit()?;
-                out.push(u8::try_from(value).ok()?);
-            }
-            b'+' if is_form => out.push(b' '),
-            _ => out.push(byte),
-        }
-    }
-    String::from_utf8(out)
-        .ok()
-        .filter(|text| !text.chars().any(char::is_control))
-}
-
-/// Encodes a text as one part of a path.
-pub(super) fn encode(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            out.push(char::from(byte));
-        } else {
-            out.push('%');
-            for digit in [byte >> 4, byte & 15] {
-                out.push(
-                    char::from_digit(u32::from(digit), 16).map_or('0', |c| c.to_ascii_uppercase()),
-                );
-            }
-        }
-    }
-    out
+/// Decodes a path segment; `None` if it is malformed or has control characters.
+pub(super) fn decode(text: &str) -> Option<String> {
+    percent::decode(text).filter(|it| !it.contains(char::is_control))
 }
 
 #[cfg(test)]
@@ -74,16 +41,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parts_decode_once_and_encode_back() {
-        assert_eq!(decode("www%2Fdata", false).as_deref(), Some("www/data"));
-        assert_eq!(decode("%2525", false).as_deref(), Some("%25"));
-        assert_eq!(decode("a+b", false).as_deref(), Some("a+b"));
-        assert_eq!(decode("a+b", true).as_deref(), Some("a b"));
-        assert_eq!(decode("caf%C3%A9", false).as_deref(), Some("caf\u{e9}"));
-        for bad in ["%", "%4", "%zz", "%ff", "%00", "%0a"] {
-            assert_eq!(decode(bad, false), None, "{bad}");
+    fn control_characters_are_rejected() {
+        assert_eq!(decode("www%2Fdata").as_deref(), Some("www/data"));
+        for bad in ["%00", "%0a"] {
+            assert_eq!(decode(bad), None, "{bad}");
+            assert_eq!(form(&format!("a={bad}"), "a"), None, "{bad}");
         }
-        assert_eq!(encode("a/b \u{e9}"), "a%2Fb%20%C3%A9");
     }
 
     #[test]

@@ -100,8 +100,7 @@ impl SecretKey {
         hash.input(self.kind.header().as_bytes());
         hash.input(&self.bytes);
         hash.result(&mut digest);
-        let shown = digest.iter().take(FINGERPRINT_BYTES);
-        shown.map(|byte| format!("{byte:02x}")).collect()
+        hex::encode(&digest[..FINGERPRINT_BYTES])
     }
 }
 
@@ -243,9 +242,7 @@ pub fn write_new(draft: &Path, key: &SecretKey) -> Result<(), KeyError> {
         .mode(KEY_FILE_MODE)
         .open(draft)
         .map_err(io_error("create", draft))?;
-    let mut line = format!("{} ", key.kind.header());
-    line.extend(key.bytes.iter().map(|b| format!("{b:02x}")));
-    line.push('\n');
+    let line = format!("{} {}\n", key.kind.header(), hex::encode(key.bytes));
     // The umask may have removed the group's right to read, which the other daemon needs.
     file.set_permissions(fs::Permissions::from_mode(KEY_FILE_MODE))
         .and_then(|()| file.write_all(line.as_bytes()))
@@ -307,22 +304,8 @@ pub fn load(path: &Path, wanted: KeyKind) -> Result<SecretKey, KeyError> {
             wanted,
         });
     }
-    let bytes = parse_hex(digits).ok_or_else(malformed)?;
+    let bytes = hex::FromHex::from_hex(digits).map_err(|_| malformed())?;
     Ok(SecretKey { kind: found, bytes })
-}
-
-fn parse_hex(digits: &str) -> Option<[u8; KEY_BYTES]> {
-    let digits = digits.as_bytes();
-    if digits.len() != KEY_BYTES * 2 {
-        return None;
-    }
-    let mut bytes = [0; KEY_BYTES];
-    for (byte, pair) in bytes.iter_mut().zip(digits.chunks_exact(2)) {
-        let high = char::from(pair[0]).to_digit(16)?;
-        let low = char::from(pair[1]).to_digit(16)?;
-        *byte = u8::try_from(high << 4 | low).ok()?;
-    }
-    Some(bytes)
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@
 use super::credentials::Credentials;
 use super::reference::Reference;
 use aurora_base::address::is_loopback;
-use aurora_base::base64;
+use aurora_base::{base64, percent};
 use aurora_net::web::{Web, explain};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
@@ -80,17 +80,6 @@ pub struct Registry<'a> {
     authorization: Option<String>,
 }
 
-/// Encodes a value for a query.
-pub fn escape(text: &str) -> String {
-    let escaped = |byte: u8| match byte {
-        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'.' | b'_' => {
-            char::from(byte).to_string()
-        }
-        _ => format!("%{byte:02X}"),
-    };
-    text.bytes().map(escaped).collect()
-}
-
 /// Whether a URL names a loopback host, which may do without TLS. Uses the parser that the request will use.
 fn is_local(url: &str) -> bool {
     let uri: Uri = url.parse().unwrap_or_default();
@@ -108,12 +97,7 @@ fn digest_of(bytes: &[u8]) -> String {
 }
 
 fn to_digest(hash: Sha256) -> String {
-    let hex: String = hash
-        .finalize()
-        .iter()
-        .map(|it| format!("{it:02x}"))
-        .collect();
-    format!("sha256:{hex}")
+    format!("sha256:{}", hex::encode(hash.finalize()))
 }
 
 fn read_text(response: Response<Body>) -> Result<Vec<u8>, RegistryError> {
@@ -189,8 +173,7 @@ impl<'a> Registry<'a> {
 
     fn basic(&self) -> Option<String> {
         let login = self.login?;
-        let pair = format!("{}:{}", login.user, login.password);
-        Some(format!("Basic {}", base64::encode(pair.as_bytes())))
+        Some(base64::basic_auth(&login.user, &login.password))
     }
 
     /// Does what a registry asks for: sends the login itself, or changes it for a token.
@@ -212,7 +195,7 @@ impl<'a> Registry<'a> {
             return Err(RegistryError::Malformed("its token server has no TLS"));
         }
         let sign = if realm.contains('?') { '&' } else { '?' };
-        let service = escape(value("service").unwrap_or_default());
+        let service = percent::encode(value("service").unwrap_or_default());
         let path = &self.image.path;
         let address = format!("{realm}{sign}service={service}&scope=repository:{path}:pull");
         let response = self.send(&address, self.basic().as_deref())?;

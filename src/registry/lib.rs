@@ -6,6 +6,6 @@ mod client;
 mod credentials;
 mod reference;
 
-pub use client::{Blob, DigestReader, Manifest, Registry, RegistryError, escape};
+pub use client::{Blob, DigestReader, Manifest, Registry, RegistryError};
 pub use credentials::Credentials;
 pub use reference::{BadName, Reference};

@@ -14,13 +14,14 @@ use super::parameters::Request;
 use super::{ContainerConfig, credentials, holds_socket, linkage};
 use crate::cgroup::mount_points;
 use crate::limits::LimitConfig;
+use aurora_base::percent;
 use aurora_base::rng::Rng;
 use aurora_executor::confinement::{self, ProcessLimits};
 use aurora_executor::paths;
 use aurora_net::http1::Method;
 use aurora_protocol::container::ContainerSpec;
 use aurora_protocol::order::Order;
-use aurora_registry::{Reference, escape};
+use aurora_registry::Reference;
 use nix::unistd::{Gid, Uid};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
@@ -108,7 +109,7 @@ impl Docker {
     }
 
     async fn look_at(&self, image: &str) -> Result<Option<Value>, DockerError> {
-        let target = format!("/images/{}/json", escape(image));
+        let target = format!("/images/{}/json", percent::encode(image));
         match self.engine.call(Method::Get, &target, None).await {
             Ok(found) => Ok(Some(found)),
             Err(error) if error.is_missing() => Ok(None),
@@ -156,7 +157,7 @@ impl Docker {
         };
         let request = self.request(start, &spec, image, parameters, command)?;
         let name = name_of(&start.order.task);
-        let create = format!("/containers/create?name={}", escape(&name));
+        let create = format!("/containers/create?name={}", percent::encode(&name));
         let mut made = self
             .engine
             .call(Method::Post, &create, Some(&request))
@@ -172,14 +173,14 @@ impl Docker {
                 .await;
         }
         made?;
-        let target = format!("/containers/{}/start", escape(&name));
+        let target = format!("/containers/{}/start", percent::encode(&name));
         self.engine.call(Method::Post, &target, None).await?;
         Ok(())
     }
 
     /// Where the engine keeps what the container changes in its image, if it says so.
     pub(crate) async fn layer_of(&self, name: &str) -> Option<PathBuf> {
-        let target = format!("/containers/{}/json", escape(name));
+        let target = format!("/containers/{}/json", percent::encode(name));
         let found = self.engine.call(Method::Get, &target, None).await.ok()?;
         let layer = found.pointer("/GraphDriver/Data/UpperDir")?.as_str()?;
         Some(PathBuf::from(layer)).filter(|it| it.is_absolute())
@@ -187,7 +188,7 @@ impl Docker {
 
     /// Whether the container is there and runs.
     pub(crate) async fn is_running(&self, name: &str) -> Result<bool, EngineError> {
-        let target = format!("/containers/{}/json", escape(name));
+        let target = format!("/containers/{}/json", percent::encode(name));
         match self.engine.call(Method::Get, &target, None).await {
             Ok(found) => Ok(found.pointer("/State/Running") == Some(&Value::Bool(true))),
             Err(error) if error.is_missing() => Ok(false),
@@ -202,15 +203,15 @@ impl Docker {
         words: &[String],
         environment: &[String],
     ) -> Result<String, EngineError> {
-        let target = format!("/containers/{}/json", escape(name));
+        let target = format!("/containers/{}/json", percent::encode(name));
         let container = self.engine.call(Method::Get, &target, None).await?;
         let command = [&[executor_in(&container)], words].concat();
         let request = json!({"Cmd": command, "Env": environment});
-        let target = format!("/containers/{}/exec", escape(name));
+        let target = format!("/containers/{}/exec", percent::encode(name));
         let made = self.engine.call(Method::Post, &target, Some(&request));
         let made = made.await?;
         let id = made.get("Id").and_then(Value::as_str).unwrap_or_default();
-        let target = format!("/exec/{}/start", escape(id));
+        let target = format!("/exec/{}/start", percent::encode(id));
         let alone = json!({"Detach": true});
         self.engine
             .call(Method::Post, &target, Some(&alone))
@@ -220,7 +221,7 @@ impl Docker {
 
     /// The exit status of such a program, if it has ended.
     pub(super) async fn end_of(&self, program: &str) -> Result<Option<i64>, EngineError> {
-        let target = format!("/exec/{}/json", escape(program));
+        let target = format!("/exec/{}/json", percent::encode(program));
         let found = self.engine.call(Method::Get, &target, None).await?;
         let is_running = found.get("Running") == Some(&Value::Bool(true));
         let status = found.get("ExitCode").and_then(Value::as_i64);
@@ -229,7 +230,7 @@ impl Docker {
 
     /// Ends a container and removes it, if it is there.
     pub(crate) async fn remove(&self, name: &str) -> Result<(), EngineError> {
-        let target = format!("/containers/{}?force=true&v=true", escape(name));
+        let target = format!("/containers/{}?force=true&v=true", percent::encode(name));
         match self.engine.call(Method::Delete, &target, None).await {
             Ok(_) => Ok(()),
             Err(error) if error.is_missing() => Ok(()),

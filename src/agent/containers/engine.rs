@@ -1,10 +1,10 @@
 //! The HTTP API of a Docker engine, on its socket. Podman speaks it too.
 
-use aurora_base::base64;
+use aurora_base::{base64, percent};
 use aurora_net::http1::Method;
 use aurora_net::http1::client::{Client, ClientError, ClientLimits, Outgoing};
 use aurora_net::rt;
-use aurora_registry::{Credentials, Reference, escape};
+use aurora_registry::{Credentials, Reference};
 use serde_json::{Value, json};
 use smol::Async;
 use std::collections::BTreeMap;
@@ -132,8 +132,8 @@ impl Engine {
     ) -> Result<(), EngineError> {
         let target = format!(
             "/images/create?fromImage={}&tag={}",
-            escape(&image.repository()),
-            escape(&image.version)
+            percent::encode(&image.repository()),
+            percent::encode(&image.version)
         );
         let mut headers = Vec::new();
         if let Some(login) = login {

@@ -2,10 +2,10 @@
 
 use super::sandbox::Entry;
 use super::scheduler_url::SchedulerUrl;
-use super::target::encode;
 use super::tasks::{Process, Run, RunState, TaskView};
 use super::usage::Usage;
 use super::{Inner, json};
+use aurora_base::percent::encode;
 use aurora_html::{SCRIPT, STYLE};
 use aurora_net::http1::Response;
 use jiff::Timestamp;

@@ -4,8 +4,8 @@
 //! remembers it.
 
 use super::Inner;
-use super::target::{decode, encode};
 use aurora_base::address::{HostPort, UrlParts, is_loopback};
+use aurora_base::percent::{decode, encode};
 use aurora_net::http1::Request;
 
 const COOKIE: &str = "aurora-scheduler";
@@ -58,7 +58,7 @@ impl SchedulerUrl {
         }
         let mut pairs = cookies.unwrap_or_default().split(';');
         let remembered = pairs.find_map(|pair| pair.trim().strip_prefix(COOKIE)?.strip_prefix('='));
-        let remembered = remembered.and_then(|value| origin_of(&decode(value, false)?));
+        let remembered = remembered.and_then(|value| origin_of(&decode(value)?));
         let usual = || scheduler.map(|host| format!("http://{}", HostPort::new(host, PORT)));
         Self {
             origin: remembered.filter(|it| is_ours(it)).or_else(usual),

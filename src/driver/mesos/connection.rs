@@ -104,11 +104,8 @@ impl Connection {
             (Cow::Borrowed("accept"), json()),
         ];
         if let Some(Credentials { principal, secret }) = login {
-            let pair = base64::encode(format!("{principal}:{secret}").as_bytes());
-            headers.push((
-                Cow::Borrowed("authorization"),
-                format!("Basic {pair}").into(),
-            ));
+            let value = base64::basic_auth(principal, secret);
+            headers.push((Cow::Borrowed("authorization"), value.into()));
         }
         let body = subscribe.to_string();
         let mut authority = master.to_owned();

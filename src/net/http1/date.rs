@@ -2,6 +2,7 @@
 
 use aurora_base::clock::Timestamp;
 use aurora_base::sync::Mutex;
+use jiff::fmt::rfc2822::DateTimePrinter;
 
 /// The Date header's value, made once a second.
 #[derive(Debug, Default)]
@@ -20,36 +21,10 @@ impl DateCache {
 }
 
 /// A second since the Unix epoch in the format of RFC 9110 section 5.6.7.
-pub(super) fn imf_fixdate(second: i64) -> String {
-    const DAYS: [&str; 7] = ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"];
-    const MONTHS: [&str; 12] = [
-        "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
-    ];
-    let days = second.div_euclid(86_400);
-    let clock = second.rem_euclid(86_400);
-    // Days to a date of the Gregorian calendar, counted in 400-year eras that start on 1 March.
-    let shifted = days + 719_468;
-    let era = shifted.div_euclid(146_097);
-    let day_of_era = shifted.rem_euclid(146_097);
-    let year_of_era =
-        (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let month_from_march = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * month_from_march + 2) / 5 + 1;
-    let month = if month_from_march < 10 {
-        month_from_march + 2
-    } else {
-        month_from_march - 10
-    };
-    let year = year_of_era + era * 400 + i64::from(month < 2);
-    format!(
-        "{}, {day:02} {} {year:04} {:02}:{:02}:{:02} GMT",
-        DAYS[usize::try_from(days.rem_euclid(7)).unwrap_or(0)],
-        MONTHS[usize::try_from(month).unwrap_or(0)],
-        clock / 3600,
-        clock / 60 % 60,
-        clock % 60,
-    )
+fn imf_fixdate(second: i64) -> String {
+    let time = jiff::Timestamp::from_second(second).unwrap_or_default();
+    let text = DateTimePrinter::new().timestamp_to_rfc9110_string(&time);
+    text.unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -209,12 +209,9 @@ fn login(proxy: &Proxy) -> String {
     if proxy.username().is_none() && proxy.password().is_none() {
         return String::new();
     }
-    let (name, password) = (proxy.username(), proxy.password());
-    let both = format!(
-        "{}:{}",
-        name.unwrap_or_default(),
-        password.unwrap_or_default()
-    );
-    let both = base64::encode(both.as_bytes());
-    format!("Proxy-Authorization: Basic {both}\r\n")
+    let [user, password] = [proxy.username(), proxy.password()].map(Option::unwrap_or_default);
+    format!(
+        "Proxy-Authorization: {}\r\n",
+        base64::basic_auth(user, password)
+    )
 }
