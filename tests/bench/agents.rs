@@ -148,7 +148,7 @@ async fn live(config: SessionConfig, index: usize, served: Served) {
             let scheduler = status.scheduler();
             served.lock().unwrap()[index].clone_from(&scheduler);
             let calls = take_calls(scheduler.as_deref(), &key, &machine.id);
-            calls.or(change.wait()).await;
+            calls.or(change).await;
         }
     };
     let session = session::run(machine.clone(), reports, config, status.clone(), shutdown);

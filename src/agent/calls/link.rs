@@ -58,7 +58,7 @@ pub(crate) async fn run(
             // ORDER: before the question, so that no change is missed.
             let change = status.change();
             let Some(scheduler) = status.scheduler() else {
-                change.wait().await;
+                change.await;
                 pause = Duration::ZERO;
                 continue;
             };
@@ -70,7 +70,7 @@ pub(crate) async fn run(
                 pause = backoff.next(pause, &mut rng);
                 rt::sleep(pause).await;
             };
-            serving.or(change.wait()).await;
+            serving.or(change).await;
         }
     };
     serving.or(shutdown.wait()).await;
@@ -134,7 +134,7 @@ async fn listen(
                         // If the connection has ended, nobody waits for it.
                         drop(outbox.send((id, answer)).await);
                     };
-                    answering.or(given_up.wait()).await;
+                    answering.or(given_up).await;
                     waiting.0.lock().remove(&id);
                     drop(under_way);
                 })

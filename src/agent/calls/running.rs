@@ -154,7 +154,7 @@ impl RunningCommand {
             if is_over || self.silence() > SILENCE_MAX {
                 return;
             }
-            let is_silent = rt::timeout(LAST_WORDS, news.wait()).await.is_err();
+            let is_silent = rt::timeout(LAST_WORDS, news).await.is_err();
             if is_silent && has_room {
                 return;
             }
@@ -198,7 +198,7 @@ impl RunningCommand {
             if self.state.lock().output_bytes < KEPT_BYTES_MAX {
                 return;
             }
-            work.wait().await;
+            work.await;
         }
     }
 
@@ -216,7 +216,7 @@ impl RunningCommand {
                     if is_last {
                         return;
                     }
-                    work.wait().await;
+                    work.await;
                     continue;
                 }
                 own.news.ring();
@@ -261,7 +261,7 @@ impl RunningCommand {
                     exit,
                 };
             }
-            rt::timeout(left, news.wait()).await.unwrap_or_default();
+            rt::timeout(left, news).await.unwrap_or_default();
         }
     }
 

@@ -1,41 +1,27 @@
-//! Wakes everybody who waits for a change.
+//! Broadcast wake-up.
 
-use async_channel::{Receiver, Sender};
-use aurora_base::sync::Mutex;
+use event_listener::Event;
+pub use event_listener::EventListener as Notified;
 
-/// Rung when something has changed. Listen first, then look: whoever listens before the change misses none.
-#[derive(Debug)]
-pub struct Notify(Mutex<(Sender<()>, Receiver<()>)>);
-
-/// The next notification from a [`Notify`].
-#[derive(Debug)]
-pub struct Notified(Receiver<()>);
-
-impl Default for Notify {
-    fn default() -> Self {
-        Self(Mutex::new(async_channel::bounded(1)))
-    }
-}
+/// Wakes all listeners on a change, and when it is dropped. Listen before checking the state to miss no change.
+#[derive(Debug, Default)]
+pub struct Notify(Event);
 
 impl Notify {
-    /// Wakes all who listen.
+    /// Wakes all current listeners.
     pub fn ring(&self) {
-        // Closing reaches them all.
-        let (old, _) = std::mem::replace(&mut *self.0.lock(), async_channel::bounded(1));
-        old.close();
+        self.0.notify(usize::MAX);
     }
 
-    /// Listens for the next ringing, which may come before anybody waits for it.
+    /// Returns a future that completes at the next notification, even one before its first poll.
     pub fn listen(&self) -> Notified {
-        Notified(self.0.lock().1.clone())
+        self.0.listen()
     }
 }
 
-impl Notified {
-    /// Waits until the bell has rung, or is gone.
-    pub async fn wait(&self) {
-        // Nothing is ever sent: closing is the news.
-        self.0.recv().await.unwrap_or_default();
+impl Drop for Notify {
+    fn drop(&mut self) {
+        self.ring();
     }
 }
 
@@ -46,18 +32,18 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn who_listened_before_is_woken_and_who_comes_later_waits() {
-        let bell = Notify::default();
-        let (one, two) = (bell.listen(), bell.listen());
-        bell.ring();
-        let later = bell.listen();
+    fn wakes_earlier_listeners_and_on_drop() {
+        let notify = Notify::default();
+        let (one, two) = (notify.listen(), notify.listen());
+        notify.ring();
+        let mut later = notify.listen();
         rt::block_on(async {
-            one.wait().await;
-            two.wait().await;
-            let waited = rt::timeout(Duration::from_millis(5), later.wait()).await;
+            one.await;
+            two.await;
+            let waited = rt::timeout(Duration::from_millis(5), &mut later).await;
             assert!(waited.is_err());
-            drop(bell);
-            later.wait().await;
+            drop(notify);
+            later.await;
         });
     }
 }
