@@ -1,7 +1,7 @@
 //! The base of all other modules: time, randomness, framing, backoff, units.
 //!
-//! Nothing here belongs to the domain or starts anything. Only [`advice`] and [`config_file`] open files, and only
-//! [`address`] resolves names.
+//! Nothing here belongs to the domain or starts anything. Only [`advice`], [`config_file`] and [`proc_stat`] open
+//! files, and only [`address`] resolves names.
 //! The operating system's clock and entropy are read in [`clock`] and [`rng`] and nowhere else, so every decision
 //! of the layers above can be replayed from a seed and a list of instants.
 #![forbid(unsafe_code)]
@@ -16,6 +16,7 @@ pub mod config_file;
 pub mod frame;
 pub mod mistake;
 pub mod percent;
+pub mod proc_stat;
 pub mod rng;
 pub mod secret;
 pub mod stats;

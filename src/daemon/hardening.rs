@@ -1,6 +1,7 @@
 //! Hides a daemon's secrets from other users of its machine: those of the command line, and of its memory.
 
 use super::flags::Values;
+use aurora_base::proc_stat::ProcessStat;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use std::fs::{self, OpenOptions};
 use std::io;
@@ -29,7 +30,8 @@ fn cover_arguments(secrets: &[&str]) -> io::Result<()> {
         return Ok(());
     }
     let shown = fs::read("/proc/self/cmdline")?;
-    let start = arguments_start(&fs::read_to_string("/proc/self/stat")?)
+    let start = ProcessStat::read("self")
+        .and_then(|it| it.arguments_start)
         .ok_or_else(|| io::Error::other("/proc/self/stat does not say where the arguments are"))?;
     let memory = OpenOptions::new().write(true).open("/proc/self/mem")?;
     for secret in secrets {
@@ -49,14 +51,6 @@ fn places(whole: &[u8], part: &[u8]) -> Vec<usize> {
         .collect()
 }
 
-/// The field `arg_start` of a line of `/proc/PID/stat`, the 48th. The program's name, in parentheses, may
-/// hold anything.
-fn arguments_start(stat: &str) -> Option<u64> {
-    let mut fields = stat.rsplit_once(')')?.1.split_whitespace();
-    let start = fields.nth(45)?.parse().ok()?;
-    (start != 0).then_some(start)
-}
-
 /// Turns off core dumps, which would hold keys, whatever the machine is set to.
 pub(super) fn leave_no_core() {
     let lowered = getrlimit(Resource::RLIMIT_CORE).and_then(|(soft, hard)| match soft {
@@ -74,15 +68,6 @@ pub(super) fn leave_no_core() {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_place_of_the_arguments_is_found_behind_any_name() {
-        let numbers: Vec<String> = (4..=52).map(|n| n.to_string()).collect();
-        let stat = format!("7 (a) S) S {}", numbers.join(" "));
-        assert_eq!(arguments_start(&stat), Some(48));
-        assert_eq!(arguments_start("7 (a) S 1 2"), None);
-        assert_eq!(arguments_start(""), None);
-    }
 
     #[test]
     fn every_place_of_a_secret_is_found() {

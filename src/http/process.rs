@@ -4,6 +4,7 @@
 //! not shown, as they may hold secrets.
 
 use aurora_base::clock::{self, Instant};
+use aurora_base::proc_stat::ProcessStat;
 use aurora_base::stats::Value;
 use aurora_base::sync::Mutex;
 use std::collections::BTreeMap;
@@ -11,8 +12,6 @@ use std::fs;
 use std::sync::MutexGuard;
 use std::time::Duration;
 
-/// Linux reports processor time to user space in hundredths of a second on every platform.
-const TICK: Duration = Duration::from_millis(10);
 const MIB: u64 = 1 << 20;
 
 /// The start of the process, and its processor time at the last sample.
@@ -114,16 +113,9 @@ fn processors() -> Option<u64> {
 }
 
 fn cpu_time() -> Option<Duration> {
-    cpu_of_stat(&fs::read_to_string("/proc/self/stat").ok()?)
-}
-
-/// User and system time in a line of `/proc/PID/stat`. Fields are counted after the program's name, which is
-/// in parentheses and may contain anything.
-fn cpu_of_stat(stat: &str) -> Option<Duration> {
-    let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(11);
-    let user: u32 = fields.next()?.parse().ok()?;
-    let system: u32 = fields.next()?.parse().ok()?;
-    Some(TICK * user + TICK * system)
+    Some(Duration::from_secs_f64(
+        ProcessStat::read("self")?.cpu_seconds(),
+    ))
 }
 
 fn open_files() -> Option<u64> {
@@ -152,13 +144,6 @@ fn load_average() -> Option<f64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn processor_time_is_found_behind_any_name() {
-        let stat = "7 (a) b) S 1 7 7 0 -1 4194560 100 0 0 0 250 50 0 0 20 0 1 0 5 6 7";
-        assert_eq!(cpu_of_stat(stat), Some(Duration::from_secs(3)));
-        assert_eq!(cpu_of_stat("7 (a) S"), None);
-    }
 
     #[test]
     fn what_operators_alert_on_is_there() {

@@ -69,10 +69,9 @@ mod tests {
         ProcessStat {
             pid,
             parent,
-            session: 0,
-            is_zombie: false,
             start_ticks: 7,
             rss_pages,
+            ..ProcessStat::default()
         }
     }
 

@@ -2,6 +2,7 @@
 
 use crate::limits::disk_usage;
 use aurora_base::clock::{self, Instant};
+use aurora_base::proc_stat::TICKS_PER_SECOND;
 use aurora_base::sync::Mutex;
 use aurora_executor::checkpoint::Header;
 use aurora_executor::os::proc::{self, ProcessStat};
@@ -17,9 +18,6 @@ const FRESH: Duration = Duration::from_secs(1);
 
 /// How long a measured disk usage is used.
 const DISK_FRESH: Duration = Duration::from_secs(60);
-
-/// Clock ticks per second in `/proc`, fixed by the kernel's interface.
-const TICKS_PER_SECOND: f64 = 100.0;
 
 /// Total usage of a task's processes, without the executor.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -38,16 +36,6 @@ pub(super) struct Usage {
     pub(super) system: f64,
     pub(super) processes: usize,
     pub(super) threads: u64,
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct ProcessUsage {
-    user_ticks: u64,
-    system_ticks: u64,
-    threads: u64,
-    vms: u64,
-    rss_pages: u64,
-    start_ticks: u64,
 }
 
 /// A measurement: when, and the seconds of processor time until then.
@@ -141,14 +129,14 @@ impl Meter {
         let mut usage = Usage::default();
         let page = page_bytes();
         let mut oldest = u64::MAX;
-        for figures in members.filter_map(read) {
+        for stat in members.filter_map(proc::stat) {
             usage.processes += 1;
-            usage.threads += figures.threads;
-            usage.vms += figures.vms;
-            usage.rss += figures.rss_pages * page;
-            usage.user += figures.user_ticks as f64 / TICKS_PER_SECOND;
-            usage.system += figures.system_ticks as f64 / TICKS_PER_SECOND;
-            oldest = oldest.min(figures.start_ticks);
+            usage.threads += stat.threads;
+            usage.vms += stat.virtual_bytes;
+            usage.rss += stat.rss_pages * page;
+            usage.user += stat.user_ticks as f64 / TICKS_PER_SECOND;
+            usage.system += stat.system_ticks as f64 / TICKS_PER_SECOND;
+            oldest = oldest.min(stat.start_ticks);
         }
         usage.cpu = self.rate(&root, usage.user + usage.system, oldest);
         Some(usage)
@@ -183,45 +171,9 @@ fn uptime() -> Option<f64> {
     text.split_whitespace().next()?.parse().ok()
 }
 
-fn read(pid: i32) -> Option<ProcessUsage> {
-    parse(&fs::read(format!("/proc/{pid}/stat")).ok()?)
-}
-
-fn parse(bytes: &[u8]) -> Option<ProcessUsage> {
-    // The name in parentheses may hold anything.
-    let close = bytes.iter().rposition(|b| *b == b')')?;
-    let rest = std::str::from_utf8(bytes.get(close + 1..)?).ok()?;
-    let fields: Vec<&str> = rest.split_ascii_whitespace().collect();
-    // The state is field 3 of the whole line.
-    let number = |field: usize| fields.get(field - 3)?.parse::<u64>().ok();
-    Some(ProcessUsage {
-        user_ticks: number(14)?,
-        system_ticks: number(15)?,
-        threads: number(20)?,
-        start_ticks: number(22)?,
-        vms: number(23)?,
-        rss_pages: number(24)?,
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_line_is_read_whatever_the_program_is_called() {
-        let line = b"7 (a) Z 1 (b) S 5 7 7 0 -1 4194304 1 0 0 0 11 12 3 4 20 0 13 0 987 4096 2 5";
-        let expected = ProcessUsage {
-            user_ticks: 11,
-            system_ticks: 12,
-            threads: 13,
-            start_ticks: 987,
-            vms: 4096,
-            rss_pages: 2,
-        };
-        assert_eq!(parse(line), Some(expected));
-        assert_eq!(parse(b"7 (a) S 1 2"), None);
-    }
 
     #[test]
     fn this_process_is_measured_and_a_wrong_identity_is_not() {

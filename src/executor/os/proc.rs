@@ -1,5 +1,6 @@
 //! Processes as `/proc` shows them.
 
+pub use aurora_base::proc_stat::ProcessStat;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,47 +8,9 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// A process, and its place among others.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ProcessStat {
-    /// Its id, which is used again after its end.
-    pub pid: i32,
-    /// Its parent.
-    pub parent: i32,
-    /// Its session.
-    pub session: i32,
-    /// Whether it has ended and waits to be reaped.
-    pub is_zombie: bool,
-    /// When it started, in clock ticks since boot: with the id, unique within a boot.
-    pub start_ticks: u64,
-    /// Memory it holds, in pages.
-    pub rss_pages: u64,
-}
-
 /// Reads one process; none if it is not there.
 pub fn stat(pid: i32) -> Option<ProcessStat> {
-    parse_stat(pid, &fs::read(format!("/proc/{pid}/stat")).ok()?)
-}
-
-fn parse_stat(pid: i32, bytes: &[u8]) -> Option<ProcessStat> {
-    // The name in parentheses may hold anything, parentheses and spaces too.
-    let close = bytes.iter().rposition(|b| *b == b')')?;
-    let rest = std::str::from_utf8(bytes.get(close + 1..)?).ok()?;
-    let mut fields = rest.split_ascii_whitespace();
-    let state = fields.next()?;
-    let parent = fields.next()?.parse().ok()?;
-    let session = fields.nth(1)?.parse().ok()?;
-    // Field 22 of the whole line; the state is field 3, the session field 6.
-    let start_ticks = fields.nth(15)?.parse().ok()?;
-    let rss_pages = fields.nth(1)?.parse().ok()?;
-    Some(ProcessStat {
-        pid,
-        parent,
-        session,
-        is_zombie: matches!(state, "X" | "Z"),
-        start_ticks,
-        rss_pages,
-    })
+    ProcessStat::read(pid)
 }
 
 /// All processes that can be seen.
@@ -207,16 +170,6 @@ pub fn boot_id() -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_hostile_name_does_not_shift_the_fields() {
-        let line = b"7 (a) Z 1 (b) S 5 7 7 0 -1 4194304 1 0 0 0 1 2 3 4 20 0 1 0 987 6 7";
-        let stat = parse_stat(7, line).unwrap();
-        assert_eq!((stat.parent, stat.session, stat.start_ticks), (5, 7, 987));
-        assert_eq!(stat.rss_pages, 7);
-        assert!(!stat.is_zombie);
-        assert_eq!(parse_stat(7, b"7 (a) S 1"), None);
-    }
 
     #[test]
     fn children_and_what_descends_from_them_are_found_without_looking_at_everybody() {
