@@ -12,23 +12,32 @@ pub struct Backoff {
 
 impl Backoff {
     /// Delays from `initial` up to `max`. A `max` below `initial` counts as `initial`.
-    pub fn new(initial: Duration, max: Duration) -> Self {
-        Self {
-            initial,
-            max: max.max(initial),
-        }
+    pub const fn new(initial: Duration, max: Duration) -> Self {
+        Self { initial, max }
+    }
+
+    /// The delay after `last` without jitter: the initial one after zero, then twice the last one.
+    pub fn double(&self, last: Duration) -> Duration {
+        last.saturating_mul(2).min(self.max).max(self.initial)
     }
 
     /// The delay after `last`, where zero means that there was none.
     pub fn next(&self, last: Duration, rng: &mut Rng) -> Duration {
         let half = if last.is_zero() { self.initial } else { last };
-        (half + half.mul_f64(rng.unit())).min(self.max)
+        (half + half.mul_f64(rng.unit())).min(self.max.max(self.initial))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn delays_without_jitter_double_up_to_the_limit() {
+        let backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(7));
+        let after = |last| backoff.double(Duration::from_secs(last)).as_secs();
+        assert_eq!([0, 2, 4, 7].map(after), [2, 4, 7, 7]);
+    }
 
     #[test]
     fn delays_grow_to_the_limit_and_stay_there() {

@@ -5,14 +5,14 @@ use super::key::ClusterJob;
 use super::pending::reasons;
 use super::progress::Progress;
 use super::session::{Session, instance_of};
+use aurora_base::backoff::Backoff;
 use aurora_thrift::api::{LIVE_STATES, ScheduleStatus, ScheduledTask, TERMINAL_STATES};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// First pause between two polls; each is twice as long as the one before.
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
-/// Longest pause.
-const LAST_PAUSE: Duration = Duration::from_secs(10);
+/// The first delay between two polls.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_BACKOFF: Backoff = Backoff::new(POLL_INTERVAL, Duration::from_secs(10));
 /// Time to wait for a kill: the sum of upstream's growing pauses.
 pub const KILL_LIMIT: Duration = Duration::from_secs(254);
 
@@ -53,7 +53,7 @@ pub fn wait(
 ) -> Result<BTreeSet<u32>, CommandError> {
     let time = session.world.time();
     let start = time.now();
-    let mut pause = FIRST_PAUSE;
+    let mut pause = Duration::ZERO;
     let mut progress = Progress::new(session.world, limit.is_none());
     loop {
         let tasks = session.tasks(key, &[], instances, Exit::Api)?;
@@ -80,8 +80,8 @@ pub fn wait(
             text.push_str(&format!(" (last launch failed: {message})"));
         }
         progress.show(session.world, &text);
+        pause = POLL_BACKOFF.double(pause);
         time.sleep(pause);
-        pause = (pause * 2).min(LAST_PAUSE);
     }
 }
 
@@ -105,7 +105,7 @@ pub fn first_launch_failure(
         if failure.is_some() || !is_launching || time.now().since(start) >= LAUNCH_TIMEOUT {
             return Ok(failure.map(str::to_owned));
         }
-        time.sleep(FIRST_PAUSE);
+        time.sleep(POLL_INTERVAL);
     }
 }
 

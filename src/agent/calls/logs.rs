@@ -9,6 +9,7 @@ use super::CallHandler;
 use super::log_start::{self, LogOffset};
 use crate::host::TaskDirectory;
 use crate::observe::sandbox::{self, Opened};
+use aurora_base::backoff::Backoff;
 use aurora_base::clock;
 use aurora_executor::checkpoint::{Record, Tail};
 use aurora_executor::{log_dirs, paths, states};
@@ -29,10 +30,8 @@ use std::time::{Duration, UNIX_EPOCH};
 
 /// The most bytes of one log in an answer, so that all have their turn.
 const PART_BYTES_MAX: u64 = 32 << 10;
-/// The first pause between two looks for something new; each is twice the one before.
-const FIRST_PAUSE: Duration = Duration::from_millis(15);
-/// The longest pause.
-const LAST_PAUSE: Duration = Duration::from_millis(240);
+/// Delays between two polls for new output.
+const POLL_BACKOFF: Backoff = Backoff::new(Duration::from_millis(15), Duration::from_millis(240));
 
 /// Reads what is new, and waits for it if nothing is. The answer counts as long as the guard is kept.
 pub(super) async fn read(desk: &CallHandler, query: LogQuery) -> (Vec<TaskLog>, SemaphoreGuardArc) {
@@ -40,7 +39,7 @@ pub(super) async fn read(desk: &CallHandler, query: LogQuery) -> (Vec<TaskLog>, 
     let until = clock::now() + wait;
     let tasks = desk.host.tasks_dir().to_owned();
     let reader = rt::unblock(move || Arc::new(Reader::open(&tasks, query))).await;
-    let mut pause = FIRST_PAUSE;
+    let mut pause = Duration::ZERO;
     loop {
         let turn = desk.answers.acquire_arc().await;
         let reading = Arc::clone(&reader);
@@ -49,8 +48,8 @@ pub(super) async fn read(desk: &CallHandler, query: LogQuery) -> (Vec<TaskLog>, 
             return (logs, turn);
         }
         drop(turn);
+        pause = POLL_BACKOFF.double(pause);
         rt::sleep(pause).await;
-        pause = (pause * 2).min(LAST_PAUSE);
     }
 }
 

@@ -5,6 +5,7 @@ use super::cache::{Cache, Key, Lease, Lookup, PendingEntry};
 use super::error::{Cause, FetchError};
 use super::extract::{self, Guard};
 use super::source::{self, Source};
+use aurora_base::backoff::Backoff;
 use aurora_base::clock::{self, Instant};
 use aurora_base::secret::hide;
 use aurora_executor::confined::{Entry, Root, remove_tree};
@@ -150,7 +151,7 @@ fn fetch_one(job: &FetchJob, uri: &Uri, budget: &mut Budget<'_>) -> Result<(), C
                 log::info!("'{}': {cause}; tried again in {pause:?}", uri.value);
                 budget.left = room;
                 budget.rest(pause)?;
-                pause *= 2;
+                pause = Backoff::new(job.retry_pause, Duration::MAX).double(pause);
                 continue;
             }
             Err(cause) => return Err(cause),
