@@ -17,6 +17,7 @@ pub mod frame;
 pub mod mistake;
 pub mod percent;
 pub mod proc_stat;
+pub mod record_io;
 pub mod rng;
 pub mod secret;
 pub mod stats;

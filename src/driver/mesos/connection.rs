@@ -2,9 +2,9 @@
 
 use super::MesosError;
 use super::events::Event;
-use super::record_io::RecordIo;
 use aurora_base::address::{HostPort, UrlParts};
 use aurora_base::base64;
+use aurora_base::record_io::RecordIo;
 use aurora_net::http1::client::{Client, ClientError, ClientLimits, Incoming, Outgoing, connect};
 use aurora_net::http1::{Method, Socket};
 use aurora_net::rt;
@@ -159,7 +159,7 @@ impl Connection {
     pub(super) async fn events(&mut self) -> Result<Vec<Event>, MesosError> {
         loop {
             let mut events = Vec::new();
-            while let Some(record) = self.records.next()? {
+            while let Some(record) = self.records.next_record().map_err(MesosError::Stream)? {
                 match serde_json::from_slice(record) {
                     Ok(event) => events.push(event),
                     Err(error) => {

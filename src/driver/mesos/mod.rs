@@ -5,7 +5,7 @@
 //! - `find` finds the first master, by its address or by ZooKeeper.
 //! - `connection` speaks HTTP to the master and follows it when another one leads.
 //! - `task_info` describes tasks, `shares` cuts their resources out of offers.
-//! - `events` and `record_io` read what the master sends.
+//! - `events` reads what the master sends.
 //!
 //! A framework is known by its id. The scheduler makes it and writes it into the log before it first registers, so
 //! that whoever leads has the same one. Whoever registers last has the framework, and only a scheduler whose
@@ -15,7 +15,6 @@ mod cluster;
 mod connection;
 mod events;
 mod find;
-mod record_io;
 mod session;
 mod shares;
 mod task_info;

@@ -1,7 +1,5 @@
 //! RecordIO, the framing of Mesos' streams: a length in decimal digits, a newline, and so many bytes.
 
-use super::MesosError;
-
 /// The most bytes that a record may have. Offers of a large cluster come in one record.
 const RECORD_MAX: usize = 256 << 20;
 /// The most digits of a length.
@@ -9,14 +7,15 @@ const DIGITS_MAX: usize = 20;
 
 /// Cuts a stream into its records, however its bytes arrive.
 #[derive(Debug, Default)]
-pub(super) struct RecordIo {
+pub struct RecordIo {
     buffer: Vec<u8>,
     /// The bytes of `buffer` that have been taken already.
     taken: usize,
 }
 
 impl RecordIo {
-    pub(super) fn push(&mut self, bytes: &[u8]) {
+    /// Appends bytes of the stream.
+    pub fn push(&mut self, bytes: &[u8]) {
         if self.taken > 0 {
             self.buffer.drain(..self.taken);
             self.taken = 0;
@@ -29,12 +28,12 @@ impl RecordIo {
     /// # Errors
     ///
     /// There is no length where one should be.
-    pub(super) fn next(&mut self) -> Result<Option<&[u8]>, MesosError> {
+    pub fn next_record(&mut self) -> Result<Option<&[u8]>, &'static str> {
         let rest = &self.buffer[self.taken..];
         let head = &rest[..rest.len().min(DIGITS_MAX + 1)];
         let Some(end) = head.iter().position(|byte| *byte == b'\n') else {
             return if head.len() > DIGITS_MAX {
-                Err(MesosError::Stream("a record has no length"))
+                Err("a record has no length")
             } else {
                 Ok(None)
             };
@@ -42,7 +41,7 @@ impl RecordIo {
         let length = std::str::from_utf8(&rest[..end]).ok();
         let length: Option<usize> = length.and_then(|digits| digits.parse().ok());
         let length = length.filter(|length| *length <= RECORD_MAX);
-        let length = length.ok_or(MesosError::Stream("a record has no sound length"))?;
+        let length = length.ok_or("a record has an invalid length")?;
         let Some(record) = rest.get(end + 1..end + 1 + length) else {
             return Ok(None);
         };
@@ -63,7 +62,7 @@ mod tests {
             let mut seen = Vec::new();
             for piece in stream.chunks(size) {
                 records.push(piece);
-                while let Some(record) = records.next().unwrap() {
+                while let Some(record) = records.next_record().unwrap() {
                     seen.push(record.to_vec());
                 }
             }
@@ -81,7 +80,7 @@ mod tests {
         ] {
             let mut records = RecordIo::default();
             records.push(bad.as_bytes());
-            assert!(records.next().is_err(), "{bad}");
+            assert!(records.next_record().is_err(), "{bad}");
         }
     }
 }
