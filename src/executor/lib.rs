@@ -14,7 +14,6 @@
 //! So a task is never started twice, however often somebody tries.
 
 mod announcer;
-mod answer;
 pub mod checkpoint;
 pub mod confined;
 pub mod confinement;
@@ -37,7 +36,6 @@ mod mustache;
 pub mod os;
 pub mod paths;
 mod probe;
-mod redirect;
 pub mod root;
 mod runner;
 mod startup;

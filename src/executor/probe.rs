@@ -1,7 +1,7 @@
 //! One health check under way.
 
-use super::answer::Answer;
 use super::definition::HttpProbe;
+use super::http::codec::Answer;
 use super::http::{Call, Method};
 use super::os::{Spawned, signal_group};
 use aurora_base::clock::Instant;

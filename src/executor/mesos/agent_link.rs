@@ -5,7 +5,7 @@
 //! lost connection is tried again several times a second, for as long as the agent's recovery may take.
 
 use super::event_stream::EventStream;
-use crate::answer::Answer;
+use crate::http::codec::Answer;
 use crate::http::connect_to;
 use crate::journal;
 use aurora_base::base64;

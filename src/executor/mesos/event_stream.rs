@@ -1,6 +1,6 @@
 //! The stream of events from a Mesos agent, without blocking: HTTP head, chunks, records.
 
-use crate::answer::Head;
+use crate::http::codec::Head;
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::os::fd::{AsFd, BorrowedFd};

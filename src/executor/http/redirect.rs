@@ -8,15 +8,15 @@ const HTTP_PORT: u16 = 80;
 
 /// A page of this machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Place {
-    pub(super) port: u16,
+pub(crate) struct Place {
+    pub(crate) port: u16,
     /// With the query; begins with a slash.
-    pub(super) path: String,
+    pub(crate) path: String,
 }
 
 /// Why a redirect is not followed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-pub(super) enum RedirectError {
+pub(crate) enum RedirectError {
     #[error("no address")]
     Malformed,
     #[error("not plain HTTP, and nothing else is spoken here")]
@@ -29,12 +29,12 @@ pub(super) enum RedirectError {
 
 impl Place {
     /// The address for people.
-    pub(super) fn url(&self) -> String {
+    pub(crate) fn url(&self) -> String {
         format!("http://localhost:{}{}", self.port, self.path)
     }
 
     /// Resolves the `location` that this page of the machine `hostname` redirects to.
-    pub(super) fn follow(&self, location: &str, hostname: &str) -> Result<Self, RedirectError> {
+    pub(crate) fn follow(&self, location: &str, hostname: &str) -> Result<Self, RedirectError> {
         let location = location.split('#').next().unwrap_or_default();
         let scheme = location
             .split_once(':')

@@ -3,12 +3,15 @@
 //! A server that listens on "localhost" may do so on either loopback address: both are asked, one after the
 //! other. Redirects are followed if the caller wants it, as far as they lead to this machine.
 
-use super::answer::Answer;
-use super::redirect::{Place, RedirectError};
+pub(crate) mod codec;
+mod redirect;
+
 use aurora_base::clock::Instant;
+use codec::Answer;
 use nix::errno::Errno;
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, connect, socket};
 use nix::sys::socket::{SockaddrIn, SockaddrIn6};
+use redirect::{Place, RedirectError};
 use std::io::{ErrorKind, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};

@@ -5,18 +5,18 @@
 
 /// A server's answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Answer {
-    pub(super) status: u16,
+pub(crate) struct Answer {
+    pub(crate) status: u16,
     /// Where the server redirects to.
-    pub(super) location: Option<String>,
-    pub(super) body: String,
+    pub(crate) location: Option<String>,
+    pub(crate) body: String,
 }
 
 const NO_HTTP: &str = "it is no HTTP answer";
 
 /// The head of an answer.
-pub(super) struct Head {
-    pub(super) status: u16,
+pub(crate) struct Head {
+    pub(crate) status: u16,
     location: Option<String>,
     length: Option<usize>,
     is_chunked: bool,
@@ -31,7 +31,7 @@ fn split_line(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
 
 impl Head {
     /// Returns the head and the bytes after it; none while it is not complete.
-    pub(super) fn read(mut bytes: &[u8]) -> Result<Option<(Self, &[u8])>, &'static str> {
+    pub(crate) fn read(mut bytes: &[u8]) -> Result<Option<(Self, &[u8])>, &'static str> {
         let Some((first, mut rest)) = split_line(bytes) else {
             return Ok(None);
         };
@@ -108,7 +108,7 @@ fn join_chunks(mut bytes: &[u8]) -> (Vec<u8>, bool) {
 
 impl Answer {
     /// Reads what has come. None if more has to come, which after the end of the connection (`is_end`) it cannot.
-    pub(super) fn read(mut bytes: &[u8], is_end: bool) -> Result<Option<Self>, &'static str> {
+    pub(crate) fn read(mut bytes: &[u8], is_end: bool) -> Result<Option<Self>, &'static str> {
         loop {
             let Some((head, rest)) = Head::read(bytes)? else {
                 return if is_end { Err(NO_HTTP) } else { Ok(None) };
