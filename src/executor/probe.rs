@@ -1,8 +1,7 @@
 //! One health check under way.
 
 use super::definition::HttpProbe;
-use super::http::codec::Answer;
-use super::http::{Call, Method};
+use super::http::{Call, Method, Response};
 use super::os::{Spawned, signal_group};
 use aurora_base::clock::Instant;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
@@ -234,11 +233,11 @@ pub(super) fn read_output(pipe: &mut File, output: &mut Vec<u8>) -> bool {
 
 impl Expected {
     /// Returns what is wrong with an answer, in upstream's words; none if it passes.
-    fn judge(&self, answer: &Answer) -> Outcome {
+    fn judge(&self, answer: &Response) -> Outcome {
         let body = if answer.status >= 400 {
             String::new()
         } else {
-            answer.body.trim().to_lowercase()
+            answer.text().trim().to_lowercase()
         };
         if !self.body.is_empty() && body != self.body {
             return Some(format!(
@@ -257,8 +256,9 @@ impl Expected {
     }
 }
 
-fn describe(url: &str, answer: &Answer) -> String {
-    let words: Vec<&str> = answer.body.split_whitespace().collect();
+fn describe(url: &str, answer: &Response) -> String {
+    let text = answer.text();
+    let words: Vec<&str> = text.split_whitespace().collect();
     let body = words.join(" ").replace(char::is_control, "");
     let status = answer.status;
     match body.as_str() {
@@ -281,17 +281,17 @@ fn shorten(text: &str, chars_max: usize) -> String {
 mod tests {
     use super::*;
 
-    fn answer(status: u16, body: &str) -> Answer {
-        Answer {
+    fn answer(status: u16, body: &str) -> Response {
+        Response {
             status,
             location: None,
-            body: body.to_owned(),
+            body: body.into(),
         }
     }
 
     #[test]
     fn answers_are_judged_by_body_and_status() {
-        let judge = |body: &str, status, answer: &Answer| {
+        let judge = |body: &str, status, answer: &Response| {
             let body = body.to_owned();
             Expected { body, status }.judge(answer)
         };

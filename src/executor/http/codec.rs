@@ -1,131 +1,131 @@
-//! Reads an HTTP answer from as many of its bytes as are there.
+//! Encodes requests and decodes responses, without I/O.
 //!
-//! It is lenient, as it reads the answers of any server: lines may end without a carriage return, and a body that
-//! ends before its length is taken as it is.
+//! Health checks talk to arbitrary servers, so decoding is lenient: lines may end without a carriage return, invalid
+//! header lines are skipped, and a truncated body is taken as it is.
 
-/// A server's answer.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Answer {
-    pub(crate) status: u16,
-    /// Where the server redirects to.
-    pub(crate) location: Option<String>,
-    pub(crate) body: String,
+use std::fmt::Display;
+
+/// Limit for a head or a chunk size line that has not ended yet.
+const PENDING_BYTES_MAX: usize = 64 << 10;
+pub(super) const NOT_HTTP: &str = "the response is not HTTP";
+
+/// Encodes a request. A POST has a body, which may be empty; each line of `headers` ends in CRLF.
+pub(crate) fn encode_request(
+    host: impl Display,
+    path: &str,
+    headers: &str,
+    post: Option<&str>,
+) -> Vec<u8> {
+    let (method, length) = match post {
+        Some(body) => ("POST", format!("Content-Length: {}\r\n", body.len())),
+        None => ("GET", String::new()),
+    };
+    let body = post.unwrap_or_default();
+    format!("{method} {path} HTTP/1.1\r\nHost: {host}\r\n{headers}{length}\r\n{body}").into_bytes()
 }
 
-const NO_HTTP: &str = "it is no HTTP answer";
-
-/// The head of an answer.
-pub(crate) struct Head {
+/// A response, with as much of its body as has arrived.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Response {
     pub(crate) status: u16,
-    location: Option<String>,
-    length: Option<usize>,
+    pub(crate) location: Option<String>,
+    pub(crate) body: Vec<u8>,
+}
+
+impl Response {
+    pub(crate) fn text(&self) -> std::borrow::Cow<'_, str> {
+        String::from_utf8_lossy(&self.body)
+    }
+}
+
+/// An incremental decoder for one response.
+#[derive(Debug, Default)]
+pub(crate) struct Decoder {
+    /// Set once the head is complete. A streaming caller may drain the body.
+    pub(crate) response: Option<Response>,
+    pending: Vec<u8>,
+    /// Bytes left in the body or the current chunk; `usize::MAX` if the body ends with the connection.
+    left: usize,
+    /// Whether another chunk follows.
     is_chunked: bool,
 }
 
-/// Splits off the first line of `bytes`; none while it has no end.
-fn split_line(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
-    let end = bytes.iter().position(|byte| *byte == b'\n')?;
-    let line = &bytes[..end];
-    Some((line.strip_suffix(b"\r").unwrap_or(line), &bytes[end + 1..]))
-}
-
-impl Head {
-    /// Returns the head and the bytes after it; none while it is not complete.
-    pub(crate) fn read(mut bytes: &[u8]) -> Result<Option<(Self, &[u8])>, &'static str> {
-        let Some((first, mut rest)) = split_line(bytes) else {
-            return Ok(None);
-        };
-        let first = String::from_utf8_lossy(first);
-        let mut words = first.split_ascii_whitespace();
-        let is_http = words.next().is_some_and(|it| it.starts_with("HTTP/"));
-        let status = words.next().and_then(|it| it.parse().ok());
-        let mut head = Self {
-            status: status.filter(|_| is_http).ok_or(NO_HTTP)?,
-            location: None,
-            length: None,
-            is_chunked: false,
-        };
-        loop {
-            bytes = rest;
-            let Some((line, behind)) = split_line(bytes) else {
-                return Ok(None);
-            };
-            if line.is_empty() {
-                return Ok(Some((head, behind)));
-            }
-            rest = behind;
-            let line = String::from_utf8_lossy(line);
-            let Some((name, value)) = line.split_once(':') else {
-                continue;
-            };
-            let value = value.trim();
-            match name.to_ascii_lowercase().as_str() {
-                "content-length" => head.length = value.parse().ok(),
-                "location" => head.location = Some(value.to_owned()),
-                "transfer-encoding" => {
-                    head.is_chunked |= value.to_ascii_lowercase().ends_with("chunked");
-                }
-                _ => {}
-            }
-        }
+impl Decoder {
+    pub(crate) fn is_complete(&self) -> bool {
+        self.response.is_some() && self.left == 0 && !self.is_chunked
     }
 
-    /// The body as far as it is in `bytes`, and whether that is all of it.
-    fn body(&self, bytes: &[u8]) -> (Vec<u8>, bool) {
-        if matches!(self.status, 204 | 304) {
-            return (Vec::new(), true);
+    pub(super) fn push(&mut self, bytes: &[u8]) -> Result<(), &'static str> {
+        self.pending.extend_from_slice(bytes);
+        while let consumed @ 1.. = self.step()? {
+            self.pending.drain(..consumed);
         }
-        if self.is_chunked {
-            return join_chunks(bytes);
-        }
-        match self.length {
-            Some(length) if bytes.len() >= length => (bytes[..length].to_vec(), true),
-            Some(_) | None => (bytes.to_vec(), false),
-        }
+        (self.pending.len() <= PENDING_BYTES_MAX)
+            .then_some(())
+            .ok_or(NOT_HTTP)
     }
-}
 
-fn join_chunks(mut bytes: &[u8]) -> (Vec<u8>, bool) {
-    let mut body = Vec::new();
-    while let Some((line, rest)) = split_line(bytes) {
-        let size = String::from_utf8_lossy(line);
-        let size = size.split(';').next().unwrap_or_default().trim();
-        let Ok(size) = usize::from_str_radix(size, 16) else {
-            // Nonsense: more of it would not help.
-            return (body, true);
+    /// Decodes a head, a chunk size or body bytes, and returns the number of bytes consumed.
+    fn step(&mut self) -> Result<usize, &'static str> {
+        let Some(response) = &mut self.response else {
+            return self.decode_head();
         };
-        if size == 0 {
-            return (body, true);
+        if self.left > 0 || !self.is_chunked {
+            let count = self.left.min(self.pending.len());
+            response.body.extend_from_slice(&self.pending[..count]);
+            self.left -= count;
+            return Ok(count);
         }
-        body.extend_from_slice(&rest[..size.min(rest.len())]);
-        let Some((_, next)) = rest.get(size..).and_then(split_line) else {
-            break;
+        let Some(end) = self.pending.iter().position(|it| *it == b'\n') else {
+            return Ok(0);
         };
-        bytes = next;
+        let line = String::from_utf8_lossy(&self.pending[..end]);
+        let size = line.split(';').next().unwrap_or_default().trim();
+        // An empty line ends the previous chunk. An invalid size ends the body.
+        if !size.is_empty() {
+            self.left = usize::from_str_radix(size, 16).unwrap_or(0);
+            self.is_chunked = self.left > 0;
+        }
+        Ok(end + 1)
     }
-    (body, false)
-}
 
-impl Answer {
-    /// Reads what has come. None if more has to come, which after the end of the connection (`is_end`) it cannot.
-    pub(crate) fn read(mut bytes: &[u8], is_end: bool) -> Result<Option<Self>, &'static str> {
-        loop {
-            let Some((head, rest)) = Head::read(bytes)? else {
-                return if is_end { Err(NO_HTTP) } else { Ok(None) };
-            };
-            // An interim answer: the real one follows.
-            if matches!(head.status, 100 | 102..=199) {
-                bytes = rest;
-                continue;
-            }
-            let (body, is_whole) = head.body(rest);
-            let answer = Self {
-                status: head.status,
-                location: head.location,
-                body: String::from_utf8_lossy(&body).into_owned(),
-            };
-            return Ok((is_whole || is_end).then_some(answer));
+    fn decode_head(&mut self) -> Result<usize, &'static str> {
+        let lines = self.pending.iter().filter(|it| **it == b'\n').count();
+        let mut headers = vec![httparse::EMPTY_HEADER; lines];
+        let mut head = httparse::Response::new(&mut headers);
+        let parsed = httparse::ParserConfig::default()
+            .allow_multiple_spaces_in_response_status_delimiters(true)
+            .ignore_invalid_headers_in_responses(true)
+            .parse_response(&mut head, &self.pending);
+        let httparse::Status::Complete(length) = parsed.map_err(|_| NOT_HTTP)? else {
+            return Ok(0);
+        };
+        let status = head.code.ok_or(NOT_HTTP)?;
+        if matches!(status, 100 | 102..=199) {
+            // An interim response; the final one follows.
+            return Ok(length);
         }
+        let header = |name: &str| {
+            let found = head
+                .headers
+                .iter()
+                .rfind(|it| it.name.eq_ignore_ascii_case(name))?;
+            Some(String::from_utf8_lossy(found.value).into_owned())
+        };
+        let coding = header("transfer-encoding").unwrap_or_default();
+        let announced = header("content-length").and_then(|it| it.parse().ok());
+        (self.left, self.is_chunked) = match status {
+            204 | 304 => (0, false),
+            _ if coding.to_ascii_lowercase().ends_with("chunked") => (0, true),
+            _ => (announced.unwrap_or(usize::MAX), false),
+        };
+        let (location, body) = (header("location"), Vec::new());
+        self.response = Some(Response {
+            status,
+            location,
+            body,
+        });
+        Ok(length)
     }
 }
 
@@ -133,56 +133,67 @@ impl Answer {
 mod tests {
     use super::*;
 
-    fn read(bytes: &[u8]) -> (u16, String) {
-        let answer = Answer::read(bytes, true).unwrap().unwrap();
-        (answer.status, answer.body)
+    /// Status, body, and whether the response is complete.
+    fn decode(bytes: &[u8]) -> Option<(u16, String, bool)> {
+        let mut decoder = Decoder::default();
+        decoder.push(bytes).ok()?;
+        let response = decoder.response.as_ref()?;
+        Some((
+            response.status,
+            response.text().into(),
+            decoder.is_complete(),
+        ))
     }
 
     #[test]
-    fn an_answer_is_read_as_soon_as_it_is_whole_and_not_before() {
-        let whole: [&[u8]; 5] = [
+    fn response_is_complete_with_its_last_byte() {
+        let complete: [&[u8]; 6] = [
             b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok",
             b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1;a=b\r\no\r\n1\r\nk\r\n0\r\n",
             b"HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 200 OK\r\ncontent-length:2\r\n\r\nok",
             b"HTTP/1.1 103 Early Hints\r\nLink: x\r\n\r\nHTTP/1.1 200\r\nContent-Length: 2\r\n\r\nok",
             b"HTTP/1.0 200 OK\nContent-Length: 2\n\nok",
+            b"HTTP/1.0  200  OK\nno colon\nContent-Length: 2 \n\nok",
         ];
-        for bytes in whole {
-            for end in 0..bytes.len() - 1 {
-                assert_eq!(Answer::read(&bytes[..end], false), Ok(None), "{end}");
+        for bytes in complete {
+            let mut decoder = Decoder::default();
+            for byte in bytes {
+                assert!(!decoder.is_complete());
+                decoder.push(&[*byte]).unwrap();
             }
-            let answer = Answer::read(bytes, false).unwrap().unwrap();
-            assert_eq!((answer.status, answer.body.as_str()), (200, "ok"));
+            assert!(decoder.is_complete());
+            assert_eq!(decoder.response.unwrap().body, b"ok");
+            assert_eq!(decode(bytes), Some((200, "ok".into(), true)));
         }
         let empty = b"HTTP/1.1 204 No Content\r\n\r\n";
-        assert_eq!(Answer::read(empty, false).unwrap().unwrap().body, "");
+        assert_eq!(decode(empty), Some((204, String::new(), true)));
     }
 
     #[test]
-    fn the_end_of_the_connection_ends_an_answer_too() {
-        assert_eq!(
-            read(b"HTTP/1.1 200 OK\r\nA: b\r\n\r\nok\n"),
-            (200, "ok\n".to_owned())
-        );
-        let short = b"HTTP/1.1 500 x\r\nContent-Length: 9\r\n\r\nbroken";
-        assert_eq!(read(short), (500, "broken".to_owned()));
-        let torn = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nab";
-        assert_eq!(read(torn), (200, "ab".to_owned()));
-    }
-
-    #[test]
-    fn nonsense_is_no_answer() {
-        for bad in [
-            &b""[..],
-            b"HTTP/1.1 200 OK\r\n",
-            b"SSH-2.0-x\r\n\r\n",
-            b"\xff\r\n\r\n",
+    fn truncated_or_invalid_body_is_kept() {
+        let chunked = "Transfer-Encoding: chunked";
+        for (header, sent, body, is_complete) in [
+            ("A: b", "ok\n", "ok\n", false),
+            ("Content-Length: 9", "broken", "broken", false),
+            (chunked, "5\r\nab", "ab", false),
+            (chunked, "ffffffffffffffff\r\nx", "x", false),
+            (chunked, "zz\r\nx", "", true),
         ] {
-            assert_eq!(Answer::read(bad, true), Err(NO_HTTP));
+            let bytes = format!("HTTP/1.1 500 x\r\n{header}\r\n\r\n{sent}");
+            assert_eq!(
+                decode(bytes.as_bytes()),
+                Some((500, body.into(), is_complete))
+            );
         }
-        let wrong = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nffffffffffffffff\r\nx";
-        assert_eq!(read(wrong), (200, "x".to_owned()));
-        let wrong = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\nx";
-        assert_eq!(read(wrong), (200, String::new()));
+    }
+
+    #[test]
+    fn other_protocols_and_oversized_heads_are_rejected() {
+        assert_eq!(decode(b""), None);
+        assert_eq!(decode(b"HTTP/1.1 200 OK\r\n"), None);
+        let oversized = [b"HTTP/1.1 200 OK\r\nA: ", &[b'x'; PENDING_BYTES_MAX][..]].concat();
+        for bad in [&b"SSH-2.0-x\r\n\r\n"[..], b"\xff\r\n\r\n", &oversized] {
+            assert_eq!(Decoder::default().push(bad), Err(NOT_HTTP));
+        }
     }
 }

@@ -1,6 +1,6 @@
 //! Where a redirect leads: only this machine is asked, and only in plain HTTP.
 
-use std::net::{IpAddr, Ipv4Addr};
+use aurora_base::address::{HostPort, UrlParts, is_loopback};
 use thiserror::Error;
 
 /// The port of an address that names none.
@@ -44,14 +44,14 @@ impl Place {
             Some(_) => return Err(RedirectError::OtherProtocol),
             None => location,
         };
-        if let Some(address) = behind.strip_prefix("//") {
-            let end = address.find(['/', '?']).unwrap_or(address.len());
-            let (host, path) = address.split_at(end);
-            let port = read_host(host, hostname)?;
-            return Ok(Self {
-                port,
-                path: absolute(path),
-            });
+        if behind.starts_with("//") {
+            let url = UrlParts::split(behind);
+            let HostPort { host, port } = url.host_port().ok_or(RedirectError::Malformed)?;
+            if !is_loopback(host) && host != "0.0.0.0" && !host.eq_ignore_ascii_case(hostname) {
+                return Err(RedirectError::OtherHost);
+            }
+            let (port, path) = (port.unwrap_or(HTTP_PORT), absolute(url.rest));
+            return Ok(Self { port, path });
         }
         if behind.is_empty() || scheme.is_some() {
             return Err(RedirectError::Malformed);
@@ -69,26 +69,6 @@ impl Place {
             port: self.port,
             path: absolute(&path),
         })
-    }
-}
-
-/// The port, if the host is this machine.
-fn read_host(text: &str, hostname: &str) -> Result<u16, RedirectError> {
-    let text = text.rsplit('@').next().unwrap_or_default();
-    let (host, port) = match text.rsplit_once(':') {
-        Some((host, port)) if !port.contains(']') => (host, port),
-        _ => (text, ""),
-    };
-    let is_own_address =
-        |address: IpAddr| address.is_loopback() || address == IpAddr::V4(Ipv4Addr::UNSPECIFIED);
-    let bare = host.trim_start_matches('[').trim_end_matches(']');
-    let is_own = host.eq_ignore_ascii_case("localhost")
-        || host.eq_ignore_ascii_case(hostname)
-        || bare.parse().is_ok_and(is_own_address);
-    match port {
-        _ if !is_own => Err(RedirectError::OtherHost),
-        "" => Ok(HTTP_PORT),
-        port => port.parse().map_err(|_| RedirectError::Malformed),
     }
 }
 

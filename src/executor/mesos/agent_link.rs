@@ -5,8 +5,7 @@
 //! lost connection is tried again several times a second, for as long as the agent's recovery may take.
 
 use super::event_stream::EventStream;
-use crate::http::codec::Answer;
-use crate::http::connect_to;
+use crate::http::{Exchange, encode_request};
 use crate::journal;
 use aurora_base::base64;
 use aurora_base::clock::{self, Instant};
@@ -15,9 +14,9 @@ use aurora_base::units::parse_duration;
 use aurora_model::TaskState;
 use serde_json::{Value, json};
 use std::collections::VecDeque;
-use std::io::{ErrorKind, Read, Write};
-use std::net::{SocketAddr, TcpStream};
-use std::os::fd::{AsFd, BorrowedFd};
+use std::io;
+use std::net::SocketAddr;
+use std::os::fd::BorrowedFd;
 use std::time::Duration;
 use thiserror::Error;
 
@@ -52,15 +51,6 @@ pub(crate) enum AgentOrder {
     ShutDown,
 }
 
-/// A call under way.
-#[derive(Debug)]
-struct Call {
-    stream: TcpStream,
-    unsent: Vec<u8>,
-    received: Vec<u8>,
-    deadline: Instant,
-}
-
 /// An update that the agent has not acknowledged.
 #[derive(Debug)]
 struct Update {
@@ -79,11 +69,9 @@ pub(crate) struct AgentLink {
     /// How long to wait for an agent that is gone; zero if it does not remember its executors.
     recovery: Duration,
     stream: Option<EventStream>,
-    /// When the present attempt to subscribe has failed.
-    stream_by: Instant,
     try_at: Instant,
     lost: Option<Instant>,
-    call: Option<Call>,
+    call: Option<Exchange>,
     /// The task as it was launched, until the agent has acknowledged something about it.
     task: Option<Value>,
     task_id: String,
@@ -114,7 +102,6 @@ impl AgentLink {
                 Duration::ZERO
             },
             stream: None,
-            stream_by: Instant::NEVER,
             try_at: now,
             lost: Some(now),
             call: None,
@@ -165,10 +152,10 @@ impl AgentLink {
     }
 
     pub(crate) fn fds(&self) -> impl Iterator<Item = (BorrowedFd<'_>, bool)> {
-        let stream = self.stream.iter().map(|it| (it.fd(), it.wants_write()));
-        let call = self.call.iter();
-        let call = call.map(|it| (it.stream.as_fd(), !it.unsent.is_empty()));
-        stream.chain(call)
+        let stream = self.stream.iter().map(|it| &it.exchange);
+        stream
+            .chain(&self.call)
+            .map(|it| (it.fd(), it.wants_write()))
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
@@ -180,26 +167,23 @@ impl AgentLink {
             None if self.has_given_up => Instant::NEVER,
             None => self.try_at,
             Some(stream) if stream.is_open() => Instant::NEVER,
-            Some(_) => self.stream_by,
+            Some(stream) => stream.exchange.deadline,
         };
         let call = self.call.as_ref().map_or(Instant::NEVER, |it| it.deadline);
         Some(stream.min(call)).filter(|at| *at != Instant::NEVER)
     }
 
-    fn request(&self, mut call: Value, keeps: &str) -> Vec<u8> {
+    fn post(&self, mut call: Value, connection: &str, now: Instant) -> io::Result<Exchange> {
         call["framework_id"] = json!({"value": self.framework});
         call["executor_id"] = json!({"value": self.executor});
-        let body = call.to_string();
-        let token = self.token.iter();
-        let token = token.map(|token| format!("Authorization: Bearer {token}\r\n"));
-        format!(
-            "POST {PATH} HTTP/1.1\r\nHost: {}\r\nContent-Type: application/json\r\n\
-             Accept: application/json\r\n{}Connection: {keeps}\r\nContent-Length: {}\r\n\r\n{body}",
-            self.address,
-            token.collect::<String>(),
-            body.len()
-        )
-        .into_bytes()
+        let mut headers = format!(
+            "Content-Type: application/json\r\nAccept: application/json\r\nConnection: {connection}\r\n"
+        );
+        if let Some(token) = &self.token {
+            headers.push_str(&format!("Authorization: Bearer {token}\r\n"));
+        }
+        let request = encode_request(self.address, PATH, &headers, Some(&call.to_string()));
+        Exchange::start(self.address, request, now + ANSWER_WITHIN)
     }
 
     /// Makes as much progress as the sockets allow, and returns what the agent wants.
@@ -212,16 +196,8 @@ impl AgentLink {
             self.subscribe(now);
         }
         if let Some(stream) = &mut self.stream {
-            match stream.poll() {
-                Ok(records) => {
-                    for record in records {
-                        orders.extend(self.take(&record));
-                    }
-                    let is_open = self.stream.as_ref().is_some_and(EventStream::is_open);
-                    if !is_open && now >= self.stream_by {
-                        self.lose(now, "the agent does not answer");
-                    }
-                }
+            match stream.poll(now) {
+                Ok(records) => orders.extend(records.iter().filter_map(|it| self.take(it))),
                 Err(why) => self.lose(now, &why),
             }
         }
@@ -248,12 +224,8 @@ impl AgentLink {
             "type": "SUBSCRIBE",
             "subscribe": {"unacknowledged_tasks": tasks, "unacknowledged_updates": updates},
         });
-        match connect_to(self.address) {
-            Ok(stream) => {
-                let request = self.request(call, "keep-alive");
-                self.stream = Some(EventStream::new(stream, request));
-                self.stream_by = now + ANSWER_WITHIN;
-            }
+        match self.post(call, "keep-alive", now) {
+            Ok(exchange) => self.stream = Some(EventStream::new(exchange)),
             Err(error) => self.lose(now, &error.to_string()),
         }
     }
@@ -314,21 +286,9 @@ impl AgentLink {
         if self.call.is_none()
             && let Some(at) = self.updates.iter().position(|update| !update.is_sent)
         {
-            let status = self.updates[at].status.clone();
-            let request = self.request(
-                json!({"type": "UPDATE", "update": {"status": status}}),
-                "close",
-            );
-            match connect_to(self.address) {
-                Ok(stream) => {
-                    self.updates[at].is_sent = true;
-                    self.call = Some(Call {
-                        stream,
-                        unsent: request,
-                        received: Vec::new(),
-                        deadline: now + ANSWER_WITHIN,
-                    });
-                }
+            let update = json!({"type": "UPDATE", "update": {"status": self.updates[at].status}});
+            match self.post(update, "close", now) {
+                Ok(exchange) => (self.updates[at].is_sent, self.call) = (true, Some(exchange)),
                 Err(error) => return self.lose(now, &error.to_string()),
             }
         }
@@ -336,46 +296,10 @@ impl AgentLink {
             None => {}
             Some(Ok(answer)) if answer.status == 202 => self.call = None,
             Some(Ok(answer)) => {
-                let why = format!("it refuses an update: {} {}", answer.status, answer.body);
+                let why = format!("it refuses an update: {} {}", answer.status, answer.text());
                 self.lose(now, &why);
             }
-            Some(Err(why)) => self.lose(now, &why),
-        }
-    }
-}
-
-impl Call {
-    fn poll(&mut self, now: Instant) -> Option<Result<Answer, String>> {
-        let late = || (self.deadline <= now).then(|| Err("it does not answer".to_owned()));
-        let pauses = |kind| {
-            matches!(
-                kind,
-                ErrorKind::Interrupted | ErrorKind::NotConnected | ErrorKind::WouldBlock
-            )
-        };
-        while !self.unsent.is_empty() {
-            match self.stream.write(&self.unsent) {
-                Ok(written) => drop(self.unsent.drain(..written)),
-                Err(error) if pauses(error.kind()) => return late(),
-                Err(error) => return Some(Err(error.to_string())),
-            }
-        }
-        let mut buffer = [0; 4096];
-        loop {
-            let is_end = match self.stream.read(&mut buffer) {
-                Ok(0) => true,
-                Ok(read) => {
-                    self.received.extend_from_slice(&buffer[..read]);
-                    false
-                }
-                Err(error) if pauses(error.kind()) => return late(),
-                Err(error) => return Some(Err(error.to_string())),
-            };
-            match Answer::read(&self.received, is_end) {
-                Ok(Some(answer)) => return Some(Ok(answer)),
-                Ok(None) => {}
-                Err(why) => return Some(Err(why.to_owned())),
-            }
+            Some(Err(error)) => self.lose(now, &error.to_string()),
         }
     }
 }

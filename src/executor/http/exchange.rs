@@ -1,0 +1,115 @@
+//! One request and its response on a non-blocking connection.
+
+use super::codec::{Decoder, NOT_HTTP, Response};
+use aurora_base::clock::Instant;
+use nix::errno::Errno;
+use nix::sys::socket::{AddressFamily, SockFlag, SockType, SockaddrStorage, connect, socket};
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
+
+/// [`Exchange::poll`] truncates a longer response.
+const RESPONSE_BYTES_MAX: usize = 64 << 10;
+
+/// The result of one attempt to read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Progress {
+    Blocked,
+    Received,
+    Closed,
+}
+
+#[derive(Debug)]
+pub(crate) struct Exchange {
+    stream: TcpStream,
+    unsent: Vec<u8>,
+    received: usize,
+    pub(crate) decoder: Decoder,
+    pub(crate) deadline: Instant,
+}
+
+impl Exchange {
+    /// Starts to connect, without waiting.
+    pub(crate) fn start(
+        address: SocketAddr,
+        request: Vec<u8>,
+        deadline: Instant,
+    ) -> io::Result<Self> {
+        let family = match address {
+            SocketAddr::V4(_) => AddressFamily::Inet,
+            SocketAddr::V6(_) => AddressFamily::Inet6,
+        };
+        let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
+        let socket = socket(family, SockType::Stream, flags, None)?;
+        match connect(socket.as_raw_fd(), &SockaddrStorage::from(address)) {
+            Ok(()) | Err(Errno::EINPROGRESS) => Ok(Self {
+                stream: socket.into(),
+                unsent: request,
+                received: 0,
+                decoder: Decoder::default(),
+                deadline,
+            }),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    pub(crate) fn fd(&self) -> BorrowedFd<'_> {
+        self.stream.as_fd()
+    }
+
+    pub(crate) fn wants_write(&self) -> bool {
+        !self.unsent.is_empty()
+    }
+
+    /// Sends what is left of the request, then reads once into the decoder.
+    pub(crate) fn advance(&mut self) -> io::Result<Progress> {
+        use ErrorKind::{Interrupted, NotConnected, WouldBlock};
+        let mut buffer = [0; 4096];
+        let sent = self.send();
+        match sent.and_then(|()| self.stream.read(&mut buffer)) {
+            Ok(0) => Ok(Progress::Closed),
+            Ok(count) => {
+                self.received += count;
+                self.decoder
+                    .push(&buffer[..count])
+                    .map_err(io::Error::other)?;
+                Ok(Progress::Received)
+            }
+            Err(it) if matches!(it.kind(), Interrupted | NotConnected | WouldBlock) => {
+                Ok(Progress::Blocked)
+            }
+            // Servers that do not read the request reset the connection after their response.
+            Err(_) if self.received > 0 => Ok(Progress::Closed),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn send(&mut self) -> io::Result<()> {
+        while self.wants_write() {
+            let written = self.stream.write(&self.unsent)?;
+            self.unsent.drain(..written);
+        }
+        Ok(())
+    }
+
+    /// Makes as much progress as the socket allows. Returns the result once the exchange has ended.
+    pub(crate) fn poll(&mut self, now: Instant) -> Option<io::Result<Response>> {
+        let fail = |message: &str| Some(Err(io::Error::other(message)));
+        while !self.decoder.is_complete() && self.received < RESPONSE_BYTES_MAX {
+            match (self.advance(), self.received) {
+                (Ok(Progress::Received), _) => {}
+                (Ok(Progress::Blocked), _) if now < self.deadline => return None,
+                (Ok(Progress::Blocked), 0) => return fail("timed out waiting for a response"),
+                (Ok(Progress::Blocked), _) => return fail("timed out reading the response"),
+                (Ok(Progress::Closed), 0) => return fail("connection closed without a response"),
+                (Ok(Progress::Closed), _) => break,
+                (Err(error), _) => return Some(Err(error)),
+            }
+        }
+        self.decoder
+            .response
+            .take()
+            .map(Ok)
+            .or_else(|| fail(NOT_HTTP))
+    }
+}
