@@ -38,6 +38,9 @@ fn lengthen(bytes: &[u8], begin: u64) -> Vec<u8> {
     let end_64 = long.len() as u64;
     let mut record = vec![0; 56];
     record[..4].copy_from_slice(&0x0606_4b50_u32.to_le_bytes());
+    record[4..12].copy_from_slice(&44_u64.to_le_bytes());
+    record[24..32].copy_from_slice(&1_u64.to_le_bytes());
+    record[40..48].copy_from_slice(&(end_64 - at as u64).to_le_bytes());
     record[32..40].copy_from_slice(&1_u64.to_le_bytes());
     record[48..56].copy_from_slice(&begin.to_le_bytes());
     long.extend(record);
@@ -48,7 +51,7 @@ fn lengthen(bytes: &[u8], begin: u64) -> Vec<u8> {
     number(&mut long, 4, 1);
     let mut last = bytes[end..].to_vec();
     last[8..12].fill(0xff);
-    last[16..20].fill(0xff);
+    last[12..20].fill(0xff);
     long.extend(last);
     long
 }
@@ -74,7 +77,7 @@ fn members_that_cannot_be_read_are_named() {
     let at = directory(&good);
     for (field, value, why) in [
         (8, 1, "it is encrypted"),
-        (10, 99, "packed by an unknown method"),
+        (10, 12, "packed by an unknown method"),
     ] {
         let mut bad = good.clone();
         bad[at + field] = value;
