@@ -11,14 +11,12 @@
 
 mod access;
 mod api;
-pub mod coordinator;
 mod cron;
 mod endpoints;
 mod formula;
 mod graph;
 mod gzip;
 mod inspect;
-mod lenient;
 mod metrics;
 mod operate;
 mod origin;

@@ -6,6 +6,7 @@
 
 pub mod backups;
 pub mod changes;
+pub mod coordinator;
 pub mod handle;
 mod metrics;
 mod port;

@@ -3,13 +3,14 @@
 //! A job can name a service of its own that decides. The scheduler posts the task to it and reads a
 //! boolean from the response; anything else counts as no.
 
-use super::lenient;
+mod lenient;
+
+use crate::SlaCoordinators;
 use async_channel::{Receiver, Sender, bounded};
 use aurora_base::clock;
 use aurora_engine::command::{SlaDecision, SlaReply, SlaRequest};
 use aurora_net::rt;
 use aurora_net::web::{self, Web};
-use aurora_scheduler::SlaCoordinators;
 use aurora_thrift::convert::scheduled_task_to_wire;
 use aurora_thrift::protocol::plain_json;
 use serde_json::Value;
