@@ -8,7 +8,7 @@ use super::context::Settings;
 use super::exit::{CommandError, Exit};
 use super::http::HttpTransport;
 use super::key::TaskInstance;
-use super::scheduler::{Transport, TransportError};
+use super::scheduler::Transport;
 use super::session::Session;
 use super::tty;
 use aurora_base::clock;
@@ -188,7 +188,7 @@ impl ExecConnection {
                     return news_of(answer);
                 }
                 Ok(Err(unknown)) => return Err(unknown.to_string()),
-                Err(TransportError::Denied(why) | TransportError::Refused(why)) => return Err(why),
+                Err(error) if error.is_permanent() => return Err(error.to_string()),
                 Err(error) => error.to_string(),
             };
             self.shared.is_lost.store(true, Ordering::Relaxed);

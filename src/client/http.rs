@@ -26,6 +26,8 @@ const OCTETS: &str = "application/octet-stream";
 /// The header that identifies a change. The scheduler carries out a change once, however often its
 /// id arrives.
 pub const REQUEST_ID: &str = "X-Aurora-Request-Id";
+/// The response header that is `false` until the scheduler's log is initialized.
+const LOG_INITIALIZED: &str = "X-Aurora-Log-Initialized";
 /// Largest accepted reply: enough for a million tasks.
 const MAX_REPLY: u64 = 1 << 31;
 /// Most of an error's text that is shown.
@@ -115,7 +117,7 @@ impl HttpTransport {
             }
         }
         if let Some(reason) = &self.unusable {
-            return Err(TransportError::Refused(reason.clone()));
+            return Err(TransportError::Certificate(reason.clone()));
         }
         let lasting = self.lasting.as_ref().filter(|_| message.is_repeatable);
         let result = self.post_by(lasting.unwrap_or(&self.agent), url, login, message);
@@ -178,8 +180,9 @@ impl HttpTransport {
             }
             403 => TransportError::Denied(said),
             // Nothing was done: there is no leader, or it is overloaded.
-            503 => TransportError::NotSent(said),
-            400..=499 => TransportError::Refused(said),
+            503 => TransportError::Unavailable(said),
+            404 => TransportError::NotFound(said),
+            400..=499 | 501 => TransportError::Refused(said),
             _ => TransportError::Broken(said),
         })
     }
@@ -219,7 +222,8 @@ impl Transport for HttpTransport {
         })?;
         Ok(Reply {
             response: decode(&answer.body, request, self.sequence)?,
-            keeps_ids: answer.keeps_ids,
+            keeps_ids: keeps_ids(&answer.headers),
+            is_initialized: answer.headers.get(LOG_INITIALIZED).map(|it| it != "false"),
         })
     }
 
@@ -240,7 +244,7 @@ impl Transport for HttpTransport {
             answer = self.send(&message);
         }
         match answer {
-            Err(TransportError::Refused(reason)) if reason.contains("404") => {
+            Err(TransportError::NotFound(reason)) => {
                 let reason = format!("{reason}: it is of a version without calls into tasks");
                 Err(TransportError::Refused(reason))
             }
@@ -294,7 +298,7 @@ fn config() -> ConfigBuilder<AgentScope> {
 /// What a scheduler answers.
 struct HttpResponse {
     body: Vec<u8>,
-    keeps_ids: bool,
+    headers: http::HeaderMap,
 }
 
 /// Whether the scheduler denied the request for lack of a permission.
@@ -331,15 +335,13 @@ impl HttpTransport {
         let mut last = None;
         for _ in 0..self.endpoints.len() {
             match self.follow(message) {
-                // The scheduler did not carry out the call. Another one may lead.
-                Err(TransportError::NotSent(reason)) => {
-                    last = Some(TransportError::NotSent(reason));
-                }
                 Err(broken @ TransportError::Broken(_)) => {
                     // The call may have been carried out. A retry goes to the next scheduler.
                     self.current = (self.current + 1) % self.endpoints.len();
                     return Err(broken);
                 }
+                // The scheduler did not execute the call. Another one may lead.
+                Err(error) if !error.is_permanent() => last = Some(error),
                 result => return result,
             }
             self.current = (self.current + 1) % self.endpoints.len();
@@ -360,16 +362,16 @@ impl HttpTransport {
                 continue;
             }
             self.check(&mut response, &login, &host)?;
-            let keeps_ids = keeps_ids(response.headers());
+            let headers = std::mem::take(response.headers_mut());
             let body = response
                 .body_mut()
                 .with_config()
                 .limit(MAX_REPLY)
                 .read_to_vec()
                 .map_err(|error| TransportError::Broken(error.to_string()))?;
-            return Ok(HttpResponse { body, keeps_ids });
+            return Ok(HttpResponse { body, headers });
         }
-        Err(TransportError::NotSent(format!(
+        Err(TransportError::Unavailable(format!(
             "more than {MAX_REDIRECTS} redirections; is a leader being elected?"
         )))
     }
@@ -416,11 +418,15 @@ fn redirect(from: &str, location: Option<&HeaderValue>) -> Result<String, Transp
 fn classify(error: &ureq::Error, trusted: Option<&Path>) -> TransportError {
     let text = plain(error, trusted);
     match error {
+        _ if web::is_certificate_error(error) => TransportError::Certificate(text),
+        ureq::Error::Io(io) if is_lookup(io) && !is_temporary_lookup(io) => {
+            TransportError::UnknownHost(text)
+        }
+        ureq::Error::HostNotFound => TransportError::UnknownHost(text),
         ureq::Error::Io(io) if is_refusal(io.kind()) || is_lookup(io) => {
             TransportError::NotSent(text)
         }
-        ureq::Error::HostNotFound
-        | ureq::Error::ConnectionFailed
+        ureq::Error::ConnectionFailed
         | ureq::Error::ConnectProxyFailed(_)
         | ureq::Error::Timeout(ureq::Timeout::Connect | ureq::Timeout::Resolve) => {
             TransportError::NotSent(text)
@@ -446,9 +452,15 @@ fn is_refusal(kind: io::ErrorKind) -> bool {
     )
 }
 
-/// Whether the system found no address for a host name.
+/// Whether name resolution failed. The standard library has no error kind for this, only a text.
 fn is_lookup(error: &io::Error) -> bool {
     error.to_string().starts_with("failed to lookup address")
+}
+
+/// Whether name resolution failed with `EAI_AGAIN`, as glibc and musl word it.
+fn is_temporary_lookup(error: &io::Error) -> bool {
+    let text = error.to_string();
+    text.contains("Temporary failure") || text.contains("Try again")
 }
 
 fn plain(error: &ureq::Error, trusted: Option<&Path>) -> String {
@@ -488,12 +500,26 @@ mod tests {
     }
 
     #[test]
+    fn lookup_failures_are_permanent_or_temporary() {
+        let lookup = |detail| {
+            let text = format!("failed to lookup address information: {detail}");
+            classify(&ureq::Error::Io(io::Error::other(text)), None)
+        };
+        let unknown = lookup("Name or service not known");
+        assert!(matches!(unknown, TransportError::UnknownHost(_)));
+        let temporary = lookup("Temporary failure in name resolution");
+        assert!(matches!(temporary, TransportError::NotSent(_)));
+    }
+
+    #[test]
     fn a_call_to_a_host_without_an_address_was_not_sent() {
         // The system answers for `.invalid` itself, without a name server.
         let looked_up = std::net::ToSocketAddrs::to_socket_addrs("no.such.host.invalid:1");
         let error = ureq::Error::Io(looked_up.unwrap_err());
         for error in [error, ureq::Error::HostNotFound] {
-            let TransportError::NotSent(text) = classify(&error, None) else {
+            let (TransportError::UnknownHost(text) | TransportError::NotSent(text)) =
+                classify(&error, None)
+            else {
                 panic!("{error}");
             };
             assert!(text.starts_with("host not found"), "{text}");

@@ -19,13 +19,8 @@ const TRY_FOR: Duration = Duration::from_secs(600);
 /// Time to keep trying a scheduler that has never answered. A restart takes less, and a wrong
 /// address never becomes right.
 const FIND_FOR: Duration = Duration::from_secs(120);
-/// The message of a scheduler whose log was never initialized.
-const UNINITIALIZED: &str = "Replica in EMPTY status";
-/// Parts of errors that no retry cures: an unknown method, the wrong protocol, an untrusted
-/// certificate.
-const LASTING: [&str; 3] = ["HTTP status 501", "corrupt message", "certificate"];
-/// The system's message for an unknown host.
-const LOOKUP: &str = "failed to lookup address";
+/// COMPAT: 0.1.0 schedulers report an uninitialized log only by this text; see [`Reply::is_initialized`].
+const UNINITIALIZED_0_1: &str = "Replica in EMPTY status";
 /// Pauses between tries; the last one repeats.
 const PAUSES: [Duration; 3] = [
     Duration::from_secs(1),
@@ -36,9 +31,15 @@ const PAUSES: [Duration; 3] = [
 /// Reasons for a missing reply.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum TransportError {
-    /// The call was certainly not carried out.
+    /// No connection was established, so the call was not executed.
     #[error("{0}")]
     NotSent(String),
+    /// The host name does not exist, so the call was not executed.
+    #[error("{0}")]
+    UnknownHost(String),
+    /// A scheduler responded without executing the call: there is no leader, or it is overloaded.
+    #[error("{0}")]
+    Unavailable(String),
     /// The call may have been carried out.
     #[error("{0}")]
     Broken(String),
@@ -48,6 +49,22 @@ pub enum TransportError {
     /// The reply does not come from a scheduler, or a retry would fail in the same way.
     #[error("{0}")]
     Refused(String),
+    /// The server has no such route.
+    #[error("{0}")]
+    NotFound(String),
+    /// The server's certificate could not be verified.
+    #[error("{0}")]
+    Certificate(String),
+}
+
+impl TransportError {
+    /// Whether a retry, even at another scheduler, would fail in the same way.
+    pub(crate) fn is_permanent(&self) -> bool {
+        matches!(
+            self,
+            Self::Denied(_) | Self::Refused(_) | Self::NotFound(_) | Self::Certificate(_)
+        )
+    }
 }
 
 /// A scheduler's reply.
@@ -57,6 +74,8 @@ pub struct Reply {
     pub response: Response,
     /// Whether the scheduler remembers request ids.
     pub keeps_ids: bool,
+    /// Whether the scheduler's log is initialized; `None` from 0.1.0 and upstream schedulers.
+    pub is_initialized: Option<bool>,
 }
 
 /// Carries one call to a scheduler and its reply back.
@@ -150,7 +169,7 @@ impl Scheduler {
                     if reply.response.response_code != Some(ResponseCode::ErrorTransient) {
                         return Ok(Ok(reply.response));
                     }
-                    scheduler.not_ready(&reply.response).map(Err)
+                    scheduler.not_ready(&reply).map(Err)
                 }
                 Err(error) => scheduler.judge(request.name(), repeat, error).map(Err),
             }
@@ -231,9 +250,10 @@ impl Scheduler {
     }
 
     /// Handles a scheduler that answers but is not ready.
-    fn not_ready(&self, response: &Response) -> Result<TransientError, CommandError> {
-        let (uri, said) = (&self.uri, details(response));
-        if said.contains(UNINITIALIZED) {
+    fn not_ready(&self, reply: &Reply) -> Result<TransientError, CommandError> {
+        let (uri, said) = (&self.uri, details(&reply.response));
+        let fallback = || !said.contains(UNINITIALIZED_0_1);
+        if !reply.is_initialized.unwrap_or_else(fallback) {
             // Only an operator can cure that.
             let message = format!("The scheduler at {uri} cannot work: {said}");
             return Err(CommandError::new(Exit::Api, message));
@@ -253,15 +273,22 @@ impl Scheduler {
         error: TransportError,
     ) -> Result<TransientError, CommandError> {
         let uri = &self.uri;
-        let error = match error {
-            TransportError::Broken(reason) if LASTING.iter().any(|it| reason.contains(it)) => {
-                TransportError::Refused(reason)
-            }
-            other => other,
-        };
         match error {
-            TransportError::NotSent(reason) => self.not_reached(&reason),
-            TransportError::Broken(reason) if reason.contains(LOOKUP) => self.not_reached(&reason),
+            TransportError::UnknownHost(reason) if !uri.contains(',') => Err(CommandError::new(
+                Exit::Network,
+                format!("Unknown host in {uri} ({reason}); correct scheduler_uri in clusters.json"),
+            )),
+            TransportError::NotSent(reason) | TransportError::UnknownHost(reason) => {
+                Ok(self.not_reached(&reason))
+            }
+            TransportError::Unavailable(reason) => {
+                self.was_there = true;
+                Ok(TransientError {
+                    what: format!("No scheduler leads at {uri}: {reason}"),
+                    hope: "waiting until one does",
+                    limit: TRY_FOR,
+                })
+            }
             TransportError::Broken(reason)
                 if repeat == Retry::Always || (repeat == Retry::ById && self.keeps_ids) =>
             {
@@ -279,38 +306,22 @@ impl Scheduler {
                 Exit::Auth,
                 format!("The scheduler at {uri} refused {method}: {reason}"),
             )),
-            TransportError::Refused(reason) => {
-                let mut message = format!("No scheduler answers at {uri}: {reason}");
-                if !reason.contains("certificate") {
-                    message
-                        .push_str("; is scheduler_uri in clusters.json the scheduler's address?");
-                }
+            TransportError::Certificate(reason) => Err(CommandError::new(
+                Exit::Unknown,
+                format!("No scheduler answers at {uri}: {reason}"),
+            )),
+            TransportError::Refused(reason) | TransportError::NotFound(reason) => {
+                let hint = "is scheduler_uri in clusters.json the scheduler's address?";
+                let message = format!("No scheduler answers at {uri}: {reason}; {hint}");
                 Err(CommandError::new(Exit::Unknown, message))
             }
         }
     }
 
-    /// Handles a call that did not reach a leading scheduler.
-    fn not_reached(&mut self, reason: &str) -> Result<TransientError, CommandError> {
-        let uri = &self.uri;
-        let passes = reason.contains("Temporary failure") || reason.contains("Try again");
-        let is_unknown = reason.contains("host not found") || reason.contains(LOOKUP);
-        if is_unknown && !passes && !uri.contains(',') {
-            let message =
-                format!("Unknown host in {uri} ({reason}); correct scheduler_uri in clusters.json");
-            return Err(CommandError::new(Exit::Network, message));
-        }
-        // Something answered and rejected the call.
-        if reason.starts_with("HTTP status") || reason.contains("redirections") {
-            self.was_there = true;
-            return Ok(TransientError {
-                what: format!("No scheduler leads at {uri}: {reason}"),
-                hope: "waiting until one does",
-                limit: TRY_FOR,
-            });
-        }
-        let what = format!("Cannot reach the scheduler at {uri}: {reason}");
-        Ok(if self.was_there {
+    /// Handles a call that reached no scheduler.
+    fn not_reached(&self, reason: &str) -> TransientError {
+        let what = format!("Cannot reach the scheduler at {}: {reason}", self.uri);
+        if self.was_there {
             TransientError {
                 what,
                 hope: "it was there before, so waiting until it is back",
@@ -323,7 +334,7 @@ impl Scheduler {
                        case it is being restarted",
                 limit: FIND_FOR,
             }
-        })
+        }
     }
 }
 

@@ -73,10 +73,7 @@ impl ZooKeeperTransport {
             }
         };
         let reply = ask(found);
-        if matches!(
-            reply,
-            Err(TransportError::NotSent(_) | TransportError::Broken(_))
-        ) {
+        if reply.as_ref().is_err_and(|error| !error.is_permanent()) {
             self.found = None;
         }
         reply

@@ -68,6 +68,9 @@ pub(super) async fn thrift(request: Request<Shared>) -> tide::Result {
     let call = call_of(&caller, &incoming);
     let app = request.state();
     let mut response = answer(app, app.config.api.serve(call).await);
+    // Thrift has one code for all transient errors, but waiting does not fix an uninitialized log.
+    let is_initialized = app.config.source.view().replica != "EMPTY";
+    response.insert_header("X-Aurora-Log-Initialized", is_initialized.to_string());
     allow_others(&mut response, app);
     Ok(response)
 }

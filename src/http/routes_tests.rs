@@ -440,6 +440,19 @@ fn an_uninitialised_scheduler_says_what_to_do() {
 }
 
 #[test]
+fn api_reports_whether_the_log_is_initialized() {
+    for (replica, expected) in [("EMPTY", "false"), ("VOTING", "true")] {
+        let site = site(waiting(View {
+            replica,
+            ..View::default()
+        }));
+        let (_, headers, _) = open(site.ask(Method::Post, "/api", &[], b"x"));
+        let expected = format!("x-aurora-log-initialized: {expected}");
+        assert!(headers.to_lowercase().contains(&expected), "{headers}");
+    }
+}
+
+#[test]
 fn levels_of_the_log_can_be_set() {
     let site = site(cluster());
     let (status, headers, _) = open(site.ask(

@@ -55,6 +55,8 @@ pub struct State {
     started: Option<JobUpdateInstructions>,
     /// Whether it says that it remembers request ids.
     pub keeps_ids: bool,
+    /// The value of `X-Aurora-Log-Initialized`.
+    pub is_initialized: Option<bool>,
     done: Vec<(String, Response)>,
     births: i64,
 }
@@ -170,8 +172,11 @@ fn serve(stream: TcpStream, state: &Mutex<State>) {
         } else {
             ""
         };
+        let log = state.is_initialized.map_or_else(String::new, |it| {
+            format!("X-Aurora-Log-Initialized: {it}\r\n")
+        });
         let head = format!(
-            "HTTP/1.1 200 OK\r\n{server}Content-Length: {}\r\n\r\n",
+            "HTTP/1.1 200 OK\r\n{server}{log}Content-Length: {}\r\n\r\n",
             body.len()
         );
         if stream

@@ -50,7 +50,7 @@ fn failing(uri: &str, error: &TransportError) -> Done {
 #[test]
 fn a_host_that_is_unknown_is_not_waited_for() {
     const LOOKUP: &str = "failed to lookup address information: ";
-    let unknown = TransportError::Broken(format!("{LOOKUP}Name or service not known"));
+    let unknown = TransportError::UnknownHost(format!("{LOOKUP}Name or service not known"));
     let done = failing("http://nowhere:8081", &unknown);
     assert_eq!((done.status, done.took), (7, Duration::ZERO), "{done:?}");
     let start = "Unknown host in http://nowhere:8081/ (failed to lookup";
@@ -59,16 +59,27 @@ fn a_host_that_is_unknown_is_not_waited_for() {
     let several = failing("http://nowhere:8081,http://other:8081", &unknown);
     assert_eq!(several.status, 9, "{several:?}");
     let passing = format!("host not found: {LOOKUP}Temporary failure in name resolution");
-    for passing in [
-        TransportError::Broken(passing.clone()),
-        TransportError::NotSent(passing),
+    let passing = TransportError::NotSent(passing);
+    assert_eq!(failing("http://somewhere", &passing).status, 9);
+}
+
+#[test]
+fn header_decides_whether_the_log_is_initialized() {
+    for (is_initialized, text, status) in [
+        (false, "reworded", 10),
+        (true, "Replica in EMPTY status", 0),
     ] {
-        assert_eq!(failing("http://somewhere", &passing).status, 9);
+        let bench = Bench::new();
+        bench.fake.state().is_initialized = Some(is_initialized);
+        let mishap = Mishap::Code(ResponseCode::ErrorTransient, text.to_owned());
+        bench.fake.spoil("getJobs", mishap);
+        let done = bench.run("job list west");
+        assert_eq!(done.status, status, "{done:?}");
     }
 }
 
 #[test]
-fn a_log_that_was_never_initialized_is_not_waited_for() {
+fn uninitialized_0_1_scheduler_is_recognized_by_its_message() {
     let bench = Bench::new();
     let text = "Storage is not READY: Replica in EMPTY status. Run aurora-log initialize";
     let mishap = Mishap::Code(ResponseCode::ErrorTransient, text.to_owned());

@@ -120,6 +120,7 @@ impl Transport for Fake {
         Ok(Reply {
             response,
             keeps_ids: true,
+            is_initialized: Some(true),
         })
     }
 }

@@ -4,6 +4,7 @@ use super::Web;
 use super::forward::{Forward, ProxyFields};
 use super::socket::Socket;
 use super::tls::TlsTransport;
+use super::trust::TrustError;
 use crate::tls;
 use aurora_base::base64;
 use futures_rustls::rustls::ClientConfig;
@@ -147,7 +148,7 @@ impl DirectConnector {
             Some(config) => config,
             None => {
                 let roots = self.web.trust.read();
-                let roots = roots.map_err(|why| Error::Other(why.into()))?;
+                let roots = roots.map_err(|why| Error::Other(TrustError(why).into()))?;
                 let made = tls::client::config(roots)?;
                 self.config.get_or_init(|| Arc::new(made))
             }

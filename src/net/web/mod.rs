@@ -15,10 +15,11 @@ mod tls;
 mod trust;
 
 use connect::{Connect, ProxyAwareResolver};
+use futures_rustls::rustls;
 use proxies::Proxies;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use trust::Trust;
+use trust::{Trust, TrustError};
 use ureq::config::ConfigBuilder;
 use ureq::typestate::AgentScope;
 
@@ -95,6 +96,20 @@ impl Web {
             ProxyAwareResolver::new(web),
         )
     }
+}
+
+/// Whether the server's certificate was rejected, or the trusted certificates could not be loaded.
+pub fn is_certificate_error(error: &ureq::Error) -> bool {
+    let io = match error {
+        ureq::Error::Other(other) if other.is::<TrustError>() => return true,
+        ureq::Error::Other(other) => other.downcast_ref::<std::io::Error>(),
+        ureq::Error::Io(io) => Some(io),
+        _ => None,
+    };
+    matches!(
+        io.and_then(|it| it.get_ref()?.downcast_ref()),
+        Some(rustls::Error::InvalidCertificate(_) | rustls::Error::NoCertificatesPresented)
+    )
 }
 
 /// Explains an error to people. `only` is the file of the only authorities that were trusted, if any.

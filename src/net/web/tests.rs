@@ -166,6 +166,7 @@ fn a_company_s_authority_is_believed_where_it_is_named() {
     let uri = format!("https://localhost:{}/", server.port);
     let authority = fixture("authority.pem").display().to_string();
     let error = get(&[], &uri).unwrap_err();
+    assert!(super::is_certificate_error(&error));
     let error = super::explain(&error, None);
     assert!(
         error.contains("UnknownIssuer") && error.contains("SSL_CERT_FILE"),
@@ -190,6 +191,7 @@ fn a_company_s_authority_is_believed_where_it_is_named() {
     let agent = known.agent(ureq::Agent::config_builder());
     assert!(agent.get(&uri).call().is_ok());
     let error = get(&[("SSL_CERT_FILE", "/no/such/file")], &uri).unwrap_err();
+    assert!(super::is_certificate_error(&error));
     assert!(super::explain(&error, None).starts_with("certificates of /no/such/file: "));
     // A plain request needs no authority.
     let (plain, _heads) = listen(|stream, _| answer(stream, "plain"));
