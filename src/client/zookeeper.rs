@@ -3,6 +3,7 @@
 use super::context::Settings;
 use super::http::HttpTransport;
 use super::scheduler::{Reply, Transport, TransportError};
+use aurora_base::address::HostPort;
 use aurora_thrift::service::Request;
 use aurora_zookeeper::member::{Member, PREFIX};
 use aurora_zookeeper::{Ensemble, read_children};
@@ -50,7 +51,8 @@ fn find(place: &str) -> Result<String, String> {
         (None, Some(endpoint)) => ("http", endpoint),
         (None, None) => ("http", &leader.service_endpoint),
     };
-    Ok(format!("{scheme}://{}:{}/", endpoint.host, endpoint.port))
+    let address = HostPort::new(&endpoint.host, endpoint.port);
+    Ok(format!("{scheme}://{address}/"))
 }
 
 /// A connection to whoever leads. When it breaks, the leader is looked for again.

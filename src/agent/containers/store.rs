@@ -73,8 +73,7 @@ pub(crate) struct ImageStore {
 }
 
 fn hex(text: &str) -> String {
-    let hash = Sha256::digest(text.as_bytes());
-    hash.iter().map(|it| format!("{it:02x}")).collect()
+    hex::encode(Sha256::digest(text.as_bytes()))
 }
 
 fn directory_of(part: &Blob) -> String {
