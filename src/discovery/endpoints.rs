@@ -6,7 +6,7 @@
 use arcstr::ArcStr;
 use async_channel::{Receiver, Sender, bounded};
 use aurora_base::sync::Mutex;
-use aurora_model::ports::{Announcement, resolve};
+use aurora_model::job_data::{Announcement, JobData};
 use aurora_model::{InstanceId, JobKey, ScheduleStatus, ScheduledTask, TaskConfig, TaskId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -186,12 +186,12 @@ impl State {
             return None;
         }
         let announcement = self.announcement(&task.config)?;
-        let ports = resolve(&task.ports, &announcement.portmap);
+        let ports = announcement.ports(task.ports.clone());
         Some(Arc::new(Endpoint {
             task: task.id.clone(),
             instance: task.instance,
             host: task.host.clone()?,
-            port: ports.get(&announcement.primary).copied(),
+            port: ports.get(&announcement.primary_port).copied(),
             ports,
             config: Arc::clone(&task.config),
         }))
@@ -204,7 +204,9 @@ impl State {
             return announcement.clone();
         }
         let data = config.executor.as_ref().and_then(|it| it.data.as_deref());
-        let read = data.and_then(Announcement::of_text);
+        // Most jobs announce nothing, and parsing is slow.
+        let data = data.filter(|data| data.contains("\"announce\""));
+        let read = data.and_then(|data| JobData::parse(data).announce);
         self.read = Some((Arc::clone(config), read.clone()));
         read
     }

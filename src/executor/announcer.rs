@@ -11,7 +11,7 @@ use super::os::Spawned;
 use super::probe::read_output;
 use aurora_base::clock::Instant;
 use aurora_base::config_file;
-use aurora_model::ports::Announcement;
+use aurora_model::job_data::Announcement;
 use aurora_protocol::order::Order;
 use aurora_zookeeper::member::{Endpoint, Member, PREFIX};
 use aurora_zookeeper::{Access, Node, Registration, RegistrationEvent, ensemble};
@@ -79,7 +79,7 @@ impl Announcer {
             .iter()
             .map(|(name, port)| (name.clone(), place(*port)));
         let member = Member {
-            service_endpoint: place(ports.get(&announcement.primary).copied().unwrap_or(0)),
+            service_endpoint: place(ports.get(&announcement.primary_port).copied().unwrap_or(0)),
             additional_endpoints: named.collect(),
             shard: Some(order.instance),
         };

@@ -1,11 +1,12 @@
 //! Reads a task from its order: parses the job's JSON, fills in ports and names.
 
-use super::json::{self, Field, JsonError};
 use super::logger::Logger;
 use super::mustache::{ReferenceError, Values};
 use super::paths;
-use crate::supervise::{HealthPolicy, Lifecycle, ProcessDefinition, StatusCheck, TaskDefinition};
-use aurora_model::ports::{self, Announcement};
+use crate::supervise::{HealthPolicy, Lifecycle, StatusCheck, TaskDefinition};
+use aurora_model::job_data::{
+    Announcement, FieldError, HealthCheck, HealthChecker, JobData, Process,
+};
 use aurora_protocol::container::ContainerSpec;
 use aurora_protocol::order::Order;
 use serde_json::{Value, json};
@@ -21,7 +22,7 @@ pub enum OrderDataError {
     NotJson(String),
     /// It does not have the shape of a job.
     #[error(transparent)]
-    Json(#[from] JsonError),
+    Field(#[from] FieldError),
     /// The image says nothing of what to run, and neither does the task.
     #[error("the task has no processes, and its image has no command")]
     NoCommand,
@@ -94,64 +95,85 @@ impl Definition {
     /// The place in the JSON, or the reference, that is wrong.
     pub(super) fn parse(order: &Order, logger: Logger) -> Result<Self, OrderDataError> {
         let own_command = own_command(order)?;
-        let job: Value = match &own_command {
-            Some(words) => {
-                let process = json!({"name": order.job, "cmdline": words.join(" ")});
-                json!({"task": {"processes": [process]}})
-            }
-            None => serde_json::from_str(&order.data)
-                .map_err(|error| OrderDataError::NotJson(error.to_string()))?,
-        };
-        if ContainerSpec::of(order).is_none() {
-            check_container(&job)?;
+        let mut job = job_json(order, own_command.as_deref())?;
+        let (unfilled, _) = JobData::from_value(&job);
+        // A task that expects its own file system must not run in the host's.
+        if let (None, Some(feature)) = (ContainerSpec::of(order), unfilled.container.feature()) {
+            return Err(OrderDataError::Unsupported(feature));
         }
-        let ports = resolve_ports(order, &job);
+        let assigned = order.ports.iter().cloned().collect();
+        let ports = unfilled.announce.unwrap_or_default().ports(assigned);
         let values = values(order, &ports);
-        let filled = |name: &str| -> Result<Value, ReferenceError> {
-            let mut value = job.get(name).cloned().unwrap_or(Value::Null);
-            json::map_strings(&mut value, &mut |text| values.fill(text))?;
-            Ok(value)
+        for section in ["task", "health_check_config", "lifecycle"] {
+            if let Some(section) = job.get_mut(section) {
+                values.fill_json(section)?;
+            }
+        }
+        let (job, errors) = JobData::from_value(&job);
+        let health = job.health_check_config;
+        let policy = health_policy(&health);
+        let probe = health_probe(health.health_checker, &ports);
+        let shutdown = job
+            .lifecycle
+            .http
+            .and_then(|http| Some((*ports.get(&http.port)?, http)));
+        // Only fields that take effect fail the task.
+        let is_ignored = |error: &FieldError| {
+            let within = |path| error.path.starts_with(path);
+            within(".container")
+                || within(".announce")
+                || within(".lifecycle.http.") && shutdown.is_none()
+                || within(".health_check_config.health_checker.http")
+                    && !matches!(probe, Some(HealthProbe::Http(_)))
         };
-        let (task, health, lifecycle) = (
-            filled("task")?,
-            filled("health_check_config")?,
-            filled("lifecycle")?,
-        );
-        let health = Field::new("health_check_config", &health);
-        let (probe, policy, timeout) = read_health(&health, &ports)?;
-        let limit = health.seconds_or("initial_interval_secs", 15.0)?
-            + policy.interval * policy.max_consecutive_failures;
-        let (endpoints, lifecycle) = read_lifecycle(&Field::new("lifecycle", &lifecycle), &ports)?;
-        let task = Field::new("task", &task);
-        let mut loggers = Vec::new();
-        for process in task.required("processes")?.items()? {
-            loggers.push(Logger::read(&process, logger)?);
+        if let Some(error) = errors.into_iter().find(|error| !is_ignored(error)) {
+            return Err(error.into());
         }
-        let mut task = read_task(&task)?;
-        task.kill_wait = Duration::from_millis(order.kill_wait_ms);
-        let mut probes = Vec::new();
-        if let Some(probe) = probe {
-            task.checks.push(StatusCheck {
-                failure: "Failed health check! ",
-                policy,
-            });
-            probes.push(ProbeDefinition {
-                probe,
-                timeout,
-                can_snooze: true,
-            });
-        }
-        task.lifecycle = lifecycle;
+        let logger = |process: &Process| process.logger.as_ref().map_or(logger, Logger::from);
+        let announce_timeout =
+            health.initial_interval_secs + policy.interval * policy.max_consecutive_failures;
         Ok(Self {
-            task,
-            loggers,
-            probes,
-            endpoints,
+            loggers: job.task.processes.iter().map(logger).collect(),
+            task: TaskDefinition {
+                orders: job.task.orders(),
+                processes: job.task.processes,
+                max_failures: job.task.max_failures,
+                max_concurrency: job.task.max_concurrency as usize,
+                finalization_wait: job.task.finalization_wait,
+                kill_wait: Duration::from_millis(order.kill_wait_ms),
+                lifecycle: shutdown.as_ref().map(|(_, http)| Lifecycle {
+                    graceful_wait: http.graceful_shutdown_wait_secs,
+                    shutdown_wait: http.shutdown_wait_secs,
+                }),
+                checks: Vec::from_iter(probe.as_ref().map(|_| StatusCheck {
+                    failure: "Failed health check! ",
+                    policy,
+                })),
+            },
+            probes: Vec::from_iter(probe.map(|probe| ProbeDefinition {
+                probe,
+                timeout: health.timeout_secs,
+                can_snooze: true,
+            })),
+            endpoints: shutdown.map(|(port, http)| ShutdownEndpoints {
+                port,
+                quit: http.graceful_shutdown_endpoint,
+                abort: http.shutdown_endpoint,
+            }),
             own_command,
             ports,
-            announcement: Announcement::of_job(&job).map(|it| (it, limit)),
+            announcement: job.announce.map(|it| (it, announce_timeout)),
         })
     }
+}
+
+/// Parses the executor data. The command of an image becomes a job with one process.
+fn job_json(order: &Order, own_command: Option<&[String]>) -> Result<Value, OrderDataError> {
+    if let Some(words) = own_command {
+        let process = json!({"name": order.job, "cmdline": words.join(" ")});
+        return Ok(json!({"task": {"processes": [process]}}));
+    }
+    serde_json::from_str(&order.data).map_err(|error| OrderDataError::NotJson(error.to_string()))
 }
 
 /// The command of the image, for a task that has no executor and so no processes.
@@ -168,29 +190,6 @@ fn own_command(order: &Order) -> Result<Option<Vec<String>>, OrderDataError> {
         return Err(OrderDataError::NoCommand);
     }
     Ok(Some(words))
-}
-
-/// Refuses a task whose data ask for a file system of its own while its order does not: it must not run in that of the
-/// machine.
-fn check_container(job: &Value) -> Result<(), OrderDataError> {
-    let Some(container) = job.get("container").and_then(Value::as_object) else {
-        return Ok(());
-    };
-    let is_set = |name: &str| container.get(name).is_some_and(|it| !it.is_null());
-    if is_set("docker") || is_set("image") {
-        return Err(OrderDataError::Unsupported("container images"));
-    }
-    let volumes = container.get("volumes").and_then(Value::as_array);
-    if volumes.is_some_and(|it| !it.is_empty()) {
-        return Err(OrderDataError::Unsupported("volumes"));
-    }
-    Ok(())
-}
-
-/// Returns the assigned ports, and the aliases of `announce.portmap` that lead to a number.
-fn resolve_ports(order: &Order, job: &Value) -> BTreeMap<String, u16> {
-    let assigned = order.ports.iter().cloned().collect();
-    ports::resolve(&assigned, &ports::portmap(job))
 }
 
 fn values(order: &Order, ports: &BTreeMap<String, u16>) -> Values {
@@ -210,124 +209,34 @@ fn values(order: &Order, ports: &BTreeMap<String, u16>) -> Values {
     Values(values)
 }
 
-fn read_task(task: &Field<'_>) -> Result<TaskDefinition, JsonError> {
-    let processes = task
-        .required("processes")?
-        .items()?
-        .iter()
-        .map(read_process)
-        .collect::<Result<Vec<_>, _>>()?;
-    let mut orders = Vec::new();
-    if let Some(constraints) = task.optional("constraints")? {
-        for constraint in constraints.items()? {
-            if let Some(order) = constraint.optional("order")? {
-                let names = order.items()?;
-                orders.push(names.iter().map(Field::text).collect::<Result<_, _>>()?);
-            }
-        }
-    }
-    Ok(TaskDefinition {
-        processes,
-        orders,
-        max_failures: task.count_or("max_failures", 1)?,
-        max_concurrency: task.count_or("max_concurrency", 0)? as usize,
-        finalization_wait: task.seconds_or("finalization_wait", 30.0)?,
-        kill_wait: Duration::ZERO,
-        lifecycle: None,
-        checks: Vec::new(),
-    })
-}
-
-fn read_process(process: &Field<'_>) -> Result<ProcessDefinition, JsonError> {
-    Ok(ProcessDefinition {
-        name: process.required("name")?.text()?,
-        cmdline: process.required("cmdline")?.text()?,
-        max_failures: process.count_or("max_failures", 1)?,
-        daemon: process.flag_or("daemon", false)?,
-        ephemeral: process.flag_or("ephemeral", false)?,
-        min_duration: process.seconds_or("min_duration", 5.0)?,
-        is_final: process.flag_or("final", false)?,
-    })
-}
-
-type Health = (Option<HealthProbe>, HealthPolicy, Duration);
-
-fn read_health(config: &Field<'_>, ports: &BTreeMap<String, u16>) -> Result<Health, JsonError> {
-    let interval = config.seconds_or("interval_secs", 10.0)?;
-    let initial = config.seconds_or("initial_interval_secs", 15.0)?;
-    let policy = HealthPolicy {
+fn health_policy(health: &HealthCheck) -> HealthPolicy {
+    let interval = health.interval_secs;
+    HealthPolicy {
         // Without an interval checks would never pause.
         interval: interval.max(Duration::from_millis(10)),
         grace_checks: if interval.is_zero() {
             0
         } else {
-            initial.div_duration_f64(interval).ceil() as u32
+            health
+                .initial_interval_secs
+                .div_duration_f64(interval)
+                .ceil() as u32
         },
-        max_consecutive_failures: config.count_or("max_consecutive_failures", 0)?,
-        min_consecutive_successes: config.count_or("min_consecutive_successes", 1)?.max(1),
-    };
-    let timeout = config.seconds_or("timeout_secs", 1.0)?;
-    let checker = config.optional("health_checker")?;
-    if let Some(shell) = checker
-        .as_ref()
-        .map(|it| it.optional("shell"))
-        .transpose()?
-        .flatten()
-    {
-        let command = shell.required("shell_command")?.text()?;
-        return Ok((Some(HealthProbe::Shell(command)), policy, timeout));
+        max_consecutive_failures: health.max_consecutive_failures,
+        min_consecutive_successes: health.min_consecutive_successes.max(1),
     }
-    let Some(port) = ports.get("health").copied() else {
-        return Ok((None, policy, timeout));
-    };
-    let empty = Value::Null;
-    let http = match checker
-        .as_ref()
-        .map(|it| it.optional("http"))
-        .transpose()?
-        .flatten()
-    {
-        Some(http) => http,
-        None => Field::new("health_check_config.health_checker.http", &empty),
-    };
-    let probe = HttpProbe {
-        port,
-        path: http.text_or("endpoint", "/health")?,
-        response: http
-            .text_or("expected_response", "ok")?
-            .trim()
-            .to_lowercase(),
-        code: u16::try_from(http.count_or("expected_response_code", 0)?).unwrap_or(u16::MAX),
-    };
-    Ok((Some(HealthProbe::Http(probe)), policy, timeout))
 }
 
-type Endpoints = (Option<ShutdownEndpoints>, Option<Lifecycle>);
-
-fn read_lifecycle(
-    lifecycle: &Field<'_>,
-    ports: &BTreeMap<String, u16>,
-) -> Result<Endpoints, JsonError> {
-    let empty = Value::Null;
-    let http = match lifecycle.optional("http")? {
-        Some(http) => http,
-        // A job without the field has the default, one with an empty field has none.
-        None if lifecycle.is_absent() => Field::new("lifecycle.http", &empty),
-        None => return Ok((None, None)),
-    };
-    let Some(port) = ports.get(&http.text_or("port", "health")?).copied() else {
-        return Ok((None, None));
-    };
-    let endpoints = ShutdownEndpoints {
-        port,
-        quit: http.text_or("graceful_shutdown_endpoint", "/quitquitquit")?,
-        abort: http.text_or("shutdown_endpoint", "/abortabortabort")?,
-    };
-    let waits = Lifecycle {
-        graceful_wait: http.seconds_or("graceful_shutdown_wait_secs", 5.0)?,
-        shutdown_wait: http.seconds_or("shutdown_wait_secs", 5.0)?,
-    };
-    Ok((Some(endpoints), Some(waits)))
+fn health_probe(checker: HealthChecker, ports: &BTreeMap<String, u16>) -> Option<HealthProbe> {
+    if let Some(shell) = checker.shell {
+        return Some(HealthProbe::Shell(shell.shell_command));
+    }
+    Some(HealthProbe::Http(HttpProbe {
+        port: *ports.get("health")?,
+        path: checker.http.endpoint,
+        response: checker.http.expected_response.trim().to_lowercase(),
+        code: u16::try_from(checker.http.expected_response_code).unwrap_or(u16::MAX),
+    }))
 }
 
 #[cfg(test)]
@@ -426,7 +335,7 @@ mod tests {
         order.kill_wait_ms = 14_000;
         let definition = Definition::parse(&order, Logger::default()).unwrap();
         let seconds = Duration::from_secs;
-        let process = |name: &str, cmdline: &str| ProcessDefinition {
+        let process = |name: &str, cmdline: &str| Process {
             name: name.to_owned(),
             cmdline: cmdline.to_owned(),
             max_failures: 1,
@@ -434,17 +343,18 @@ mod tests {
             ephemeral: false,
             min_duration: seconds(5),
             is_final: false,
+            logger: None,
         };
         let expected = TaskDefinition {
             processes: vec![
-                ProcessDefinition {
+                Process {
                     max_failures: 12,
                     daemon: true,
                     ephemeral: true,
                     min_duration: seconds(13),
                     ..process("a", "b")
                 },
-                ProcessDefinition {
+                Process {
                     is_final: true,
                     ..process("c", "d")
                 },
@@ -522,6 +432,26 @@ mod tests {
             let error = Definition::parse(&order(data), Logger::default());
             let error = error.unwrap_err().to_string();
             assert!(error.contains(text), "{data}: {error}");
+        }
+    }
+
+    #[test]
+    fn invalid_fields_fail_the_task_only_if_they_take_effect() {
+        for field in [
+            r#""lifecycle": {"http": {"shutdown_wait_secs": -1}}"#,
+            r#""health_check_config": {"health_checker": {"http": {"expected_response_code": -1}}}"#,
+        ] {
+            let rest = r#""announce": 1, "container": 1, "task": {"processes": []}"#;
+            let mut order = order(&format!("{{{field}, {rest}}}"));
+            assert!(
+                Definition::parse(&order, Logger::default()).is_ok(),
+                "{field}"
+            );
+            order.ports.push(("health".to_owned(), 31_001));
+            assert!(
+                Definition::parse(&order, Logger::default()).is_err(),
+                "{field}"
+            );
         }
     }
 

@@ -3,8 +3,9 @@
 //! The scheduler passes them from its operator to the agents as one text. It reads them itself to refuse bad ones
 //! early; the agent carries out some of them, the executor the rest.
 
-use super::logger::{self, Destination, Logger};
+use super::logger::{Destination, Logger};
 use aurora_base::argv::{Arg, ArgvError, Arity, Flag, Table};
+use aurora_model::job_data::LogMode;
 use aurora_zookeeper::Ensemble;
 use aurora_zookeeper::ensemble::check_path;
 use std::time::Duration;
@@ -249,8 +250,8 @@ impl ExecutorFlags {
                 self.logger.destination = chosen.ok_or_else(|| choice(Destination::NAMES))?;
             }
             "runner-logger-mode" => {
-                let chosen = logger::rotates(&value);
-                self.logger.rotates = chosen.ok_or_else(|| choice(logger::MODES))?;
+                let mode = LogMode::of_name(&value).ok_or_else(|| choice(LogMode::NAMES))?;
+                self.logger.rotates = mode == LogMode::Rotate;
             }
             "runner-rotate-log-backups" => self.logger.backups = number(1_000)? as u32,
             "runner-rotate-log-size-mb" => self.logger.log_bytes = number(1 << 40)? << 20,

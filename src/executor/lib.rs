@@ -24,7 +24,6 @@ mod environment;
 pub mod flags;
 mod http;
 mod journal;
-mod json;
 mod listener;
 pub mod log_dirs;
 mod log_file;

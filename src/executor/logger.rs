@@ -1,13 +1,10 @@
 //! How a process logs: where to, and when its files are rotated.
 
-use super::json::{Field, JsonError};
 use super::log_file::Rotation;
 use crate::supervise::limits::MB;
+pub use aurora_model::job_data::Destination;
+use aurora_model::job_data::{LogMode, LogSettings};
 
-/// The default size at which a log is rotated.
-const LOG_BYTES: u64 = 100 << 20;
-/// The default number of rotated logs that are kept.
-const LOG_BACKUPS: u32 = 5;
 /// The most rotated logs that are kept, whatever a job asks for.
 const BACKUPS_MAX: u64 = 1_000;
 /// The logs that the processes of a task share take at most a tenth of its disk if they only repeat the processes'
@@ -17,38 +14,6 @@ const COPY_PART: u64 = 10;
 const ONLY_LOG_PART: u64 = 4;
 /// The smallest size of a shared log, however little disk there is.
 const SHARED_BYTES_MIN: u64 = 4 << 10;
-/// The modes there are, for errors.
-pub(super) const MODES: &str = "standard or rotate";
-
-/// Where the output of a process goes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Destination {
-    /// To files of its own and to those of the task.
-    Both,
-    /// To the files of the task, which all its processes share.
-    Console,
-    /// To files of its own.
-    #[default]
-    File,
-    /// Nowhere.
-    None,
-}
-
-impl Destination {
-    /// The names there are, for errors.
-    pub const NAMES: &str = "file, console, both or none";
-
-    /// The destination of this name.
-    pub fn of_name(name: &str) -> Option<Self> {
-        match name {
-            "both" => Some(Self::Both),
-            "console" => Some(Self::Console),
-            "file" => Some(Self::File),
-            "none" => Some(Self::None),
-            _ => None,
-        }
-    }
-}
 
 /// How a process logs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,11 +30,17 @@ pub struct Logger {
 
 impl Default for Logger {
     fn default() -> Self {
+        Self::from(&LogSettings::default())
+    }
+}
+
+impl From<&LogSettings> for Logger {
+    fn from(settings: &LogSettings) -> Self {
         Self {
-            destination: Destination::default(),
-            rotates: false,
-            log_bytes: LOG_BYTES,
-            backups: LOG_BACKUPS,
+            destination: settings.destination,
+            rotates: settings.mode == LogMode::Rotate,
+            log_bytes: settings.rotate.log_size.0,
+            backups: settings.rotate.backups.0.min(BACKUPS_MAX) as u32,
         }
     }
 }
@@ -118,37 +89,6 @@ impl Logger {
         }
         rotation
     }
-
-    /// Reads the logger of a process. It replaces `default` as a whole.
-    pub(super) fn read(process: &Field<'_>, default: Self) -> Result<Self, JsonError> {
-        let Some(logger) = process.optional("logger")? else {
-            return Ok(default);
-        };
-        let new = Self::default();
-        let names = "has to be file, console, both or none";
-        let destination = logger.choice("destination", Destination::of_name, names)?;
-        let modes = "has to be standard or rotate";
-        let rotation = logger.optional("rotate")?;
-        let size = |name, default| match &rotation {
-            Some(rotation) => rotation.size_or(name, default),
-            None => Ok(default),
-        };
-        Ok(Self {
-            destination: destination.unwrap_or_default(),
-            rotates: logger.choice("mode", rotates, modes)?.unwrap_or(false),
-            log_bytes: size("log_size", new.log_bytes)?,
-            backups: size("backups", new.backups.into())?.min(BACKUPS_MAX) as u32,
-        })
-    }
-}
-
-/// Whether the mode of this name rotates.
-pub(super) fn rotates(name: &str) -> Option<bool> {
-    match name {
-        "rotate" => Some(true),
-        "standard" => Some(false),
-        _ => None,
-    }
 }
 
 #[cfg(test)]
@@ -177,8 +117,8 @@ mod tests {
             ..logger(Destination::Both)
         };
         assert_eq!(bytes(&[small], 1_000), 6 * MB);
-        assert_eq!(bytes(&both, 0), 12 * LOG_BYTES);
-        assert_eq!(bytes(&both, -1), 12 * LOG_BYTES);
+        assert_eq!(bytes(&both, 0), 12 * 100 * MB);
+        assert_eq!(bytes(&both, -1), 12 * 100 * MB);
         assert!(Logger::shared_rotation(&[], 1).log_bytes > 0);
     }
 }

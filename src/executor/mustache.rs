@@ -1,5 +1,6 @@
 //! Fills in what only the machine knows: `{{thermos.ports[http]}}`, `{{mesos.instance}}` and the like.
 
+use serde_json::Value;
 use std::collections::BTreeMap;
 use thiserror::Error;
 
@@ -40,6 +41,16 @@ impl Values {
             text = next;
         }
         Err(ReferenceError::Endless(text.chars().take(80).collect()))
+    }
+
+    /// Fills every string in `value` except keys. The JSON parser limits the depth of the recursion.
+    pub(crate) fn fill_json(&self, value: &mut Value) -> Result<(), ReferenceError> {
+        match value {
+            Value::String(text) => self.fill(text).map(|filled| *text = filled),
+            Value::Array(items) => items.iter_mut().try_for_each(|it| self.fill_json(it)),
+            Value::Object(members) => members.values_mut().try_for_each(|it| self.fill_json(it)),
+            Value::Bool(_) | Value::Null | Value::Number(_) => Ok(()),
+        }
     }
 
     fn pass(&self, text: &str) -> Result<String, ReferenceError> {

@@ -7,6 +7,7 @@ use aurora_executor::checkpoint::{
 };
 use aurora_executor::paths;
 use aurora_model::TaskId;
+use aurora_model::job_data::JobData;
 use aurora_protocol::order::Order;
 use std::collections::BTreeMap;
 use std::fs;
@@ -140,8 +141,12 @@ fn read(directory: &TaskDirectory) -> io::Result<Option<TaskView>> {
     let Some(order) = directory.read_order()? else {
         return Ok(None);
     };
+    let processes = JobData::parse(&order.data).into_processes().map(|it| {
+        let (cmdline, runs) = (it.cmdline, Vec::new());
+        (it.name, Process { cmdline, runs })
+    });
     let mut view = TaskView {
-        processes: processes(&order.data),
+        processes: processes.collect(),
         order,
         states: Vec::new(),
         sandbox: directory.sandbox(),
@@ -189,23 +194,4 @@ fn apply_record(view: &mut TaskView, record: Record) {
     } else {
         run.stop_ms = Some(record.at_ms);
     }
-}
-
-/// The processes described in an order's data, which may have any form.
-fn processes(data: &str) -> BTreeMap<String, Process> {
-    let job: serde_json::Value = serde_json::from_str(data).unwrap_or_default();
-    let list = job.pointer("/task/processes").and_then(|p| p.as_array());
-    let process = |p: &serde_json::Value| {
-        let name = p.get("name")?.as_str()?.to_owned();
-        let cmdline = p
-            .get("cmdline")
-            .and_then(|c| c.as_str())
-            .unwrap_or_default();
-        let process = Process {
-            cmdline: cmdline.to_owned(),
-            runs: Vec::new(),
-        };
-        Some((name, process))
-    };
-    list.into_iter().flatten().filter_map(process).collect()
 }

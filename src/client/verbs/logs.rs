@@ -12,13 +12,13 @@ use crate::render::logs::{Names, Printer};
 use crate::scheduler::{COMMAND_FAILURE, Retry};
 use crate::session::{Session, instance_of, show_instances, task_query};
 use aurora_base::clock::Instant;
+use aurora_model::job_data::JobData;
 use aurora_protocol::task_calls::{
     LOG_BYTES_MAX, LogPosition, LogQuery, LogStart, LogState, Output, TaskCall, TaskLog,
     TaskPosition, TaskResponse,
 };
 use aurora_thrift::api::{ACTIVE_STATES, ResponseResult, ScheduledTask, TaskQuery};
 use aurora_thrift::service::{GetTasksStatus, Request};
-use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
 use std::time::Duration;
@@ -452,11 +452,8 @@ fn processes(task: &ScheduledTask) -> Vec<String> {
     let config = task.assigned_task.as_ref().and_then(|it| it.task.as_ref());
     let executor = config.and_then(|it| it.executor_config.as_ref());
     let data = executor.and_then(|it| it.data.as_deref());
-    let job: Option<Value> = data.and_then(|data| serde_json::from_str(data).ok());
-    let processes = job.as_ref().and_then(|job| job.pointer("/task/processes"));
-    let processes = processes.and_then(Value::as_array).into_iter().flatten();
-    let names = processes.filter_map(|it| it.get("name")?.as_str());
-    names.map(str::to_owned).collect()
+    let processes = JobData::parse(data.unwrap_or_default()).into_processes();
+    processes.map(|process| process.name).collect()
 }
 
 /// The time that `--since` means, in milliseconds since the epoch.

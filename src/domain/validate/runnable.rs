@@ -1,8 +1,8 @@
 //! Refuses tasks that would not run as they ask.
 
 use super::{Invalid, refuse};
+use aurora_model::job_data::JobData;
 use aurora_model::{Container, DockerParameter, ExecutorConfig, TaskConfig};
-use serde_json::Value;
 
 /// Checks that a task does not ask for a container that it would not get: it would run on the machine itself.
 ///
@@ -28,15 +28,7 @@ pub fn check_runnable(config: &TaskConfig) -> Result<(), Invalid> {
 /// Whether the executor's data ask for a container: some clients name one only there.
 fn asks_in_data(executor: &ExecutorConfig) -> bool {
     let data = executor.data.as_deref().unwrap_or_default();
-    if !data.contains("\"container\"") {
-        return false;
-    }
-    // The executor refuses data that are not JSON.
-    let job: Value = serde_json::from_str(data).unwrap_or_default();
-    let container = job.get("container").unwrap_or(&Value::Null);
-    let is_set = |name: &str| container.get(name).is_some_and(|it| !it.is_null());
-    let volumes = container.get("volumes").and_then(Value::as_array);
-    is_set("docker") || is_set("image") || volumes.is_some_and(|volumes| !volumes.is_empty())
+    data.contains("\"container\"") && JobData::parse(data).container.feature().is_some()
 }
 
 fn check_volumes(container: &Container) -> Result<(), Invalid> {

@@ -1,30 +1,12 @@
 //! The definition of a task.
 
+use aurora_model::job_data::Process;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use thiserror::Error;
 
 /// Longest name of a process, in bytes. It names a directory.
 const NAME_BYTES_MAX: usize = 200;
-
-/// One command of a task.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ProcessDefinition {
-    /// Its name, unique in the task; names its log directory.
-    pub name: String,
-    /// The command line for the shell.
-    pub cmdline: String,
-    /// After this many failed runs the process has failed; 0 is no limit.
-    pub max_failures: u32,
-    /// Runs again after every success.
-    pub daemon: bool,
-    /// The task does not wait for it.
-    pub ephemeral: bool,
-    /// Least time between the end of a run and the start of the next.
-    pub min_duration: Duration,
-    /// Belongs to the plan that runs when the regular one is over.
-    pub is_final: bool,
-}
 
 /// The task's own shutdown endpoints, asked before any signal is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,7 +45,7 @@ pub struct StatusCheck {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TaskDefinition {
     /// At least one.
-    pub processes: Vec<ProcessDefinition>,
+    pub processes: Vec<Process>,
     /// Chains of names. Each process starts only after the one before it has finished.
     pub orders: Vec<Vec<String>>,
     /// Number of failed regular processes that fails the task; 0 is no limit.

@@ -3,6 +3,7 @@
 use super::text;
 use aurora_base::secret::hide;
 use aurora_domain::update::by_description;
+use aurora_model::job_data::JobData;
 use aurora_model::{
     Constraint, ConstraintKind, Container, Image, InstanceId, ScheduledTask, TaskConfig,
 };
@@ -161,24 +162,10 @@ fn container(container: &Container) -> Option<String> {
     }
 }
 
-/// Name and command line of each process, as far as the executor's input is of the usual form.
-fn commands(config: &TaskConfig) -> Vec<(String, String)> {
-    let executor = config.executor.as_ref();
-    let data = executor.and_then(|executor| executor.data.as_deref());
-    let job: Value = data
-        .and_then(|data| serde_json::from_str(data).ok())
-        .unwrap_or_default();
-    let list = job.pointer("/task/processes").and_then(Value::as_array);
-    let of = |process: &Value| {
-        let text = |key| process.get(key).and_then(Value::as_str);
-        Some((text("name")?.to_owned(), text::cut(text("cmdline")?, CHARS)))
-    };
-    list.into_iter().flatten().filter_map(of).collect()
-}
-
 /// What a configuration asks for and runs; the rest is folded.
 pub(super) fn facts(config: &TaskConfig) -> Markup {
     let need = &config.resources;
+    let data = config.executor.as_ref().and_then(|it| it.data.as_deref());
     html! {
         dl.facts {
             dt { "Needs" }
@@ -188,9 +175,9 @@ pub(super) fn facts(config: &TaskConfig) -> Markup {
                 @if need.gpus > 0 { ", " (need.gpus) " GPUs" }
             }
             @if let Some(owner) = &config.owner { dt { "Owner" } dd { (text::cut(owner, CHARS)) } }
-            @for (name, command) in commands(config) {
-                dt { "Process " (name) }
-                dd { pre.mono { (command) } }
+            @for process in JobData::parse(data.unwrap_or_default()).into_processes() {
+                dt { "Process " (process.name) }
+                dd { pre.mono { (text::cut(&process.cmdline, CHARS)) } }
             }
         }
         details {

@@ -4,6 +4,7 @@ use super::*;
 use aurora_base::clock::Instant;
 use aurora_base::rng::Rng;
 use aurora_model::TaskState;
+use aurora_model::job_data::Process;
 use proptest::prelude::*;
 use std::collections::BTreeSet;
 use std::time::Duration;

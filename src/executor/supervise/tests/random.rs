@@ -3,10 +3,10 @@
 use super::world::{Event, World, check, task};
 use super::*;
 
-fn any_process() -> impl Strategy<Value = ProcessDefinition> {
+fn any_process() -> impl Strategy<Value = Process> {
     let flags = (any::<bool>(), any::<bool>(), prop::bool::weighted(0.2));
     (0..4u32, flags, 0..3u64).prop_map(|(max_failures, (daemon, ephemeral, is_final), secs)| {
-        ProcessDefinition {
+        Process {
             max_failures,
             daemon,
             ephemeral,

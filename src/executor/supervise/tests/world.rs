@@ -2,8 +2,8 @@
 
 use super::*;
 
-pub(super) fn process(name: &str) -> ProcessDefinition {
-    ProcessDefinition {
+pub(super) fn process(name: &str) -> Process {
+    Process {
         name: name.to_owned(),
         cmdline: String::new(),
         max_failures: 1,
@@ -11,10 +11,11 @@ pub(super) fn process(name: &str) -> ProcessDefinition {
         ephemeral: false,
         min_duration: Duration::from_secs(5),
         is_final: false,
+        logger: None,
     }
 }
 
-pub(super) fn task(processes: Vec<ProcessDefinition>) -> TaskDefinition {
+pub(super) fn task(processes: Vec<Process>) -> TaskDefinition {
     TaskDefinition {
         processes,
         orders: Vec::new(),
