@@ -22,6 +22,7 @@ pub mod rng;
 pub mod secret;
 pub mod stats;
 pub mod sync;
+pub mod template;
 pub mod terminal;
 pub mod units;
 pub mod version;

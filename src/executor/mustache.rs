@@ -1,5 +1,6 @@
 //! Fills in what only the machine knows: `{{thermos.ports[http]}}`, `{{mesos.instance}}` and the like.
 
+use aurora_base::template;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use thiserror::Error;
@@ -34,9 +35,9 @@ impl Values {
     pub fn fill(&self, text: &str) -> Result<String, ReferenceError> {
         let mut text = text.to_owned();
         for _ in 0..PASSES_MAX {
-            let next = self.pass(&text)?;
+            let next = template::replace(&text, |name| self.value(name))?;
             if next == text {
-                return Ok(unescape(&text));
+                return Ok(template::unescape(&text));
             }
             text = next;
         }
@@ -53,57 +54,13 @@ impl Values {
         }
     }
 
-    fn pass(&self, text: &str) -> Result<String, ReferenceError> {
-        let mut out = String::with_capacity(text.len());
-        let mut rest = text;
-        while let Some((before, name, after)) = next_reference(rest) {
-            out.push_str(before);
-            match self.0.get(name) {
-                Some(value) => out.push_str(value),
-                None if name.starts_with("thermos.") || name.starts_with("mesos.") => {
-                    return Err(ReferenceError::Unbound(name.to_owned()));
-                }
-                None => {
-                    out.push_str("{{");
-                    out.push_str(name);
-                    out.push_str("}}");
-                }
-            }
-            rest = after;
+    fn value(&self, name: &str) -> Result<Option<String>, ReferenceError> {
+        let value = self.0.get(name).cloned();
+        if value.is_none() && (name.starts_with("thermos.") || name.starts_with("mesos.")) {
+            return Err(ReferenceError::Unbound(name.to_owned()));
         }
-        out.push_str(rest);
-        Ok(out)
+        Ok(value)
     }
-}
-
-/// Splits at the first `{{name}}`, where the name is not empty and has no braces.
-fn next_reference(text: &str) -> Option<(&str, &str, &str)> {
-    let mut from = 0;
-    loop {
-        let close = from + text[from..].find("}}")?;
-        if let Some(open) = text[from..close].rfind("{{") {
-            let open = from + open;
-            let name = &text[open + 2..close];
-            if !name.is_empty() && !name.contains(['{', '}']) {
-                return Some((&text[..open], name, &text[close + 2..]));
-            }
-        }
-        from = close + 1;
-    }
-}
-
-fn unescape(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    let mut rest = text;
-    while let Some((before, name, after)) = next_reference(rest) {
-        out.push_str(before);
-        out.push_str("{{");
-        out.push_str(name.strip_prefix('&').unwrap_or(name));
-        out.push_str("}}");
-        rest = after;
-    }
-    out.push_str(rest);
-    out
 }
 
 #[cfg(test)]

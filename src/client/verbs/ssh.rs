@@ -4,9 +4,11 @@ use crate::args::{TaskRun, TaskScp, TaskSsh};
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::key::{ClusterJob, InstanceSpec, TaskInstance};
 use crate::session::Session;
+use aurora_base::template;
 use aurora_thrift::api::{AssignedTask, LIVE_STATES};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 use std::io::{BufRead, BufReader};
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -50,25 +52,8 @@ impl SshTarget {
 
     /// Fills in what is known of the task. Other text between braces may be the command's own.
     fn filled(&self, text: &str) -> String {
-        let mut filled = String::new();
-        let mut rest = text;
-        while let Some((before, after)) = rest.split_once("{{") {
-            filled.push_str(before);
-            let Some((name, behind)) = after.split_once("}}") else {
-                filled.push_str("{{");
-                rest = after;
-                break;
-            };
-            match self.value(name) {
-                Some(value) => filled.push_str(&value),
-                None => {
-                    let name = name.strip_prefix('&').unwrap_or(name);
-                    filled.push_str(&["{{", name, "}}"].concat());
-                }
-            }
-            rest = behind;
-        }
-        filled + rest
+        let Ok(filled) = template::replace(text, |name| Ok::<_, Infallible>(self.value(name)));
+        template::unescape(&filled)
     }
 
     fn value(&self, name: &str) -> Option<String> {

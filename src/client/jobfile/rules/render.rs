@@ -2,8 +2,9 @@
 
 use super::node::{Node, ValidationError, unexpected};
 use super::pyjson;
-use super::refs::{Component, Piece, Ref, escaped, pieces, unescape};
+use super::refs::{Component, Ref};
 use super::schema::Kind;
+use aurora_base::template;
 use serde_json::{Map, Value};
 
 const MAX_PASSES: usize = 100;
@@ -128,7 +129,7 @@ impl<'a> Renderer<'a> {
                 field: field.to_owned(),
                 in_text,
             }));
-        let text = Value::from(unescape(&text));
+        let text = Value::from(template::unescape(&text));
         if stays && !in_text {
             // The caller rejects it: it sees all references without a value.
             return Ok(text);
@@ -147,33 +148,18 @@ impl<'a> Renderer<'a> {
         let mut text = text.to_owned();
         let mut replaced = 0;
         for _ in 0..MAX_PASSES {
-            let (mut next, mut left, mut last) = (String::new(), Vec::new(), None);
-            for piece in pieces(&text) {
-                let token = match piece {
-                    Piece::Plain(plain) => {
-                        next.push_str(plain);
-                        continue;
-                    }
-                    Piece::Token(token) => token,
-                };
-                let mut keep = || next.push_str(&format!("{{{{{token}}}}}"));
-                if escaped(token).is_some() {
-                    keep();
-                    continue;
-                }
+            let (mut left, mut last) = (Vec::new(), None);
+            let next = template::replace(&text, |token| {
                 let reference = Ref::parse(token)?;
-                match self.find(&reference, around, depth)? {
-                    None => {
-                        keep();
-                        left.push(reference);
-                    }
-                    Some(found) => {
-                        next.push_str(&found);
-                        replaced += 1;
-                        last = Some(reference);
-                    }
+                let found = self.find(&reference, around, depth)?;
+                if found.is_some() {
+                    replaced += 1;
+                    last = Some(reference);
+                } else {
+                    left.push(reference);
                 }
-            }
+                Ok::<_, String>(found)
+            })?;
             match last {
                 None => return Ok((text, left)),
                 Some(reference) if replaced > MAX_REPLACEMENTS => return Err(endless(&reference)),
