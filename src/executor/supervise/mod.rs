@@ -29,6 +29,6 @@ mod supervisor;
 mod tests;
 
 pub use checks::CheckId;
-pub use definition::{DefinitionError, HealthPolicy, Lifecycle, StatusCheck, TaskDefinition};
+pub use definition::{HealthPolicy, Lifecycle, StatusCheck, TaskDefinition};
 pub use exit::Exit;
 pub use supervisor::{Effect, Endpoint, KillReason, Run, Supervisor};

@@ -1,8 +1,9 @@
 //! Which processes may run: order, failures, repeats, concurrency.
 
-use super::definition::{DefinitionError, TaskDefinition};
+use super::definition::TaskDefinition;
 use super::exit::Exit;
 use aurora_base::clock::Instant;
+use aurora_model::job_data::{PlanError, predecessors};
 
 /// Most runs of a process. After these it has failed, whatever its limits say.
 const RUNS_MAX: u32 = 100;
@@ -53,8 +54,8 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    pub(super) fn new(definition: TaskDefinition) -> Result<Self, DefinitionError> {
-        let before = definition.predecessors()?;
+    pub(super) fn new(definition: TaskDefinition) -> Result<Self, PlanError> {
+        let before = predecessors(&definition.processes, &definition.orders)?;
         let fresh = Entry {
             state: ProcessState::Waiting(Instant::ZERO),
             runs: 0,

@@ -1,11 +1,12 @@
 //! The life of one task, from its first process to its terminal report.
 
 use super::checks::{CheckEvent, CheckId, Checks};
-use super::definition::{DefinitionError, TaskDefinition};
+use super::definition::TaskDefinition;
 use super::exit::Exit;
 use super::plan::{Phase, Plan, RunEnd};
 use aurora_base::clock::Instant;
 use aurora_model::TaskState;
+use aurora_model::job_data::PlanError;
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -126,7 +127,7 @@ impl Supervisor {
     /// # Errors
     ///
     /// The rule of planning that the definition breaks.
-    pub fn new(definition: TaskDefinition, now: Instant) -> Result<Self, DefinitionError> {
+    pub fn new(definition: TaskDefinition, now: Instant) -> Result<Self, PlanError> {
         let checks = Checks::new(&definition.checks);
         let mut new = Self {
             plan: Plan::new(definition)?,

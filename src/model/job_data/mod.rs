@@ -3,8 +3,10 @@
 //! Every reader of that JSON uses [`JobData`]; a new field is one entry in this file. Unknown fields are ignored. The
 //! defaults match the client's `schema.json`, because other clients may omit fields.
 
+mod plan;
 mod read;
 
+pub use plan::{PlanError, predecessors};
 pub use read::{FieldError, Positive};
 
 use read::{FromJson, Parsed, child, objects};

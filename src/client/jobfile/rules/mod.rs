@@ -6,7 +6,6 @@
 mod checks;
 mod convert;
 mod node;
-mod plan;
 mod ports;
 mod pyjson;
 mod refs;
@@ -23,6 +22,7 @@ pub(super) use render::Binding;
 
 use super::source_map::SourceMap;
 use super::{FileError, FileErrorKind, LoadError, LoadResponse, LoadedJob, LoadedKey};
+use aurora_model::job_data::{JobData, predecessors};
 use node::Node;
 use render::{Renderer, UnboundRef};
 use serde_json::Value;
@@ -216,7 +216,10 @@ impl JobFile {
         let whole = renderer.render(&job.node, &Vec::new(), "").map_err(wrong)?;
         self.refuse_open(job, &renderer.open)?;
         checks::check_identifiers(&whole).map_err(wrong)?;
-        plan::check(&whole["task"]).map_err(|misfit| wrong(misfit.inside(".task")))?;
+        let task = JobData::from_value(&whole).0.task;
+        predecessors(&task.processes, &task.orders()).map_err(|error| {
+            wrong(ValidationError::new(error.field, error.message).inside(".task"))
+        })?;
         let referenced: BTreeSet<String> = renderer
             .open
             .iter()

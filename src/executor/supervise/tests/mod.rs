@@ -15,55 +15,11 @@ mod world;
 use world::{World, check, names, process, task};
 
 #[test]
-fn rules_of_planning_are_checked() {
-    let refuse = |change: &dyn Fn(&mut TaskDefinition)| {
-        let mut definition = task(vec![process("a"), process("b"), process("c")]);
-        change(&mut definition);
-        Supervisor::new(definition, Instant::ZERO).unwrap_err()
-    };
-    assert_eq!(
-        refuse(&|task| task.orders = vec![names(&["a", "b"]), names(&["b", "c", "a"])]),
-        DefinitionError::Cycle("a".to_owned())
-    );
-    assert!(matches!(
-        refuse(&|task| {
-            task.processes[0].daemon = true;
-            task.orders = vec![names(&["a", "b"])];
-        }),
-        DefinitionError::DependsOnDaemon { .. }
-    ));
-    assert!(matches!(
-        refuse(&|task| {
-            task.processes[0].ephemeral = true;
-            task.orders = vec![names(&["a", "b"])];
-        }),
-        DefinitionError::DependsOnEphemeral { .. }
-    ));
-    assert!(matches!(
-        refuse(&|task| {
-            task.processes[1].is_final = true;
-            task.orders = vec![names(&["a", "b"])];
-        }),
-        DefinitionError::MixedOrder(..)
-    ));
-    assert_eq!(
-        refuse(&|task| task.orders = vec![names(&["a", "x"])]),
-        DefinitionError::UnknownProcess("x".to_owned())
-    );
-    assert_eq!(
-        refuse(&|task| task.processes[1].name = "a".to_owned()),
-        DefinitionError::Duplicate("a".to_owned())
-    );
-    assert_eq!(
-        refuse(&|task| task.processes.clear()),
-        DefinitionError::NoProcess
-    );
-    for name in ["", "..", ".logs", "a/b", "a\0"] {
-        assert!(matches!(
-            refuse(&|task| task.processes[0].name = name.to_owned()),
-            DefinitionError::UnsafeName(_)
-        ));
-    }
+fn invalid_order_is_rejected() {
+    let mut definition = task(vec![process("a"), process("b"), process("c")]);
+    definition.orders = vec![names(&["a", "b"]), names(&["b", "c", "a"])];
+    let error = Supervisor::new(definition, Instant::ZERO).unwrap_err();
+    assert_eq!(error.to_string(), "the order is a circle: a < b < c < a");
 }
 
 #[test]
