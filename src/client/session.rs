@@ -12,9 +12,10 @@ use super::scheduler::{self, COMMAND_FAILURE, Retry, Scheduler, Transport};
 use aurora_base::rng::Rng;
 use aurora_base::secret::hide;
 use aurora_model::JobKey;
+use aurora_model::tier::Tier;
 use aurora_protocol::task_calls::{TaskCall, TaskResponse};
 use aurora_thrift::api::{
-    ACTIVE_STATES, Response, ResponseResult, ScheduleStatus, ScheduledTask, TaskQuery,
+    ACTIVE_STATES, Response, ResponseResult, ScheduleStatus, ScheduledTask, TaskQuery, TierConfig,
 };
 use aurora_thrift::service::{GetTasksWithoutConfigs, NoArguments, Request};
 use std::collections::{BTreeMap, BTreeSet};
@@ -336,8 +337,7 @@ impl<'w, 'a> Session<'w, 'a> {
             .demand(&key.cluster, &request, Retry::Always, heading)
             .map_err(|error| broken_configuration(&error.message))?;
         if let Some(ResponseResult::GetTierConfigResult(tiers)) = tiers {
-            let named = tiers.tiers.into_iter();
-            let named: Vec<_> = named.filter_map(|t| Some((t.name?, t.settings))).collect();
+            let named: Vec<_> = tiers.tiers.iter().filter_map(named_tier).collect();
             job.apply_tiers(&tiers.default_tier_name.unwrap_or_default(), &named);
         }
         Ok(job)
@@ -382,6 +382,16 @@ impl<'w, 'a> Session<'w, 'a> {
             user: self.world.settings.user.clone(),
         }
     }
+}
+
+fn named_tier(config: &TierConfig) -> Option<(&str, Tier)> {
+    let setting = |name| config.settings.get(name);
+    let is_set = |name| setting(name).is_some_and(|it| it.eq_ignore_ascii_case("true"));
+    let tier = Tier {
+        preemptible: is_set("preemptible"),
+        revocable: is_set("revocable"),
+    };
+    Some((config.name.as_deref()?, tier))
 }
 
 fn broken_configuration(reason: &str) -> CommandError {

@@ -13,7 +13,8 @@ pub mod placement;
 pub mod preemption;
 pub mod quota;
 pub mod sla;
-pub mod tier;
 pub mod update;
 pub mod usage;
 pub mod validate;
+
+pub use aurora_model::tier;

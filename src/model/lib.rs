@@ -16,6 +16,7 @@ mod quota;
 mod resources;
 mod status;
 mod task;
+pub mod tier;
 mod update;
 
 pub use constraint::{Constraint, ConstraintKind};

@@ -4,7 +4,6 @@
 //! tag.
 
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 
 /// The four parts of a job key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -302,6 +301,3 @@ pub enum UpdateStrategy {
         autopause_after_batch: bool,
     },
 }
-
-/// Settings of one tier, as `getTierConfigs` answers them.
-pub type TierSettings = BTreeMap<String, String>;

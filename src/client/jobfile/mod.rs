@@ -16,11 +16,12 @@ mod tiers;
 pub use config::{
     CollisionPolicy, JobConfig, JobConstraint, JobContainer, JobExecutor, JobImage, JobPair,
     JobPartitionPolicy, JobResource, JobSlaPolicy, JobTask, JobTaskConstraint, JobVolume,
-    LoadedKey, TierSettings, UpdateSettings, UpdateStrategy, VolumeMode,
+    LoadedKey, UpdateSettings, UpdateStrategy, VolumeMode,
 };
 pub use loader::Loader;
 pub use rules::JobFile;
 
+use aurora_model::tier::{Tier, Tiers};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::path::PathBuf;
@@ -172,13 +173,14 @@ impl LoadedJob {
     /// executor's data. A job without a tier gets the first one that is not revocable and whose
     /// `preemptible` is the opposite of the job's `production`, or else the default. A job with a
     /// known tier gets that tier's `production`.
-    pub fn apply_tiers(&mut self, default: &str, tiers: &[(String, TierSettings)]) {
+    pub fn apply_tiers(&mut self, default: &str, tiers: &[(&str, Tier)]) {
         tiers::apply(&mut self.job, &mut self.config.task_config, default, tiers);
     }
 
     /// Does the same with the default tiers of a scheduler.
-    pub fn apply_usual_tiers(&mut self) {
-        self.apply_tiers(tiers::DEFAULT, &tiers::usual());
+    pub fn apply_default_tiers(&mut self) {
+        let tiers = Tiers::default();
+        self.apply_tiers(tiers.default_name(), &Vec::from_iter(tiers.iter()));
     }
 }
 

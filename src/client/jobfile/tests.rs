@@ -156,16 +156,14 @@ fn an_error_names_file_line_and_field() {
 
 #[test]
 fn tiers_are_filled_in_job_and_data_alike() {
-    let tier = |preemptible: &str, revocable: &str| {
-        TierSettings::from([
-            ("preemptible".to_owned(), preemptible.to_owned()),
-            ("revocable".to_owned(), revocable.to_owned()),
-        ])
+    let tier = |preemptible, revocable| Tier {
+        preemptible,
+        revocable,
     };
     let tiers = [
-        ("revocable".to_owned(), tier("true", "true")),
-        ("preferred".to_owned(), tier("false", "false")),
-        ("preemptible".to_owned(), tier("true", "false")),
+        ("revocable", tier(true, true)),
+        ("preferred", tier(false, false)),
+        ("preemptible", tier(true, false)),
     ];
     let mut job = load(&example("hello_world.aurora")).unwrap().jobs.remove(0);
     job.apply_tiers("preemptible", &tiers);

@@ -1,121 +1,49 @@
 //! Fills in the tier of a job, in its configuration and in the executor's data alike.
 
-use super::config::{JobTask, TierSettings};
-
-/// The default tier of a scheduler.
-pub(super) const DEFAULT: &str = "preemptible";
-
-/// Returns the default tiers of a scheduler.
-pub(super) fn usual() -> Vec<(String, TierSettings)> {
-    let tier = |name: &str, preemptible: bool, revocable: bool| {
-        let settings = [("preemptible", preemptible), ("revocable", revocable)];
-        let settings = settings.map(|(name, is_so)| (name.to_owned(), is_so.to_string()));
-        (name.to_owned(), TierSettings::from(settings))
-    };
-    vec![
-        tier("preemptible", true, false),
-        tier("preferred", false, false),
-        tier("revocable", true, true),
-    ]
-}
+use super::config::JobTask;
+use aurora_model::tier::Tier;
+use serde_json::Value;
+use serde_json::value::RawValue;
+use std::collections::BTreeMap;
 
 /// Sets the tier of a job that has none, or else the `production` flag that belongs to its tier.
 ///
 /// `job` is the whole job as JSON. The executor's data in `task` is changed as text, so that all
 /// other bytes stay the same: the scheduler compares it as text.
-pub(super) fn apply(
-    job: &mut serde_json::Value,
-    task: &mut JobTask,
-    default: &str,
-    tiers: &[(String, TierSettings)],
-) {
-    match &task.tier {
-        None => {
-            let wanted = tiers.iter().find(|(_, settings)| {
-                is_set(settings, "preemptible") != task.production && !is_set(settings, "revocable")
-            });
-            let tier = wanted.map_or(default, |(name, _)| name.as_str()).to_owned();
-            set(job, task, "tier", &serde_json::Value::from(tier.as_str()));
-            task.tier = Some(tier);
-        }
-        Some(tier) => {
-            if let Some((_, settings)) = tiers.iter().find(|(name, _)| name == tier) {
-                let production = !is_set(settings, "preemptible");
-                set(
-                    job,
-                    task,
-                    "production",
-                    &serde_json::Value::from(production),
-                );
-                task.production = production;
-            }
-        }
-    }
-}
-
-fn is_set(settings: &TierSettings, name: &str) -> bool {
-    settings
-        .get(name)
-        .is_some_and(|value| value.eq_ignore_ascii_case("true"))
-}
-
-fn set(job: &mut serde_json::Value, task: &mut JobTask, key: &str, value: &serde_json::Value) {
-    if let Some(members) = job.as_object_mut() {
-        members.insert(key.to_owned(), value.clone());
-        members.sort_keys();
-    }
+pub(super) fn apply(job: &mut Value, task: &mut JobTask, default: &str, tiers: &[(&str, Tier)]) {
+    let (key, value) = if let Some(name) = &task.tier {
+        let Some((_, tier)) = tiers.iter().find(|(known, _)| known == name) else {
+            return;
+        };
+        task.production = !tier.preemptible;
+        ("production", Value::from(task.production))
+    } else {
+        let fits = |tier: &Tier| tier.preemptible != task.production && !tier.revocable;
+        let name = tiers
+            .iter()
+            .find(|(_, tier)| fits(tier))
+            .map_or(default, |(name, _)| name);
+        task.tier = Some(name.to_owned());
+        ("tier", Value::from(name))
+    };
     if task.executor_config.name == super::AURORA_EXECUTOR {
         let data = &mut task.executor_config.data;
         *data = with_member(data, key, &value.to_string());
     }
+    if let Some(members) = job.as_object_mut() {
+        members.insert(key.to_owned(), value);
+        members.sort_keys();
+    }
 }
 
-/// Sets a member of a JSON object with sorted keys.
+/// Sets a member of a JSON object with sorted keys, spaced as Python does.
 fn with_member(object: &str, key: &str, value: &str) -> String {
-    let quoted = serde_json::Value::from(key).to_string();
-    let member = format!("{quoted}: {value}");
-    let mut members = members(object);
-    match members.binary_search_by_key(&quoted.as_str(), |text| key_of(text)) {
-        Ok(at) => members[at] = &member,
-        Err(at) => members.insert(at, &member),
-    }
+    let raw: BTreeMap<String, &RawValue> = serde_json::from_str(object).unwrap_or_default();
+    let mut members: BTreeMap<_, _> = raw.iter().map(|(key, raw)| (&**key, raw.get())).collect();
+    members.insert(key, value);
+    let member = |(key, value): (&str, &str)| format!("{}: {value}", Value::from(key));
+    let members: Vec<String> = members.into_iter().map(member).collect();
     format!("{{{}}}", members.join(", "))
-}
-
-/// Returns the key of a member, with its quotes.
-fn key_of(member: &str) -> &str {
-    member.split_once(':').map_or(member, |(key, _)| key)
-}
-
-/// Splits a JSON object into its members, as text.
-fn members(object: &str) -> Vec<&str> {
-    let inner = object
-        .trim()
-        .strip_prefix('{')
-        .and_then(|rest| rest.strip_suffix('}'))
-        .unwrap_or_default();
-    let mut found = Vec::new();
-    let (mut depth, mut quoted, mut escaped, mut start) = (0_u32, false, false, 0);
-    for (at, byte) in inner.bytes().enumerate() {
-        match byte {
-            _ if escaped => escaped = false,
-            b'\\' => escaped = quoted,
-            b'"' => quoted = !quoted,
-            _ if quoted => {}
-            b'{' | b'[' => depth += 1,
-            b'}' | b']' => depth = depth.saturating_sub(1),
-            b',' if depth == 0 => {
-                found.push(inner[start..at].trim());
-                start = at + 1;
-            }
-            _ => {}
-        }
-    }
-    let last = inner[start..].trim();
-    if !last.is_empty() {
-        found.push(last);
-    }
-    found
 }
 
 #[cfg(test)]

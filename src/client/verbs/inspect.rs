@@ -15,7 +15,7 @@ pub fn inspect(session: &mut Session<'_, '_>, args: &Inspect) -> Outcome {
     };
     // Looking at a file needs no scheduler.
     let mut job = session.read_job(&args.key, &source)?;
-    job.apply_usual_tiers();
+    job.apply_default_tiers();
     let text = if args.raw {
         format!("{:#?}", convert::job_configuration(&job))
     } else if session.world.json {
