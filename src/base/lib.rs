@@ -13,6 +13,7 @@ pub mod backoff;
 pub mod base64;
 pub mod clock;
 pub mod config_file;
+pub mod format;
 pub mod frame;
 pub mod mistake;
 pub mod percent;

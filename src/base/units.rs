@@ -73,26 +73,6 @@ pub fn parse_size(text: &str) -> Result<u64, UnitError> {
     number.checked_mul(1 << shift).ok_or_else(bad)
 }
 
-/// Writes a duration in the largest unit that keeps it whole.
-pub fn show_duration(duration: Duration) -> String {
-    let nanos = duration.as_nanos();
-    let units: [(u128, &str); 7] = [
-        (86_400_000_000_000, "days"),
-        (3_600_000_000_000, "hrs"),
-        (60_000_000_000, "mins"),
-        (1_000_000_000, "secs"),
-        (1_000_000, "ms"),
-        (1_000, "us"),
-        (1, "ns"),
-    ];
-    for (size, name) in units {
-        if nanos >= size && nanos.is_multiple_of(size) {
-            return format!("{}{name}", nanos / size);
-        }
-    }
-    "0secs".to_owned()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -116,8 +96,8 @@ mod tests {
         ] {
             assert!(parse_duration(bad).is_err(), "{bad}");
         }
-        for text in ["365days", "5mins", "15secs", "1ms", "7hrs", "90secs"] {
-            assert_eq!(show_duration(parse_duration(text).unwrap()), text);
+        for (text, secs) in [("15secs", 15), ("7hrs", 7 * 3_600)] {
+            assert_eq!(parse_duration(text), Ok(Duration::from_secs(secs)));
         }
     }
 

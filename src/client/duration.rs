@@ -1,5 +1,6 @@
 //! Durations on the command line, such as `1d2h3m4s`.
 
+use aurora_base::format;
 use std::fmt;
 use std::str::FromStr;
 use thiserror::Error;
@@ -43,15 +44,7 @@ impl FromStr for Span {
 impl fmt::Display for Span {
     /// Writes the largest unit that leaves no remainder.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let names = ["days", "hrs", "mins", "secs"];
-        let exact = |((_, seconds), _): &((char, u64), &str)| {
-            self.0 >= *seconds && self.0.is_multiple_of(*seconds)
-        };
-        let mut units = UNITS.into_iter().zip(names);
-        match units.find(exact) {
-            Some(((_, seconds), name)) => write!(f, "{} {name}", self.0 / seconds),
-            None => write!(f, "{} secs", self.0),
-        }
+        f.write_str(&format::exact_duration(self.0))
     }
 }
 

@@ -1,28 +1,21 @@
 //! Formats changes of jobs.
 
 use super::to_json;
-use aurora_base::terminal;
+use aurora_base::{format, terminal};
+use aurora_model::InstanceRange;
 use aurora_thrift::api::TaskConfig;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
 /// Formats instances as ranges: `[0-2], [5]`.
 pub fn ranges(instances: &BTreeSet<u32>) -> String {
-    let mut runs: Vec<(u32, u32)> = Vec::new();
-    for &instance in instances {
-        match runs.last_mut() {
-            Some((_, last)) if last.checked_add(1) == Some(instance) => *last = instance,
-            _ => runs.push((instance, instance)),
-        }
-    }
-    let show = |(first, last): &(u32, u32)| {
-        if first == last {
-            format!("[{first}]")
-        } else {
-            format!("[{first}-{last}]")
-        }
-    };
-    runs.iter().map(show).collect::<Vec<_>>().join(", ")
+    let show = |it: InstanceRange| format!("[{}]", format::range_list([(it.first, it.last)]));
+    Vec::from_iter(
+        InstanceRange::of(instances.iter().copied())
+            .into_iter()
+            .map(show),
+    )
+    .join(", ")
 }
 
 /// Formats a task's configuration. Equal configurations have the same text.
@@ -38,28 +31,16 @@ pub fn dump(config: &TaskConfig) -> String {
             .get_mut("executorConfig")
             .and_then(|e| e.get_mut("data"));
         if let Some(data) = data
-            && let Some(mut parsed) = data
+            && let Some(parsed) = data
                 .as_str()
                 .and_then(|text| serde_json::from_str(text).ok())
         {
-            sort_keys(&mut parsed);
             *data = parsed;
         }
     }
-    sort_keys(&mut value);
+    value.sort_all_objects();
     let json = serde_json::to_string_pretty(&value).unwrap_or_default();
     format!("{}\n", terminal::escape_json(&json))
-}
-
-fn sort_keys(value: &mut Value) {
-    match value {
-        Value::Array(items) => items.iter_mut().for_each(sort_keys),
-        Value::Object(fields) => {
-            fields.sort_keys();
-            fields.values_mut().for_each(sort_keys);
-        }
-        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
-    }
 }
 
 #[cfg(test)]

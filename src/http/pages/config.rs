@@ -5,7 +5,7 @@ use aurora_base::secret::hide;
 use aurora_domain::update::by_description;
 use aurora_model::job_data::JobData;
 use aurora_model::{
-    Constraint, ConstraintKind, Container, Image, InstanceId, ScheduledTask, TaskConfig,
+    Constraint, ConstraintKind, Container, Image, InstanceRange, ScheduledTask, TaskConfig,
 };
 use maud::{Markup, html};
 use serde_json::Value;
@@ -196,7 +196,7 @@ pub(super) fn section(active: &[Arc<ScheduledTask>], next: Option<&Arc<TaskConfi
         @if !groups.is_empty() || next.is_some() { h2 #configuration { "Configuration" } }
         @for (config, instances) in groups.iter().take(GROUPS) {
             div.card {
-                @if groups.len() > 1 { p.soft { "Instances " (text::cut(&ranges(instances), CHARS)) } }
+                @if groups.len() > 1 { p.soft { "Instances " (text::cut(&text::ranges(&InstanceRange::of(instances.iter().copied())), CHARS)) } }
                 (facts(config))
             }
         }
@@ -205,25 +205,6 @@ pub(super) fn section(active: &[Arc<ScheduledTask>], next: Option<&Arc<TaskConfi
         }
         @if groups.is_empty() { @if let Some(config) = next { div.card { (facts(config)) } } }
     }
-}
-
-/// Ascending numbers as ranges: `0-3, 7`.
-pub(super) fn ranges(numbers: &[InstanceId]) -> String {
-    let mut spans: Vec<(InstanceId, InstanceId)> = Vec::new();
-    for number in numbers {
-        match spans.last_mut() {
-            Some((_, last)) if last.checked_add(1) == Some(*number) => *last = *number,
-            _ => spans.push((*number, *number)),
-        }
-    }
-    let shown = spans.iter().map(|(first, last)| {
-        if first == last {
-            first.to_string()
-        } else {
-            format!("{first}-{last}")
-        }
-    });
-    shown.collect::<Vec<_>>().join(", ")
 }
 
 /// The fields in which two configurations differ, with both values.
@@ -264,13 +245,6 @@ pub(super) fn changes(before: &TaskConfig, after: &TaskConfig) -> Markup {
 mod tests {
     use super::super::super::fixture::{cluster, web};
     use super::*;
-
-    #[test]
-    fn numbers_fold_into_ranges() {
-        assert_eq!(ranges(&[]), "");
-        assert_eq!(ranges(&[0, 1, 2, 5, 7, 8]), "0-2, 5, 7-8");
-        assert_eq!(ranges(&[InstanceId::MAX]), InstanceId::MAX.to_string());
-    }
 
     #[test]
     fn only_what_differs_is_told() {

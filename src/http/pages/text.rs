@@ -1,17 +1,14 @@
 //! Quantities as people read them.
 
 use aurora_base::clock::Timestamp;
-use aurora_model::MilliCpus;
+use aurora_base::format;
+use aurora_model::{InstanceRange, MilliCpus};
+
+pub(super) use aurora_base::format::megabytes as size;
 
 /// How long ago `at` was, in its two largest units.
 pub(super) fn age(now: Timestamp, at: Timestamp) -> String {
-    let secs = now.since(at).as_secs();
-    match (secs / 86_400, secs / 3600 % 24, secs / 60 % 60, secs % 60) {
-        (0, 0, 0, s) => format!("{s}s"),
-        (0, 0, m, s) => format!("{m}m {s}s"),
-        (0, h, m, _) => format!("{h}h {m}m"),
-        (d, h, _, _) => format!("{d}d {h}h"),
-    }
+    format::duration(now.since(at))
 }
 
 /// A moment in UTC, to the second.
@@ -61,24 +58,14 @@ pub(super) fn grouped(number: usize) -> String {
     out
 }
 
-/// Mebibytes, or gibibytes and tebibytes where that is shorter.
-pub(super) fn size(mb: i64) -> String {
-    match mb.unsigned_abs() {
-        0..1024 => format!("{mb} MB"),
-        1024..0x10_0000 => format!("{} GB", short(mb as f64 / 1024.0)),
-        _ => format!("{} TB", short(mb as f64 / 1_048_576.0)),
-    }
-}
-
 /// Cores, as short as they can be told.
 pub(super) fn cores(cpus: MilliCpus) -> String {
-    short(cpus.as_cores())
+    format::decimal(cpus.as_cores())
 }
 
-/// At most two digits behind the point, and no zeros at the end.
-fn short(value: f64) -> String {
-    let text = format!("{value:.2}");
-    text.trim_end_matches('0').trim_end_matches('.').to_owned()
+/// Instance ranges: `0-3, 7`.
+pub(super) fn ranges(ranges: &[InstanceRange]) -> String {
+    format::range_list(ranges.iter().map(|range| (range.first, range.last)))
 }
 
 /// The share of `part` in `whole` in percent, between 0 and 100.
@@ -105,10 +92,7 @@ mod tests {
     fn ages_show_two_units() {
         let age_of = |secs: i64| age(Timestamp(secs * 1000), Timestamp(0));
         assert_eq!(age_of(-5), "0s");
-        assert_eq!(age_of(42), "42s");
         assert_eq!(age_of(192), "3m 12s");
-        assert_eq!(age_of(7500), "2h 5m");
-        assert_eq!(age_of(273_600), "3d 4h");
     }
 
     #[test]
@@ -122,9 +106,6 @@ mod tests {
             ["0", "999", "1,000", "1,234,567"]
         );
         assert_eq!(count(1, "job", "jobs"), "1 job");
-        assert_eq!(size(512), "512 MB");
-        assert_eq!(size(1536), "1.5 GB");
-        assert_eq!(size(3 << 20), "3 TB");
         assert_eq!(cores(MilliCpus(250)), "0.25");
         assert_eq!(cores(MilliCpus(4000)), "4");
         assert_eq!(percent(1, 3), 33);

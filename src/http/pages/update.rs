@@ -194,9 +194,9 @@ fn differences(record: &UpdateRecord) -> Markup {
     let added: Vec<InstanceId> = desired.instances().filter(|it| !before(*it)).collect();
     html! {
         h2 #changes { "What changes" }
-        @if !added.is_empty() { p { "New instances: " (super::config::ranges(&added)) } }
+        @if !added.is_empty() { p { "New instances: " (text::ranges(&InstanceRange::of(added))) } }
         @for group in update.initial.iter().take(COMPARED) {
-            @if update.initial.len() > 1 { p.soft { "Instances " (ranges(&group.instances)) } }
+            @if update.initial.len() > 1 { p.soft { "Instances " (text::ranges(&group.instances)) } }
             (changes(&group.config, &desired.config))
         }
     }
@@ -227,18 +227,6 @@ fn settings(record: &UpdateRecord) -> Markup {
             @for pair in &update.metadata { p.soft { (pair.key) ": " (pair.value) } }
         }
     }
-}
-
-fn ranges(ranges: &[InstanceRange]) -> String {
-    let range = |range: &InstanceRange| {
-        if range.first == range.last {
-            range.first.to_string()
-        } else {
-            format!("{}-{}", range.first, range.last)
-        }
-    };
-    let all: Vec<String> = ranges.iter().map(range).collect();
-    all.join(", ")
 }
 
 fn events(record: &UpdateRecord) -> Markup {
