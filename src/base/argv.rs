@@ -4,6 +4,7 @@
 //! `-fvalue` for flags with a letter; `-switch`, `-switch=false`, `-no_switch`. Everything after `--` is
 //! positional. This module knows the names and shapes of flags; the caller interprets their values.
 
+use strsim::levenshtein;
 use thiserror::Error;
 
 /// Whether a flag is followed by a value.
@@ -250,12 +251,12 @@ impl Table {
 
     fn unknown(&self, typed: &str) -> ArgvError {
         let name = plain(typed.trim_start_matches('-'));
-        let near = |flag: &&Flag| distance(&plain(&flag.name), &name) <= 1 + name.len() / 4;
+        let near = |flag: &&Flag| levenshtein(&plain(&flag.name), &name) <= 1 + name.len() / 4;
         let nearest = self
             .flags
             .iter()
             .filter(near)
-            .min_by_key(|flag| distance(&plain(&flag.name), &name));
+            .min_by_key(|flag| levenshtein(&plain(&flag.name), &name));
         let dashes = if typed.starts_with("--") { "--" } else { "-" };
         ArgvError::Unknown {
             typed: typed.to_owned(),
@@ -286,28 +287,12 @@ fn switch(typed: &str, word: Option<&str>, negated: bool) -> Result<String, Argv
     Ok((on != negated).to_string())
 }
 
-/// How many letters must be added, taken away or changed to get from `a` to `b`.
-pub fn distance(a: &str, b: &str) -> usize {
-    let b: Vec<char> = b.chars().collect();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, from) in a.chars().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, to) in b.iter().enumerate() {
-            let change = diagonal + usize::from(from != *to);
-            diagonal = row[j + 1];
-            row[j + 1] = change.min(row[j] + 1).min(diagonal + 1);
-        }
-    }
-    row.last().copied().unwrap_or(0)
-}
-
 /// The one of `names` that looks most like `typed`, if any is near.
 pub fn nearest<'a>(typed: &str, names: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     names
         .into_iter()
-        .filter(|name| distance(name, typed) <= 1 + typed.chars().count() / 4)
-        .min_by_key(|name| distance(name, typed))
+        .filter(|name| levenshtein(name, typed) <= 1 + typed.chars().count() / 4)
+        .min_by_key(|name| levenshtein(name, typed))
 }
 
 #[cfg(test)]
@@ -451,8 +436,6 @@ mod tests {
 
     #[test]
     fn distances_count_changes() {
-        assert_eq!(distance("kitten", "sitting"), 3);
-        assert_eq!(distance("", "abc"), 3);
         assert_eq!(
             nearest("kilall", ["kill", "killall", "list"]),
             Some("killall")
