@@ -1,7 +1,7 @@
 //! The base of all other modules: time, randomness, framing, backoff, units.
 //!
-//! Nothing here belongs to the domain or starts anything. Only [`advice`], [`config_file`] and [`proc_stat`] open
-//! files, and only [`address`] resolves names.
+//! Nothing here belongs to the domain or starts anything. Only [`advice`], [`config_file`], [`durable`] and
+//! [`proc_stat`] open files, and only [`address`] resolves names.
 //! The operating system's clock and entropy are read in [`clock`] and [`rng`] and nowhere else, so every decision
 //! of the layers above can be replayed from a seed and a list of instants.
 #![forbid(unsafe_code)]
@@ -13,6 +13,7 @@ pub mod backoff;
 pub mod base64;
 pub mod clock;
 pub mod config_file;
+pub mod durable;
 pub mod format;
 pub mod frame;
 pub mod mistake;

@@ -4,9 +4,9 @@
 //! kept beside the log: later starts need neither ZooKeeper nor the others.
 
 use super::exit::Failure;
-use aurora_agent::host::durable;
 use aurora_base::clock;
 use aurora_base::config_file;
+use aurora_base::durable;
 use aurora_net::rt;
 use aurora_zookeeper::member::{Endpoint, Member, PREFIX};
 use aurora_zookeeper::{
@@ -45,19 +45,19 @@ pub(super) struct PeerDiscovery {
 ///
 /// Too few are there.
 pub(super) fn join(
-    meeting: &PeerDiscovery,
+    discovery: &PeerDiscovery,
     own: (&str, u16),
     quorum: u32,
     log: &Path,
 ) -> Result<Group, Failure> {
-    let keeper = RegistrationThread::start(registration(meeting, own), |notice| {
+    let keeper = RegistrationThread::start(registration(discovery, own), |notice| {
         log::debug!("the log's group in ZooKeeper: {notice:?}");
     })?;
     let file = log.with_extension("peers");
     let peers = match config_file::read(&file) {
         Ok(known) => known.trim().to_owned(),
         Err(_) => {
-            let found = find(meeting, 2 * quorum as usize - 1)?;
+            let found = find(discovery, 2 * quorum as usize - 1)?;
             // A list that is cut short by a loss of power would make another ensemble.
             keep(&file, &found)
                 .map_err(|error| Failure::new(format!("{}: {error}", file.display())))?;
@@ -74,7 +74,7 @@ fn keep(file: &Path, peers: &str) -> io::Result<()> {
     durable::write(directory, &name, format!("{peers}\n").as_bytes())
 }
 
-fn registration(meeting: &PeerDiscovery, (host, port): (&str, u16)) -> Registration {
+fn registration(discovery: &PeerDiscovery, (host, port): (&str, u16)) -> Registration {
     let member = Member {
         service_endpoint: Endpoint {
             host: host.to_owned(),
@@ -84,20 +84,20 @@ fn registration(meeting: &PeerDiscovery, (host, port): (&str, u16)) -> Registrat
         shard: None,
     };
     let node = Node {
-        directory: meeting.path.clone(),
+        directory: discovery.path.clone(),
         name: PREFIX.to_owned(),
         data: member.encode(),
         is_only: false,
     };
-    let (ensemble, timeout) = (meeting.ensemble.clone(), meeting.session_timeout);
-    Registration::new(ensemble, &meeting.access, timeout, node)
+    let (ensemble, timeout) = (discovery.ensemble.clone(), discovery.session_timeout);
+    Registration::new(ensemble, &discovery.access, timeout, node)
 }
 
 /// Waits until as many replicas have named themselves.
-fn find(meeting: &PeerDiscovery, count: usize) -> Result<String, Failure> {
+fn find(discovery: &PeerDiscovery, count: usize) -> Result<String, Failure> {
     let until = clock::now() + WAIT;
     loop {
-        let members = read_children(&meeting.ensemble, &meeting.path, PREFIX, WAIT);
+        let members = read_children(&discovery.ensemble, &discovery.path, PREFIX, WAIT);
         let why = match members {
             Ok(members) => {
                 let places = members.iter().filter_map(|member| Member::decode(member));
@@ -121,7 +121,7 @@ fn find(meeting: &PeerDiscovery, count: usize) -> Result<String, Failure> {
             return Err(Failure::new(format!(
                 "-native_log_zk_group_path={}: {why}. Start the schedulers that are missing, or name all by \
                  -native_log_peers",
-                meeting.path
+                discovery.path
             )));
         }
         rt::block_on(rt::sleep(LOOK_AGAIN));

@@ -3,8 +3,8 @@
 //! The disk is checked every few seconds, and at once when a task could not be stored. A machine without space
 //! offers nothing, so that tasks go elsewhere, and offers itself again when there is space.
 
-use super::durable;
 use async_channel::{Receiver, Sender};
+use aurora_base::durable;
 use aurora_base::sync::Mutex;
 use nix::sys::statvfs::statvfs;
 use std::fs;

@@ -1,7 +1,7 @@
 //! The ids of tasks that have ended here: they are never started again.
 
-use super::durable;
 use aurora_base::clock::Timestamp;
+use aurora_base::durable;
 use aurora_base::frame;
 use aurora_model::TaskId;
 use serde::{Deserialize, Serialize};

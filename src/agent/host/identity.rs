@@ -1,7 +1,7 @@
 //! The agent's id and the highest term that it has obeyed, as stored in the work directory.
 
-use super::durable;
 use super::error::HostError;
+use aurora_base::durable;
 use aurora_base::frame;
 use aurora_base::rng::Rng;
 use aurora_model::AgentId;

@@ -32,7 +32,6 @@ mod config;
 mod container;
 mod directory;
 mod disk_space;
-pub mod durable;
 mod ended;
 mod error;
 mod exec;
@@ -52,6 +51,8 @@ mod starter;
 mod tests;
 mod watch;
 mod wrapper;
+
+use aurora_base::durable;
 
 pub use config::HostConfig;
 pub(crate) use directory::TaskDirectory;

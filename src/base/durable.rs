@@ -1,4 +1,4 @@
-//! Files that are complete or not there, even after a loss of power.
+//! Atomic file writes that survive a power failure.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -26,7 +26,7 @@ pub fn write(directory: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
 /// # Errors
 ///
 /// The directory cannot be opened or synced.
-pub(super) fn sync_directory(directory: &Path) -> io::Result<()> {
+pub fn sync_directory(directory: &Path) -> io::Result<()> {
     File::open(directory)?.sync_all()
 }
 
@@ -35,7 +35,7 @@ pub(super) fn sync_directory(directory: &Path) -> io::Result<()> {
 /// # Errors
 ///
 /// It is there and cannot be read.
-pub(super) fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
+pub fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
     match fs::read(path) {
         Ok(bytes) => Ok(Some(bytes)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -45,26 +45,25 @@ pub(super) fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::Scratch;
     use super::*;
     use std::os::unix::fs::symlink;
 
     #[test]
     fn what_cannot_be_written_or_synced_leaves_the_old_one_in_place() {
-        let scratch = Scratch::new("durable");
-        write(&scratch.0, "it", b"old").unwrap();
+        let scratch = tempfile::tempdir().unwrap();
+        write(scratch.path(), "it", b"old").unwrap();
         // One device takes nothing, the other takes all and cannot be synced.
         for device in ["/dev/full", "/dev/null"] {
-            let temporary = scratch.0.join("it.new");
+            let temporary = scratch.path().join("it.new");
             symlink(device, &temporary).unwrap();
-            assert!(write(&scratch.0, "it", b"new").is_err(), "{device}");
-            let there = read(&scratch.0.join("it")).unwrap();
+            assert!(write(scratch.path(), "it", b"new").is_err(), "{device}");
+            let there = read(&scratch.path().join("it")).unwrap();
             assert_eq!(there.as_deref(), Some(&b"old"[..]), "{device}");
             fs::remove_file(temporary).unwrap();
         }
-        write(&scratch.0, "it", b"new").unwrap();
-        let there = read(&scratch.0.join("it")).unwrap();
+        write(scratch.path(), "it", b"new").unwrap();
+        let there = read(&scratch.path().join("it")).unwrap();
         assert_eq!(there.as_deref(), Some(&b"new"[..]));
-        assert_eq!(read(&scratch.0.join("it.new")).unwrap(), None);
+        assert_eq!(read(&scratch.path().join("it.new")).unwrap(), None);
     }
 }
