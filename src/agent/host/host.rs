@@ -6,6 +6,7 @@ use super::disk_space::DiskSpaceMonitor;
 use super::ended::EndedLog;
 use super::error::{HostError, LaunchError, UnknownTask};
 use super::identity::{self, file_error};
+pub(super) use super::layout::create_directory;
 use super::local_task::LocalTask;
 use super::sandboxes;
 use super::shared::{RetainedSandboxes, Shared, WorkDirState};
@@ -19,9 +20,9 @@ use aurora_executor::checkpoint::TaskRecord;
 use aurora_model::{AgentId, LaunchOrder, TaskId, TaskReport, TaskState};
 use aurora_net::rt::{self, Fiber};
 use std::collections::BTreeMap;
-use std::fs::{self, DirBuilder, File, OpenOptions, Permissions, TryLockError};
+use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -53,20 +54,6 @@ fn open_lock(path: &Path) -> Result<File, HostError> {
         }
     }
     Err(HostError::InUse(path.to_owned()))
-}
-
-/// Creates a directory and its missing parents. The users of tasks must be able to pass, so the mode is set
-/// whatever the umask is.
-pub(super) fn create_directory(path: &Path, mode: u32) -> Result<(), HostError> {
-    let is_missing = |it: &&Path| !it.as_os_str().is_empty() && !it.exists();
-    let made: Vec<&Path> = path.ancestors().take_while(is_missing).collect();
-    let mut builder = DirBuilder::new();
-    builder.recursive(true).mode(mode);
-    builder.create(path).map_err(file_error(path))?;
-    for path in made {
-        fs::set_permissions(path, Permissions::from_mode(mode)).map_err(file_error(path))?;
-    }
-    Ok(())
 }
 
 impl TaskHost {

@@ -4,11 +4,12 @@
 //! They are a convenience: whatever goes wrong with them is logged, and no task is the worse for it.
 
 use super::directory::TaskDirectory;
-use super::host::create_directory;
+use super::error::HostError;
+use super::identity::file_error;
 use aurora_model::AgentId;
-use std::fs;
+use std::fs::{self, DirBuilder, Permissions};
 use std::io;
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
 /// What executors are called there, before the id of their task.
@@ -81,6 +82,20 @@ impl Layout {
         let name = directory.file_name()?.to_str()?;
         Some((self.executors.join(format!("{PREFIX}{name}")), name))
     }
+}
+
+/// Creates a directory and its missing parents. The users of tasks must be able to pass, so the mode is set
+/// whatever the umask is.
+pub(super) fn create_directory(path: &Path, mode: u32) -> Result<(), HostError> {
+    let is_missing = |it: &&Path| !it.as_os_str().is_empty() && !it.exists();
+    let made: Vec<&Path> = path.ancestors().take_while(is_missing).collect();
+    let mut builder = DirBuilder::new();
+    builder.recursive(true).mode(mode);
+    builder.create(path).map_err(file_error(path))?;
+    for path in made {
+        fs::set_permissions(path, Permissions::from_mode(mode)).map_err(file_error(path))?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]
