@@ -4,7 +4,6 @@
 //! embedded here, and returns their jobs as JSON, in the format of JSON job files. From there on,
 //! both kinds take the same way: see `rules`.
 
-mod config;
 mod json;
 mod lines;
 mod loader;
@@ -13,21 +12,43 @@ mod rules;
 mod source_map;
 mod tiers;
 
-pub use config::{
-    CollisionPolicy, JobConfig, JobConstraint, JobContainer, JobExecutor, JobImage, JobPair,
-    JobPartitionPolicy, JobResource, JobSlaPolicy, JobTask, JobTaskConstraint, JobVolume,
-    LoadedKey, UpdateSettings, UpdateStrategy, VolumeMode,
-};
 pub use loader::Loader;
 pub use rules::JobFile;
 
 use aurora_model::tier::{Tier, Tiers};
+use aurora_thrift::api::{JobConfiguration, JobUpdateSettings};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::path::PathBuf;
 use thiserror::Error;
 
 const AURORA_EXECUTOR: &str = "AuroraExecutor";
+
+/// The four parts of a job key.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct LoadedKey {
+    /// Cluster, by the name `clusters.json` gives it.
+    pub cluster: String,
+    /// Role.
+    pub role: String,
+    /// Environment.
+    pub environment: String,
+    /// Job name.
+    pub name: String,
+}
+
+impl std::fmt::Display for LoadedKey {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Self {
+            cluster,
+            role,
+            environment,
+            name,
+        } = self;
+        write!(f, "{cluster}/{role}/{environment}/{name}")
+    }
+}
 
 /// A request to load jobs.
 #[derive(Clone, Debug, Deserialize)]
@@ -45,7 +66,7 @@ pub struct LoadRequest {
 }
 
 /// The jobs of a file.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug)]
 pub struct LoadResponse {
     /// In the order of the file; exactly one when the request selects one.
     pub jobs: Vec<LoadedJob>,
@@ -54,20 +75,19 @@ pub struct LoadResponse {
 }
 
 /// One job of a file.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug)]
 pub struct LoadedJob {
     /// Its key.
     pub key: LoadedKey,
     /// The whole job with all defaults, keys sorted, as `job inspect --write-json` prints it.
     pub job: Value,
     /// The configuration for the API.
-    pub config: JobConfig,
+    pub config: JobConfiguration,
     /// The settings for an update, or why the `update_config` is invalid (exit status 3).
-    pub update: Result<UpdateSettings, String>,
+    pub update: Result<JobUpdateSettings, String>,
     /// The names of the file's hooks, if the job enables them.
     pub hooks: Vec<String>,
     /// Its place among the jobs of the file, from 0.
-    #[serde(skip)]
     pub at: usize,
 }
 
@@ -174,7 +194,8 @@ impl LoadedJob {
     /// `preemptible` is the opposite of the job's `production`, or else the default. A job with a
     /// known tier gets that tier's `production`.
     pub fn apply_tiers(&mut self, default: &str, tiers: &[(&str, Tier)]) {
-        tiers::apply(&mut self.job, &mut self.config.task_config, default, tiers);
+        let task = self.config.task_config.get_or_insert_default();
+        tiers::apply(&mut self.job, task, default, tiers);
     }
 
     /// Does the same with the default tiers of a scheduler.

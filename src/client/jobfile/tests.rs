@@ -1,6 +1,15 @@
 //! Loading with a real `python3`.
 
 use super::*;
+use aurora_thrift::api::{
+    Constraint, Container, CronCollisionPolicy, Image, JobUpdateStrategy, LimitConstraint,
+    MesosContainer, QueueJobUpdateStrategy, Resource, SlaPolicy, TaskConfig, TaskConstraint,
+    ValueConstraint,
+};
+
+fn task(job: &LoadedJob) -> &TaskConfig {
+    job.config.task_config.as_ref().unwrap()
+}
 
 fn request(file: &str) -> LoadRequest {
     LoadRequest {
@@ -28,86 +37,74 @@ fn the_first_example_becomes_a_service() {
     };
     assert_eq!(job.key.cluster, "local");
     assert_eq!(job.key.name, "hello_world");
-    let config = &job.config;
-    assert_eq!(config.owner, "me");
-    assert!(config.task_config.is_service);
+    assert_eq!(job.config.owner.clone().unwrap().user.unwrap(), "me");
+    assert!(task(job).is_service);
     assert_eq!(
-        config.task_config.resources,
+        task(job).resources,
         [
-            JobResource::NumCpus(0.1),
-            JobResource::RamMb(16),
-            JobResource::DiskMb(16)
+            Resource::NumCpus(0.1),
+            Resource::RamMb(16),
+            Resource::DiskMb(16)
         ]
     );
     let update = job.update.as_ref().unwrap();
     assert_eq!(update.min_wait_in_instance_running_ms, 5000);
     assert_eq!(
         update.update_strategy,
-        UpdateStrategy::QueueStrategy { group_size: 1 }
+        Some(JobUpdateStrategy::QueueStrategy(QueueJobUpdateStrategy {
+            group_size: 1
+        }))
     );
 }
 
 #[test]
 fn every_shape_of_the_answer_is_understood() {
     let answer = load(&request("tests/loader/cases/everything.aurora")).unwrap();
-    let tasks: Vec<_> = answer
-        .jobs
-        .iter()
-        .map(|job| &job.config.task_config)
-        .collect();
-    assert!(matches!(tasks[0].container, JobContainer::Docker { .. }));
+    let tasks: Vec<_> = answer.jobs.iter().map(task).collect();
+    assert!(matches!(tasks[0].container, Some(Container::Docker(_))));
     assert!(matches!(
         tasks[1].container,
-        JobContainer::Mesos {
-            image: Some(JobImage::Docker { .. }),
+        Some(Container::Mesos(MesosContainer {
+            image: Some(Image::Docker(_)),
             ..
-        }
+        }))
     ));
     assert!(matches!(
         tasks[2].container,
-        JobContainer::Mesos {
-            image: Some(JobImage::Appc { .. }),
+        Some(Container::Mesos(MesosContainer {
+            image: Some(Image::Appc(_)),
             ..
-        }
+        }))
     ));
     assert!(matches!(
         tasks[0].sla_policy,
-        Some(JobSlaPolicy::CountSlaPolicy { .. })
+        Some(SlaPolicy::CountSlaPolicy(_))
     ));
     assert!(matches!(
         tasks[1].sla_policy,
-        Some(JobSlaPolicy::PercentageSlaPolicy { .. })
+        Some(SlaPolicy::PercentageSlaPolicy(_))
     ));
     assert!(matches!(
         tasks[2].sla_policy,
-        Some(JobSlaPolicy::CoordinatorSlaPolicy { .. })
+        Some(SlaPolicy::CoordinatorSlaPolicy(_))
     ));
-    assert_eq!(
-        tasks[0].constraints,
-        [
-            JobConstraint {
-                name: "dedicated".to_owned(),
-                constraint: JobTaskConstraint::Value {
-                    negated: false,
-                    values: vec!["web/*".to_owned()]
-                }
-            },
-            JobConstraint {
-                name: "host".to_owned(),
-                constraint: JobTaskConstraint::Limit { limit: 2 }
-            },
-            JobConstraint {
-                name: "rack".to_owned(),
-                constraint: JobTaskConstraint::Value {
-                    negated: true,
-                    values: vec!["a".to_owned(), "b".to_owned()]
-                }
-            },
-        ]
-    );
+    let value = |negated, values: &[&str]| {
+        let values = values.iter().map(ToString::to_string).collect();
+        TaskConstraint::Value(ValueConstraint { negated, values })
+    };
+    let constraints = [
+        ("dedicated", value(false, &["web/*"])),
+        ("host", TaskConstraint::Limit(LimitConstraint { limit: 2 })),
+        ("rack", value(true, &["a", "b"])),
+    ];
+    let constraints = constraints.map(|(name, constraint)| Constraint {
+        name: Some(name.to_owned()),
+        constraint: Some(constraint),
+    });
+    assert_eq!(tasks[0].constraints, constraints);
     assert_eq!(
         answer.jobs[1].config.cron_collision_policy,
-        CollisionPolicy::CancelNew
+        Some(CronCollisionPolicy::CancelNew)
     );
     let strategies: Vec<_> = answer
         .jobs
@@ -116,15 +113,15 @@ fn every_shape_of_the_answer_is_understood() {
         .collect();
     assert!(matches!(
         strategies[0],
-        UpdateStrategy::VarBatchStrategy { .. }
+        Some(JobUpdateStrategy::VarBatchStrategy(_))
     ));
     assert!(matches!(
         strategies[1],
-        UpdateStrategy::BatchStrategy { .. }
+        Some(JobUpdateStrategy::BatchStrategy(_))
     ));
     assert!(matches!(
         strategies[2],
-        UpdateStrategy::QueueStrategy { .. }
+        Some(JobUpdateStrategy::QueueStrategy(_))
     ));
 }
 
@@ -167,13 +164,13 @@ fn tiers_are_filled_in_job_and_data_alike() {
     ];
     let mut job = load(&example("hello_world.aurora")).unwrap().jobs.remove(0);
     job.apply_tiers("preemptible", &tiers);
-    assert_eq!(job.config.task_config.tier.as_deref(), Some("preemptible"));
-    assert!(!job.config.task_config.production);
-    job.config.task_config.tier = Some("preferred".to_owned());
+    assert_eq!(task(&job).tier.as_deref(), Some("preemptible"));
+    assert!(!task(&job).production);
+    job.config.task_config.as_mut().unwrap().tier = Some("preferred".to_owned());
     job.apply_tiers("preemptible", &tiers);
-    assert!(job.config.task_config.production);
+    assert!(task(&job).production);
     assert_eq!(job.job["production"], true);
-    let data = &job.config.task_config.executor_config.data;
+    let data = task(&job).executor_config.clone().unwrap().data.unwrap();
     assert!(data.contains("\"production\": true, \"role\""), "{data}");
     assert!(data.ends_with(", \"tier\": \"preemptible\"}"), "{data}");
 }

@@ -1,7 +1,7 @@
 //! Fills in the tier of a job, in its configuration and in the executor's data alike.
 
-use super::config::JobTask;
 use aurora_model::tier::Tier;
+use aurora_thrift::api::TaskConfig;
 use serde_json::Value;
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 ///
 /// `job` is the whole job as JSON. The executor's data in `task` is changed as text, so that all
 /// other bytes stay the same: the scheduler compares it as text.
-pub(super) fn apply(job: &mut Value, task: &mut JobTask, default: &str, tiers: &[(&str, Tier)]) {
+pub(super) fn apply(job: &mut Value, task: &mut TaskConfig, default: &str, tiers: &[(&str, Tier)]) {
     let (key, value) = if let Some(name) = &task.tier {
         let Some((_, tier)) = tiers.iter().find(|(known, _)| known == name) else {
             return;
@@ -26,8 +26,10 @@ pub(super) fn apply(job: &mut Value, task: &mut JobTask, default: &str, tiers: &
         task.tier = Some(name.to_owned());
         ("tier", Value::from(name))
     };
-    if task.executor_config.name == super::AURORA_EXECUTOR {
-        let data = &mut task.executor_config.data;
+    if let Some(executor) = &mut task.executor_config
+        && executor.name.as_deref() == Some(super::AURORA_EXECUTOR)
+        && let Some(data) = &mut executor.data
+    {
         *data = with_member(data, key, &value.to_string());
     }
     if let Some(members) = job.as_object_mut() {

@@ -1,7 +1,6 @@
 //! `aurora job create`.
 
 use crate::args::{Create, WaitUntil};
-use crate::convert;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::hooks::HookedCall;
 use crate::key::ClusterJob;
@@ -36,7 +35,7 @@ pub fn create(session: &mut Session<'_, '_>, args: &Create) -> Outcome {
         .world
         .info(&format!("Creating job {}", key.job.name()));
     let request = Request::CreateJob(Box::new(CreateJob {
-        description: Some(convert::job_configuration(&job)),
+        description: Some(job.config.clone()),
     }));
     let heading = (Exit::CommandFailure, "Job creation failed due to error:");
     let hooked = HookedCall {

@@ -29,7 +29,7 @@ pub fn schedule(session: &mut Session<'_, '_>, args: &CronSchedule) -> Outcome {
         ));
     }
     let request = Request::ScheduleCronJob(Box::new(ScheduleCronJob {
-        description: Some(convert::job_configuration(&job)),
+        description: Some(job.config.clone()),
     }));
     let heading = format!("Error scheduling cron job {key}:");
     session.demand(&key.cluster, &request, Retry::ById, (Exit::Api, &heading))?;

@@ -26,7 +26,7 @@ pub fn diff(session: &mut Session<'_, '_>, args: &Diff) -> Outcome {
         read_json: args.read_json,
     };
     let job = session.load_job(key, &source)?;
-    let configuration = convert::job_configuration(&job);
+    let configuration = job.config;
     let count = u32::try_from(configuration.instance_count).unwrap_or(0);
     let local = populated(session, &key.cluster, configuration)?;
     let remote = remote_groups(session, args.from.as_ref().unwrap_or(key))?;

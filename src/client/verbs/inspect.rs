@@ -1,7 +1,6 @@
 //! `aurora job inspect`.
 
 use crate::args::Inspect;
-use crate::convert;
 use crate::exit::{Exit, Outcome};
 use crate::render::inspect as render;
 use crate::session::{JobSource, Session};
@@ -17,7 +16,7 @@ pub fn inspect(session: &mut Session<'_, '_>, args: &Inspect) -> Outcome {
     let mut job = session.read_job(&args.key, &source)?;
     job.apply_default_tiers();
     let text = if args.raw {
-        format!("{:#?}", convert::job_configuration(&job))
+        format!("{:#?}", job.config)
     } else if session.world.json {
         session.world.answer(&job.job.to_string());
         return Ok(Exit::Ok);

@@ -119,7 +119,7 @@ impl Intent {
             CommandError::new(Exit::InvalidConfiguration, message)
         })?;
         let settings = convert::update_settings(settings, self.spec.instances.as_ref());
-        let configuration = convert::job_configuration(&job);
+        let configuration = job.config.clone();
         let mark = Metadata {
             key: Some(MARK.to_owned()),
             value: Some(Rng::from_os().uuid()),

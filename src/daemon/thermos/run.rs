@@ -6,12 +6,11 @@ use aurora_agent::host::{StandaloneRun, StandaloneTask};
 use aurora_agent::observe::report::Tasks;
 use aurora_base::clock;
 use aurora_base::terminal;
-use aurora_client::jobfile::{
-    self, JobContainer, JobFile, JobResource, LoadRequest, LoadedJob, LoadedKey, Loader,
-};
+use aurora_client::jobfile::{self, JobFile, LoadRequest, LoadedJob, LoadedKey, Loader};
 use aurora_model::{
     Container, ExecutorSetup, JobKey, LaunchOrder, MilliCpus, Resources, TaskId, TaskState,
 };
+use aurora_thrift::api::{Resource, TaskConfig};
 use nix::unistd::{Uid, User};
 use serde_json::{Value, json};
 use std::io::Write;
@@ -212,29 +211,24 @@ fn kill(run: &StandaloneRun) -> Result<(), String> {
 }
 
 fn order(job: &LoadedJob, options: &RunOptions) -> Result<LaunchOrder, String> {
-    let config = &job.config.task_config;
-    match &config.container {
-        JobContainer::Mesos {
-            image: None,
-            volumes,
-        } if volumes.is_empty() => {}
-        JobContainer::Mesos { .. } | JobContainer::Docker { .. } => {
-            return Err(format!(
-                "{} runs in a container, which takes an agent: create it as a job",
-                job.key
-            ));
-        }
+    let config = job.config.task_config.clone().unwrap_or_default();
+    if config.container != TaskConfig::default().container {
+        return Err(format!(
+            "{} runs in a container, which takes an agent: create it as a job",
+            job.key
+        ));
     }
+    let executor = config.executor_config.unwrap_or_default();
     let mut resources = Resources::default();
     let mut missing = Vec::new();
     for resource in &config.resources {
         match resource {
-            JobResource::NumCpus(cores) => resources.cpus = MilliCpus::from_cores(*cores),
-            JobResource::RamMb(size) => resources.ram_mb = *size,
-            JobResource::DiskMb(size) => resources.disk_mb = *size,
-            JobResource::NumGpus(count) => resources.gpus = *count,
-            JobResource::NamedPort(name) if options.ports.contains_key(name) => {}
-            JobResource::NamedPort(name) => missing.push(name.as_str()),
+            Resource::NumCpus(cores) => resources.cpus = MilliCpus::from_cores(*cores),
+            Resource::RamMb(size) => resources.ram_mb = *size,
+            Resource::DiskMb(size) => resources.disk_mb = *size,
+            Resource::NumGpus(count) => resources.gpus = *count,
+            Resource::NamedPort(name) if options.ports.contains_key(name) => {}
+            Resource::NamedPort(name) => missing.push(name.as_str()),
         }
     }
     if !missing.is_empty() {
@@ -248,8 +242,8 @@ fn order(job: &LoadedJob, options: &RunOptions) -> Result<LaunchOrder, String> {
         task: task_id(&job.job["task"], options)?,
         job: JobKey::new(&key.role, &key.environment, &key.name).map_err(text)?,
         instance: 0,
-        executor: config.executor_config.name.clone(),
-        data: config.executor_config.data.clone(),
+        executor: executor.name.unwrap_or_default(),
+        data: executor.data.unwrap_or_default(),
         resources,
         ports: options.ports.clone(),
         metadata: Vec::new(),

@@ -2,22 +2,20 @@
 
 use super::node::ValidationError;
 use super::pyjson;
-use crate::jobfile::config::{
-    CollisionPolicy, JobConfig, JobConstraint, JobContainer, JobExecutor, JobImage, JobPair,
-    JobPartitionPolicy, JobResource, JobSlaPolicy, JobTask, JobTaskConstraint, JobVolume,
-    VolumeMode,
-};
+use crate::jobfile::{AURORA_EXECUTOR, LoadedKey};
 use crate::key::MAX_INSTANCES;
+use aurora_thrift::api::{
+    AppcImage, Constraint, Container, CoordinatorSlaPolicy, CountSlaPolicy, CronCollisionPolicy,
+    DockerContainer, DockerImage, DockerParameter, ExecutorConfig, Identity, Image,
+    JobConfiguration, JobKey, LimitConstraint, MesosContainer, Metadata, Mode, PartitionPolicy,
+    PercentageSlaPolicy, Resource, SlaPolicy, TaskConfig, TaskConstraint, ValueConstraint, Volume,
+};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
 const MIB: i64 = 1024 * 1024;
 
-fn text(value: &Value) -> String {
-    value.as_str().unwrap_or_default().to_owned()
-}
-
-fn optional_text(value: &Value) -> Option<String> {
+fn text(value: &Value) -> Option<String> {
     value.as_str().map(str::to_owned)
 }
 
@@ -59,42 +57,57 @@ fn instance_count(job: &Value) -> Result<i32, ValidationError> {
 /// Converts a checked job. `ports` are those that it requests.
 pub(super) fn config(
     job: &Value,
+    key: &LoadedKey,
     user: &str,
     ports: &[String],
-) -> Result<JobConfig, ValidationError> {
-    Ok(JobConfig {
-        owner: user.to_owned(),
-        cron_schedule: optional_text(&job["cron_schedule"]),
-        cron_collision_policy: collision_policy(&job["cron_collision_policy"])?,
+    executor_data: &str,
+) -> Result<JobConfiguration, ValidationError> {
+    let key = Some(JobKey {
+        role: Some(key.role.clone()),
+        environment: Some(key.environment.clone()),
+        name: Some(key.name.clone()),
+    });
+    let owner = Some(Identity {
+        user: Some(user.to_owned()),
+    });
+    Ok(JobConfiguration {
+        key: key.clone(),
+        owner: owner.clone(),
+        cron_schedule: text(&job["cron_schedule"]),
+        cron_collision_policy: Some(collision_policy(&job["cron_collision_policy"])?),
         instance_count: instance_count(job)?,
-        task_config: JobTask {
+        task_config: Some(TaskConfig {
+            job: key,
+            owner,
             is_service: job["service"] == true,
             priority: int32(job, "priority", -i32::MAX)?,
             max_task_failures: int32(job, "max_task_failures", -i32::MAX)?,
             production: job["production"] == true,
-            tier: optional_text(&job["tier"]),
-            contact_email: optional_text(&job["contact"]),
+            tier: text(&job["tier"]),
+            contact_email: text(&job["contact"]),
             resources: resources(&job["task"]["resources"], ports)?,
             constraints: constraints(&job["constraints"])?,
             metadata: metadata(&job["metadata"]),
-            partition_policy: job
-                .get("partition_policy")
-                .map(|policy| JobPartitionPolicy {
-                    reschedule: policy["reschedule"] == true,
-                    delay_secs: whole(&policy["delay_secs"]),
-                }),
+            partition_policy: job.get("partition_policy").map(|policy| PartitionPolicy {
+                reschedule: policy["reschedule"] == true,
+                delay_secs: whole(&policy["delay_secs"]),
+            }),
             sla_policy: job.get("sla_policy").map(sla_policy),
-            container: container(job.get("container")),
-            executor_config: executor(job),
-        },
+            container: Some(container(&job["container"])),
+            executor_config: Some(ExecutorConfig {
+                name: text(&job["executor_config"]["name"]),
+                data: Some(executor_data.to_owned()),
+            }),
+            ..TaskConfig::default()
+        }),
     })
 }
 
-fn collision_policy(value: &Value) -> Result<CollisionPolicy, ValidationError> {
-    match text(value).to_uppercase().as_str() {
-        "KILL_EXISTING" => Ok(CollisionPolicy::KillExisting),
-        "CANCEL_NEW" => Ok(CollisionPolicy::CancelNew),
-        "RUN_OVERLAP" => Ok(CollisionPolicy::RunOverlap),
+fn collision_policy(value: &Value) -> Result<CronCollisionPolicy, ValidationError> {
+    match text(value).unwrap_or_default().to_uppercase().as_str() {
+        "KILL_EXISTING" => Ok(CronCollisionPolicy::KillExisting),
+        "CANCEL_NEW" => Ok(CronCollisionPolicy::CancelNew),
+        "RUN_OVERLAP" => Ok(CronCollisionPolicy::RunOverlap),
         other => Err(ValidationError::new(
             ".cron_collision_policy",
             format!("expected one of KILL_EXISTING, CANCEL_NEW, RUN_OVERLAP, got '{other}'"),
@@ -102,7 +115,7 @@ fn collision_policy(value: &Value) -> Result<CollisionPolicy, ValidationError> {
     }
 }
 
-fn resources(got: &Value, ports: &[String]) -> Result<Vec<JobResource>, ValidationError> {
+fn resources(got: &Value, ports: &[String]) -> Result<Vec<Resource>, ValidationError> {
     if got.is_null() {
         return Err(ValidationError::new(
             ".task.resources",
@@ -124,17 +137,17 @@ fn resources(got: &Value, ports: &[String]) -> Result<Vec<JobResource>, Validati
         }
     }
     let mut resources = vec![
-        JobResource::NumCpus(cpu),
-        JobResource::RamMb(ram),
-        JobResource::DiskMb(disk),
+        Resource::NumCpus(cpu),
+        Resource::RamMb(ram),
+        Resource::DiskMb(disk),
     ];
     let gpus = whole(&got["gpu"]);
-    resources.extend((gpus > 0).then_some(JobResource::NumGpus(gpus)));
-    resources.extend(ports.iter().cloned().map(JobResource::NamedPort));
+    resources.extend((gpus > 0).then_some(Resource::NumGpus(gpus)));
+    resources.extend(ports.iter().cloned().map(Resource::NamedPort));
     Ok(resources)
 }
 
-fn constraints(given: &Value) -> Result<Vec<JobConstraint>, ValidationError> {
+fn constraints(given: &Value) -> Result<Vec<Constraint>, ValidationError> {
     let mut constraints = Vec::new();
     for (name, value) in given.as_object().into_iter().flatten() {
         let value = value.as_str().unwrap_or_default();
@@ -146,118 +159,96 @@ fn constraints(given: &Value) -> Result<Vec<JobConstraint>, ValidationError> {
                 let message = format!("{digits} is out of range");
                 ValidationError::new(format!(".constraints[{name}]"), message)
             })?;
-            JobTaskConstraint::Limit { limit }
+            TaskConstraint::Limit(LimitConstraint { limit })
         } else {
             let words = value.strip_prefix('!');
-            JobTaskConstraint::Value {
+            TaskConstraint::Value(ValueConstraint {
                 negated: words.is_some(),
                 values: words
                     .unwrap_or(value)
                     .split(',')
                     .map(str::to_owned)
                     .collect(),
-            }
+            })
         };
-        constraints.push(JobConstraint {
-            name: name.clone(),
-            constraint,
+        constraints.push(Constraint {
+            name: Some(name.clone()),
+            constraint: Some(constraint),
         });
     }
     Ok(constraints)
 }
 
-fn metadata(given: &Value) -> Vec<JobPair> {
-    let pairs: BTreeSet<_> = items(given).map(|one| pair(one, "key")).collect();
-    pairs.into_iter().collect()
+/// Sorts the pairs and removes duplicates.
+fn metadata(given: &Value) -> Vec<Metadata> {
+    let pairs = items(given).map(|pair| (text(&pair["key"]), text(&pair["value"])));
+    let pairs = BTreeSet::from_iter(pairs).into_iter();
+    pairs.map(|(key, value)| Metadata { key, value }).collect()
 }
 
-fn pair(value: &Value, key: &str) -> JobPair {
-    JobPair {
-        key: text(&value[key]),
-        value: text(&value["value"]),
-    }
-}
-
-fn sla_policy(policy: &Value) -> JobSlaPolicy {
+fn sla_policy(policy: &Value) -> SlaPolicy {
     let duration_secs = whole(&policy["duration_secs"]);
     if let Some(percentage) = policy["percentage"].as_f64() {
-        JobSlaPolicy::PercentageSlaPolicy {
+        SlaPolicy::PercentageSlaPolicy(PercentageSlaPolicy {
             percentage,
             duration_secs,
-        }
+        })
     } else if let Some(count) = policy["count"].as_i64() {
-        JobSlaPolicy::CountSlaPolicy {
+        SlaPolicy::CountSlaPolicy(CountSlaPolicy {
             count,
             duration_secs,
-        }
+        })
     } else {
-        JobSlaPolicy::CoordinatorSlaPolicy {
+        SlaPolicy::CoordinatorSlaPolicy(CoordinatorSlaPolicy {
             coordinator_url: text(&policy["coordinator_url"]),
             status_key: text(&policy["status_key"]),
-        }
+        })
     }
 }
 
-fn container(given: Option<&Value>) -> JobContainer {
-    let Some(given) = given else {
-        return JobContainer::Mesos {
-            image: None,
-            volumes: Vec::new(),
-        };
-    };
+fn container(given: &Value) -> Container {
     let given = given.get("docker").unwrap_or(given);
-    if let Some(image) = given["image"].as_str() {
-        return JobContainer::Docker {
-            image: image.to_owned(),
-            parameters: items(&given["parameters"])
-                .map(|one| pair(one, "name"))
-                .collect(),
+    if given["image"].is_string() {
+        let parameter = |it: &Value| DockerParameter {
+            name: text(&it["name"]),
+            value: text(&it["value"]),
         };
+        return Container::Docker(DockerContainer {
+            image: text(&given["image"]),
+            parameters: items(&given["parameters"]).map(parameter).collect(),
+        });
     }
-    JobContainer::Mesos {
+    Container::Mesos(MesosContainer {
         image: given.get("image").map(image),
         volumes: items(&given["volumes"]).map(volume).collect(),
+    })
+}
+
+fn image(image: &Value) -> Image {
+    let [name, tag, image_id] = ["name", "tag", "image_id"].map(|key| text(&image[key]));
+    match image_id {
+        Some(_) => Image::Appc(AppcImage { name, image_id }),
+        None => Image::Docker(DockerImage { name, tag }),
     }
 }
 
-fn image(image: &Value) -> JobImage {
-    let name = text(&image["name"]);
-    match optional_text(&image["image_id"]) {
-        Some(image_id) => JobImage::Appc { name, image_id },
-        None => JobImage::Docker {
-            name,
-            tag: text(&image["tag"]),
-        },
-    }
-}
-
-fn volume(volume: &Value) -> JobVolume {
-    JobVolume {
+fn volume(volume: &Value) -> Volume {
+    let is_writable = volume["mode"] == "RW";
+    Volume {
         container_path: text(&volume["container_path"]),
         host_path: text(&volume["host_path"]),
-        mode: if volume["mode"] == "RW" {
-            VolumeMode::ReadWrite
-        } else {
-            VolumeMode::ReadOnly
-        },
+        mode: Some(if is_writable { Mode::Rw } else { Mode::Ro }),
     }
 }
 
-fn executor(job: &Value) -> JobExecutor {
-    let config = &job["executor_config"];
-    let name = text(&config["name"]);
-    if name != crate::jobfile::AURORA_EXECUTOR {
-        return JobExecutor {
-            name,
-            data: text(&config["data"]),
-        };
+/// Returns the data for the job's executor. Ours gets the job as JSON, without `instances` and `update_config`.
+pub(super) fn executor_data(job: &Value) -> String {
+    if job["executor_config"]["name"] != AURORA_EXECUTOR {
+        return text(&job["executor_config"]["data"]).unwrap_or_default();
     }
     let mut inner = job.clone();
     if let Some(members) = inner.as_object_mut() {
         members.retain(|name, _| name != "instances" && name != "update_config");
     }
-    JobExecutor {
-        name,
-        data: pyjson::dumps(&inner),
-    }
+    pyjson::dumps(&inner)
 }

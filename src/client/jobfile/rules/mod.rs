@@ -229,8 +229,9 @@ impl JobFile {
         let ends = ports::resolved(&whole["announce"]["portmap"])
             .map_err(|message| wrong(ValidationError::new(".announce.portmap", message)))?;
         let ports = ports::requested(&referenced, &ends);
-        let config = convert::config(&whole, user, &ports).map_err(wrong)?;
-        sizes::check(&whole, &config.task_config.executor_config).map_err(wrong)?;
+        let (key, data) = (self.key_of(job), convert::executor_data(&whole));
+        let config = convert::config(&whole, &key, user, &ports, &data).map_err(wrong)?;
+        sizes::check(&whole, &data).map_err(wrong)?;
         checks::check_announce(&whole, &referenced, &ends, warnings).map_err(wrong)?;
         let update = update::settings(&whole["update_config"])
             .map_err(|misfit| self.said(job, &misfit.inside(".update_config")));
@@ -242,7 +243,7 @@ impl JobFile {
             Vec::new()
         };
         Ok(LoadedJob {
-            key: self.key_of(job),
+            key,
             at: job.at,
             hooks,
             config,

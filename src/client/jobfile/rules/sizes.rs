@@ -2,7 +2,6 @@
 
 use super::node::ValidationError;
 use crate::jobfile::AURORA_EXECUTOR;
-use crate::jobfile::config::JobExecutor;
 use aurora_model::ExecutorConfig;
 use serde_json::Value;
 
@@ -11,8 +10,8 @@ use serde_json::Value;
 const COMMAND_BYTES_MAX: usize = 32 * 4096 - 1;
 
 /// Checks the commands of a rendered job, and the executor data made from it.
-pub(super) fn check(job: &Value, executor: &JobExecutor) -> Result<(), ValidationError> {
-    let field = if executor.name == AURORA_EXECUTOR {
+pub(super) fn check(job: &Value, data: &str) -> Result<(), ValidationError> {
+    let field = if job["executor_config"]["name"] == AURORA_EXECUTOR {
         let processes = job["task"]["processes"].as_array().into_iter().flatten();
         for (at, process) in processes.enumerate() {
             check_command(
@@ -28,7 +27,7 @@ pub(super) fn check(job: &Value, executor: &JobExecutor) -> Result<(), Validatio
     } else {
         ".executor_config.data"
     };
-    let (size, limit) = (executor.data.len(), ExecutorConfig::DATA_BYTES_MAX);
+    let (size, limit) = (data.len(), ExecutorConfig::DATA_BYTES_MAX);
     if size > limit {
         let message = format!(
             "the executor data is {size} bytes, and the limit is {limit}; move scripts and data into files"

@@ -1,11 +1,14 @@
 //! Converts an `update_config` to the settings of an update.
 
 use super::node::ValidationError;
-use crate::jobfile::config::{UpdateSettings, UpdateStrategy};
+use aurora_thrift::api::{
+    BatchJobUpdateStrategy, JobUpdateSettings, JobUpdateStrategy, QueueJobUpdateStrategy,
+    VariableBatchJobUpdateStrategy,
+};
 use serde_json::Value;
 
 /// Checks and converts an update config. Paths in errors start there.
-pub(super) fn settings(config: &Value) -> Result<UpdateSettings, ValidationError> {
+pub(super) fn settings(config: &Value) -> Result<JobUpdateSettings, ValidationError> {
     let whole = |name: &str| config[name].as_i64().unwrap_or_default();
     let (batch, watch) = (whole("batch_size"), whole("watch_secs"));
     let pulse = config.get("pulse_interval_secs").and_then(Value::as_i64);
@@ -36,22 +39,10 @@ pub(super) fn settings(config: &Value) -> Result<UpdateSettings, ValidationError
     let batch = int32("updateGroupSize", batch)?;
     let (group, waits, strategy) = match strategy {
         Some(strategy) => explicit(strategy)?,
-        None if waits => (
-            batch,
-            true,
-            UpdateStrategy::BatchStrategy {
-                group_size: batch,
-                autopause_after_batch: false,
-            },
-        ),
-        None => (
-            batch,
-            false,
-            UpdateStrategy::QueueStrategy { group_size: batch },
-        ),
+        None => (batch, waits, fixed_size(batch, waits.then_some(false))),
     };
     let millis = |name: &str, secs: i64| int32(name, secs.saturating_mul(1000));
-    Ok(UpdateSettings {
+    Ok(JobUpdateSettings {
         update_group_size: group,
         max_per_instance_failures: int32(
             "maxPerInstanceFailures",
@@ -61,11 +52,10 @@ pub(super) fn settings(config: &Value) -> Result<UpdateSettings, ValidationError
         min_wait_in_instance_running_ms: millis("minWaitInInstanceRunningMs", watch)?,
         rollback_on_failure: config["rollback_on_failure"] == true,
         wait_for_batch_completion: waits,
-        block_if_no_pulses_after_ms: pulse
-            .map(|pulse| millis("blockIfNoPulsesAfterMs", pulse))
-            .transpose()?,
+        block_if_no_pulses_after_ms: millis("blockIfNoPulsesAfterMs", pulse.unwrap_or(0))?,
         sla_aware: config["sla_aware"] == true,
-        update_strategy: strategy,
+        update_strategy: Some(strategy),
+        update_only_these_instances: Vec::new(),
     })
 }
 
@@ -75,7 +65,7 @@ fn int32(name: &str, value: i64) -> Result<i32, ValidationError> {
 }
 
 /// Converts an explicit strategy. Returns group size, batch flag and strategy.
-fn explicit(strategy: &Value) -> Result<(i32, bool, UpdateStrategy), ValidationError> {
+fn explicit(strategy: &Value) -> Result<(i32, bool, JobUpdateStrategy), ValidationError> {
     let sizes: Vec<i64> = match &strategy["batch_sizes"] {
         Value::Array(sizes) => sizes.iter().filter_map(Value::as_i64).collect(),
         _ => strategy["batch_size"].as_i64().into_iter().collect(),
@@ -90,30 +80,27 @@ fn explicit(strategy: &Value) -> Result<(i32, bool, UpdateStrategy), ValidationE
             format!("batch sizes must be more than 0, are {sizes:?}"),
         )
     })?;
-    let group_size = group_sizes[0];
     let pauses = strategy
         .get("autopause_after_batch")
         .map(|flag| flag == true);
-    Ok(match (strategy.get("batch_sizes"), pauses) {
-        (Some(_), pauses) => {
-            let autopause_after_batch = pauses == Some(true);
-            let strategy = UpdateStrategy::VarBatchStrategy {
-                group_sizes,
-                autopause_after_batch,
-            };
-            (1, false, strategy)
-        }
-        (None, None) => (
+    if strategy.get("batch_sizes").is_none() {
+        let size = group_sizes[0];
+        return Ok((size, pauses.is_some(), fixed_size(size, pauses)));
+    }
+    let strategy = VariableBatchJobUpdateStrategy {
+        group_sizes,
+        autopause_after_batch: pauses == Some(true),
+    };
+    Ok((1, false, JobUpdateStrategy::VarBatchStrategy(strategy)))
+}
+
+/// A batch strategy if it has an autopause setting, otherwise a queue strategy.
+fn fixed_size(group_size: i32, autopause: Option<bool>) -> JobUpdateStrategy {
+    match autopause {
+        Some(autopause_after_batch) => JobUpdateStrategy::BatchStrategy(BatchJobUpdateStrategy {
             group_size,
-            false,
-            UpdateStrategy::QueueStrategy { group_size },
-        ),
-        (None, Some(autopause_after_batch)) => {
-            let strategy = UpdateStrategy::BatchStrategy {
-                group_size,
-                autopause_after_batch,
-            };
-            (group_size, true, strategy)
-        }
-    })
+            autopause_after_batch,
+        }),
+        None => JobUpdateStrategy::QueueStrategy(QueueJobUpdateStrategy { group_size }),
+    }
 }
