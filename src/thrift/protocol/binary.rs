@@ -1,8 +1,8 @@
 //! The binary protocol: big-endian, fixed widths.
 
-use super::frames::{Frames, same_kind};
+use super::reader::{Decode, Reader};
 use crate::error::ThriftError;
-use crate::value::{FieldHead, FieldInfo, Input, Kind, MAX_DEPTH, Output, Read};
+use crate::value::{Input, Kind, Output, Read};
 
 const VERSION_1: u32 = 0x8001_0000;
 const VERSION_MASK: u32 = 0xffff_0000;
@@ -106,28 +106,14 @@ impl Output for BinaryOutput {
     }
 }
 
-enum Frame {
-    Struct,
-    Elements(usize),
-}
-
 /// Reads values in the binary protocol.
-pub struct BinaryInput<'a> {
-    bytes: &'a [u8],
-    at: usize,
-    frames: Frames<Frame>,
-}
+pub type BinaryInput<'a> = Reader<'a, BinaryState>;
 
-impl<'a> BinaryInput<'a> {
-    /// A reader of `bytes`.
-    pub fn new(bytes: &'a [u8]) -> Self {
-        Self {
-            bytes,
-            at: 0,
-            frames: Frames::new(bytes.len()),
-        }
-    }
+/// The state of a [`BinaryInput`].
+#[derive(Default)]
+pub struct BinaryState;
 
+impl BinaryInput<'_> {
     /// Reads the head of a message, strict or old: name, kind, sequence number.
     ///
     /// # Errors
@@ -148,94 +134,23 @@ impl<'a> BinaryInput<'a> {
         Ok((self.string()?, kind, self.i32()?))
     }
 
-    /// Checks that nothing is left.
-    ///
-    /// # Errors
-    ///
-    /// When bytes are left.
-    pub fn end(&self) -> Read<()> {
-        if self.at == self.bytes.len() {
-            Ok(())
-        } else {
-            Err(self.error("bytes after the end of the message"))
-        }
-    }
-
-    fn error(&self, reason: impl Into<String>) -> ThriftError {
-        ThriftError::new(self.at, reason)
-    }
-
-    fn take(&mut self, len: usize) -> Read<&'a [u8]> {
-        let rest = &self.bytes[self.at..];
-        if len > rest.len() {
-            return Err(self.error("input ends inside a value"));
-        }
-        self.at += len;
-        Ok(&rest[..len])
-    }
-
-    fn array<const N: usize>(&mut self) -> Read<[u8; N]> {
-        let bytes = self.take(N)?;
-        Ok(bytes.try_into().expect("take gives the length asked for"))
-    }
-
     fn kind(&mut self) -> Read<Kind> {
         let [number] = self.array()?;
         Kind::from_number(number)
             .ok_or_else(|| ThriftError::new(self.at - 1, format!("unknown type {number}")))
     }
+}
 
-    /// A count of things of which each takes at least `least` bytes.
+impl Decode for BinaryInput<'_> {
     fn count(&mut self, least: usize) -> Read<usize> {
         let start = self.at;
         let claimed = i32::from_be_bytes(self.array()?);
-        let count = usize::try_from(claimed)
+        let count = u64::try_from(claimed)
             .map_err(|_| ThriftError::new(start, format!("negative length {claimed}")))?;
-        if count.saturating_mul(least) > self.bytes.len() - self.at {
-            let reason = format!("length {count} is more than the rest of the input holds");
-            return Err(ThriftError::new(start, reason));
-        }
-        Ok(count)
+        self.counted(start, count, least)
     }
 
-    fn skip_at(&mut self, kind: Kind, depth: usize) -> Read<()> {
-        if depth > MAX_DEPTH {
-            return Err(self.error(format!("more than {MAX_DEPTH} levels")));
-        }
-        match kind {
-            Kind::Bool | Kind::Byte => self.take(1).map(drop),
-            Kind::I16 => self.take(2).map(drop),
-            Kind::I32 => self.take(4).map(drop),
-            Kind::I64 | Kind::Double => self.take(8).map(drop),
-            Kind::String => {
-                let len = self.count(1)?;
-                self.take(len).map(drop)
-            }
-            Kind::Struct => {
-                while let Some((kind, _)) = self.field_head()? {
-                    self.skip_at(kind, depth + 1)?;
-                }
-                Ok(())
-            }
-            Kind::Map => {
-                let (key, value, count) = self.map_head()?;
-                for _ in 0..count {
-                    self.skip_at(key, depth + 1)?;
-                    self.skip_at(value, depth + 1)?;
-                }
-                Ok(())
-            }
-            Kind::Set | Kind::List => {
-                let (element, count) = self.seq_head()?;
-                for _ in 0..count {
-                    self.skip_at(element, depth + 1)?;
-                }
-                Ok(())
-            }
-        }
-    }
-
-    fn field_head(&mut self) -> Read<Option<(Kind, i16)>> {
+    fn field_head(&mut self, _: i16) -> Read<Option<(Kind, i16)>> {
         if self.bytes.get(self.at) == Some(&STOP) {
             self.at += 1;
             return Ok(None);
@@ -244,7 +159,6 @@ impl<'a> BinaryInput<'a> {
         Ok(Some((kind, i16::from_be_bytes(self.array()?))))
     }
 
-    /// The element type of an empty collection means nothing and may be anything.
     fn seq_head(&mut self) -> Read<(Kind, usize)> {
         let [number] = self.array()?;
         let place = self.at - 1;
@@ -269,104 +183,24 @@ impl<'a> BinaryInput<'a> {
             )),
         }
     }
-}
 
-impl Input for BinaryInput<'_> {
-    fn offset(&self) -> usize {
-        self.at
+    fn skip_integer(&mut self, bytes: usize) -> Read<()> {
+        self.take(bytes).map(drop)
     }
 
-    fn struct_begin(&mut self) -> Read<()> {
-        self.frames.push(self.at, Frame::Struct)
+    fn read_bool(&mut self) -> Read<bool> {
+        self.array().map(|[byte]| byte != 0)
     }
 
-    fn field_begin(&mut self, _: &'static [FieldInfo]) -> Read<Option<FieldHead>> {
-        let head = self.field_head()?;
-        if head.is_none() {
-            self.frames.pop();
-        }
-        Ok(head.map(|(kind, id)| FieldHead {
-            id: Some(id),
-            kind: Some(kind),
-        }))
-    }
-
-    fn field_end(&mut self) -> Read<()> {
-        Ok(())
-    }
-
-    fn seq_begin(&mut self, element: Kind) -> Read<()> {
-        let start = self.at;
-        let (found, count) = self.seq_head()?;
-        if count > 0 {
-            same_kind(start, element, found)?;
-        }
-        self.frames.push(start, Frame::Elements(count))
-    }
-
-    fn seq_next(&mut self) -> Read<bool> {
-        if let Frame::Elements(left) = self.frames.top()
-            && *left > 0
-        {
-            *left -= 1;
-            return Ok(true);
-        }
-        self.frames.pop();
-        Ok(false)
-    }
-
-    fn map_begin(&mut self, value: Kind) -> Read<()> {
-        let start = self.at;
-        let (key, found, count) = self.map_head()?;
-        if count > 0 {
-            same_kind(start, Kind::String, key)?;
-            same_kind(start, value, found)?;
-        }
-        self.frames.push(start, Frame::Elements(count))
-    }
-
-    fn map_next(&mut self) -> Read<Option<String>> {
-        if self.seq_next()? {
-            self.string().map(Some)
-        } else {
-            Ok(None)
-        }
-    }
-
-    fn bool(&mut self) -> Read<bool> {
-        let [byte] = self.array()?;
-        Ok(byte != 0)
-    }
-
-    fn i32(&mut self) -> Read<i32> {
+    fn read_i32(&mut self) -> Read<i32> {
         self.array().map(i32::from_be_bytes)
     }
 
-    fn i64(&mut self) -> Read<i64> {
+    fn read_i64(&mut self) -> Read<i64> {
         self.array().map(i64::from_be_bytes)
     }
 
-    fn double(&mut self) -> Read<f64> {
+    fn read_double(&mut self) -> Read<f64> {
         self.array().map(f64::from_be_bytes)
-    }
-
-    fn string(&mut self) -> Read<String> {
-        let len = self.count(1)?;
-        let start = self.at;
-        let bytes = self.take(len)?;
-        super::text::utf8(start, bytes)
-    }
-
-    fn member(&mut self, _: &'static [(&'static str, i32)]) -> Read<Option<i32>> {
-        self.i32().map(Some)
-    }
-
-    fn skip(&mut self, kind: Option<Kind>) -> Read<()> {
-        let kind = kind.ok_or_else(|| self.error("field without a type"))?;
-        self.skip_at(kind, self.frames.depth())
-    }
-
-    fn charge(&mut self, bytes: usize) -> Read<()> {
-        self.frames.charge(self.at, bytes)
     }
 }

@@ -1,8 +1,8 @@
 //! The compact protocol: variable-length numbers, field numbers as differences.
 
-use super::frames::{Frames, same_kind};
+use super::reader::{Decode, Reader};
 use crate::error::ThriftError;
-use crate::value::{FieldHead, FieldInfo, Input, Kind, MAX_DEPTH, Output, Read};
+use crate::value::{Input, Kind, Output, Read};
 
 const PROTOCOL_ID: u8 = 0x82;
 const VERSION: u8 = 1;
@@ -179,32 +179,17 @@ impl Output for CompactOutput {
     }
 }
 
-enum Frame {
-    /// The number of the last field.
-    Struct(i16),
-    Elements(usize),
-}
-
 /// Reads values in the compact protocol.
-pub struct CompactInput<'a> {
-    bytes: &'a [u8],
-    at: usize,
-    frames: Frames<Frame>,
-    /// The value of a boolean field, read with its head.
-    waiting_bool: Option<bool>,
+pub type CompactInput<'a> = Reader<'a, CompactState>;
+
+/// The state of a [`CompactInput`].
+#[derive(Default)]
+pub struct CompactState {
+    /// The value of a boolean field, read with its header.
+    pending_bool: Option<bool>,
 }
 
-impl<'a> CompactInput<'a> {
-    /// A reader of `bytes`.
-    pub fn new(bytes: &'a [u8]) -> Self {
-        Self {
-            bytes,
-            at: 0,
-            frames: Frames::new(bytes.len()),
-            waiting_bool: None,
-        }
-    }
-
+impl CompactInput<'_> {
     /// Reads the head of a message: name, kind, sequence number.
     ///
     /// # Errors
@@ -220,32 +205,6 @@ impl<'a> CompactInput<'a> {
             .map_err(|_| ThriftError::new(start, "number is out of range"))?;
         let name = self.string()?;
         Ok((name, version >> 5, seqid.cast_signed()))
-    }
-
-    /// Checks that nothing is left.
-    ///
-    /// # Errors
-    ///
-    /// When bytes are left.
-    pub fn end(&self) -> Read<()> {
-        if self.at == self.bytes.len() {
-            Ok(())
-        } else {
-            Err(self.error("bytes after the end of the message"))
-        }
-    }
-
-    fn error(&self, reason: impl Into<String>) -> ThriftError {
-        ThriftError::new(self.at, reason)
-    }
-
-    fn take(&mut self, len: usize) -> Read<&'a [u8]> {
-        let rest = &self.bytes[self.at..];
-        if len > rest.len() {
-            return Err(self.error("input ends inside a value"));
-        }
-        self.at += len;
-        Ok(&rest[..len])
     }
 
     fn byte(&mut self) -> Read<u8> {
@@ -273,26 +232,15 @@ impl<'a> CompactInput<'a> {
         let value = self.varint()?;
         Ok((value >> 1).cast_signed() ^ -(value & 1).cast_signed())
     }
+}
 
-    /// A count of things of which each takes at least `least` bytes.
+impl Decode for CompactInput<'_> {
     fn count(&mut self, least: usize) -> Read<usize> {
         let start = self.at;
         let count = self.varint()?;
         self.counted(start, count, least)
     }
 
-    fn counted(&self, start: usize, count: u64, least: usize) -> Read<usize> {
-        let rest = self.bytes.len() - self.at;
-        match usize::try_from(count) {
-            Ok(count) if count.saturating_mul(least) <= rest => Ok(count),
-            _ => {
-                let reason = format!("length {count} is more than the rest of the input holds");
-                Err(ThriftError::new(start, reason))
-            }
-        }
-    }
-
-    /// The head of the next field; `last` is the number of the one before.
     fn field_head(&mut self, last: i16) -> Read<Option<(Kind, i16)>> {
         let start = self.at;
         let head = self.byte()?;
@@ -308,7 +256,7 @@ impl<'a> CompactInput<'a> {
         };
         let id = id.ok_or_else(|| ThriftError::new(start, "field number is out of range"))?;
         if kind == Kind::Bool {
-            self.waiting_bool = Some(number == TRUE);
+            self.state.pending_bool = Some(number == TRUE);
         }
         Ok(Some((kind, id)))
     }
@@ -347,152 +295,27 @@ impl<'a> CompactInput<'a> {
         }
     }
 
-    fn skip_at(&mut self, kind: Kind, depth: usize) -> Read<()> {
-        if depth > MAX_DEPTH {
-            return Err(self.error(format!("more than {MAX_DEPTH} levels")));
-        }
-        match kind {
-            Kind::Bool => self.bool().map(drop),
-            Kind::Byte => self.take(1).map(drop),
-            Kind::I16 | Kind::I32 | Kind::I64 => self.varint().map(drop),
-            Kind::Double => self.take(8).map(drop),
-            Kind::String => {
-                let len = self.count(1)?;
-                self.take(len).map(drop)
-            }
-            Kind::Struct => {
-                let mut last = 0;
-                while let Some((kind, id)) = self.field_head(last)? {
-                    last = id;
-                    self.skip_at(kind, depth + 1)?;
-                }
-                Ok(())
-            }
-            Kind::Map => {
-                let (key, value, count) = self.map_head()?;
-                for _ in 0..count {
-                    self.skip_at(key, depth + 1)?;
-                    self.skip_at(value, depth + 1)?;
-                }
-                Ok(())
-            }
-            Kind::Set | Kind::List => {
-                let (element, count) = self.seq_head()?;
-                for _ in 0..count {
-                    self.skip_at(element, depth + 1)?;
-                }
-                Ok(())
-            }
-        }
-    }
-}
-
-impl Input for CompactInput<'_> {
-    fn offset(&self) -> usize {
-        self.at
+    fn skip_integer(&mut self, _: usize) -> Read<()> {
+        self.varint().map(drop)
     }
 
-    fn struct_begin(&mut self) -> Read<()> {
-        self.frames.push(self.at, Frame::Struct(0))
-    }
-
-    fn field_begin(&mut self, _: &'static [FieldInfo]) -> Read<Option<FieldHead>> {
-        let last = match self.frames.top() {
-            Frame::Struct(last) => *last,
-            Frame::Elements(_) => 0,
-        };
-        let head = self.field_head(last)?;
-        match head {
-            Some((_, id)) => *self.frames.top() = Frame::Struct(id),
-            None => self.frames.pop(),
-        }
-        Ok(head.map(|(kind, id)| FieldHead {
-            id: Some(id),
-            kind: Some(kind),
-        }))
-    }
-
-    fn field_end(&mut self) -> Read<()> {
-        Ok(())
-    }
-
-    fn seq_begin(&mut self, element: Kind) -> Read<()> {
-        let start = self.at;
-        let (found, count) = self.seq_head()?;
-        if count > 0 {
-            same_kind(start, element, found)?;
-        }
-        self.frames.push(start, Frame::Elements(count))
-    }
-
-    fn seq_next(&mut self) -> Read<bool> {
-        if let Frame::Elements(left) = self.frames.top()
-            && *left > 0
-        {
-            *left -= 1;
-            return Ok(true);
-        }
-        self.frames.pop();
-        Ok(false)
-    }
-
-    fn map_begin(&mut self, value: Kind) -> Read<()> {
-        let start = self.at;
-        let (key, found, count) = self.map_head()?;
-        if count > 0 {
-            same_kind(start, Kind::String, key)?;
-            same_kind(start, value, found)?;
-        }
-        self.frames.push(start, Frame::Elements(count))
-    }
-
-    fn map_next(&mut self) -> Read<Option<String>> {
-        if self.seq_next()? {
-            self.string().map(Some)
-        } else {
-            Ok(None)
-        }
-    }
-
-    fn bool(&mut self) -> Read<bool> {
-        match self.waiting_bool.take() {
+    fn read_bool(&mut self) -> Read<bool> {
+        match self.state.pending_bool.take() {
             Some(value) => Ok(value),
             None => Ok(self.byte()? == TRUE),
         }
     }
 
-    fn i32(&mut self) -> Read<i32> {
+    fn read_i32(&mut self) -> Read<i32> {
         let start = self.at;
         i32::try_from(self.zigzag()?).map_err(|_| ThriftError::new(start, "number is out of range"))
     }
 
-    fn i64(&mut self) -> Read<i64> {
+    fn read_i64(&mut self) -> Read<i64> {
         self.zigzag()
     }
 
-    fn double(&mut self) -> Read<f64> {
-        let bytes = self.take(8)?;
-        let bytes = bytes.try_into().expect("take gives the length asked for");
-        Ok(f64::from_le_bytes(bytes))
-    }
-
-    fn string(&mut self) -> Read<String> {
-        let len = self.count(1)?;
-        let start = self.at;
-        let bytes = self.take(len)?;
-        super::text::utf8(start, bytes)
-    }
-
-    fn member(&mut self, _: &'static [(&'static str, i32)]) -> Read<Option<i32>> {
-        self.i32().map(Some)
-    }
-
-    fn skip(&mut self, kind: Option<Kind>) -> Read<()> {
-        let kind = kind.ok_or_else(|| self.error("field without a type"))?;
-        self.skip_at(kind, self.frames.depth())
-    }
-
-    fn charge(&mut self, bytes: usize) -> Read<()> {
-        self.frames.charge(self.at, bytes)
+    fn read_double(&mut self) -> Read<f64> {
+        self.array().map(f64::from_le_bytes)
     }
 }

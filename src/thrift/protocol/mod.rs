@@ -4,6 +4,7 @@ pub mod binary;
 pub mod compact;
 mod frames;
 pub mod plain_json;
+mod reader;
 mod scanner;
 pub mod tagged_json;
 mod text;
