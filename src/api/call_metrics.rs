@@ -1,10 +1,11 @@
 //! Statistics and log lines of calls.
 
 use super::Outcome;
+use super::authorize::job_key;
 use aurora_access::Caller;
 use aurora_base::stats;
 use aurora_thrift::Request;
-use aurora_thrift::api::{Hosts, JobConfiguration, JobKey, JobUpdateKey, Response, ResponseResult};
+use aurora_thrift::api::{Hosts, JobKey, JobUpdateKey, Response, ResponseResult};
 use aurora_thrift::service::Scope;
 use std::time::Duration;
 
@@ -27,20 +28,11 @@ pub(super) fn title(request: &Request) -> String {
 
 fn subject(request: &Request) -> Option<String> {
     match request {
-        Request::CreateJob(args) => described(args.description.as_ref()),
-        Request::ScheduleCronJob(args) => described(args.description.as_ref()),
-        Request::ReplaceCronTemplate(args) => described(args.config.as_ref()),
-        Request::DescheduleCronJob(args) => args.job.as_ref().map(job),
-        Request::StartCronJob(args) => args.job.as_ref().map(job),
         Request::KillTasks(args) => args.job.as_ref().map(|key| some_of(key, &args.instances)),
         Request::RestartShards(args) => args.job.as_ref().map(|key| some_of(key, &args.shard_ids)),
         Request::AddInstances(args) => {
             let key = args.key.as_ref()?.job_key.as_ref()?;
             Some(format!("{} +{}", job(key), args.count))
-        }
-        Request::StartJobUpdate(args) => {
-            let config = args.request.as_ref()?.task_config.as_ref()?;
-            config.job.as_ref().map(job)
         }
         Request::PauseJobUpdate(args) => args.key.as_ref().map(update),
         Request::ResumeJobUpdate(args) => args.key.as_ref().map(update),
@@ -58,12 +50,8 @@ fn subject(request: &Request) -> Option<String> {
         Request::MaintenanceStatus(args) => args.hosts.as_ref().map(hosts),
         Request::EndMaintenance(args) => args.hosts.as_ref().map(hosts),
         Request::SlaDrainHosts(args) => args.hosts.as_ref().map(hosts),
-        _ => None,
+        _ => job_key(request).map(job),
     }
-}
-
-fn described(description: Option<&JobConfiguration>) -> Option<String> {
-    description?.key.as_ref().map(job)
 }
 
 /// A job's key as people write it.

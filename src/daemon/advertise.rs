@@ -6,10 +6,8 @@ use aurora_base::stats;
 use aurora_engine::view::Lifecycle;
 use aurora_net::rt::{self, Shutdown};
 use aurora_scheduler::Handle;
-use aurora_zookeeper::member::{Endpoint, Member, PREFIX};
-use aurora_zookeeper::{
-    Access, Ensemble, Node, Registration, RegistrationEvent, RegistrationThread,
-};
+use aurora_zookeeper::member::{Endpoint, Member};
+use aurora_zookeeper::{Access, Ensemble, Registration, RegistrationEvent, RegistrationThread};
 use futures_lite::FutureExt;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -66,12 +64,7 @@ fn registration(advertisement: &Advertisement, (host, port): &(String, u16)) -> 
         additional_endpoints: BTreeMap::from([(advertisement.endpoint.clone(), place)]),
         shard: None,
     };
-    let node = Node {
-        directory: advertisement.path.clone(),
-        name: PREFIX.to_owned(),
-        data: member.encode(),
-        is_only: true,
-    };
+    let node = member.node(advertisement.path.clone(), true);
     let (ensemble, timeout) = (
         advertisement.ensemble.clone(),
         advertisement.session_timeout,

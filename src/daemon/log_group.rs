@@ -10,7 +10,7 @@ use aurora_base::durable;
 use aurora_net::rt;
 use aurora_zookeeper::member::{Endpoint, Member, PREFIX};
 use aurora_zookeeper::{
-    Access, Ensemble, Node, ReadError, Registration, RegistrationThread, read_children,
+    Access, Ensemble, ReadError, Registration, RegistrationThread, read_children,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -83,12 +83,7 @@ fn registration(discovery: &PeerDiscovery, (host, port): (&str, u16)) -> Registr
         additional_endpoints: BTreeMap::new(),
         shard: None,
     };
-    let node = Node {
-        directory: discovery.path.clone(),
-        name: PREFIX.to_owned(),
-        data: member.encode(),
-        is_only: false,
-    };
+    let node = member.node(discovery.path.clone(), false);
     let (ensemble, timeout) = (discovery.ensemble.clone(), discovery.session_timeout);
     Registration::new(ensemble, &discovery.access, timeout, node)
 }

@@ -13,8 +13,8 @@ use aurora_base::clock::Instant;
 use aurora_base::config_file;
 use aurora_model::job_data::Announcement;
 use aurora_protocol::order::Order;
-use aurora_zookeeper::member::{Endpoint, Member, PREFIX};
-use aurora_zookeeper::{Access, Node, Registration, RegistrationEvent, ensemble};
+use aurora_zookeeper::member::{Endpoint, Member};
+use aurora_zookeeper::{Access, Registration, RegistrationEvent, ensemble};
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use std::fs::File;
 use std::net::{IpAddr, SocketAddr};
@@ -83,12 +83,7 @@ impl Announcer {
             additional_endpoints: named.collect(),
             shard: Some(order.instance),
         };
-        let node = Node {
-            directory: directory(flags, order, announcement)?,
-            name: PREFIX.to_owned(),
-            data: member.encode(),
-            is_only: false,
-        };
+        let node = member.node(directory(flags, order, announcement)?, false);
         Ok(Some(Self {
             registration: Registration::new(ensemble.clone(), &access, SESSION, node),
             look_up: None,

@@ -1,5 +1,6 @@
 //! The content of a member of a server set, as upstream's programs write and read it.
 
+use crate::Node;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
@@ -45,6 +46,16 @@ impl Member {
             member.insert("shard".to_owned(), shard.into());
         }
         Value::Object(member).to_string().into_bytes()
+    }
+
+    /// The node that registers this member in `directory`. See [`Node::is_only`].
+    pub fn node(&self, directory: String, is_only: bool) -> Node {
+        Node {
+            directory,
+            name: PREFIX.to_owned(),
+            data: self.encode(),
+            is_only,
+        }
     }
 
     /// Reads the bytes of a node. `None` if they are something else.

@@ -83,11 +83,10 @@ impl CommandLine {
                 Arg::Word(word) => line.words.push(word),
                 Arg::Flag { index, value } => match OPTIONS[index] {
                     ("help", ..) => return Ok(None),
-                    (name, _, _, true) => {
-                        for_runners = Some(name);
-                        line.runs.set(name, value)?;
+                    (name, _, _, is_for_runners) => {
+                        for_runners = is_for_runners.then_some(name).or(for_runners);
+                        line.set(name, value)?;
                     }
-                    (name, ..) => line.set(name, value)?,
                 },
             }
         }
@@ -116,6 +115,34 @@ impl CommandLine {
                 let number = value.parse();
                 self.verbosity = number.map_err(|_| format!("--verbosity={value}: a number"))?;
             }
+            "daemon" => self.runs.is_daemon = value == "true",
+            "enable_chroot" if value == "true" => {
+                let why = "a sandbox has no programs to run in it; give the job a container image \
+                           and run it by a scheduler";
+                return Err(format!("--enable_chroot is not there: {why}"));
+            }
+            "enable_chroot" => {}
+            "environment" => {
+                let pair = value.split_once('=').filter(|(name, _)| !name.is_empty());
+                let pair = pair.ok_or_else(|| format!("-E {value}: expected NAME=VALUE"))?;
+                self.runs
+                    .bindings
+                    .push((pair.0.to_owned(), pair.1.to_owned()));
+            }
+            "json" => self.runs.is_json = value == "true",
+            "name" => self.runs.name = Some(value),
+            "port" => {
+                let pair = value.split_once(':').filter(|(name, _)| !name.is_empty());
+                let pair =
+                    pair.and_then(|(name, port)| Some((name.to_owned(), port.parse().ok()?)));
+                self.runs
+                    .ports
+                    .extend([pair.ok_or_else(|| format!("-P {value}: expected NAME:PORT"))?]);
+            }
+            "sandbox" => self.runs.sandbox = Some(value.into()),
+            "task" => self.runs.task = Some(value),
+            "task_id" => self.runs.task_id = Some(value),
+            "user" => self.runs.user = Some(value),
             other => unreachable!("--{other} is in the table"),
         }
         Ok(())
@@ -135,40 +162,6 @@ impl CommandLine {
         let home = std::env::var_os("HOME").filter(|_| !nix::unistd::geteuid().is_root());
         let usual = || home.map_or_else(|| ROOT.into(), |home| PathBuf::from(home).join(HOME_ROOT));
         self.own_root.clone().unwrap_or_else(usual)
-    }
-}
-
-impl RunOptions {
-    fn set(&mut self, name: &str, value: String) -> Result<(), String> {
-        match name {
-            "daemon" => self.is_daemon = value == "true",
-            "enable_chroot" if value == "true" => {
-                let why = "a sandbox has no programs to run in it; give the job a container image \
-                           and run it by a scheduler";
-                return Err(format!("--enable_chroot is not there: {why}"));
-            }
-            "enable_chroot" => {}
-            "environment" => {
-                let pair = value.split_once('=').filter(|(name, _)| !name.is_empty());
-                let pair = pair.ok_or_else(|| format!("-E {value}: expected NAME=VALUE"))?;
-                self.bindings.push((pair.0.to_owned(), pair.1.to_owned()));
-            }
-            "json" => self.is_json = value == "true",
-            "name" => self.name = Some(value),
-            "port" => {
-                let pair = value.split_once(':').filter(|(name, _)| !name.is_empty());
-                let pair =
-                    pair.and_then(|(name, port)| Some((name.to_owned(), port.parse().ok()?)));
-                self.ports
-                    .extend([pair.ok_or_else(|| format!("-P {value}: expected NAME:PORT"))?]);
-            }
-            "sandbox" => self.sandbox = Some(value.into()),
-            "task" => self.task = Some(value),
-            "task_id" => self.task_id = Some(value),
-            "user" => self.user = Some(value),
-            other => unreachable!("--{other} is in the table"),
-        }
-        Ok(())
     }
 }
 
