@@ -86,12 +86,12 @@ impl JobFile {
                 problem: given.problem,
             };
             job.node = Node::shape(&given.value, schema::Kind::Struct(schema::job()))
-                .map_err(|misfit| file.misfit(FileErrorKind::Type, &job, misfit))?;
+                .map_err(|error| file.load_error(FileErrorKind::Type, &job, error))?;
             file.jobs.push(job);
         }
         for job in &file.jobs {
             checks::check_basics(&job.node)
-                .map_err(|misfit| file.misfit(FileErrorKind::Type, job, misfit))?;
+                .map_err(|error| file.load_error(FileErrorKind::Type, job, error))?;
         }
         Ok(file)
     }
@@ -208,7 +208,7 @@ impl JobFile {
         user: &str,
         warnings: &mut Vec<String>,
     ) -> Result<LoadedJob, LoadError> {
-        let wrong = |misfit| self.misfit(FileErrorKind::Type, job, misfit);
+        let wrong = |error| self.load_error(FileErrorKind::Type, job, error);
         if let Some(problem) = &job.problem {
             return Err(wrong(problem.clone()));
         }
@@ -234,9 +234,9 @@ impl JobFile {
         sizes::check(&whole, &data).map_err(wrong)?;
         checks::check_announce(&whole, &referenced, &ends, warnings).map_err(wrong)?;
         let update = update::settings(&whole["update_config"])
-            .map_err(|misfit| self.said(job, &misfit.inside(".update_config")));
+            .map_err(|error| self.describe(job, &error.inside(".update_config")));
         checks::check_rules(&whole, warnings)
-            .map_err(|misfit| self.misfit(FileErrorKind::Fatal, job, misfit))?;
+            .map_err(|error| self.load_error(FileErrorKind::Fatal, job, error))?;
         let hooks = if whole["enable_hooks"] == true {
             self.hooks.clone()
         } else {
@@ -261,8 +261,8 @@ impl JobFile {
         let refuse = |open: &UnboundRef| {
             let reference = &open.reference;
             let message = format!("{{{{{reference}}}}} has no value; bind it with {means}");
-            let misfit = ValidationError::new(open.field.clone(), message);
-            Err(self.misfit(FileErrorKind::Unbound, job, misfit))
+            let error = ValidationError::new(open.field.clone(), message);
+            Err(self.load_error(FileErrorKind::Unbound, job, error))
         };
         if let Some(open) = open
             .iter()
@@ -281,30 +281,30 @@ impl JobFile {
         let mut renderer = Renderer::new(&bindings);
         renderer
             .render(&job.node, &Vec::new(), "")
-            .map_err(|misfit| self.misfit(FileErrorKind::Type, job, misfit))?;
+            .map_err(|error| self.load_error(FileErrorKind::Type, job, error))?;
         renderer.open.first().map_or(Ok(()), refuse)
     }
 
     /// Formats the error of a field in one line.
-    fn said(&self, job: &Job, misfit: &ValidationError) -> String {
-        let ValidationError { field, message } = misfit;
+    fn describe(&self, job: &Job, error: &ValidationError) -> String {
+        let ValidationError { field, message } = error;
         let place = job.places.of(field);
         let place = place.map_or_else(String::new, |(file, line)| format!("{file}:{line}: "));
         format!("{place}{}{field}: {message}", job.root)
     }
 
-    fn misfit(&self, kind: FileErrorKind, job: &Job, misfit: ValidationError) -> LoadError {
-        let place = job.places.of(&misfit.field);
+    fn load_error(&self, kind: FileErrorKind, job: &Job, error: ValidationError) -> LoadError {
+        let place = job.places.of(&error.field);
         let (file, line) = place.map_or_else(
             || (self.name.clone(), None),
             |(file, line)| (file, Some(line)),
         );
         LoadError::File(FileError {
             kind,
-            message: misfit.message,
+            message: error.message,
             file: Some(file),
             line,
-            field: Some(format!("{}{}", job.root, misfit.field)),
+            field: Some(format!("{}{}", job.root, error.field)),
             included_from: Vec::new(),
         })
     }

@@ -63,8 +63,7 @@ impl Node {
                     .iter()
                     .enumerate()
                     .map(|(at, value)| {
-                        Self::shape(value, *item)
-                            .map_err(|misfit| misfit.inside(&format!("[{at}]")))
+                        Self::shape(value, *item).map_err(|error| error.inside(&format!("[{at}]")))
                     })
                     .collect::<Result<_, _>>()
                     .map(Self::List),
@@ -75,7 +74,7 @@ impl Node {
                     .iter()
                     .map(|(key, value)| match leaf(value, Kind::Text) {
                         Ok(node) => Ok((key.clone(), node)),
-                        Err(misfit) => Err(misfit.inside(&format!("[{key}]"))),
+                        Err(error) => Err(error.inside(&format!("[{key}]"))),
                     })
                     .collect::<Result<_, _>>()
                     .map(Self::Map),
@@ -103,7 +102,7 @@ impl Node {
                 Some(value) => value,
             };
             let node = Self::shape(value, field.kind)
-                .map_err(|misfit| misfit.inside(&format!(".{}", field.name)))?;
+                .map_err(|error| error.inside(&format!(".{}", field.name)))?;
             members.insert(field.name.as_str(), node);
         }
         Ok(Self::Struct(schema, members))
@@ -170,7 +169,7 @@ fn choose(value: &Value, alternatives: &[&'static Schema]) -> Result<Node, Valid
                 None => return Ok(node),
                 Some(name) => format!("{name} is not set"),
             },
-            Err(misfit) => format!("{}: {}", misfit.field, misfit.message),
+            Err(error) => format!("{}: {}", error.field, error.message),
         };
         reasons.push(format!("no {}: {reason}", schema.name));
     }

@@ -111,9 +111,9 @@ impl<'a> Renderer<'a> {
         around: &Scopes<'_>,
         field: &str,
     ) -> Result<Value, ValidationError> {
-        let at = |mut misfit: ValidationError| {
-            field.clone_into(&mut misfit.field);
-            misfit
+        let at = |mut error: ValidationError| {
+            field.clone_into(&mut error.field);
+            error
         };
         let Value::String(text) = raw else {
             return typed(kind, raw).ok_or_else(|| at(unexpected(kind, raw)));
