@@ -2,8 +2,8 @@
 //! that crashes every second.
 
 use super::health::is_failure;
-use super::jobs::job_path;
 use super::layout::Context;
+use super::links::job_path;
 use super::{tasks, text};
 use aurora_base::clock::Timestamp;
 use aurora_model::{InstanceId, JobKey, ScheduleStatus, ScheduledTask};

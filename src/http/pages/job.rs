@@ -1,14 +1,14 @@
 //! `/scheduler/ROLE/ENVIRONMENT/JOB` and one instance of it.
 
-use super::super::path::{self, parameter};
+use super::super::path::parameter;
 use super::super::state::Shared;
 use super::actions::JobAction;
 use super::cron as schedule;
 use super::grid::{Square, grid};
 use super::health::{self, UnhealthyJob};
 use super::job_summary::{Kind, Severity};
-use super::jobs::{job_path, role_path};
 use super::layout::{Context, Page, missing, render};
+use super::links::{crumbs, job_of, job_path, update_path};
 use super::parts::pager;
 use super::update_list::{self, Progress};
 use super::{actions, changes, config, history, tasks, text};
@@ -22,13 +22,6 @@ use tide::Request;
 const PAGE: usize = 100;
 /// How many tasks of one instance a page shows.
 const LIVES: usize = 200;
-
-/// The job that a request names.
-pub(super) fn job_of(request: &Request<Shared>) -> tide::Result<Result<JobKey, String>> {
-    let part = |name| parameter(request, name);
-    let key = JobKey::new(&part("role")?, &part("environment")?, &part("job")?);
-    Ok(key.map_err(|error| error.to_string()))
-}
 
 /// One job, or a question about what to do with it.
 pub async fn job(request: Request<Shared>) -> tide::Result {
@@ -52,24 +45,6 @@ pub async fn instance(request: Request<Shared>) -> tide::Result {
         _ => missing("No instance of this name is known.", Vec::new()),
     })
     .await
-}
-
-pub(super) fn crumbs(job: &JobKey, instance: Option<InstanceId>) -> Vec<(String, Option<String>)> {
-    let role = role_path(job.role());
-    let environment = format!("{role}/{}", path::encode(job.environment()));
-    let mut crumbs = vec![
-        ("Jobs".to_owned(), Some("/jobs".to_owned())),
-        (job.role().to_owned(), Some(role)),
-        (job.environment().to_owned(), Some(environment)),
-    ];
-    match instance {
-        Some(instance) => {
-            crumbs.push((job.name().to_owned(), Some(job_path(job))));
-            crumbs.push((instance.to_string(), None));
-        }
-        None => crumbs.push((job.name().to_owned(), None)),
-    }
-    crumbs
 }
 
 fn job_page(context: &Context, key: &JobKey) -> Page {
@@ -162,7 +137,7 @@ fn update_banner(context: &Context, key: &JobKey) -> Markup {
         return html! {};
     };
     let progress = Progress::of(&record);
-    let path = update_list::update_path(record.key());
+    let path = update_path(record.key());
     html! {
         div.banner {
             (update_list::chip(&record)) " "

@@ -1,10 +1,12 @@
 //! Lists of jobs: `/jobs`, `/scheduler/ROLE` and `/scheduler/ROLE/ENVIRONMENT`. Filter and order are part of the
 //! address.
 
-use super::super::path::{self, parameter};
+use super::super::path::parameter;
 use super::super::state::Shared;
 use super::job_summary::{JobRow, Jobs, Kind, State};
 use super::layout::{Context, Page, missing, render};
+pub(super) use super::links::job_path;
+use super::links::role_path;
 use super::parts::{bar, pager, sorted_by};
 use super::{cron, job_summary, text};
 use aurora_model::{JobKey, Resources};
@@ -14,20 +16,6 @@ use tide::Request;
 
 /// How many jobs a page shows.
 const PAGE: usize = 100;
-
-/// The address of a job's page.
-pub(super) fn job_path(job: &JobKey) -> String {
-    format!(
-        "{}/{}/{}",
-        role_path(job.role()),
-        path::encode(job.environment()),
-        path::encode(job.name())
-    )
-}
-
-pub(super) fn role_path(role: &str) -> String {
-    format!("/scheduler/{}", path::encode(role))
-}
 
 /// The jobs that a page is about.
 #[derive(Clone, Copy, Default)]

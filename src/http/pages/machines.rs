@@ -3,8 +3,8 @@
 use super::super::path::parameter;
 use super::super::state::Shared;
 use super::job_summary::Severity;
-use super::jobs::job_path;
 use super::layout::{Context, Page, missing, render};
+use super::links::job_path;
 use super::parts::{bar, pager, sorted_by};
 use super::{tasks, text};
 use aurora_api::{fetch_host, fetch_hosts};

@@ -19,6 +19,7 @@ mod job_summary;
 mod jobs;
 mod layout;
 mod levels;
+mod links;
 mod machines;
 mod observer_links;
 mod overview;

@@ -5,8 +5,8 @@ use super::super::probe::is_serving;
 use super::super::state::Shared;
 use super::health::UnhealthyJob;
 use super::job_summary::{Jobs, RoleRow, roles};
-use super::jobs::{job_path, role_path};
 use super::layout::{Context, Page, render};
+use super::links::{job_path, role_path, update_path};
 use super::{machines, pending, text, update_list};
 use aurora_model::{JobKey, ScheduleStatus};
 use maud::{Markup, html};
@@ -150,7 +150,7 @@ fn broken_row(context: &Context, key: &JobKey, job: &UnhealthyJob, active: usize
                 a href=(job_path(key)) { (key) }
                 @if let Some(record) = deployed {
                     span.under {
-                        a href=(update_list::update_path(record.key())) { "updated" } " "
+                        a href=(update_path(record.key())) { "updated" } " "
                         (context.ago(record.created())) " ago"
                     }
                 }

@@ -2,9 +2,10 @@
 
 use super::super::path;
 use super::super::state::Shared;
-use super::jobs::{job_path, matches, role_path};
+use super::jobs::matches;
 use super::layout::{Context, Page, render};
-use super::{text, update_list};
+use super::links::{job_path, role_path, update_path};
+use super::text;
 use aurora_model::{JobKey, TaskId};
 use aurora_storage::Tables;
 use maud::{Markup, html};
@@ -69,7 +70,7 @@ fn place_of(tables: &Tables, asked: &str) -> Option<String> {
     }
     let mut updates = tables.updates().all();
     let update = updates.find(|record| &*record.key().id == asked);
-    update.map(|record| update_list::update_path(record.key()))
+    update.map(|record| update_path(record.key()))
 }
 
 fn results(context: &Context, asked: &str) -> Page {

@@ -2,8 +2,8 @@
 
 use super::health::is_failure;
 use super::job_summary::Severity;
-use super::jobs::job_path;
 use super::layout::Context;
+use super::links::job_path;
 use super::parts::{chip, task_chip};
 use super::{pending, text};
 use aurora_model::{ScheduleStatus, ScheduledTask, TaskEvent};

@@ -6,8 +6,8 @@ use super::config::changes;
 use super::grid::{Square, grid};
 use super::health::is_failure;
 use super::job_summary::Severity;
-use super::jobs::{job_path, role_path};
 use super::layout::{Context, Page, missing, render};
+use super::links::{job_path, role_path};
 use super::update_list::{Progress, chip, status_mood};
 use super::{actions, text};
 use aurora_model::{

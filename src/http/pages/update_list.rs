@@ -1,13 +1,12 @@
 //! `/updates`, and updates in other pages.
 
-use super::super::path;
 use super::super::state::Shared;
 use super::job_summary::Severity;
-use super::jobs::job_path;
 use super::layout::{Context, Page, render};
+use super::links::update_path;
 use super::parts::{bar, pager};
 use super::text;
-use aurora_model::{InstanceRange, JobKey, JobUpdate, UpdateAction, UpdateKey, UpdateStatus};
+use aurora_model::{InstanceRange, JobKey, JobUpdate, UpdateAction, UpdateStatus};
 use aurora_storage::UpdateRecord;
 use maud::{Markup, html};
 use std::cmp::Reverse;
@@ -94,10 +93,6 @@ fn instances_of(update: &JobUpdate) -> usize {
         next = next.max(end);
     }
     usize::try_from(count).unwrap_or(usize::MAX)
-}
-
-pub(super) fn update_path(key: &UpdateKey) -> String {
-    format!("{}/update/{}", job_path(&key.job), path::encode(&key.id))
 }
 
 /// An update that went through although instances failed is no success.

@@ -1,0 +1,49 @@
+//! The paths of pages, and the job that a path names.
+
+use crate::path::{self, parameter};
+use crate::state::Shared;
+use aurora_model::{InstanceId, JobKey, UpdateKey};
+use tide::Request;
+
+/// The address of a job's page.
+pub(super) fn job_path(job: &JobKey) -> String {
+    format!(
+        "{}/{}/{}",
+        role_path(job.role()),
+        path::encode(job.environment()),
+        path::encode(job.name())
+    )
+}
+
+pub(super) fn role_path(role: &str) -> String {
+    format!("/scheduler/{}", path::encode(role))
+}
+
+pub(super) fn update_path(key: &UpdateKey) -> String {
+    format!("{}/update/{}", job_path(&key.job), path::encode(&key.id))
+}
+
+/// The job that a request names.
+pub(super) fn job_of(request: &Request<Shared>) -> tide::Result<Result<JobKey, String>> {
+    let part = |name| parameter(request, name);
+    let key = JobKey::new(&part("role")?, &part("environment")?, &part("job")?);
+    Ok(key.map_err(|error| error.to_string()))
+}
+
+pub(super) fn crumbs(job: &JobKey, instance: Option<InstanceId>) -> Vec<(String, Option<String>)> {
+    let role = role_path(job.role());
+    let environment = format!("{role}/{}", path::encode(job.environment()));
+    let mut crumbs = vec![
+        ("Jobs".to_owned(), Some("/jobs".to_owned())),
+        (job.role().to_owned(), Some(role)),
+        (job.environment().to_owned(), Some(environment)),
+    ];
+    match instance {
+        Some(instance) => {
+            crumbs.push((job.name().to_owned(), Some(job_path(job))));
+            crumbs.push((instance.to_string(), None));
+        }
+        None => crumbs.push((job.name().to_owned(), None)),
+    }
+    crumbs
+}
