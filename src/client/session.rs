@@ -54,6 +54,16 @@ pub struct JobSource<'s> {
     pub read_json: bool,
 }
 
+impl<'s> JobSource<'s> {
+    pub(crate) fn new(file: &'s Path, bind: &'s [Binding], read_json: bool) -> Self {
+        Self {
+            file,
+            bind,
+            read_json,
+        }
+    }
+}
+
 impl<'w, 'a> Session<'w, 'a> {
     /// Reads the cluster files.
     ///
@@ -356,11 +366,7 @@ impl<'w, 'a> Session<'w, 'a> {
         read_json: bool,
     ) -> Result<(), CommandError> {
         if let Some(file) = file {
-            let source = JobSource {
-                file,
-                bind,
-                read_json,
-            };
+            let source = JobSource::new(file, bind, read_json);
             self.read_job(key, &source)?;
         }
         Ok(())

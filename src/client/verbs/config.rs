@@ -7,11 +7,7 @@ use crate::session::{JobSource, Session};
 
 /// Lists the jobs of a file.
 pub fn list(session: &mut Session<'_, '_>, args: &ConfigList) -> Outcome {
-    let source = JobSource {
-        file: &args.config_file,
-        bind: &args.bind,
-        read_json: args.read_json,
-    };
+    let source = JobSource::new(&args.config_file, &args.bind, args.read_json);
     let request = session.load_request(&source, None);
     let keys = jobfile::list(&request).map_err(|error| {
         let message = format!("Error loading configuration file: {error}");

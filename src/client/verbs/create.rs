@@ -17,11 +17,7 @@ const PRIVILEGED_ROLES: [&str; 2] = ["root", "aurora"];
 /// Creates a job from its file, and waits if asked to.
 pub fn create(session: &mut Session<'_, '_>, args: &Create) -> Outcome {
     let key = &args.key;
-    let source = JobSource {
-        file: &args.config_file,
-        bind: &args.bind,
-        read_json: args.read_json,
-    };
+    let source = JobSource::new(&args.config_file, &args.bind, args.read_json);
     let job = session.load_job(key, &source)?;
     if job.config.cron_schedule.is_some() {
         return Err(CommandError::new(

@@ -13,11 +13,7 @@ use serde_json::json;
 /// Creates a cron job or replaces its template.
 pub fn schedule(session: &mut Session<'_, '_>, args: &CronSchedule) -> Outcome {
     let key = &args.key;
-    let source = JobSource {
-        file: &args.config_file,
-        bind: &args.bind,
-        read_json: args.read_json,
-    };
+    let source = JobSource::new(&args.config_file, &args.bind, args.read_json);
     let job = session.load_job(key, &source)?;
     if job.config.cron_schedule.is_none() {
         return Err(CommandError::new(

@@ -20,11 +20,7 @@ use tempfile::NamedTempFile;
 /// Says which instances would come, go, change or stay.
 pub fn diff(session: &mut Session<'_, '_>, args: &Diff) -> Outcome {
     let key = &args.spec.key;
-    let source = JobSource {
-        file: &args.config_file,
-        bind: &args.bind,
-        read_json: args.read_json,
-    };
+    let source = JobSource::new(&args.config_file, &args.bind, args.read_json);
     let job = session.load_job(key, &source)?;
     let configuration = job.config;
     let count = u32::try_from(configuration.instance_count).unwrap_or(0);

@@ -7,11 +7,7 @@ use crate::session::{JobSource, Session};
 
 /// Loads a job and shows it.
 pub fn inspect(session: &mut Session<'_, '_>, args: &Inspect) -> Outcome {
-    let source = JobSource {
-        file: &args.config_file,
-        bind: &args.bind,
-        read_json: args.read_json,
-    };
+    let source = JobSource::new(&args.config_file, &args.bind, args.read_json);
     // Looking at a file needs no scheduler.
     let mut job = session.read_job(&args.key, &source)?;
     job.apply_default_tiers();

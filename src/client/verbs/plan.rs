@@ -102,11 +102,7 @@ impl Intent {
         session: &mut Session<'_, '_>,
     ) -> Result<(JobConfiguration, Update), CommandError> {
         let key = &self.spec.key;
-        let source = JobSource {
-            file: &self.file,
-            bind: &self.bind,
-            read_json: self.read_json,
-        };
+        let source = JobSource::new(&self.file, &self.bind, self.read_json);
         let job = session.load_job(key, &source)?;
         if job.config.cron_schedule.is_some() {
             let message = format!(
@@ -346,11 +342,7 @@ fn all_jobs(
     args: &JobPlan,
     file: &std::path::Path,
 ) -> Result<Vec<InstanceSpec>, CommandError> {
-    let source = JobSource {
-        file,
-        bind: &args.bind,
-        read_json: args.read_json,
-    };
+    let source = JobSource::new(file, &args.bind, args.read_json);
     let request = session.load_request(&source, None);
     let answer = session.load(&request)?;
     let mut specs = Vec::new();
