@@ -1,7 +1,7 @@
 //! Who asks for a route, and whether they may have it. Each entry of the table of routes names its [`RouteGuard`].
 
 use super::state::Shared;
-use super::{origin, tide_adapter};
+use super::{extensions, origin};
 use aurora_access::{Access, AccessError, Caller, Claim, Entry, Requirement};
 use tide::{Endpoint, Request, Response};
 
@@ -54,7 +54,7 @@ pub(super) async fn guard(
 }
 
 async fn check_origin(request: &Request<Shared>) -> Result<(), Response> {
-    let (incoming, config) = (tide_adapter::incoming(request), &request.state().config);
+    let (incoming, config) = (extensions::incoming(request), &request.state().config);
     if origin::is_allowed(&incoming, config.cors_origin.as_deref()) {
         return Ok(());
     }
@@ -102,11 +102,11 @@ pub(super) async fn require(
 /// Who asks, as [`guard`] has found out.
 pub(super) fn caller(request: &Request<Shared>) -> Caller {
     let known = request.ext::<Caller>().cloned();
-    known.unwrap_or_else(|| Caller::anonymous(tide_adapter::incoming(request).peer))
+    known.unwrap_or_else(|| Caller::anonymous(extensions::incoming(request).peer))
 }
 
 async fn identify(request: &Request<Shared>) -> Result<Caller, Response> {
-    let incoming = tide_adapter::incoming(request);
+    let incoming = extensions::incoming(request);
     let access = &request.state().config.access;
     let claim = Claim {
         peer: incoming.peer,

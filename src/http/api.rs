@@ -1,69 +1,15 @@
 //! The Thrift API: `/api` and `/apibeta`.
 
 use super::access;
+use super::api_service::ApiCall;
+use super::extensions::{self, CloseConnection};
 use super::state::Shared;
-use super::tide_adapter::{self, Hangup};
 use aurora_access::Caller;
-use aurora_api::Api;
-
-pub use aurora_api::ApiReply;
-use std::future::Future;
-use std::pin::Pin;
+use aurora_api::ApiReply;
 use tide::{Request, Response};
 
-/// A boxed future, for traits that are used as objects.
-pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
-
-/// An incoming call.
-#[derive(Clone, Copy, Debug)]
-pub struct ApiCall<'a> {
-    /// Who calls.
-    pub caller: &'a Caller,
-    /// The Content-Type header.
-    pub content_type: Option<&'a str>,
-    /// The Accept header; `None` also when there is more than one.
-    pub accept: Option<&'a str>,
-    /// The X-Aurora-Request-Id header.
-    pub request_id: Option<&'a str>,
-    /// The whole body.
-    pub body: &'a [u8],
-}
-
-/// The Thrift services, as far as HTTP is concerned.
-pub trait ApiService: Send + Sync + 'static {
-    /// Answers a Thrift message in any of its encodings.
-    fn serve<'a>(&'a self, call: ApiCall<'a>) -> BoxFuture<'a, ApiReply>;
-
-    /// Answers a method called by name, with its parameters as a JSON object.
-    fn serve_json<'a>(&'a self, method: &'a str, call: ApiCall<'a>) -> BoxFuture<'a, ApiReply>;
-}
-
-impl ApiService for Api {
-    fn serve<'a>(&'a self, call: ApiCall<'a>) -> BoxFuture<'a, ApiReply> {
-        let ApiCall {
-            caller,
-            content_type,
-            accept,
-            request_id,
-            body,
-        } = call;
-        Box::pin(Self::serve(
-            self,
-            caller,
-            content_type,
-            accept,
-            request_id,
-            body,
-        ))
-    }
-
-    fn serve_json<'a>(&'a self, method: &'a str, call: ApiCall<'a>) -> BoxFuture<'a, ApiReply> {
-        Box::pin(self.serve_beta(call.caller, method, call.request_id, call.body))
-    }
-}
-
 pub(super) async fn thrift(request: Request<Shared>) -> tide::Result {
-    let incoming = tide_adapter::incoming(&request);
+    let incoming = extensions::incoming(&request);
     let caller = access::caller(&request);
     let call = call_of(&caller, &incoming);
     let app = request.state();
@@ -106,7 +52,7 @@ pub(super) async fn to_help(_: Request<Shared>) -> tide::Result {
 }
 
 pub(super) async fn json(request: Request<Shared>) -> tide::Result {
-    let incoming = tide_adapter::incoming(&request);
+    let incoming = extensions::incoming(&request);
     let method = super::path::parameter(&request, "method")?;
     let caller = access::caller(&request);
     let app = request.state();
@@ -115,7 +61,7 @@ pub(super) async fn json(request: Request<Shared>) -> tide::Result {
     Ok(answer(app, reply))
 }
 
-fn call_of<'a>(caller: &'a Caller, incoming: &'a tide_adapter::Incoming) -> ApiCall<'a> {
+fn call_of<'a>(caller: &'a Caller, incoming: &'a extensions::Incoming) -> ApiCall<'a> {
     let headers = &incoming.headers;
     let mut accepts = headers.all("accept");
     ApiCall {
@@ -130,7 +76,7 @@ fn call_of<'a>(caller: &'a Caller, incoming: &'a tide_adapter::Incoming) -> ApiC
 fn answer(app: &Shared, reply: ApiReply) -> Response {
     let mut response = Response::new(reply.status);
     if reply.close {
-        response.insert_ext(Hangup);
+        response.insert_ext(CloseConnection);
         return response;
     }
     super::stream::set_body(&mut response, reply.body, reply.rest);

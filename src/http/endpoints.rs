@@ -2,7 +2,7 @@
 
 use super::state::Shared;
 use super::vars::json_response;
-use super::{path, stream, tide_adapter};
+use super::{extensions, path, stream};
 use aurora_base::address::HostPort;
 use aurora_base::clock;
 use aurora_base::frame;
@@ -24,7 +24,7 @@ pub(super) async fn endpoints(request: Request<Shared>) -> tide::Result {
     let scope = scope(&request)?;
     let wait = wait(&request)?;
     let known = path::query(&request, "version");
-    let incoming = tide_adapter::incoming(&request);
+    let incoming = extensions::incoming(&request);
     let mut until = clock::now() + wait;
     loop {
         let Some((found, changed)) = request.state().config.live.read(&scope) else {

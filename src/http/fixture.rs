@@ -1,7 +1,7 @@
 //! A small cluster for tests of pages and routes, which are called without sockets.
 
 use super::access::RouteGuard;
-use super::api::{ApiCall, ApiService, BoxFuture};
+use super::api_service::{ApiCall, ApiService, BoxFuture};
 use super::state::{App, HttpState, Source};
 use super::tide_adapter::TideAdapter;
 use aurora_api::ApiReply;

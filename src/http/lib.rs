@@ -11,8 +11,10 @@
 
 mod access;
 mod api;
+mod api_service;
 mod cron;
 mod endpoints;
+mod extensions;
 mod formula;
 mod graph;
 mod gzip;
@@ -25,6 +27,7 @@ mod path;
 mod probe;
 mod process;
 mod routes;
+mod series;
 mod startup;
 mod state;
 mod stream;
@@ -43,7 +46,8 @@ mod fixture;
 #[cfg(test)]
 mod routes_tests;
 
-pub use api::{ApiCall, ApiReply, ApiService, BoxFuture};
+pub use api_service::{ApiCall, ApiService, BoxFuture};
+pub use aurora_api::ApiReply;
 pub use startup::serve_opening;
 pub use state::{HttpState, LogLevels, NoLogLevels, NoTaskPeers, Operator, Source, TaskPeers};
 pub use tide_adapter::serve;

@@ -1,10 +1,10 @@
 //! Operators' controls: end the process, change the levels of its log.
 
+use super::extensions;
 use super::pages;
 use super::path;
 use super::probe::plain;
 use super::state::Shared;
-use super::tide_adapter;
 use log::LevelFilter;
 use tide::{Request, Response};
 
@@ -12,7 +12,7 @@ use tide::{Request, Response};
 const ROOT: &str = "root";
 
 pub(super) async fn quit(request: Request<Shared>) -> tide::Result {
-    let incoming = tide_adapter::incoming(&request);
+    let incoming = extensions::incoming(&request);
     log::warn!("shutdown requested over HTTP by {}", incoming.peer);
     // ORDER: the response still leaves, because the shutdown drains open requests.
     request.state().config.operator.quit();
@@ -22,7 +22,7 @@ pub(super) async fn quit(request: Request<Shared>) -> tide::Result {
 pub(super) async fn abort(request: Request<Shared>) -> tide::Result {
     log::warn!(
         "abort requested over HTTP by {}",
-        tide_adapter::incoming(&request).peer
+        extensions::incoming(&request).peer
     );
     request.state().config.operator.abort();
     Ok(plain(200, "Aborting."))
@@ -49,7 +49,7 @@ pub(super) async fn log_levels(request: Request<Shared>) -> tide::Result {
 }
 
 pub(super) async fn set_log_level(request: Request<Shared>) -> tide::Result {
-    let incoming = tide_adapter::incoming(&request);
+    let incoming = extensions::incoming(&request);
     let form = String::from_utf8_lossy(&incoming.body);
     let Some(logger) = path::form(&form, "logger").filter(|name| is_target(name)) else {
         return Ok(plain(

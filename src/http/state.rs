@@ -1,8 +1,8 @@
 //! The routes' interface to the rest of the program.
 
-use super::api::ApiService;
-use super::graph::Series;
+use super::api_service::ApiService;
 use super::process::ProcessClock;
+use super::series::Series;
 use aurora_access::Access;
 use aurora_base::clock::Instant;
 use aurora_base::stats::{self, Registry};

@@ -5,9 +5,9 @@
 //! committed tables, and the answers go by.
 
 use super::access;
+use super::extensions;
 use super::probe::plain;
 use super::state::{App, Shared};
-use super::tide_adapter;
 use aurora_access::{Caller, Entry, Requirement};
 use aurora_model::{AgentId, InstanceId, JobKey, TaskId};
 use aurora_net::rt;
@@ -31,7 +31,7 @@ const ALL_LOGS_BYTES_MAX: u32 = 4 << 20;
 const LOGS_BYTES_MIN: u32 = 4 << 10;
 
 pub(super) async fn call(request: Request<Shared>) -> tide::Result {
-    let incoming = tide_adapter::incoming(&request);
+    let incoming = extensions::incoming(&request);
     let call = match TaskCall::decode(&incoming.body) {
         Ok(call) => call,
         Err(unknown) => return Ok(plain(400, format!("the scheduler was sent {unknown}\n"))),

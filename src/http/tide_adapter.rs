@@ -1,9 +1,10 @@
 //! The adapter between the HTTP codec and tide. Only here are requests and responses converted.
 
+use super::extensions::{CloseConnection, Incoming};
 use super::routes::{self, Routes};
 use super::state::{App, HttpState, Leadership, Shared};
 use super::stream::LazyBody;
-use super::{graph, gzip, probe};
+use super::{gzip, probe, series, vars};
 use aurora_base::address::HostPort;
 use aurora_base::clock::{self, Instant};
 use aurora_base::stats::{Registry, Sliding};
@@ -14,14 +15,6 @@ use std::borrow::Cow;
 use std::io;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use tide::Request;
-
-/// The request as the codec read it. Endpoints find it in the extensions of tide's request.
-pub(super) type Incoming = Arc<http1::Request>;
-
-/// An extension of a response: close the connection without sending anything.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Hangup;
 
 /// Interval between samples of the statistics.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
@@ -65,8 +58,8 @@ pub async fn serve(
             sampled.config.stats.sample(now);
             sampled.process.sample(now);
             if now >= graphed {
-                sampled.series.sample(&sampled);
-                graphed = now + graph::INTERVAL;
+                sampled.series.keep(clock::wall(), &vars::collect(&sampled));
+                graphed = now + series::INTERVAL;
             }
             rt::sleep(SAMPLE_INTERVAL).await;
         }
@@ -215,19 +208,6 @@ async fn respond(
     response.into()
 }
 
-/// The request that the codec read.
-///
-/// # Panics
-///
-/// If the request did not come through the adapter.
-pub(super) fn incoming(request: &Request<Shared>) -> Incoming {
-    Arc::clone(
-        request
-            .ext::<Incoming>()
-            .expect("every request comes through the adapter"),
-    )
-}
-
 fn inner_request(request: &Incoming) -> Option<http_types::Request> {
     let method = match request.method {
         Method::Delete => http_types::Method::Delete,
@@ -253,7 +233,7 @@ fn inner_request(request: &Incoming) -> Option<http_types::Request> {
 }
 
 async fn outer_response(mut inner: http_types::Response) -> HandlerOutcome {
-    if inner.ext().get::<Hangup>().is_some() {
+    if inner.ext().get::<CloseConnection>().is_some() {
         return HandlerOutcome::Hangup;
     }
     let status = u16::from(inner.status());

@@ -2,10 +2,10 @@
 //! question's page can send.
 
 use super::super::access::{caller, challenge};
-use super::super::api::ApiCall;
+use super::super::api_service::ApiCall;
+use super::super::extensions::{self, Incoming};
 use super::super::path;
 use super::super::state::Shared;
-use super::super::tide_adapter::{self, Incoming};
 use super::layout::{Context, Page, frame, missing};
 use super::links::{crumbs, job_of, job_path, update_path};
 use super::text;
@@ -252,7 +252,7 @@ pub(super) async fn question(request: &Request<Shared>) -> tide::Result<Option<R
         challenge(access, &mut response);
         return Ok(Some(response));
     }
-    let incoming = tide_adapter::incoming(request);
+    let incoming = extensions::incoming(request);
     let known = cookie(&incoming);
     let secret = known.map_or_else(|| Rng::from_os().uuid().to_string(), str::to_owned);
     let mut response = frame(&context, &question_page(&context, &plan, &secret));
@@ -312,7 +312,7 @@ fn is_own(incoming: &Incoming, form: &str) -> bool {
 
 /// Does what a question's form says, and goes where it can be seen.
 pub async fn act(request: Request<Shared>) -> tide::Result {
-    let incoming = tide_adapter::incoming(&request);
+    let incoming = extensions::incoming(&request);
     let form = String::from_utf8_lossy(&incoming.body).into_owned();
     let context = Context::at(request.state(), request.url().path());
     let plan = job_of(&request)?

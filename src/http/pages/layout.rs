@@ -1,9 +1,9 @@
 //! The frame of all pages: header, search, warnings, footer.
 
+use super::super::extensions;
 use super::super::path;
 use super::super::probe::is_serving;
 use super::super::state::{Leadership, Shared};
-use super::super::tide_adapter;
 use super::observer_links::ObserverLinks;
 use super::pending::MaxResources;
 use super::text;
@@ -70,7 +70,7 @@ pub(super) async fn render(
 ) -> tide::Result {
     let context = Context::new(&request);
     let tag = tag_of(&context.tables, &context.view, context.now);
-    let known = tide_adapter::incoming(&request);
+    let known = extensions::incoming(&request);
     if known.headers.first("if-none-match") == Some(&tag) {
         let mut response = Response::new(304);
         response.insert_header("etag", tag);
