@@ -5,6 +5,7 @@ use super::scheduler_url::SchedulerUrl;
 use super::tasks::{Process, Run, RunState, TaskView};
 use super::usage::Usage;
 use super::{Inner, json};
+use aurora_base::format::bytes as size;
 use aurora_base::percent::encode;
 use aurora_html::{SCRIPT, STYLE};
 use aurora_net::http1::Response;
@@ -70,19 +71,6 @@ fn time(ms: i64) -> String {
         |_| String::new(),
         |t| t.strftime("%Y-%m-%d %H:%M:%S").to_string(),
     )
-}
-
-/// A number of bytes for people.
-fn size(bytes: u64) -> String {
-    let mut amount = bytes as f64;
-    for unit in ["B", "KB", "MB", "GB"] {
-        if amount < 1024.0 {
-            let digits = usize::from(unit != "B" && amount < 10.0);
-            return format!("{amount:.digits$} {unit}");
-        }
-        amount /= 1024.0;
-    }
-    format!("{amount:.1} TB")
 }
 
 pub(super) fn badge(state: &str) -> Markup {
