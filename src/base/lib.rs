@@ -24,6 +24,7 @@ pub mod rng;
 pub mod secret;
 pub mod stats;
 pub mod sync;
+pub mod tagged;
 pub mod template;
 pub mod terminal;
 pub mod units;

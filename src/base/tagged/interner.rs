@@ -1,0 +1,52 @@
+//! Lets the records of a replay share their texts.
+//!
+//! Each record brings its own names of machines, and nearly all of them came with an earlier one. Copies would be made
+//! on the thread that decodes, only to be compared and freed on the one that applies.
+
+use arcstr::ArcStr;
+use foldhash::HashSet;
+
+/// With more texts it begins anew. A machine has two.
+const TEXTS_MAX: usize = 50_000;
+/// Longer texts are messages that hardly come again.
+const TEXT_BYTES_MAX: usize = 128;
+
+/// The texts of earlier records.
+#[derive(Debug, Default)]
+pub struct Interner(HashSet<ArcStr>);
+
+impl Interner {
+    /// Returns a shared copy of `text`.
+    pub fn intern(&mut self, text: &str) -> ArcStr {
+        if text.len() > TEXT_BYTES_MAX {
+            return text.into();
+        }
+        if let Some(known) = self.0.get(text) {
+            return known.clone();
+        }
+        if self.0.len() >= TEXTS_MAX {
+            self.0.clear();
+        }
+        let text = ArcStr::from(text);
+        self.0.insert(text.clone());
+        text
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn short_texts_are_shared_and_only_so_many_are_kept() {
+        let mut interner = Interner::default();
+        let long = "x".repeat(TEXT_BYTES_MAX + 1);
+        assert_eq!(interner.intern(&long), long);
+        assert!(interner.0.is_empty());
+        for text in (0..=TEXTS_MAX).map(|number| number.to_string()) {
+            let first = interner.intern(&text);
+            assert!(first == text && ArcStr::ptr_eq(&first, &interner.intern(&text)));
+        }
+        assert!(interner.0.len() <= TEXTS_MAX);
+    }
+}
