@@ -144,7 +144,10 @@ pub fn initialize(path: &Path, rng: &mut Rng) -> Result<(), InitializeError> {
         incarnation: Incarnation(0),
     };
     let cluster = (u128::from(rng.next_u64()) << 64) | u128::from(rng.next_u64());
-    let configuration = Configuration::alone(cluster, me);
+    let configuration = Configuration {
+        feature_level: aurora_base::version::feature_level(),
+        ..Configuration::alone(cluster, me)
+    };
     let fresh = InitialState::voting(me, configuration, first_ballot(clock::wall()));
     publish_replica(path, &directory, &owner, fresh).map_err(failed)
 }

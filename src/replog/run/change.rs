@@ -33,6 +33,7 @@ pub(super) fn is_done(configuration: &Configuration, change: &Change) -> bool {
                 && (old.is_none() || at_its_place && !member_is_id(member))
         }
         Change::Quorum { size } => configuration.quorum == *size,
+        Change::FeatureLevel { level } => configuration.feature_level >= *level,
     }
 }
 
@@ -63,6 +64,7 @@ pub(super) fn describe(configuration: &Configuration) -> String {
 pub(super) fn core_change(
     configuration: &Configuration,
     change: &Change,
+    me: ReplicaId,
     known: &BTreeMap<ReplicaId, PeerInfo>,
 ) -> Result<aurora_paxos::Change, String> {
     let newcomer = |address: &str| {
@@ -101,5 +103,14 @@ pub(super) fn core_change(
             }
         }
         Change::Quorum { size } => aurora_paxos::Change::Quorum { size: *size },
+        Change::FeatureLevel { level } => {
+            // The core allows a member of unknown version, which would be unable to lead afterwards.
+            let is_up =
+                |id: &ReplicaId| *id == me || known.get(id).is_some_and(|it| it.is_connected);
+            if let Some((_, slot)) = configuration.members.iter().find(|(id, _)| !is_up(id)) {
+                return Err(format!("{} is not connected", slot.address));
+            }
+            aurora_paxos::Change::FeatureLevel { level: *level }
+        }
     })
 }

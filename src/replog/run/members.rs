@@ -419,6 +419,10 @@ impl Runner {
             "forming the ensemble {cluster:032x} of {} replicas",
             members.len()
         );
+        // A new ensemble has nothing to roll back to, so it starts at the highest common level.
+        let levels = members.iter().filter_map(|(it, _)| known.get(&it.id));
+        let levels = levels.map(|known| known.hello.feature_level);
+        let feature_level = levels.fold(self.members.feature_level, u32::min);
         let seats = members.into_iter().map(|(member, address)| {
             let seat = aurora_paxos::MemberSlot {
                 incarnation: member.incarnation,
@@ -428,6 +432,7 @@ impl Runner {
         });
         let configuration = Configuration {
             quorum: self.members.quorum,
+            feature_level,
             ..Configuration::majority(cluster, seats)
         };
         self.core.form(now, configuration, &mut self.rng);
@@ -628,10 +633,14 @@ impl Runner {
         let Some(ballot) = self.core.leading() else {
             return;
         };
-        let asked = match core_change(configuration, &pending.change, known) {
+        let asked = match core_change(configuration, &pending.change, self.core.me().id, known) {
             Ok(change) => {
                 pending.asked = Some(now);
                 self.core.change(now, ballot, change, &mut self.rng)
+            }
+            // It cannot be undone, so it must not happen later than the operator expects.
+            Err(text) if matches!(pending.change, Change::FeatureLevel { .. }) => {
+                return self.answer_change(&Response::Failed { text });
             }
             Err(waits_for) => {
                 pending.waits_for = waits_for;

@@ -23,6 +23,7 @@ pub(super) enum Command {
     Benchmark(Benchmark),
     ForceNewEnsemble(ForceNewEnsemble),
     Initialize(Initialize),
+    RaiseLevel(RaiseLevel),
     Read(Read),
     RemoveMember(RemoveMember),
     Replica(Replica),
@@ -170,6 +171,22 @@ pub(super) struct SetQuorum {
     #[argh(option)]
     key: Option<String>,
     /// give up after this long (default: 2mins); the change may still be made
+    #[argh(option)]
+    timeout: Option<String>,
+}
+
+/// Raise the cluster's feature level to this release's now, instead of after -feature_level_delay. All
+/// schedulers must be upgraded and running. The upgrade cannot be rolled back afterwards.
+#[derive(Debug, FromArgs)]
+#[argh(subcommand, name = "raise-level")]
+pub(super) struct RaiseLevel {
+    /// host:port of the peer port of a running replica (default: 127.0.0.1:8083)
+    #[argh(option, default = "\"127.0.0.1:8083\".to_owned()")]
+    peer: String,
+    /// file of the replica key (default: that of the installed scheduler)
+    #[argh(option)]
+    key: Option<String>,
+    /// give up after this long (default: 10secs); the change may still be made
     #[argh(option)]
     timeout: Option<String>,
 }
@@ -421,6 +438,13 @@ impl ReplaceMember {
     pub(super) fn whom(&self) -> Result<PeerTarget, Failure> {
         let (peer, key) = (self.peer.as_ref(), self.key.as_ref());
         whom(peer, key, None, self.timeout.as_ref(), CHANGE_TIMEOUT)
+    }
+}
+
+impl RaiseLevel {
+    pub(super) fn whom(&self) -> Result<PeerTarget, Failure> {
+        let (peer, key) = (Some(&self.peer), self.key.as_ref());
+        whom(peer, key, None, self.timeout.as_ref(), STATUS_TIMEOUT)
     }
 }
 

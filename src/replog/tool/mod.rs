@@ -65,6 +65,7 @@ fn run(command: Command, out: &mut dyn Write) -> Result<(), Failure> {
         Command::Benchmark(options) => benchmark::run(options, out),
         Command::ForceNewEnsemble(options) => force::run(&options, out),
         Command::Initialize(options) => initialize::run(options),
+        Command::RaiseLevel(options) => remote::raise_level(&options, out),
         Command::Read(options) => read::run(options, out),
         Command::RemoveMember(options) => remote::remove(&options, out),
         Command::Replica(options) => replica::run(options),

@@ -5,7 +5,7 @@ use super::{Failure, load_key};
 use crate::wire::{
     CONTROL_BYTES_MAX, Change, MemberStatus, NO_CHANGE, Request, Response, Role, StatusReport,
 };
-use aurora_base::clock;
+use aurora_base::{clock, format, version};
 use aurora_net::Protocol;
 use aurora_net::frames::{self, Connection};
 use aurora_net::keys::SecretKey;
@@ -139,6 +139,24 @@ pub(super) fn set_quorum(options: &args::SetQuorum, out: &mut dyn Write) -> Resu
     change(&options.whom()?, Change::Quorum { size }, out)
 }
 
+/// `aurora-log raise-level`.
+pub(super) fn raise_level(options: &args::RaiseLevel, out: &mut dyn Write) -> Result<(), Failure> {
+    let level = version::feature_level();
+    let raised = change(
+        &options.whom()?,
+        Change::FeatureLevel { level },
+        &mut std::io::sink(),
+    );
+    raised.map_err(|Failure(why)| {
+        Failure(format!(
+            "cannot raise the feature level to {level}: {why}. Check that every scheduler is running \
+             release {} or later",
+            version::version()
+        ))
+    })?;
+    Ok(writeln!(out, "the cluster is at feature level {level}")?)
+}
+
 /// `aurora-log status --peer`.
 pub(super) fn status(options: &args::Status, out: &mut dyn Write) -> Result<(), Failure> {
     let whom = options.whom()?;
@@ -190,15 +208,16 @@ fn table(report: &StatusReport) -> String {
     } else {
         " (not formed yet)"
     };
-    let mut text = format!(
-        "cluster  {:032x}{formed}\nquorum   {} of {}\n",
+    let text = format!(
+        "cluster  {:032x}{formed}\nquorum   {} of {}\nlevel    {}\n",
         report.cluster,
         report.quorum,
         report
             .members
             .iter()
             .filter(|m| m.role != Role::Learner)
-            .count()
+            .count(),
+        report.feature_level
     );
     let header = [
         "ADDRESS", "REPLICA", "ROLE", "STATUS", "FIRST", "LEARNED", "LAG", "",
@@ -222,21 +241,11 @@ fn table(report: &StatusReport) -> String {
             asked,
         ]);
     }
-    let mut widths = [0; 8];
-    for row in &rows {
-        for (width, cell) in widths.iter_mut().zip(row) {
-            *width = (*width).max(cell.len());
-        }
-    }
-    for row in rows {
-        let cells = row.iter().zip(widths);
-        let line: Vec<String> = cells
-            .map(|(cell, width)| format!("{cell:width$}"))
-            .collect();
-        text.push_str(line.join("  ").trim_end());
-        text.push('\n');
-    }
-    text
+    text + &format::table(&rows).join(
+        "
+",
+    ) + "
+"
 }
 
 /// Formats the report as one JSON object. Written by hand, since no text in it needs more than

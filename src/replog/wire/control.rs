@@ -34,6 +34,11 @@ pub enum Change {
         /// The size.
         size: u32,
     },
+    /// Raise the feature level without waiting for `-feature_level_delay`.
+    FeatureLevel {
+        /// The level.
+        level: u32,
+    },
 }
 
 /// A request.
@@ -202,7 +207,9 @@ impl Request {
             Self::Change(Change::Replace { member, address }) => {
                 is_long(member) || is_long(address)
             }
-            Self::Change(Change::Quorum { .. }) | Self::Status => false,
+            Self::Change(Change::Quorum { .. } | Change::FeatureLevel { .. }) | Self::Status => {
+                false
+            }
         };
         super::unless(is_bad, bytes.len(), "an address is too long")?;
         Ok(request)
