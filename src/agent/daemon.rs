@@ -8,13 +8,12 @@ use super::session::{self, Drain, SessionConfig, SessionStatus, Timing};
 use super::stop;
 use aurora_access::Access;
 use aurora_base::rng::Rng;
-use aurora_model::{AgentSession, Attribute, OBSERVER_PORT};
+use aurora_model::{AgentSession, Attribute, ObserverPort, Resources};
 use aurora_net::http1::Listeners;
 use aurora_net::keys::SecretKey;
 use aurora_net::rt::{self, Shutdown};
 use aurora_net::tls::ServerTls;
 use futures_lite::{FutureExt, future};
-use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
@@ -44,6 +43,8 @@ pub struct AgentOptions {
     pub key: SecretKey,
     /// Resources for tasks; those that are not set are detected.
     pub resources: ResourceSpec,
+    /// CPU and memory for revocable tasks, in addition to `resources`.
+    pub revocable: Resources,
     /// Attributes of the machine besides `host`.
     pub attributes: Vec<Attribute>,
     /// Where the observer's pages are served, if at all.
@@ -95,6 +96,7 @@ pub async fn run(
     let work_dir = options.host.work_dir.clone();
     let hostname = options.host.hostname.clone();
     let kill_limit = options.host.kill_wait + options.host.stop_timeout + KILL_SLACK;
+    let docker_socket = Some(options.host.containers.docker_socket.clone());
     let (host, reports) = TaskHost::open(options.host)?;
     let (total, ports) = resources::detect(&options.resources, &work_dir);
     let session = AgentSession(Rng::from_os().next_u64());
@@ -106,8 +108,6 @@ pub async fn run(
         total.disk_mb,
         total.ports
     );
-    let mut attributes = resources::with_host(options.attributes, &hostname);
-    attributes.extend(pages_elsewhere(options.observer));
     let config = SessionConfig {
         schedulers: options.schedulers,
         key: options.key,
@@ -116,14 +116,16 @@ pub async fn run(
         host: hostname.clone(),
         total,
         ports,
-        attributes,
+        attributes: resources::with_host(options.attributes, &hostname),
+        revocable: options.revocable,
+        observer: observer_port(options.observer),
         timing: options.timing,
     };
     options.drain.open(&work_dir);
     if options.drain.is_on() {
         log::warn!("this machine drains: it offers nothing until it is told otherwise by SIGUSR2");
     }
-    let status = SessionStatus::new(options.drain.clone(), host.room());
+    let status = SessionStatus::new(options.drain.clone(), host.room(), docker_socket);
     let (trigger, shutdown) = Shutdown::new();
     let pages = options.observer.map(|address| {
         let observer = Observer::new(work_dir.clone(), hostname.clone(), status.clone());
@@ -159,18 +161,13 @@ pub async fn run(
     Ok(())
 }
 
-/// Tells the scheduler where the observer's pages are, so that its links lead there. The usual port needs no word.
-fn pages_elsewhere(observer: Option<SocketAddr>) -> Option<Attribute> {
-    let port = match observer.map(|address| address.port()) {
-        Some(USUAL_PORT) => return None,
+fn observer_port(observer: Option<SocketAddr>) -> ObserverPort {
+    match observer.map(|address| address.port()) {
+        Some(USUAL_PORT) => ObserverPort::Default,
         // Any free port: only the agent's log knows it.
-        None | Some(0) => "none".to_owned(),
-        Some(port) => port.to_string(),
-    };
-    Some(Attribute {
-        name: OBSERVER_PORT.to_owned(),
-        values: BTreeSet::from([port]),
-    })
+        None | Some(0) => ObserverPort::Disabled,
+        Some(port) => ObserverPort::At(port),
+    }
 }
 
 /// Serves the observer's pages. If another program holds the port, the agent runs without pages and tries again

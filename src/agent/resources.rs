@@ -133,14 +133,13 @@ pub fn parse_attributes(text: &str) -> Result<Vec<Attribute>, SpecError> {
     Ok(values.into_iter().map(attribute).collect())
 }
 
-/// Reads revocable resources, such as `cpus:2;mem:512`: those that the machine may take back at any time. Returns
-/// the attribute that announces them to the scheduler, or `None` for empty text.
+/// Reads revocable resources, such as `cpus:2;mem:512`: those that the machine may take back at any time.
 ///
 /// # Errors
 ///
 /// Names the item that is neither processor time nor memory.
-pub fn parse_revocable(text: &str) -> Result<Option<Attribute>, SpecError> {
-    let mut values = BTreeSet::new();
+pub fn parse_revocable(text: &str) -> Result<Resources, SpecError> {
+    let mut total = Resources::default();
     for item in text.split(';').map(str::trim).filter(|i| !i.is_empty()) {
         let error = || SpecError {
             item: item.to_owned(),
@@ -149,19 +148,17 @@ pub fn parse_revocable(text: &str) -> Result<Option<Attribute>, SpecError> {
         };
         let mut spec = ResourceSpec::default();
         parse_resource(item, &mut spec).ok_or_else(error)?;
-        let value = match spec {
+        match spec {
             ResourceSpec {
                 cpus: Some(cpus), ..
-            } => format!("cpus:{}", cpus.as_cores()),
+            } => total.cpus.0 = total.cpus.0.saturating_add(cpus.0),
             ResourceSpec {
                 ram_mb: Some(mb), ..
-            } => format!("mem:{mb}"),
+            } => total.ram_mb = total.ram_mb.saturating_add(mb),
             _ => return Err(error()),
-        };
-        values.insert(value);
+        }
     }
-    let name = "revocable".to_owned();
-    Ok((!values.is_empty()).then_some(Attribute { name, values }))
+    Ok(total)
 }
 
 /// The attributes of a machine: those of the flag, and `host` unless the flag sets it.
@@ -283,11 +280,9 @@ mod tests {
 
     #[test]
     fn what_may_be_taken_back_is_processor_time_and_memory() {
-        let attribute = parse_revocable("cpus:1.5;mem(*):64").unwrap().unwrap();
-        let values: Vec<&str> = attribute.values.iter().map(String::as_str).collect();
-        assert_eq!(attribute.name, "revocable");
-        assert_eq!(values, ["cpus:1.5", "mem:64"]);
-        assert_eq!(parse_revocable("").unwrap(), None);
+        let revocable = parse_revocable("cpus:1.5;mem(*):64").unwrap();
+        assert_eq!((revocable.cpus.0, revocable.ram_mb), (1_500, 64));
+        assert_eq!(parse_revocable("").unwrap(), Resources::default());
         for text in ["disk:5", "cpus", "cpus:-1"] {
             assert!(parse_revocable(text).is_err(), "{text}");
         }

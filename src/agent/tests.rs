@@ -5,6 +5,7 @@ use super::resources::{parse_attributes, parse_resources};
 use super::session::{Drain, Timing};
 use super::{AgentError, AgentOptions, run};
 use aurora_driver::embedded::{EmbeddedDriver, EmbeddedOptions};
+use aurora_model::{AgentState, ObserverPort};
 use aurora_net::Protocol;
 use aurora_net::keys::{KeyKind, SecretKey};
 use aurora_net::listener::{ListenLimits, PeerListener};
@@ -34,6 +35,7 @@ fn options(work_dir: &Path, scheduler: SocketAddr, observer: SocketAddr) -> Agen
         kill_tasks_on_exit: true,
         drain: Default::default(),
         timing: Timing::default(),
+        revocable: Default::default(),
     }
 }
 
@@ -67,16 +69,17 @@ fn an_agent_offers_its_machine_and_stops_when_told() {
         assert_eq!((offer.host.as_str(), tasks.len()), ("h1", 0));
         assert_eq!((offer.total.cpus.0, offer.total.ports), (2000, 10));
         let names: Vec<&str> = offer.attributes.iter().map(|a| a.name.as_str()).collect();
-        assert_eq!(names, ["host", "rack", "observer_port"]);
+        assert_eq!(names, ["host", "rack"]);
+        assert_ne!(offer.profile.observer, ObserverPort::Default);
         // It drains, and offers itself again, in the same session.
-        for (on, ports) in [(true, 0), (false, 10)] {
+        for (on, state) in [(true, AgentState::Draining), (false, AgentState::Ready)] {
             drain.set(on).unwrap();
             assert_eq!(dir.join("draining").exists(), on);
             let event = rt::timeout(TIMEOUT, events.recv()).await.unwrap().unwrap();
             let DriverEvent::AgentUp { offer: next, .. } = event else {
                 panic!("not an AgentUp: {event:?}");
             };
-            assert_eq!((next.session, next.total.ports), (offer.session, ports));
+            assert_eq!((next.session, next.profile.state), (offer.session, state));
         }
         // Its directory is taken as long as it runs.
         let (_other, never) = Shutdown::new();

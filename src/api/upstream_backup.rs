@@ -125,12 +125,12 @@ impl Reader {
         let ports =
             ports.filter_map(|(name, port)| Some((name.clone(), u16::try_from(*port).ok()?)));
         let event = |event: &api::TaskEvent| {
-            Some(TaskEvent {
-                at: Timestamp(event.timestamp),
-                status: convert::schedule_status(event.status?),
+            let status = convert::schedule_status(event.status?);
+            Some(aurora_model::v1::with_details(TaskEvent {
                 message: event.message.clone().map(Into::into),
                 scheduler: event.scheduler.as_deref().map(Into::into),
-            })
+                ..TaskEvent::new(Timestamp(event.timestamp), status)
+            }))
         };
         Ok(ScheduledTask {
             id: TaskId::new(id),

@@ -63,7 +63,7 @@ pub(super) async fn compare(key: SecretKey, known: AgentsKey, handle: Handle, sh
             let follows = view.lifecycle == Lifecycle::StoragePrepared;
             let leader = tables.leader().filter(|leader| {
                 follows
-                    && tables.framework_id().is_none()
+                    && tables.agent_key().or(tables.framework_id()).is_none()
                     && view.leader.as_deref() == Some(&leader.http)
                     && compared != Some(leader.term)
             });

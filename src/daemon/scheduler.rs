@@ -319,7 +319,7 @@ fn confirm(handle: &Handle) -> mesos::Confirm {
         let handle = handle.clone();
         Box::pin(async move {
             let tables = handle.read().await.ok()?;
-            let framework = aurora_scheduler::framework_id(&tables).map(str::to_owned);
+            let framework = tables.framework_id().map(str::to_owned);
             Some(mesos::Leadership { framework })
         })
     })

@@ -1,12 +1,12 @@
 //! Commands of operators.
 
-use super::step::{Outgoing, Step};
+use super::step::{Outgoing, Reason, Step};
 use super::timers::Timer;
 use super::{Effect, Engine, maintenance};
 use crate::command::AdminCommand;
 use aurora_base::clock::Now;
 use aurora_domain::quota;
-use aurora_model::{AgentId, Quota, ScheduleStatus, ScheduledTask, TaskId};
+use aurora_model::{AgentId, Cause, Quota, ScheduleStatus, ScheduledTask, TaskId};
 use aurora_protocol::driver::DriverCommand;
 use aurora_storage::{Op, TaskQuery};
 use aurora_storage::{Reply, ReplyCode};
@@ -28,7 +28,7 @@ pub(super) fn run(step: &mut Step<'_>, command: &AdminCommand) -> Result<Reply, 
         AdminCommand::EndMaintenance { hosts } => maintenance::end(step, hosts),
         AdminCommand::ForceTaskState { task, status, user } => {
             let why = format!("Transition forced by {user}");
-            step.transition(task, *status, Some(why));
+            step.transition(task, *status, Reason::new(Cause::Forced, why).by(user));
         }
         AdminCommand::PruneTasks { query } => prune(step, query)?,
         AdminCommand::SetQuota { role, quota } => set_quota(step, role, *quota)?,

@@ -12,7 +12,7 @@ use super::Engine;
 use super::capacity::needs;
 use super::timers::Timer;
 use aurora_base::clock::{Instant, Now};
-use aurora_domain::placement::{Demand, Host, Limits, Machine, MachineIndex, VetoKind, evaluate};
+use aurora_domain::placement::{Demand, Limits, Machine, MachineIndex, VetoKind, evaluate};
 use aurora_model::{AgentId, InstanceKey, Resources, ScheduledTask, TaskConfig};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -85,10 +85,7 @@ impl Affinity {
         let Some(machine) = machines.get(agent).filter(|machine| machine.connected) else {
             return Reserved::Nothing;
         };
-        let host = Host {
-            attributes: &machine.attributes,
-            mode: machine.mode,
-        };
+        let host = machine.candidate();
         let refusal = evaluate(demand, &host, limits, || free(machine));
         match refusal.map(|refusal| refusal.kind()) {
             None => Reserved::Fits(machine),

@@ -2,14 +2,14 @@
 
 use super::admin;
 use super::cron_runs;
-use super::step::Step;
+use super::step::{Reason, Step};
 use super::strays;
 use super::updates;
 use crate::command::Command;
 use aurora_domain::lifecycle::Outcome;
 use aurora_domain::quota;
 use aurora_model::{
-    InstanceId, JobConfiguration, JobKey, ScheduleStatus, ScheduledTask, TaskConfig, UNSECURE,
+    Cause, InstanceId, JobConfiguration, JobKey, ScheduleStatus, ScheduledTask, TaskConfig,
 };
 use aurora_storage::{Reply, ReplyCode};
 use std::collections::BTreeSet;
@@ -47,8 +47,13 @@ pub(super) fn run(step: &mut Step<'_>, command: &Command) -> Reply {
 }
 
 /// Names the user in the first event of new tasks, if anybody was asked for a name.
-fn made(what: &str, user: &str) -> Option<String> {
-    (user != UNSECURE).then(|| format!("{what} by {user}"))
+fn made(cause: Cause, what: &str, user: &str) -> Reason {
+    let mut reason = Reason::from(cause).by(user);
+    reason.message = reason
+        .actor
+        .as_ref()
+        .map(|user| format!("{what} by {user}").into());
+    reason
 }
 
 fn create_job(step: &mut Step<'_>, job: &JobConfiguration, user: &str) -> Result<Reply, Reply> {
@@ -66,7 +71,7 @@ fn create_job(step: &mut Step<'_>, job: &JobConfiguration, user: &str) -> Result
     }
     check_size(step, 0, job.instance_count)?;
     check_quota(step, &job.task, job.instance_count)?;
-    let why = made("Created", user);
+    let why = made(Cause::CreateJob, "Created", user);
     step.add_tasks(&job.task, 0..job.instance_count, why);
     step.context
         .count("thrift_workload_createJob", job.instance_count.into());
@@ -106,7 +111,11 @@ fn add_instances(
     else {
         return Err(Reply::invalid("Instance ID collision detected."));
     };
-    step.add_tasks(&model.config, highest + 1..end, made("Added", user));
+    step.add_tasks(
+        &model.config,
+        highest + 1..end,
+        made(Cause::AddInstances, "Added", user),
+    );
     step.context
         .count("thrift_workload_addInstances", count.into());
     Ok(Reply::ok())
@@ -124,9 +133,10 @@ fn kill_tasks(
     if let Some(message) = message {
         text = format!("{text}.\n{message}");
     }
+    let reason = Reason::new(Cause::Kill, text).by(user);
     let mut killed = 0;
     for task in active(step, job, instances) {
-        let outcome = step.transition(&task.id, ScheduleStatus::Killing, Some(text.clone()));
+        let outcome = step.transition(&task.id, ScheduleStatus::Killing, reason.clone());
         killed += u64::from(outcome == Outcome::Success);
     }
     step.context.count("thrift_workload_killTasks", killed);
@@ -154,10 +164,10 @@ fn restart_shards(
         return Err(Reply::invalid("Not all requested shards are active."));
     }
     for task in tasks {
-        let text = format!("Restarted by {user}");
+        let reason = Reason::new(Cause::Restart, format!("Restarted by {user}")).by(user);
         if strays::yields_to_ancestor(&step.tables, &task) {
             // The event keeps the old process from being reinstated.
-            step.note(&task, Some(text));
+            step.note(&task, reason);
             continue;
         }
         // After a repair a task need not wait out its penalty.
@@ -165,7 +175,7 @@ fn restart_shards(
             ScheduleStatus::Throttled => ScheduleStatus::Pending,
             _ => ScheduleStatus::Restarting,
         };
-        step.transition(&task.id, to, Some(text));
+        step.transition(&task.id, to, reason);
     }
     step.context
         .count("thrift_workload_restartShards", shards.len() as u64);

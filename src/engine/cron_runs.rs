@@ -1,13 +1,13 @@
 //! Steps that start and end runs of cron jobs, and the commands for cron jobs.
 
 use super::commands::{check_not_updating, check_size};
-use super::step::Step;
+use super::step::{Reason, Step};
 use aurora_base::clock::Timestamp;
 use aurora_domain::cron::{CATCH_UP_KEY, Missed, Schedule, Verdict, catch_up_window, collide};
 use aurora_domain::quota;
 use aurora_model::{
-    CronCollisionPolicy, CronJob, CronOutcome, CronRun, CronTrigger, InstanceId, JobConfiguration,
-    JobKey, ScheduleStatus, ScheduledTask,
+    Cause, CronCollisionPolicy, CronJob, CronOutcome, CronRun, CronTrigger, InstanceId,
+    JobConfiguration, JobKey, ScheduleStatus, ScheduledTask,
 };
 use aurora_storage::Op;
 use aurora_storage::{Reply, ReplyCode};
@@ -56,8 +56,8 @@ pub(super) fn trigger(
     note(step, &cron, run, cursor);
     if verdict == Verdict::KillFirst {
         for task in tasks {
-            let why = "Killed by cronScheduler".to_owned();
-            step.transition(&task.id, ScheduleStatus::Killing, Some(why));
+            let why = Reason::new(Cause::CronCollision, "Killed by cronScheduler");
+            step.transition(&task.id, ScheduleStatus::Killing, why);
         }
     }
     Some(verdict)
@@ -105,7 +105,7 @@ fn note(step: &mut Step<'_>, cron: &CronJob, run: CronRun, cursor: Timestamp) {
 }
 
 fn start(step: &mut Step<'_>, job: &JobConfiguration) -> CronOutcome {
-    step.add_tasks(&job.task, 0..job.instance_count, None);
+    step.add_tasks(&job.task, 0..job.instance_count, Cause::CronRun.into());
     CronOutcome::Started {
         at: step.now.wall,
         instances: job.instance_count,

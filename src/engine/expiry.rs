@@ -1,10 +1,10 @@
 //! The actions of timers.
 
 use super::Engine;
-use super::step::Step;
+use super::step::{Reason, Step};
 use super::timers::{TaskTimer, Timer};
 use aurora_base::clock::Now;
-use aurora_model::{ScheduleStatus, ScheduledTask, TaskId};
+use aurora_model::{Cause, ScheduleStatus, ScheduledTask, TaskId};
 use std::time::Duration;
 
 /// How often old history and answers are looked for.
@@ -125,7 +125,7 @@ impl Engine {
     }
 
     fn expire_task(&mut self, now: Now, id: &TaskId, why: TaskTimer) {
-        let (to, message) = match why {
+        let (to, reason) = match why {
             TaskTimer::Kill { delay, limit } if now.mono < limit => {
                 let delay = self
                     .context
@@ -145,15 +145,19 @@ impl Engine {
             }
             TaskTimer::Kill { .. } | TaskTimer::TimedOut => {
                 self.context.count("timed_out_tasks", 1);
-                (ScheduleStatus::Lost, Some("Task timed out"))
+                (
+                    ScheduleStatus::Lost,
+                    Reason::new(Cause::Timeout, "Task timed out"),
+                )
             }
             TaskTimer::Partitioned => {
-                (ScheduleStatus::Lost, Some("Task partitioned for too long."))
+                let why = Reason::new(Cause::AgentLost, "Task partitioned for too long.");
+                (ScheduleStatus::Lost, why)
             }
-            TaskTimer::Throttled => (ScheduleStatus::Pending, None),
+            TaskTimer::Throttled => (ScheduleStatus::Pending, Reason::default()),
         };
         let mut step = Step::new(now, &mut self.context, &self.head);
-        step.transition(id, to, message.map(str::to_owned));
+        step.transition(id, to, reason);
         let done = step.done();
         self.apply_step(now, done);
     }

@@ -1,4 +1,4 @@
-//! The framework id, by which agents know this cluster's scheduler. Tasks live as long as it does.
+//! The identity by which hosts know this cluster: a Mesos framework id, or the fingerprint of the agents' key.
 
 use super::Engine;
 use super::step::Step;
@@ -13,11 +13,21 @@ impl Engine {
 
     /// Writes the id into the log, unless it is there.
     pub fn keep_framework_id(&mut self, now: Now, id: String) {
-        if self.head.framework_id() == Some(id.as_str()) {
-            return;
+        if self.head.framework_id() != Some(id.as_str()) {
+            self.store(now, Op::SetFrameworkId(id));
         }
+    }
+
+    /// Writes the fingerprint of the agents' key into the log, unless it is there.
+    pub fn keep_agent_key(&mut self, now: Now, fingerprint: &str) {
+        if self.head.agent_key() != Some(fingerprint) {
+            self.store(now, Op::SetAgentKey(fingerprint.to_owned()));
+        }
+    }
+
+    pub(super) fn store(&mut self, now: Now, op: Op) {
         let mut step = Step::new(now, &mut self.context, &self.head);
-        step.apply(Op::SetFrameworkId(id));
+        step.apply(op);
         let done = step.done();
         self.apply_step(now, done);
     }

@@ -57,10 +57,11 @@ use crate::command::{Command, SubmitError, id_of};
 use affinity::Affinity;
 use aurora_base::clock::{Instant, Now, Timestamp};
 use aurora_base::rng::Rng;
+use aurora_base::version;
 use aurora_domain::placement::MachineIndex;
 use aurora_model::{JobKey, ScheduledTask};
 use aurora_protocol::driver::{DriverCommand, DriverEvent};
-use aurora_storage::stored::{Record, encode_at};
+use aurora_storage::stored::{self, Record};
 use aurora_storage::{CachedReply, Leader, Op, Replay, ReplayError, Snapshot, Tables};
 use aurora_storage::{Reply, ReplyCode};
 use cron::CronQueue;
@@ -151,7 +152,7 @@ impl Entry {
 
     /// Its bytes.
     pub fn encode(&self) -> Vec<u8> {
-        encode_at(&self.record, self.level)
+        stored::encode(&self.record, self.level)
     }
 }
 
@@ -188,8 +189,6 @@ pub struct Engine {
     open: OpenBatch,
     in_flight: VecDeque<InFlightBatch>,
     next_ticket: u64,
-    /// The feature level of the log.
-    level: u32,
     effects: VecDeque<Effect>,
     machines: MachineIndex,
     cron: CronQueue,
@@ -230,6 +229,7 @@ impl Engine {
             context: StepContext {
                 options,
                 rng,
+                level: version::feature_level(),
                 pulses: Default::default(),
                 unknown_tasks: Default::default(),
                 ends_unknown: false,
@@ -245,7 +245,6 @@ impl Engine {
             open: OpenBatch::default(),
             in_flight: VecDeque::new(),
             next_ticket: 1,
-            level: 1,
             effects: VecDeque::new(),
             machines: MachineIndex::default(),
             cron: CronQueue::default(),
@@ -304,25 +303,24 @@ impl Engine {
             self.replay = Some(replay);
             return Err(error);
         }
-        self.committed = Arc::new(replay.tables().clone());
-        self.head = Tables::clone(&self.committed);
+        self.head = replay.tables().clone();
+        self.head.set_level(self.context.level);
+        self.committed = Arc::new(self.head.clone());
         self.effects
             .push_back(Effect::Publish(Arc::clone(&self.committed)));
         self.begin(now);
         Ok(())
     }
 
-    /// Sets the feature level of new entries: all members can read it.
+    /// Sets the feature level of new entries: all members can read it. Until then it is this program's.
     pub fn set_level(&mut self, level: u32) {
-        self.level = level;
+        self.context.level = level;
+        self.head.set_level(level);
     }
 
     /// Writes this scheduler's address into the log, so that the others can send clients here.
     pub fn announce(&mut self, now: Now, leader: Leader) {
-        let mut step = Step::new(now, &mut self.context, &self.head);
-        step.apply(Op::SetLeader(leader));
-        let done = step.done();
-        self.apply_step(now, done);
+        self.store(now, Op::SetLeader(leader));
     }
 
     /// The tables as far as the log has been followed, while another scheduler leads.
@@ -464,7 +462,14 @@ impl Engine {
             return;
         }
         let mut step = Step::new(now, &mut self.context, &self.head);
-        let reply = commands::run(&mut step, command);
+        let mut reply = commands::run(&mut step, command);
+        if step.context.level < version::feature_level() {
+            let needed = stored::required_level(&step.ops);
+            reply = step
+                .context
+                .refuse_above_level("This request", needed)
+                .unwrap_or(reply);
+        }
         if reply.code != ReplyCode::Ok {
             // The savepoint: nothing of a step that failed is kept, except its answer.
             step = Step::new(now, &mut self.context, &self.head);
@@ -607,7 +612,7 @@ impl Engine {
         outbox: Vec<Outgoing>,
         truncate: Option<u64>,
     ) {
-        let (ticket, entry) = (self.next_ticket, Entry::new(record, self.level));
+        let (ticket, entry) = (self.next_ticket, Entry::new(record, self.context.level));
         self.next_ticket += 1;
         self.in_flight.push_back(InFlightBatch {
             ticket,

@@ -8,7 +8,7 @@
 //! that a coordinator sees the result of its last answer before it gives the next.
 
 use super::rename::is_former_name;
-use super::step::{Outgoing, Step};
+use super::step::{Outgoing, Reason, Step};
 use super::timers::Timer;
 use super::{Engine, StepContext};
 use crate::command::{SlaDecision, SlaReply, SlaRequest};
@@ -18,8 +18,8 @@ use aurora_base::stats::clean_name;
 use aurora_domain::maintenance::{may_drain, remaining_ms};
 use aurora_domain::sla::Permit;
 use aurora_model::{
-    HostAttributes, MaintenanceMode, MaintenanceRequest, ScheduleStatus, ScheduledTask, SlaPolicy,
-    TaskId,
+    Cause, HostAttributes, MaintenanceMode, MaintenanceRequest, ScheduleStatus, ScheduledTask,
+    SlaPolicy, TaskId,
 };
 use aurora_storage::{Op, Tables};
 use std::collections::{BTreeMap, BTreeSet};
@@ -180,7 +180,11 @@ fn drain_host(step: &mut Step<'_>, host: &str) -> Vec<SlaRequest> {
         match may_drain(&rules, &request, &task, active, &|at| step.age(at)) {
             Permit::Denied => {}
             Permit::Granted => {
-                step.transition(&id, ScheduleStatus::Draining, Some(WHY.to_owned()));
+                step.transition(
+                    &id,
+                    ScheduleStatus::Draining,
+                    Reason::new(Cause::Drain, WHY),
+                );
             }
             Permit::Ask { url, status_key } => questions.push(SlaRequest {
                 countdown_ms: Some(remaining_ms(&request, &|at| step.age(at))),
@@ -258,7 +262,7 @@ impl Engine {
             // The machine may be back in service by now.
             let drained = host.is_some_and(|host| step.tables.maintenance(&host).is_some());
             if drained {
-                let why = Some(WHY.to_owned());
+                let why = Reason::new(Cause::Drain, WHY);
                 step.transition(&answered.task, ScheduleStatus::Draining, why);
             }
             let done = step.done();

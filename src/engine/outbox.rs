@@ -1,8 +1,7 @@
 //! Messages that leave once the changes before them are learned.
 
 use super::capacity::is_revocable;
-use super::options::EngineOptions;
-use super::step::Outgoing;
+use super::step::{Outgoing, StepContext};
 use super::{Effect, Engine};
 use crate::command::SubmitError;
 use aurora_model::{LaunchOrder, ScheduleStatus, ScheduledTask, TaskId};
@@ -67,21 +66,19 @@ impl Engine {
             return None;
         }
         let machine = self.machines.get(task.agent.as_ref()?)?;
-        machine.connected.then(|| {
+        (machine.connected && machine.can_run(&task.config)).then(|| {
             Effect::Driver(DriverCommand::Launch {
                 agent: machine.agent.clone(),
                 session: machine.session,
-                order: Box::new(order(task, &self.context.options)),
+                order: Box::new(order(task, &self.context)),
                 task: Arc::clone(task),
             })
         })
     }
 }
 
-fn order(task: &ScheduledTask, options: &EngineOptions) -> LaunchOrder {
-    let config = &task.config;
-    let lent = is_revocable(config, options);
-    let lent = lent.then(|| (LaunchOrder::REVOCABLE.to_owned(), "true".to_owned()));
+fn order(task: &ScheduledTask, context: &StepContext) -> LaunchOrder {
+    let (config, options) = (&task.config, &context.options);
     let executor = config.executor.as_ref();
     let pairs = config
         .metadata
@@ -95,7 +92,9 @@ fn order(task: &ScheduledTask, options: &EngineOptions) -> LaunchOrder {
         data: executor.and_then(|e| e.data.clone()).unwrap_or_default(),
         resources: config.resources,
         ports: task.ports.clone(),
-        metadata: pairs.chain(lent).collect(),
+        metadata: pairs.collect(),
+        is_revocable: is_revocable(config, options),
+        feature_level: context.level,
         container: config.container.clone(),
         setup: options.executor.clone(),
         uris: config.fetcher_uris.iter().cloned().collect(),

@@ -12,13 +12,13 @@
 
 use super::capacity::{count_limits, is_revocable, needs};
 use super::revocable::Revocable;
-use super::step::Step;
+use super::step::{Reason, Step};
 use super::timers::Timer;
 use super::{Engine, EngineOptions};
 use aurora_base::clock::{Instant, Now};
-use aurora_domain::placement::{Demand, Host, Limits, Machine, mismatch};
+use aurora_domain::placement::{Demand, Limits, Machine, mismatch};
 use aurora_domain::preemption::{Index, Preemptor, VictimFilter, choose};
-use aurora_model::{AgentId, ScheduleStatus, ScheduledTask, TaskConfig, TaskId};
+use aurora_model::{AgentId, Cause, ScheduleStatus, ScheduledTask, TaskConfig, TaskId};
 use aurora_storage::Tables;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -130,10 +130,7 @@ impl Victims<'_> {
         tables: &Tables,
     ) -> Option<Vec<Arc<ScheduledTask>>> {
         let (config, options) = (self.demand.config, self.options);
-        let host = Host {
-            attributes: &machine.attributes,
-            mode: machine.mode,
-        };
+        let host = machine.candidate();
         if mismatch(self.demand, &host, limits).is_some() {
             return None;
         }
@@ -378,7 +375,11 @@ fn preempt(
 ) {
     for victim in victims {
         let why = format!("Preempting in favor of {task}");
-        step.transition(&victim.id, ScheduleStatus::Preempting, Some(why));
+        step.transition(
+            &victim.id,
+            ScheduleStatus::Preempting,
+            Reason::new(Cause::Preemption, why),
+        );
         count(step, "preemptor_tasks_preempted", "", &victim.config, 1);
     }
     let name = format!("preemptor_task_preemptor_{}", config.job);

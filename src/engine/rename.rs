@@ -2,11 +2,13 @@
 //!
 //! Limits, endpoints and drains find tasks by host name, so active tasks and the maintenance state
 //! move to the new name. Terminated tasks keep the name they ran under. The record of a former name
-//! stays, out of maintenance, because the log has no operation that removes a host.
+//! is removed; at feature level 1, which cannot remove a host, it stays and is taken out of maintenance.
 
-use super::step::Step;
+use super::step::{Reason, Step};
 use aurora_domain::placement::{Machine, MachineIndex};
-use aurora_model::{AgentId, HostAttributes, MaintenanceMode, MaintenanceRequest, ScheduleStatus};
+use aurora_model::{
+    AgentId, Cause, HostAttributes, MaintenanceMode, MaintenanceRequest, ScheduleStatus,
+};
 use aurora_storage::{Op, Tables};
 use foldhash::HashMap;
 use std::sync::Arc;
@@ -28,7 +30,7 @@ pub(super) struct HostNames {
 }
 
 impl HostNames {
-    /// Indexes the stored hosts. An agent has one record for each name that it ever had.
+    /// Indexes the stored hosts. An agent may have records under former names.
     pub(super) fn of(tables: &Tables) -> Self {
         let mut index = Self::default();
         for host in tables.hosts() {
@@ -104,7 +106,7 @@ pub(super) fn is_former_name(tables: &Tables, record: &HostAttributes) -> bool {
     tasks.peek().is_some() && tasks.all(|task| task.host.as_deref() != Some(record.host.as_str()))
 }
 
-/// Ends the maintenance of a former name, or hands it to another agent that shares the name.
+/// Removes the record of a former name, or hands it to another agent that shares the name.
 fn release_name(step: &mut Step<'_>, machines: &MachineIndex, old: &HostAttributes) {
     let mut others = machines
         .iter()
@@ -117,6 +119,10 @@ fn release_name(step: &mut Step<'_>, machines: &MachineIndex, old: &HostAttribut
         }
     } else {
         remove_request(step, &old.host);
+        if step.context.level >= Op::REMOVE_HOST_LEVEL {
+            let host = old.host.clone();
+            return step.apply(Op::RemoveHost { host });
+        }
         HostAttributes {
             mode: MaintenanceMode::None,
             ..old.clone()
@@ -144,7 +150,11 @@ pub(super) fn move_tasks(step: &mut Step<'_>, machine: &Machine) {
     for task in tasks.cloned().collect::<Vec<_>>() {
         let (old, new) = (task.host.as_deref().unwrap_or_default(), &machine.host);
         let why = format!("Its host has since been renamed from {old} to {new}.");
-        let mut event = step.event(Some(&task), task.status, Some(why));
+        let mut event = step.event(
+            Some(&task),
+            task.status,
+            Reason::new(Cause::AgentReconnected, why),
+        );
         // SLA policies and updates measure uptime from the last event.
         event.at = task.last_event_at().unwrap_or(event.at);
         step.apply(Op::Assign {

@@ -10,14 +10,14 @@ use super::Engine;
 use super::capacity::{is_revocable, needs};
 use super::rename;
 use super::revocable::Revocable;
-use super::step::{Done, Outgoing, Step};
+use super::step::{Done, Outgoing, Reason, Step};
 use super::strays::{self, AgentStrays};
 use super::timers::Timer;
 use aurora_base::clock::Now;
 use aurora_domain::placement::Machine;
 use aurora_model::{
-    AgentId, AgentSession, HostAttributes, Resources, ScheduleStatus, ScheduledTask, TaskId,
-    TaskReport, TaskState,
+    AgentId, AgentSession, AgentState, Cause, HostAttributes, Resources, ScheduleStatus,
+    ScheduledTask, TaskId, TaskReport, TaskState,
 };
 use aurora_protocol::driver::{AgentOffer, KnownTask, KnownWork};
 use aurora_storage::{AgentLoad, Op, Tables};
@@ -31,15 +31,18 @@ impl Engine {
         let mut step = Step::new(now, &mut self.context, &self.head);
         store_host(&mut step, &machine);
         let rules = step.context.options.revocable;
-        self.revocable
-            .set(&machine.agent, &machine.attributes, rules);
+        self.revocable.set(&machine, rules);
         let done = step.done();
         self.put_machine(now, machine, done);
     }
 
-    fn machine(&mut self, offer: AgentOffer) -> Machine {
+    fn machine(&mut self, mut offer: AgentOffer) -> Machine {
         self.context.count("scheduler_resource_offers", 1);
         let known = self.head.host(&offer.host);
+        // The agent keeps its tasks, but nothing else fits.
+        if offer.profile.state != AgentState::Ready {
+            (offer.total, offer.ports) = Default::default();
+        }
         Machine {
             agent: offer.agent,
             session: offer.session,
@@ -49,6 +52,7 @@ impl Engine {
             attributes: offer.attributes,
             mode: known.map(|host| host.mode).unwrap_or_default(),
             connected: true,
+            profile: offer.profile,
         }
     }
 
@@ -66,7 +70,7 @@ impl Engine {
             rename::move_tasks(&mut step, &machine);
         }
         let rules = step.context.options.revocable;
-        self.revocable.set(agent, &machine.attributes, rules);
+        self.revocable.set(&machine, rules);
         let strays = take_strays(&mut step, &self.revocable, &machine, &strays);
         self.strays.set(agent, strays);
         let left = self
@@ -146,7 +150,11 @@ impl Engine {
             let left = [ScheduleStatus::Assigned, ScheduleStatus::Partitioned];
             if !left.contains(&task.status) {
                 let why = "Its agent cannot be reached.";
-                step.transition(&task.id, ScheduleStatus::Partitioned, Some(why.to_owned()));
+                step.transition(
+                    &task.id,
+                    ScheduleStatus::Partitioned,
+                    Reason::new(Cause::AgentLost, why),
+                );
             }
         }
         let done = step.done();
@@ -163,7 +171,11 @@ impl Engine {
         let known = self.head.task(task);
         if known.is_some_and(|task| task.agent.as_ref() == Some(agent)) {
             let mut step = Step::new(now, &mut self.context, &self.head);
-            step.transition(task, ScheduleStatus::Partitioned, message);
+            let reason = Reason {
+                message: message.map(Into::into),
+                ..Cause::AgentLost.into()
+            };
+            step.transition(task, ScheduleStatus::Partitioned, reason);
             let done = step.done();
             self.apply_step(now, done);
         }
@@ -286,10 +298,16 @@ fn recover(step: &mut Step<'_>, machine: &Machine, task: &ScheduledTask, has_roo
     } else if !has_room || !ports.all(|port| machine.ports.contains(*port)) {
         step.context.count("assigner_launch_failures", 1);
         "Its machine no longer has room for the task."
+    } else if !machine.can_run(&task.config) {
+        "Its agent can no longer run the task."
     } else {
         return true;
     };
-    step.transition(&task.id, ScheduleStatus::Lost, Some(why.to_owned()));
+    step.transition(
+        &task.id,
+        ScheduleStatus::Lost,
+        Reason::new(Cause::AgentLost, why),
+    );
     false
 }
 
@@ -324,7 +342,11 @@ fn take_back(step: &mut Step<'_>, revocable: &Revocable, machine: &Machine) {
         };
         held = held.minus(part(&task));
         let why = "Its machine takes back what it had lent.";
-        step.transition(&task.id, ScheduleStatus::Preempting, Some(why.to_owned()));
+        step.transition(
+            &task.id,
+            ScheduleStatus::Preempting,
+            Reason::new(Cause::Preemption, why),
+        );
     }
 }
 
@@ -356,10 +378,15 @@ fn take_report(step: &mut Step<'_>, agent: &AgentId, report: &TaskReport) {
     match task.filter(|task| task.agent.as_ref() == Some(agent)) {
         Some(task) => {
             let to = schedule_status(task.status, report.state);
+            let reason = Reason {
+                message: report.message.as_deref().map(Into::into),
+                exit: report.exit,
+                ..Cause::AgentReport.into()
+            };
             if to == ScheduleStatus::Starting && task.status == to {
-                step.note(&task, report.message.clone());
+                step.note(&task, reason);
             } else {
-                step.transition(&report.task, to, report.message.clone());
+                step.transition(&report.task, to, reason);
             }
         }
         // Left running, as a backup may bring it back.

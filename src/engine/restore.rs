@@ -12,6 +12,7 @@ use super::step::Outgoing;
 use super::{Engine, Snapshot};
 use crate::command::Command;
 use aurora_base::clock::Timestamp;
+use aurora_model::CronJob;
 use aurora_storage::stored::Record;
 use aurora_storage::{CachedReply, Op, Tables};
 use aurora_storage::{Reply, ReplyCode};
@@ -50,6 +51,13 @@ impl Engine {
         request: Option<&str>,
         tables: Arc<Tables>,
     ) {
+        if let Some(reply) = self
+            .context
+            .refuse_above_level("This backup", tables.level())
+        {
+            let result = Ok(reply);
+            return self.open.outbox.push(Outgoing::Reply { token, result });
+        }
         // The chunks of two snapshots must not mix. Commands that wait for the other one get their
         // reply with this one.
         self.snapshot = None;
@@ -93,7 +101,7 @@ impl Engine {
             if is_open {
                 return;
             }
-            let tables = restored(restoring, &self.head);
+            let tables = restored(restoring, &self.head, &self.context.options.cron_zone);
             restoring.position = self.position;
             restoring.tables = Arc::new(tables);
             let attempt = self.context.rng.next_u64();
@@ -125,13 +133,21 @@ impl Engine {
 }
 
 /// The tables of the backup, as the next version after `head`.
-fn restored(restoring: &Restoring, head: &Tables) -> Tables {
+fn restored(restoring: &Restoring, head: &Tables, zone: &Arc<str>) -> Tables {
     let mut tables = Tables::clone(&restoring.tables);
     tables.set_version(head.version() + 1);
+    tables.set_level(head.level());
     let mut apply = |op| {
         let applied: Result<(), _> = tables.apply(&op);
         applied.expect("these need nothing that could be missing");
     };
+    // Apache Aurora's backups have no time zones: one flag sets it for all jobs.
+    for cron in restoring.tables.cron_jobs().filter(|it| it.zone.is_empty()) {
+        apply(Op::SetCronJob(Arc::new(CronJob {
+            zone: Arc::clone(zone),
+            ..CronJob::clone(cron)
+        })));
+    }
     // The leader's address in the backup is outdated.
     if let Some(leader) = head.leader() {
         apply(Op::SetLeader((**leader).clone()));

@@ -1,7 +1,7 @@
 //! Revocable resources, which a machine may take back at any time, and what is free of each kind.
 //!
-//! A machine offers them by its attribute `revocable`, whose values are amounts such as `cpus:2` and
-//! `mem:512`, beside what it offers for good. Tasks of a revocable tier run on them: their processor time
+//! A machine offers them in its [`AgentProfile`](aurora_model::AgentProfile),
+//! beside what it offers for good. Tasks of a revocable tier run on them: their processor time
 //! (and memory, by `-enable_revocable_ram`) comes out of the revocable share, everything else out of the
 //! machine's own. All other tasks see the machine's own share alone. With `-receive_revocable_resources`
 //! off, as it is by default, nothing is revocable, and tasks of such tiers wait, as upstream's do.
@@ -11,12 +11,9 @@
 use super::capacity::{free, is_revocable, needs};
 use super::options::{EngineOptions, RevocableRules};
 use aurora_domain::placement::Machine;
-use aurora_model::{AgentId, Attribute, MilliCpus, Resources, TaskConfig};
+use aurora_model::{AgentId, Resources, TaskConfig};
 use aurora_storage::Tables;
 use imbl::OrdMap;
-
-/// The attribute by which machines offer revocable resources.
-const ATTRIBUTE: &str = "revocable";
 
 /// The free resources of a machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,11 +49,8 @@ pub(super) struct Revocable {
 
 impl Revocable {
     /// Notes the revocable resources that a machine offers now.
-    pub(super) fn set(&mut self, agent: &AgentId, attributes: &[Attribute], rules: RevocableRules) {
-        let named = attributes.iter().filter(|a| a.name == ATTRIBUTE);
-        let values = named.flat_map(|a| &a.values);
-        let offered = values.filter_map(|value| amount(value));
-        let offered = rules.part(offered.fold(Resources::default(), Resources::plus));
+    pub(super) fn set(&mut self, machine: &Machine, rules: RevocableRules) {
+        let (agent, offered) = (&machine.agent, rules.part(machine.profile.revocable));
         if rules.receive && offered != Resources::default() {
             self.offered.insert(agent.clone(), offered);
         } else {
@@ -117,38 +111,10 @@ impl Revocable {
     }
 }
 
-/// Parses an amount such as `cpus:2`.
-fn amount(text: &str) -> Option<Resources> {
-    let (name, value) = text.split_once(':')?;
-    let value: f64 = value.trim().parse().ok()?;
-    if !value.is_finite() || value < 0.0 {
-        return None;
-    }
-    match name.trim() {
-        "cpus" => Some(Resources {
-            cpus: MilliCpus::from_cores(value),
-            ..Resources::default()
-        }),
-        "mem" | "ram" => Some(Resources {
-            ram_mb: value as i64,
-            ..Resources::default()
-        }),
-        _ => None,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn amounts_are_read_and_anything_else_is_none() {
-        assert_eq!(amount("cpus:1.5").unwrap().cpus, MilliCpus(1_500));
-        assert_eq!(amount("mem: 64").unwrap().ram_mb, 64);
-        for text in ["yes", "cpus:-1", "cpus:NaN", "disk:1", "cpus"] {
-            assert_eq!(amount(text), None, "{text}");
-        }
-    }
+    use aurora_model::MilliCpus;
 
     #[test]
     fn a_task_sees_the_share_of_its_kind_and_the_rest_of_the_machine() {

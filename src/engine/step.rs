@@ -12,7 +12,9 @@ use aurora_base::clock::{Now, Timestamp};
 use aurora_base::rng::Rng;
 use aurora_domain::age::{Ages, is_ahead};
 use aurora_domain::lifecycle::{self, Effect, Outcome, TransitionContext};
-use aurora_model::{AgentId, NamedPorts, ScheduleStatus, ScheduledTask, TaskEvent, TaskId};
+use aurora_model::{
+    AgentId, Cause, Exit, NamedPorts, ScheduleStatus, ScheduledTask, TaskEvent, TaskId, UNSECURE,
+};
 use aurora_storage::Reply;
 use aurora_storage::{Op, Tables};
 use foldhash::HashMap;
@@ -48,11 +50,46 @@ pub(super) enum Outgoing {
     Restored,
 }
 
+/// The details of a task event.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Reason {
+    pub(super) cause: Option<Cause>,
+    pub(super) message: Option<ArcStr>,
+    pub(super) actor: Option<ArcStr>,
+    pub(super) exit: Option<Exit>,
+}
+
+impl Reason {
+    pub(super) fn new(cause: Cause, message: impl Into<ArcStr>) -> Self {
+        Self {
+            message: Some(message.into()),
+            ..cause.into()
+        }
+    }
+
+    /// Names the user who requested the change, unless authentication is off.
+    pub(super) fn by(self, user: &str) -> Self {
+        let actor = (user != UNSECURE).then(|| user.into());
+        Self { actor, ..self }
+    }
+}
+
+impl From<Cause> for Reason {
+    fn from(cause: Cause) -> Self {
+        Self {
+            cause: Some(cause),
+            ..Self::default()
+        }
+    }
+}
+
 /// The state that steps use besides the tables.
 #[derive(Debug)]
 pub(super) struct StepContext {
     pub(super) options: Arc<EngineOptions>,
     pub(super) rng: Rng,
+    /// The feature level of the log.
+    pub(super) level: u32,
     /// When updates last had a pulse.
     pub(super) pulses: Pulses,
     /// Running tasks that the tables do not know while they hold no job at all: most likely a new
@@ -72,6 +109,18 @@ impl StepContext {
     /// Takes a reading of the clocks.
     pub(super) fn see(&mut self, now: Now) {
         self.set_back = self.ages.follow(now).max(self.set_back);
+    }
+
+    /// The error for something that needs a higher feature level than the log has.
+    pub(super) fn refuse_above_level(&self, subject: &str, needed: u32) -> Option<Reply> {
+        let level = self.level;
+        (needed > level).then(|| {
+            Reply::invalid(format!(
+                "{subject} needs feature level {needed}, but the cluster is at level {level}. Upgrade all \
+                 schedulers, then run 'sudo aurora-log raise-level' on one of them. After that, the upgrade \
+                 cannot be rolled back."
+            ))
+        })
     }
 
     pub(super) fn count(&mut self, counter: &'static str, by: u64) {
@@ -172,7 +221,7 @@ impl<'a> Step<'a> {
         &self,
         task: Option<&ScheduledTask>,
         status: ScheduleStatus,
-        message: Option<String>,
+        reason: Reason,
     ) -> TaskEvent {
         let last = task
             .and_then(ScheduledTask::last_event_at)
@@ -185,7 +234,10 @@ impl<'a> Step<'a> {
         TaskEvent {
             at,
             status,
-            message: message.map(ArcStr::from),
+            message: reason.message,
+            cause: reason.cause,
+            actor: reason.actor,
+            exit: reason.exit,
             scheduler: Some(self.context.options.scheduler.clone()),
         }
     }
@@ -195,11 +247,11 @@ impl<'a> Step<'a> {
         &mut self,
         config: &Arc<aurora_model::TaskConfig>,
         instances: impl Iterator<Item = u32>,
-        why: Option<String>,
+        reason: Reason,
     ) {
         let fresh = |i| (i, TaskId::fresh(&config.job, i, &mut self.context.rng));
         let tasks: Vec<_> = instances.map(fresh).collect();
-        let event = self.event(None, ScheduleStatus::Pending, why);
+        let event = self.event(None, ScheduleStatus::Pending, reason);
         self.apply(Op::AddTasks {
             config: Arc::clone(config),
             tasks,
@@ -215,7 +267,7 @@ impl<'a> Step<'a> {
         host: &ArcStr,
         ports: NamedPorts,
     ) {
-        let event = self.event(Some(task), ScheduleStatus::Assigned, None);
+        let event = self.event(Some(task), ScheduleStatus::Assigned, Reason::default());
         self.apply(Op::Assign {
             task: task.id.clone(),
             agent: agent.clone(),
@@ -232,7 +284,7 @@ impl<'a> Step<'a> {
         &mut self,
         id: &TaskId,
         to: ScheduleStatus,
-        message: Option<String>,
+        reason: Reason,
     ) -> Outcome {
         let before = self.tables.task(id).cloned();
         let facts = before
@@ -253,11 +305,11 @@ impl<'a> Step<'a> {
             match effect {
                 // Part of what SaveState stores.
                 Effect::IncrementFailures => {}
-                Effect::SaveState => self.save(&before, to, message.clone(), failed),
+                Effect::SaveState => self.save(&before, to, reason.clone(), failed),
                 Effect::Reschedule => self.reschedule(&before),
                 Effect::TransitionToLost => {
                     let why = "Action performed on partitioned task, marking as LOST.";
-                    self.transition(id, ScheduleStatus::Lost, Some(why.to_owned()));
+                    self.transition(id, ScheduleStatus::Lost, Reason::new(Cause::AgentLost, why));
                 }
                 Effect::Kill => self.kill(&before),
                 Effect::Delete => self.remove(&before),
@@ -274,13 +326,13 @@ impl<'a> Step<'a> {
     }
 
     /// Adds an event to a task that stays in its state, such as the progress of its start. None if it is the last one.
-    pub(super) fn note(&mut self, task: &Arc<ScheduledTask>, message: Option<String>) {
+    pub(super) fn note(&mut self, task: &Arc<ScheduledTask>, reason: Reason) {
         let last = task
             .events
             .last()
             .and_then(|event| event.message.as_deref());
-        if message.is_some() && message.as_deref() != last {
-            self.save(task, task.status, message, false);
+        if reason.message.is_some() && reason.message.as_deref() != last {
+            self.save(task, task.status, reason, false);
         }
     }
 
@@ -288,10 +340,10 @@ impl<'a> Step<'a> {
         &mut self,
         before: &Arc<ScheduledTask>,
         to: ScheduleStatus,
-        message: Option<String>,
+        reason: Reason,
         failed: bool,
     ) {
-        let event = self.event(Some(before), to, message);
+        let event = self.event(Some(before), to, reason);
         let task = before.id.clone();
         self.apply(Op::SetStatus {
             task,
@@ -322,7 +374,11 @@ impl<'a> Step<'a> {
             (ScheduleStatus::Throttled, flapping.message(penalty))
         };
         let task = TaskId::fresh(ended.job(), ended.instance, &mut self.context.rng);
-        let event = self.event(Some(&ended), status, Some(message));
+        let event = self.event(
+            Some(&ended),
+            status,
+            Reason::new(Cause::Reschedule, message),
+        );
         self.apply(Op::ReplaceTask {
             ancestor: ended.id.clone(),
             task,

@@ -8,12 +8,12 @@
 use super::Engine;
 use super::capacity::{count_limits, is_revocable, needs};
 use super::revocable::Revocable;
-use super::step::Step;
+use super::step::{Reason, Step};
 use aurora_base::clock::Now;
 use aurora_domain::lifecycle;
-use aurora_domain::placement::{Demand, Host, Limits, Machine, evaluate};
+use aurora_domain::placement::{Demand, Limits, Machine, evaluate};
 use aurora_model::{
-    AgentId, JobKey, Resources, ScheduleStatus, ScheduledTask, TaskId, TaskReport, TaskState,
+    AgentId, Cause, JobKey, Resources, ScheduleStatus, ScheduledTask, TaskId, TaskReport, TaskState,
 };
 use aurora_storage::{Op, Tables};
 use std::collections::BTreeMap;
@@ -118,12 +118,13 @@ pub(super) fn reinstate(
     {
         step.remove(&replacement);
         let why = "Its agent reconnected before a replacement was placed.";
+        let why = Reason::new(Cause::AgentReconnected, why);
         step.apply(Op::Assign {
             task: task.id.clone(),
             agent: machine.agent.clone(),
             host: machine.host.clone(),
             ports: task.ports.clone(),
-            event: step.event(Some(&task), ScheduleStatus::Running, Some(why.to_owned())),
+            event: step.event(Some(&task), ScheduleStatus::Running, why),
         });
     }
 }
@@ -135,10 +136,7 @@ fn fits(step: &Step<'_>, revocable: &Revocable, machine: &Machine, task: &Schedu
         config,
         need: needs(config, options.executor_overhead),
     };
-    let host = Host {
-        attributes: &machine.attributes,
-        mode: machine.mode,
-    };
+    let host = machine.candidate();
     let limits = Limits::of(config).map(|limits| count_limits(limits, tables, config));
     let left = revocable.left(tables, machine, options);
     let free = || left.seen_by(is_revocable(config, options), options.revocable);

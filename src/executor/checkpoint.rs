@@ -4,7 +4,9 @@
 //! file: the executor cuts it away before it appends again, a reader waits for the rest. The header is on disk
 //! before the first process starts, so that a task whose header cannot be read has never been started.
 
-use aurora_base::frame;
+use aurora_base::tagged::{Decoder, Encoder};
+use aurora_base::{frame, tagged_enum, tagged_struct};
+use aurora_model::Exit;
 use nix::fcntl::{FallocateFlags, fallocate};
 use serde::{Deserialize, Serialize};
 use std::fs::File;
@@ -24,6 +26,12 @@ const RESERVE_BYTES: u64 = 64 << 10;
 enum Envelope {
     V1(Record),
 }
+
+/// The first byte of a version 2 record, which is a [`TaskRecord`] in the [`tagged`](aurora_base::tagged) encoding.
+const V2: u8 = 1;
+
+tagged_struct!(TaskRecord { 0 sequence, 1 state, 2 message, 3 at_ms, 4 exit });
+tagged_enum!(TaskStateRecord { 0 Failed, 1 Finished, 2 Killed, 3 Lost, 4 Running, 5 Starting });
 
 /// One thing that happened. Version 1, frozen.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -93,7 +101,7 @@ pub enum ProcessEvent {
     },
 }
 
-/// A state of the task. Version 1, frozen.
+/// A state of the task. Its serde form is version 1, frozen.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskRecord {
     /// Rises with each.
@@ -104,6 +112,9 @@ pub struct TaskRecord {
     pub message: Option<String>,
     /// When, in milliseconds since the epoch.
     pub at_ms: i64,
+    /// How the process that decided the outcome exited. Version 1 has it only in the message.
+    #[serde(skip)]
+    pub exit: Option<Exit>,
 }
 
 /// The states of a task. Version 1, frozen.
@@ -142,7 +153,7 @@ impl Record {
         }
     }
 
-    /// Appends the record's frame to `out`.
+    /// Appends the record's frame to `out`, in version 1.
     pub fn encode(&self, out: &mut Vec<u8>) {
         let payload = postcard::to_stdvec(&Envelope::V1(self.clone()))
             .expect("plain values serialize into memory");
@@ -152,10 +163,18 @@ impl Record {
     /// Reads the record at `offset`; none where the file ends, is cut off or damaged.
     pub fn decode(bytes: &[u8], offset: usize) -> Option<(Self, usize)> {
         let (payload, end) = frame::decode(bytes, offset, RECORD_BYTES_MAX).ok()??;
-        match postcard::take_from_bytes(payload) {
-            Ok((Envelope::V1(record), [])) => Some((record, end)),
-            Ok(_) | Err(_) => None,
+        if let [V2, rest @ ..] = payload {
+            return Some((Self::Task(Decoder::message(rest).finish().ok()?), end));
         }
+        let Ok((Envelope::V1(mut record), [])) = postcard::take_from_bytes(payload) else {
+            return None;
+        };
+        if let Self::Task(task) = &mut record
+            && task.state == TaskStateRecord::Failed
+        {
+            task.exit = task.message.as_deref().and_then(aurora_model::v1::exit);
+        }
+        Some((record, end))
     }
 }
 
@@ -226,6 +245,18 @@ impl Writer {
     pub fn push(&mut self, record: &Record) {
         record.encode(&mut self.pending);
         self.must_sync |= record.is_durable();
+    }
+
+    /// Queues a state in the newest version that feature level `level` allows.
+    pub fn push_state(&mut self, state: TaskRecord, level: u32) {
+        if level < 2 {
+            return self.push(&Record::Task(state));
+        }
+        frame::encode(
+            &Encoder::message(vec![V2]).finish(&state),
+            &mut self.pending,
+        );
+        self.must_sync |= Record::Task(state).is_durable();
     }
 
     /// Whether something is not written yet.
@@ -337,6 +368,7 @@ mod tests {
                 state: TaskStateRecord::Starting,
                 message: Some("m".to_owned()),
                 at_ms: 11,
+                exit: None,
             }),
         ]
     }
@@ -369,6 +401,30 @@ mod tests {
             "00020a0501016d16",
         ];
         assert_eq!(payloads, expected);
+    }
+
+    #[test]
+    fn exit_is_a_field_from_level_2_and_recovered_before() {
+        let file = tempfile::tempfile().unwrap();
+        let mut writer = Writer::create(file.try_clone().unwrap()).unwrap();
+        let failed = |message: &str, exit| TaskRecord {
+            sequence: 1,
+            state: TaskStateRecord::Failed,
+            message: Some(message.to_owned()),
+            at_ms: 2,
+            exit,
+        };
+        let old = "Task failed. Process 'p' failed with status 3.";
+        let reworded = failed("m", Some(Exit::Signal(6)));
+        writer.push_state(reworded.clone(), 2);
+        assert_eq!(
+            writer.pending[8..],
+            [V2, 10, 31, 1, 0, 1, 1, b'm', 4, 1, 1, 6]
+        );
+        writer.push_state(failed(old, None), 1);
+        writer.flush().unwrap();
+        let expected = [reworded, failed(old, Some(Exit::Status(3)))].map(Record::Task);
+        assert_eq!(Tail::default().poll(&file).unwrap(), expected);
     }
 
     #[test]
@@ -440,6 +496,7 @@ mod tests {
         use TaskStateRecord::{Failed, Finished, Killed, Lost, Running, Starting};
         for state in [Failed, Finished, Killed, Lost, Running, Starting] {
             let record = Record::Task(TaskRecord {
+                exit: None,
                 sequence: 1,
                 state,
                 message: None,

@@ -7,7 +7,6 @@ use crate::supervise::{HealthPolicy, Lifecycle, StatusCheck, TaskDefinition};
 use aurora_model::job_data::{
     Announcement, FieldError, HealthCheck, HealthChecker, JobData, Process,
 };
-use aurora_protocol::container::ContainerSpec;
 use aurora_protocol::order::Order;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -98,7 +97,8 @@ impl Definition {
         let mut job = job_json(order, own_command.as_deref())?;
         let (unfilled, _) = JobData::from_value(&job);
         // A task that expects its own file system must not run in the host's.
-        if let (None, Some(feature)) = (ContainerSpec::of(order), unfilled.container.feature()) {
+        let is_plain = order.container.is_plain();
+        if let Some(feature) = unfilled.container.feature().filter(|_| is_plain) {
             return Err(OrderDataError::Unsupported(feature));
         }
         let assigned = order.ports.iter().cloned().collect();
@@ -242,7 +242,7 @@ fn health_probe(checker: HealthChecker, ports: &BTreeMap<String, u16>) -> Option
 #[cfg(test)]
 mod tests {
     use super::super::logger::Destination;
-    use aurora_protocol::order::{Identity, Uri};
+    use aurora_protocol::order::Identity;
 
     fn order(data: &str) -> Order {
         Order {
@@ -269,16 +269,7 @@ mod tests {
                 is_switched: true,
             },
             kill_wait_ms: 60_000,
-            taken_at_ms: 1_700_000_000_000,
-            flags: "--nosetuid".to_owned(),
-            wrapper: Some("/opt/wrap".to_owned()),
-            wrapper_files: vec!["/opt/executor".to_owned()],
-            uris: vec![Uri {
-                value: "/f.tar".to_owned(),
-                extract: true,
-                output_file: Some("g".to_owned()),
-                is_cached: false,
-            }],
+            ..Order::default()
         }
     }
 

@@ -16,7 +16,6 @@ use super::os::{ExecContext, Namespaces, become_visitor, take_streams};
 use super::paths;
 use super::root::RootSpec;
 use super::startup::{close_inherited, enter_directory, shell};
-use aurora_protocol::container::ContainerSpec;
 use aurora_protocol::order::Order;
 use nix::sys::prctl::set_no_new_privs;
 use nix::sys::signal::SigSet;
@@ -122,7 +121,7 @@ impl ExecTarget {
             oom_score: super::runner::oom_score(&order),
             namespaces,
         })?;
-        if ContainerSpec::of(&order).is_some() {
+        if !order.container.is_plain() {
             // As for the task: a setuid program would trust the job's image or volumes.
             set_no_new_privs()?;
         }

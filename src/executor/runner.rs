@@ -20,8 +20,7 @@ use super::states;
 use super::terminate::{Terminator, has_last_words};
 use crate::supervise::{CheckId, Effect, Endpoint, Exit, KillReason, Run, Supervisor};
 use aurora_base::clock::{self, Instant};
-use aurora_model::{LaunchOrder, TaskState};
-use aurora_protocol::container::last_report_of_agent;
+use aurora_model::TaskState;
 use aurora_protocol::order::Order;
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -100,7 +99,7 @@ impl Runner {
         let directory = start.sandbox.join(LOGS);
         let mut new = Self {
             logs: Logs::new(directory, &start.order.identity, shared),
-            sequence: last_report_of_agent(&start.order),
+            sequence: start.order.reserved_sequence,
             start,
             runs: BTreeMap::new(),
             pids: BTreeMap::new(),
@@ -431,8 +430,9 @@ impl Runner {
         if state.is_terminal() {
             self.logs.finish();
         }
+        let exit = self.start.supervisor.exit().filter(|_| state.is_terminal());
         if let Some(link) = &mut self.start.link {
-            link.report(state, message.as_deref());
+            link.report(state, message.as_deref(), exit);
         }
         self.sequence += 1;
         let record = TaskRecord {
@@ -440,8 +440,10 @@ impl Runner {
             state: states::to_record(state),
             message: message.as_deref().map(checkpoint::cut_message),
             at_ms: clock::wall().as_ms(),
+            exit,
         };
-        self.start.writer.push(&Record::Task(record));
+        let level = self.start.order.feature_level;
+        self.start.writer.push_state(record, level);
     }
 
     fn record_process(&mut self, run: Run, event: ProcessEvent) {
@@ -571,11 +573,7 @@ fn ends_task(effect: &Effect) -> bool {
 
 /// How soon the kernel kills the processes of a task when memory is short: at least this.
 pub(super) fn oom_score(order: &Order) -> i32 {
-    if LaunchOrder::says_revocable(&order.metadata) {
-        FIRST_TO_GO
-    } else {
-        0
-    }
+    if order.is_revocable { FIRST_TO_GO } else { 0 }
 }
 
 fn output(logs: &Path, process: &str, run: Run, logger: Logger) -> Output {

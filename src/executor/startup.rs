@@ -19,7 +19,6 @@ use super::runner::{Runner, Start};
 use crate::supervise::Supervisor;
 use aurora_base::clock;
 use aurora_model::TaskState;
-use aurora_protocol::container::last_report_of_agent;
 use aurora_protocol::order::{Identity, Order};
 use aurora_zookeeper::Access;
 use nix::sys::prctl::set_child_subreaper;
@@ -218,7 +217,7 @@ fn serve_mesos(flags: &ExecutorFlags) -> Result<ExitCode, StartupError> {
             runner.run();
         }
         Err(why) => {
-            link.report(TaskState::Failed, Some(&why));
+            link.report(TaskState::Failed, Some(&why), None);
             mesos::finish(&mut link);
         }
     }
@@ -345,10 +344,11 @@ fn fail(order: &Order, checkpoint: File, why: &str) -> Result<(), StartupError> 
 fn push_failure(order: &Order, writer: &mut Writer, why: &str) -> Result<(), StartupError> {
     journal::note(format_args!("cannot run the task: {why}"));
     writer.push(&Record::Task(TaskRecord {
-        sequence: last_report_of_agent(order) + 1,
+        sequence: order.reserved_sequence + 1,
         state: TaskStateRecord::Failed,
         message: Some(checkpoint::cut_message(why)),
         at_ms: clock::wall().as_ms(),
+        exit: None,
     }));
     writer.flush().map_err(file_error(paths::CHECKPOINT))
 }

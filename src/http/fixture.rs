@@ -7,6 +7,7 @@ use super::tide_adapter::TideAdapter;
 use aurora_api::ApiReply;
 use aurora_base::clock::{self, Instant, Timestamp};
 use aurora_base::stats::Registry;
+use aurora_domain::placement::PendingReason;
 use aurora_engine::view::{AgentView, PendingGroup};
 use aurora_engine::view::{Lifecycle, View};
 use aurora_model::{
@@ -177,11 +178,14 @@ fn view(config: &Arc<TaskConfig>) -> View {
             config: Arc::clone(config),
             tasks: vec![TaskId::new("web-1")],
             penalty: Duration::from_secs(2),
-            reasons: vec!["Insufficient: cpus".to_owned(), "Host <busy>".to_owned()],
+            reasons: ["Insufficient: cpus", "Host <busy>"]
+                .map(|it| PendingReason::Text(it.into()))
+                .into(),
         }],
         agents: vec![AgentView {
             agent: AgentId::new("agent-1"),
             session: AgentSession(3),
+            profile: Default::default(),
             host: "host-1".to_owned(),
             connected: true,
             attributes: vec![Attribute {

@@ -5,6 +5,7 @@ use super::path;
 use super::state::Shared;
 use super::vars::json_response;
 use aurora_api::fetch_hosts;
+use aurora_domain::placement::PendingReason;
 use aurora_engine::view::{AgentView, PendingGroup};
 use aurora_model::{MaintenanceMode, PortRange, Resources};
 use aurora_storage::Tables;
@@ -99,7 +100,7 @@ fn pending_group(group: &PendingGroup) -> Value {
         "penaltyMs": u64::try_from(group.penalty.as_millis()).unwrap_or(u64::MAX),
         "taskIds": tasks,
         "name": group.config.job.to_string(),
-        "reason": format!("[{}]", group.reasons.join(", ")),
+        "reason": format!("[{}]", PendingReason::join(&group.reasons, ", ")),
     })
 }
 

@@ -1,5 +1,6 @@
 //! Demands of tasks on the machines that they run on.
 
+use aurora_base::{tagged_enum, tagged_struct};
 use std::collections::BTreeSet;
 
 /// A demand on one attribute of the machine.
@@ -24,3 +25,6 @@ pub enum ConstraintKind {
         values: BTreeSet<String>,
     },
 }
+
+tagged_struct!(Constraint { 0 name, 1 kind });
+tagged_enum!(ConstraintKind { 0 Limit(limit), 1 Value { 0 negated, 1 values } });

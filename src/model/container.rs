@@ -1,5 +1,7 @@
 //! The containers that tasks run in.
 
+use aurora_base::{tagged_enum, tagged_struct};
+
 /// The container of a task.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Container {
@@ -41,6 +43,16 @@ impl Container {
             } => Some("AppC images"),
             Self::Docker { .. } | Self::Mesos { .. } => None,
         }
+    }
+
+    /// Whether tasks run in the file system of an image.
+    pub fn has_image(&self) -> bool {
+        !matches!(self, Self::Mesos { image: None, .. })
+    }
+
+    /// Whether a Docker engine runs the tasks.
+    pub fn is_docker(&self) -> bool {
+        matches!(self, Self::Docker { .. })
     }
 
     /// Whether tasks see the machine as it is.
@@ -139,4 +151,14 @@ pub enum VolumeMode {
     ReadOnly,
     /// Read and written.
     ReadWrite,
+}
+
+tagged_struct! {
+    DockerParameter { 0 name, 1 value }
+    Volume { 0 container_path, 1 host_path, 2 mode }
+}
+tagged_enum! {
+    Container { 0 Docker { 0 image, 1 parameters }, 1 Mesos { 0 image, 1 volumes } }
+    Image { 0 Appc { 0 name, 1 image_id }, 1 Docker { 0 name, 1 tag } }
+    VolumeMode { 0 ReadOnly, 1 ReadWrite }
 }

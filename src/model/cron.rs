@@ -3,6 +3,7 @@
 
 use super::job::JobConfiguration;
 use aurora_base::clock::Timestamp;
+use aurora_base::{tagged_enum, tagged_struct};
 use std::sync::Arc;
 
 /// How many of a job's latest runs are remembered.
@@ -139,5 +140,22 @@ impl CronJob {
             };
             self.runs.remove(oldest);
         }
+    }
+}
+
+tagged_struct! {
+    CronJob { 0 job, 1 zone, 2 version, 3 cursor, 4 runs }
+    CronRun { 0 number, 1 trigger, 2 at, 3 decided, 4 outcome }
+}
+tagged_enum! {
+    CronTrigger { 0 Schedule, 1 User(user) }
+    CronOutcome {
+        0 Cancelled,
+        1 Ended { 0 started, 1 ended, 2 failed },
+        2 Missed { 0 first, 1 count },
+        3 Overtaken,
+        4 Started { 0 at, 1 instances },
+        5 Waiting,
+        6 WouldOverlap,
     }
 }

@@ -3,6 +3,7 @@
 use super::task::SlaPolicy;
 use arcstr::ArcStr;
 use aurora_base::clock::Timestamp;
+use aurora_base::{tagged_enum, tagged_newtype, tagged_struct};
 use std::collections::BTreeSet;
 use std::fmt;
 
@@ -43,9 +44,6 @@ impl fmt::Debug for AgentId {
 /// One run of an agent's program: a launch planned for another session is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct AgentSession(pub u64);
-
-/// The attribute by which an agent says that its pages are on another port than usual, or nowhere.
-pub const OBSERVER_PORT: &str = "observer_port";
 
 /// A property of a machine.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -95,3 +93,11 @@ pub struct MaintenanceRequest {
     /// The time of the request.
     pub created: Timestamp,
 }
+
+tagged_newtype!(AgentId, AgentSession);
+tagged_struct! {
+    Attribute { 0 name, 1 values }
+    HostAttributes { 0 host, 1 agent, 2 attributes, 3 mode }
+    MaintenanceRequest { 0 host, 1 default_policy, 2 timeout_secs, 3 created }
+}
+tagged_enum!(MaintenanceMode { 0 None, 1 Scheduled, 2 Draining, 3 Drained });

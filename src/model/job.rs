@@ -2,6 +2,8 @@
 
 use super::identifier::{IdentifierError, check_identifier};
 use super::task::TaskConfig;
+use aurora_base::tagged::{DecodeError, Decoder, Encoder, Tagged};
+use aurora_base::{tagged_enum, tagged_struct};
 use std::fmt;
 use std::sync::Arc;
 
@@ -101,6 +103,24 @@ pub struct JobConfiguration {
     pub task: Arc<TaskConfig>,
     /// How many instances.
     pub instance_count: u32,
+}
+
+tagged_struct! {
+    JobConfiguration {
+        0 key, 1 owner, 2 cron_schedule, 3 cron_collision_policy, 4 task, 5 instance_count,
+    }
+}
+tagged_enum!(CronCollisionPolicy { 0 KillExisting, 1 CancelNew, 2 RunOverlap });
+
+impl Tagged for JobKey {
+    fn encode(&self, out: &mut Encoder) {
+        out.scalar(&(self.role(), self.environment(), self.name()));
+    }
+
+    fn decode(input: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+        let (role, environment, name) = input.scalar()?;
+        Self::new(role, environment, name).map_err(|_| DecodeError::Invalid("job key"))
+    }
 }
 
 #[cfg(test)]

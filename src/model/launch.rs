@@ -1,10 +1,12 @@
 //! Orders to agents to run tasks, and agents' reports about them.
 
 use super::container::{Container, Volume};
+use super::event::Exit;
 use super::job::JobKey;
 use super::resources::{NamedPorts, Resources};
 use super::task::{FetcherUri, InstanceId, TaskId};
 use aurora_base::clock::Timestamp;
+use aurora_base::{tagged_enum, tagged_struct};
 
 /// An order to run a task, with all that the agent needs for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,22 +33,10 @@ pub struct LaunchOrder {
     pub setup: ExecutorSetup,
     /// Files that are put into the sandbox first.
     pub uris: Vec<FetcherUri>,
-}
-
-impl LaunchOrder {
-    /// The metadata key that, with the value `true`, marks a task on revocable resources: it gets
-    /// processor time last, and ends first when memory is short.
-    pub const REVOCABLE: &str = "org.apache.aurora.revocable";
-
-    /// The metadata key whose value names, for people, a feature that the task needs. An agent
-    /// without that feature refuses the task instead of running it without.
-    pub const REQUIRES: &str = "org.apache.aurora.requires";
-
-    /// Whether metadata mark a task as revocable. A job that does this itself harms nobody else.
-    pub fn says_revocable(metadata: &[(String, String)]) -> bool {
-        let named = |(name, value): &(String, String)| name == Self::REVOCABLE && value == "true";
-        metadata.iter().any(named)
-    }
+    /// Whether it runs on revocable resources: it gets CPU time last and is killed first when memory is short.
+    pub is_revocable: bool,
+    /// The cluster's feature level. The agent stores nothing about the task that a rollback could not read.
+    pub feature_level: u32,
 }
 
 /// The way to start executors, the same for all tasks of a cluster. The default is the agent's own
@@ -101,4 +91,16 @@ pub struct TaskReport {
     pub message: Option<String>,
     /// When it happened.
     pub at: Timestamp,
+    /// How the process that decided the outcome exited.
+    pub exit: Option<Exit>,
 }
+
+tagged_struct! {
+    LaunchOrder {
+        0 task, 1 job, 2 instance, 3 executor, 4 data, 5 resources, 6 ports, 7 metadata, 8 container,
+        9 setup, 10 uris, 11 is_revocable, 12 feature_level,
+    }
+    ExecutorSetup { 0 flags, 1 path, 2 resources, 3 mounts }
+    TaskReport { 0 task, 1 sequence, 2 state, 3 message, 4 at, 5 exit }
+}
+tagged_enum!(TaskState { 0 Failed, 1 Finished, 2 Killed, 3 Lost, 4 Running, 5 Starting });

@@ -1,12 +1,14 @@
 //! Plain values of the domain, valid by construction, with no behaviour over time.
 //!
-//! Nothing here is stored or sent as it is: stored and wire types are frozen copies elsewhere, so that
-//! these may change freely. No type here derives `Serialize`.
+//! Stored and transmitted types list their field numbers beside their definition. Those numbers are frozen: read
+//! [`aurora_base::tagged`] before changing such a type.
 #![forbid(unsafe_code)]
 
+mod agent;
 mod constraint;
 mod container;
 mod cron;
+mod event;
 mod host;
 mod identifier;
 mod job;
@@ -18,13 +20,15 @@ mod status;
 mod task;
 pub mod tier;
 mod update;
+pub mod v1;
 
+pub use agent::{AgentProfile, AgentState, Capabilities, Capability, ObserverPort};
 pub use constraint::{Constraint, ConstraintKind};
 pub use container::{Container, DockerParameter, Image, Volume, VolumeMode};
 pub use cron::{CRON_RUNS_KEPT, CronJob, CronOutcome, CronRun, CronTrigger, MISSED_COUNTED};
+pub use event::{Cause, Exit, TaskEvent};
 pub use host::{
     AgentId, AgentSession, Attribute, HostAttributes, MaintenanceMode, MaintenanceRequest,
-    OBSERVER_PORT,
 };
 pub use identifier::{IdentifierError, check_identifier, is_identifier};
 pub use job::{CronCollisionPolicy, JobConfiguration, JobKey};
@@ -34,7 +38,7 @@ pub use resources::{MilliCpus, NamedPorts, PortRange, Ports, Resources};
 pub use status::ScheduleStatus;
 pub use task::{
     ExecutorConfig, FetcherUri, InstanceId, InstanceKey, Metadata, PartitionPolicy, ScheduledTask,
-    SlaPolicy, TaskConfig, TaskEvent, TaskId, UNSECURE,
+    SlaPolicy, TaskConfig, TaskId, UNSECURE,
 };
 pub use update::{
     InstanceConfig, InstanceRange, InstanceUpdateEvent, JobUpdate, PulseStatus, UpdateAction,

@@ -1,5 +1,6 @@
 //! Resources: what tasks need and machines have.
 
+use aurora_base::{tagged_newtype, tagged_struct};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Processor time in thousandths of a core.
@@ -134,6 +135,12 @@ impl Ports {
 
 /// Ports that a task was given, by name.
 pub type NamedPorts = BTreeMap<String, u16>;
+
+tagged_newtype!(MilliCpus, Ports);
+tagged_struct! {
+    Resources { 0 cpus, 1 ram_mb, 2 disk_mb, 3 ports, 4 gpus }
+    PortRange { 0 first, 1 last }
+}
 
 #[cfg(test)]
 mod tests {

@@ -1,5 +1,6 @@
 //! The states of a scheduled task.
 
+use aurora_base::tagged_enum;
 use std::fmt;
 
 /// The state of a task, with the numbers of the Thrift enum `ScheduleStatus`.
@@ -116,6 +117,13 @@ impl ScheduleStatus {
 impl fmt::Display for ScheduleStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())
+    }
+}
+
+tagged_enum! {
+    ScheduleStatus {
+        0 Pending, 1 Starting, 2 Running, 3 Finished, 4 Failed, 5 Killed, 6 Killing, 7 Lost, 9 Assigned,
+        11 Init, 12 Restarting, 13 Preempting, 16 Throttled, 17 Draining, 18 Partitioned,
     }
 }
 

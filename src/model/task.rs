@@ -2,6 +2,7 @@
 
 use super::constraint::Constraint;
 use super::container::Container;
+use super::event::TaskEvent;
 use super::host::AgentId;
 use super::job::JobKey;
 use super::resources::{NamedPorts, Resources};
@@ -9,6 +10,8 @@ use super::status::ScheduleStatus;
 use arcstr::ArcStr;
 use aurora_base::clock::Timestamp;
 use aurora_base::rng::Rng;
+use aurora_base::tagged::{DecodeError, Decoder, Encoder, Tagged};
+use aurora_base::{tagged_enum, tagged_struct};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
@@ -190,17 +193,31 @@ pub struct TaskConfig {
     pub container: Container,
 }
 
-/// An event in a task's history: it took a state.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TaskEvent {
-    /// When.
-    pub at: Timestamp,
-    /// The state it took.
-    pub status: ScheduleStatus,
-    /// Why, for people.
-    pub message: Option<ArcStr>,
-    /// The host of the scheduler that recorded it.
-    pub scheduler: Option<ArcStr>,
+impl TaskConfig {
+    /// A configuration of `job` whose other fields are empty.
+    pub fn empty(job: JobKey) -> Self {
+        Self {
+            job,
+            owner: None,
+            is_service: false,
+            priority: 0,
+            max_task_failures: 0,
+            production: false,
+            tier: None,
+            resources: Resources::default(),
+            port_names: BTreeSet::new(),
+            names_gpus: false,
+            constraints: BTreeSet::new(),
+            fetcher_uris: BTreeSet::new(),
+            task_links: BTreeMap::new(),
+            contact_email: None,
+            executor: None,
+            metadata: BTreeSet::new(),
+            partition_policy: None,
+            sla_policy: None,
+            container: Container::default(),
+        }
+    }
 }
 
 /// A task as the scheduler stores it. There may be millions, so its texts are shared and take one word each.
@@ -239,6 +256,40 @@ impl ScheduledTask {
     /// The time of its last event.
     pub fn last_event_at(&self) -> Option<Timestamp> {
         self.events.last().map(|e| e.at)
+    }
+}
+
+tagged_struct! {
+    Metadata { 0 key, 1 value }
+    FetcherUri { 0 value, 1 extract, 2 cache, 3 output_file }
+    ExecutorConfig { 0 name, 1 data }
+    PartitionPolicy { 0 reschedule, 1 delay_secs }
+    TaskConfig shared {
+        0 job, 1 owner, 2 is_service, 3 priority, 4 max_task_failures, 5 production, 6 tier, 7 resources,
+        8 port_names, 9 names_gpus, 10 constraints, 11 fetcher_uris, 12 task_links, 13 contact_email,
+        14 executor, 15 metadata, 16 partition_policy, 17 sla_policy, 18 container,
+    }
+    ScheduledTask {
+        0 id, 1 config, 2 instance, 3 status, 4 failure_count, 5 times_partitioned, 6 ancestor, 7 agent,
+        8 host, 9 ports, 10 events,
+    }
+}
+tagged_enum! {
+    SlaPolicy {
+        0 Coordinator { 0 url, 1 status_key },
+        1 Count { 0 count, 1 duration_secs },
+        2 Percentage { 0 milli_percent, 1 duration_secs },
+    }
+}
+
+/// A plain string: ids rarely repeat in a record, so references would only cost time.
+impl Tagged for TaskId {
+    fn encode(&self, out: &mut Encoder) {
+        out.scalar(self.as_str());
+    }
+
+    fn decode(input: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+        input.scalar().map(Self::new)
     }
 }
 

@@ -4,6 +4,8 @@ use super::job::JobKey;
 use super::task::{InstanceId, Metadata, TaskConfig};
 use arcstr::ArcStr;
 use aurora_base::clock::Timestamp;
+use aurora_base::tagged::{DecodeError, Decoder, Encoder, Tagged};
+use aurora_base::{tagged_enum, tagged_struct};
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
@@ -368,6 +370,46 @@ pub struct InstanceUpdateEvent {
     pub action: UpdateAction,
     /// More about it.
     pub message: Option<ArcStr>,
+}
+
+tagged_struct! {
+    UpdateKey { 0 job, 1 id }
+    InstanceConfig { 0 config, 1 instances }
+    UpdateSettings {
+        0 strategy, 1 max_per_instance_failures, 2 max_failed_instances, 3 min_wait_in_running_ms,
+        4 rollback_on_failure, 5 only, 6 block_if_no_pulses_after_ms, 7 sla_aware, 8 group_size,
+        9 wait_for_batch_completion,
+    }
+    JobUpdate { 0 key, 1 user, 2 metadata, 3 initial, 4 desired, 5 settings }
+    UpdateEvent { 0 at, 1 status, 2 user, 3 message }
+    InstanceUpdateEvent { 0 instance, 1 at, 2 action, 3 message }
+}
+tagged_enum! {
+    UpdateStatus {
+        0 RollingForward, 1 RollingBack, 2 RollForwardPaused, 3 RollBackPaused, 4 RolledForward,
+        5 RolledBack, 6 Aborted, 7 Error, 8 Failed, 9 RollForwardAwaitingPulse, 10 RollBackAwaitingPulse,
+    }
+    UpdateAction {
+        1 Updated, 2 RolledBack, 3 Updating, 4 RollingBack, 5 UpdateFailed, 6 RollbackFailed,
+    }
+    PulseStatus { 0 Ok, 1 Finished }
+    UpdateStrategy {
+        0 Batch { 0 group_size, 1 autopause },
+        1 Queue { 0 group_size },
+        2 VariableBatch { 0 group_sizes, 1 autopause },
+    }
+}
+
+impl Tagged for InstanceRange {
+    fn encode(&self, out: &mut Encoder) {
+        out.scalar(&(self.first, self.last));
+    }
+
+    fn decode(input: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+        let (first, last) = input.scalar()?;
+        let range = (first <= last).then_some(Self { first, last });
+        range.ok_or(DecodeError::Invalid("range of instances"))
+    }
 }
 
 #[cfg(test)]

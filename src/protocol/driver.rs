@@ -6,10 +6,15 @@
 
 use aurora_base::clock::Timestamp;
 use aurora_model::{
-    AgentId, AgentSession, Attribute, HostAttributes, LaunchOrder, Ports, Resources, ScheduledTask,
-    TaskId, TaskReport,
+    AgentId, AgentProfile, AgentSession, Attribute, HostAttributes, LaunchOrder, Ports, Resources,
+    ScheduledTask, TaskId, TaskReport,
 };
 use std::sync::Arc;
+
+/// The label of a Mesos status update in which our executor reports an exit status.
+pub const EXIT_STATUS_LABEL: &str = "org.apache.aurora.exit_status";
+/// The label in which it reports the signal that terminated a process.
+pub const EXIT_SIGNAL_LABEL: &str = "org.apache.aurora.exit_signal";
 
 /// A machine that offers itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +33,8 @@ pub struct AgentOffer {
     pub ports: Ports,
     /// Its properties.
     pub attributes: Vec<Attribute>,
+    /// Its state and abilities.
+    pub profile: AgentProfile,
 }
 
 /// A command of the scheduler to a machine.

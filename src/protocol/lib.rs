@@ -2,7 +2,7 @@
 #![forbid(unsafe_code)]
 
 pub mod agent;
-pub mod container;
 pub mod driver;
+mod metadata_v1;
 pub mod order;
 pub mod task_calls;

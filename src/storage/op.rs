@@ -4,6 +4,7 @@ use super::reply::CachedReply;
 use super::updates::UpdateOp;
 use arcstr::ArcStr;
 use aurora_base::clock::Timestamp;
+use aurora_base::{tagged_enum, tagged_struct};
 use aurora_model::{
     AgentId, CronJob, CronRun, HostAttributes, InstanceId, JobKey, MaintenanceRequest, NamedPorts,
     Quota, ScheduledTask, TaskConfig, TaskEvent, TaskId, UpdateKey,
@@ -80,7 +81,7 @@ pub enum Op {
     },
     /// Stores a cron job.
     SetCronJob(Arc<CronJob>),
-    /// Stores the id under which a Mesos master knows us.
+    /// Stores the id under which a Mesos master knows us. Replaces the fingerprint of the agents' key.
     SetFrameworkId(String),
     /// Stores what is known of a machine.
     SetHost(Arc<HostAttributes>),
@@ -111,6 +112,18 @@ pub enum Op {
     SetMaintenance(Arc<MaintenanceRequest>),
     /// Changes job updates.
     Update(UpdateOp),
+    /// Stores the fingerprint of the agents' key. Replaces the framework id: a cluster has one or the other.
+    SetAgentKey(String),
+    /// Removes the record of a host. Needs feature level [`Op::REMOVE_HOST_LEVEL`].
+    RemoveHost {
+        /// Its name.
+        host: String,
+    },
+}
+
+impl Op {
+    /// The feature level that introduced [`Op::RemoveHost`].
+    pub const REMOVE_HOST_LEVEL: u32 = 2;
 }
 
 /// A scheduler that leads, as it has announced itself.
@@ -143,3 +156,29 @@ pub enum ApplyError {
     #[error("update {0} exists already")]
     UpdateExists(UpdateKey),
 }
+
+tagged_enum! {
+    Op {
+        0 AddTasks { 0 config, 1 tasks, 2 event },
+        1 Assign { 0 task, 1 agent, 2 host, 3 ports, 4 event },
+        2 ForgetAnswers { 0 before },
+        3 NoteCronRun { 0 job, 1 run, 2 cursor },
+        4 RemoveCronJob { 0 job },
+        5 RemoveTask { 0 task },
+        6 ReplaceTask { 0 ancestor, 1 task, 2 event },
+        7 RestoreTask(task),
+        8 SetAnswer { 0 request, 1 answer },
+        9 SetCronJob(job),
+        10 SetFrameworkId(id),
+        11 SetHost(host),
+        12 SetQuota { 0 role, 1 quota },
+        13 SetStatus { 0 task, 1 event, 2 failed },
+        14 SetLeader(leader),
+        15 RemoveMaintenance { 0 host },
+        16 SetMaintenance(request),
+        17 Update(op),
+        18 SetAgentKey(fingerprint),
+        19 RemoveHost { 0 host } since 2,
+    }
+}
+tagged_struct!(Leader { 0 term, 1 http, 2 agents });

@@ -132,12 +132,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     fn event(status: ScheduleStatus) -> TaskEvent {
-        TaskEvent {
-            at: Timestamp(1),
-            status,
-            message: None,
-            scheduler: None,
-        }
+        TaskEvent::new(Timestamp(1), status)
     }
 
     fn add(tables: &mut Tables, role: &str, env: &str, name: &str) {

@@ -211,8 +211,11 @@ mod tests {
     use super::*;
     use crate::Snapshot;
     use crate::op::Leader;
-    use crate::stored::encode;
     use std::sync::Arc;
+
+    fn encode(record: &Record) -> Vec<u8> {
+        crate::stored::encode(record, 2)
+    }
 
     /// A change that says who leads. `mark` tells it from others of its term and version.
     fn change(term: u64, version: u64, mark: &str) -> Vec<u8> {

@@ -1,6 +1,7 @@
 //! Answers to commands, kept for a while so that a repeated request gets the first answer again.
 
 use aurora_base::clock::Timestamp;
+use aurora_base::{tagged_enum, tagged_struct};
 use aurora_model::{PulseStatus, UpdateKey};
 
 /// The outcome of a command.
@@ -77,4 +78,13 @@ pub struct CachedReply {
     pub at: Timestamp,
     /// The answer itself.
     pub reply: Reply,
+}
+
+tagged_struct! {
+    Reply { 0 code, 1 messages, 2 result }
+    CachedReply { 0 at, 1 reply }
+}
+tagged_enum! {
+    ReplyCode { 0 Ok, 1 InvalidRequest, 2 JobUpdatingError, 3 Error }
+    ReplyResult { 0 Pulse(status), 1 Update(key) }
 }

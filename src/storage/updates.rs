@@ -2,6 +2,7 @@
 
 use super::op::ApplyError;
 use aurora_base::clock::Timestamp;
+use aurora_base::tagged_enum;
 use aurora_model::{
     InstanceId, InstanceUpdateEvent, JobKey, JobUpdate, UpdateAction, UpdateEvent, UpdateKey,
     UpdateStatus,
@@ -39,6 +40,15 @@ pub enum UpdateOp {
         /// Its first event; its state is the update's.
         event: UpdateEvent,
     },
+}
+
+tagged_enum! {
+    UpdateOp {
+        0 Event { 0 key, 1 event },
+        1 InstanceEvents { 0 key, 1 events },
+        2 Remove { 0 key },
+        3 Start { 0 update, 1 event },
+    }
 }
 
 /// One more than the highest number of an action.

@@ -4,7 +4,7 @@
 use crate::fixture::{Directory, TIMEOUT, executor_path, processes_of};
 use aurora_agent::host::{HostConfig, TaskHost};
 use aurora_base::rng::Rng;
-use aurora_model::{JobKey, LaunchOrder, Resources, TaskId, TaskState};
+use aurora_model::{JobKey, LaunchOrder, TaskId, TaskState};
 use aurora_net::rt;
 use std::collections::BTreeMap;
 use std::fs;
@@ -40,16 +40,10 @@ fn order(root: &Path, n: u32) -> LaunchOrder {
         task: TaskId::new(&format!("t{n}")),
         job: JobKey::new("nobody", "test", "job").unwrap(),
         instance: n,
-        executor: "AuroraExecutor".to_owned(),
         data: format!(
             r#"{{"task": {{"processes": [{{"name": "main", "cmdline": "{cmdline}"}}]}}}}"#
         ),
-        resources: Resources::default(),
-        ports: BTreeMap::new(),
-        metadata: Vec::new(),
-        container: Default::default(),
-        setup: Default::default(),
-        uris: Vec::new(),
+        ..aurora_testkit::agents::launch_order()
     }
 }
 

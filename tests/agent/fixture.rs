@@ -137,17 +137,11 @@ impl Task {
             cpus_milli: 100,
             ram_mb: 16,
             disk_mb: 16,
-            gpus: 0,
             ports: vec![("http".to_owned(), 31_337)],
-            metadata: Vec::new(),
             hostname: "one.example".to_owned(),
             identity: task_identity(),
             kill_wait_ms: 60_000,
-            taken_at_ms: 0,
-            flags: String::new(),
-            wrapper: None,
-            wrapper_files: Vec::new(),
-            uris: Vec::new(),
+            ..Order::default()
         };
         change(&mut order);
         let Identity { uid, gid, .. } = order.identity;

@@ -4,7 +4,7 @@ use crate::fixture::{Directory, TIMEOUT, executor_path, processes_of, until};
 use aurora_agent::host::{HostConfig, LaunchError, TaskHost};
 use aurora_base::clock::{self, Instant};
 use aurora_executor::checkpoint::{Record, Tail};
-use aurora_model::{JobKey, LaunchOrder, Resources, TaskId, TaskReport, TaskState};
+use aurora_model::{JobKey, LaunchOrder, TaskId, TaskReport, TaskState};
 use aurora_net::rt;
 use aurora_testkit::require_root;
 use nix::sys::signal::{Signal, kill};
@@ -39,15 +39,8 @@ pub fn order(task: &str, data: &str) -> LaunchOrder {
     LaunchOrder {
         task: TaskId::new(task),
         job: JobKey::new(role(), "test", "job").unwrap(),
-        instance: 0,
-        executor: "AuroraExecutor".to_owned(),
         data: data.to_owned(),
-        resources: Resources::default(),
-        ports: Default::default(),
-        metadata: Vec::new(),
-        container: Default::default(),
-        setup: Default::default(),
-        uris: Vec::new(),
+        ..aurora_testkit::agents::launch_order()
     }
 }
 

@@ -99,19 +99,13 @@ impl World {
         let mut order = LaunchOrder {
             task: TaskId::new(TASK),
             job: JobKey::new("nobody", "test", "job").unwrap(),
-            instance: 0,
-            executor: "AuroraExecutor".to_owned(),
             data: format!(r#"{{"task": {{"processes": [{processes}]}}}}"#),
             resources: Resources {
                 ram_mb,
                 disk_mb,
                 ..Resources::default()
             },
-            ports: Default::default(),
-            metadata: Vec::new(),
-            container: Default::default(),
-            setup: Default::default(),
-            uris: Vec::new(),
+            ..aurora_testkit::agents::launch_order()
         };
         change(&mut order);
         rt::block_on(self.host().launch(order)).unwrap();
@@ -623,8 +617,7 @@ fn a_task_on_what_was_lent_comes_last_and_goes_first() {
     let processes = format!(r#"{{"name": "main", "cmdline": {line}}}"#);
     world.launch_with(&processes, 64, 64, |order| {
         order.resources.cpus = aurora_model::MilliCpus(2_000);
-        let pair = (LaunchOrder::REVOCABLE.to_owned(), "true".to_owned());
-        order.metadata.push(pair);
+        order.is_revocable = true;
     });
     world.wait(TaskState::Running);
     let read = |name: &str| {

@@ -282,6 +282,7 @@ fn after_a_reboot_tasks_are_lost_and_recorded_numbers_are_not_trusted() {
             state: TaskStateRecord::Running,
             message: None,
             at_ms,
+            exit: None,
         }),
     ];
     let name = "www-prod-web-0-x";

@@ -15,20 +15,17 @@ fn script(path: &Path, text: &str) {
 }
 
 #[test]
-fn a_task_that_requires_what_the_agent_does_not_know_never_starts() {
-    let root = Directory::new("refused-requires");
+fn job_metadata_cannot_request_a_container() {
+    let root = Directory::new("metadata-container");
     let agent = Agent::open(config(&root.0));
-    let mut order = order("t", &data("touch ran"));
-    let pair = ("org.apache.aurora.requires", "Container images");
-    order.metadata = vec![(pair.0.to_owned(), pair.1.to_owned())];
-    rt::block_on(agent.host.launch(order)).unwrap();
-    let end = agent.wait("t", TaskState::Failed);
-    let why = end.message.unwrap();
-    assert!(
-        why.starts_with("Container images are not supported"),
-        "{why}"
-    );
-    assert!(!agent.sandbox("t").exists());
+    for (task, feature_level) in [("v1", 1), ("v2", 2)] {
+        let mut order = order(task, &data("true"));
+        let spec = r#"{"docker": ["127.0.0.1:1/none", []]}"#;
+        order.metadata = vec![("org.apache.aurora.container".to_owned(), spec.to_owned())];
+        order.feature_level = feature_level;
+        rt::block_on(agent.host.launch(order)).unwrap();
+        agent.wait(task, TaskState::Finished);
+    }
 }
 
 #[test]

@@ -108,6 +108,8 @@ impl Machines {
                 ports: Ports::default(),
                 attributes: Vec::new(),
                 timing: Timing::default(),
+                revocable: Resources::default(),
+                observer: aurora_model::ObserverPort::Default,
             };
             rt::spawn("machine", live(config, index, Arc::clone(&served))).detach();
         }

@@ -64,8 +64,6 @@ fn order(task: &str, cmdline: &str) -> LaunchOrder {
     LaunchOrder {
         task: TaskId::new(task),
         job: JobKey::new("nobody", "bench", "job").unwrap(),
-        instance: 0,
-        executor: "AuroraExecutor".to_owned(),
         data: format!(
             r#"{{"task": {{"processes": [{{"name": "main", "cmdline": "{cmdline}"}}]}}}}"#
         ),
@@ -74,11 +72,7 @@ fn order(task: &str, cmdline: &str) -> LaunchOrder {
             disk_mb: 128,
             ..Resources::default()
         },
-        ports: BTreeMap::new(),
-        metadata: Vec::new(),
-        container: Default::default(),
-        setup: Default::default(),
-        uris: Vec::new(),
+        ..aurora_testkit::agents::launch_order()
     }
 }
 

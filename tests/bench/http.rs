@@ -19,6 +19,7 @@ mod figures;
 
 use aurora_access::{Access, AccessOptions, Mechanism, RealmSource, hash_password};
 use aurora_base::clock::{Instant, Timestamp};
+use aurora_domain::placement::{PendingReason, ResourceKind};
 use aurora_engine::view::{AgentView, PendingGroup};
 use aurora_engine::view::{Lifecycle, View};
 use aurora_http::{ApiCall, ApiReply, ApiService, BoxFuture, HttpState, Source};
@@ -97,6 +98,7 @@ fn rules() -> Arc<Access> {
 
 fn machine(number: u32) -> AgentView {
     AgentView {
+        profile: Default::default(),
         agent: AgentId::new(&format!("agent-{number}")),
         session: AgentSession(1),
         host: format!("host-{number}"),
@@ -121,7 +123,7 @@ fn large() -> Idle {
         config: Arc::clone(&config),
         tasks: tasks.iter().map(|(_, id)| id.clone()).collect(),
         penalty: Duration::from_secs(1),
-        reasons: vec!["Insufficient: CPU".to_owned()],
+        reasons: vec![PendingReason::Insufficient(ResourceKind::Cpu)],
     };
     let mut tables = Tables::default();
     let added = Op::AddTasks {

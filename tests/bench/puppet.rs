@@ -13,7 +13,7 @@ use aurora_net::frames::{self, Connection};
 use aurora_net::keys::{self, KeyKind, SecretKey};
 use aurora_net::rt;
 use aurora_protocol::agent::{
-    AgentMessage, Hello, MESSAGE_BYTES_MAX, Order, REPORTS_PER_MESSAGE, SchedulerMessage, VERSION,
+    AgentMessage, Hello, MESSAGE_BYTES_MAX, Order, REPORTS_PER_MESSAGE, SchedulerMessage, Version,
 };
 use aurora_testkit::tasks;
 use smol::net::TcpStream as AsyncStream;
@@ -57,8 +57,9 @@ impl Puppet {
             mut writer,
             ..
         } = dialing.await.ok()?;
-        let hello = AgentMessage::Hello(Hello {
-            version: VERSION,
+        let hello = AgentMessage::Hello(Box::new(Hello {
+            profile: Default::default(),
+            waits_for_leader: false,
             agent: self.id.clone(),
             session: AgentSession(1),
             place: self.id.as_str().to_owned(),
@@ -73,8 +74,8 @@ impl Puppet {
             ports: Ports::default(),
             attributes: Vec::new(),
             highest_term: self.term,
-        });
-        writer.send(&hello.encode()?).await.ok()?;
+        }));
+        writer.send(&hello.encode(Version::V2)?).await.ok()?;
         match SchedulerMessage::decode(&reader.receive().await.ok()?).ok()? {
             SchedulerMessage::Welcome { term } => self.term = term,
             _ => return None,
@@ -89,7 +90,7 @@ impl Puppet {
                 last: index == last,
                 reports,
             };
-            writer.send(&tasks.encode()?).await.ok()?;
+            writer.send(&tasks.encode(Version::V2)?).await.ok()?;
         }
         loop {
             let received = rt::timeout(Duration::from_secs(1), reader.receive()).await;
@@ -98,7 +99,7 @@ impl Puppet {
                 Ok(bytes) => self.obey(SchedulerMessage::decode(&bytes.ok()?).ok()?, counts),
             };
             if let Some(reply) = reply {
-                writer.send(&reply.encode()?).await.ok()?;
+                writer.send(&reply.encode(Version::V2)?).await.ok()?;
             }
         }
     }

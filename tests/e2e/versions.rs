@@ -81,13 +81,13 @@ fn replace(ensemble: &mut Ensemble, index: usize, program: &Path) {
 #[test]
 fn an_ensemble_is_upgraded_member_by_member_and_an_old_version_holds_nobody_up() {
     let mut ensemble = Ensemble::new("versions");
-    let old = stamped(&ensemble.world.dir, "0.1.0", 1);
-    let new = stamped(&ensemble.world.dir, "0.2.0-rc1", 2);
+    let old = stamped(&ensemble.world.dir, "1.0.0", 2);
+    let new = stamped(&ensemble.world.dir, "1.1.0-rc1", 3);
     let said = Command::new(&new)
         .args(["scheduler", "--version"])
         .output()
         .unwrap();
-    assert_eq!(text(&said).trim(), "aurora-scheduler 0.2.0-rc1");
+    assert_eq!(text(&said).trim(), "aurora-scheduler 1.1.0-rc1");
     ensemble.flags = vec!["-feature_level_delay=0secs".to_owned()];
     for (index, program) in [&new, &new, &old].into_iter().enumerate() {
         ensemble.members[index].program.clone_from(program);
@@ -108,13 +108,13 @@ fn an_ensemble_is_upgraded_member_by_member_and_an_old_version_holds_nobody_up()
     let tasks_run = run(&ensemble, "first", &[]);
     assert_eq!(
         level(&ensemble, leader),
-        Some(1),
+        Some(2),
         "one member reads no more"
     );
 
     // All read it: it is written.
     replace(&mut ensemble, 2, &new);
-    wait("the level to rise", || level(&ensemble, 0) == Some(2));
+    wait("the level to rise", || level(&ensemble, 0) == Some(3));
     ensemble.wait_for_leader();
     let mut tasks_run = run(&ensemble, "second", &tasks_run);
 

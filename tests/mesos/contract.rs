@@ -136,15 +136,10 @@ fn launch(offer: &AgentOffer, task: &Arc<ScheduledTask>) -> DriverCommand {
     let order = LaunchOrder {
         task: task.id.clone(),
         job: task.job().clone(),
-        instance: 0,
         executor: executor.name.unwrap(),
         data: executor.data.unwrap(),
         resources: NEEDS,
-        ports: Default::default(),
-        metadata: Vec::new(),
-        container: Default::default(),
-        setup: ExecutorSetup::default(),
-        uris: Vec::new(),
+        ..agents::launch_order()
     };
     DriverCommand::Launch {
         agent: offer.agent.clone(),

@@ -1,6 +1,9 @@
 //! Builders for agents. Tests set further fields with struct update syntax.
 
-use aurora_model::{AgentId, AgentSession, HostAttributes, MaintenanceMode, Ports, Resources};
+use aurora_model::{
+    AgentId, AgentProfile, AgentSession, Container, ExecutorSetup, HostAttributes, JobKey,
+    LaunchOrder, MaintenanceMode, NamedPorts, Ports, Resources, TaskId,
+};
 use aurora_protocol::driver::AgentOffer;
 
 /// An offer without resources or attributes, in the agent's first session.
@@ -11,6 +14,7 @@ pub fn offer(agent: AgentId, host: &str) -> AgentOffer {
         host: host.to_owned(),
         total: Resources::default(),
         ports: Ports::default(),
+        profile: AgentProfile::default(),
         attributes: Vec::new(),
     }
 }
@@ -22,5 +26,24 @@ pub fn host(agent: AgentId, host: &str) -> HostAttributes {
         agent,
         attributes: Vec::new(),
         mode: MaintenanceMode::default(),
+    }
+}
+
+/// An order to launch a task without executor data or resources, at the current feature level.
+pub fn launch_order() -> LaunchOrder {
+    LaunchOrder {
+        task: TaskId::new("t"),
+        job: JobKey::new("r", "e", "j").unwrap(),
+        instance: 0,
+        executor: "AuroraExecutor".to_owned(),
+        data: String::new(),
+        resources: Resources::default(),
+        ports: NamedPorts::new(),
+        metadata: Vec::new(),
+        container: Container::default(),
+        setup: ExecutorSetup::default(),
+        uris: Vec::new(),
+        is_revocable: false,
+        feature_level: aurora_base::version::feature_level(),
     }
 }

@@ -2,34 +2,18 @@
 
 use aurora_base::clock::Timestamp;
 use aurora_model::{
-    Container, JobKey, MilliCpus, Resources, ScheduleStatus, ScheduledTask, TaskConfig, TaskEvent,
-    TaskId, TaskReport, TaskState,
+    JobKey, MilliCpus, Resources, ScheduleStatus, ScheduledTask, TaskConfig, TaskEvent, TaskId,
+    TaskReport, TaskState,
 };
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// A service without tier, resources or executor. Every other test configuration derives from it.
 pub fn minimal_config(job: JobKey) -> TaskConfig {
     TaskConfig {
-        job,
-        owner: None,
         is_service: true,
-        priority: 0,
         max_task_failures: 1,
-        production: false,
-        tier: None,
-        resources: Resources::default(),
-        port_names: BTreeSet::new(),
-        names_gpus: false,
-        constraints: BTreeSet::new(),
-        fetcher_uris: BTreeSet::new(),
-        task_links: BTreeMap::new(),
-        contact_email: None,
-        executor: None,
-        metadata: BTreeSet::new(),
-        partition_policy: None,
-        sla_policy: None,
-        container: Container::default(),
+        ..TaskConfig::empty(job)
     }
 }
 
@@ -50,12 +34,7 @@ pub fn config(name: &str, change: impl FnOnce(&mut TaskConfig)) -> TaskConfig {
 
 /// An event without a message.
 pub fn event(status: ScheduleStatus, at: Timestamp) -> TaskEvent {
-    TaskEvent {
-        at,
-        status,
-        message: None,
-        scheduler: None,
-    }
+    TaskEvent::new(at, status)
 }
 
 /// A status report without a message.
@@ -66,6 +45,7 @@ pub fn report(task: TaskId, sequence: u64, state: TaskState, at: Timestamp) -> T
         state,
         message: None,
         at,
+        exit: None,
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::*;
 use aurora_executor::checkpoint::{TaskRecord, TaskStateRecord};
-use aurora_protocol::order::{Identity, Order};
+use aurora_protocol::order::Order;
 use aurora_testkit::{TempDir, temp_dir};
 use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
@@ -17,30 +17,8 @@ fn order(data: &str) -> Order {
         role: "r".to_owned(),
         environment: "e".to_owned(),
         job: "j".to_owned(),
-        instance: 0,
-        executor: String::new(),
         data: data.to_owned(),
-        cpus_milli: 0,
-        ram_mb: 0,
-        disk_mb: 0,
-        gpus: 0,
-        ports: Vec::new(),
-        metadata: Vec::new(),
-        hostname: String::new(),
-        identity: Identity {
-            user: String::new(),
-            uid: 0,
-            gid: 0,
-            groups: Vec::new(),
-            home: String::new(),
-            is_switched: false,
-        },
-        kill_wait_ms: 0,
-        taken_at_ms: 0,
-        flags: String::new(),
-        wrapper: None,
-        wrapper_files: Vec::new(),
-        uris: Vec::new(),
+        ..Order::default()
     }
 }
 
@@ -79,6 +57,7 @@ impl Task {
             state: TaskStateRecord::Finished,
             message: None,
             at_ms: 0,
+            exit: None,
         };
         Record::Task(end).encode(&mut bytes);
         fs::write(self.path(paths::CHECKPOINT), bytes).unwrap();

@@ -18,8 +18,8 @@ use aurora_base::percent;
 use aurora_base::rng::Rng;
 use aurora_executor::confinement::{self, ProcessLimits};
 use aurora_executor::paths;
+use aurora_model::{Container, DockerParameter, VolumeMode};
 use aurora_net::http1::Method;
-use aurora_protocol::container::ContainerSpec;
 use aurora_protocol::order::Order;
 use aurora_registry::Reference;
 use nix::unistd::{Gid, Uid};
@@ -144,8 +144,7 @@ impl Docker {
 
     /// Makes and starts the container. If an earlier agent has already started it, that is enough.
     pub(crate) async fn start(&self, start: &StartOptions<'_>) -> Result<(), DockerError> {
-        let spec = ContainerSpec::of(start.order).unwrap_or_default();
-        let Some((image, parameters)) = &spec.docker else {
+        let Container::Docker { image, parameters } = &start.order.container else {
             return Err(DockerError::Bad(
                 "the task names no Docker image".to_owned(),
             ));
@@ -155,7 +154,7 @@ impl Docker {
         } else {
             None
         };
-        let request = self.request(start, &spec, image, parameters, command)?;
+        let request = self.request(start, image, parameters, command)?;
         let name = name_of(&start.order.task);
         let create = format!("/containers/create?name={}", percent::encode(&name));
         let mut made = self
@@ -254,13 +253,12 @@ impl Docker {
     fn request(
         &self,
         start: &StartOptions<'_>,
-        spec: &ContainerSpec,
         image: &str,
-        parameters: &[(String, String)],
+        parameters: &[DockerParameter],
         command: Option<String>,
     ) -> Result<Value, DockerError> {
         let mut request = Request::default();
-        for (name, value) in parameters {
+        for DockerParameter { name, value } in parameters {
             let taken = request.add(name, value);
             taken.ok_or_else(|| {
                 let text = format!("Docker parameter {name}={value} makes no sense.");
@@ -282,7 +280,7 @@ impl Docker {
             add(&mut host, "SecurityOpt", &["label=disable"]);
         }
         let private = PathBuf::from(format!("{PRIVATE_PREFIX}{}", Rng::from_os().uuid()));
-        host.insert("Mounts".to_owned(), mounts(start, spec, &private));
+        host.insert("Mounts".to_owned(), mounts(start, &private));
         self.keep_socket_out(&host)?;
         for (name, value) in defaults(start) {
             host.entry(name).or_insert(value);
@@ -400,7 +398,7 @@ fn submounts(directory: &Path) -> Vec<PathBuf> {
         .collect()
 }
 
-fn mounts(start: &StartOptions<'_>, spec: &ContainerSpec, private: &Path) -> Value {
+fn mounts(start: &StartOptions<'_>, private: &Path) -> Value {
     let mount = |outside: &Path, inside: &Path, is_read_only: bool| {
         json!({
             "Type": "bind",
@@ -420,13 +418,14 @@ fn mounts(start: &StartOptions<'_>, spec: &ContainerSpec, private: &Path) -> Val
         mount(start.executor, &private.join(EXECUTOR), true),
     ];
     let mut volumes = BTreeMap::new();
-    for volume in &spec.mounts {
-        let (outside, inside) = (Path::new(&volume.outside), Path::new(&volume.inside));
-        volumes.insert(
-            inside.to_owned(),
-            mount(outside, inside, volume.is_read_only),
+    for volume in &start.order.mounts {
+        let (outside, inside) = (
+            Path::new(&volume.host_path),
+            Path::new(&volume.container_path),
         );
-        if volume.is_read_only {
+        let is_read_only = volume.mode == VolumeMode::ReadOnly;
+        volumes.insert(inside.to_owned(), mount(outside, inside, is_read_only));
+        if is_read_only {
             for below in submounts(outside) {
                 let submount = mount(&outside.join(&below), &inside.join(&below), true);
                 volumes.entry(inside.join(below)).or_insert(submount);

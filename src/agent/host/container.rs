@@ -1,17 +1,16 @@
 //! Containers of tasks, as seen by the fiber that watches a task: image, start, and removal.
 
-use super::local_task::LocalTask;
-use super::prepare::{Cancel, Prepared};
+use super::local_task::{Cancel, LocalTask, Prepared};
 use super::shared::Shared;
 use crate::containers::{DockerError, StartOptions, holds_socket, name_of};
+use aurora_base::backoff::Backoff;
 use aurora_base::clock;
 use aurora_base::sync::Mutex;
 use aurora_executor::confined::{Root, remove_tree};
 use aurora_executor::paths;
 use aurora_executor::root::{ImageSpec, MountSpec, RootSpec};
-use aurora_model::{TaskReport, TaskState};
+use aurora_model::{Container, Image, TaskReport, TaskState, VolumeMode};
 use aurora_net::rt;
-use aurora_protocol::container::{AGENT_REPORTS_MAX, ContainerSpec};
 use aurora_protocol::order::Order;
 use futures_lite::FutureExt;
 use std::fs;
@@ -32,19 +31,20 @@ const BEGIN_TIMEOUT: Duration = Duration::from_secs(60);
 const BEGIN_PAUSE: Duration = Duration::from_millis(5);
 const LOOKS_PER_QUESTION: u32 = 50;
 /// Pauses between attempts to remove a container: from the first to the last.
-const REMOVE_AGAIN: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(60));
+const REMOVE_BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(60));
 
 /// Tells the scheduler what the task waits for.
-async fn report(task: &LocalTask, message: String) {
+async fn report(task: &LocalTask, order: &Order, message: String) {
     let last = task.shared.with(&task.id, |entry| entry.report.sequence);
     let sequence = last.unwrap_or(0) + 1;
-    if sequence <= AGENT_REPORTS_MAX {
+    if sequence <= order.reserved_sequence {
         let report = TaskReport {
             task: task.id.clone(),
             sequence,
             state: TaskState::Starting,
             message: Some(message),
             at: clock::wall(),
+            exit: None,
         };
         task.shared.publish(report).await;
     }
@@ -63,6 +63,7 @@ type Progress = Arc<Mutex<Option<(u64, u64)>>>;
 /// Waits for an image, and tells the scheduler how far it is. Ends early if the task is killed.
 async fn wait_for_image(
     task: &LocalTask,
+    order: &Order,
     image: &str,
     progress: &Progress,
     coming: impl Future<Output = Option<Prepared>>,
@@ -71,7 +72,7 @@ async fn wait_for_image(
         while progress.lock().is_none() {
             rt::sleep(FIRST_PAUSE).await;
         }
-        report(task, format!("Pulling image '{image}'.")).await;
+        report(task, order, format!("Pulling image '{image}'.")).await;
         let mut pause = PROGRESS_PAUSE;
         loop {
             rt::sleep(pause).await;
@@ -79,7 +80,7 @@ async fn wait_for_image(
             let (come, all) = progress.lock().unwrap_or_default();
             let (come, all) = (come >> 20, all >> 20);
             let text = format!("Pulling image '{image}': {come} of {all} MB so far.");
-            report(task, text).await;
+            report(task, order, text).await;
         }
     };
     let killed = async {
@@ -92,10 +93,11 @@ async fn wait_for_image(
 /// Provides the image and the file system of a task that has its own. Returns the reason why the task goes no further,
 /// if there is one.
 pub(super) async fn prepare(task: &LocalTask, order: &Order) -> Option<Prepared> {
-    let spec = ContainerSpec::of(order)?;
-    if let Some((image, _)) = spec.docker {
-        return pull(task, &image).await;
-    }
+    let (image, volumes) = match &order.container {
+        plain if plain.is_plain() => return None,
+        Container::Docker { image, .. } => return pull(task, order, image).await,
+        Container::Mesos { image, volumes } => (image, volumes),
+    };
     if !nix::unistd::Uid::effective().is_root() {
         let why = "Images and volumes need an agent that runs as root, and that of this machine does not.";
         return Some(Prepared::Failed(why.to_owned()));
@@ -104,16 +106,23 @@ pub(super) async fn prepare(task: &LocalTask, order: &Order) -> Option<Prepared>
         image: None,
         volumes: Vec::new(),
     };
-    if let Some((name, tag)) = &spec.image {
-        match provide(task, image_name(name, tag)).await {
+    if let Some(
+        Image::Docker { name, tag }
+        | Image::Appc {
+            name,
+            image_id: tag,
+        },
+    ) = image
+    {
+        match provide(task, order, image_name(name, tag)).await {
             Ok(image) => root.image = Some(image),
             Err(end) => return Some(end),
         }
     }
     let socket = &task.shared.config.containers.docker_socket;
-    let all = spec.volumes.iter().map(|it| (it, false));
-    for (volume, is_trusted) in all.chain(spec.mounts.iter().map(|it| (it, true))) {
-        let outside = PathBuf::from(&volume.outside);
+    let all = volumes.iter().map(|it| (it, false));
+    for (volume, is_trusted) in all.chain(order.mounts.iter().map(|it| (it, true))) {
+        let outside = PathBuf::from(&volume.host_path);
         if holds_socket(&outside, socket) {
             let path = outside.display();
             let why = format!("{path} is not mounted: the Docker engine's socket is in it.");
@@ -121,8 +130,8 @@ pub(super) async fn prepare(task: &LocalTask, order: &Order) -> Option<Prepared>
         }
         root.volumes.push(MountSpec {
             outside,
-            inside: PathBuf::from(&volume.inside),
-            is_read_only: volume.is_read_only,
+            inside: PathBuf::from(&volume.container_path),
+            is_read_only: volume.mode == VolumeMode::ReadOnly,
             is_trusted,
         });
     }
@@ -144,7 +153,7 @@ fn image_name(name: &str, tag: &str) -> String {
 }
 
 /// Provides an image on this machine's disk.
-async fn provide(task: &LocalTask, image: String) -> Result<ImageSpec, Prepared> {
+async fn provide(task: &LocalTask, order: &Order, image: String) -> Result<ImageSpec, Prepared> {
     let progress = Progress::default();
     let told = progress.clone();
     let cancel = Cancel::default();
@@ -171,7 +180,7 @@ async fn provide(task: &LocalTask, image: String) -> Result<ImageSpec, Prepared>
             Err(why) => Some(Prepared::Failed(why)),
         }
     };
-    let end = wait_for_image(task, &image, &progress, coming).await;
+    let end = wait_for_image(task, order, &image, &progress, coming).await;
     match (end, provided.into_inner()) {
         (None, Some(image)) => Ok(image),
         (end, _) => Err(end.unwrap_or(Prepared::Killed)),
@@ -179,7 +188,7 @@ async fn provide(task: &LocalTask, image: String) -> Result<ImageSpec, Prepared>
 }
 
 /// Has the engine pull an image that it does not have.
-async fn pull(task: &LocalTask, image: &str) -> Option<Prepared> {
+async fn pull(task: &LocalTask, order: &Order, image: &str) -> Option<Prepared> {
     let docker = &task.shared.docker;
     match docker.has_image(image).await {
         Ok(true) => return None,
@@ -194,7 +203,7 @@ async fn pull(task: &LocalTask, image: &str) -> Option<Prepared> {
         let pulled = docker.pull(image, &sandbox, tell).await;
         pulled.err().map(to_prepared)
     };
-    wait_for_image(task, image, &progress, coming).await
+    wait_for_image(task, order, image, &progress, coming).await
 }
 
 /// Starts the container and waits until its executor has begun.
@@ -273,20 +282,20 @@ fn remove(shared: &Arc<Shared>, directory: &Path) {
     };
     let (weak, docker) = (Arc::downgrade(shared), shared.docker.clone());
     let removing = async move {
-        let mut pause = REMOVE_AGAIN.0;
+        let mut pause = Duration::ZERO;
         while Weak::strong_count(&weak) > 0 {
             match docker.remove(&name).await {
                 Ok(()) => {
                     let gone: io::Result<()> = fs::remove_file(&note);
                     return gone.unwrap_or_default();
                 }
-                Err(error) if pause == REMOVE_AGAIN.0 => {
+                Err(error) if pause.is_zero() => {
                     log::warn!("container {name} is not removed yet: {error}");
                 }
                 Err(error) => log::debug!("container {name} is not removed yet: {error}"),
             }
+            pause = REMOVE_BACKOFF.double(pause);
             rt::sleep(pause).await;
-            pause = (pause * 2).min(REMOVE_AGAIN.1);
         }
     };
     rt::spawn("container", removing).detach();

@@ -96,6 +96,7 @@ pub(super) fn to_report(task: &TaskId, record: &TaskRecord) -> TaskReport {
         state: states::from_record(record.state),
         message: record.message.clone(),
         at: Timestamp(record.at_ms),
+        exit: record.exit,
     }
 }
 
@@ -226,6 +227,7 @@ impl TaskDirectory {
             state: states::to_record(state),
             message: Some(checkpoint::cut_message(message)),
             at_ms: clock::wall().as_ms(),
+            exit: None,
         };
         let mut bytes = Vec::new();
         Record::Task(record.clone()).encode(&mut bytes);

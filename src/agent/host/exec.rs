@@ -7,7 +7,6 @@ use crate::containers::ContainerExec;
 use aurora_executor::enter::ENTER;
 use aurora_executor::os::proc;
 use aurora_model::TaskId;
-use aurora_protocol::container::ContainerSpec;
 use std::io;
 use std::process::Command;
 
@@ -38,7 +37,7 @@ impl TaskHost {
         directory.read_history(&mut history)?;
         let header = history.header.ok_or_else(not_running)?;
         let order = directory.read_order()?.ok_or_else(not_running)?;
-        if ContainerSpec::of(&order).is_some_and(|it| it.docker.is_some()) {
+        if order.container.is_docker() {
             return Ok(ExecMethod::Container(ContainerExec {
                 docker: self.shared.docker.clone(),
                 task: order.task,

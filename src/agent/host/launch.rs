@@ -10,14 +10,12 @@ use aurora_base::clock;
 use aurora_executor::checkpoint::TaskRecord;
 use aurora_executor::flags::ExecutorFlags;
 use aurora_model::{FetcherUri, LaunchOrder, TaskState};
-use aurora_protocol::container::ContainerSpec;
 use aurora_protocol::order::{Identity, Order, Uri};
 use std::io;
 use std::time::Duration;
 
-/// Name of the metadata that lists what a task requires of its machine. An agent that does not know a requirement
-/// must not run the task.
-const REQUIRES: &str = "org.apache.aurora.requires";
+/// Sequence numbers for the agent's reports about pulling an image.
+const PROGRESS_REPORTS_MAX: u64 = 999;
 
 /// Stores the order, or a verdict that says why the task cannot run here. Blocks.
 ///
@@ -60,11 +58,6 @@ pub(super) fn store(
 
 /// The user of the task's processes, or the reason why the task cannot run here.
 fn permitted(shared: &Shared, order: &LaunchOrder) -> Result<Identity, String> {
-    if let Some((_, what)) = order.metadata.iter().find(|(name, _)| name == REQUIRES) {
-        return Err(format!(
-            "{what} are not supported by the agent of this machine."
-        ));
-    }
     let identity = identity(shared, order)?;
     access_check::check_keys(&shared.config.protected_keys, &identity)?;
     let identity = containers::user_of(&order.container, identity)?;
@@ -114,7 +107,7 @@ pub(super) fn to_stored(order: &LaunchOrder, identity: Identity, config: &HostCo
         disk_mb: order.resources.disk_mb,
         gpus: order.resources.gpus,
         ports: order.ports.iter().map(|(a, b)| (a.clone(), *b)).collect(),
-        metadata: ContainerSpec::join(order),
+        metadata: order.metadata.clone(),
         hostname: config.hostname.clone(),
         identity,
         kill_wait_ms: u64::try_from(kill_wait.as_millis()).unwrap_or(u64::MAX),
@@ -123,6 +116,24 @@ pub(super) fn to_stored(order: &LaunchOrder, identity: Identity, config: &HostCo
         wrapper: order.setup.path.clone(),
         wrapper_files: order.setup.resources.clone(),
         uris: order.uris.iter().map(to_stored_uri).collect(),
+        container: order.container.clone(),
+        mounts: if order.container.has_image() {
+            order.setup.mounts.clone()
+        } else {
+            Vec::new()
+        },
+        is_revocable: order.is_revocable,
+        reserved_sequence: if order.container.is_plain() {
+            0
+        } else {
+            PROGRESS_REPORTS_MAX
+        },
+        // A wrapper may start a copy of an older executor.
+        feature_level: if order.setup.path.is_some() {
+            1
+        } else {
+            order.feature_level
+        },
     }
 }
 

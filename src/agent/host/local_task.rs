@@ -7,10 +7,34 @@ use aurora_base::clock::Instant;
 use aurora_executor::paths;
 use aurora_model::TaskId;
 use aurora_net::rt;
+use aurora_protocol::order::Order;
 use futures_lite::FutureExt;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+
+/// Result of the preparations.
+pub(super) enum Prepared {
+    /// The task cannot run, for this reason.
+    Failed(String),
+    /// The task was killed meanwhile.
+    Killed,
+    /// The task cannot run here, for this reason, but may elsewhere.
+    Lost(String),
+    /// The executor can be started.
+    Ready(Box<Order>),
+}
+
+/// Cancels a fetch whose fiber is gone.
+#[derive(Default)]
+pub(super) struct Cancel(pub(super) Arc<AtomicBool>);
+
+impl Drop for Cancel {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
 
 /// A task with its directory, its history and its place in the host's table.
 pub(super) struct LocalTask {

@@ -1,7 +1,7 @@
 //! Preparations before an executor starts: files for the sandbox, and the wrapper if the cluster has one.
 
 use super::container;
-use super::local_task::LocalTask;
+use super::local_task::{Cancel, LocalTask, Prepared};
 use super::wrapper;
 use crate::fetch::{self, FetchJob, RETRY_PAUSE};
 use aurora_executor::paths;
@@ -11,29 +11,6 @@ use futures_lite::FutureExt;
 use std::fs::File;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-
-/// Result of the preparations.
-pub(super) enum Prepared {
-    /// The task cannot run, for this reason.
-    Failed(String),
-    /// The task was killed meanwhile.
-    Killed,
-    /// The task cannot run here, for this reason, but may elsewhere.
-    Lost(String),
-    /// The executor can be started.
-    Ready(Box<Order>),
-}
-
-/// Cancels a fetch whose fiber is gone.
-#[derive(Default)]
-pub(super) struct Cancel(pub(super) Arc<AtomicBool>);
-
-impl Drop for Cancel {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
-}
 
 /// Provides everything that the order names. Can be repeated after any interruption.
 pub(super) async fn prepare(task: &LocalTask) -> io::Result<Prepared> {

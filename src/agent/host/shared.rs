@@ -143,6 +143,7 @@ impl Shared {
             sequence: 0,
             state: TaskState::Starting,
             message: None,
+            exit: None,
             at,
         };
         let entry = Entry {

@@ -2,12 +2,13 @@
 //! task if the executor cannot.
 
 use super::directory::to_report;
-use super::local_task::LocalTask;
-use super::prepare::{Prepared, prepare};
+use super::local_task::{LocalTask, Prepared};
+use super::prepare::prepare;
 use super::starter::{starter, with_program};
 use super::{container, wrapper};
 use crate::containers::DockerError;
 use crate::os::OrphanProcesses;
+use aurora_base::backoff::Backoff;
 use aurora_base::clock::{self, Instant};
 use aurora_executor::checkpoint::{Header, TaskRecord};
 use aurora_executor::control::Command as Control;
@@ -15,7 +16,6 @@ use aurora_executor::os::proc;
 use aurora_executor::{flags, paths};
 use aurora_model::TaskState;
 use aurora_net::rt;
-use aurora_protocol::container::ContainerSpec;
 use aurora_protocol::order::Order;
 use futures_lite::{AsyncReadExt, AsyncWriteExt, FutureExt};
 use smol::Async;
@@ -165,7 +165,7 @@ impl Watch {
         let was_long = clock::now() > begun + LOOK_AGAIN;
         let pause = if was_long { LOOK_SOON } else { pause };
         rt::sleep(pause).await;
-        (pause * 2).min(LOOK_AGAIN)
+        Backoff::new(LOOK_SOON, LOOK_AGAIN).double(pause)
     }
 
     async fn look(&mut self) -> io::Result<ExecutorState> {
@@ -192,7 +192,7 @@ impl Watch {
     /// Starts the executor and waits until it has accepted the task. It refuses if another one already has.
     async fn start(&mut self, order: &Order) -> Result<(), StartError> {
         let words = flags::split(&order.flags).map_err(io::Error::other)?;
-        if ContainerSpec::of(order).is_some_and(|it| it.docker.is_some()) {
+        if order.container.is_docker() {
             let started = container::start(&mut self.task, order, &words).await;
             return started.map_err(|error| match error {
                 DockerError::Away(why) => StartError::Trouble(io::Error::other(why)),

@@ -11,7 +11,7 @@ use aurora_executor::memory::MemoryGroup;
 use aurora_executor::os::proc;
 use aurora_executor::paths;
 use aurora_executor::supervise::limits::{Exceeded, MB, MemoryCounters, check_disk, check_memory};
-use aurora_model::{LaunchOrder, TaskId};
+use aurora_model::TaskId;
 use aurora_protocol::order::Order;
 use std::collections::BTreeMap;
 use std::fs;
@@ -180,7 +180,7 @@ impl Limiter {
         };
         let limited = LimitedTask {
             cpus_milli: order.cpus_milli,
-            is_revocable: LaunchOrder::says_revocable(&order.metadata),
+            is_revocable: order.is_revocable,
             memory,
             disk_mb: order.disk_mb,
             sandbox: sandbox.to_owned(),

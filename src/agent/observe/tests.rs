@@ -27,9 +27,7 @@ fn order(id: &str) -> Order {
         cpus_milli: 500,
         ram_mb: 64,
         disk_mb: 32,
-        gpus: 0,
         ports: vec![("http".to_owned(), 31000)],
-        metadata: Vec::new(),
         hostname: "h1".to_owned(),
         identity: Identity {
             user: "www".to_owned(),
@@ -41,10 +39,7 @@ fn order(id: &str) -> Order {
         },
         kill_wait_ms: 1,
         taken_at_ms: 1_700_000_000_000,
-        flags: String::new(),
-        wrapper: None,
-        wrapper_files: Vec::new(),
-        uris: Vec::new(),
+        ..Order::default()
     }
 }
 
@@ -63,6 +58,7 @@ fn state(sequence: u64, state: TaskStateRecord) -> Record {
         state,
         message: Some("<script>".to_owned()),
         at_ms: 1_700_000_002_000,
+        exit: None,
     })
 }
 

@@ -14,7 +14,7 @@ use aurora_base::rng::Rng;
 use aurora_net::Protocol;
 use aurora_net::frames::{self, Connection, ConnectionError};
 use aurora_net::rt;
-use aurora_protocol::agent::{AgentMessage, MESSAGE_BYTES_MAX, SchedulerMessage};
+use aurora_protocol::agent::{AgentMessage, MESSAGE_BYTES_MAX, SchedulerMessage, Version};
 use futures_lite::FutureExt;
 use smol::net::TcpStream;
 use std::sync::Arc;
@@ -33,6 +33,7 @@ pub(super) struct LeaderConnection {
     pub(super) scheduler: String,
     pub(super) term: u64,
     pub(super) connection: Connection,
+    pub(super) version: Version,
     /// The offer that it was sent.
     pub(super) told: OfferState,
 }
@@ -81,7 +82,7 @@ impl<R: TaskRunner> Dialer<R> {
                 pause = Duration::ZERO;
             }
             let mut has_waited = false;
-            let news = match self.ask(&mut has_waited).await {
+            let news = match self.negotiate(&mut has_waited).await {
                 Ok(welcomed) => DialEvent::Welcomed(Box::new(welcomed)),
                 Err(why) => self.refused(why.to_string(), None),
             };
@@ -108,20 +109,29 @@ impl<R: TaskRunner> Dialer<R> {
         }
     }
 
+    /// Tries version 2 of the protocol, then version 1. Nothing is cached: the scheduler may have been upgraded.
+    async fn negotiate(&self, has_waited: &mut bool) -> Result<LeaderConnection, LinkError> {
+        match self.ask(Version::V2, has_waited).await {
+            Err(LinkError::NoReply(_)) => self.ask(Version::V1, has_waited).await,
+            outcome => outcome,
+        }
+    }
+
     /// Dials, says who we are, and waits for a welcome as long as the scheduler keeps the connection.
-    async fn ask(&self, has_waited: &mut bool) -> Result<LeaderConnection, LinkError> {
+    async fn ask(
+        &self,
+        version: Version,
+        has_waited: &mut bool,
+    ) -> Result<LeaderConnection, LinkError> {
         let timeout = self.config.timing.connect;
         let mut connection = self.connect().await?;
         let told = self.status.offering();
-        let hello = AgentMessage::Hello(hello(&self.runner, &self.config, &told));
-        let (Some(hello), Some(beat)) = (hello.encode(), AgentMessage::Heartbeat.encode()) else {
+        let frames = hello(&self.runner, &self.config, &told).greeting(version);
+        let (Some(frames), Some(beat)) = (frames, AgentMessage::Heartbeat.encode(version)) else {
             return Err(LinkError::Stuck);
         };
-        // Sent together, which tells the scheduler that the agent is willing to wait for its welcome.
-        let greeting = |writer: &mut frames::FrameWriter| {
-            writer.feed(&hello);
-            writer.feed(&beat);
-        };
+        let greeting =
+            |writer: &mut frames::FrameWriter| frames.iter().for_each(|it| writer.feed(it));
         flush_in_time(&mut connection.writer, timeout, greeting).await?;
         let mut refusal: Option<String> = None;
         let mut unanswered = 0;
@@ -133,7 +143,9 @@ impl<R: TaskRunner> Dialer<R> {
             let bytes = match rt::timeout(limit, connection.reader.receive()).await {
                 Ok(Ok(bytes)) => bytes,
                 // An older scheduler, or one that rejects the agent. It has sent the reason.
-                Ok(Err(error)) => return Err(refusal.map_or(error.into(), LinkError::Refused)),
+                Ok(Err(error)) => {
+                    return Err(refusal.map_or(LinkError::NoReply(error), LinkError::Refused));
+                }
                 Err(_) if refusal.is_none() || unanswered >= UNANSWERED_MAX => {
                     return Err(LinkError::Silent(limit * (unanswered + 1)));
                 }
@@ -161,6 +173,7 @@ impl<R: TaskRunner> Dialer<R> {
                         scheduler: self.scheduler.clone(),
                         term,
                         connection,
+                        version,
                         told,
                     });
                 }

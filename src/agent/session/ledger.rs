@@ -78,6 +78,7 @@ mod tests {
             state: TaskState::Running,
             message: None,
             at: Timestamp(0),
+            exit: None,
         }
     }
 

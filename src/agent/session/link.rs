@@ -12,7 +12,7 @@ use aurora_base::clock;
 use aurora_model::TaskReport;
 use aurora_net::frames::{Connection, FrameReader, FrameWriter};
 use aurora_net::rt;
-use aurora_protocol::agent::{AgentMessage, REPORTS_PER_MESSAGE, SchedulerMessage};
+use aurora_protocol::agent::{AgentMessage, REPORTS_PER_MESSAGE, SchedulerMessage, Version};
 use futures_lite::{FutureExt, future};
 use std::sync::Arc;
 use std::time::Duration;
@@ -68,6 +68,7 @@ pub(super) async fn serve<R: TaskRunner>(
         waiting,
         ledger: Arc::clone(&ledger),
         timing: config.timing,
+        version: welcomed.version,
     };
     let speaking = {
         let (runner, hangup) = (runner.clone(), hangup.clone());
@@ -135,6 +136,7 @@ struct LinkWriter {
     waiting: Receiver<Box<AgentMessage>>,
     ledger: SharedLedger,
     timing: Timing,
+    version: Version,
 }
 
 impl LinkWriter {
@@ -227,7 +229,7 @@ impl LinkWriter {
     }
 
     fn feed(&mut self, message: &AgentMessage) {
-        match message.encode() {
+        match message.encode(self.version) {
             Some(bytes) => self.writer.feed(&bytes),
             None => log::error!("a message to the scheduler is over the limit and was not sent"),
         }

@@ -28,22 +28,26 @@ use async_channel::Receiver;
 use aurora_base::backoff::Backoff;
 use aurora_base::rng::Rng;
 use aurora_base::sync::Mutex;
-use aurora_model::{AgentSession, Attribute, Ports, Resources, TaskReport};
+use aurora_model::{
+    AgentProfile, AgentSession, AgentState, Attribute, Capability, ObserverPort, Ports, Resources,
+    TaskReport,
+};
 use aurora_net::keys::SecretKey;
-use aurora_net::rt::{Notified, Notify, Shutdown};
-use aurora_protocol::agent::{Hello, VERSION};
+use aurora_net::rt::{self, Notified, Notify, Shutdown};
+use aurora_protocol::agent::Hello;
 use dial::LeaderConnection;
 pub use drain::Drain;
 use futures_lite::FutureExt;
 use link::{Change, CloseReason};
+use nix::unistd::Uid;
 use report_forwarder::ReportForwarder;
 use search::Search;
-use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The attribute by which a machine says why it offers nothing.
-const SHORTAGE: &str = "offers_nothing";
+/// Interval between checks for a Docker engine.
+const ENGINE_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Time limits of a session.
 #[derive(Clone, Copy, Debug)]
@@ -94,6 +98,10 @@ pub struct SessionConfig {
     pub ports: Ports,
     /// Its properties.
     pub attributes: Vec<Attribute>,
+    /// CPU and memory for revocable tasks, in addition to `total`.
+    pub revocable: Resources,
+    /// Where the observer listens.
+    pub observer: ObserverPort,
     /// Time limits.
     pub timing: Timing,
 }
@@ -106,22 +114,25 @@ pub struct SessionStatus {
     change: Arc<Notify>,
     drain: Drain,
     room: DiskSpaceMonitor,
+    docker_socket: Option<PathBuf>,
 }
 
-/// Reasons why a machine offers nothing, if there are any.
+/// The part of the agent's profile that changes at run time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OfferState {
     drains: bool,
     shortage: Option<String>,
+    has_engine: bool,
 }
 
 impl SessionStatus {
     /// The status before the first connection. The machine offers nothing while `drain` is on or `room` is short of
-    /// space.
-    pub fn new(drain: Drain, room: DiskSpaceMonitor) -> Self {
+    /// space, and takes Docker tasks while `docker_socket` exists.
+    pub fn new(drain: Drain, room: DiskSpaceMonitor, docker_socket: Option<PathBuf>) -> Self {
         Self {
             drain,
             room,
+            docker_socket,
             ..Self::default()
         }
     }
@@ -135,13 +146,24 @@ impl SessionStatus {
         OfferState {
             drains: self.is_draining(),
             shortage: self.shortage(),
+            has_engine: self.has_engine(),
         }
+    }
+
+    fn has_engine(&self) -> bool {
+        self.docker_socket.as_ref().is_some_and(|it| it.exists())
     }
 
     /// Waits until the offer differs from `told`.
     async fn differs_from(&self, told: &OfferState) {
         let drain = self.drain.differs_from(told.drains);
-        drain.or(self.room.differs_from(&told.shortage)).await;
+        let engine = async {
+            while self.has_engine() == told.has_engine {
+                rt::sleep(ENGINE_POLL_INTERVAL).await;
+            }
+        };
+        let room = self.room.differs_from(&told.shortage);
+        drain.or(room).or(engine).await;
     }
 
     /// Whether the machine drains: it offers nothing.
@@ -246,30 +268,29 @@ async fn serve_for_ever<R: TaskRunner>(
 }
 
 /// Describes this machine in the first message of a connection.
-///
-/// A machine that drains or cannot store a task offers nothing, so that no new task fits. It keeps its tasks.
 pub fn hello<R: TaskRunner>(runner: &R, config: &SessionConfig, offering: &OfferState) -> Hello {
-    let offers_nothing = offering.drains || offering.shortage.is_some();
-    let (total, ports) = if offers_nothing {
-        (Resources::default(), Ports::default())
-    } else {
-        (config.total, config.ports.clone())
+    let state = match &offering.shortage {
+        Some(reason) => AgentState::DiskPressure(reason.clone()),
+        None if offering.drains => AgentState::Draining,
+        None => AgentState::Ready,
     };
-    let mut attributes = config.attributes.clone();
-    // Shown in the scheduler's list of machines.
-    attributes.extend(offering.shortage.iter().map(|why| Attribute {
-        name: SHORTAGE.to_owned(),
-        values: BTreeSet::from([why.clone()]),
-    }));
+    let docker = offering.has_engine.then_some(Capability::Docker);
+    let images = Uid::effective().is_root().then_some(Capability::Images);
     Hello {
-        version: VERSION,
         agent: runner.agent_id(),
         session: config.session,
         place: config.place.clone(),
         host: config.host.clone(),
-        total,
-        ports,
-        attributes,
+        total: config.total,
+        ports: config.ports.clone(),
+        attributes: config.attributes.clone(),
         highest_term: runner.highest_term(),
+        profile: AgentProfile {
+            capabilities: docker.into_iter().chain(images).collect(),
+            state,
+            revocable: config.revocable,
+            observer: config.observer,
+        },
+        waits_for_leader: true,
     }
 }

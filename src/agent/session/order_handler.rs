@@ -120,6 +120,7 @@ impl<R: TaskRunner> OrderHandler<'_, R> {
             state: TaskState::Lost,
             message: Some(why.to_owned()),
             at: clock::wall(),
+            exit: None,
         })
         .await
     }

@@ -21,6 +21,8 @@ pub(super) enum LinkError {
     Dismissed(String),
     #[error("it has been silent for {0:?}")]
     Silent(Duration),
+    #[error("no reply to the hello: {0}")]
+    NoReply(ConnectionError),
     #[error("{0}")]
     Proto(#[from] ProtoError),
     #[error("{0}")]

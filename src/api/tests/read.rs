@@ -1,6 +1,7 @@
 //! Reads of tasks, jobs, quotas and tiers.
 
 use super::*;
+use aurora_domain::placement::{PendingReason, ResourceKind};
 
 #[test]
 fn tasks_are_found_by_every_restriction() {
@@ -154,8 +155,8 @@ fn pending_tasks_say_why() {
             tasks: vec![],
             penalty: Duration::ZERO,
             reasons: vec![
-                "Insufficient: CPU".to_owned(),
-                "Insufficient: RAM".to_owned(),
+                PendingReason::Insufficient(ResourceKind::Cpu),
+                PendingReason::Insufficient(ResourceKind::Ram),
             ],
         }],
         ..View::default()

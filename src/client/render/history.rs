@@ -2,16 +2,15 @@
 
 use crate::session::instance_of;
 use aurora_base::clock::Timestamp as Now;
-use aurora_model::MISSED_COUNTED;
+use aurora_base::format;
+use aurora_model::{Exit, MISSED_COUNTED};
 use aurora_thrift::api::{ScheduleStatus, ScheduledTask, TERMINAL_STATES, TaskEvent};
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, Zoned};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-
-/// What our executor writes before the status of a process that failed.
-const FAILED_WITH: &str = "failed with status ";
+use std::time::Duration;
 
 /// A day and a time.
 const FULL: &str = "%Y-%m-%d %H:%M:%S";
@@ -101,9 +100,15 @@ fn exit_status(task: &ScheduledTask) -> Option<i32> {
     if task.status == Some(ScheduleStatus::Finished) {
         return Some(0);
     }
-    let (_, after) = last(task)?.message.as_ref()?.split_once(FAILED_WITH)?;
-    let end = after.find(|c: char| !c.is_ascii_digit() && c != '-');
-    after[..end.unwrap_or(after.len())].parse().ok()
+    let event = last(task)?;
+    if event.cause.is_some() {
+        return event.exit_status;
+    }
+    // A scheduler of release 0.1.0 sends only the message.
+    let exit = event.message.as_deref().and_then(aurora_model::v1::exit);
+    event
+        .exit_status
+        .or(exit.and_then(Exit::status).map(i32::from))
 }
 
 impl Run {
@@ -229,17 +234,7 @@ impl Run {
 
 /// Formats a length of time by its two largest units.
 fn span(millis: i64) -> String {
-    let seconds = millis.max(0) / 1000;
-    let parts = [(86_400, "d"), (3_600, "h"), (60, "m"), (1, "s")];
-    let mut parts = parts.into_iter().skip_while(|(size, _)| seconds < *size);
-    let Some((size, unit)) = parts.next() else {
-        return "0s".to_owned();
-    };
-    let whole = format!("{}{unit}", seconds / size);
-    match parts.next() {
-        Some((small, unit)) => format!("{whole}{:02}{unit}", seconds % size / small),
-        None => whole,
-    }
+    format::compact_duration(Duration::from_millis(millis.max(0).unsigned_abs()))
 }
 
 /// Formats runs as a table.
@@ -255,16 +250,7 @@ pub fn table(runs: &[Run], now: Now, zone: &TimeZone) -> Vec<String> {
     ];
     let mut rows = vec![head.map(str::to_owned)];
     rows.extend(runs.iter().map(|run| run.row(now.0, zone)));
-    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max();
-    let widths: [usize; 7] = std::array::from_fn(|column| width(column).unwrap_or(0));
-    let line = |row: &[String; 7]| {
-        let cells = row.iter().zip(widths);
-        let cells: Vec<String> = cells
-            .map(|(cell, width)| format!("{cell:width$}"))
-            .collect();
-        cells.join("  ").trim_end().to_owned()
-    };
-    rows.iter().map(line).collect()
+    format::table(&rows)
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use aurora_agent::host::HostConfig;
 use aurora_agent::limits::LimitConfig;
 use aurora_agent::resources;
 use aurora_agent::session::{Drain, Timing};
-use aurora_model::Attribute;
+use aurora_model::{Attribute, Resources};
 use aurora_net::keys::{self, KeyKind};
 use log::LevelFilter;
 use std::fs;
@@ -167,6 +167,7 @@ fn options(flags: &Values) -> Result<AgentOptions, Failure> {
         resources: resources::parse_resources(flags.text("resources").unwrap_or(""))
             .map_err(|e| bad("resources", &e))?,
         attributes: attributes(flags)?,
+        revocable: revocable(flags)?,
         observer: observer(flags)?,
         observer_tls: tls(flags)?,
         access: open(&access(flags)?)?,
@@ -204,16 +205,14 @@ fn host_config(flags: &Values, host: HostConfig) -> Result<HostConfig, Failure> 
     })
 }
 
-/// The machine's attributes, its revocable resources among them.
 fn attributes(flags: &Values) -> Result<Vec<Attribute>, Failure> {
     let text = flags.text("attributes").unwrap_or("");
-    let mut attributes =
-        resources::parse_attributes(text).map_err(|e| Failure::new(format!("-attributes: {e}")))?;
+    resources::parse_attributes(text).map_err(|e| Failure::new(format!("-attributes: {e}")))
+}
+
+fn revocable(flags: &Values) -> Result<Resources, Failure> {
     let text = flags.text("revocable_resources").unwrap_or("");
-    let revocable = resources::parse_revocable(text)
-        .map_err(|e| Failure::new(format!("-revocable_resources: {e}")))?;
-    attributes.extend(revocable);
-    Ok(attributes)
+    resources::parse_revocable(text).map_err(|e| Failure::new(format!("-revocable_resources: {e}")))
 }
 
 fn containers(flags: &Values) -> Result<ContainerConfig, Failure> {

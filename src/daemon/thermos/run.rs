@@ -250,6 +250,8 @@ fn order(job: &LoadedJob, options: &RunOptions) -> Result<LaunchOrder, String> {
         container: Container::default(),
         setup: ExecutorSetup::default(),
         uris: Vec::new(),
+        is_revocable: false,
+        feature_level: aurora_base::version::feature_level(),
     })
 }
 

@@ -20,7 +20,8 @@ use super::order::{OfferOrder, Ranked};
 use super::veto::{Demand, Host, Limits, NearestFit, VetoKind, evaluate};
 use arcstr::ArcStr;
 use aurora_model::{
-    AgentId, AgentSession, Attribute, ConstraintKind, MaintenanceMode, Ports, Resources, TaskConfig,
+    AgentId, AgentProfile, AgentSession, Attribute, ConstraintKind, MaintenanceMode, Ports,
+    Resources, TaskConfig,
 };
 use foldhash::HashMap;
 use imbl::OrdMap;
@@ -52,6 +53,24 @@ pub struct Machine {
     pub mode: MaintenanceMode,
     /// Whether it is connected.
     pub connected: bool,
+    /// The state and abilities of its agent.
+    pub profile: AgentProfile,
+}
+
+impl Machine {
+    /// Whether its agent has every capability that the task needs.
+    pub fn can_run(&self, config: &TaskConfig) -> bool {
+        self.profile.capabilities.lacking(config).is_none()
+    }
+
+    /// The machine as a candidate for placement.
+    pub fn candidate(&self) -> Host<'_> {
+        Host {
+            attributes: &self.attributes,
+            mode: self.mode,
+            capabilities: self.profile.capabilities,
+        }
+    }
 }
 
 /// All machines.
@@ -359,10 +378,7 @@ impl MachineIndex {
                 continue;
             }
             scan.evaluated += 1;
-            let host = Host {
-                attributes: &machine.attributes,
-                mode: machine.mode,
-            };
+            let host = machine.candidate();
             let free = || (search.free)(machine);
             let Some(refusal) = evaluate(&search.demand, &host, search.limits, free) else {
                 let is_leaving = machine.mode != MaintenanceMode::None;
@@ -408,6 +424,7 @@ mod tests {
             attributes: Vec::new(),
             mode,
             connected: true,
+            profile: AgentProfile::default(),
         }
     }
 

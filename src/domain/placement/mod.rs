@@ -9,7 +9,10 @@ mod veto;
 
 pub use machine_index::{Machine, MachineIndex, Refusals, Scan, Search};
 pub use order::{OfferOrder, Ranked};
-pub use veto::{Demand, Host, Limits, NearestFit, Refusal, Veto, VetoKind, evaluate, mismatch};
+pub use veto::{
+    Demand, Host, Limits, NearestFit, PendingReason, Refusal, ResourceKind, Veto, VetoKind,
+    evaluate, mismatch,
+};
 
 use aurora_base::rng::Rng;
 use aurora_model::{NamedPorts, Ports};

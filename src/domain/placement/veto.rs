@@ -1,6 +1,8 @@
 //! Decides whether a machine is suitable for a task, and why not.
 
-use aurora_model::{Attribute, ConstraintKind, MaintenanceMode, Resources, TaskConfig};
+use aurora_model::{
+    Attribute, Capabilities, Capability, ConstraintKind, MaintenanceMode, Resources, TaskConfig,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -20,6 +22,8 @@ pub struct Host<'a> {
     pub attributes: &'a [Attribute],
     /// How far it is out of service.
     pub mode: MaintenanceMode,
+    /// What its agent can run.
+    pub capabilities: Capabilities,
 }
 
 impl Host<'_> {
@@ -102,13 +106,58 @@ impl VetoKind {
     }
 }
 
+/// A kind of resource.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum ResourceKind {
+    /// CPU.
+    Cpu,
+    /// Memory.
+    Ram,
+    /// Disk space.
+    Disk,
+    /// Ports.
+    Ports,
+    /// GPUs.
+    Gpu,
+}
+
+/// A reason why a task is pending.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum PendingReason {
+    /// The best host has too little of this.
+    Insufficient(ResourceKind),
+    /// Any other reason, for display.
+    Text(String),
+}
+
+impl PendingReason {
+    /// Formats a list.
+    pub fn join(reasons: &[Self], separator: &str) -> String {
+        let texts: Vec<String> = reasons.iter().map(Self::to_string).collect();
+        texts.join(separator)
+    }
+}
+
+impl fmt::Display for PendingReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Insufficient(ResourceKind::Cpu) => "Insufficient: CPU",
+            Self::Insufficient(ResourceKind::Ram) => "Insufficient: RAM",
+            Self::Insufficient(ResourceKind::Disk) => "Insufficient: disk",
+            Self::Insufficient(ResourceKind::Ports) => "Insufficient: ports",
+            Self::Insufficient(ResourceKind::Gpu) => "Insufficient: GPU",
+            Self::Text(text) => text,
+        })
+    }
+}
+
 /// One reason why a machine is not suitable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Veto {
     /// Its kind.
     pub kind: VetoKind,
-    /// For people.
-    pub reason: String,
+    /// Its details.
+    pub reason: PendingReason,
     /// How far the machine is from being suitable; higher is farther.
     pub score: i64,
 }
@@ -124,6 +173,8 @@ pub enum Refusal<'a> {
     Drained,
     /// The machine is being emptied.
     Draining,
+    /// Its agent lacks a capability that the task needs.
+    Incapable(Capability),
     /// Enough tasks of the job are where this attribute says.
     Limit(&'a str),
     /// The constraint on this attribute does not hold.
@@ -146,7 +197,9 @@ impl Refusal<'_> {
             Self::Dedicated => VetoKind::DedicatedMismatch,
             Self::Drained | Self::Draining => VetoKind::Maintenance,
             Self::Limit(_) => VetoKind::LimitNotSatisfied,
-            Self::Mismatch(_) | Self::Unsupported(_) => VetoKind::ConstraintMismatch,
+            Self::Incapable(_) | Self::Mismatch(_) | Self::Unsupported(_) => {
+                VetoKind::ConstraintMismatch
+            }
             Self::Short { .. } => VetoKind::InsufficientResources,
         }
     }
@@ -164,6 +217,7 @@ impl Refusal<'_> {
         match self {
             Self::Dedicated | Self::Unsupported(_) => 1_000_000,
             Self::Drained | Self::Draining => 100_000,
+            Self::Incapable(_) => 50_000,
             Self::Limit(_) | Self::Mismatch(_) => 10_000,
             Self::Short { need, free } => missing(need, free).map(|(_, score)| score).sum(),
         }
@@ -175,7 +229,7 @@ impl Refusal<'_> {
         let one = |reason: String| {
             vec![Veto {
                 kind,
-                reason,
+                reason: PendingReason::Text(reason),
                 score: self.score(),
             }]
         };
@@ -183,23 +237,18 @@ impl Refusal<'_> {
             Self::Dedicated => one("Host is dedicated".to_owned()),
             Self::Drained => one("Host drained for maintenance".to_owned()),
             Self::Draining => one("Host draining for maintenance".to_owned()),
+            Self::Incapable(lacking) => one(lacking.missing_reason().to_owned()),
             Self::Limit(name) => one(format!("Limit not satisfied: {name}")),
             Self::Unsupported(what) => one(format!("{what} are not supported by aurora")),
             Self::Mismatch(name) => one(format!("Constraint not satisfied: {name}")),
             Self::Short { need, free } => missing(need, free)
                 .map(|(what, score)| Veto {
                     kind,
-                    reason: format!("Insufficient: {what}"),
+                    reason: PendingReason::Insufficient(what),
                     score,
                 })
                 .collect(),
         }
-    }
-}
-
-impl fmt::Display for Veto {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.reason)
     }
 }
 
@@ -217,7 +266,7 @@ impl NearestFit {
     }
 
     /// The reasons; none if no machine was tried.
-    pub fn reasons(&self) -> Vec<String> {
+    pub fn reasons(&self) -> Vec<PendingReason> {
         let vetoes = self.0.iter().flat_map(|(_, vetoes)| vetoes);
         vetoes.map(|v| v.reason.clone()).collect()
     }
@@ -259,6 +308,9 @@ pub fn mismatch<'a>(
         MaintenanceMode::Draining => return Some(Refusal::Draining),
         MaintenanceMode::Drained => return Some(Refusal::Drained),
     }
+    if let Some(lacking) = host.capabilities.lacking(demand.config) {
+        return Some(Refusal::Incapable(lacking));
+    }
     for constraint in constraints {
         if let ConstraintKind::Value { negated, values } = &constraint.kind
             && !value_holds(host, &constraint.name, *negated, values)
@@ -290,25 +342,29 @@ fn value_holds(host: &Host<'_>, name: &str, negated: bool, values: &BTreeSet<Str
 
 /// Returns the resources that are short, each with a score: the missing share of what a large machine has, in
 /// thousandths.
-fn missing(need: &Resources, free: &Resources) -> impl Iterator<Item = (&'static str, i64)> {
+fn missing(need: &Resources, free: &Resources) -> impl Iterator<Item = (ResourceKind, i64)> {
     let short = [
-        ("CPU", need.cpus.0 - free.cpus.0, 16),
+        (ResourceKind::Cpu, need.cpus.0 - free.cpus.0, 16),
         (
-            "RAM",
+            ResourceKind::Ram,
             (need.ram_mb - free.ram_mb).saturating_mul(1000),
             24 * 1024,
         ),
         (
-            "disk",
+            ResourceKind::Disk,
             (need.disk_mb - free.disk_mb).saturating_mul(1000),
             450 * 1024,
         ),
         (
-            "ports",
+            ResourceKind::Ports,
             (i64::from(need.ports) - i64::from(free.ports)) * 1000,
             1000,
         ),
-        ("GPU", (need.gpus - free.gpus).saturating_mul(1000), 4),
+        (
+            ResourceKind::Gpu,
+            (need.gpus - free.gpus).saturating_mul(1000),
+            4,
+        ),
     ];
     let missing = short.into_iter().filter(|(_, missing, _)| *missing > 0);
     missing.map(|(what, missing, range)| (what, (missing / range).min(1_000)))
@@ -358,6 +414,7 @@ mod tests {
             need: Resources::default(),
         };
         let host = Host {
+            capabilities: Capabilities::default(),
             attributes,
             mode: MaintenanceMode::None,
         };
@@ -370,7 +427,7 @@ mod tests {
         vetoes
             .iter()
             .flatten()
-            .map(|v| v.reason.clone())
+            .map(|v| v.reason.to_string())
             .collect::<Vec<_>>()
             .join(",")
     }
@@ -442,9 +499,15 @@ mod tests {
         };
         let mut fit = NearestFit::default();
         fit.offer(&far);
-        assert_eq!(fit.reasons(), ["Insufficient: CPU", "Insufficient: RAM"]);
+        assert_eq!(
+            PendingReason::join(&fit.reasons(), ","),
+            "Insufficient: CPU,Insufficient: RAM"
+        );
         fit.offer(&near);
         fit.offer(&far);
-        assert_eq!(fit.reasons(), ["Insufficient: RAM"]);
+        assert_eq!(
+            fit.reasons(),
+            [PendingReason::Insufficient(ResourceKind::Ram)]
+        );
     }
 }

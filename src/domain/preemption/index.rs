@@ -250,6 +250,7 @@ mod tests {
             attributes: Vec::new(),
             mode: Default::default(),
             connected: true,
+            profile: aurora_model::AgentProfile::default(),
         }
     }
 

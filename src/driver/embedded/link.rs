@@ -10,7 +10,7 @@ use aurora_net::listener::Incoming;
 use aurora_net::rt::{self, Alarm};
 use aurora_protocol::agent::{
     AgentMessage, Hello, MESSAGE_BYTES_MAX, Order, ProtoError, SchedulerMessage,
-    UNKNOWN_TASK_SEQUENCE,
+    UNKNOWN_TASK_SEQUENCE, Version,
 };
 use aurora_protocol::driver::DriverEvent;
 use futures_lite::{FutureExt, future};
@@ -89,28 +89,19 @@ pub(super) async fn serve(shared: &Shared, unauthenticated: Incoming) {
 struct AcceptedAgent {
     hello: Hello,
     term: Term,
-    /// A message that it sent before it had its answer.
-    early: Option<AgentMessage>,
+    version: Version,
 }
 
 /// Receives the hello and answers it. `None` if the agent was refused.
 ///
-/// An agent that sends a heartbeat together with its hello is willing to wait: it is told whenever another scheduler
-/// leads, and welcomed as soon as this one does. So thousands of agents need not search for a new leader.
+/// An agent that is willing to wait is told whenever another scheduler leads,
+/// and welcomed as soon as this one does. So thousands of agents need not search for a new leader.
 async fn greet(
     shared: &Shared,
     connection: &mut Connection,
 ) -> Result<Option<AcceptedAgent>, LinkError> {
     let timeout = shared.options.timeout;
-    let AgentMessage::Hello(hello) = receive(&mut connection.reader, timeout).await? else {
-        return Err(LinkError::Unexpected("something before its hello"));
-    };
-    // If there is one, it came together with the hello.
-    let early = match future::poll_once(connection.reader.receive()).await {
-        Some(bytes) => Some(AgentMessage::decode(&bytes?)?),
-        None => None,
-    };
-    let waits = early == Some(AgentMessage::Heartbeat);
+    let (hello, version) = receive_hello(&mut connection.reader, timeout).await?;
     let mut told = None;
     loop {
         // ORDER: before the question, so that no answer to it is missed.
@@ -118,11 +109,15 @@ async fn greet(
         let refusal = match shared.registry.admit(&hello, shared.options.agent_timeout) {
             Ok(term) => {
                 let welcome = SchedulerMessage::Welcome { term: term.number };
-                send(&mut connection.writer, &welcome, timeout).await?;
-                return Ok(Some(AcceptedAgent { hello, term, early }));
+                send(&mut connection.writer, &welcome, version, timeout).await?;
+                return Ok(Some(AcceptedAgent {
+                    hello,
+                    term,
+                    version,
+                }));
             }
-            Err(refusal) if refusal.alarming || !waits => {
-                refuse(shared, connection, refusal).await?;
+            Err(refusal) if refusal.alarming || !hello.waits_for_leader => {
+                refuse(shared, connection, refusal, version).await?;
                 return Ok(None);
             }
             Err(refusal) => refusal,
@@ -132,16 +127,39 @@ async fn greet(
         if is_news || told.is_none() {
             told.clone_from(&leader);
             let answer = SchedulerMessage::Refuse { leader, reason };
-            send(&mut connection.writer, &answer, timeout).await?;
+            send(&mut connection.writer, &answer, version, timeout).await?;
         }
-        wait_for_news(connection, &news, timeout).await?;
+        wait_for_news(connection, &news, version, timeout).await?;
     }
+}
+
+async fn receive_hello(
+    reader: &mut FrameReader,
+    timeout: Duration,
+) -> Result<(Hello, Version), LinkError> {
+    let bytes = rt::timeout(timeout, reader.receive()).await;
+    let bytes = bytes.map_err(|_| LinkError::Silent(timeout))??;
+    let version = Version::of(&bytes)?;
+    let AgentMessage::Hello(mut hello) = AgentMessage::decode(&bytes)? else {
+        return Err(LinkError::Unexpected("something before its hello"));
+    };
+    // Both are in one Noise record, so the heartbeat has arrived if there is one.
+    if version == Version::V1
+        && let Some(bytes) = future::poll_once(reader.receive()).await
+    {
+        if AgentMessage::decode(&bytes?)? != AgentMessage::Heartbeat {
+            return Err(LinkError::Unexpected("something before its welcome"));
+        }
+        hello.note_v1_heartbeat();
+    }
+    Ok((*hello, version))
 }
 
 /// Answers the heartbeats of an agent that waits, until there is news.
 async fn wait_for_news(
     connection: &mut Connection,
     news: &Receiver<()>,
+    version: Version,
     timeout: Duration,
 ) -> Result<(), LinkError> {
     loop {
@@ -154,12 +172,8 @@ async fn wait_for_news(
         match told.or(heard).await? {
             None => return Ok(()),
             Some(AgentMessage::Heartbeat) => {
-                send(
-                    &mut connection.writer,
-                    &SchedulerMessage::Heartbeat,
-                    timeout,
-                )
-                .await?;
+                let heartbeat = SchedulerMessage::Heartbeat;
+                send(&mut connection.writer, &heartbeat, version, timeout).await?;
             }
             Some(_) => return Err(LinkError::Unexpected("something before its welcome")),
         }
@@ -170,6 +184,7 @@ async fn refuse(
     shared: &Shared,
     connection: &mut Connection,
     refusal: Refusal,
+    version: Version,
 ) -> Result<(), LinkError> {
     let Refusal {
         reason,
@@ -180,7 +195,13 @@ async fn refuse(
         log::error!("refused: {reason} ({muted} refusals before)");
     }
     let message = SchedulerMessage::Refuse { leader, reason };
-    send(&mut connection.writer, &message, shared.options.timeout).await?;
+    send(
+        &mut connection.writer,
+        &message,
+        version,
+        shared.options.timeout,
+    )
+    .await?;
     Ok(connection.writer.close().await?)
 }
 
@@ -190,7 +211,11 @@ async fn serve_agent(
     greeted: AcceptedAgent,
     peer: String,
 ) {
-    let AcceptedAgent { hello, term, early } = greeted;
+    let AcceptedAgent {
+        hello,
+        term,
+        version,
+    } = greeted;
     let (hello, term) = (&hello, &term);
     let Connection {
         mut reader,
@@ -204,7 +229,7 @@ async fn serve_agent(
         hangup: hangup.clone(),
         peer,
     };
-    let number = match register(shared, &mut reader, (hello, early), term, &link).await {
+    let number = match register(shared, &mut reader, hello, term, &link).await {
         Ok(number) => number,
         Err(LinkError::Connection(ConnectionError::Closed) | LinkError::Replaced) => {
             log::debug!("agent {agent} on {} has changed its mind", hello.host);
@@ -225,6 +250,7 @@ async fn serve_agent(
         term,
         agent,
         number,
+        version,
     };
     let why = seat.converse(reader, writer, orders, &hangup).await;
     hangup.hang_up();
@@ -243,17 +269,13 @@ async fn serve_agent(
 async fn register(
     shared: &Shared,
     reader: &mut FrameReader,
-    (hello, mut early): (&Hello, Option<AgentMessage>),
+    hello: &Hello,
     term: &Term,
     link: &Link,
 ) -> Result<u64, LinkError> {
     let mut tasks: Vec<TaskReport> = Vec::new();
     loop {
-        let message = match early.take() {
-            Some(message) => message,
-            None => receive(reader, shared.options.timeout).await?,
-        };
-        match message {
+        match receive(reader, shared.options.timeout).await? {
             AgentMessage::Tasks { last, reports } => {
                 tasks.extend(reports);
                 if tasks.len() > TASKS_MAX {
@@ -288,6 +310,7 @@ struct Registration<'a> {
     term: &'a Term,
     agent: &'a AgentId,
     number: u64,
+    version: Version,
 }
 
 impl Registration<'_> {
@@ -376,7 +399,7 @@ impl Registration<'_> {
             };
             loop {
                 for message in messages {
-                    match message.encode() {
+                    match message.encode(self.version) {
                         Some(bytes) => writer.feed(&bytes),
                         None => self.refuse_oversized(message).await?,
                     }
@@ -409,6 +432,7 @@ impl Registration<'_> {
             state: TaskState::Lost,
             message: Some(format!("its description is over {MESSAGE_BYTES_MAX} bytes")),
             at: clock::wall(),
+            exit: None,
         };
         self.emit(Some(DriverEvent::Status {
             agent: self.agent.clone(),
@@ -444,9 +468,10 @@ async fn receive(reader: &mut FrameReader, timeout: Duration) -> Result<AgentMes
 async fn send(
     writer: &mut FrameWriter,
     message: &SchedulerMessage,
+    version: Version,
     timeout: Duration,
 ) -> Result<(), LinkError> {
-    writer.feed(&message.encode().ok_or(LinkError::Stuck)?);
+    writer.feed(&message.encode(version).ok_or(LinkError::Stuck)?);
     flush(writer, timeout).await
 }
 

@@ -6,7 +6,7 @@ use aurora_base::sync::Mutex;
 use aurora_model::{AgentId, AgentSession, TaskReport};
 use aurora_net::frames::Hangup;
 use aurora_net::rt::QueueSender;
-use aurora_protocol::agent::{Hello, Order, SchedulerMessage, TASKS_PER_RECONCILE, VERSION};
+use aurora_protocol::agent::{Hello, Order, SchedulerMessage, TASKS_PER_RECONCILE};
 use aurora_protocol::driver::{AgentOffer, DriverCommand, DriverEvent};
 use std::collections::BTreeMap;
 use std::sync::MutexGuard;
@@ -182,13 +182,6 @@ impl Registry {
                 alarming,
             })
         };
-        if hello.version != VERSION {
-            let reason = format!(
-                "agent {} speaks version {} of the protocol, this scheduler version {VERSION}",
-                hello.agent, hello.version
-            );
-            return refuse(reason, true);
-        }
         let Some((term, _)) = &state.term else {
             return refuse("this scheduler does not lead now".to_owned(), false);
         };
@@ -369,6 +362,7 @@ fn offer(hello: &Hello) -> AgentOffer {
         total: hello.total,
         ports: hello.ports.clone(),
         attributes: hello.attributes.clone(),
+        profile: hello.profile.clone(),
     }
 }
 

@@ -9,11 +9,12 @@
 use super::events::{AttributeValue, Event, InverseOffer, Offer, Status};
 use super::shares::Shares;
 use super::task_info::{Launch, TaskInfoError, TaskInfos};
+use aurora_base::backoff::Backoff;
 use aurora_base::clock::{self, Instant, Timestamp};
 use aurora_base::rng::Rng;
 use aurora_model::{
-    AgentId, AgentSession, Attribute, MilliCpus, PortRange, Ports, Resources, TaskId, TaskReport,
-    TaskState,
+    AgentId, AgentProfile, AgentSession, AgentState, Attribute, Capabilities, Exit, MilliCpus,
+    ObserverPort, PortRange, Ports, Resources, TaskId, TaskReport, TaskState,
 };
 use aurora_protocol::driver::{AgentOffer, DriverCommand, DriverEvent, KnownTask, KnownWork};
 use serde_json::{Value, json};
@@ -22,8 +23,8 @@ use std::time::Duration;
 
 /// Mesos' agents keep their id for life, so they have one session.
 const SESSION: AgentSession = AgentSession(0);
-/// The attribute by which the scheduler knows revocable resources.
-const LENT: &str = "revocable";
+/// The attribute by which operators name an observer's port, if it is not the default.
+const OBSERVER_PORT: &str = "observer_port";
 /// The master offers again what an accepted offer has left after a second.
 const REST_WITHIN: Duration = Duration::from_secs(5);
 /// How long a launch waits for an offer of its machine.
@@ -31,7 +32,7 @@ const LAUNCH_WITHIN: Duration = Duration::from_secs(20);
 /// The interval of what is done by time.
 const TICK: Duration = Duration::from_secs(1);
 /// The pauses between questions about tasks that the master does not answer yet.
-const ASK_AGAIN: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+const ASK_AGAIN: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 /// For how long a master that has just registered this scheduler may not know agents that are on their way to it.
 /// A new master knows none, and an agent can take more than a minute to notice that the old one is gone.
 const AGENTS_JOIN_WITHIN: Duration = Duration::from_secs(120);
@@ -136,7 +137,7 @@ impl Cluster {
             sequence: u64::try_from(clock::wall().as_ms()).unwrap_or(0) << 8,
             changed: BTreeSet::new(),
             unanswered: BTreeSet::new(),
-            ask_again: (Instant::NEVER, ASK_AGAIN.0),
+            ask_again: (Instant::NEVER, Duration::ZERO),
             asks_for_all: false,
             complete_at: Instant::ZERO,
             ticked: Instant::ZERO,
@@ -146,7 +147,6 @@ impl Cluster {
         for host in known.hosts {
             let agent = new.agents.entry(host.agent).or_default();
             (agent.host, agent.attributes) = (host.host, host.attributes);
-            agent.attributes.retain(|attribute| attribute.name != LENT);
         }
         for task in known.tasks {
             // The machine counts as there until the master says otherwise: full machines are in no offer.
@@ -217,7 +217,7 @@ impl Cluster {
         self.disconnected();
         self.is_subscribed = true;
         self.unanswered = self.tasks.keys().cloned().collect();
-        self.ask_again = (now, ASK_AGAIN.0);
+        self.ask_again = (now, Duration::ZERO);
         self.complete_at = now + AGENTS_JOIN_WITHIN;
     }
 
@@ -300,7 +300,7 @@ impl Cluster {
                 .position(|(launch, _)| launch.order.task == *task)
         {
             waiting.remove(at);
-            return self.report(agent, task, TaskState::Killed, None, None);
+            return self.report(agent, task, TaskState::Killed, None, None, None);
         }
         self.call(json!({"type": "KILL", "kill": {
             "task_id": {"value": task.as_str()},
@@ -315,6 +315,7 @@ impl Cluster {
         state: TaskState,
         message: Option<String>,
         at: Option<f64>,
+        exit: Option<Exit>,
     ) {
         self.sequence += 1;
         let ms = at.map(|seconds| (seconds * 1_000.0) as i64);
@@ -324,6 +325,7 @@ impl Cluster {
             state,
             message,
             at: ms.map_or_else(clock::wall, Timestamp),
+            exit,
         };
         let agent = agent.clone();
         self.outbox
@@ -468,8 +470,9 @@ impl Cluster {
             // It has come back.
             self.changed.insert(agent.clone());
         }
+        let exit = status.exit();
         let message = message(status.message, &status.reason);
-        self.report(&agent, &task, state, message, status.timestamp);
+        self.report(&agent, &task, state, message, status.timestamp, exit);
         if let Some(uuid) = status.uuid {
             self.unacknowledged.insert((task, self.sequence), uuid);
         }
@@ -535,8 +538,8 @@ impl Cluster {
             return;
         }
         self.ask(&left);
-        let pause = self.ask_again.1;
-        self.ask_again = (now + pause, (pause * 2).min(ASK_AGAIN.1));
+        let pause = ASK_AGAIN.double(self.ask_again.1);
+        self.ask_again = (now + pause, pause);
     }
 
     /// Declines offers that were held for long, and gives up what has waited too long.
@@ -563,7 +566,7 @@ impl Cluster {
         self.decline(&declined, self.rules.filter);
         for (agent, task) in late {
             let why = "The master has not offered the machine's free resources again.".to_owned();
-            self.report(&agent, &task, TaskState::Lost, Some(why), None);
+            self.report(&agent, &task, TaskState::Lost, Some(why), None, None);
         }
     }
 
@@ -588,7 +591,14 @@ impl Cluster {
             }
         }
         for (launch, why) in wrong {
-            self.report(id, &launch.order.task, TaskState::Failed, Some(why), None);
+            self.report(
+                id,
+                &launch.order.task,
+                TaskState::Failed,
+                Some(why),
+                None,
+                None,
+            );
         }
         if infos.is_empty() {
             return;
@@ -665,15 +675,20 @@ impl Agent {
         let ports = join(ports);
         let mut total = free.sum(false).plus(self.held[0]);
         total.ports = ports.count();
-        let mut attributes = self.attributes.clone();
-        attributes.extend(lent(free.sum(true).plus(self.held[1])));
         AgentOffer {
             agent: id.clone(),
             session: SESSION,
             host: self.host.clone(),
             total,
             ports,
-            attributes,
+            attributes: self.attributes.clone(),
+            profile: AgentProfile {
+                // Mesos does not advertise containerizers; it fails a task that its agent cannot run.
+                capabilities: Capabilities::CONTAINERS,
+                state: AgentState::Ready,
+                revocable: free.sum(true).plus(self.held[1]),
+                observer: observer(&self.attributes),
+            },
         }
     }
 }
@@ -692,15 +707,14 @@ fn join(ports: Ports) -> Ports {
     Ports(joined)
 }
 
-/// The resources that a machine may take back, as an attribute.
-fn lent(amount: Resources) -> Option<Attribute> {
-    let cpus = (amount.cpus.0 > 0).then(|| format!("cpus:{}", amount.cpus.as_cores()));
-    let ram = (amount.ram_mb > 0).then(|| format!("mem:{}", amount.ram_mb));
-    let values: BTreeSet<String> = cpus.into_iter().chain(ram).collect();
-    (!values.is_empty()).then(|| Attribute {
-        name: LENT.to_owned(),
-        values,
-    })
+fn observer(attributes: &[Attribute]) -> ObserverPort {
+    let named = attributes.iter().find(|it| it.name == OBSERVER_PORT);
+    let Some(port) = named.and_then(|it| it.values.first()) else {
+        return ObserverPort::Default;
+    };
+    // Mesos formats every number with a fraction.
+    let port = port.strip_suffix(".0").unwrap_or(port).parse();
+    port.map_or(ObserverPort::Disabled, ObserverPort::At)
 }
 
 /// The properties that constraints can name; sets and ranges are not among them, as in upstream.

@@ -2,6 +2,8 @@
 //!
 //! Everything may be missing: a newer master has values that an older description lacks, and sends them as nothing.
 
+use aurora_model::Exit;
+use aurora_protocol::driver::{EXIT_SIGNAL_LABEL, EXIT_STATUS_LABEL};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
@@ -108,6 +110,33 @@ pub(super) struct Status {
     pub(super) timestamp: Option<f64>,
     /// Present if the update has to be acknowledged.
     pub(super) uuid: Option<String>,
+    labels: Labels,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct Labels {
+    labels: Vec<Label>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct Label {
+    key: String,
+    value: String,
+}
+
+impl Status {
+    /// The exit that our executor reports in a label, or that an older executor put into the message.
+    pub(super) fn exit(&self) -> Option<Exit> {
+        let number = |key| {
+            let label = self.labels.labels.iter().find(|it| it.key == key)?;
+            label.value.parse().ok()
+        };
+        let status = number(EXIT_STATUS_LABEL).map(Exit::Status);
+        let exit = status.or_else(|| number(EXIT_SIGNAL_LABEL).map(Exit::Signal));
+        exit.or_else(|| aurora_model::v1::exit(self.message.as_deref()?))
+    }
 }
 
 #[derive(Debug, Default, Deserialize)]

@@ -64,7 +64,7 @@ pub(super) enum TaskInfoError {
 impl TaskInfos {
     /// Whether a task takes revocable processor time, and revocable memory.
     pub(super) fn lent(&self, order: &LaunchOrder) -> [bool; 2] {
-        let is_revocable = LaunchOrder::says_revocable(&order.metadata);
+        let is_revocable = order.is_revocable;
         self.revocable.map(|kind| kind && is_revocable)
     }
 

@@ -81,15 +81,10 @@ fn launch(name: &str) -> DriverCommand {
     let order = LaunchOrder {
         task: TaskId::new(name),
         job,
-        instance: 0,
         executor: AURORA_EXECUTOR.to_owned(),
         data: "{}".to_owned(),
         resources: NEEDS,
-        ports: Default::default(),
-        metadata: Vec::new(),
-        container: Default::default(),
-        setup: ExecutorSetup::default(),
-        uris: Vec::new(),
+        ..agents::launch_order()
     };
     DriverCommand::Launch {
         agent: AgentId::new("S0"),
@@ -134,7 +129,8 @@ fn a_machine_has_the_same_total_whatever_runs_there() {
         (MilliCpus(4_000), 1_000)
     );
     let names: Vec<&str> = first.attributes.iter().map(|it| it.name.as_str()).collect();
-    assert_eq!(names, ["n", "rack", "revocable"]);
+    assert_eq!(names, ["n", "rack"]);
+    assert_eq!(first.profile.revocable.cpus, MilliCpus(500));
 
     cluster.command(at(1), launch("a"));
     cluster.command(at(1), launch("b"));

@@ -328,7 +328,7 @@ fn faults(change: impl Fn(&mut Vec<Op>)) -> Vec<String> {
             version,
             ops: vec![op],
         };
-        validator.entry(&encode(&record));
+        validator.entry(&encode(&record, 2));
     }
     validator.faults().to_vec()
 }

@@ -82,9 +82,8 @@ fn the_only_machine_is_tried_again_more_and_more_rarely_until_it_is_mended() {
         (3..=14).contains(&first) && (8..=16).contains(&then),
         "{first} {then}"
     );
-    let view = world.engine.view();
     let reason = "Host a pauses: it lost what was last started there";
-    assert_eq!(view.pending[0].reasons, [reason]);
+    assert_eq!(world.reasons(), [reason]);
     // A task of another job may do: the fault may be the first one's.
     world.command(None, &create(version("k", 1), 1));
     world.run_all();
@@ -200,6 +199,6 @@ fn a_task_with_an_image_that_no_agent_runs_is_never_started_on_the_bare_machine(
     world.run_all();
     assert_eq!(world.statuses(&key("j")), [S::Pending]);
     let reason = "AppC images are not supported by aurora";
-    assert_eq!(world.engine.view().pending[0].reasons, [reason]);
+    assert_eq!(world.reasons(), [reason]);
     assert!(world.started.is_empty());
 }

@@ -196,7 +196,7 @@ fn what_operators_do_is_said() {
         let view = world.engine.view();
         view.pending
             .first()
-            .map(|group| group.reasons.clone())
+            .map(|group| group.reasons.iter().map(ToString::to_string).collect())
             .unwrap_or_default()
     };
     // The only machine is out of service, and the one that comes is another's.

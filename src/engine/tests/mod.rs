@@ -10,6 +10,7 @@ mod cron_stress;
 mod disruptions;
 mod failing;
 mod history;
+mod levels;
 mod maintenance;
 mod messages;
 mod offers;

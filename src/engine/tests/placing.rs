@@ -4,8 +4,7 @@ use super::world::{World, config, create, key};
 use crate::EngineOptions;
 use aurora_domain::placement::OfferOrder;
 use aurora_model::{
-    AgentId, Attribute, Constraint, ConstraintKind, LaunchOrder, MilliCpus, ScheduleStatus as S,
-    TaskConfig,
+    AgentId, Attribute, Constraint, ConstraintKind, MilliCpus, ScheduleStatus as S, TaskConfig,
 };
 use aurora_protocol::driver::DriverCommand;
 use std::collections::BTreeSet;
@@ -23,10 +22,8 @@ fn sized(name: &str, tier: &str, cpus: i64) -> TaskConfig {
 fn with_revocable(change: impl FnOnce(&mut EngineOptions)) -> World {
     let mut world = World::with(5, change);
     let agent = world.agents.entry(AgentId::new("a")).or_default();
-    agent.attributes = vec![Attribute {
-        name: "revocable".into(),
-        values: BTreeSet::from(["cpus:2".to_owned(), "mem:100".to_owned()]),
-    }];
+    agent.profile.revocable.cpus = MilliCpus(2_000);
+    agent.profile.revocable.ram_mb = 100;
     world.agent_up("a");
     world
 }
@@ -40,7 +37,9 @@ fn reasons(world: &World, name: &str) -> Vec<String> {
     let view = world.engine.view();
     let mut groups = view.pending.iter();
     let group = groups.find(|group| group.config.job == key(name));
-    group.map(|g| g.reasons.clone()).unwrap_or_default()
+    group
+        .map(|g| g.reasons.iter().map(ToString::to_string).collect())
+        .unwrap_or_default()
 }
 
 #[test]
@@ -124,15 +123,15 @@ fn a_machine_that_lends_less_takes_back_the_latest_first() {
         world.pass(std::time::Duration::from_secs(1));
     }
     assert_eq!(count(&world, "second", S::Running), 1);
-    let lend = |world: &mut World, amount: &str| {
+    let lend = |world: &mut World, milli_cpus| {
         let agent = world.agents.get_mut(&AgentId::new("a")).unwrap();
-        agent.attributes[0].values = BTreeSet::from([amount.to_owned()]);
+        agent.profile.revocable.cpus = MilliCpus(milli_cpus);
         world.agent_up("a");
         while !world.appending.is_empty() {
             world.learn();
         }
     };
-    lend(&mut world, "cpus:1");
+    lend(&mut world, 1000);
     assert_eq!(count(&world, "first", S::Running), 1);
     assert_eq!(count(&world, "second", S::Preempting), 1);
     let task = |world: &World, name: &str, status: S| {
@@ -146,7 +145,7 @@ fn a_machine_that_lends_less_takes_back_the_latest_first() {
     let why = "Its machine takes back what it had lent.";
     assert_eq!(last.message.as_deref(), Some(why));
     // Lent again, it is used again; what the machine offers for good was never touched.
-    lend(&mut world, "cpus:2");
+    lend(&mut world, 2000);
     world.run_all();
     assert_eq!(
         count(&world, "second", S::Pending) + count(&world, "second", S::Running),
@@ -154,7 +153,7 @@ fn a_machine_that_lends_less_takes_back_the_latest_first() {
     );
     assert_eq!(count(&world, "firm", S::Running), 2);
     // Nothing is revocable any more: all of it goes.
-    lend(&mut world, "cpus:0");
+    lend(&mut world, 0);
     assert_eq!(count(&world, "first", S::Preempting), 1);
     assert_eq!(count(&world, "firm", S::Running), 2);
 }
@@ -179,7 +178,7 @@ fn orders_say_what_runs_on_what_was_lent() {
     let lent = |name: &str| {
         let mut orders = orders.iter();
         let order = orders.find(|order| order.job == key(name)).unwrap();
-        LaunchOrder::says_revocable(&order.metadata)
+        order.is_revocable
     };
     assert!(lent("spare"));
     assert!(!lent("firm"));

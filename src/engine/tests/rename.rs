@@ -50,10 +50,22 @@ fn tasks_count_for_limits_and_drains_under_the_new_name() {
     assert_eq!(after.last_event_at(), before.last_event_at(), "uptime");
     world.ask(&drain(&["old"], 0));
     world.calm();
-    assert_eq!((on(&world, "new"), mode(&world, "old")), (1, M::None));
+    assert_eq!(on(&world, "new"), 1);
+    assert_eq!(world.tables().host("old"), None);
     world.ask(&drain(&["new"], 0));
     world.calm();
     assert_eq!((on(&world, "new"), mode(&world, "new")), (0, M::Drained));
+}
+
+#[test]
+fn former_name_stays_out_of_maintenance_at_level_1() {
+    let mut world = cluster(|_| {});
+    world.engine.set_level(1);
+    world.ask(&drain(&["old"], 0));
+    connect(&mut world, "a", "new");
+    world.crash(0);
+    assert_eq!(world.tables().host("old").unwrap().mode, M::None);
+    assert_eq!(mode(&world, "new"), M::Drained);
 }
 
 #[test]

@@ -122,8 +122,8 @@ fn task_of_a_recreated_job_is_stopped_first() {
     world.ask(&kill("j"));
     world.ask(&create(config("j", |_| {}), 1));
     world.agent_up("a");
-    let reasons = &world.engine.view().pending[0].reasons;
-    assert_eq!(reasons, &["Host a is still stopping a lost task"]);
+    let reasons = world.reasons();
+    assert_eq!(reasons, ["Host a is still stopping a lost task"]);
     assert_stopped_first(world, &task);
 }
 

@@ -7,8 +7,9 @@ use crate::{Effect, Engine, EngineOptions};
 use aurora_base::clock::{Instant, Now, Timestamp};
 use aurora_base::rng::Rng;
 use aurora_model::{
-    AgentId, AgentSession, Attribute, ExecutorConfig, JobConfiguration, JobKey, MilliCpus,
-    PortRange, Ports, Resources, ScheduleStatus, TaskConfig, TaskId, TaskReport, TaskState,
+    AgentId, AgentProfile, AgentSession, Attribute, ExecutorConfig, JobConfiguration, JobKey,
+    MilliCpus, PortRange, Ports, Resources, ScheduleStatus, TaskConfig, TaskId, TaskReport,
+    TaskState,
 };
 use aurora_protocol::driver::{AgentOffer, DriverCommand, DriverEvent};
 use aurora_storage::Reply;
@@ -28,6 +29,7 @@ pub(super) struct FakeAgent {
     /// If set, killed tasks are collected here and keep running until the test ends them.
     pub(super) stopping: Option<BTreeSet<TaskId>>,
     pub(super) attributes: Vec<Attribute>,
+    pub(super) profile: AgentProfile,
     /// Latest report of each task that it has not forgotten.
     pub(super) tasks: BTreeMap<TaskId, TaskReport>,
     pub(super) ended: BTreeSet<TaskId>,
@@ -195,6 +197,7 @@ impl World {
                 last: 109,
             }]),
             attributes: agent.attributes.clone(),
+            profile: agent.profile.clone(),
             ..agents::offer(id, agent.host.as_deref().unwrap_or(name))
         };
         let tasks = agent.tasks.values().cloned().collect();
@@ -298,6 +301,12 @@ impl World {
             self.pass(Duration::from_millis(50));
             self.turn();
         }
+    }
+
+    /// Why the first pending group waits.
+    pub(super) fn reasons(&self) -> Vec<String> {
+        let reasons = &self.engine.view().pending[0].reasons;
+        reasons.iter().map(ToString::to_string).collect()
     }
 
     pub(super) fn statuses(&self, job: &JobKey) -> Vec<ScheduleStatus> {

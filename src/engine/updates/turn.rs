@@ -7,14 +7,15 @@ use super::super::step::{Outgoing, Step};
 use super::active::{Protection, Rolling};
 use super::{instance_counter, lacks_pulse, pulse_ends, set_status};
 use crate::command::SlaRequest;
+use crate::step::Reason;
 use aurora_base::clock::Now;
 use aurora_domain::sla::{Permit, may_kill};
 use aurora_domain::update::{
     Direction, InstanceAction, NextStep, Turn, TurnOutcome, awaiting, failed,
 };
 use aurora_model::{
-    AgentId, InstanceId, InstanceKey, InstanceUpdateEvent, JobKey, ScheduleStatus, ScheduledTask,
-    SlaPolicy, UpdateAction, UpdateStatus,
+    AgentId, Cause, InstanceId, InstanceKey, InstanceUpdateEvent, JobKey, ScheduleStatus,
+    ScheduledTask, SlaPolicy, UpdateAction, UpdateStatus,
 };
 use aurora_storage::{Op, UpdateOp, UpdateRecord};
 use std::collections::BTreeSet;
@@ -196,7 +197,7 @@ fn do_needed(
         NextStep::Watch(rest) => notes.after.later.push((rest, Some(instance))),
         NextStep::Add => {
             if let Some(config) = rolling.updater.target(instance).cloned() {
-                step.add_tasks(&config, std::iter::once(instance), None);
+                step.add_tasks(&config, std::iter::once(instance), Cause::Update.into());
             }
         }
         NextStep::Kill => {
@@ -208,7 +209,11 @@ fn do_needed(
                 return;
             }
             let why = format!("Killed for job update {}", record.key().id);
-            step.transition(&task.id, ScheduleStatus::Killing, Some(why));
+            step.transition(
+                &task.id,
+                ScheduleStatus::Killing,
+                Reason::new(Cause::Update, why),
+            );
             let next = rolling.updater.target(instance);
             let agent = task.agent.clone().filter(|_| task.status.is_assigned());
             if let Some(agent) = agent

@@ -4,6 +4,7 @@ use super::super::Engine;
 use super::super::step::Step;
 use super::turn::{event, has_told};
 use aurora_base::clock::Now;
+use aurora_domain::placement::PendingReason;
 use aurora_storage::{Op, UpdateOp};
 use std::time::Duration;
 
@@ -27,7 +28,10 @@ impl Engine {
         if reasons.is_empty() {
             return;
         }
-        let text = format!("Waits for a machine: {}", reasons.join(", "));
+        let text = format!(
+            "Waits for a machine: {}",
+            PendingReason::join(&reasons, ", ")
+        );
         let action = rolling.updater.direction().begun();
         let at_once = self.context.options.max_tasks_per_attempt;
         let tasks = group.tasks.values().take(at_once);

@@ -6,6 +6,7 @@ use crate::updates;
 use crate::view::AgentViews;
 use crate::view::{AgentView, PendingGroup, View};
 use aurora_base::clock::Now;
+use aurora_domain::placement::PendingReason;
 use aurora_model::ScheduleStatus;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -46,6 +47,7 @@ impl Engine {
                     mode: machine.mode,
                     total: machine.total,
                     ports: machine.ports.clone(),
+                    profile: machine.profile.clone(),
                     free: left.own,
                     revocable: left.revocable,
                 }
@@ -55,9 +57,9 @@ impl Engine {
     }
 
     /// The reasons why a group waits.
-    pub(crate) fn reasons(&self, group: &Group, now: Now) -> Vec<String> {
+    pub(crate) fn reasons(&self, group: &Group, now: Now) -> Vec<PendingReason> {
         if self.machines.connected() == 0 {
-            return vec!["No machine is connected".to_owned()];
+            return vec![PendingReason::Text("No machine is connected".to_owned())];
         }
         let closed = self.failing.closed(&group.config, now).take(NAMED);
         let hosts = closed.filter_map(|agent| self.machines.get(agent));
@@ -70,7 +72,9 @@ impl Engine {
         let hosts = hosts.filter(|machine| machine.connected).take(NAMED);
         let stopping = hosts.map(|it| format!("Host {} is still stopping a lost task", it.host));
         let reasons = group.nearest.reasons().into_iter();
-        reasons.chain(paused).chain(stopping).collect()
+        reasons
+            .chain(paused.chain(stopping).map(PendingReason::Text))
+            .collect()
     }
 
     fn counters(&self) -> BTreeMap<String, i64> {

@@ -5,9 +5,10 @@ mod build;
 
 pub use agents::AgentViews;
 
+use aurora_domain::placement::PendingReason;
 use aurora_model::{
-    AgentId, AgentSession, Attribute, JobKey, MaintenanceMode, Ports, Resources, ScheduledTask,
-    TaskConfig, TaskId,
+    AgentId, AgentProfile, AgentSession, Attribute, JobKey, MaintenanceMode, Ports, Resources,
+    ScheduledTask, TaskConfig, TaskId,
 };
 use std::collections::BTreeMap;
 use std::fmt;
@@ -72,7 +73,7 @@ pub struct PendingGroup {
     /// The pause before the next attempt.
     pub penalty: Duration,
     /// The reasons why the best match among the machines was refused; empty if none was tried.
-    pub reasons: Vec<String>,
+    pub reasons: Vec<PendingReason>,
 }
 
 /// A machine as the scheduler sees it now.
@@ -98,6 +99,8 @@ pub struct AgentView {
     pub free: Resources,
     /// The free part of its revocable resources.
     pub revocable: Resources,
+    /// The state and abilities of its agent.
+    pub profile: AgentProfile,
 }
 
 /// The state of a replica whose program is too old for the log: it accepts entries, but does not
@@ -165,5 +168,7 @@ impl PendingReasons<'_> {
 fn reason<'a>(mut groups: impl Iterator<Item = &'a PendingGroup>, task: &ScheduledTask) -> String {
     let group = groups
         .find(|group| Arc::ptr_eq(&group.config, &task.config) || group.config == task.config);
-    group.map(|g| g.reasons.join(",")).unwrap_or_default()
+    group
+        .map(|g| PendingReason::join(&g.reasons, ","))
+        .unwrap_or_default()
 }

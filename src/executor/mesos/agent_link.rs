@@ -11,7 +11,8 @@ use aurora_base::base64;
 use aurora_base::clock::{self, Instant};
 use aurora_base::rng::secret_bytes;
 use aurora_base::units::parse_duration;
-use aurora_model::TaskState;
+use aurora_model::{Exit, TaskState};
+use aurora_protocol::driver::{EXIT_SIGNAL_LABEL, EXIT_STATUS_LABEL};
 use serde_json::{Value, json};
 use std::collections::VecDeque;
 use std::io;
@@ -120,7 +121,7 @@ impl AgentLink {
     }
 
     /// Reports a state of the task.
-    pub(crate) fn report(&mut self, state: TaskState, message: Option<&str>) {
+    pub(crate) fn report(&mut self, state: TaskState, message: Option<&str>, exit: Option<Exit>) {
         let state = match state {
             TaskState::Failed => "TASK_FAILED",
             TaskState::Finished => "TASK_FINISHED",
@@ -135,12 +136,18 @@ impl AgentLink {
         uuid[6] = uuid[6] & 0x0f | 0x40;
         uuid[8] = uuid[8] & 0x3f | 0x80;
         let uuid = base64::encode(&uuid);
+        let labels = exit.map(|exit| match exit {
+            Exit::Status(status) => (EXIT_STATUS_LABEL, status),
+            Exit::Signal(signal) => (EXIT_SIGNAL_LABEL, signal),
+        });
+        let labels = labels.map(|(key, value)| json!({"key": key, "value": value.to_string()}));
         let status = json!({
             "task_id": {"value": self.task_id},
             "executor_id": {"value": self.executor},
             "state": state,
             "source": "SOURCE_EXECUTOR",
             "message": message,
+            "labels": {"labels": labels.as_slice()},
             "timestamp": clock::wall().as_ms() as f64 / 1_000.0,
             "uuid": uuid,
         });

@@ -4,7 +4,6 @@ use super::users;
 use crate::flags::ExecutorFlags;
 use aurora_base::base64;
 use aurora_base::clock;
-use aurora_model::LaunchOrder;
 use aurora_protocol::order::Order;
 use aurora_thrift::Value as _;
 use aurora_thrift::api::AssignedTask;
@@ -51,8 +50,6 @@ pub(super) fn order(info: &Value, hostname: &str, flags: &ExecutorFlags) -> Resu
         let text = |part: Option<String>| part.unwrap_or_default();
         (text(pair.key), text(pair.value))
     });
-    let lent = is_revocable(info);
-    let lent = lent.then(|| (LaunchOrder::REVOCABLE.to_owned(), "true".to_owned()));
     let ports = assigned.assigned_ports.into_iter();
     let ports = ports.filter_map(|(name, port)| Some((name, u16::try_from(port).ok()?)));
     let kill_wait = flags.stop_timeout.map_or(KILL_WAIT, |it| it.min(KILL_WAIT));
@@ -69,14 +66,14 @@ pub(super) fn order(info: &Value, hostname: &str, flags: &ExecutorFlags) -> Resu
         disk_mb: milli(info, "disk") / 1_000,
         gpus: milli(info, "gpus") / 1_000,
         ports: ports.collect(),
-        metadata: metadata.chain(lent).collect(),
+        metadata: metadata.collect(),
         hostname: hostname.to_owned(),
         identity,
         kill_wait_ms: u64::try_from(kill_wait.as_millis()).unwrap_or(u64::MAX),
         taken_at_ms: clock::wall().as_ms(),
-        flags: String::new(),
-        wrapper: None,
-        wrapper_files: Vec::new(),
-        uris: Vec::new(),
+        is_revocable: is_revocable(info),
+        // Mesos does not pass on the cluster's level, and an older observer may read this file.
+        feature_level: 1,
+        ..Order::default()
     })
 }

@@ -64,7 +64,7 @@ pub(super) fn take_order(link: &mut AgentLink, flags: &ExecutorFlags) -> io::Res
                         return Ok(Some(order));
                     }
                     Err(why) => {
-                        link.report(TaskState::Failed, Some(&why));
+                        link.report(TaskState::Failed, Some(&why), None);
                         finish(link);
                         return Ok(None);
                     }

@@ -200,6 +200,24 @@ impl Plan {
         !self.is_deadlocked(Phase::Regular) && (limit == 0 || failed < limit)
     }
 
+    /// The exit of the process that [`Plan::failure`] describes, or status 0 if the plan has not failed.
+    pub(super) fn exit(&self) -> Option<aurora_model::Exit> {
+        if self.is_healthy() {
+            return Some(aurora_model::Exit::Status(0));
+        }
+        let mut regular = self.members(Phase::Regular);
+        let failed = regular.find(|at| self.state(*at) == ProcessState::Failed)?;
+        match self.entries[failed].last.as_ref()? {
+            RunEnd::Exit(Exit::Code(code)) => {
+                u8::try_from(*code).ok().map(aurora_model::Exit::Status)
+            }
+            RunEnd::Exit(Exit::Signal(signal)) => {
+                u8::try_from(*signal).ok().map(aurora_model::Exit::Signal)
+            }
+            RunEnd::NotStarted(_) => None,
+        }
+    }
+
     /// Describes the failure of the regular plan, if it has failed.
     pub(super) fn failure(&self) -> Option<String> {
         let mut failed = self

@@ -119,6 +119,7 @@ pub struct Supervisor {
     is_childless: bool,
     /// The state and message with which the task has to end, if it does not end by itself.
     forced: Option<(TaskState, String)>,
+    exit: Option<aurora_model::Exit>,
 }
 
 impl Supervisor {
@@ -137,6 +138,7 @@ impl Supervisor {
             is_running: false,
             is_childless: true,
             forced: None,
+            exit: None,
         };
         new.report(TaskState::Starting, None);
         new.step(now);
@@ -391,7 +393,13 @@ impl Supervisor {
         };
     }
 
+    /// How the process that decided the outcome exited. `None` until the task ends, and if it was killed.
+    pub fn exit(&self) -> Option<aurora_model::Exit> {
+        self.exit
+    }
+
     fn end(&mut self) {
+        self.exit = self.plan.exit().filter(|_| self.forced.is_none());
         let natural = || {
             if self.plan.is_healthy() {
                 (TaskState::Finished, "Task finished.".to_owned())

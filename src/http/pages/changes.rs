@@ -8,7 +8,7 @@ use super::text;
 use arcstr::ArcStr;
 use aurora_access::Entry;
 use aurora_base::clock::Timestamp;
-use aurora_model::{CronTrigger, JobKey, ScheduleStatus, TaskEvent, UpdateStatus};
+use aurora_model::{Cause, CronTrigger, JobKey, TaskEvent, UpdateStatus};
 use aurora_storage::{Tables, UpdateRecord};
 use maud::{Markup, html};
 use std::cmp::Reverse;
@@ -24,14 +24,6 @@ const SCANNED: usize = 1_000;
 /// The audit log has the time of the answer, which may follow the change by this much.
 const ANSWERED_MS: i64 = 60_000;
 
-/// How the events of tasks say who wanted them, and by which method.
-const WANTED: [(ScheduleStatus, &str, &str); 4] = [
-    (ScheduleStatus::Pending, "Created by ", "createJob"),
-    (ScheduleStatus::Pending, "Added by ", "addInstances"),
-    (ScheduleStatus::Restarting, "Restarted by ", "restartShards"),
-    (ScheduleStatus::Killing, "Killed by ", "killTasks"),
-];
-
 /// A change that was carried out, as the tables know it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Change {
@@ -44,15 +36,16 @@ struct Change {
     scheduler: Option<ArcStr>,
 }
 
-/// Who wanted an event, by which method, and what they said.
-fn wanted(event: &TaskEvent) -> Option<(&'static str, &str, &str)> {
-    let message = event.message.as_deref()?;
-    let mut ways = WANTED.iter().filter(|it| it.0 == event.status);
-    ways.find_map(|(_, words, method)| {
-        let rest = message.strip_prefix(words)?;
-        let (user, said) = rest.split_once(".\n").unwrap_or((rest, ""));
-        Some((*method, user, said))
-    })
+/// The API method and the user behind an event, if a user requested it.
+fn request(event: &TaskEvent) -> Option<(&'static str, &str)> {
+    let method = match event.cause? {
+        Cause::CreateJob => "createJob",
+        Cause::AddInstances => "addInstances",
+        Cause::Restart => "restartShards",
+        Cause::Kill => "killTasks",
+        _ => return None,
+    };
+    Some((method, event.actor.as_deref()?))
 }
 
 /// What was done to the job's tasks. One change has an event of the same time in each task that it was about.
@@ -62,19 +55,23 @@ fn of_tasks(tables: &Tables, key: &JobKey) -> Vec<Change> {
     let mut found: BTreeMap<_, (usize, &TaskEvent)> = BTreeMap::new();
     for task in tables.active_tasks_of_job(key).chain(ended) {
         for event in &task.events {
-            if let Some(wanted) = wanted(event) {
-                found.entry((event.at, wanted)).or_insert((0, event)).0 += 1;
+            if let Some(request) = request(event) {
+                found.entry((event.at, request)).or_insert((0, event)).0 += 1;
             }
         }
     }
-    let change = |((at, (method, user, said)), (count, event)): ((_, (_, &str, &str)), _)| {
+    let change = |((at, (method, user)), (count, event)): ((_, (_, &str)), _)| {
         let (count, event): (usize, &TaskEvent) = (count, event);
         let count = text::count(count, "instance", "instances");
         Change {
             at,
             method,
             user: user.to_owned(),
-            said: format!("{count} {said}").trim_end().to_owned(),
+            said: match &event.message {
+                // Only a kill has a comment of the user's.
+                Some(message) if event.cause == Some(Cause::Kill) => format!("{count}: {message}"),
+                _ => count,
+            },
             scheduler: event.scheduler.clone(),
         }
     };
@@ -230,25 +227,17 @@ mod tests {
     }
 
     #[test]
-    fn events_say_who_wanted_them_and_processes_cannot() {
-        let said = |status, message: &str| {
-            let event = TaskEvent {
-                at: Timestamp(1),
-                status,
-                message: Some(message.into()),
-                scheduler: None,
-            };
-            let found = wanted(&event);
-            found.map(|it| (it.0, it.1.to_owned(), it.2.to_owned()))
+    fn requests_follow_from_the_cause_not_the_message() {
+        let event = |cause, actor: Option<&str>| TaskEvent {
+            message: Some("Killed by cronScheduler".into()),
+            cause: Some(cause),
+            actor: actor.map(Into::into),
+            ..TaskEvent::new(Timestamp(1), aurora_model::ScheduleStatus::Killing)
         };
-        let killed = said(ScheduleStatus::Killing, "Killed by a.b.\ntoo old");
-        let expected = ("killTasks", "a.b".to_owned(), "too old".to_owned());
-        assert_eq!(killed, Some(expected));
-        let created = said(ScheduleStatus::Pending, "Created by sally").unwrap();
-        assert_eq!((created.0, &*created.1), ("createJob", "sally"));
-        // These words come from the task's machine.
-        assert_eq!(said(ScheduleStatus::Failed, "Killed by sally"), None);
-        assert_eq!(said(ScheduleStatus::Pending, "Rescheduled"), None);
+        let killed = event(Cause::Kill, Some("sally"));
+        assert_eq!(request(&killed), Some(("killTasks", "sally")));
+        assert_eq!(request(&event(Cause::CronCollision, None)), None);
+        assert_eq!(request(&event(Cause::AgentReport, None)), None);
     }
 
     #[test]

@@ -8,8 +8,9 @@ use super::links::job_path;
 use super::parts::{bar, pager, sorted_by};
 use super::{tasks, text};
 use aurora_api::{fetch_host, fetch_hosts};
+use aurora_domain::placement::PendingReason;
 use aurora_engine::view::AgentView;
-use aurora_model::{Attribute, MaintenanceMode, OBSERVER_PORT, Resources, ScheduledTask};
+use aurora_model::{AgentState, Attribute, MaintenanceMode, Resources, ScheduledTask};
 use maud::{Markup, html};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -20,9 +21,6 @@ use tide::Request;
 const PAGE: usize = 200;
 /// How many tasks a machine's page shows, active and ended ones each.
 const TASKS: usize = 200;
-
-/// The attribute by which a machine says why it offers nothing.
-const SHORTAGE: &str = "offers_nothing";
 
 /// A machine that takes no tasks now, and why.
 pub(super) struct UnavailableAgent {
@@ -172,9 +170,11 @@ fn agent_table(context: &Context, agents: &[&AgentView], sort: &str) -> Markup {
 
 /// Why an agent that is connected takes no tasks now.
 fn shortage(agent: &AgentView) -> Option<&str> {
-    let full = agent.attributes.iter().find(|a| a.name == SHORTAGE);
-    let why = full.and_then(|attribute| attribute.values.first());
-    why.map(String::as_str)
+    match &agent.profile.state {
+        AgentState::Ready => None,
+        AgentState::Draining => Some("The agent is draining."),
+        AgentState::DiskPressure(reason) => Some(reason),
+    }
 }
 
 fn connection(agent: &AgentView) -> Markup {
@@ -202,11 +202,8 @@ fn mode(mode: MaintenanceMode) -> Markup {
 
 /// `name=[v1, v2]` for each, by name.
 fn attributes(list: &[Attribute]) -> String {
-    // Those by which an agent speaks to the scheduler are said in other words.
-    let own = |attribute: &&Attribute| ![SHORTAGE, OBSERVER_PORT].contains(&&*attribute.name);
     let mut shown: Vec<String> = list
         .iter()
-        .filter(own)
         .map(|attribute| {
             let values: Vec<&str> = attribute.values.iter().map(String::as_str).collect();
             format!("{}=[{}]", attribute.name, values.join(", "))
@@ -350,7 +347,7 @@ fn candidates(context: &Context, agent: &AgentView) -> Markup {
             h2 { "Waits, and would have room here" small { (fitting.len()) } }
             ul.plain { @for group in fitting.iter().take(PAGE) { li {
                 a href=(job_path(&group.config.job)) { (group.config.job) }
-                " " span.soft { (group.reasons.join(", ")) }
+                " " span.soft { (PendingReason::join(&group.reasons, ", ")) }
             } } }
         }
     }

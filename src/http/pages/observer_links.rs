@@ -1,7 +1,7 @@
 //! Where the pages of each machine's agent are.
 
 use aurora_engine::view::View;
-use aurora_model::OBSERVER_PORT;
+use aurora_model::ObserverPort;
 use std::collections::HashMap;
 
 /// How to reach one machine's pages.
@@ -23,17 +23,11 @@ impl ObserverLinks {
     pub(super) fn new(view: &View, usual: u16) -> Self {
         let mut machines = HashMap::new();
         for agent in view.agents.iter() {
-            let named = agent.attributes.iter().find(|a| a.name == OBSERVER_PORT);
-            let port = named.and_then(|attribute| attribute.values.first());
-            let pages = match port {
+            let pages = match agent.profile.observer {
                 _ if !agent.connected => ObserverAddress::Away,
-                None => ObserverAddress::At(usual),
-                // Mesos has numbers with a fraction only.
-                Some(port) => {
-                    let port = port.strip_suffix(".0").unwrap_or(port);
-                    port.parse()
-                        .map_or(ObserverAddress::Off, ObserverAddress::At)
-                }
+                ObserverPort::Default => ObserverAddress::At(usual),
+                ObserverPort::At(port) => ObserverAddress::At(port),
+                ObserverPort::Disabled => ObserverAddress::Off,
             };
             // A machine may have had several agents: the living one counts.
             if agent.connected || !machines.contains_key(&agent.host) {

@@ -3,12 +3,10 @@
 use super::jobs::job_path;
 use super::layout::Context;
 use super::text;
+use aurora_domain::placement::{PendingReason, ResourceKind};
 use aurora_engine::view::{AgentView, PendingGroup};
 use aurora_model::{MaintenanceMode, MilliCpus, Resources};
 use maud::{Markup, html};
-
-/// How the reasons begin that speak of an amount.
-const INSUFFICIENT: &str = "Insufficient: ";
 
 /// The most that one machine has, and the most that one has free, each resource by itself.
 pub(super) struct MaxResources {
@@ -50,9 +48,9 @@ fn larger(one: Resources, other: Resources) -> Resources {
 }
 
 /// A reason in words with amounts, as far as it speaks of one.
-fn explain(reason: &str, need: &Resources, most: &MaxResources) -> String {
-    let Some(what) = reason.strip_prefix(INSUFFICIENT) else {
-        return reason.to_owned();
+fn explain(reason: &PendingReason, need: &Resources, most: &MaxResources) -> String {
+    let PendingReason::Insufficient(what) = reason else {
+        return reason.to_string();
     };
     let amounts = |of: fn(&Resources) -> i64, show: fn(i64) -> String| {
         let (need, free, total) = (of(need), of(&most.free), of(&most.total));
@@ -69,12 +67,11 @@ fn explain(reason: &str, need: &Resources, most: &MaxResources) -> String {
     };
     let cores = |amount| format!("{} cores", text::cores(MilliCpus(amount)));
     match what {
-        "CPU" => amounts(|it| it.cpus.0, cores),
-        "RAM" => amounts(|it| it.ram_mb, |mb| format!("{} memory", text::size(mb))),
-        "disk" => amounts(|it| it.disk_mb, |mb| format!("{} disk", text::size(mb))),
-        "ports" => amounts(|it| it.ports.into(), |ports| format!("{ports} ports")),
-        "GPU" => amounts(|it| it.gpus, |gpus| format!("{gpus} GPUs")),
-        _ => reason.to_owned(),
+        ResourceKind::Cpu => amounts(|it| it.cpus.0, cores),
+        ResourceKind::Ram => amounts(|it| it.ram_mb, |mb| format!("{} memory", text::size(mb))),
+        ResourceKind::Disk => amounts(|it| it.disk_mb, |mb| format!("{} disk", text::size(mb))),
+        ResourceKind::Ports => amounts(|it| it.ports.into(), |ports| format!("{ports} ports")),
+        ResourceKind::Gpu => amounts(|it| it.gpus, |gpus| format!("{gpus} GPUs")),
     }
 }
 
@@ -136,15 +133,27 @@ mod tests {
             free: of(6),
         };
         assert_eq!(
-            explain("Insufficient: CPU", &of(64), &most),
+            explain(
+                &PendingReason::Insufficient(ResourceKind::Cpu),
+                &of(64),
+                &most
+            ),
             "64 cores wanted, 6 cores free at most; no machine has more than 8 cores"
         );
         assert_eq!(
-            explain("Insufficient: CPU", &of(7), &most),
+            explain(
+                &PendingReason::Insufficient(ResourceKind::Cpu),
+                &of(7),
+                &most
+            ),
             "7 cores wanted, 6 cores free at most"
         );
         assert_eq!(
-            explain("Host is dedicated", &of(1), &most),
+            explain(
+                &PendingReason::Text("Host is dedicated".into()),
+                &of(1),
+                &most
+            ),
             "Host is dedicated"
         );
     }

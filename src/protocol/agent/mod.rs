@@ -5,29 +5,52 @@
 //! Then the agent sends all its tasks as [`AgentMessage::Tasks`]. After that, both sides may send anything else at
 //! any time, and send heartbeats when there is nothing else to send.
 //!
-//! An agent that sends a heartbeat right after its hello is willing to wait. A scheduler that does not lead keeps
-//! the connection of such an agent: it sends [`SchedulerMessage::Refuse`] whenever it learns of another leader,
-//! answers each heartbeat, and sends [`SchedulerMessage::Welcome`] once it leads itself. Older agents and
-//! schedulers work without this: they ignore the heartbeat, and a refusal ends the connection.
+//! A scheduler that does not lead keeps the connection of an agent with [`Hello::waits_for_leader`]: it sends
+//! [`SchedulerMessage::Refuse`] whenever it learns of another leader, answers each heartbeat, and sends
+//! [`SchedulerMessage::Welcome`] once it leads itself.
 //!
 //! Every order carries the leader's term. An agent that has stored a higher one refuses it, so a leader that was
 //! deposed without noticing cannot start or kill anything.
 //!
-//! On the wire, each message is one frame with a postcard `Envelope::V1` of the frozen types in `v1`, which call
-//! the term `ballot`. Names, lengths, amounts and ranges are checked before a message becomes a value.
+//! Each message is one frame whose first byte is its [`Version`]. A scheduler replies in the version of the hello.
+//! A version 1 scheduler closes the connection on a version 2 hello, and the agent dials again with version 1.
+//! Version 2 is the [`tagged`](aurora_base::tagged) encoding: a peer skips fields that it does not know, so anything
+//! that an agent must not ignore needs a [`Capability`](aurora_model::Capability).
 
-mod convert;
+mod check;
 mod v1;
 
+use aurora_base::tagged::{DecodeError, Decoder, Encoder};
+use aurora_base::{tagged_enum, tagged_struct};
 use aurora_model::{
-    AgentId, AgentSession, Attribute, LaunchOrder, Ports, Resources, TaskId, TaskReport,
+    AgentId, AgentProfile, AgentSession, Attribute, LaunchOrder, Ports, Resources, TaskId,
+    TaskReport,
 };
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use thiserror::Error;
 
-/// The version of the protocol that this program speaks.
-pub const VERSION: u32 = 1;
+/// A version of the protocol. Its number is the first byte of every message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Version {
+    /// Release 0.1.0.
+    V1 = 0,
+    /// Release 0.2.0 and later.
+    V2 = 1,
+}
+
+impl Version {
+    /// The version of an encoded message.
+    ///
+    /// # Errors
+    ///
+    /// The message is empty, or of an unknown version.
+    pub fn of(bytes: &[u8]) -> Result<Self, ProtoError> {
+        match bytes.first() {
+            Some(0) => Ok(Self::V1),
+            Some(1) => Ok(Self::V2),
+            _ => Err(ProtoError::Invalid { what: "version" }),
+        }
+    }
+}
 
 /// Largest message in bytes.
 pub const MESSAGE_BYTES_MAX: usize = 8 << 20;
@@ -47,8 +70,6 @@ pub const UNKNOWN_TASK_SEQUENCE: u64 = u64::MAX;
 /// First message of an agent, which describes its machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
-    /// The version it speaks.
-    pub version: u32,
     /// Its name.
     pub agent: AgentId,
     /// Its present run.
@@ -65,6 +86,10 @@ pub struct Hello {
     pub attributes: Vec<Attribute>,
     /// The highest term that it has stored. It obeys nobody below.
     pub highest_term: u64,
+    /// Its state and abilities.
+    pub profile: AgentProfile,
+    /// Whether it stays connected to a scheduler that does not lead.
+    pub waits_for_leader: bool,
 }
 
 /// Message from an agent.
@@ -73,7 +98,7 @@ pub enum AgentMessage {
     /// I am still here.
     Heartbeat,
     /// The first words.
-    Hello(Hello),
+    Hello(Box<Hello>),
     /// News of a task.
     Report(TaskReport),
     /// The latest report of each task, in one or several messages, right after the welcome.
@@ -140,6 +165,28 @@ pub enum Order {
     },
 }
 
+tagged_struct! {
+    Hello {
+        0 agent, 1 session, 2 place, 3 host, 4 total, 5 ports, 6 attributes, 7 highest_term, 8 profile,
+        9 waits_for_leader,
+    }
+}
+tagged_enum! {
+    AgentMessage { 0 Heartbeat, 1 Hello(hello), 2 Report(report), 3 Tasks { 0 last, 1 reports } }
+    SchedulerMessage {
+        0 Heartbeat,
+        1 Order { 0 term, 1 order },
+        2 Refuse { 0 leader, 1 reason },
+        3 Welcome { 0 term },
+    }
+    Order {
+        0 Acknowledge { 0 sequence, 1 task },
+        1 Kill { 0 task },
+        2 Launch { 0 order, 1 session },
+        3 Reconcile { 0 tasks },
+    }
+}
+
 /// Error in the bytes of a message.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ProtoError {
@@ -149,76 +196,65 @@ pub enum ProtoError {
         /// The value.
         what: &'static str,
     },
-    /// Bytes follow the message.
-    #[error("message ends at byte {at} and {rest} bytes follow")]
-    Trailing {
-        /// Where it ends.
-        at: usize,
-        /// How many follow.
-        rest: usize,
-    },
-    /// The bytes do not follow the format of any version that is known here.
-    #[error("message of {length} bytes is not readable: {cause}")]
-    Unreadable {
-        /// How many bytes came.
-        length: usize,
-        /// What the decoder says.
-        cause: postcard::Error,
-    },
+    /// The bytes do not follow the format.
+    #[error("malformed message: {0}")]
+    Malformed(#[from] DecodeError),
 }
 
 impl AgentMessage {
     /// The bytes to send, or `None` if they would be over [`MESSAGE_BYTES_MAX`].
-    pub fn encode(&self) -> Option<Vec<u8>> {
-        encode(&v1::AgentEnvelope::V1(self.into()))
+    pub fn encode(&self, version: Version) -> Option<Vec<u8>> {
+        let message = &*self.truncated();
+        within_limit(match version {
+            Version::V1 => v1::encode(&v1::AgentEnvelope::V1(message.into())),
+            Version::V2 => Encoder::message(vec![version as u8]).finish(message),
+        })
     }
 
-    /// The message in these bytes.
+    /// Decodes and validates a message of any version.
     ///
     /// # Errors
     ///
     /// Anything that the other side would not send.
     pub fn decode(bytes: &[u8]) -> Result<Self, ProtoError> {
-        let v1::AgentEnvelope::V1(message) = decode(bytes)?;
-        message.try_into()
+        let mut message = match Version::of(bytes)? {
+            Version::V1 => v1::decode(bytes).and_then(|v1::AgentEnvelope::V1(it)| it.try_into())?,
+            Version::V2 => Decoder::message(&bytes[1..]).finish()?,
+        };
+        check::agent_message(&mut message)?;
+        Ok(message)
     }
 }
 
 impl SchedulerMessage {
     /// The bytes to send, or `None` if they would be over [`MESSAGE_BYTES_MAX`].
-    pub fn encode(&self) -> Option<Vec<u8>> {
-        encode(&v1::SchedulerEnvelope::V1(self.into()))
+    pub fn encode(&self, version: Version) -> Option<Vec<u8>> {
+        let message = &*self.truncated();
+        within_limit(match version {
+            Version::V1 => v1::encode(&v1::SchedulerEnvelope::V1(message.into())),
+            Version::V2 => Encoder::message(vec![version as u8]).finish(message),
+        })
     }
 
-    /// The message in these bytes.
+    /// Decodes and validates a message of any version.
     ///
     /// # Errors
     ///
     /// Anything that the other side would not send.
     pub fn decode(bytes: &[u8]) -> Result<Self, ProtoError> {
-        let v1::SchedulerEnvelope::V1(message) = decode(bytes)?;
-        message.try_into()
+        let message = match Version::of(bytes)? {
+            Version::V1 => {
+                v1::decode(bytes).and_then(|v1::SchedulerEnvelope::V1(it)| it.try_into())?
+            }
+            Version::V2 => Decoder::message(&bytes[1..]).finish()?,
+        };
+        check::scheduler_message(&message)?;
+        Ok(message)
     }
 }
 
-fn encode(envelope: &impl Serialize) -> Option<Vec<u8>> {
-    let bytes = postcard::to_allocvec(envelope).expect("all types of the protocol can be written");
+fn within_limit(bytes: Vec<u8>) -> Option<Vec<u8>> {
     (bytes.len() <= MESSAGE_BYTES_MAX).then_some(bytes)
-}
-
-fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ProtoError> {
-    let (value, rest) =
-        postcard::take_from_bytes(bytes).map_err(|cause| ProtoError::Unreadable {
-            length: bytes.len(),
-            cause,
-        })?;
-    if rest.is_empty() {
-        return Ok(value);
-    }
-    Err(ProtoError::Trailing {
-        at: bytes.len() - rest.len(),
-        rest: rest.len(),
-    })
 }
 
 #[cfg(test)]

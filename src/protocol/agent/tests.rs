@@ -1,7 +1,10 @@
 use super::*;
 use aurora_base::clock::Timestamp;
 use aurora_base::rng::Rng;
-use aurora_model::{Container, ExecutorSetup, FetcherUri, JobKey, MilliCpus, PortRange, TaskState};
+use aurora_model::{
+    AgentState, Capabilities, Container, ExecutorSetup, Exit, FetcherUri, JobKey, MilliCpus,
+    ObserverPort, PortRange, TaskState,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 fn resources() -> Resources {
@@ -21,13 +24,13 @@ fn report() -> TaskReport {
         state: TaskState::Failed,
         message: Some("exit status 1".to_owned()),
         at: Timestamp(1_700_000_000_000),
+        exit: None,
     }
 }
 
 fn agent_messages() -> Vec<AgentMessage> {
     vec![
-        AgentMessage::Hello(Hello {
-            version: VERSION,
+        AgentMessage::Hello(Box::new(Hello {
             agent: AgentId::new("a1"),
             session: AgentSession(7),
             place: "boot/1".to_owned(),
@@ -42,7 +45,9 @@ fn agent_messages() -> Vec<AgentMessage> {
                 values: BTreeSet::from(["a".to_owned()]),
             }],
             highest_term: 9,
-        }),
+            profile: AgentProfile::default(),
+            waits_for_leader: false,
+        })),
         AgentMessage::Tasks {
             last: true,
             reports: vec![report()],
@@ -65,6 +70,8 @@ fn scheduler_messages() -> Vec<SchedulerMessage> {
         ports: BTreeMap::from([("http".to_owned(), 31000)]),
         metadata: vec![("k".to_owned(), "v".to_owned())],
         container: Container::default(),
+        is_revocable: false,
+        feature_level: 1,
         setup: ExecutorSetup {
             flags: "--nosetuid".to_owned(),
             path: Some("/opt/wrap".to_owned()),
@@ -100,60 +107,130 @@ fn scheduler_messages() -> Vec<SchedulerMessage> {
     ]
 }
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|b| format!("{b:02x}")).collect()
+const VERSIONS: [Version; 2] = [Version::V1, Version::V2];
+
+fn hello() -> Hello {
+    let AgentMessage::Hello(hello) = agent_messages().remove(0) else {
+        panic!("the first message is a hello");
+    };
+    *hello
 }
 
-/// One message a line: those of the agent, then those of the scheduler.
-const GOLDEN_V1: &str = include_str!("../../../tests/fixtures/agent_proto_v1.hex");
+fn round_trip(message: &AgentMessage, version: Version) -> Result<AgentMessage, ProtoError> {
+    AgentMessage::decode(&message.encode(version).unwrap())
+}
+
+/// The messages of the agent, then those of the scheduler.
+fn encoded(version: Version) -> Vec<Vec<u8>> {
+    let agent = agent_messages().into_iter().map(|it| it.encode(version));
+    let scheduler = scheduler_messages()
+        .into_iter()
+        .map(|it| it.encode(version));
+    agent.chain(scheduler).map(Option::unwrap).collect()
+}
 
 #[test]
-fn the_bytes_of_version_1_stay_as_they_are() {
-    let mut written = String::new();
-    let agent = agent_messages();
-    let scheduler = scheduler_messages();
-    let messages = agent.iter().map(AgentMessage::encode);
-    for bytes in messages.chain(scheduler.iter().map(SchedulerMessage::encode)) {
-        written.push_str(&hex(&bytes.unwrap()));
-        written.push('\n');
+fn encodings_are_frozen() {
+    let v1 = include_str!("../../../tests/fixtures/agent_proto_v1.hex");
+    let v2 = include_str!("../../../tests/fixtures/agent_proto_v2.hex");
+    for (version, golden) in VERSIONS.into_iter().zip([v1, v2]) {
+        let lines: Vec<String> = encoded(version).iter().map(hex::encode).collect();
+        assert_eq!(lines, golden.lines().collect::<Vec<_>>());
     }
-    assert_eq!(written, GOLDEN_V1);
 }
 
 #[test]
 fn messages_come_back_as_they_were() {
-    for message in agent_messages() {
-        assert_eq!(
-            AgentMessage::decode(&message.encode().unwrap()),
-            Ok(message)
-        );
-    }
-    for message in scheduler_messages() {
-        let bytes = message.encode().unwrap();
-        assert_eq!(SchedulerMessage::decode(&bytes), Ok(message));
+    for version in VERSIONS {
+        for message in agent_messages() {
+            assert_eq!(round_trip(&message, version), Ok(message));
+        }
+        for message in scheduler_messages() {
+            let bytes = message.encode(version).unwrap();
+            assert_eq!(SchedulerMessage::decode(&bytes), Ok(message));
+        }
     }
 }
 
 #[test]
+fn profile_survives_both_versions() {
+    let full = AgentState::DiskPressure("full".to_owned());
+    for (state, observer) in [
+        (AgentState::Ready, ObserverPort::At(1400)),
+        (AgentState::Draining, ObserverPort::Disabled),
+        (full, ObserverPort::Default),
+    ] {
+        let mut sent = hello();
+        sent.waits_for_leader = true;
+        sent.profile = AgentProfile {
+            capabilities: Capabilities::CONTAINERS,
+            state,
+            revocable: Resources {
+                cpus: MilliCpus(1_500),
+                ram_mb: 64,
+                ..Resources::default()
+            },
+            observer,
+        };
+        for version in VERSIONS {
+            let frames = sent.clone().greeting(version).unwrap();
+            let Ok(AgentMessage::Hello(mut read)) = AgentMessage::decode(&frames[0]) else {
+                panic!("not a hello");
+            };
+            if version == Version::V1 {
+                assert_eq!(read.profile.capabilities, Capabilities::default());
+                assert_eq!(
+                    AgentMessage::decode(&frames[1]),
+                    Ok(AgentMessage::Heartbeat)
+                );
+                read.note_v1_heartbeat();
+            }
+            assert_eq!(read.profile, sent.profile);
+            assert_eq!(read.attributes, sent.attributes);
+            let is_zeroed = version == Version::V1 && sent.profile.state != AgentState::Ready;
+            assert_eq!(read.total == sent.total, !is_zeroed);
+        }
+    }
+}
+
+#[test]
+fn version_2_reserves_no_attribute_names() {
+    let mut hello = hello();
+    hello.attributes[0].name = "observer_port".to_owned();
+    let message = AgentMessage::Hello(Box::new(hello));
+    assert_eq!(round_trip(&message, Version::V2), Ok(message));
+}
+
+#[test]
+fn version_1_reports_have_their_exit_in_the_message() {
+    let message = AgentMessage::Report(TaskReport {
+        message: Some("Task failed. Process 'p' failed with status 3.".to_owned()),
+        exit: Some(Exit::Status(3)),
+        ..report()
+    });
+    assert_eq!(round_trip(&message, Version::V1), Ok(message));
+}
+
+#[test]
 fn a_cut_or_extended_message_is_refused() {
-    for message in agent_messages() {
-        let mut bytes = message.encode().unwrap();
+    for (version, message) in VERSIONS
+        .into_iter()
+        .flat_map(|v| agent_messages().into_iter().map(move |m| (v, m)))
+    {
+        let mut bytes = message.encode(version).unwrap();
         for cut in 0..bytes.len() {
             assert!(AgentMessage::decode(&bytes[..cut]).is_err());
         }
         bytes.push(0);
-        assert!(matches!(
-            AgentMessage::decode(&bytes),
-            Err(ProtoError::Trailing { rest: 1, .. })
-        ));
+        let trailing = DecodeError::Invalid("trailing bytes");
+        assert_eq!(AgentMessage::decode(&bytes), Err(trailing.into()));
     }
 }
 
 #[test]
 fn changed_and_random_bytes_never_panic_and_what_is_read_can_be_written_again() {
     let mut rng = Rng::from_seed(21);
-    let mut seeds: Vec<Vec<u8>> = agent_messages().iter().filter_map(|m| m.encode()).collect();
-    seeds.extend(scheduler_messages().iter().filter_map(|m| m.encode()));
+    let seeds = VERSIONS.map(encoded).concat();
     for _ in 0..60_000 {
         let mut bytes = seeds[rng.index(seeds.len())].clone();
         for _ in 0..=rng.index(4) {
@@ -166,13 +243,10 @@ fn changed_and_random_bytes_never_panic_and_what_is_read_can_be_written_again() 
             }
         }
         if let Ok(message) = AgentMessage::decode(&bytes) {
-            assert_eq!(
-                AgentMessage::decode(&message.encode().unwrap()),
-                Ok(message)
-            );
+            assert_eq!(round_trip(&message, Version::V2), Ok(message));
         }
         if let Ok(message) = SchedulerMessage::decode(&bytes) {
-            let again = message.encode().unwrap();
+            let again = message.encode(Version::V2).unwrap();
             assert_eq!(SchedulerMessage::decode(&again), Ok(message));
         }
     }
@@ -185,18 +259,19 @@ fn a_claimed_length_allocates_nothing() {
     bytes.extend([0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x10]);
     assert!(matches!(
         AgentMessage::decode(&bytes),
-        Err(ProtoError::Unreadable { .. })
+        Err(ProtoError::Malformed(_))
     ));
 }
 
 #[test]
 fn values_that_may_not_be_are_refused() {
     let hello = |change: &dyn Fn(&mut Hello)| {
-        let Some(AgentMessage::Hello(mut hello)) = agent_messages().into_iter().next() else {
-            panic!("the first message is a hello");
-        };
+        let mut hello = Box::new(hello());
         change(&mut hello);
-        AgentMessage::decode(&AgentMessage::Hello(hello).encode().unwrap())
+        let message = AgentMessage::Hello(hello);
+        let read = VERSIONS.map(|version| round_trip(&message, version));
+        assert_eq!(read[0], read[1]);
+        read[1].clone()
     };
     assert!(hello(&|_| ()).is_ok());
     let range = |first, last| PortRange { first, last };
@@ -223,7 +298,7 @@ fn long_texts_are_cut_at_a_character() {
         message: Some("\u{e4}".repeat(TEXT_BYTES_MAX)),
         ..report()
     };
-    let bytes = AgentMessage::Report(long).encode().unwrap();
+    let bytes = AgentMessage::Report(long).encode(Version::V2).unwrap();
     let Ok(AgentMessage::Report(read)) = AgentMessage::decode(&bytes) else {
         panic!("a report");
     };

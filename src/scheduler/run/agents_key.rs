@@ -3,9 +3,7 @@
 //! makes a key of its own.
 //!
 //! So the log holds the fingerprint of the agents' key, and each scheduler compares it with its
-//! own. It is stored as the framework id, which means the same to a Mesos master: a scheduler that
-//! loses it loses its tasks. Every version reads that record and keeps it in snapshots and backups,
-//! so it needs no feature level.
+//! own.
 //!
 //! - **The leader writes it.** A scheduler with another key, or without the key's file, votes and
 //!   follows, but does not stand for election, and says what to do. If no other can lead, none
@@ -35,8 +33,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The beginning of a framework id that holds the fingerprint of the agents' key.
-pub(super) const PREFIX: &str = "agents-";
 /// The value of `-agent_key_replaces` for a log without a fingerprint.
 const NONE: &str = "none";
 
@@ -74,13 +70,9 @@ impl fmt::Debug for SaveKey {
 }
 
 impl AgentsKey {
-    fn framework_id(&self) -> String {
-        format!("{PREFIX}{}", self.fingerprint)
-    }
-
     /// The reason why this key must not lead a log with these tables, and what to do.
     fn obstacle(&self, tables: &Tables) -> Option<String> {
-        let stored = fingerprint_in(tables);
+        let stored = tables.agent_key();
         let replaces = self.replaces.as_deref();
         if stored == Some(&self.fingerprint) || replaces == Some(stored.unwrap_or(NONE)) {
             return None;
@@ -115,11 +107,6 @@ impl AgentsKey {
              -agent_key_replaces={stored_or_none}, and give the file to all schedulers and agents"
         ))
     }
-}
-
-/// The fingerprint in a log; `None` if it holds the id of a Mesos master, or nothing.
-fn fingerprint_in(tables: &Tables) -> Option<&str> {
-    tables.framework_id()?.strip_prefix(PREFIX)
 }
 
 /// The state of the check.
@@ -246,15 +233,19 @@ impl<L: LogPort> Loop<L> {
     pub(super) fn keep_key(&mut self, now: clock::Now) {
         if let Some(check) = &self.key {
             let own = &check.key.fingerprint;
-            if fingerprint_in(self.engine.tables()).is_some_and(|before| before != own) {
+            if self
+                .engine
+                .tables()
+                .agent_key()
+                .is_some_and(|before| before != own)
+            {
                 log::warn!(
                     "the key in {} (fingerprint {own}) takes the place of the one that agents had: they are \
                      refused until they have it",
                     check.key.file.display()
                 );
             }
-            let id = check.key.framework_id();
-            self.engine.keep_framework_id(now, id);
+            self.engine.keep_agent_key(now, own);
         }
     }
 
@@ -262,8 +253,10 @@ impl<L: LogPort> Loop<L> {
     pub(super) fn with_own_key(&self, command: Command) -> Command {
         match (command, &self.key) {
             (Command::Admin(AdminCommand::Restore(Restored(tables))), Some(check)) => {
-                let id = check.key.framework_id();
-                if fingerprint_in(&tables).is_some_and(|it| it != check.key.fingerprint) {
+                if tables
+                    .agent_key()
+                    .is_some_and(|it| it != check.key.fingerprint)
+                {
                     log::warn!(
                         "the backup is of a time when agents had another key: tasks on machines that still have \
                          that one are lost, unless they get {}",
@@ -271,7 +264,7 @@ impl<L: LogPort> Loop<L> {
                     );
                 }
                 let mut tables = Tables::clone(&tables);
-                let kept = tables.apply(&Op::SetFrameworkId(id));
+                let kept = tables.apply(&Op::SetAgentKey(check.key.fingerprint.clone()));
                 kept.expect("it needs nothing that could be missing");
                 Command::Admin(AdminCommand::Restore(Restored(Arc::new(tables))))
             }

@@ -37,6 +37,8 @@ enum HandOver {
 
 impl<L: LogPort> Loop<L> {
     pub(super) fn lead(&mut self, ballot: Ballot) -> Result<(), RunError> {
+        // ORDER: before the engine writes anything.
+        self.look_at_level();
         if let Some(level) = self.outdated {
             return Err(RunError::Outdated(level));
         }

@@ -51,7 +51,6 @@ use leading::Term;
 use loop_metrics::{Kind, LoopMetrics};
 use reads::Reads;
 use reclaim::Reclaimer;
-pub use registration::framework_id;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -402,8 +401,7 @@ impl<L: LogPort> Loop<L> {
                 self.metrics.waited(now.mono, submission.at);
                 self.replies.insert(self.next_token, submission.reply);
                 let request = submission.request.as_deref();
-                let command = self.with_own_zone(submission.command);
-                let command = self.with_own_key(command);
+                let command = self.with_own_key(submission.command);
                 self.engine
                     .handle_command(now, self.next_token, request, &command);
                 self.metrics.taken(Kind::Change, now.mono);

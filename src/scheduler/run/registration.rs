@@ -7,19 +7,8 @@ use super::{Loop, RunError};
 use crate::port::LogPort;
 use aurora_base::clock::{Instant, Now};
 use aurora_base::rng::Rng;
-use aurora_engine::command::Command;
-use aurora_engine::command::{AdminCommand, Restored};
 use aurora_engine::view::Lifecycle;
-use aurora_model::CronJob;
 use aurora_protocol::driver::DriverEvent;
-use aurora_storage::{Op, Tables};
-use std::sync::Arc;
-
-/// The framework's id in a log; `None` if it has none, or belonged to our own agents.
-pub fn framework_id(tables: &Tables) -> Option<&str> {
-    let id = tables.framework_id()?;
-    (!id.starts_with(super::agents_key::PREFIX)).then_some(id)
-}
 
 impl<L: LogPort> Loop<L> {
     /// Gives the driver the term.
@@ -32,27 +21,6 @@ impl<L: LogPort> Loop<L> {
         if !registers {
             self.enter(Lifecycle::Active);
         }
-    }
-
-    /// The command itself, but cron jobs of a backup without time zones get this cluster's: Apache Aurora has one for
-    /// all jobs, by a flag.
-    pub(super) fn with_own_zone(&self, command: Command) -> Command {
-        let Command::Admin(AdminCommand::Restore(Restored(tables))) = &command else {
-            return command;
-        };
-        let without = tables.cron_jobs().filter(|cron| cron.zone.is_empty());
-        let without: Vec<Arc<CronJob>> = without.cloned().collect();
-        if without.is_empty() {
-            return command;
-        }
-        let mut tables = Tables::clone(tables);
-        for cron in without {
-            let mut cron = CronJob::clone(&cron);
-            cron.zone = Arc::clone(&self.options.engine.cron_zone);
-            let set = tables.apply(&Op::SetCronJob(Arc::new(cron)));
-            set.expect("it needs nothing that could be missing");
-        }
-        Command::Admin(AdminCommand::Restore(Restored(Arc::new(tables))))
     }
 
     fn set_registered(&mut self, is_registered: bool) {
@@ -72,7 +40,7 @@ impl<L: LogPort> Loop<L> {
             DriverEvent::Replaced(why) => return Err(RunError::Replaced(why)),
             DriverEvent::FrameworkNeeded { instead_of } => {
                 // It is asked for until it is in the log: a second id would make a second framework.
-                if framework_id(self.engine.head()) == instead_of.as_deref() {
+                if self.engine.head().framework_id() == instead_of.as_deref() {
                     self.make_framework_id(now);
                 }
             }

@@ -219,6 +219,7 @@ impl Decoder {
                 let Record::Snapshot(chunk) = record else {
                     return Err(BackupError::Malformed { at });
                 };
+                self.tables.set_level(stored::level_of(payload));
                 self.chunk(header, index, &chunk)?
             }
             Expected::End(header, count) => match envelope::decode(payload, at)? {

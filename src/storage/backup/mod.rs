@@ -2,7 +2,8 @@
 //!
 //! A file is a mark, then frames (length, CRC-32C): a header, the chunks of a [`Snapshot`] as the log holds
 //! them, and an end with the number of chunks and the checksum of everything before it. A file without its end,
-//! or with a single changed bit, is refused as a whole.
+//! or with a single changed bit, is refused as a whole. The chunks have the feature level of the log, so the
+//! previous release can read every backup taken before the level rose.
 //!
 //! No input or output here: [`Encoder`] returns portions to write, and [`Decoder`] takes portions that were
 //! read. Both hold one chunk at a time, whatever the size of the backup.
@@ -14,9 +15,8 @@ mod tests;
 
 pub use decode::{BackupError, BackupSummary, Decoder};
 
-use super::snapshot::Snapshot;
 use super::stored::{self, Record};
-use super::tables::Tables;
+use super::tables::{Snapshot, Tables};
 use aurora_base::clock::Timestamp;
 use aurora_base::{frame, version};
 use envelope::Part;
@@ -66,6 +66,7 @@ pub struct Backup {
 #[derive(Debug)]
 pub struct Encoder {
     header: Option<Header>,
+    level: u32,
     snapshot: Snapshot,
     chunks: u32,
     /// The checksum of all portions so far.
@@ -78,6 +79,7 @@ impl Encoder {
     pub fn new(header: Header, tables: Arc<Tables>) -> Self {
         Self {
             header: Some(header),
+            level: tables.level(),
             snapshot: Snapshot::new(tables, 0),
             chunks: 0,
             sum: frame::checksum(&[]),
@@ -102,7 +104,7 @@ impl Iterator for Encoder {
         }
         if let Some(chunk) = self.snapshot.next_chunk() {
             self.chunks += 1;
-            return self.give(stored::encode(&Record::Snapshot(chunk)));
+            return self.give(stored::encode(&Record::Snapshot(chunk), self.level));
         }
         if std::mem::replace(&mut self.ended, true) {
             return None;

@@ -11,10 +11,8 @@ use std::collections::BTreeSet;
 
 fn task(config: &Arc<TaskConfig>, id: &str, instance: u32) -> Op {
     let event = |status, at| TaskEvent {
-        at: Timestamp(at),
-        status,
-        message: None,
         scheduler: Some("s".into()),
+        ..TaskEvent::new(Timestamp(at), status)
     };
     Op::RestoreTask(Arc::new(ScheduledTask {
         id: TaskId::new(id),
@@ -167,6 +165,18 @@ fn version_1_is_frozen() {
     // Written again, they are the same.
     let again = Encoder::new(backup.header.clone(), Arc::new(backup.tables));
     assert_eq!(again.flatten().collect::<Vec<u8>>(), golden);
+}
+
+#[test]
+fn backup_keeps_the_level_of_its_tables() {
+    for level in [1, 2] {
+        let mut tables = small();
+        tables.apply(&Op::SetAgentKey("ab12".into())).unwrap();
+        tables.set_level(level);
+        let read = decoded(&encoded(&tables)).unwrap().tables;
+        assert_eq!((read.level(), read.agent_key()), (level, Some("ab12")));
+        assert_eq!(content(&read), content(&tables));
+    }
 }
 
 #[test]

@@ -1,26 +1,30 @@
 //! The stored form of changes and snapshots: what the log's entries hold.
 //!
-//! A record is one frame (length, CRC-32C) of a postcard [`Envelope`], whose first number is the version. Each
-//! version has types of its own, frozen for ever, because postcard misreads changed structs without an error. A
-//! record of a later version is refused by name, not guessed at.
+//! A record is one frame (length, CRC-32C). Its first byte is the feature level of the log minus one:
+//!
+//! | level | rest of the record |
+//! |---|---|
+//! | 1 | format version 1: postcard, with the frozen types in `v1` |
+//! | 2 and up | format version 2: a [`Record`] in the [`tagged`](aurora_base::tagged) encoding |
+//!
+//! A new field or table raises the level, not the format version. A record above this program's level is rejected.
 
-mod interner;
 #[cfg(test)]
 pub(crate) mod tests;
 mod v1;
 
-pub use interner::Interner;
+pub use aurora_base::tagged::Interner;
 
 use super::op::Op;
-use aurora_base::{frame, version};
-use serde::Serialize;
+use aurora_base::tagged::{DecodeError, Decoder, Encoder, Tagged};
+use aurora_base::{frame, tagged_enum, tagged_struct, version};
 use thiserror::Error;
 
 /// The largest record that is read or written, in bytes.
 pub const MAX_RECORD_BYTES: usize = 64 << 20;
 
-/// The highest version: more do not fit into the byte that names them.
-const VERSIONS_MAX: u32 = 127;
+/// The highest feature level that fits into the first byte.
+const LEVEL_MAX: u32 = 127;
 
 /// The content of an entry of the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,6 +59,9 @@ pub struct Chunk {
     pub ops: Vec<Op>,
 }
 
+tagged_enum!(Record { 0 Ops { 0 term, 1 version, 2 ops }, 1 Snapshot(chunk) });
+tagged_struct!(Chunk { 0 version, 1 attempt, 2 index, 3 last, 4 ops });
+
 /// The reason why bytes are not a record.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum StoredError {
@@ -69,7 +76,7 @@ pub enum StoredError {
     },
     /// The bytes do not follow the format.
     #[error("malformed record: {0}")]
-    Malformed(postcard::Error),
+    Malformed(#[from] DecodeError),
     /// An impossible value.
     #[error("record holds an impossible {what}: '{value}'")]
     Value {
@@ -88,31 +95,33 @@ pub enum StoredError {
     },
 }
 
-/// All versions. Never reorder, never change what is inside one.
+/// Encodes a record for a log at feature level `level`.
 ///
-/// A version is the feature level that a program needs to read it. A level that changes no stored type has no
-/// variant of its own: see [`decode`].
-#[derive(Serialize)]
-enum Envelope<'a> {
-    #[serde(borrow)]
-    V1(v1::RecordV1<'a>),
-}
-
-/// Encodes a record for every program.
-pub fn encode(record: &Record) -> Vec<u8> {
-    encode_at(record, 1)
-}
-
-/// Encodes a record for a log of this feature level. All members of the log can read it.
-pub fn encode_at(record: &Record, level: u32) -> Vec<u8> {
-    let envelope = Envelope::V1(v1::encode(record));
-    let mut payload = postcard::to_stdvec(&envelope).expect("our types have known lengths");
-    // Postcard writes numbers up to 127 as this one byte.
-    let version = level.clamp(1, VERSIONS_MAX);
-    payload[0] = u8::try_from(version - 1).unwrap_or(0);
+/// # Panics
+///
+/// If `level` is 1 and the record has an operation that version 1 lacks.
+pub fn encode(record: &Record, level: u32) -> Vec<u8> {
+    let level = level.clamp(1, LEVEL_MAX);
+    let prefix = vec![u8::try_from(level - 1).unwrap_or(0)];
+    let payload = match level {
+        1 => postcard::to_extend(&v1::encode(record), prefix).expect("lengths are known"),
+        _ => Encoder::stored(prefix, level).finish(record),
+    };
     let mut bytes = Vec::with_capacity(frame::HEADER_BYTES + payload.len());
     frame::encode(&payload, &mut bytes);
     bytes
+}
+
+/// The lowest feature level at which `ops` can be stored.
+pub fn required_level(ops: &[Op]) -> u32 {
+    let mut encoder = Encoder::stored(Vec::new(), LEVEL_MAX);
+    ops.iter().for_each(|op| op.encode(&mut encoder));
+    encoder.required_level()
+}
+
+/// The feature level of the record with this frame payload.
+pub(crate) fn level_of(payload: &[u8]) -> u32 {
+    payload.first().map_or(1, |byte| u32::from(*byte) + 1)
 }
 
 /// Decodes a record.
@@ -146,19 +155,12 @@ fn decode_up_to(
     if end != bytes.len() {
         return Err(length);
     }
-    let Some((index, content)) = payload.split_first() else {
+    let Some(content) = payload.get(1..) else {
         return Err(length);
     };
-    let version = u32::from(*index) + 1;
-    if version > known {
-        return Err(StoredError::Version { version, known });
+    match level_of(payload) {
+        version if version > known => Err(StoredError::Version { version, known }),
+        1 => v1::decode(content, interner),
+        _ => Ok(Decoder::stored(content, interner).finish()?),
     }
-    // The types are those of the newest version that is not above the record's.
-    let (record, rest) = postcard::take_from_bytes(content).map_err(StoredError::Malformed)?;
-    if !rest.is_empty() {
-        return Err(StoredError::Malformed(
-            postcard::Error::DeserializeBadEncoding,
-        ));
-    }
-    v1::decode(record, interner)
 }

@@ -5,13 +5,13 @@ use crate::{CachedReply, Leader, Reply, ReplyCode, ReplyResult, UpdateOp};
 use aurora_base::clock::Timestamp;
 use aurora_base::rng::Rng;
 use aurora_model::{
-    AgentId, Attribute, Constraint, ConstraintKind, Container, CronCollisionPolicy, CronJob,
-    CronOutcome, CronRun, CronTrigger, DockerParameter, ExecutorConfig, FetcherUri, HostAttributes,
-    Image, InstanceConfig, InstanceRange, InstanceUpdateEvent, JobConfiguration, JobKey, JobUpdate,
-    MaintenanceMode, MaintenanceRequest, Metadata, MilliCpus, PartitionPolicy, PulseStatus,
-    Resources, ScheduleStatus, ScheduledTask, SlaPolicy, TaskConfig, TaskEvent, TaskId,
-    UpdateAction, UpdateEvent, UpdateKey, UpdateSettings, UpdateStatus, UpdateStrategy, Volume,
-    VolumeMode,
+    AgentId, Attribute, Cause, Constraint, ConstraintKind, Container, CronCollisionPolicy, CronJob,
+    CronOutcome, CronRun, CronTrigger, DockerParameter, ExecutorConfig, Exit, FetcherUri,
+    HostAttributes, Image, InstanceConfig, InstanceRange, InstanceUpdateEvent, JobConfiguration,
+    JobKey, JobUpdate, MaintenanceMode, MaintenanceRequest, Metadata, MilliCpus, PartitionPolicy,
+    PulseStatus, Resources, ScheduleStatus, ScheduledTask, SlaPolicy, TaskConfig, TaskEvent,
+    TaskId, UpdateAction, UpdateEvent, UpdateKey, UpdateSettings, UpdateStatus, UpdateStrategy,
+    Volume, VolumeMode,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -137,10 +137,9 @@ pub(crate) fn config(variant: usize) -> Arc<TaskConfig> {
 
 fn event(status: ScheduleStatus) -> TaskEvent {
     TaskEvent {
-        at: Timestamp(1_700_000_000_123),
-        status,
         message: Some("because".into()),
         scheduler: Some("host".into()),
+        ..TaskEvent::new(Timestamp(1_700_000_000_123), status)
     }
 }
 
@@ -433,66 +432,90 @@ pub(crate) fn records() -> Vec<Record> {
     ]
 }
 
-#[test]
-fn records_come_back_as_they_were() {
-    for record in records() {
-        assert_eq!(decode(&encode(&record)), Ok(record));
-    }
+fn batch(ops: Vec<Op>) -> Record {
+    let (term, version) = (0, 1);
+    Record::Ops { term, version, ops }
+}
+
+/// Every kind of record, with what version 2 added.
+fn records_v2() -> Vec<Record> {
+    let ended = |exit| Op::SetStatus {
+        task: TaskId::new("t-0"),
+        event: TaskEvent {
+            cause: Some(Cause::Kill),
+            actor: Some("someone".into()),
+            exit: Some(exit),
+            ..event(ScheduleStatus::Killed)
+        },
+        failed: false,
+    };
+    let host = "host".to_owned();
+    let added = vec![
+        ended(Exit::Status(0)),
+        ended(Exit::Signal(9)),
+        Op::SetAgentKey("ab12".into()),
+        Op::SetFrameworkId("agents-is-not-special".into()),
+        Op::RemoveHost { host },
+    ];
+    [records(), vec![batch(added)]].concat()
+}
+
+/// Every record with the level to write it at.
+fn all_versions() -> impl Iterator<Item = (Record, u32)> {
+    let v1 = records().into_iter().map(|it| (it, 1));
+    v1.chain(records_v2().into_iter().map(|it| (it, 2)))
 }
 
 #[test]
-fn version_1_is_frozen() {
-    let golden = include_str!("../../../tests/fixtures/stored_v1.hex");
-    let mut lines = golden.lines();
-    for record in &records() {
-        let hex: String = encode(record).iter().map(|b| format!("{b:02x}")).collect();
-        assert_eq!(
-            hex,
-            lines.next().unwrap_or_default(),
-            "bytes that are stored already would be misread"
-        );
+fn stored_bytes_are_frozen() {
+    let v1 = include_str!("../../../tests/fixtures/stored_v1.hex");
+    let v2 = include_str!("../../../tests/fixtures/stored_v2.hex");
+    let mut lines = v1.lines().chain(v2.lines());
+    for (record, level) in all_versions() {
+        let golden = lines.next().unwrap_or_default();
+        assert_eq!(hex::encode(encode(&record, level)), golden, "level {level}");
+        let bytes = hex::decode(golden).unwrap();
+        let interned = decode_with(&bytes, &mut Interner::default());
+        assert_eq!(interned.as_ref(), Ok(&record));
+        assert_eq!(decode(&bytes), Ok(record));
     }
     assert_eq!(lines.next(), None);
 }
 
 #[test]
-fn equal_texts_and_descriptions_are_written_once() {
-    let status = |i: usize| Op::SetStatus {
-        task: TaskId::new(&format!("t-{i}")),
-        event: event(ScheduleStatus::Running),
-        failed: false,
-    };
-    let of = |count: usize| {
-        let ops = (0..count).map(status).collect();
-        encode(&Record::Ops {
-            term: 0,
-            version: 1,
-            ops,
-        })
-        .len()
-    };
-    // Kind, id, time, state, two numbers of texts, flag.
-    assert_eq!(of(9) - of(8), 1 + 4 + 6 + 1 + 2 + 1);
-    let add = |id: &str| Op::AddTasks {
-        config: Arc::new(TaskConfig::clone(&config(0))),
-        tasks: vec![(0, TaskId::new(id))],
-        event: event(ScheduleStatus::Pending),
-    };
-    let of = |ops: Vec<Op>| {
-        encode(&Record::Ops {
-            term: 0,
-            version: 1,
-            ops,
-        })
-        .len()
-    };
-    assert!(of(vec![add("a"), add("b")]) - of(vec![add("a")]) < 20);
+fn version_1_stores_the_agent_key_as_a_framework_id() {
+    let key = batch(vec![Op::SetAgentKey("ab12".into())]);
+    let id = batch(vec![Op::SetFrameworkId("agents-ab12".into())]);
+    assert_eq!(encode(&key, 1), encode(&id, 1));
+    assert_eq!(decode(&encode(&id, 1)), Ok(key));
 }
 
 #[test]
-fn cut_padded_and_later_records_are_refused() {
-    for record in records() {
-        let bytes = encode(&record);
+fn required_level_follows_the_operations() {
+    assert_eq!(required_level(&task_ops()), 1);
+    let host = "host".to_owned();
+    let removal = [Op::RemoveHost { host }];
+    assert_eq!(required_level(&removal), Op::REMOVE_HOST_LEVEL);
+}
+
+#[test]
+fn equal_texts_and_configurations_are_written_once() {
+    let add = || Op::AddTasks {
+        config: Arc::new(TaskConfig::clone(&config(0))),
+        tasks: vec![(0, TaskId::new("t"))],
+        event: event(ScheduleStatus::Pending),
+    };
+    for (level, bytes_per_repeat) in [(1, 15), (2, 21)] {
+        let size = |ops| encode(&batch(ops), level).len();
+        let repeat = size(vec![add(), add(), add()]) - size(vec![add(), add()]);
+        assert_eq!(repeat, bytes_per_repeat);
+    }
+}
+
+#[test]
+fn truncated_and_padded_records_are_rejected() {
+    for (record, level) in all_versions() {
+        let bytes = encode(&record, level);
         for cut in 0..bytes.len() {
             assert!(decode(&bytes[..cut]).is_err());
         }
@@ -500,35 +523,24 @@ fn cut_padded_and_later_records_are_refused() {
         padded.push(0);
         assert!(matches!(decode(&padded), Err(StoredError::Length { .. })));
     }
-    let mut later = Vec::new();
-    frame::encode(&[1, 2, 3], &mut later);
-    let (version, known) = (2, 1);
-    assert_eq!(decode(&later), Err(StoredError::Version { version, known }));
 }
 
 #[test]
-fn a_record_is_written_in_the_version_of_the_logs_level_and_read_by_programs_of_that_level_only() {
-    for record in records() {
-        assert_eq!(encode_at(&record, 1), encode(&record));
-        let bytes = encode_at(&record, 2);
-        let (version, known) = (2, 1);
-        let unread = Err(StoredError::Version { version, known });
-        assert_eq!(decode_up_to(&bytes, 1, None), unread);
-        assert_eq!(decode_up_to(&bytes, 2, None).as_ref(), Ok(&record));
-        let interned = decode_with(&encode(&record), &mut Interner::default());
-        assert_eq!(interned.as_ref(), Ok(&record));
-        assert_eq!(decode_up_to(&encode(&record), 2, None), Ok(record));
-    }
+fn record_above_the_known_level_is_rejected() {
     let record = records().remove(0);
-    assert_eq!(encode_at(&record, 0), encode(&record));
-    assert!(decode_up_to(&encode_at(&record, 1000), 1000, None).is_ok());
+    for version in [2, 3, 127] {
+        let (bytes, known) = (encode(&record, version), version - 1);
+        let rejected = Err(StoredError::Version { version, known });
+        assert_eq!(decode_up_to(&bytes, known, None), rejected);
+        assert_eq!(decode_up_to(&bytes, version, None).as_ref(), Ok(&record));
+    }
 }
 
 #[test]
 fn damaged_payloads_never_panic_even_with_a_right_checksum() {
     let mut rng = Rng::from_seed(9);
-    for record in records() {
-        let bytes = encode(&record);
+    for (record, level) in all_versions() {
+        let bytes = encode(&record, level);
         let payload = &bytes[frame::HEADER_BYTES..];
         for _ in 0..20_000 {
             let mut bad = payload.to_vec();
@@ -540,7 +552,7 @@ fn damaged_payloads_never_panic_even_with_a_right_checksum() {
             let mut framed = Vec::new();
             frame::encode(&bad, &mut framed);
             if let Ok(changed) = decode(&framed) {
-                assert_eq!(decode(&encode(&changed)), Ok(changed));
+                assert_eq!(decode(&encode(&changed, level_of(&bad))), Ok(changed));
             }
         }
     }

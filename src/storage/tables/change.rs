@@ -26,6 +26,11 @@ impl Tables {
         self.version = version;
     }
 
+    /// Sets [`Tables::level`].
+    pub fn set_level(&mut self, level: u32) {
+        self.level = level;
+    }
+
     /// Applies one operation. Deterministic.
     ///
     /// # Errors
@@ -75,7 +80,11 @@ impl Tables {
             Op::SetCronJob(job) => {
                 self.cron_jobs.insert(job.job.key.clone(), Arc::clone(job));
             }
-            Op::SetFrameworkId(id) => self.framework_id = Some(id.as_str().into()),
+            Op::SetAgentKey(key) => (self.agent_key, self.framework_id) = (Some(key.into()), None),
+            Op::SetFrameworkId(id) => (self.agent_key, self.framework_id) = (None, Some(id.into())),
+            Op::RemoveHost { host } => {
+                self.hosts.remove(host);
+            }
             Op::SetLeader(leader) => self.leader = Some(Arc::new(leader.clone())),
             Op::SetHost(host) => {
                 self.hosts.insert(Arc::clone(host));

@@ -11,11 +11,13 @@
 
 mod change;
 mod load;
+mod snapshot;
 mod task;
 mod task_set;
 mod trie;
 
 pub(super) use load::Loader;
+pub use snapshot::Snapshot;
 
 use super::op::Leader;
 use super::reply::CachedReply;
@@ -38,6 +40,8 @@ use trie::{Keyed, Trie};
 pub struct Tables {
     /// Number of log entries that made these tables.
     version: u64,
+    /// The feature level at which backups of these tables are written.
+    level: u32,
     tasks: Trie<ScheduledTask>,
     jobs: Trie<JobTasks>,
     agents: Trie<AgentLoad>,
@@ -53,6 +57,7 @@ pub struct Tables {
     answers: OrdMap<String, Arc<CachedReply>>,
     answer_ages: OrdSet<(Timestamp, String)>,
     framework_id: Option<ArcStr>,
+    agent_key: Option<ArcStr>,
     leader: Option<Arc<Leader>>,
     maintenance: OrdMap<String, Arc<MaintenanceRequest>>,
     updates: Updates,
@@ -430,11 +435,6 @@ impl Tables {
         self.hosts.iter()
     }
 
-    /// The machines after this one by name; all of them without one.
-    pub fn hosts_after(&self, host: Option<&str>) -> impl Iterator<Item = &Arc<HostAttributes>> {
-        self.hosts.iter_after(host)
-    }
-
     /// The order to drain a machine; there is one exactly as long as the machine is DRAINING.
     pub fn maintenance(&self, host: &str) -> Option<&Arc<MaintenanceRequest>> {
         self.maintenance.get(host)
@@ -462,15 +462,6 @@ impl Tables {
     /// All answers that are kept, by request.
     pub fn answers(&self) -> impl Iterator<Item = (&String, &Arc<CachedReply>)> {
         self.answers.iter()
-    }
-
-    /// The answers after this request; all of them without one.
-    pub fn answers_after(
-        &self,
-        request: Option<&str>,
-    ) -> impl Iterator<Item = (&String, &Arc<CachedReply>)> {
-        let from = request.map_or(Bound::Unbounded, Bound::Excluded);
-        self.answers.range::<_, str>((from, Bound::Unbounded))
     }
 
     /// The times of the answers that are kept, with their requests, oldest first.
@@ -502,5 +493,15 @@ impl Tables {
     /// The id under which a Mesos master knows us.
     pub fn framework_id(&self) -> Option<&str> {
         self.framework_id.as_deref()
+    }
+
+    /// The fingerprint of the key that the cluster's agents hold.
+    pub fn agent_key(&self) -> Option<&str> {
+        self.agent_key.as_deref()
+    }
+
+    /// The feature level of the log or backup that these tables come from.
+    pub fn level(&self) -> u32 {
+        self.level.max(1)
     }
 }

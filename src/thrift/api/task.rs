@@ -236,6 +236,11 @@ thrift_struct! {
         2 status "status": opt ScheduleStatus,
         3 message "message": opt String,
         4 scheduler "scheduler": opt String,
+        // Ids from 100 are this project's extensions.
+        100 cause "cause": opt String,
+        101 actor "actor": opt String,
+        102 exit_status "exitStatus": opt i32,
+        103 exit_signal "exitSignal": opt i32,
     }
 
     /// A task and its place.

@@ -75,6 +75,16 @@ fn task_event(event: &aurora_model::TaskEvent) -> api::TaskEvent {
         status: Some(status_to_wire(event.status)),
         message: event.message.as_deref().map(str::to_owned),
         scheduler: event.scheduler.as_deref().map(str::to_owned),
+        cause: event.cause.map(|cause| cause.name().to_owned()),
+        actor: event.actor.as_deref().map(str::to_owned),
+        exit_status: event
+            .exit
+            .and_then(aurora_model::Exit::status)
+            .map(i32::from),
+        exit_signal: event
+            .exit
+            .and_then(aurora_model::Exit::signal)
+            .map(i32::from),
     }
 }
 

@@ -5,6 +5,7 @@ use crate::cluster;
 use crate::figures::Report;
 use crate::stores::update;
 use crate::world::World;
+use aurora_base::version::feature_level;
 use aurora_model::{ScheduleStatus, TaskState};
 use aurora_storage::stored::{Record, decode, encode};
 use aurora_storage::{Op, Replay, Snapshot, Tables, UpdateOp};
@@ -46,7 +47,7 @@ pub fn snapshots(report: &mut Report) {
             let mut snapshot = Snapshot::new(Arc::clone(tables), 1);
             let mut entries = Vec::new();
             while let Some(chunk) = snapshot.next_chunk() {
-                entries.push(encode(&Record::Snapshot(chunk)));
+                entries.push(encode(&Record::Snapshot(chunk), feature_level()));
             }
             entries
         };

@@ -8,6 +8,7 @@ use aurora_access::Caller;
 use aurora_api::Outcome;
 use aurora_base::clock::Timestamp;
 use aurora_base::rng::Rng;
+use aurora_base::version::feature_level;
 use aurora_engine::EngineOptions;
 use aurora_model::{
     ExecutorConfig, InstanceConfig, InstanceRange, InstanceUpdateEvent, JobKey, JobUpdate,
@@ -199,7 +200,7 @@ fn seed(path: &Path, entries: Vec<Vec<Op>>) {
                 LogEvent::Leading { ballot } => {
                     for (ops, version) in entries.take().into_iter().flatten().zip(1..) {
                         let term = 0;
-                        let payload = encode(&Record::Ops { term, version, ops });
+                        let payload = encode(&Record::Ops { term, version, ops }, feature_level());
                         log.append(ballot, version, payload).await.unwrap();
                     }
                 }

@@ -1,9 +1,10 @@
 //! Peers that lie, hang or go away.
 
 use super::*;
+use aurora_protocol::agent::Version;
 
 /// A scheduler in the hands of the test.
-pub(super) struct Raw(FrameReader, FrameWriter);
+pub(super) struct Raw(pub(super) FrameReader, FrameWriter);
 
 impl Raw {
     pub(super) async fn accept(listener: &TcpListener) -> Self {
@@ -29,7 +30,10 @@ impl Raw {
     }
 
     pub(super) async fn say(&mut self, message: SchedulerMessage) {
-        self.1.send(&message.encode().unwrap()).await.unwrap();
+        self.1
+            .send(&message.encode(Version::V2).unwrap())
+            .await
+            .unwrap();
     }
 }
 
@@ -161,8 +165,11 @@ fn a_dead_agent_is_reported_down_and_one_that_returns_in_time_is_not() {
             last: true,
             reports: Vec::new(),
         };
-        for message in [AgentMessage::Hello(hello), last] {
-            mute.writer.send(&message.encode().unwrap()).await.unwrap();
+        for message in [AgentMessage::Hello(Box::new(hello)), last] {
+            mute.writer
+                .send(&message.encode(Version::V2).unwrap())
+                .await
+                .unwrap();
         }
         side.up().await;
         assert!(
@@ -219,16 +226,19 @@ fn a_holder_of_the_key_that_sends_nonsense_harms_nobody() {
         let _good = agent(&Arc::default(), config(&[side.address], 1));
         let (offer, _) = side.up().await;
         let (fake, _reports) = Fake::new("a2", &Arc::default());
-        let hello = AgentMessage::Hello(session::hello(
+        let hello = AgentMessage::Hello(Box::new(session::hello(
             &fake,
             &config(&[side.address], 2),
             &Default::default(),
-        ));
+        )));
         let last = AgentMessage::Tasks {
             last: true,
             reports: Vec::new(),
         };
-        let words = [hello.encode().unwrap(), last.encode().unwrap()];
+        let words = [
+            hello.encode(Version::V2).unwrap(),
+            last.encode(Version::V2).unwrap(),
+        ];
         let mut rng = Rng::from_seed(31);
         for _ in 0..150 {
             let stream = TcpStream::connect(side.address).await.unwrap();

@@ -66,14 +66,8 @@ fn order(n: usize) -> Box<LaunchOrder> {
         task: task(n),
         job: JobKey::new("www", "prod", "web").unwrap(),
         instance: n as u32,
-        executor: "AuroraExecutor".to_owned(),
         data: "{}".to_owned(),
-        resources: Resources::default(),
-        ports: BTreeMap::new(),
-        metadata: Vec::new(),
-        container: Default::default(),
-        setup: Default::default(),
-        uris: Vec::new(),
+        ..aurora_testkit::agents::launch_order()
     })
 }
 
@@ -225,6 +219,8 @@ fn config(schedulers: &[SocketAddr], session: u64) -> SessionConfig {
         }]),
         attributes: Vec::new(),
         timing: timing(),
+        revocable: Resources::default(),
+        observer: aurora_model::ObserverPort::Default,
     }
 }
 

@@ -3,6 +3,7 @@
 
 use super::hostile::Raw;
 use super::*;
+use aurora_protocol::agent::Version::{self, V1, V2};
 
 /// Silence ends no connection: what happens here happens because somebody says so.
 fn patient(schedulers: &[SocketAddr]) -> SessionConfig {
@@ -102,25 +103,39 @@ fn schedulers_that_refuse_and_hang_up_are_asked_again() {
 }
 
 #[test]
+fn agent_falls_back_to_version_1_if_its_hello_is_not_answered() {
+    rt::block_on(async {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let _agent = agent(&Arc::default(), patient(&[listener.local_addr().unwrap()]));
+        for expected in [V2, V1, V2] {
+            let mut scheduler = Raw::accept(&listener).await;
+            let hello = scheduler.0.receive().await.unwrap();
+            assert_eq!(Version::of(&hello), Ok(expected));
+        }
+    });
+}
+
+#[test]
 fn only_an_agent_that_waits_is_kept_waiting() {
     rt::block_on(async {
         let side = side(EmbeddedOptions::default()).await;
         side.driver.set_leader(Some("there:8083".to_owned()));
         let (fake, _reports) = Fake::new("a1", &Arc::default());
         let hello = session::hello(&fake, &config(&[side.address], 1), &Default::default());
-        let hello = AgentMessage::Hello(hello).encode().unwrap();
-        let beat = AgentMessage::Heartbeat.encode().unwrap();
         let hear = async |connection: &mut Connection| {
             let bytes = soon("an answer", connection.reader.receive()).await?;
             Ok::<_, ConnectionError>(SchedulerMessage::decode(&bytes).unwrap())
         };
-        for waits in [false, true] {
+        for (version, waits) in [(V1, false), (V2, false), (V1, true), (V2, true)] {
+            side.driver.stand_down();
+            let beat = AgentMessage::Heartbeat.encode(version).unwrap();
+            let mut hello = hello.clone();
+            hello.waits_for_leader = waits;
             let stream = TcpStream::connect(side.address).await.unwrap();
             let dialed = frames::dial(stream, Protocol::Agent, &key(1), 1 << 20, TIMEOUT).await;
             let mut connection = dialed.unwrap();
-            connection.writer.feed(&hello);
-            if waits {
-                connection.writer.feed(&beat);
+            for frame in hello.greeting(version).unwrap() {
+                connection.writer.feed(&frame);
             }
             connection.writer.flush().await.unwrap();
             let refused = hear(&mut connection).await.unwrap();

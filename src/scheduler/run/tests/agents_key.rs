@@ -20,7 +20,7 @@ fn key(fingerprint: &str, replaces: Option<&str>) -> AgentsKey {
 
 /// What a leader has written whose agents have this key, and one task.
 fn begun_with(fingerprint: &str) -> LogEvent {
-    let key = Op::SetFrameworkId(format!("agents-{fingerprint}"));
+    let key = Op::SetAgentKey(fingerprint.to_owned());
     written(vec![key, a_task()])
 }
 
@@ -51,7 +51,7 @@ fn written(mut ops: Vec<Op>) -> LogEvent {
         position: Position(1),
         ballot: Ballot::ZERO,
         ticket: None,
-        payload: encode(&record).into(),
+        payload: encode(&record, 1).into(),
     }
 }
 
@@ -105,17 +105,17 @@ fn a_scheduler_with_another_key_stands_aside_and_says_which_one_it_needs() {
 
 #[test]
 fn the_right_key_leads_and_so_does_one_that_may_replace_it() {
-    let without_jobs = || written(vec![Op::SetFrameworkId("agents-a".to_owned())]);
+    let without_jobs = || written(vec![Op::SetAgentKey("a".to_owned())]);
     for (key, log, kept) in [
-        (key("a", None), begun_with("a"), "agents-a"),
-        (key("b", Some("a")), begun_with("a"), "agents-b"),
-        (key("b", None), without_jobs(), "agents-b"),
+        (key("a", None), begun_with("a"), "a"),
+        (key("b", Some("a")), begun_with("a"), "b"),
+        (key("b", None), without_jobs(), "b"),
     ] {
         rt::block_on(async {
             let bench = replayed(key, vec![log]).await;
             elect(&bench).await;
             assert_eq!(soon(bench.terms.recv()).await, Ok(Some(7)));
-            let has_it = |tables: &Tables| tables.framework_id() == Some(kept);
+            let has_it = |tables: &Tables| tables.agent_key() == Some(kept);
             soon(async {
                 while !has_it(&bench.handle.tables()) {
                     rt::sleep(Duration::from_millis(5)).await;
@@ -192,15 +192,13 @@ fn a_restored_backup_takes_the_key_of_who_restores_it() {
         elect(&bench).await;
         until(&bench.handle, |view| view.lifecycle == Lifecycle::Active).await;
         let mut tables = Tables::default();
-        tables
-            .apply(&Op::SetFrameworkId("agents-a".to_owned()))
-            .unwrap();
+        tables.apply(&Op::SetAgentKey("a".to_owned())).unwrap();
         let restored = aurora_engine::command::Restored(Arc::new(tables));
         let command = Command::Admin(aurora_engine::command::AdminCommand::Restore(restored));
         // The scheduler ends once it is done, with or without an answer.
         drop(soon(bench.handle.submit(None, command)).await);
         let ended = soon(bench.fiber.join()).await;
         assert!(matches!(ended, Err(RunError::Restored)), "{ended:?}");
-        assert_eq!(bench.handle.tables().framework_id(), Some("agents-b"));
+        assert_eq!(bench.handle.tables().agent_key(), Some("b"));
     });
 }

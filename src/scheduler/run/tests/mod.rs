@@ -12,7 +12,7 @@ use aurora_protocol::driver::DriverCommand;
 use aurora_replog::ReplicaStatus;
 use aurora_storage::Op;
 use aurora_storage::ReplyCode;
-use aurora_storage::stored::{Record, encode, encode_at};
+use aurora_storage::stored::{Record, encode};
 use aurora_testkit::{agents, tasks};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -468,7 +468,7 @@ fn announcement(term: u64, version: u64) -> LogEvent {
         position: Position(version),
         ballot: Ballot::ZERO,
         ticket: None,
-        payload: encode(&record).into(),
+        payload: encode(&record, 1).into(),
     }
 }
 
@@ -616,7 +616,7 @@ fn what_a_newer_program_wrote_is_not_applied_and_ends_nothing() {
             payload: payload.into(),
         };
         let above = version::feature_level() + 1;
-        let newer = learned(2, encode_at(&newer, above));
+        let newer = learned(2, encode(&newer, above));
         bench.log.send(newer).await.unwrap();
         until(handle, |v| v.replica == OUTDATED).await;
         // What it could read builds on what it could not.

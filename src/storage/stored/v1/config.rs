@@ -158,43 +158,43 @@ impl TaskConfigV1 {
 
     pub(super) fn into_model(self) -> Result<TaskConfig, StoredError> {
         let metadata = |(key, value)| Metadata { key, value };
-        Ok(TaskConfig {
-            job: self.job.into_model()?,
-            owner: self.owner,
-            is_service: self.is_service,
-            priority: self.priority,
-            max_task_failures: self.max_task_failures,
-            production: self.production,
-            tier: self.tier,
-            resources: self.resources.into_model(),
-            port_names: self.port_names.into_iter().collect(),
-            names_gpus: self.names_gpus,
-            constraints: self
-                .constraints
-                .into_iter()
-                .map(ConstraintV1::into_model)
-                .collect(),
-            fetcher_uris: self
-                .fetcher_uris
-                .into_iter()
-                .map(FetcherUriV1::into_model)
-                .collect(),
-            task_links: self.task_links.into_iter().collect(),
-            contact_email: self.contact_email,
-            executor: self.executor.map(|e| ExecutorConfig {
-                name: e.name,
-                data: e.data,
-            }),
-            metadata: self.metadata.into_iter().map(metadata).collect(),
-            partition_policy: self.partition_policy.map(|(reschedule, delay_secs)| {
-                PartitionPolicy {
+        // Fields that are newer than version 1 stay empty.
+        let mut config = TaskConfig::empty(self.job.into_model()?);
+        config.owner = self.owner;
+        config.is_service = self.is_service;
+        config.priority = self.priority;
+        config.max_task_failures = self.max_task_failures;
+        config.production = self.production;
+        config.tier = self.tier;
+        config.resources = self.resources.into_model();
+        config.port_names = self.port_names.into_iter().collect();
+        config.names_gpus = self.names_gpus;
+        config.constraints = self
+            .constraints
+            .into_iter()
+            .map(ConstraintV1::into_model)
+            .collect();
+        config.fetcher_uris = self
+            .fetcher_uris
+            .into_iter()
+            .map(FetcherUriV1::into_model)
+            .collect();
+        config.task_links = self.task_links.into_iter().collect();
+        config.contact_email = self.contact_email;
+        config.executor = self.executor.map(|e| ExecutorConfig {
+            name: e.name,
+            data: e.data,
+        });
+        config.metadata = self.metadata.into_iter().map(metadata).collect();
+        config.partition_policy =
+            self.partition_policy
+                .map(|(reschedule, delay_secs)| PartitionPolicy {
                     reschedule,
                     delay_secs,
-                }
-            }),
-            sla_policy: self.sla_policy.map(SlaPolicyV1::into_model),
-            container: self.container.into_model(),
-        })
+                });
+        config.sla_policy = self.sla_policy.map(SlaPolicyV1::into_model);
+        config.container = self.container.into_model();
+        Ok(config)
     }
 }
 

@@ -1,4 +1,5 @@
-//! Version 1 of the stored form. Frozen: nothing in this folder changes once it has been released.
+//! Version 1 of the stored form. Its types are frozen. It is written as long as the log is at
+//! feature level 1, so that an upgrade can be rolled back.
 //!
 //! Within a record, texts and task descriptions are written once and referred to by number, as most ops
 //! of a record repeat them.
@@ -10,4 +11,4 @@ mod pool;
 mod record;
 mod update;
 
-pub(super) use record::{RecordV1, decode, encode};
+pub(super) use record::{decode, encode};

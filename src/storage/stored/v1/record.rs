@@ -9,12 +9,16 @@ use crate::op::{Leader, Op};
 use crate::reply::{CachedReply, Reply, ReplyCode};
 use crate::stored::{Chunk, Interner, Record, StoredError};
 use aurora_base::clock::Timestamp;
+use aurora_base::tagged::DecodeError;
 use aurora_model::{
-    AgentId, Attribute, HostAttributes, InstanceId, MaintenanceMode, NamedPorts, ScheduleStatus,
-    ScheduledTask, TaskConfig, TaskEvent, TaskId,
+    AgentId, Attribute, HostAttributes, InstanceId, JobKey, MaintenanceMode, NamedPorts,
+    ScheduleStatus, ScheduledTask, TaskConfig, TaskEvent, TaskId,
 };
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
+
+/// Marks a framework id that is the fingerprint of the agents' key.
+const AGENT_KEY_PREFIX: &str = "agents-";
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(in crate::stored) struct RecordV1<'a> {
@@ -164,9 +168,14 @@ pub(in crate::stored) fn encode(record: &Record) -> RecordV1<'_> {
 }
 
 pub(in crate::stored) fn decode(
-    record: RecordV1<'_>,
+    bytes: &[u8],
     interner: Option<&mut Interner>,
 ) -> Result<Record, StoredError> {
+    let (record, rest) =
+        postcard::take_from_bytes::<RecordV1<'_>>(bytes).map_err(DecodeError::from)?;
+    if !rest.is_empty() {
+        return Err(DecodeError::Invalid("trailing bytes").into());
+    }
     let reader = Reader::new(record.pool, interner)?;
     let ops = convert_all(record.ops, |op| reader.op(op))?;
     Ok(match record.kind {
@@ -265,9 +274,7 @@ impl Writer {
                 run: CronRunV1::of(run),
                 cursor_ms: cursor.0,
             },
-            Op::RemoveCronJob { job } => OpV1::RemoveCronJob {
-                job: JobKeyV1::of(job),
-            },
+            Op::RemoveCronJob { job } => remove_cron_job(job),
             Op::RemoveTask { task } => OpV1::RemoveTask {
                 task: task.as_str(),
             },
@@ -306,18 +313,19 @@ impl Writer {
             Op::RemoveMaintenance { host } => OpV1::RemoveMaintenance { host: host.clone() },
             Op::SetMaintenance(request) => OpV1::SetMaintenance(MaintenanceV1::of(request)),
             Op::Update(op) => OpV1::Update(self.update_op(op)),
+            Op::SetAgentKey(key) => OpV1::SetFrameworkId(format!("{AGENT_KEY_PREFIX}{key}")),
+            newer => panic!("{newer:?} needs a feature level above 1"),
         }
     }
 }
 
 impl Reader {
     fn event(&self, event: EventV1) -> Result<TaskEvent, StoredError> {
-        Ok(TaskEvent {
-            at: Timestamp(event.at_ms),
-            status: status(event.status)?,
+        Ok(aurora_model::v1::with_details(TaskEvent {
             message: self.optional(event.message)?,
             scheduler: self.optional(event.scheduler)?,
-        })
+            ..TaskEvent::new(Timestamp(event.at_ms), status(event.status)?)
+        }))
     }
 
     fn task(&self, task: TaskV1<'_>) -> Result<ScheduledTask, StoredError> {
@@ -380,7 +388,7 @@ impl Reader {
                 answer: answer_model(at_ms, code, messages, result)?,
             },
             OpV1::SetCronJob(job) => Op::SetCronJob(Arc::new(job.into_model(self)?)),
-            OpV1::SetFrameworkId(id) => Op::SetFrameworkId(id),
+            OpV1::SetFrameworkId(id) => framework_id(id),
             OpV1::SetHost(host) => Op::SetHost(Arc::new(host_model(host)?)),
             OpV1::SetQuota { role, quota } => Op::SetQuota {
                 role,
@@ -433,6 +441,18 @@ impl Reader {
             event: self.event(event)?,
             failed,
         })
+    }
+}
+
+fn remove_cron_job(job: &JobKey) -> OpV1<'static> {
+    let job = JobKeyV1::of(job);
+    OpV1::RemoveCronJob { job }
+}
+
+fn framework_id(id: String) -> Op {
+    match id.strip_prefix(AGENT_KEY_PREFIX) {
+        Some(fingerprint) => Op::SetAgentKey(fingerprint.to_owned()),
+        None => Op::SetFrameworkId(id),
     }
 }
 

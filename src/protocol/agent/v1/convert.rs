@@ -1,55 +1,21 @@
-//! Converts between the types on the wire and those of the program. Everything that comes in is checked.
+//! Converts between version 1 and the current messages.
 
-use super::{
-    AgentMessage, Hello, Order, ProtoError, REPORTS_PER_MESSAGE, SchedulerMessage,
-    TASKS_PER_RECONCILE, TEXT_BYTES_MAX, v1,
-};
-use crate::container::ContainerSpec;
+use super::profile;
+use crate::agent::{AgentMessage, Hello, Order, ProtoError, SchedulerMessage, v1};
+use crate::metadata_v1::Embedded;
 use aurora_base::clock::Timestamp;
 use aurora_model::{
-    AgentId, AgentSession, Attribute, ExecutorSetup, FetcherUri, JobKey, LaunchOrder, MilliCpus,
-    PortRange, Ports, Resources, TaskId, TaskReport, TaskState,
+    AgentId, AgentProfile, AgentSession, Attribute, ExecutorSetup, FetcherUri, JobKey, LaunchOrder,
+    MilliCpus, PortRange, Ports, Resources, TaskId, TaskReport, TaskState,
 };
-use std::collections::BTreeSet;
-
-/// Longest name of a task, an agent, a host, an attribute or a value of one.
-const NAME_BYTES_MAX: usize = 1_024;
-
-/// Most attributes of a machine, values of one attribute, and ranges of ports.
-const ITEMS_MAX: usize = 1_000;
-
-fn check(good: bool, what: &'static str) -> Result<(), ProtoError> {
-    if good {
-        Ok(())
-    } else {
-        Err(ProtoError::Invalid { what })
-    }
-}
-
-fn check_name(text: &str, what: &'static str) -> Result<(), ProtoError> {
-    let good = (1..=NAME_BYTES_MAX).contains(&text.len()) && !text.contains(char::is_control);
-    check(good, what)
-}
-
-fn task_id(text: &str) -> Result<TaskId, ProtoError> {
-    check_name(text, "task id")?;
-    Ok(TaskId::new(text))
-}
-
-/// Cuts `text` to the length that may be sent.
-fn cut(text: &str) -> String {
-    let mut end = text.len().min(TEXT_BYTES_MAX);
-    while !text.is_char_boundary(end) {
-        end -= 1;
-    }
-    text[..end].to_owned()
-}
 
 impl From<&AgentMessage> for v1::AgentMessage {
     fn from(message: &AgentMessage) -> Self {
         match message {
             AgentMessage::Heartbeat => Self::Heartbeat,
-            AgentMessage::Hello(hello) => Self::Hello(hello.into()),
+            AgentMessage::Hello(hello) => {
+                Self::Hello((&profile::embed(Hello::clone(hello))).into())
+            }
             AgentMessage::Report(report) => Self::Report(report.into()),
             AgentMessage::Tasks { last, reports } => Self::Tasks {
                 last: *last,
@@ -64,16 +30,15 @@ impl TryFrom<v1::AgentMessage> for AgentMessage {
     fn try_from(message: v1::AgentMessage) -> Result<Self, ProtoError> {
         Ok(match message {
             v1::AgentMessage::Heartbeat => Self::Heartbeat,
-            v1::AgentMessage::Hello(hello) => Self::Hello(hello.try_into()?),
-            v1::AgentMessage::Report(report) => Self::Report(report.try_into()?),
-            v1::AgentMessage::Tasks { last, reports } => {
-                check(reports.len() <= REPORTS_PER_MESSAGE, "number of reports")?;
-                let reports: Result<_, _> = reports.into_iter().map(TryInto::try_into).collect();
-                Self::Tasks {
-                    last,
-                    reports: reports?,
-                }
+            v1::AgentMessage::Hello(hello) if hello.version == 1 => {
+                Self::Hello(Box::new(profile::extract(hello.into())))
             }
+            v1::AgentMessage::Hello(_) => return Err(ProtoError::Invalid { what: "version" }),
+            v1::AgentMessage::Report(report) => Self::Report(report.into()),
+            v1::AgentMessage::Tasks { last, reports } => Self::Tasks {
+                last,
+                reports: reports.into_iter().map(Into::into).collect(),
+            },
         })
     }
 }
@@ -89,7 +54,7 @@ impl From<&Hello> for v1::Hello {
             values: a.values.iter().cloned().collect(),
         };
         Self {
-            version: hello.version,
+            version: 1,
             agent: hello.agent.as_str().to_owned(),
             session: hello.session.0,
             place: hello.place.clone(),
@@ -102,60 +67,29 @@ impl From<&Hello> for v1::Hello {
     }
 }
 
-impl TryFrom<v1::Hello> for Hello {
-    type Error = ProtoError;
-    fn try_from(hello: v1::Hello) -> Result<Self, ProtoError> {
-        check_name(&hello.agent, "agent id")?;
-        check_name(&hello.host, "host name")?;
-        check_name(&hello.place, "place")?;
-        let ports = ports(&hello.ports)?;
-        let total = Resources {
-            ports: ports.count(),
-            ..hello.total.try_into()?
+impl From<v1::Hello> for Hello {
+    fn from(hello: v1::Hello) -> Self {
+        let range = |r: v1::PortRange| PortRange {
+            first: r.first,
+            last: r.last,
         };
-        check(hello.attributes.len() <= ITEMS_MAX, "number of attributes")?;
-        let attributes: Result<_, _> = hello.attributes.into_iter().map(attribute).collect();
-        Ok(Self {
-            version: hello.version,
+        let attribute = |a: v1::Attribute| Attribute {
+            name: a.name,
+            values: a.values.into_iter().collect(),
+        };
+        Self {
             agent: AgentId::new(&hello.agent),
             session: AgentSession(hello.session),
             place: hello.place,
             host: hello.host,
-            total,
-            ports,
-            attributes: attributes?,
+            total: hello.total.into(),
+            ports: Ports(hello.ports.into_iter().map(range).collect()),
+            attributes: hello.attributes.into_iter().map(attribute).collect(),
             highest_term: hello.highest_ballot,
-        })
+            profile: AgentProfile::default(),
+            waits_for_leader: false,
+        }
     }
-}
-
-/// Converts ranges of ports, which must be valid, in rising order and without overlaps.
-fn ports(ranges: &[v1::PortRange]) -> Result<Ports, ProtoError> {
-    check(ranges.len() <= ITEMS_MAX, "number of port ranges")?;
-    let rising = ranges.is_sorted_by(|a, b| a.last < b.first);
-    let upright = ranges.iter().all(|r| r.first <= r.last);
-    check(rising && upright, "port range")?;
-    let range = |r: &v1::PortRange| PortRange {
-        first: r.first,
-        last: r.last,
-    };
-    Ok(Ports(ranges.iter().map(range).collect()))
-}
-
-fn attribute(attribute: v1::Attribute) -> Result<Attribute, ProtoError> {
-    check_name(&attribute.name, "attribute")?;
-    let count = attribute.values.len();
-    check(
-        (1..=ITEMS_MAX).contains(&count),
-        "number of values of an attribute",
-    )?;
-    for value in &attribute.values {
-        check_name(value, "value of an attribute")?;
-    }
-    Ok(Attribute {
-        name: attribute.name,
-        values: BTreeSet::from_iter(attribute.values),
-    })
 }
 
 impl From<Resources> for v1::Resources {
@@ -170,23 +104,15 @@ impl From<Resources> for v1::Resources {
     }
 }
 
-impl TryFrom<v1::Resources> for Resources {
-    type Error = ProtoError;
-    fn try_from(resources: v1::Resources) -> Result<Self, ProtoError> {
-        let amounts = [
-            resources.milli_cpus,
-            resources.ram_mb,
-            resources.disk_mb,
-            resources.gpus,
-        ];
-        check(amounts.iter().all(|a| *a >= 0), "amount of a resource")?;
-        Ok(Self {
+impl From<v1::Resources> for Resources {
+    fn from(resources: v1::Resources) -> Self {
+        Self {
             cpus: MilliCpus(resources.milli_cpus),
             ram_mb: resources.ram_mb,
             disk_mb: resources.disk_mb,
             ports: resources.ports,
             gpus: resources.gpus,
-        })
+        }
     }
 }
 
@@ -203,19 +129,19 @@ impl From<&TaskReport> for v1::Report {
                 TaskState::Killed => v1::State::Killed,
                 TaskState::Lost => v1::State::Lost,
             },
-            message: report.message.as_deref().map(cut),
+            message: report.message.clone(),
             at_ms: report.at.as_ms(),
         }
     }
 }
 
-impl TryFrom<v1::Report> for TaskReport {
-    type Error = ProtoError;
-    fn try_from(report: v1::Report) -> Result<Self, ProtoError> {
-        let length = report.message.as_ref().map_or(0, String::len);
-        check(length <= TEXT_BYTES_MAX, "length of a report's message")?;
-        Ok(Self {
-            task: task_id(&report.task)?,
+impl From<v1::Report> for TaskReport {
+    fn from(report: v1::Report) -> Self {
+        let is_failed = matches!(report.state, v1::State::Failed);
+        let failure = report.message.as_deref().filter(|_| is_failed);
+        Self {
+            exit: failure.and_then(aurora_model::v1::exit),
+            task: TaskId::new(&report.task),
             sequence: report.sequence,
             state: match report.state {
                 v1::State::Starting => TaskState::Starting,
@@ -227,7 +153,7 @@ impl TryFrom<v1::Report> for TaskReport {
             },
             message: report.message,
             at: Timestamp(report.at_ms),
-        })
+        }
     }
 }
 
@@ -238,7 +164,7 @@ impl From<&SchedulerMessage> for v1::SchedulerMessage {
             SchedulerMessage::Order { term, order } => order_to_wire(*term, order),
             SchedulerMessage::Refuse { leader, reason } => Self::Refuse {
                 leader: leader.clone(),
-                reason: cut(reason),
+                reason: reason.clone(),
             },
             SchedulerMessage::Welcome { term } => Self::Welcome { ballot: *term },
         }
@@ -275,10 +201,6 @@ impl TryFrom<v1::SchedulerMessage> for SchedulerMessage {
             v1::SchedulerMessage::Heartbeat => return Ok(Self::Heartbeat),
             v1::SchedulerMessage::Welcome { ballot: term } => return Ok(Self::Welcome { term }),
             v1::SchedulerMessage::Refuse { leader, reason } => {
-                leader
-                    .as_deref()
-                    .map_or(Ok(()), |l| check_name(l, "leader"))?;
-                check(reason.len() <= TEXT_BYTES_MAX, "length of a reason")?;
                 return Ok(Self::Refuse { leader, reason });
             }
             v1::SchedulerMessage::Acknowledge {
@@ -286,11 +208,11 @@ impl TryFrom<v1::SchedulerMessage> for SchedulerMessage {
                 task,
                 sequence,
             } => {
-                let task = task_id(&task)?;
+                let task = TaskId::new(&task);
                 (ballot, Order::Acknowledge { sequence, task })
             }
             v1::SchedulerMessage::Kill { ballot, task } => {
-                let task = task_id(&task)?;
+                let task = TaskId::new(&task);
                 (ballot, Order::Kill { task })
             }
             v1::SchedulerMessage::Launch {
@@ -303,9 +225,8 @@ impl TryFrom<v1::SchedulerMessage> for SchedulerMessage {
                 (ballot, Order::Launch { order, session })
             }
             v1::SchedulerMessage::Reconcile { ballot, tasks } => {
-                check(tasks.len() <= TASKS_PER_RECONCILE, "number of tasks")?;
-                let tasks: Result<_, _> = tasks.iter().map(|t| task_id(t)).collect();
-                (ballot, Order::Reconcile { tasks: tasks? })
+                let tasks = tasks.iter().map(|task| TaskId::new(task)).collect();
+                (ballot, Order::Reconcile { tasks })
             }
         };
         Ok(Self::Order { term, order })
@@ -314,6 +235,11 @@ impl TryFrom<v1::SchedulerMessage> for SchedulerMessage {
 
 impl From<&LaunchOrder> for v1::LaunchOrder {
     fn from(order: &LaunchOrder) -> Self {
+        let embedded = Embedded {
+            container: order.container.clone(),
+            mounts: order.setup.mounts.clone(),
+            is_revocable: order.is_revocable,
+        };
         Self {
             task: order.task.as_str().to_owned(),
             role: order.job.role().to_owned(),
@@ -324,7 +250,7 @@ impl From<&LaunchOrder> for v1::LaunchOrder {
             data: order.data.clone(),
             resources: order.resources.into(),
             ports: order.ports.clone(),
-            metadata: ContainerSpec::join(order),
+            metadata: embedded.join(&order.metadata),
             executor_flags: order.setup.flags.clone(),
             executor_path: order.setup.path.clone(),
             executor_resources: order.setup.resources.clone(),
@@ -359,26 +285,26 @@ impl TryFrom<v1::LaunchOrder> for LaunchOrder {
     type Error = ProtoError;
     fn try_from(order: v1::LaunchOrder) -> Result<Self, ProtoError> {
         let job = JobKey::new(&order.role, &order.environment, &order.job);
-        check(order.uris.len() <= ITEMS_MAX, "number of URIs")?;
-        let resources = order.executor_resources.len();
-        check(resources <= ITEMS_MAX, "number of executor resources")?;
         let mut metadata = order.metadata;
-        let (container, mounts) = ContainerSpec::split(&mut metadata);
+        let embedded = Embedded::split(&mut metadata);
+        let embedded = embedded.ok_or(ProtoError::Invalid { what: "container" })?;
         Ok(Self {
-            task: task_id(&order.task)?,
+            task: TaskId::new(&order.task),
             job: job.map_err(|_| ProtoError::Invalid { what: "job key" })?,
             instance: order.instance,
             executor: order.executor,
             data: order.data,
-            resources: order.resources.try_into()?,
+            resources: order.resources.into(),
             ports: order.ports,
             metadata,
-            container,
+            container: embedded.container,
+            is_revocable: embedded.is_revocable,
+            feature_level: 1,
             setup: ExecutorSetup {
                 flags: order.executor_flags,
                 path: order.executor_path,
                 resources: order.executor_resources,
-                mounts,
+                mounts: embedded.mounts,
             },
             uris: order.uris.into_iter().map(Into::into).collect(),
         })

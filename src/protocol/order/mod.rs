@@ -1,24 +1,23 @@
 //! The order file: all that an executor has to know of its task. Written by the agent, once.
 //!
-//! The types are frozen: a change is a new version of the envelope, and executors of older versions live on.
+//! The first byte of its frame is 0 or 1 for version 1, and 2 for version 2, which is [`Order`] in the
+//! [`tagged`](aurora_base::tagged) encoding.
 
-use aurora_base::frame;
-use serde::{Deserialize, Serialize};
+mod v1;
+
+use aurora_base::tagged::{Decoder, Encoder};
+use aurora_base::{frame, tagged_struct};
+use aurora_model::{Container, Volume};
 use thiserror::Error;
 
 /// The most bytes an order may have.
 const ORDER_BYTES_MAX: usize = 16 << 20;
 
-#[derive(Serialize, Deserialize)]
-enum Envelope {
-    V1(Order),
-    /// The order, and which of its URIs are cached. Used only if there are any, so that executors that know only the
-    /// first version can run all other tasks.
-    V2(Order, Vec<u32>),
-}
+/// The first byte of version 2.
+const V2: u8 = 2;
 
 /// The user that the processes run as.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Identity {
     /// The user's name.
     pub user: String,
@@ -35,7 +34,7 @@ pub struct Identity {
 }
 
 /// A file that is put into the sandbox before the executor starts.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Uri {
     /// Where it is.
     pub value: String,
@@ -44,12 +43,11 @@ pub struct Uri {
     /// What it is called in the sandbox, instead of the last part of `value`.
     pub output_file: Option<String>,
     /// Whether a copy is kept for other tasks.
-    #[serde(skip)]
     pub is_cached: bool,
 }
 
-/// A task to run, and its user. Version 1, frozen.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A task to run, and its user.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Order {
     /// The task's id.
     pub task: String,
@@ -93,6 +91,27 @@ pub struct Order {
     pub wrapper_files: Vec<String>,
     /// Files that are put into the sandbox before the executor starts.
     pub uris: Vec<Uri>,
+    /// What the task runs in.
+    pub container: Container,
+    /// The cluster's volumes, if the task has an image.
+    pub mounts: Vec<Volume>,
+    /// Whether the task runs on revocable resources.
+    pub is_revocable: bool,
+    /// The agent numbers its progress reports up to this; the executor's reports follow.
+    pub reserved_sequence: u64,
+    /// The feature level that this file and the checkpoint may use. Below 2 they are written in version 1.
+    pub feature_level: u32,
+}
+
+tagged_struct! {
+    Identity { 0 user, 1 uid, 2 gid, 3 groups, 4 home, 5 is_switched }
+    Uri { 0 value, 1 extract, 2 output_file, 3 is_cached }
+    Order {
+        0 task, 1 role, 2 environment, 3 job, 4 instance, 5 executor, 6 data, 7 cpus_milli, 8 ram_mb,
+        9 disk_mb, 10 gpus, 11 ports, 12 metadata, 13 hostname, 14 identity, 15 kill_wait_ms,
+        16 taken_at_ms, 17 flags, 18 wrapper, 19 wrapper_files, 20 uris, 21 container, 22 mounts,
+        23 is_revocable, 24 reserved_sequence, 25 feature_level,
+    }
 }
 
 /// Why bytes are not an order.
@@ -112,14 +131,11 @@ pub enum OrderError {
 impl Order {
     /// The bytes of the order file.
     pub fn encode(&self) -> Vec<u8> {
-        let cached = self.uris.iter().zip(0..).filter(|(uri, _)| uri.is_cached);
-        let cached: Vec<u32> = cached.map(|(_, at)| at).collect();
-        let envelope = if cached.is_empty() {
-            Envelope::V1(self.clone())
+        let payload = if self.feature_level < 2 {
+            v1::encode(self.clone())
         } else {
-            Envelope::V2(self.clone(), cached)
+            Encoder::message(vec![V2]).finish(self)
         };
-        let payload = postcard::to_stdvec(&envelope).expect("plain values serialize into memory");
         let mut bytes = Vec::new();
         frame::encode(&payload, &mut bytes);
         bytes
@@ -136,17 +152,11 @@ impl Order {
         if end != bytes.len() {
             return Err(OrderError::Length(bytes.len()));
         }
-        match postcard::take_from_bytes(payload) {
-            Ok((Envelope::V1(order), [])) => Ok(order),
-            Ok((Envelope::V2(mut order, cached), [])) => {
-                for at in cached {
-                    let uri = order.uris.get_mut(at as usize);
-                    uri.ok_or(OrderError::Malformed)?.is_cached = true;
-                }
-                Ok(order)
-            }
-            Ok(_) | Err(_) => Err(OrderError::Malformed),
-        }
+        let order = match payload {
+            [V2, rest @ ..] => Decoder::message(rest).finish().ok(),
+            _ => v1::decode(payload),
+        };
+        order.ok_or(OrderError::Malformed)
     }
 }
 
@@ -189,6 +199,7 @@ mod tests {
                 output_file: Some("g".to_owned()),
                 is_cached: false,
             }],
+            ..Order::default()
         }
     }
 
@@ -207,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn an_order_with_cached_files_is_of_the_second_version_and_no_other_is() {
+    fn version_1_marks_only_orders_with_cached_files() {
         let mut cached = order("{}");
         let version = |order: &Order| order.encode()[8];
         assert_eq!(version(&cached), 0);
@@ -216,11 +227,30 @@ mod tests {
         let bytes = cached.encode();
         assert_eq!(version(&cached), 1);
         assert_eq!(&bytes[bytes.len() - 2..], [1, 1]);
-        assert_eq!(Order::decode(&bytes), Ok(cached.clone()));
+        assert_eq!(Order::decode(&bytes), Ok(cached));
         let mut bad = Vec::new();
-        let payload = postcard::to_stdvec(&Envelope::V2(cached, vec![2])).unwrap();
+        let mut payload = bytes[frame::HEADER_BYTES..].to_vec();
+        *payload.last_mut().unwrap() = 2;
         frame::encode(&payload, &mut bad);
         assert_eq!(Order::decode(&bad), Err(OrderError::Malformed));
+    }
+
+    #[test]
+    fn version_2_is_frozen_and_keeps_metadata_apart_from_the_container() {
+        let order = Order {
+            metadata: vec![("org.apache.aurora.container".into(), "{".into())],
+            container: Container::Docker {
+                image: "n:1".to_owned(),
+                parameters: Vec::new(),
+            },
+            is_revocable: true,
+            reserved_sequence: 5,
+            feature_level: 2,
+            ..order("{}")
+        };
+        let golden = include_str!("../../../tests/fixtures/order_v2.hex").trim();
+        assert_eq!(hex::encode(order.encode()), golden);
+        assert_eq!(Order::decode(&hex::decode(golden).unwrap()), Ok(order));
     }
 
     #[test]

@@ -1,0 +1,114 @@
+//! Event details, agent capabilities, and the behavior at each feature level.
+
+use super::world::{World, config, create, key, kill};
+use crate::command::{AdminCommand, Command, Restored};
+use aurora_model::{
+    AgentId, AgentState, Capabilities, Cause, Container, ScheduleStatus as S, TaskState,
+};
+use aurora_storage::{ReplyCode, Tables};
+use std::sync::Arc;
+
+#[test]
+fn events_keep_their_cause_and_actor_across_a_failover() {
+    for level in [1, 2] {
+        let mut world = World::new(1);
+        world.engine.set_level(level);
+        world.agent_up("a");
+        world.ask(&create(config("j", |_| {}), 1));
+        world.calm();
+        world.all_go(TaskState::Starting, TaskState::Running);
+        let mut kill = kill("j");
+        if let Command::KillTasks { user, .. } = &mut kill {
+            *user = "someone".into();
+        }
+        world.ask(&kill);
+        world.calm();
+        world.crash(0);
+        let tables = world.tables();
+        let events = &tables.tasks().next().unwrap().events;
+        let event = |status| events.iter().find(|it| it.status == status).unwrap();
+        assert_eq!(event(S::Pending).cause, Some(Cause::CreateJob));
+        assert_eq!(event(S::Killing).cause, Some(Cause::Kill));
+        assert_eq!(event(S::Killing).actor.as_deref(), Some("someone"));
+        let reported = (level == 2).then_some(Cause::AgentReport);
+        assert_eq!(event(S::Killed).cause, reported);
+    }
+}
+
+#[test]
+fn task_waits_for_an_agent_with_its_capability() {
+    let mut world = World::new(2);
+    world.agent_up("a");
+    let docker = config("j", |config| {
+        config.container = Container::Docker {
+            image: "image".to_owned(),
+            parameters: Vec::new(),
+        };
+    });
+    world.ask(&create(docker, 1));
+    world.calm();
+    assert_eq!(world.statuses(&key("j")), [S::Pending]);
+    let reason = world.engine.view().pending[0].reasons[0].to_string();
+    assert!(reason.starts_with("Agent cannot run Docker"), "{reason}");
+    let capable = world.agents.entry(AgentId::new("b")).or_default();
+    capable.profile.capabilities = Capabilities::CONTAINERS;
+    world.agent_up("b");
+    world.calm();
+    let agents: Vec<_> = world.started.values().flatten().collect();
+    assert_eq!(agents, [&AgentId::new("b")]);
+}
+
+#[test]
+fn agent_that_is_not_ready_keeps_its_tasks_and_gets_no_more() {
+    for state in [
+        AgentState::Draining,
+        AgentState::DiskPressure("full".into()),
+    ] {
+        let mut world = World::new(3);
+        world.agent_up("a");
+        world.ask(&create(config("old", |_| {}), 1));
+        world.calm();
+        world.all_go(TaskState::Starting, TaskState::Running);
+        let mut set_state = |state| {
+            world
+                .agents
+                .entry(AgentId::new("a"))
+                .or_default()
+                .profile
+                .state = state;
+            world.agent_up("a");
+            world.ask(&create(config("new", |_| {}), 1));
+            world.calm();
+            ["old", "new"].map(|job| world.statuses(&key(job))[0])
+        };
+        assert_eq!(set_state(state), [S::Running, S::Pending]);
+        assert_eq!(set_state(AgentState::Ready), [S::Running, S::Starting]);
+    }
+}
+
+#[test]
+fn backup_above_the_level_is_rejected_with_the_command_that_raises_it() {
+    let mut backup = Tables::default();
+    backup.set_level(2);
+    let restore = Command::Admin(AdminCommand::Restore(Restored(Arc::new(backup))));
+    let mut world = World::new(4);
+    let mut restore_at = |level| {
+        world.engine.set_level(level);
+        let token = world.command(None, &restore);
+        world.calm();
+        (
+            world.replies.remove(&token).unwrap().unwrap(),
+            world.restored,
+        )
+    };
+    let (reply, is_restored) = restore_at(1);
+    assert_eq!(
+        (reply.code, is_restored),
+        (ReplyCode::InvalidRequest, false)
+    );
+    assert!(
+        reply.messages[0].contains("aurora-log raise-level"),
+        "{reply:?}"
+    );
+    assert!(restore_at(2).1);
+}

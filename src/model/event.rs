@@ -1,0 +1,138 @@
+//! The events in the history of a task.
+
+use super::status::ScheduleStatus;
+use arcstr::ArcStr;
+use aurora_base::clock::Timestamp;
+use aurora_base::{tagged_enum, tagged_struct};
+
+/// A change of a task's state.
+///
+/// Feature level 1 does not store `cause`, `actor` and `exit`; [`crate::v1`] recovers what it can. Replicas may
+/// therefore disagree about them, and scheduling decisions must not depend on them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TaskEvent {
+    /// When it happened.
+    pub at: Timestamp,
+    /// The new state.
+    pub status: ScheduleStatus,
+    /// An explanation for display. Never parsed.
+    pub message: Option<ArcStr>,
+    /// The host of the scheduler that recorded it.
+    pub scheduler: Option<ArcStr>,
+    /// What triggered it; `None` for ordinary progress such as placement.
+    pub cause: Option<Cause>,
+    /// The user who requested it.
+    pub actor: Option<ArcStr>,
+    /// How the process that decided the outcome exited.
+    pub exit: Option<Exit>,
+}
+
+impl TaskEvent {
+    /// An event without details.
+    pub fn new(at: Timestamp, status: ScheduleStatus) -> Self {
+        Self {
+            at,
+            status,
+            message: None,
+            scheduler: None,
+            cause: None,
+            actor: None,
+            exit: None,
+        }
+    }
+}
+
+/// The trigger of a [`TaskEvent`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Cause {
+    /// A user added instances.
+    AddInstances,
+    /// The task's agent is unreachable, or no longer has the task.
+    AgentLost,
+    /// The agent reconnected, possibly under another host name.
+    AgentReconnected,
+    /// The agent reported a state.
+    AgentReport,
+    /// A user created the job.
+    CreateJob,
+    /// A cron run replaces the previous one.
+    CronCollision,
+    /// A cron run started.
+    CronRun,
+    /// The host is being drained.
+    Drain,
+    /// An operator forced the state.
+    Forced,
+    /// A user killed the task.
+    Kill,
+    /// Its resources are needed elsewhere.
+    Preemption,
+    /// The task replaces one that terminated.
+    Reschedule,
+    /// A user restarted the task.
+    Restart,
+    /// It stayed too long in a transient state.
+    Timeout,
+    /// A job update or its rollback.
+    Update,
+}
+
+impl Cause {
+    /// Its name in the API.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::AddInstances => "ADD_INSTANCES",
+            Self::AgentLost => "AGENT_LOST",
+            Self::AgentReconnected => "AGENT_RECONNECTED",
+            Self::AgentReport => "AGENT_REPORT",
+            Self::CreateJob => "CREATE_JOB",
+            Self::CronCollision => "CRON_COLLISION",
+            Self::CronRun => "CRON_RUN",
+            Self::Drain => "DRAIN",
+            Self::Forced => "FORCED",
+            Self::Kill => "KILL",
+            Self::Preemption => "PREEMPTION",
+            Self::Reschedule => "RESCHEDULE",
+            Self::Restart => "RESTART",
+            Self::Timeout => "TIMEOUT",
+            Self::Update => "UPDATE",
+        }
+    }
+}
+
+/// How a process exited.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Exit {
+    /// With this exit status.
+    Status(u8),
+    /// By this signal.
+    Signal(u8),
+}
+
+impl Exit {
+    /// The exit status, unless a signal terminated the process.
+    pub fn status(self) -> Option<u8> {
+        match self {
+            Self::Status(status) => Some(status),
+            Self::Signal(_) => None,
+        }
+    }
+
+    /// The signal that terminated the process.
+    pub fn signal(self) -> Option<u8> {
+        match self {
+            Self::Status(_) => None,
+            Self::Signal(signal) => Some(signal),
+        }
+    }
+}
+
+tagged_struct!(TaskEvent { 0 at, 1 status, 2 message, 3 scheduler, 4 cause, 5 actor, 6 exit });
+tagged_enum! {
+    Cause {
+        0 AddInstances, 1 AgentLost, 2 AgentReconnected, 3 AgentReport, 4 CreateJob, 5 CronCollision,
+        6 CronRun, 7 Drain, 8 Forced, 9 Kill, 10 Preemption, 11 Reschedule, 12 Restart, 13 Timeout,
+        14 Update,
+    }
+    Exit { 0 Status(status), 1 Signal(signal) }
+}

@@ -1,0 +1,147 @@
+//! Validates received messages of every version, and truncates the texts of outgoing ones.
+
+use super::{
+    AgentMessage, Hello, Order, ProtoError, REPORTS_PER_MESSAGE, SchedulerMessage,
+    TASKS_PER_RECONCILE, TEXT_BYTES_MAX,
+};
+use aurora_model::{AgentState, Resources, TaskId, TaskReport};
+use std::borrow::Cow;
+
+/// Longest name of a task, an agent, a host, an attribute or a value of one.
+const NAME_BYTES_MAX: usize = 1_024;
+
+/// Most attributes of a machine, values of one attribute, and ranges of ports.
+const ITEMS_MAX: usize = 1_000;
+
+type Checked = Result<(), ProtoError>;
+
+fn check(is_valid: bool, what: &'static str) -> Checked {
+    is_valid.then_some(()).ok_or(ProtoError::Invalid { what })
+}
+
+fn name(text: &str, what: &'static str) -> Checked {
+    let is_valid = (1..=NAME_BYTES_MAX).contains(&text.len()) && !text.contains(char::is_control);
+    check(is_valid, what)
+}
+
+fn task_id(task: &TaskId) -> Checked {
+    name(task.as_str(), "task id")
+}
+
+fn resources(it: &Resources) -> Checked {
+    let amounts = [it.cpus.0, it.ram_mb, it.disk_mb, it.gpus];
+    check(amounts.iter().all(|a| *a >= 0), "amount of a resource")
+}
+
+fn is_too_long(report: &TaskReport) -> bool {
+    report.message.as_ref().map_or(0, String::len) > TEXT_BYTES_MAX
+}
+
+fn report(report: &TaskReport) -> Checked {
+    check(!is_too_long(report), "length of a report's message")?;
+    task_id(&report.task)
+}
+
+fn hello(hello: &mut Hello) -> Checked {
+    name(hello.agent.as_str(), "agent id")?;
+    name(&hello.host, "host name")?;
+    name(&hello.place, "place")?;
+    let ranges = &hello.ports.0;
+    check(ranges.len() <= ITEMS_MAX, "number of port ranges")?;
+    let is_sorted = ranges.is_sorted_by(|a, b| a.last < b.first);
+    check(
+        is_sorted && ranges.iter().all(|r| r.first <= r.last),
+        "port range",
+    )?;
+    hello.total.ports = hello.ports.count();
+    resources(&hello.total)?;
+    resources(&hello.profile.revocable)?;
+    if let AgentState::DiskPressure(reason) = &hello.profile.state {
+        check(reason.len() <= TEXT_BYTES_MAX, "length of a reason")?;
+    }
+    check(hello.attributes.len() <= ITEMS_MAX, "number of attributes")?;
+    for attribute in &hello.attributes {
+        name(&attribute.name, "attribute")?;
+        let is_valid = (1..=ITEMS_MAX).contains(&attribute.values.len());
+        check(is_valid, "number of values of an attribute")?;
+        let mut values = attribute.values.iter();
+        values.try_for_each(|value| name(value, "value of an attribute"))?;
+    }
+    Ok(())
+}
+
+/// Validates a message, and derives the port count of a hello from its ranges.
+pub(super) fn agent_message(message: &mut AgentMessage) -> Checked {
+    match message {
+        AgentMessage::Heartbeat => Ok(()),
+        AgentMessage::Hello(it) => hello(it),
+        AgentMessage::Report(it) => report(it),
+        AgentMessage::Tasks { reports, .. } => {
+            check(reports.len() <= REPORTS_PER_MESSAGE, "number of reports")?;
+            reports.iter().try_for_each(report)
+        }
+    }
+}
+
+pub(super) fn scheduler_message(message: &SchedulerMessage) -> Checked {
+    match message {
+        SchedulerMessage::Heartbeat | SchedulerMessage::Welcome { .. } => Ok(()),
+        SchedulerMessage::Refuse { leader, reason } => {
+            leader.iter().try_for_each(|it| name(it, "leader"))?;
+            check(reason.len() <= TEXT_BYTES_MAX, "length of a reason")
+        }
+        SchedulerMessage::Order { order, .. } => match order {
+            Order::Acknowledge { task, .. } | Order::Kill { task } => task_id(task),
+            Order::Launch { order, .. } => {
+                check(order.uris.len() <= ITEMS_MAX, "number of URIs")?;
+                let files = order.setup.resources.len();
+                check(files <= ITEMS_MAX, "number of executor resources")?;
+                resources(&order.resources)?;
+                task_id(&order.task)
+            }
+            Order::Reconcile { tasks } => {
+                check(tasks.len() <= TASKS_PER_RECONCILE, "number of tasks")?;
+                tasks.iter().try_for_each(task_id)
+            }
+        },
+    }
+}
+
+fn truncate(text: &mut String) {
+    let mut end = text.len().min(TEXT_BYTES_MAX);
+    while !text.is_char_boundary(end) {
+        end -= 1;
+    }
+    text.truncate(end);
+}
+
+impl AgentMessage {
+    /// The message with texts that the receiver accepts.
+    pub(super) fn truncated(&self) -> Cow<'_, Self> {
+        let mut message = match self {
+            Self::Report(report) if is_too_long(report) => self.clone(),
+            Self::Tasks { reports, .. } if reports.iter().any(is_too_long) => self.clone(),
+            _ => return Cow::Borrowed(self),
+        };
+        let reports = match &mut message {
+            Self::Report(report) => std::slice::from_mut(report),
+            Self::Tasks { reports, .. } => reports,
+            Self::Heartbeat | Self::Hello(_) => &mut [],
+        };
+        let texts = reports.iter_mut().filter_map(|it| it.message.as_mut());
+        texts.for_each(truncate);
+        Cow::Owned(message)
+    }
+}
+
+impl SchedulerMessage {
+    /// The message with texts that the receiver accepts.
+    pub(super) fn truncated(&self) -> Cow<'_, Self> {
+        let Self::Refuse { leader, reason } = self else {
+            return Cow::Borrowed(self);
+        };
+        let (leader, mut reason) = (leader.clone(), reason.clone());
+        truncate(&mut reason);
+        Cow::Owned(Self::Refuse { leader, reason })
+    }
+}

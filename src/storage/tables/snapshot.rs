@@ -1,0 +1,207 @@
+//! Snapshots: the tables of one moment, cut into chunks that fit between other entries.
+//!
+//! The engine proposes one chunk at a time, and the next when the log has learned it, so that a change never
+//! waits behind more than one. `cargo bench --bench storage` measures that wait.
+
+use super::Tables;
+use super::trie::Trie;
+use crate::op::Op;
+use crate::stored::Chunk;
+use crate::updates::{Cursor, Updates};
+use aurora_model::{ScheduledTask, TaskConfig, TaskId};
+use std::mem::discriminant;
+use std::ops::Bound;
+use std::sync::Arc;
+
+/// Most tasks, machines or answers in a chunk. A change may have to wait until one is made and written, so none
+/// is much longer than the others.
+const PER_CHUNK: usize = 500;
+
+/// Bytes of task descriptions after which a chunk ends: far below the longest entry of the log.
+const CONFIG_BYTES_PER_CHUNK: usize = 2 << 20;
+
+/// The next part of the tables. The parts follow each other in this order.
+#[derive(Debug)]
+enum Next {
+    /// The leader.
+    Leader,
+    /// The machines after this one.
+    Hosts(Option<String>),
+    /// Quotas and cron jobs.
+    Roles,
+    /// The answers after this request.
+    Answers(Option<String>),
+    /// Orders to drain.
+    Orders,
+    /// The tasks after this one.
+    Tasks(Option<TaskId>),
+    Updates(Cursor),
+    Nothing,
+}
+
+/// Cuts tables into chunks, one at a time. The tables are shared, not copied.
+#[derive(Debug)]
+pub struct Snapshot {
+    tables: Arc<Tables>,
+    attempt: u64,
+    index: u32,
+    next: Next,
+}
+
+impl Snapshot {
+    /// Starts a snapshot of `tables`. `attempt` tells it from others of the same tables.
+    pub fn new(tables: Arc<Tables>, attempt: u64) -> Self {
+        Self {
+            tables,
+            attempt,
+            index: 0,
+            next: Next::Leader,
+        }
+    }
+
+    /// Returns the next chunk, or `None` after the last.
+    pub fn next_chunk(&mut self) -> Option<Chunk> {
+        if matches!(self.next, Next::Nothing) {
+            return None;
+        }
+        let mut ops = Vec::new();
+        while ops.len() < PER_CHUNK && !matches!(self.next, Next::Nothing) {
+            let next = std::mem::replace(&mut self.next, Next::Nothing);
+            let kind = discriminant(&next);
+            self.next = self.take(next, &mut ops);
+            // A part that is not done has filled the chunk. Updates begin a new one, as their cursor has a
+            // limit of its own.
+            if discriminant(&self.next) == kind || matches!(self.next, Next::Updates(_)) {
+                break;
+            }
+        }
+        let chunk = Chunk {
+            version: self.tables.version(),
+            attempt: self.attempt,
+            index: self.index,
+            last: matches!(self.next, Next::Nothing),
+            ops,
+        };
+        self.index += 1;
+        Some(chunk)
+    }
+
+    /// Adds the part `next`, as far as there is room, and returns the part that follows.
+    ///
+    /// A new table does not compile until it is named below and used, so snapshots and backups cannot omit it.
+    #[deny(unused_variables)]
+    fn take(&self, next: Next, ops: &mut Vec<Op>) -> Next {
+        let Tables {
+            framework_id,
+            agent_key,
+            leader,
+            hosts,
+            quotas,
+            cron_jobs,
+            answers,
+            maintenance,
+            tasks,
+            updates,
+            // In the header of every record.
+            version: _,
+            level: _,
+            // Indexes, which loading rebuilds.
+            jobs: _,
+            agents: _,
+            by_host: _,
+            ended: _,
+            counts: _,
+            answer_ages: _,
+        } = &*self.tables;
+        match next {
+            Next::Leader => {
+                ops.extend(
+                    framework_id
+                        .iter()
+                        .map(|id| Op::SetFrameworkId(id.to_string())),
+                );
+                ops.extend(agent_key.iter().map(|key| Op::SetAgentKey(key.to_string())));
+                ops.extend(leader.iter().map(|it| Op::SetLeader((**it).clone())));
+                Next::Hosts(None)
+            }
+            Next::Hosts(after) => {
+                let rest = hosts.iter_after(after.as_deref());
+                let rest = rest.map(|it| (&it.host, Op::SetHost(Arc::clone(it))));
+                fill(ops, rest).map_or(Next::Roles, |last| Next::Hosts(Some(last)))
+            }
+            Next::Roles => {
+                let quotas = quotas.iter().map(|(role, quota)| (role.clone(), *quota));
+                ops.extend(quotas.map(|(role, quota)| Op::SetQuota { role, quota }));
+                ops.extend(cron_jobs.values().cloned().map(Op::SetCronJob));
+                Next::Answers(None)
+            }
+            Next::Answers(after) => {
+                let from = after.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
+                let rest = answers.range::<_, str>((from, Bound::Unbounded));
+                let rest = rest.map(|(key, answer)| {
+                    let (request, answer) = (key.clone(), (**answer).clone());
+                    (key, Op::SetAnswer { request, answer })
+                });
+                fill(ops, rest).map_or(Next::Orders, |last| Next::Answers(Some(last)))
+            }
+            Next::Orders => {
+                ops.extend(maintenance.values().cloned().map(Op::SetMaintenance));
+                Next::Tasks(None)
+            }
+            Next::Tasks(after) => match take_tasks(tasks, after.as_ref(), ops) {
+                Some(last) => Next::Tasks(Some(last)),
+                None if updates.count() == 0 => Next::Nothing,
+                None => Next::Updates(Cursor::default()),
+            },
+            Next::Updates(cursor) => take_updates(updates, cursor, ops),
+            Next::Nothing => Next::Nothing,
+        }
+    }
+}
+
+/// Adds rows until the chunk is full, and at least one. Returns the key to continue after, if it is full.
+fn fill<'a>(ops: &mut Vec<Op>, rows: impl Iterator<Item = (&'a String, Op)>) -> Option<String> {
+    for (key, op) in rows {
+        ops.push(op);
+        if ops.len() >= PER_CHUNK {
+            return Some(key.clone());
+        }
+    }
+    None
+}
+
+/// Like [`fill`], but also limits the size of the task configurations.
+fn take_tasks(
+    tasks: &Trie<ScheduledTask>,
+    after: Option<&TaskId>,
+    ops: &mut Vec<Op>,
+) -> Option<TaskId> {
+    let mut rest = tasks.iter_after(after.map(TaskId::as_str)).peekable();
+    let mut bytes = 0;
+    let mut config: Option<&Arc<TaskConfig>> = None;
+    while let Some(task) = rest.next() {
+        // Instances of a job are neighbours and share their description.
+        if config.is_none_or(|config| !Arc::ptr_eq(config, &task.config)) {
+            let executor = task.config.executor.as_ref();
+            let data = executor.and_then(|executor| executor.data.as_ref());
+            bytes += data.map_or(0, String::len);
+            config = Some(&task.config);
+        }
+        ops.push(Op::RestoreTask(Arc::clone(task)));
+        if ops.len() >= PER_CHUNK || bytes >= CONFIG_BYTES_PER_CHUNK {
+            return rest.peek().map(|_| task.id.clone());
+        }
+    }
+    None
+}
+
+fn take_updates(updates: &Updates, mut cursor: Cursor, ops: &mut Vec<Op>) -> Next {
+    let mut portion = Vec::new();
+    let is_last = cursor.portion(updates, &mut portion);
+    ops.extend(portion.into_iter().map(Op::Update));
+    if is_last {
+        Next::Nothing
+    } else {
+        Next::Updates(cursor)
+    }
+}
