@@ -115,7 +115,7 @@ fn decoded(value: &Value, out: &mut dyn Write) -> Result<(), Failure> {
     match value {
         Value::Append(bytes) => {
             for (line, at) in bytes.chunks(LINE_BYTES).zip((0..).step_by(LINE_BYTES)) {
-                let hex: String = line.iter().map(|byte| format!("{byte:02x}")).collect();
+                let hex = hex::encode(line);
                 let text = line.iter().map(|byte| match byte {
                     b' '..=b'~' => char::from(*byte),
                     _ => '.',

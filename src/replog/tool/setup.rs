@@ -4,6 +4,7 @@ use super::{Failure, load_key};
 use crate::layout::{self, PathContent};
 use crate::{LogEvent, LogHandle, LogOptions, NetworkSetup, Peers};
 use async_channel::Receiver;
+use aurora_base::address::HostPort;
 use aurora_base::rng::Rng;
 use aurora_net::Protocol;
 use aurora_net::listener::{ListenLimits, PeerListener};
@@ -63,8 +64,9 @@ impl ReplicaSetup {
         let hostname = hostname.unwrap_or_default();
         match &self.address {
             Some(own) => {
-                let (host, port) = own.rsplit_once(':').unwrap_or((own, ""));
-                let port = port.parse().map_err(|_| {
+                let own_port =
+                    HostPort::parse_with_port(own).and_then(|it| Some((it.host, it.port?)));
+                let (host, port) = own_port.ok_or_else(|| {
                     Failure(format!(
                         "--address={own}: expected one of --peers as host:port"
                     ))
