@@ -127,7 +127,10 @@ impl Master {
         let temp = temp_dir("bench-master");
         let [port] = free_ports();
         let out = tool("start", temp.path(), &["master", &port.to_string()]);
-        assert!(out, "no Mesos master; `sh tests/run mesos` installs one");
+        assert!(
+            out,
+            "no Mesos master; `sh tests/run --install mesos` installs one"
+        );
         Self { dir: temp, port }
     }
 }

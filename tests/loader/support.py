@@ -39,7 +39,7 @@ class _Client:
     @staticmethod
     def _built():
         built = subprocess.check_output(
-            ["cargo", "build", "-q", "--example", "finish-jobfile", "--message-format", "json"],
+            ["cargo", "build", "-q", "--workspace", "--example", "finish-jobfile", "--message-format", "json"],
             cwd=ROOT,
         )
         messages = [json.loads(line) for line in built.decode().splitlines()]

@@ -10,14 +10,14 @@ cd "$(dirname "$0")/../.." || exit 2
 
 work=$PWD/target/tests/packages
 tree=$work/tree-container
-skip() { printf 'skipped: %s: %s\n' "systemd in a container" "$1"; exit 0; }
+. tests/runner/skip.sh
 end() {
     [ -z "${init:-}" ] || { kill "$init" 2>/dev/null; wait "$init"; }
     rm -rf "$tree"
 }
 trap end EXIT
 trap 'exit 1' INT TERM
-sh tests/packages/booted.sh "$1" "$2" "$tree" || skip "systemd cannot be installed"
+sh tests/packages/booted.sh "$1" "$2" "$tree" || skip_script "systemd in a container" "systemd cannot be installed"
 cat > "$tree/etc/systemd/system/aurora-test.service" <<'END'
 [Unit]
 Description=The test
@@ -37,7 +37,7 @@ unshare --net sh tests/packages/boot.sh "$tree" > "$work/container.log" 2>&1 &
 init=$!
 waited=0
 until grep -q '^guest: done' "$output"; do
-    kill -0 "$init" 2>/dev/null || { tail -n 3 "$work/container.log"; skip "systemd does not start here"; }
+    kill -0 "$init" 2>/dev/null || { tail -n 3 "$work/container.log"; skip_script "systemd in a container" "systemd does not start here"; }
     [ $waited -lt "${AURORA_CONTAINER_LIMIT:-900}" ] || { echo "FAILED: systemd in a container: it does not end"; break; }
     sleep 1
     waited=$((waited + 1))

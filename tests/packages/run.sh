@@ -12,7 +12,7 @@ cd "$(dirname "$0")/../.." || exit 2
 . tests/packages/check.sh
 work=$PWD/target/tests/packages
 mkdir -p "$work"
-skip() { printf 'skipped: %s: %s\n' "$1" "$2"; }
+. tests/runner/skip.sh
 lacks() { ! command -v "$1" >/dev/null 2>&1; }
 GNUPGHOME=$work/gnupg
 export GNUPGHOME
@@ -21,7 +21,10 @@ programs=$PWD/target/packages/programs
 case ${1:-}:$long in
     --from:*) programs=$2 ;;
     *:1) must "release build" packaging/build programs ;;
-    *) must "build" packaging/build programs --profile dev ;;
+    *)
+        programs=$work/programs
+        must "build" sh tests/runner/programs "$programs"
+        ;;
 esac
 if [ "$long" != 1 ]; then
     # Large programs that nobody downloads.
@@ -55,7 +58,7 @@ no_paths() { ! grep -q -a -F -e "${CARGO_HOME:-$HOME/.cargo}" -e "$PWD/src" "$pr
 if [ "$long" = 1 ]; then
     check "the programs hold no path of this machine" no_paths
 else
-    skip "size and sameness of a release build" "part of the long mode"
+    skip "size and sameness of a release build" "$LONG_ONLY"
 fi
 
 # --- units
@@ -109,7 +112,7 @@ if lacks shellcheck; then
 else
     check "shellcheck: scripts" shellcheck -S warning -e SC1090,SC1091,SC2034,SC2069,SC2154 packaging/build \
         packaging/generate packaging/install packaging/repo packaging/bin/* packaging/init.d/aurora-* debian/*.p* \
-        tests/packages/*.sh tests/deployment/run
+        tests/packages/*.sh tests/deployment/run tests/run tests/runner/*
 fi
 variables() {
     # shellcheck disable=SC2013
@@ -196,7 +199,7 @@ if lacks fish; then skip "fish completion" "fish is not installed"; else
     }
     check "fish completes" fish_completes
 fi
-if ! lacks man; then
+if lacks man; then skip "man pages" "man is not installed"; else
     pages() {
         for page in "$generated"/man*/*; do
             LC_ALL=C.UTF-8 man --warnings -l -Tutf8 -Z "$page" 2>&1 > "$work/page"
@@ -213,9 +216,9 @@ rm -rf "$out" "$work/repository" "$work/stubs" "$GNUPGHOME"
 mkdir -p "$out" "$GNUPGHOME"
 chmod 700 "$GNUPGHOME"
 kinds=
-lacks dh || kinds="$kinds deb"
-lacks rpmbuild || kinds="$kinds rpm"
-[ -n "$kinds" ] || { skip "packages" "neither debhelper nor rpmbuild is installed"; exit; }
+if lacks dh; then skip "Debian packages" "debhelper is not installed"; else kinds=" deb"; fi
+if lacks rpmbuild; then skip "RPM packages" "rpmbuild is not installed"; else kinds="$kinds rpm"; fi
+[ -n "$kinds" ] || exit 0
 # Two versions of one build: the second one also reads and writes a newer log.
 for stamp in 0.1.0:1 0.2.0:2; do
     version=${stamp%:*}
@@ -300,6 +303,7 @@ fi
 if lacks mmdebstrap; then skip "life of an installation" "mmdebstrap is not installed"; exit; fi
 base=$work/base.tar
 if [ ! -f "$base" ]; then
+    [ "${AURORA_INSTALL:-1}" = 1 ] || skip_script "life of an installation" "needs --install to download a Debian image"
     rm -rf "$base" "$base.new"
     # By its name alone it would make a directory.
     if ! mmdebstrap --quiet --format=tar --variant=minbase --include=python3,monit,supervisor,logrotate \
@@ -369,6 +373,6 @@ case $kinds in *deb*) sh tests/packages/container.sh "$base" "$work/repository" 
 if [ "$long" = 1 ]; then
     sh tests/packages/vm.sh "$base" "$work/repository"
 else
-    skip "a virtual machine" "part of the long mode"
+    skip "a virtual machine" "$LONG_ONLY"
 fi
 exit 0

@@ -10,12 +10,12 @@ base=$1
 repository=$2
 work=$PWD/target/tests/packages
 limit=${AURORA_VM_LIMIT:-1500}
-skip() { printf 'skipped: %s: %s\n' "a virtual machine" "$1"; exit 0; }
+. tests/runner/skip.sh
 
-[ "$(id -u)" = 0 ] || skip "not root"
-[ "$(uname -m)" = x86_64 ] || skip "only written for x86_64"
+[ "$(id -u)" = 0 ] || skip_script "a virtual machine" "not root"
+[ "$(uname -m)" = x86_64 ] || skip_script "a virtual machine" "only written for x86_64"
 for tool in qemu-system-x86_64 cpio dpkg-deb; do
-    command -v "$tool" >/dev/null 2>&1 || skip "no $tool"
+    command -v "$tool" >/dev/null 2>&1 || skip_script "a virtual machine" "no $tool"
 done
 
 # The kernel of the other guest, if it is there.
@@ -34,10 +34,10 @@ kernel() {
     rm -rf "$work/download"
     ls "$work"/kernel/boot/vmlinuz-*
 }
-vmlinuz=$(kernel) || skip "no kernel: linux-image-cloud-amd64 cannot be downloaded"
+vmlinuz=$(kernel) || skip_script "a virtual machine" "no kernel: linux-image-cloud-amd64 cannot be downloaded"
 
 tree=$work/tree-vm
-sh tests/packages/booted.sh "$base" "$repository" "$tree" || skip "systemd cannot be installed"
+sh tests/packages/booted.sh "$base" "$repository" "$tree" || skip_script "a virtual machine" "systemd cannot be installed"
 cat > "$tree/etc/systemd/system/aurora-test.service" <<'END'
 [Unit]
 Description=The test
