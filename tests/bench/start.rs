@@ -1,8 +1,8 @@
 //! How long the programs take to serve, and what they hold when idle.
 //!
-//! Figures: `ready_ms` (from the start of the scheduler's process to the first 200 of `/leaderhealth`),
-//! `rss_idle_mb` (scheduler and agent together, resident, when nothing runs) and `private_idle_mb` (the same
-//! without pages of files, which they share), each the median of the runs.
+//! Figures: `ready_ms` (from the start of the scheduler's process to the first 200 of `/leaderhealth`) and
+//! `private_idle_mb` (anonymous resident memory of an idle scheduler and agent together; their code is shared and
+//! reclaimable), each the median of the runs.
 //! Arguments: `--runs=N`, `--program=PATH` (another build of the program, such as that of the packages).
 #![expect(
     clippy::unwrap_used,
@@ -52,9 +52,9 @@ fn serves(port: u16, path: &str) -> bool {
         && answer.starts_with("HTTP/1.1 200")
 }
 
-fn status_mb(pid: u32, field: &str) -> f64 {
+fn private_mb(pid: u32) -> f64 {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
-    let line = status.lines().find(|l| l.starts_with(field)).unwrap();
+    let line = status.lines().find(|l| l.starts_with("RssAnon:")).unwrap();
     let kb: f64 = line.split_whitespace().nth(1).unwrap().parse().unwrap();
     kb / 1024.0
 }
@@ -79,8 +79,8 @@ fn wait(what: &str, ready: impl Fn() -> bool) {
     panic!("{what} did not serve within a minute");
 }
 
-/// Milliseconds until the scheduler led, and megabytes of both when idle: all, and the private ones.
-fn run(dir: &Path) -> [f64; 3] {
+/// Milliseconds until the scheduler led, and the private memory of both daemons when idle, in MB.
+fn run(dir: &Path) -> [f64; 2] {
     let (http, peer, observer) = (free_port(), free_port(), free_port());
     drop(fs::remove_dir_all(dir));
     fs::create_dir_all(dir).unwrap();
@@ -118,8 +118,7 @@ fn run(dir: &Path) -> [f64; 3] {
     wait("the agent", || serves(observer, "/health"));
     // Until the first exchanges are over.
     sleep(Duration::from_secs(2));
-    let sum = |field| running.0.iter().map(|c| status_mb(c.id(), field)).sum();
-    [ready_ms, sum("VmRSS:"), sum("RssAnon:")]
+    [ready_ms, running.0.iter().map(|c| private_mb(c.id())).sum()]
 }
 
 fn main() {
@@ -127,12 +126,8 @@ fn main() {
     let temp = temp_dir("bench-start");
     let dir = temp.path().join("run");
     let mut report = figures::Report::new("start");
-    let all: Vec<[f64; 3]> = (0..runs).map(|_| run(&dir)).collect();
-    let names = [
-        ("ready_ms", "ms"),
-        ("rss_idle_mb", "MB"),
-        ("private_idle_mb", "MB"),
-    ];
+    let all: Vec<[f64; 2]> = (0..runs).map(|_| run(&dir)).collect();
+    let names = [("ready_ms", "ms"), ("private_idle_mb", "MB")];
     for (place, (name, unit)) in names.into_iter().enumerate() {
         let mut values: Vec<f64> = all.iter().map(|run| run[place]).collect();
         report.figure(name, figures::median(&mut values), unit);
