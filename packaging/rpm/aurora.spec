@@ -1,5 +1,5 @@
 # Run by packaging/build, which says where the tree and the built programs are.
-%{!?aurora_version: %global aurora_version 0.1.0}
+%{!?aurora_version: %global aurora_version 0.2.0}
 %{!?aurora_source: %global aurora_source .}
 %{!?aurora_programs: %global aurora_programs %{aurora_source}/target/packages/programs}
 %global debug_package %{nil}
@@ -286,5 +286,10 @@ fi
 %dir /var/log/thermos
 
 %changelog
+* Fri Dec 25 2026 The Aurora developers <aurora@aurora.invalid> - 0.2.0-1
+- Feature level 2: new versions of the log records, agent protocol and executor order
+- Task events record the actor, cause, exit status and signal
+- Agents advertise their capabilities
+
 * Sun Nov 22 2026 The Aurora developers <aurora@aurora.invalid> - 0.1.0-1
 - First packages

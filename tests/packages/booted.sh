@@ -32,6 +32,8 @@ fi
 
 mkdir -p "$tree/test" "$tree/repository"
 cp tests/packages/check.sh tests/packages/guest.sh "$tree/test"
+. tests/packages/versions.sh
+echo "first=$first second=$second" > "$tree/test/versions.sh"
 cp -a "$repository/apt" "$repository/aurora.sources" "$tree/repository"
 rm -f "$tree/etc/machine-id"
 : > "$tree/etc/machine-id"

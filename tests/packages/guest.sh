@@ -2,6 +2,7 @@
 # The life of an installation under a booted systemd. Run inside what tests/packages/vm.sh and container.sh start.
 set -u
 . /test/check.sh
+. /test/versions.sh
 family=systemd
 export PATH=/usr/sbin:/usr/bin:/sbin:/bin HOME=/root LANG=C.UTF-8 DEBIAN_FRONTEND=noninteractive
 log=/root/log
@@ -44,7 +45,7 @@ cp /repository/aurora.sources /etc/apt/sources.list.d/ || die "systemd: no repos
 rm -f /etc/apt/sources.list
 files > /root/before
 must "$family: apt reads the repository" quietly apt-get update
-must "$family: install" to_version 0.1.0
+must "$family: install" to_version "$first"
 active() { [ "$(systemctl is-active "$1")" = active ]; }
 must "$family: the scheduler's unit is active" until_ok 60 active aurora-scheduler
 check "$family: the agent's unit is active" until_ok 60 active aurora-agent
@@ -122,7 +123,7 @@ check "$family: it is the same task under the new agent" same_task
 
 # --- upgrade, downgrade, removal
 
-for version in 0.2.0 0.1.0; do
+for version in "$second" "$first"; do
     before=$(main_pid aurora-scheduler)
     agent=$(main_pid aurora-agent)
     must "$family: change to $version" to_version "$version"
@@ -152,7 +153,7 @@ check "$family: it writes backups there" backs_up
 printf '[Service]\nExecStart=\nExecStart=/bin/sleep 1000\nTimeoutStartSec=infinity\n' > $drop_in/hangs.conf
 systemctl daemon-reload
 agent=$(main_pid aurora-agent)
-must "$family: upgrade with a scheduler that waits" to_version 0.2.0
+must "$family: upgrade with a scheduler that waits" to_version "$second"
 configured() { [ "$(dpkg-query -W -f '${db:Status-Abbrev}' 'aurora*' | sed 's/ii //g')" = "" ]; }
 check "$family: its packages are configured" configured
 waits() { [ "$(systemctl is-active aurora-scheduler)" = activating ]; }

@@ -4,7 +4,7 @@
 #     tests/packages/life.sh deb|rpm TREE REPOSITORY
 #
 # TREE is the root of a Debian system with Python, monit and supervisord. REPOSITORY is what packaging/repo
-# made, with the versions 0.1.0 and 0.2.0. Run by root in namespaces of its own for mounts, processes and the
+# made, with the versions in versions.sh. Run by root in namespaces of its own for mounts, processes and the
 # network, whose loopback is up.
 set -u
 family=$1
@@ -12,6 +12,7 @@ root=$2
 repository=$3
 here=$(cd "$(dirname "$0")" && pwd)
 . "$here/check.sh"
+. "$here/versions.sh"
 
 at() { (into "$@"); }
 # The same as what this process becomes, for what is stopped by its number.
@@ -50,8 +51,6 @@ deb)
     remove_it() { quietly at apt-get remove -y aurora aurora-tools aurora-scheduler aurora-executor; }
     purge_it() { quietly at apt-get purge -y aurora aurora-tools aurora-scheduler aurora-executor; }
     has_version() { [ "$(at dpkg-query -W -f '${Version}' aurora-scheduler)" = "$1" ]; }
-    first=0.1.0
-    second=0.2.0
     ;;
 rpm)
     # The tree's own libraries and shell, as packages without files.
@@ -68,18 +67,16 @@ END
         quietly dnf --installroot="$root" --setopt=reposdir="$root/etc/yum.repos.d" \
             --setopt=cachedir="$root.cache" --setopt=install_weak_deps=False --releasever=1 -y "$@"
     }
-    install_it() { with_dnf install aurora-0.1.0; }
-    install_second() { with_dnf install aurora-0.2.0; }
+    install_it() { with_dnf install "aurora-$first"; }
+    install_second() { with_dnf install "aurora-$second"; }
     to_version() {
         case $1 in
-            0.2.0) with_dnf upgrade ;;
+            "$second") with_dnf upgrade ;;
             *) with_dnf downgrade "aurora-$1" "aurora-tools-$1" "aurora-scheduler-$1" "aurora-executor-$1" ;;
         esac
     }
     remove_it() { with_dnf remove aurora aurora-tools aurora-scheduler aurora-executor; }
     has_version() { rpm --root "$root" -q aurora-scheduler | grep -q -- "-$1-"; }
-    first=0.1.0
-    second=0.2.0
     ;;
 esac
 
@@ -413,7 +410,7 @@ check "$family: an edited configuration is kept" kept
 level_is() {
     at aurora-log status --peer=127.0.0.1:8083 --json 2>> "$log" | grep -q "\"feature_level\":$1,"
 }
-check "$family: the log's level rises" until_ok 60 level_is 2
+check "$family: the log's level rises" until_ok 60 level_is "$second_level"
 must "$family: RUNNING with a newer log" until_ok 60 is_running
 must "$family: downgrade below the log's level" to_version "$first"
 check "$family: the old version is healthy" until_ok 60 answers /health 200

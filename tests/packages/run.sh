@@ -10,6 +10,7 @@
 set -u
 cd "$(dirname "$0")/../.." || exit 2
 . tests/packages/check.sh
+. tests/packages/versions.sh
 work=$PWD/target/tests/packages
 mkdir -p "$work"
 . tests/runner/skip.sh
@@ -220,7 +221,7 @@ if lacks dh; then skip "Debian packages" "debhelper is not installed"; else kind
 if lacks rpmbuild; then skip "RPM packages" "rpmbuild is not installed"; else kinds="$kinds rpm"; fi
 [ -n "$kinds" ] || exit 0
 # Two versions of one build: the second one also reads and writes a newer log.
-for stamp in 0.1.0:1 0.2.0:2; do
+for stamp in "$first:$first_level" "$second:$second_level"; do
     version=${stamp%:*}
     # shellcheck disable=SC2086
     must "packages of version $version:$kinds" packaging/build $kinds --from "$programs" --out "$out" \
@@ -234,7 +235,8 @@ refuses_dynamic() {
 check "an executor that is not static is refused" refuses_dynamic
 same_again() {
     # shellcheck disable=SC2086
-    packaging/build $kinds --from "$programs" --out "$work/again" --version 0.1.0 --level 1 > "$work/again.log" || return 1
+    packaging/build $kinds --from "$programs" --out "$work/again" --version "$first" --level "$first_level" \
+        > "$work/again.log" || return 1
     for package in "$work"/again/*.deb "$work"/again/*.rpm; do
         [ ! -e "$package" ] || cmp "$package" "$out/$(basename "$package")" || return 1
     done
@@ -254,13 +256,13 @@ if [ "$long" = 1 ]; then
     # Only where the first programs were built in the same way.
     [ "${1:-}" = --from ] || check "compiling again gives the same bytes" compiled_again
 fi
-small() { [ "$(stat -c %s "$out"/aurora-tools_0.1.0_*.deb)" -le 6291456 ]; }
+small() { [ "$(stat -c %s "$out"/aurora-tools_"$first"_*.deb)" -le 6291456 ]; }
 case $kinds in *deb*)
     [ "$long" != 1 ] || check "the programs' package has 6 MB or less" small
     if lacks lintian; then skip "lintian" "lintian is not installed"; else
         linted() {
             lintian --allow-root --tag-display-limit 0 --fail-on error,warning \
-                "$out"/aurora_0.1.0_*.changes > "$work/lintian.log" 2>&1
+                "$out"/aurora_"$first"_*.changes > "$work/lintian.log" 2>&1
             status=$?
             grep -v '^running with' "$work/lintian.log"
             return $status
@@ -268,22 +270,22 @@ case $kinds in *deb*)
         check "lintian" linted
     fi
     depends() {
-        [ "$(dpkg-deb -f "$out"/aurora-tools_0.1.0_*.deb Depends |
+        [ "$(dpkg-deb -f "$out"/aurora-tools_"$first"_*.deb Depends |
             sed 's/ ([^)]*)//g')" = "libc6, libgcc-s1" ] &&
-            [ "$(dpkg-deb -f "$out"/aurora-tools_0.1.0_*.deb Recommends)" = python3 ]
+            [ "$(dpkg-deb -f "$out"/aurora-tools_"$first"_*.deb Recommends)" = python3 ]
     }
     check "it depends on libc6 and libgcc-s1 only" depends ;;
 esac
 case $kinds in *rpm*)
     # Or they would be root's during each upgrade.
     owned() {
-        [ "$(rpm -qp --qf '[%{FILEUSERNAME}:%{FILEGROUPNAME} %{FILENAMES}\n]' "$out"/aurora-scheduler-0.1.0-1.*.rpm |
+        [ "$(rpm -qp --qf '[%{FILEUSERNAME}:%{FILEGROUPNAME} %{FILENAMES}\n]' "$out"/aurora-scheduler-"$first"-1.*.rpm |
             grep -c '^aurora:aurora /var/l')" = 2 ]
     }
     check "the scheduler's directories are its own in the package itself" owned
     if lacks rpmlint; then skip "rpmlint" "rpmlint is not installed"; else
         rpm_linted() {
-            said=$(rpmlint -c packaging/rpm/rpmlint.toml "$out"/*-0.1.0-1.*.rpm packaging/rpm/aurora.spec 2>&1 |
+            said=$(rpmlint -c packaging/rpm/rpmlint.toml "$out"/*-"$first"-1.*.rpm packaging/rpm/aurora.spec 2>&1 |
                 grep -E ': [EW]: ')
             [ -z "$said" ] || { echo "$said"; return 1; }
         }
@@ -332,7 +334,7 @@ Provides: shadow-utils
 Stands for the libraries and the shell of a distribution.
 %files
 END
-    provides=$(rpm -qp --requires "$out"/aurora-tools-0.1.0-1.*.rpm |
+    provides=$(rpm -qp --requires "$out"/aurora-tools-"$first"-1.*.rpm |
         sed -n '/^lib.*so\|^ld-linux\|^rtld/s/^/Provides: /p')
     awk -v provides="$provides" '/^@PROVIDES@$/ { print provides; next } { print }' "$work/stubs.spec" \
         > "$work/stubs/stubs.spec"
