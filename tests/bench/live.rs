@@ -16,7 +16,7 @@ use aurora_net::rt::{self, Fiber, Shutdown, ShutdownTrigger};
 use aurora_protocol::driver::{AgentOffer, Driver, DriverCommand, DriverEvent};
 use aurora_replog::{LogEvent, LogHandle, LogOptions};
 use aurora_scheduler::{Handle, RunError};
-use aurora_testkit::tasks;
+use aurora_testkit::{TempDir, tasks};
 use aurora_thrift::api::{Response, ResponseCode};
 use aurora_thrift::{Protocol, Request, message};
 use std::fs::{self, File};
@@ -30,26 +30,12 @@ use std::time::Duration;
 #[global_allocator]
 static ALLOCATOR: rt::Allocator = rt::Allocator;
 
-/// A directory that is gone in the end.
-#[derive(Debug)]
-pub struct Place(pub PathBuf);
-
-impl Place {
-    /// An empty one, under `--dir` or the directory for temporary files.
-    pub fn new(name: &str) -> Self {
-        let given = std::env::args().find_map(|a| a.strip_prefix("--dir=").map(PathBuf::from));
-        let dir = given.unwrap_or_else(std::env::temp_dir);
-        let dir = dir.join(format!("aurora-bench-{name}-{}", std::process::id()));
-        drop(fs::remove_dir_all(&dir));
-        fs::create_dir_all(&dir).unwrap();
-        Self(dir)
-    }
-}
-
-impl Drop for Place {
-    fn drop(&mut self) {
-        drop(fs::remove_dir_all(&self.0));
-    }
+/// A temporary directory, under `--dir` if that is given.
+pub fn bench_dir(name: &str) -> TempDir {
+    let given = std::env::args().find_map(|a| a.strip_prefix("--dir=").map(PathBuf::from));
+    let parent = given.unwrap_or_else(std::env::temp_dir);
+    fs::create_dir_all(&parent).unwrap();
+    TempDir::with_prefix_in(format!("aurora-bench-{name}-"), parent).unwrap()
 }
 
 /// Machines that start whatever they are told to at once.

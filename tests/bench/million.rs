@@ -37,7 +37,7 @@ use aurora_thrift::convert::{job_configuration_to_wire, quota_to_wire};
 use aurora_thrift::service::{CreateJob, Request, SetQuota};
 use aurora_validator::Validator;
 use cluster::amount;
-use live::{Live, Place, call};
+use live::{Live, bench_dir, call};
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -213,9 +213,9 @@ fn validate(path: &Path, tasks: u64, hosts: u64) -> u64 {
 }
 
 fn measure(report: &mut figures::Report, name: &str, tasks: u64, hosts: u64) {
-    let dir = Place::new(name);
-    let db = dir.0.join("db");
-    let probe = live::probe_ms(&dir.0);
+    let dir = bench_dir(name);
+    let db = dir.path().join("db");
+    let probe = live::probe_ms(dir.path());
     let run = place(&db, tasks, hosts);
     report.figure(&format!("{name}_s"), run.seconds, "s");
     let rate = tasks as f64 / run.seconds;

@@ -29,7 +29,7 @@ use aurora_net::rt;
 use aurora_thrift::convert::job_configuration_to_wire;
 use aurora_thrift::service::{CreateJob, NoArguments, Request};
 use cluster::amount;
-use live::{Live, Place, call};
+use live::{Live, bench_dir, call};
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
@@ -198,8 +198,8 @@ fn size(tasks: u64) -> String {
 }
 
 fn measure(report: &mut figures::Report, tasks: u64) -> f64 {
-    let dir = Place::new("storage");
-    let db = dir.0.join("db");
+    let dir = bench_dir("storage");
+    let db = dir.path().join("db");
     let name = size(tasks);
     let live = Arc::new(fill(&db, tasks));
     measure_snapshot(report, &live, tasks, &name);
@@ -227,7 +227,7 @@ fn main() {
         return started(Path::new(&path));
     }
     let mut report = figures::Report::new("storage");
-    let probe = live::probe_ms(&Place::new("probe").0);
+    let probe = live::probe_ms(bench_dir("probe").path());
     report.figure("storage_fdatasync_probe_p50_ms", probe, "ms");
     let tasks = figures::argument("tasks", 1_000_000);
     let few = (tasks / 10).max(1);

@@ -2,7 +2,7 @@
 
 use crate::cluster;
 use crate::figures::{self, Report};
-use crate::live::{Live, Place, call};
+use crate::live::{Live, bench_dir, call};
 use crate::world::{World, create, host, task};
 use aurora_engine::EngineOptions;
 use aurora_model::{JobConfiguration, ScheduleStatus};
@@ -113,14 +113,14 @@ pub fn crowd(report: &mut Report) {
 /// FillCluster by the API's bytes, into a log that syncs, with many callers at once.
 pub fn committed(report: &mut Report) {
     let hosts = hosts();
-    let dir = Place::new("placement");
+    let dir = bench_dir("placement");
     let options = EngineOptions {
         max_tasks_per_attempt: PORTION,
         max_attempts_per_sec: 1_000_000_000,
         ..EngineOptions::default()
     };
     let offers = (0..hosts).map(|n| cluster::offer(n, host())).collect();
-    let live = Arc::new(Live::new(&dir.0.join("db"), options, offers, false));
+    let live = Arc::new(Live::new(&dir.path().join("db"), options, offers, false));
     let portion = (hosts / 10).min(20_000);
     let mut rates: Vec<f64> = (0..5)
         .map(|round| fill_live(&live, portion, round))
@@ -129,7 +129,7 @@ pub fn committed(report: &mut Report) {
     report.figure(name, figures::median(&mut rates), "tasks/s");
     let held = crate::live::rss_mb();
     report.figure("fill_cluster_committed_rss_mb", held, "MB");
-    let probe = crate::live::probe_ms(&dir.0);
+    let probe = crate::live::probe_ms(dir.path());
     report.figure("fill_cluster_fdatasync_probe_p50_ms", probe, "ms");
     Arc::into_inner(live).unwrap().stop();
 }

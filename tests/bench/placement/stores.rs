@@ -2,7 +2,7 @@
 
 use crate::cluster;
 use crate::figures::Report;
-use crate::live::{self, Live, Place, call};
+use crate::live::{self, Live, bench_dir, call};
 use crate::world::{World, create, task};
 use aurora_access::Caller;
 use aurora_api::Outcome;
@@ -239,8 +239,8 @@ pub fn api(report: &mut Report) {
         ("instances_1000", 1, 1, 1_000),
         ("instances_10000", 1, 1, 10_000),
     ] {
-        let dir = Place::new("reads");
-        let db = dir.0.join("db");
+        let dir = bench_dir("reads");
+        let db = dir.path().join("db");
         let mut entries = Vec::new();
         for role in 0..roles {
             let role = if roles == 1 {
@@ -283,8 +283,8 @@ fn updates(report: &mut Report) {
         ("metadata_1000", 5_000, 1, 1_000),
         ("metadata_10000", 5_000, 1, 10_000),
     ];
-    let dir = Place::new("updates");
-    let db = dir.0.join("db");
+    let dir = bench_dir("updates");
+    let db = dir.path().join("db");
     let made = shapes.map(|(name, events, overrides, metadata)| {
         update(&name.replace('_', "-"), events, overrides, metadata)
     });
