@@ -29,20 +29,19 @@
     reason = "a benchmark may stop at the first surprise"
 )]
 
-#[path = "placement/attempts.rs"]
-mod attempts;
 mod cluster;
 mod figures;
-#[path = "placement/fill.rs"]
-mod fill;
 mod live;
-#[path = "placement/slow.rs"]
-mod slow;
-#[path = "placement/stores.rs"]
-mod stores;
+mod placement {
+    pub mod attempts;
+    pub mod fill;
+    pub mod slow;
+    pub mod stores;
+}
 mod world;
 
 use figures::Report;
+use placement::{attempts, fill, slow, stores};
 
 /// How often `operation` can be done in a second: repeated for about as long as `seconds`, at least thrice.
 /// It gives how much of its time is not its own.
