@@ -5,6 +5,7 @@ use super::{Limits, Listeners, Peer, serve};
 use crate::rt::{self, Shutdown, ShutdownTrigger};
 use crate::tls::ServerTls;
 use crate::tls::tests::{RSA, TestCa};
+use aurora_testkit::require_program;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::net::UnixListener;
@@ -73,6 +74,9 @@ fn curl(rig: &TestServer, args: &[&str]) -> String {
 
 #[test]
 fn chains_of_rsa_and_elliptic_keys_are_served() {
+    if require_program("openssl").is_none() || require_program("curl").is_none() {
+        return;
+    }
     for key in [
         RSA,
         &["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1"],
@@ -93,6 +97,9 @@ fn chains_of_rsa_and_elliptic_keys_are_served() {
 
 #[test]
 fn a_monitor_s_bare_line_is_answered_over_tls_too() {
+    if require_program("openssl").is_none() {
+        return;
+    }
     let rig = start(RSA, Limits::default());
     let mut command = Command::new("openssl");
     command.args(["s_client", "-quiet", "-connect"]);
@@ -120,6 +127,9 @@ fn a_monitor_s_bare_line_is_answered_over_tls_too() {
 
 #[test]
 fn who_speaks_plain_http_is_told_of_https() {
+    if require_program("openssl").is_none() || require_program("curl").is_none() {
+        return;
+    }
     let rig = start(RSA, Limits::default());
     let uri = format!("http://localhost:{}/", rig.port);
     let said = curl(&rig, &["-w", "%{http_code}", "-d", "x=y", &uri]);
@@ -130,6 +140,9 @@ fn who_speaks_plain_http_is_told_of_https() {
 
 #[test]
 fn slow_handshakes_end_and_count_as_connections() {
+    if require_program("openssl").is_none() || require_program("curl").is_none() {
+        return;
+    }
     let limits = Limits {
         head_timeout: Duration::from_millis(500),
         connections_max: 1,
@@ -151,6 +164,9 @@ fn slow_handshakes_end_and_count_as_connections() {
 
 #[test]
 fn the_kernel_names_the_user_at_a_unix_socket() {
+    if require_program("openssl").is_none() || require_program("curl").is_none() {
+        return;
+    }
     let rig = start(RSA, Limits::default());
     let socket = rig.authority.path("socket");
     let uid = nix::unistd::getuid().as_raw();
@@ -166,6 +182,9 @@ fn the_kernel_names_the_user_at_a_unix_socket() {
 
 #[test]
 fn probes_and_the_unix_socket_have_reserved_connections() {
+    if require_program("openssl").is_none() || require_program("curl").is_none() {
+        return;
+    }
     let limits = Limits {
         connections_max: 1,
         connections_reserved: 4,
@@ -196,6 +215,9 @@ fn probes_and_the_unix_socket_have_reserved_connections() {
 
 #[test]
 fn abandoned_long_polls_free_their_connection_over_tls_and_the_unix_socket() {
+    if require_program("openssl").is_none() || require_program("curl").is_none() {
+        return;
+    }
     let rig = start(
         RSA,
         Limits {

@@ -132,6 +132,7 @@ impl ServerCertVerifier for Verifier {
 mod tests {
     use super::super::tests::{RSA, TestCa};
     use super::*;
+    use aurora_testkit::require_program;
     use futures_rustls::pki_types::pem::PemObject;
     use std::time::Duration;
 
@@ -154,6 +155,9 @@ mod tests {
 
     #[test]
     fn certificate_must_be_trusted_current_and_for_the_host() {
+        if require_program("openssl").is_none() {
+            return;
+        }
         let files = TestCa::new();
         let names = " -addext subjectAltName=DNS:localhost,IP:127.0.0.1";
         for (file, names) in [("own", names), ("twin", names), ("bare", "")] {

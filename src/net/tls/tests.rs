@@ -1,7 +1,7 @@
 //! Certificates made by openssl: those that are taken, and what is said of the others.
 
 use super::*;
-use aurora_testkit::{TempDir, temp_dir};
+use aurora_testkit::{TempDir, require_program, temp_dir};
 use std::fs;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
@@ -47,6 +47,9 @@ fn in_force(tls: &ServerTls) -> Vec<u8> {
 
 #[test]
 fn a_renewed_certificate_is_taken_and_a_broken_one_is_not() {
+    if require_program("openssl").is_none() {
+        return;
+    }
     let authority = TestCa::new();
     let (one, two) = (authority.issue("one", RSA), authority.issue("two", P384));
     let tls = ServerTls::load(one.clone()).unwrap();
@@ -79,6 +82,9 @@ fn a_renewed_certificate_is_taken_and_a_broken_one_is_not() {
 
 #[test]
 fn what_is_wrong_with_the_files_is_said_in_words() {
+    if require_program("openssl").is_none() {
+        return;
+    }
     let authority = TestCa::new();
     let (one, two) = (authority.issue("one", RSA), authority.issue("two", P384));
     authority.openssl("pkey -in one.key -aes256 -passout pass:x -out locked.key");
