@@ -26,10 +26,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// As in the program.
-#[global_allocator]
-static ALLOCATOR: rt::Allocator = rt::Allocator;
-
 /// A temporary directory, under `--dir` if that is given.
 pub fn bench_dir(name: &str) -> TempDir {
     let given = std::env::args().find_map(|a| a.strip_prefix("--dir=").map(PathBuf::from));

@@ -48,8 +48,6 @@ pub fn task() -> Resources {
 impl World {
     /// So many of upstream's hosts. An attempt places up to `batch` tasks.
     pub fn new(hosts: u64, batch: usize) -> Self {
-        // The scheduler's loop, which is left out here, does so for a large cluster.
-        aurora_net::rt::Allocator::expect_many();
         let options = EngineOptions {
             max_tasks_per_job: u32::MAX,
             max_tasks_per_attempt: batch,
