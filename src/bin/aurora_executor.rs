@@ -1,4 +1,5 @@
 //! The program `aurora-executor`: runs one task.
+#![forbid(unsafe_code)]
 
 fn main() -> std::process::ExitCode {
     aurora_executor::main()

@@ -1,4 +1,5 @@
 //! A simulated cluster of log replicas: network, disks, clocks, faults and invariant checks, driven by one seed.
+#![forbid(unsafe_code)]
 
 pub mod checker;
 pub mod clock;

@@ -12,6 +12,7 @@
 //! - no machine that is out of service is given any;
 //! - an instance of a job has one task that has not ended;
 //! - the production work of a role on shared machines stays within its quota when work is added.
+#![forbid(unsafe_code)]
 
 use aurora_model::{
     Attribute, ConstraintKind, JobKey, MaintenanceMode, MilliCpus, Resources, ScheduleStatus as S,
