@@ -6,13 +6,12 @@ use crate::exit::{CommandError, Exit, Outcome};
 use crate::key::TaskInstance;
 use crate::progress::Progress;
 use crate::session::Session;
-use aurora_base::rng::Rng;
 use aurora_protocol::task_calls::{Output, STEP_BYTES_MAX, Work};
 use nix::fcntl::{FcntlArg, fcntl};
 use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io::{self, PipeReader, PipeWriter, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::thread::{self, JoinHandle};
 
 /// Copies a file or directory.
@@ -105,12 +104,12 @@ fn unpack(mut archive: PipeReader, target: &Path) -> io::Result<()> {
     } else {
         parent.unwrap_or(Path::new("."))
     };
-    let new = StagingDir::create(place)?;
-    tar::Archive::new(&mut archive).unpack(&new.0)?;
+    let new = tempfile::TempDir::with_prefix_in(".copy.", place)?;
+    tar::Archive::new(&mut archive).unpack(new.path())?;
     // What follows the end of the archive, so that the other half ends well.
     io::copy(&mut archive, &mut io::sink())?;
     // It has said why there is none.
-    let Some(made) = fs::read_dir(&new.0)?.next().transpose()? else {
+    let Some(made) = fs::read_dir(new.path())?.next().transpose()? else {
         return Ok(());
     };
     let target = if is_directory {
@@ -125,23 +124,6 @@ fn unpack(mut archive: PipeReader, target: &Path) -> io::Result<()> {
         )));
     }
     fs::rename(made.path(), target)
-}
-
-/// A directory for files that are not whole yet, removed when it is dropped.
-struct StagingDir(PathBuf);
-
-impl StagingDir {
-    fn create(place: &Path) -> io::Result<Self> {
-        let path = place.join(format!(".copy.{:x}", Rng::from_os().next_u64()));
-        fs::create_dir(&path)?;
-        Ok(Self(path))
-    }
-}
-
-impl Drop for StagingDir {
-    fn drop(&mut self) {
-        fs::remove_dir_all(&self.0).unwrap_or_default();
-    }
 }
 
 /// Copies to a task.
