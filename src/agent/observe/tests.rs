@@ -320,14 +320,14 @@ fn nothing_outside_is_shown() {
 
 #[test]
 fn where_reading_takes_a_login_output_is_for_those_of_the_role() {
-    let temp = temp_dir("pages");
-    let protected = |reads| observer(&temp).with_access(basic(reads));
+    let (temp, other) = (temp_dir("pages"), temp_dir("pages"));
+    let protected = |temp, reads| observer(temp).with_access(basic(reads));
     let ask = |observer: &Observer, target: &str, who: &str| {
         let text = format!("Authorization{}", login(who));
         let headers = Headers::from_parts(text.clone(), vec![(0..13, 13..text.len())]);
         get_as(observer, target, headers).0
     };
-    let observer = protected(true);
+    let observer = protected(&temp, true);
     let output = "/logs/t1/run%20%3Cit%3E/-1/stdout";
     for target in [
         "/",
@@ -351,7 +351,7 @@ fn where_reading_takes_a_login_output_is_for_those_of_the_role() {
         assert_eq!(ask(&observer, target, "steve:password"), 403, "{target}");
     }
     assert_eq!(ask(&observer, output, "sally:apple"), 200);
-    assert_eq!(get(&protected(false), output).0, 200);
+    assert_eq!(get(&protected(&other, false), output).0, 200);
 }
 
 #[test]
