@@ -189,6 +189,8 @@ fn flags_that_the_manual_names_alone_are_somebodys() {
         let path: Vec<String> = path.split(' ').map(str::to_owned).collect();
         known.push_str(helps.of(&path));
     }
+    // The manual writes the flags of quickstart with two dashes, which works too.
+    known.push_str(&helps.of(&["quickstart".to_owned()]).replace(" -", " --"));
     // The executor has no help: its table names each flag between quotes.
     let executor = Path::new(ROOT).join("src/executor/flags.rs");
     known.push_str(&fs::read_to_string(executor).unwrap().replace('"', " --"));
