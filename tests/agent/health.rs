@@ -30,12 +30,14 @@ fn serve(
             let line = lines.next().unwrap_or_default();
             lines.take_while(|line| !line.is_empty()).for_each(drop);
             let text = answer(&line);
+            // Before the response, on which the test may be waiting.
+            let is_dropped = sender.send(line).is_err();
             stream.write_all(text.as_bytes()).unwrap();
             // An answer that says its length must be enough.
             if text.contains("chunked") || text.contains("Content-Length") {
                 open.push(stream);
             }
-            if sender.send(line).is_err() {
+            if is_dropped {
                 return;
             }
         }
