@@ -1,9 +1,8 @@
 //! Rules for tests of those who ask.
 #![expect(clippy::unwrap_used, reason = "test code")]
 
-use super::{Access, AccessOptions, Claim, Mechanism, RealmSource};
+use super::{Access, AccessOptions, Mechanism, RealmSource};
 use aurora_base::base64;
-use aurora_net::http1::Peer;
 use std::fs;
 use std::sync::Arc;
 
@@ -34,15 +33,4 @@ pub fn basic(protects_reads: bool) -> Arc<Access> {
 /// The value of `Authorization` for `name:password`.
 pub fn login(text: &str) -> String {
     format!("Basic {}", base64::encode(text.as_bytes()))
-}
-
-/// What somebody at the local socket says, who is `uid` on this machine.
-pub fn local(uid: u32) -> Claim<'static> {
-    Claim {
-        peer: Peer {
-            uid: Some(uid),
-            ..Peer::default()
-        },
-        ..Claim::default()
-    }
 }

@@ -1,11 +1,22 @@
 //! Who gets in by what.
 
-use super::fixture::{basic, local, login};
+use super::fixture::{basic, login};
 use super::*;
 use aurora_net::http1::Peer;
 use aurora_net::rt::block_on;
 use futures_lite::future::poll_once;
 use std::net::SocketAddr;
+
+/// A request over the local socket from the user with this ID.
+fn local(uid: u32) -> Claim<'static> {
+    Claim {
+        peer: Peer {
+            uid: Some(uid),
+            ..Peer::default()
+        },
+        ..Claim::default()
+    }
+}
 
 fn web(role: &str) -> JobKey {
     JobKey::new(role, "prod", "web").unwrap()

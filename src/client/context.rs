@@ -158,6 +158,7 @@ impl<'a> Context<'a> {
     }
 
     /// Reads answers from `input`, not from standard input.
+    #[cfg(test)]
     pub fn take_answers_from(&mut self, input: &'a mut dyn BufRead) {
         self.input = Some(input);
     }

@@ -36,7 +36,7 @@ mod zookeeper;
 
 use aurora_base::rng::Rng;
 use context::{Context, RealTime, Settings};
-use exit::{CommandError, Outcome};
+use exit::Outcome;
 use hooks::Hooks;
 use session::{Connect, Session};
 use std::io::Write;
@@ -106,6 +106,3 @@ fn command(args: &[String], world: &mut Context<'_>, connect: Connect<'_>) -> Ou
         }
     }
 }
-
-/// An error with text and status, for programs that use parts of the client.
-pub type Error = CommandError;

@@ -117,32 +117,6 @@ pub fn check_addition(
     check(quota, used.prod_shared.plus(more))
 }
 
-/// Whether a cron job may become `new`, a template with its number of instances, where `used` counts it
-/// as `old`; the shortfall in words if not.
-///
-/// # Errors
-///
-/// What is exceeded, and by how much.
-pub fn check_cron(
-    quota: Quota,
-    used: &Consumption,
-    old: Option<(&TaskConfig, u32)>,
-    new: (&TaskConfig, u32),
-) -> Result<(), String> {
-    if !is_limited(new.0) {
-        return Ok(());
-    }
-    let amount = |(config, count): (&TaskConfig, u32)| {
-        if is_limited(config) {
-            countable(config.resources).times(count)
-        } else {
-            Resources::default()
-        }
-    };
-    let before = old.map(amount).unwrap_or_default();
-    check(quota, used.prod_shared.plus(amount(new)).minus(before))
-}
-
 /// Whether an update may lead a job to `desired`, where `with` is what the role uses as if the update
 /// were under way; the shortfall in words if not. `None` stands for an update that only removes instances.
 ///
@@ -300,23 +274,6 @@ mod tests {
         sum.add(&small, 1);
         assert!(check_update(quota, &sum, Some(&small)).is_err());
         assert_eq!(check_update(quota, &sum, None), Ok(()));
-    }
-
-    #[test]
-    fn a_cron_template_is_weighed_against_the_one_it_replaces() {
-        let (small, large) = (config(true, false, 1), config(true, false, 5));
-        let mut used = Consumption::default();
-        used.add_cron(&small, 3, std::iter::empty());
-        let quota = Quota {
-            cpus: MilliCpus(5_000),
-            ram_mb: 100,
-            ..Quota::default()
-        };
-        let check = |old, new| check_cron(quota, &used, old, new);
-        assert_eq!(check(Some((&small, 3)), (&large, 1)), Ok(()));
-        assert!(check(None, (&large, 1)).is_err());
-        assert!(check(Some((&small, 3)), (&small, 6)).is_err());
-        assert_eq!(check(None, (&config(true, true, 9), 9)), Ok(()));
     }
 
     #[test]

@@ -62,10 +62,6 @@ thrift_struct! {
 impl ApplicationException {
     /// `kind` of a method that does not exist.
     pub const UNKNOWN_METHOD: i32 = 1;
-    /// `kind` of a failure inside the server.
-    pub const INTERNAL_ERROR: i32 = 6;
-    /// `kind` of bytes that are no message.
-    pub const PROTOCOL_ERROR: i32 = 7;
 
     /// The answer to a call of `method`, which does not exist.
     pub fn unknown_method(method: &str) -> Self {

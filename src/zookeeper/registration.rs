@@ -105,11 +105,6 @@ impl Registration {
         }
     }
 
-    /// Whether the node is there, as far as it is known.
-    pub fn is_registered(&self) -> bool {
-        matches!(self.step, Step::Clear(..) | Step::Here(..))
-    }
-
     /// Whether the session has ended for good.
     pub fn has_left(&self) -> bool {
         self.step == Step::Left

@@ -19,7 +19,4 @@ pub use sla::{JobUptime, SlaVerb, TaskUpCount};
 pub use spelling::{Invocation, read};
 pub use ssh::{TaskRun, TaskScp, TaskSsh};
 pub use task::{CopyLocation, Lines, Since, TaskCp, TaskExec, TaskLogs, TaskVerb};
-pub use update::{
-    States, UpdateAbort, UpdateInfo, UpdateList, UpdatePause, UpdateResume, UpdateRollback,
-    UpdateStart, UpdateVerb, UpdateWait,
-};
+pub use update::{UpdateInfo, UpdateList, UpdateRollback, UpdateStart, UpdateVerb, UpdateWait};
