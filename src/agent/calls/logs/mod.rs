@@ -422,5 +422,4 @@ fn keep_whole_lines(bytes: &mut Vec<u8>, limit: u64) {
 }
 
 #[cfg(test)]
-#[path = "logs_tests.rs"]
 mod tests;
