@@ -180,20 +180,11 @@ fn io_error(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> KeyE
 
 /// Makes a new key and writes it to `path`, with mode 0640, synced.
 ///
-/// The file appears complete or not at all.
+/// The file belongs to `owner`, a user and a group, from the start. It appears complete or not at all.
 ///
 /// # Errors
 ///
 /// Refuses a path where anything exists; input and output errors.
-pub fn generate(path: &Path, kind: KeyKind) -> Result<SecretKey, KeyError> {
-    generate_for(path, kind, None)
-}
-
-/// Like [`generate`], but the file belongs to `owner`, a user and a group, from the start.
-///
-/// # Errors
-///
-/// As for [`generate`].
 pub fn generate_for(
     path: &Path,
     kind: KeyKind,
@@ -208,7 +199,7 @@ pub fn generate_for(
 ///
 /// # Errors
 ///
-/// As for [`generate`].
+/// As for [`generate_for`].
 pub fn save(path: &Path, key: &SecretKey, owner: Option<(u32, u32)>) -> Result<(), KeyError> {
     let mut name = path.file_name().unwrap_or_default().to_owned();
     name.push(format!(".{}.new", Rng::from_os().next_u64()));
@@ -311,22 +302,18 @@ pub fn load(path: &Path, wanted: KeyKind) -> Result<SecretKey, KeyError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn scratch(name: &str) -> PathBuf {
-        let dir = std::env::temp_dir().join(format!("aurora-keys-{}", Rng::from_os().uuid()));
-        fs::create_dir_all(&dir).unwrap();
-        dir.join(name)
-    }
+    use aurora_testkit::temp_dir;
 
     #[test]
     fn a_generated_key_loads_again_and_is_never_replaced() {
-        let path = scratch("key");
-        let key = generate(&path, KeyKind::Agent).unwrap();
+        let temp = temp_dir("keys");
+        let path = temp.path().join("key");
+        let key = generate_for(&path, KeyKind::Agent, None).unwrap();
         assert_eq!(fs::metadata(&path).unwrap().mode() & 0o777, KEY_FILE_MODE);
         assert_eq!(load(&path, KeyKind::Agent).unwrap().bytes, key.bytes);
         let before = fs::read(&path).unwrap();
         assert!(matches!(
-            generate(&path, KeyKind::Agent),
+            generate_for(&path, KeyKind::Agent, None),
             Err(KeyError::Exists { .. })
         ));
         assert_eq!(fs::read(&path).unwrap(), before);
@@ -336,8 +323,9 @@ mod tests {
 
     #[test]
     fn the_kinds_cannot_be_mixed_up() {
-        let path = scratch("key");
-        generate(&path, KeyKind::Replica).unwrap();
+        let temp = temp_dir("keys");
+        let path = temp.path().join("key");
+        generate_for(&path, KeyKind::Replica, None).unwrap();
         let error = load(&path, KeyKind::Agent).unwrap_err();
         assert!(
             error.to_string().contains("holds the replica key"),
@@ -347,8 +335,9 @@ mod tests {
 
     #[test]
     fn an_exposed_key_is_refused_with_what_to_do() {
-        let path = scratch("key");
-        generate(&path, KeyKind::Agent).unwrap();
+        let temp = temp_dir("keys");
+        let path = temp.path().join("key");
+        generate_for(&path, KeyKind::Agent, None).unwrap();
         for mode in [0o644, 0o660, 0o641] {
             fs::set_permissions(&path, fs::Permissions::from_mode(mode)).unwrap();
             let error = load(&path, KeyKind::Agent).unwrap_err().to_string();
@@ -360,8 +349,9 @@ mod tests {
 
     #[test]
     fn damaged_files_are_refused() {
-        let path = scratch("key");
-        generate(&path, KeyKind::Agent).unwrap();
+        let temp = temp_dir("keys");
+        let path = temp.path().join("key");
+        generate_for(&path, KeyKind::Agent, None).unwrap();
         let good = fs::read(&path).unwrap();
         for cut in 0..good.len() - 1 {
             fs::write(&path, &good[..cut]).unwrap();
@@ -377,8 +367,9 @@ mod tests {
 
     #[test]
     fn what_editors_add_around_a_key_does_no_harm() {
-        let path = scratch("key");
-        let key = generate(&path, KeyKind::Agent).unwrap();
+        let temp = temp_dir("keys");
+        let path = temp.path().join("key");
+        let key = generate_for(&path, KeyKind::Agent, None).unwrap();
         let line = fs::read_to_string(&path).unwrap().trim().to_owned();
         for text in [
             format!("\u{feff}{line}\r\n"),
