@@ -67,7 +67,7 @@ def known_to_the_executor():
     """The source of what reads the executor's data."""
     text = ""
     files = glob.glob(os.path.join(ROOT, "src", "executor", "*.rs"))
-    for file in [*files, os.path.join(ROOT, "src", "model", "ports.rs")]:
+    for file in files + glob.glob(os.path.join(ROOT, "src", "model", "job_data", "*.rs")):
         with open(file, encoding="utf-8") as stream:
             text += stream.read()
     return text
