@@ -258,10 +258,7 @@ pub fn of_answer(request: &LoadRequest, answer: Value) -> Result<JobFile, LoadEr
 }
 
 /// Loads the jobs of a file.
-///
-/// # Errors
-///
-/// See [`LoadError`].
+#[cfg(test)]
 pub fn load(request: &LoadRequest, loader: &mut Loader) -> Result<LoadResponse, LoadError> {
     read(request, loader)?.load(request.select.as_ref(), &request.user)
 }
