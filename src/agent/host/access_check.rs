@@ -88,10 +88,10 @@ pub(super) fn warnings(directory: &Path, is_root: bool) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::Scratch;
     use super::*;
     use aurora_executor::confined::fixture::{set_acl, stranger};
     use aurora_testkit::require_root;
+    use aurora_testkit::temp_dir;
     use std::fs::{self, Permissions};
     use std::os::unix::fs::{PermissionsExt, chown};
 
@@ -100,8 +100,11 @@ mod tests {
         if !require_root() {
             return;
         }
-        let scratch = Scratch::new("access");
-        let (home, tasks) = (scratch.0.join("home"), scratch.0.join("home/agent/tasks"));
+        let scratch = temp_dir("access");
+        let (home, tasks) = (
+            scratch.path().join("home"),
+            scratch.path().join("home/agent/tasks"),
+        );
         fs::create_dir_all(&tasks).unwrap();
         let user = Identity {
             user: "alice".to_owned(),
@@ -137,9 +140,9 @@ mod tests {
         if !require_root() {
             return;
         }
-        let (scratch, user) = (Scratch::new("keys"), stranger());
-        let key = scratch.0.join("replica.key");
-        let keys = [scratch.0.join("missing"), key.clone()];
+        let (scratch, user) = (temp_dir("keys"), stranger());
+        let key = scratch.path().join("replica.key");
+        let keys = [scratch.path().join("missing"), key.clone()];
         fs::write(&key, "").unwrap();
         for (uid, gid, mode, is_allowed) in [
             (user.uid, 0, 0o000, false),

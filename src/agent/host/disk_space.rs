@@ -145,30 +145,33 @@ fn probe(work_dir: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::Scratch;
     use super::*;
     use aurora_net::rt;
+    use aurora_testkit::temp_dir;
     use std::time::Duration;
 
     #[test]
     fn a_machine_that_could_not_store_a_task_is_short_until_it_can_write_again() {
-        let scratch = Scratch::new("room");
+        let scratch = temp_dir("room");
         let room = DiskSpaceMonitor::default();
-        assert!(!room.note(&scratch.0, &io::Error::from(io::ErrorKind::AlreadyExists)));
+        assert!(!room.note(
+            scratch.path(),
+            &io::Error::from(io::ErrorKind::AlreadyExists)
+        ));
         assert_eq!(room.shortage(), None);
-        assert!(room.note(&scratch.0, &io::Error::from(io::ErrorKind::StorageFull)));
+        assert!(room.note(scratch.path(), &io::Error::from(io::ErrorKind::StorageFull)));
         let told = rt::timeout(Duration::from_secs(60), room.differs_from(&None));
         rt::block_on(told).unwrap();
         let why = room.shortage().unwrap();
-        assert!(why.contains(&scratch.0.display().to_string()), "{why}");
+        assert!(why.contains(&scratch.path().display().to_string()), "{why}");
         // A name that nothing can be put in the place of stands for a disk that takes nothing.
-        let probe = scratch.0.join(PROBE);
+        let probe = scratch.path().join(PROBE);
         fs::create_dir_all(probe.join("x")).unwrap();
-        assert!(!room.look(&scratch.0));
+        assert!(!room.look(scratch.path()));
         assert_eq!(room.shortage(), Some(why));
         fs::remove_dir_all(&probe).unwrap();
-        if missing(&scratch.0, RETURN_FACTOR).is_none() {
-            assert!(room.look(&scratch.0));
+        if missing(scratch.path(), RETURN_FACTOR).is_none() {
+            assert!(room.look(scratch.path()));
             assert_eq!(room.shortage(), None);
             assert!(!probe.exists());
         }

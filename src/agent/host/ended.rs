@@ -121,35 +121,35 @@ impl EndedLog {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::Scratch;
     use super::*;
+    use aurora_testkit::temp_dir;
 
     #[test]
     fn ids_are_remembered_and_a_torn_record_is_not() {
-        let scratch = Scratch::new("ended");
+        let scratch = temp_dir("ended");
         let (a, b) = (TaskId::new("a"), TaskId::new("b"));
-        let mut log = EndedLog::open(&scratch.0).unwrap();
+        let mut log = EndedLog::open(scratch.path()).unwrap();
         log.append(&a, Timestamp(1)).unwrap();
         log.append(&b, Timestamp(2)).unwrap();
         let length = log.offset;
         drop(log);
-        let path = scratch.0.join(FILE);
+        let path = scratch.path().join(FILE);
         let file = OpenOptions::new().write(true).open(path).unwrap();
         file.set_len(length - 1).unwrap();
-        let mut log = EndedLog::open(&scratch.0).unwrap();
+        let mut log = EndedLog::open(scratch.path()).unwrap();
         assert_eq!(log.ended_at(&a), Some(Timestamp(1)));
         assert_eq!(log.ended_at(&b), None);
         log.append(&b, Timestamp(3)).unwrap();
         drop(log);
-        let log = EndedLog::open(&scratch.0).unwrap();
+        let log = EndedLog::open(scratch.path()).unwrap();
         assert_eq!(log.ended_at(&b), Some(Timestamp(3)));
     }
 
     #[test]
     fn an_id_that_could_not_be_written_or_synced_is_not_remembered() {
-        let scratch = Scratch::new("ended-device");
+        let scratch = temp_dir("ended-device");
         let a = TaskId::new("a");
-        let mut log = EndedLog::open(&scratch.0).unwrap();
+        let mut log = EndedLog::open(scratch.path()).unwrap();
         let device = |name| OpenOptions::new().write(true).open(name).unwrap();
         let mut good = None;
         // One takes nothing, the other takes all and cannot be synced.
@@ -162,7 +162,7 @@ mod tests {
         log.file = good.unwrap();
         log.append(&a, Timestamp(2)).unwrap();
         drop(log);
-        let log = EndedLog::open(&scratch.0).unwrap();
+        let log = EndedLog::open(scratch.path()).unwrap();
         assert_eq!(log.ended_at(&a), Some(Timestamp(2)));
     }
 }

@@ -100,30 +100,30 @@ pub(super) fn create_directory(path: &Path, mode: u32) -> Result<(), HostError> 
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::Scratch;
     use super::*;
     use aurora_model::TaskId;
+    use aurora_testkit::temp_dir;
 
     #[test]
     fn a_task_is_found_as_upstreams_client_looks_for_it() {
-        let scratch = Scratch::new("layout");
+        let scratch = temp_dir("layout");
         let agent = AgentId::new("a1");
-        let tasks = scratch.0.join("tasks");
+        let tasks = scratch.path().join("tasks");
         let directory = TaskDirectory::of(&tasks, &TaskId::new("www-prod-web-0-x"));
         fs::create_dir_all(directory.sandbox()).unwrap();
         fs::write(directory.sandbox().join("file"), "text").unwrap();
-        let layout = Layout::open(&scratch.0, &agent);
+        let layout = Layout::open(scratch.path(), &agent);
         layout.add(&directory);
         layout.add(&directory);
-        let file = scratch.0.join(
+        let file = scratch.path().join(
             "slaves/a1/frameworks/aurora/executors/thermos-www-prod-web-0-x/runs/latest/sandbox/file",
         );
         assert_eq!(fs::read_to_string(&file).unwrap(), "text");
         // The next agent keeps it as long as there is something to find.
-        let next = Layout::open(&scratch.0, &agent);
+        let next = Layout::open(scratch.path(), &agent);
         assert!(file.exists());
         fs::remove_dir_all(&tasks).unwrap();
-        Layout::open(&scratch.0, &agent);
+        Layout::open(scratch.path(), &agent);
         assert_eq!(fs::read_dir(&next.executors).unwrap().count(), 0);
         fs::create_dir_all(directory.sandbox()).unwrap();
         next.add(&directory);

@@ -1,4 +1,4 @@
-//! What the tests of this module share.
+//! Tests of task directories.
 
 use super::directory::TaskDirectory;
 use super::host::create_directory;
@@ -6,35 +6,17 @@ use aurora_executor::checkpoint::{Header, Record};
 use aurora_executor::os::proc;
 use aurora_executor::paths;
 use aurora_model::TaskState;
+use aurora_testkit::temp_dir;
 use std::fs::{self, File};
 use std::os::unix::fs::PermissionsExt;
-use std::path::PathBuf;
-
-/// A directory that is removed at the end.
-pub(super) struct Scratch(pub(super) PathBuf);
-
-impl Scratch {
-    pub(super) fn new(name: &str) -> Self {
-        let id = aurora_base::rng::Rng::from_os().next_u64();
-        let path = std::env::temp_dir().join(format!("aurora-host-{name}-{id:x}"));
-        fs::create_dir_all(&path).unwrap();
-        Self(path)
-    }
-}
-
-impl Drop for Scratch {
-    fn drop(&mut self) {
-        fs::remove_dir_all(&self.0).unwrap_or_default();
-    }
-}
 
 #[test]
 fn users_pass_the_work_directory_whatever_the_umask() {
-    let scratch = Scratch::new("umask");
-    let tasks = scratch.0.join("work/tasks");
+    let scratch = temp_dir("umask");
+    let tasks = scratch.path().join("work/tasks");
     // No usual umask leaves others the right to write.
     create_directory(&tasks, 0o713).unwrap();
-    for made in [&tasks, &scratch.0.join("work")] {
+    for made in [&tasks, &scratch.path().join("work")] {
         let mode = fs::metadata(made).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o713, "{}", made.display());
     }
@@ -48,11 +30,11 @@ fn users_pass_the_work_directory_whatever_the_umask() {
 
 #[test]
 fn no_verdict_is_spoken_over_an_executor_that_holds_the_lock_or_has_begun() {
-    let scratch = Scratch::new("verdict");
-    let directory = TaskDirectory::at(scratch.0.clone());
+    let scratch = temp_dir("verdict");
+    let directory = TaskDirectory::at(scratch.path().to_owned());
     let verdict = || directory.store_verdict_unstarted(TaskState::Lost, "gone");
     let is_spoken = || directory.read_verdict().unwrap().is_some();
-    let lock = File::create(scratch.0.join(paths::LOCK)).unwrap();
+    let lock = File::create(scratch.path().join(paths::LOCK)).unwrap();
     lock.try_lock().unwrap();
     assert_eq!(verdict().unwrap(), None);
     assert!(!is_spoken());
@@ -66,7 +48,7 @@ fn no_verdict_is_spoken_over_an_executor_that_holds_the_lock_or_has_begun() {
     });
     let mut bytes = Vec::new();
     header.encode(&mut bytes);
-    let checkpoint = scratch.0.join(paths::CHECKPOINT);
+    let checkpoint = scratch.path().join(paths::CHECKPOINT);
     fs::write(&checkpoint, &bytes).unwrap();
     assert_eq!(verdict().unwrap(), None);
     assert!(!is_spoken());
@@ -78,8 +60,8 @@ fn no_verdict_is_spoken_over_an_executor_that_holds_the_lock_or_has_begun() {
 
 #[test]
 fn an_executor_is_killed_only_if_it_is_the_one_that_wrote_the_header() {
-    let scratch = Scratch::new("kill");
-    let directory = TaskDirectory::at(scratch.0.clone());
+    let scratch = temp_dir("kill");
+    let directory = TaskDirectory::at(scratch.path().to_owned());
     let mut child = std::process::Command::new("sleep")
         .arg("1000")
         .spawn()
@@ -92,7 +74,7 @@ fn an_executor_is_killed_only_if_it_is_the_one_that_wrote_the_header() {
         boot_id: proc::boot_id(),
         at_ms: 3,
     };
-    let lock = File::create(scratch.0.join(paths::LOCK)).unwrap();
+    let lock = File::create(scratch.path().join(paths::LOCK)).unwrap();
     // Nobody holds the lock: whoever has the id, it is no executor.
     assert!(!directory.kill_executor(&header).unwrap());
     lock.try_lock().unwrap();
