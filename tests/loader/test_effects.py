@@ -4,6 +4,7 @@ import copy
 import glob
 import json
 import os
+import re
 import unittest
 
 from support import ROOT, LoaderTest, names
@@ -64,13 +65,14 @@ def changed(job, path, value):
 
 
 def known_to_the_executor():
-    """The source of what reads the executor's data."""
-    text = ""
-    files = glob.glob(os.path.join(ROOT, "src", "executor", "*.rs"))
-    for file in files + glob.glob(os.path.join(ROOT, "src", "model", "job_data", "*.rs")):
+    """The JSON keys that the executor reads: the fields of JobData, and the names in quotes in its source."""
+    with open(os.path.join(ROOT, "src", "model", "job_data", "mod.rs"), encoding="utf-8") as stream:
+        declarations = stream.read().split("#[cfg(test)]")[0]
+    names = set(re.findall(r"^ +(\w+): ", declarations, re.M) + re.findall(r'"(\w+)"', declarations))
+    for file in glob.glob(os.path.join(ROOT, "src", "executor", "*.rs")):
         with open(file, encoding="utf-8") as stream:
-            text += stream.read()
-    return text
+            names.update(re.findall(r'"(\w+)"', stream.read()))
+    return names
 
 
 class Effects(LoaderTest):
@@ -95,7 +97,7 @@ class Effects(LoaderTest):
                 if any("`%s`" % step in said for step in path):
                     idle.add(label)
                 else:
-                    self.assertIn('"%s"' % label.split(".")[1], executor, "%s: no effect" % label)
+                    self.assertIn(label.split(".")[1], executor, "%s: no effect" % label)
         self.assertEqual(
             {
                 "ExecutorConfig.data",
