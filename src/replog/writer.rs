@@ -7,7 +7,7 @@ use async_channel::Sender;
 use aurora_base::clock::{self, Instant};
 use aurora_logstore::disk::{CommitStats, Disk, DiskError};
 use aurora_logstore::store::{Store, StoreError, Usage};
-use aurora_net::rt::Allocator;
+use aurora_net::rt::trim_heap;
 use aurora_paxos::{Record, Run, Ticket, Value};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
@@ -234,7 +234,7 @@ impl<'a> Meter<'a> {
     fn tell(&mut self, disk: &Disk) {
         self.is_behind = false;
         tell(self.done, Done::Used(disk.store().usage()));
-        Allocator::trim();
+        trim_heap();
     }
 }
 

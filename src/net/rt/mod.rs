@@ -16,7 +16,7 @@ mod shutdown;
 mod worker;
 
 pub use alarm::Alarm;
-pub use allocator::Allocator;
+pub use allocator::trim_heap;
 pub use channel::{QueueSender, queue};
 pub use notify::{Notified, Notify};
 pub use reactor::Watched;

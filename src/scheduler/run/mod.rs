@@ -76,7 +76,7 @@ const VIEW_INTERVAL: Duration = Duration::from_millis(100);
 /// that is quick for a few, and slow for a hundred thousand.
 const VIEW_SHARE: u32 = 20;
 
-/// From so many tasks on, speed is worth another thread and a few megabytes.
+/// From so many tasks on, speed is worth another thread.
 const MANY_TASKS: usize = 10_000;
 
 /// How long a stop waits for entries that are on their way to the log.
@@ -502,7 +502,6 @@ impl<L: LogPort> Loop<L> {
 
     fn look_at_size(&mut self) {
         if self.engine.task_count() >= MANY_TASKS {
-            rt::Allocator::expect_many();
             self.reclaimer.start();
         }
     }
