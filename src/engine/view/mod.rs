@@ -139,6 +139,7 @@ impl View {
     /// The reasons why a pending task waits, joined by commas; empty if none is known.
     ///
     /// Searches all groups; for many tasks use [`View::pending_reasons`].
+    #[cfg(test)]
     pub fn pending_reason(&self, task: &ScheduledTask) -> String {
         reason(self.pending.iter(), task)
     }
