@@ -334,7 +334,9 @@ fn read_up_to(file: &File, bytes: &mut [u8], offset: u64) -> io::Result<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use aurora_testkit::skip;
     use std::fs::OpenOptions;
+    use tempfile::tempfile;
 
     fn records() -> Vec<Record> {
         let event = |event| {
@@ -373,15 +375,6 @@ mod tests {
         ]
     }
 
-    fn scratch(name: &str) -> File {
-        let id = aurora_base::rng::Rng::from_os().next_u64();
-        let path = std::env::temp_dir().join(format!("aurora-checkpoint-{name}-{id:x}"));
-        let mut options = OpenOptions::new();
-        let file = options.read(true).write(true).create_new(true).open(&path);
-        std::fs::remove_file(path).unwrap();
-        file.unwrap()
-    }
-
     #[test]
     fn the_bytes_of_version_one_do_not_change() {
         let mut payloads = Vec::new();
@@ -405,7 +398,7 @@ mod tests {
 
     #[test]
     fn exit_is_a_field_from_level_2_and_recovered_before() {
-        let file = tempfile::tempfile().unwrap();
+        let file = tempfile().unwrap();
         let mut writer = Writer::create(file.try_clone().unwrap()).unwrap();
         let failed = |message: &str, exit| TaskRecord {
             sequence: 1,
@@ -429,7 +422,7 @@ mod tests {
 
     #[test]
     fn records_are_followed_as_they_come_and_a_torn_one_is_not_seen() {
-        let file = scratch("tail");
+        let file = tempfile().unwrap();
         let mut writer = Writer::create(file.try_clone().unwrap()).unwrap();
         let mut tail = Tail::default();
         for record in records() {
@@ -449,7 +442,7 @@ mod tests {
 
     #[test]
     fn what_could_not_be_written_comes_with_the_next_try() {
-        let file = scratch("again");
+        let file = tempfile().unwrap();
         let mut writer = Writer::create(file.try_clone().unwrap()).unwrap();
         let device = |name| OpenOptions::new().write(true).open(name).unwrap();
         let good = std::mem::replace(&mut writer.file, device("/dev/full"));
@@ -468,7 +461,7 @@ mod tests {
 
     #[test]
     fn what_could_not_be_synced_is_not_done() {
-        let file = scratch("sync");
+        let file = tempfile().unwrap();
         let mut writer = Writer::create(file.try_clone().unwrap()).unwrap();
         // It takes every byte, and cannot be synced.
         let device = OpenOptions::new().write(true).open("/dev/null").unwrap();
@@ -510,13 +503,11 @@ mod tests {
     #[test]
     fn room_is_kept_ahead_however_long_the_file_grows() {
         use std::os::unix::fs::MetadataExt;
-        let file = scratch("reserve");
+        let file = tempfile().unwrap();
         let mut writer = Writer::create(file.try_clone().unwrap()).unwrap();
         let keep = FallocateFlags::FALLOC_FL_KEEP_SIZE;
-        if fallocate(scratch("probe"), keep, 0, 4_096).is_err() {
-            // Not by a macro, whose output the test runner keeps to itself.
-            let line = b"skipped: room_is_kept_ahead_however_long_the_file_grows: no room can be kept here\n";
-            return io::Write::write_all(&mut io::stderr(), line).unwrap();
+        if fallocate(tempfile().unwrap(), keep, 0, 4_096).is_err() {
+            return skip("the file system does not support fallocate");
         }
         let end = &records()[6];
         while writer.offset < 3 * RESERVE_BYTES {
@@ -550,7 +541,7 @@ mod tests {
 
     #[test]
     fn a_new_checkpoint_holds_nothing_of_what_was_there() {
-        let file = scratch("again");
+        let file = tempfile().unwrap();
         let mut old = Vec::new();
         records().iter().for_each(|record| record.encode(&mut old));
         file.write_all_at(&old, 0).unwrap();

@@ -68,18 +68,17 @@ mod tests {
     use super::*;
     use aurora_base::clock::Timestamp;
     use aurora_model::TaskState;
+    use aurora_testkit::tasks;
 
     const AFTER: Duration = Duration::from_secs(10);
 
     fn report(task: &str, sequence: u64) -> TaskReport {
-        TaskReport {
-            task: TaskId::new(task),
+        tasks::report(
+            TaskId::new(task),
             sequence,
-            state: TaskState::Running,
-            message: None,
-            at: Timestamp(0),
-            exit: None,
-        }
+            TaskState::Running,
+            Timestamp(0),
+        )
     }
 
     fn at(secs: u64) -> Instant {
