@@ -128,7 +128,7 @@ mod tests {
     use super::*;
     use crate::Op;
     use aurora_base::clock::Timestamp;
-    use aurora_model::{AgentId, Container, Resources, TaskConfig, TaskEvent};
+    use aurora_model::{AgentId, TaskEvent};
     use std::collections::BTreeMap;
 
     fn event(status: ScheduleStatus) -> TaskEvent {
@@ -138,27 +138,7 @@ mod tests {
     fn add(tables: &mut Tables, role: &str, env: &str, name: &str) {
         let job = JobKey::new(role, env, name).unwrap();
         let id = |i: InstanceId| TaskId::new(&format!("{role}-{env}-{name}-{i}"));
-        let config = TaskConfig {
-            job,
-            owner: None,
-            is_service: true,
-            priority: 0,
-            max_task_failures: 1,
-            production: false,
-            tier: None,
-            resources: Resources::default(),
-            port_names: BTreeSet::new(),
-            names_gpus: false,
-            constraints: BTreeSet::new(),
-            fetcher_uris: BTreeSet::new(),
-            task_links: BTreeMap::new(),
-            contact_email: None,
-            executor: None,
-            metadata: BTreeSet::new(),
-            partition_policy: None,
-            sla_policy: None,
-            container: Container::default(),
-        };
+        let config = aurora_testkit::tasks::minimal_config(job.clone());
         let ops = [
             Op::AddTasks {
                 config: Arc::new(config),

@@ -98,41 +98,42 @@ fn constraints() -> BTreeSet<Constraint> {
 
 /// A description with something in every field. The variants 0 to 3 have containers and policies of every kind.
 pub(crate) fn config(variant: usize) -> Arc<TaskConfig> {
-    Arc::new(TaskConfig {
-        job: JobKey::new("role", "prod", &format!("job{variant}")).unwrap(),
-        owner: Some("someone".into()),
-        is_service: variant == 0,
-        priority: -7,
-        max_task_failures: -1,
-        production: true,
-        tier: Some("preferred".into()),
-        resources: resources(),
-        port_names: texts(&["http", "admin"]),
-        names_gpus: true,
-        constraints: constraints(),
-        fetcher_uris: BTreeSet::from([FetcherUri {
-            value: "http://f".into(),
-            extract: Some(true),
-            cache: None,
-            output_file: Some("out".into()),
-        }]),
-        task_links: BTreeMap::from([("name".to_owned(), "http://l".to_owned())]),
-        contact_email: Some("a@b".into()),
-        executor: Some(ExecutorConfig {
-            name: Some("AuroraExecutor".into()),
-            data: Some("{\"a\": 1}".into()),
-        }),
-        metadata: BTreeSet::from([Metadata {
-            key: "k".into(),
-            value: "v".into(),
-        }]),
-        partition_policy: Some(PartitionPolicy {
-            reschedule: true,
-            delay_secs: 30,
-        }),
-        sla_policy: sla_policy(variant),
-        container: container(variant),
-    })
+    // Fields that are newer than the golden files stay empty.
+    let mut config =
+        TaskConfig::empty(JobKey::new("role", "prod", &format!("job{variant}")).unwrap());
+    config.owner = Some("someone".into());
+    config.is_service = variant == 0;
+    config.priority = -7;
+    config.max_task_failures = -1;
+    config.production = true;
+    config.tier = Some("preferred".into());
+    config.resources = resources();
+    config.port_names = texts(&["http", "admin"]);
+    config.names_gpus = true;
+    config.constraints = constraints();
+    config.fetcher_uris = BTreeSet::from([FetcherUri {
+        value: "http://f".into(),
+        extract: Some(true),
+        cache: None,
+        output_file: Some("out".into()),
+    }]);
+    config.task_links = BTreeMap::from([("name".to_owned(), "http://l".to_owned())]);
+    config.contact_email = Some("a@b".into());
+    config.executor = Some(ExecutorConfig {
+        name: Some("AuroraExecutor".into()),
+        data: Some("{\"a\": 1}".into()),
+    });
+    config.metadata = BTreeSet::from([Metadata {
+        key: "k".into(),
+        value: "v".into(),
+    }]);
+    config.partition_policy = Some(PartitionPolicy {
+        reschedule: true,
+        delay_secs: 30,
+    });
+    config.sla_policy = sla_policy(variant);
+    config.container = container(variant);
+    Arc::new(config)
 }
 
 fn event(status: ScheduleStatus) -> TaskEvent {
