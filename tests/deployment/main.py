@@ -10,6 +10,7 @@ from pathlib import Path
 import operations
 import setup
 import single
+import upgrade
 from cluster import Cluster
 from hosts import Network, shell
 
@@ -23,6 +24,7 @@ OPERATE = [
     operations.cron_job_runs_on_schedule,
     operations.monit_restarts_hung_daemons,
     operations.leader_is_killed,
+    operations.events_keep_their_actor_after_the_failover,
     operations.database_host_reboots,
     operations.packages_are_upgraded,
     operations.backup_is_restored_onto_new_disks,
@@ -38,6 +40,7 @@ SCENARIOS = {
         single.reboot_stops_tasks_of_a_stopped_agent,
         single.privileged_roles_are_rejected_with_the_reason,
     ],
+    "upgrade": [upgrade.install_old_release, upgrade.upgrade_is_rolled_back, upgrade.level_is_raised_after_the_upgrade],
     "default": [*INSTALL, *OPERATE],
     "secure": [*INSTALL, setup.enable_tls_and_authentication, *OPERATE],
 }
@@ -62,10 +65,14 @@ def run_scenario(network):
 def main(work, *names):
     if not set(names) <= set(SCENARIOS):
         sys.exit(f"unknown scenario; choose from: {', '.join(SCENARIOS)}")
+    names = list(names or SCENARIOS)
+    if "upgrade" in names and not upgrade.OLD_PACKAGES:
+        names.remove("upgrade")
+        sys.stdout.write("skipped: upgrade: no packages in $AURORA_RELEASES/8173d58\n")
     os.umask(0o022)
     shell("mount -t tmpfs tmpfs /run")
-    networks = [Network(Path(work), name, number) for number, name in enumerate(names or SCENARIOS)]
-    with ThreadPoolExecutor(len(networks)) as pool:
+    networks = [Network(Path(work), name, number) for number, name in enumerate(names)]
+    with ThreadPoolExecutor(len(SCENARIOS)) as pool:
         sys.exit(0 if all(list(pool.map(run_scenario, networks))) else 1)
 
 

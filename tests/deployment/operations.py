@@ -69,6 +69,13 @@ def leader_is_killed(cluster):
     cluster.client("aurora cron start main/shop/prod/report", "shop")
 
 
+def events_keep_their_actor_after_the_failover(cluster):
+    for task in cluster.tasks("web", "RUNNING").values():
+        created, running = task["taskEvents"][0], task["taskEvents"][-1]
+        assert (created["cause"], created["actor"], running["cause"]) == ("CREATE_JOB", "shop", "AGENT_REPORT"), task
+    assert "feature level" in cluster.follower().run("sudo aurora-log raise-level")
+
+
 def database_host_reboots(cluster):
     host = cluster.hosts[2]
     [task] = cluster.tasks("db", "RUNNING")
