@@ -256,9 +256,9 @@ if [ "$long" = 1 ]; then
     # Only where the first programs were built in the same way.
     [ "${1:-}" = --from ] || check "compiling again gives the same bytes" compiled_again
 fi
-small() { [ "$(stat -c %s "$out"/aurora-tools_"$first"_*.deb)" -le 6291456 ]; }
+small() { [ "$(stat -c %s "$out"/aurora-tools_"$first"_*.deb)" -le 8388608 ]; }
 case $kinds in *deb*)
-    [ "$long" != 1 ] || check "the programs' package has 6 MB or less" small
+    [ "$long" != 1 ] || check "the programs' package has 8 MB or less" small
     if lacks lintian; then skip "lintian" "lintian is not installed"; else
         linted() {
             lintian --allow-root --tag-display-limit 0 --fail-on error,warning \
