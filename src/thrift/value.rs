@@ -101,7 +101,7 @@ pub trait Output {
     /// The bytes written so far. They may be taken out between any two calls.
     fn buffer(&mut self) -> &mut Vec<u8>;
     /// Starts a struct or union.
-    fn struct_begin(&mut self);
+    fn struct_begin(&mut self) {}
     /// Ends it.
     fn struct_end(&mut self);
     /// Starts a union; the member that is set follows as a field, if there is one.
@@ -115,19 +115,21 @@ pub trait Output {
     /// Starts a field; its value follows.
     fn field_begin(&mut self, id: i16, name: &'static str, kind: Kind);
     /// Ends it.
-    fn field_end(&mut self);
+    fn field_end(&mut self) {}
     /// Starts a list or set ([`Kind::List`], [`Kind::Set`]) of `len` elements.
     fn seq_begin(&mut self, kind: Kind, element: Kind, len: usize);
     /// Comes before each element.
-    fn seq_element(&mut self);
+    fn seq_element(&mut self) {}
     /// Ends a list or set.
-    fn seq_end(&mut self);
+    fn seq_end(&mut self) {}
     /// Starts a map from strings to `len` values.
     fn map_begin(&mut self, value: Kind, len: usize);
     /// Writes a key; its value follows.
-    fn map_key(&mut self, key: &str);
+    fn map_key(&mut self, key: &str) {
+        self.string(key);
+    }
     /// Ends a map.
-    fn map_end(&mut self);
+    fn map_end(&mut self) {}
     /// Writes a value.
     fn bool(&mut self, value: bool);
     /// Writes a value.
@@ -139,7 +141,9 @@ pub trait Output {
     /// Writes a value.
     fn string(&mut self, value: &str);
     /// Writes a member of an enum: the number, or in plain JSON the name.
-    fn member(&mut self, name: &'static str, number: i32);
+    fn member(&mut self, _name: &'static str, number: i32) {
+        self.i32(number);
+    }
 }
 
 /// Something that values are read from. Every method fails on bytes that do not fit, naming the place.
@@ -151,7 +155,9 @@ pub trait Input {
     /// The next field of the struct that was entered last; `None` leaves the struct.
     fn field_begin(&mut self, fields: &'static [FieldInfo]) -> Read<Option<FieldHead>>;
     /// Comes after each field's value.
-    fn field_end(&mut self) -> Read<()>;
+    fn field_end(&mut self) -> Read<()> {
+        Ok(())
+    }
     /// Enters a list or set; its elements must be of the kind `element`.
     fn seq_begin(&mut self, element: Kind) -> Read<()>;
     /// True if another element follows; false leaves the collection.
@@ -171,7 +177,9 @@ pub trait Input {
     /// Reads a value.
     fn string(&mut self) -> Read<String>;
     /// Reads a member of an enum as its number; `None` for a name that `members` does not have.
-    fn member(&mut self, members: &'static [(&'static str, i32)]) -> Read<Option<i32>>;
+    fn member(&mut self, _members: &'static [(&'static str, i32)]) -> Read<Option<i32>> {
+        self.i32().map(Some)
+    }
     /// Passes over a value.
     fn skip(&mut self, kind: Option<Kind>) -> Read<()>;
     /// Accounts for memory before it is allocated, in bytes. Fails when a small input asks for a lot.

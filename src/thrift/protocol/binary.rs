@@ -46,8 +46,6 @@ impl Output for BinaryOutput {
         &mut self.bytes
     }
 
-    fn struct_begin(&mut self) {}
-
     fn struct_end(&mut self) {
         self.bytes.push(STOP);
     }
@@ -57,28 +55,16 @@ impl Output for BinaryOutput {
         self.bytes.extend_from_slice(&id.to_be_bytes());
     }
 
-    fn field_end(&mut self) {}
-
     fn seq_begin(&mut self, _: Kind, element: Kind, len: usize) {
         self.bytes.push(element as u8);
         self.bytes.extend_from_slice(&length(len));
     }
-
-    fn seq_element(&mut self) {}
-
-    fn seq_end(&mut self) {}
 
     fn map_begin(&mut self, value: Kind, len: usize) {
         self.bytes.push(Kind::String as u8);
         self.bytes.push(value as u8);
         self.bytes.extend_from_slice(&length(len));
     }
-
-    fn map_key(&mut self, key: &str) {
-        self.string(key);
-    }
-
-    fn map_end(&mut self) {}
 
     fn bool(&mut self, value: bool) {
         self.bytes.push(u8::from(value));
@@ -99,10 +85,6 @@ impl Output for BinaryOutput {
     fn string(&mut self, value: &str) {
         self.bytes.extend_from_slice(&length(value.len()));
         self.bytes.extend_from_slice(value.as_bytes());
-    }
-
-    fn member(&mut self, _: &'static str, number: i32) {
-        self.i32(number);
     }
 }
 

@@ -118,8 +118,6 @@ impl Output for CompactOutput {
         }
     }
 
-    fn field_end(&mut self) {}
-
     fn seq_begin(&mut self, _: Kind, element: Kind, len: usize) {
         let number = type_number(element);
         match u8::try_from(len) {
@@ -131,10 +129,6 @@ impl Output for CompactOutput {
         }
     }
 
-    fn seq_element(&mut self) {}
-
-    fn seq_end(&mut self) {}
-
     fn map_begin(&mut self, value: Kind, len: usize) {
         self.varint(len as u64);
         if len > 0 {
@@ -142,12 +136,6 @@ impl Output for CompactOutput {
             self.bytes.push(kinds);
         }
     }
-
-    fn map_key(&mut self, key: &str) {
-        self.string(key);
-    }
-
-    fn map_end(&mut self) {}
 
     fn bool(&mut self, value: bool) {
         let number = if value { TRUE } else { FALSE };
@@ -172,10 +160,6 @@ impl Output for CompactOutput {
     fn string(&mut self, value: &str) {
         self.varint(value.len() as u64);
         self.bytes.extend_from_slice(value.as_bytes());
-    }
-
-    fn member(&mut self, _: &'static str, number: i32) {
-        self.i32(number);
     }
 }
 

@@ -6,7 +6,6 @@
 use super::frames::Frames;
 use super::scanner::Scanner;
 use super::text;
-use crate::error::ThriftError;
 use crate::value::{FieldHead, FieldInfo, Input, Kind, Output, Read, Value};
 
 /// `value` in plain JSON.
@@ -183,8 +182,6 @@ impl Output for PlainJsonOutput {
         });
     }
 
-    fn field_end(&mut self) {}
-
     fn seq_begin(&mut self, _: Kind, _: Kind, _: usize) {
         self.open(b'[');
     }
@@ -304,10 +301,6 @@ impl Input for PlainJsonInput<'_> {
         Ok(None)
     }
 
-    fn field_end(&mut self) -> Read<()> {
-        Ok(())
-    }
-
     fn seq_begin(&mut self, _: Kind) -> Read<()> {
         self.enter(b'[')
     }
@@ -340,9 +333,7 @@ impl Input for PlainJsonInput<'_> {
     }
 
     fn i32(&mut self) -> Read<i32> {
-        let start = self.scanner.offset();
-        i32::try_from(self.scanner.integer()?)
-            .map_err(|_| ThriftError::new(start, "number is out of range"))
+        self.scanner.i32()
     }
 
     fn i64(&mut self) -> Read<i64> {

@@ -165,10 +165,6 @@ where
         }))
     }
 
-    fn field_end(&mut self) -> Read<()> {
-        Ok(())
-    }
-
     fn seq_begin(&mut self, element: Kind) -> Read<()> {
         let start = self.at;
         let (found, count) = self.seq_head()?;
@@ -228,10 +224,6 @@ where
         let start = self.at;
         let bytes = self.take(len)?;
         super::text::utf8(start, bytes)
-    }
-
-    fn member(&mut self, _: &'static [(&'static str, i32)]) -> Read<Option<i32>> {
-        self.i32().map(Some)
     }
 
     fn skip(&mut self, kind: Option<Kind>) -> Read<()> {

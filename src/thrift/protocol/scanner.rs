@@ -178,6 +178,12 @@ impl<'a> Scanner<'a> {
         })
     }
 
+    pub(super) fn i32(&mut self) -> Read<i32> {
+        let start = self.offset();
+        i32::try_from(self.integer()?)
+            .map_err(|_| ThriftError::new(start, "number is out of range"))
+    }
+
     /// A number with a fraction, or the name of one that JSON cannot write.
     pub fn double(&mut self) -> Read<f64> {
         if self.peek()? == b'"' {

@@ -155,10 +155,6 @@ impl Output for TaggedJsonOutput {
     fn string(&mut self, value: &str) {
         text::write_string(&mut self.bytes, value);
     }
-
-    fn member(&mut self, _: &'static str, number: i32) {
-        self.i32(number);
-    }
 }
 
 enum Frame {
@@ -358,9 +354,7 @@ impl Input for TaggedJsonInput<'_> {
     }
 
     fn i32(&mut self) -> Read<i32> {
-        let start = self.scanner.offset();
-        i32::try_from(self.scanner.integer()?)
-            .map_err(|_| ThriftError::new(start, "number is out of range"))
+        self.scanner.i32()
     }
 
     fn i64(&mut self) -> Read<i64> {
@@ -373,10 +367,6 @@ impl Input for TaggedJsonInput<'_> {
 
     fn string(&mut self) -> Read<String> {
         self.scanner.string()
-    }
-
-    fn member(&mut self, _: &'static [(&'static str, i32)]) -> Read<Option<i32>> {
-        self.i32().map(Some)
     }
 
     fn skip(&mut self, _: Option<Kind>) -> Read<()> {
