@@ -1,0 +1,32 @@
+//! Conversions between [`ResponseResult`] and its members.
+
+use crate::api::{self, ResponseResult};
+
+macro_rules! payloads {
+    ($($name:ident)+) => { $(
+        impl From<api::$name> for ResponseResult {
+            fn from(payload: api::$name) -> Self {
+                Self::$name(payload)
+            }
+        }
+
+        impl TryFrom<ResponseResult> for api::$name {
+            type Error = ();
+
+            fn try_from(result: ResponseResult) -> Result<Self, ()> {
+                match result {
+                    ResponseResult::$name(payload) => Ok(payload),
+                    _ => Err(()),
+                }
+            }
+        }
+    )+ };
+}
+
+payloads! {
+    ConfigSummaryResult DrainHostsResult EndMaintenanceResult GetJobUpdateDetailsResult
+    GetJobUpdateDiffResult GetJobUpdateSummariesResult GetJobsResult GetPendingReasonResult
+    GetQuotaResult GetTierConfigResult JobSummaryResult ListBackupsResult MaintenanceStatusResult
+    PopulateJobResult PulseJobUpdateResult QueryRecoveryResult RoleSummaryResult
+    ScheduleStatusResult StartJobUpdateResult StartMaintenanceResult
+}
