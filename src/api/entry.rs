@@ -25,44 +25,34 @@ pub struct ApiReply {
 }
 
 impl ApiReply {
-    fn text(status: u16, text: String) -> Self {
+    fn new(status: u16, content_type: &'static str, body: Vec<u8>) -> Self {
         Self {
             status,
-            content_type: "text/plain",
-            body: text.into_bytes(),
-            rest: None,
-            close: false,
-        }
-    }
-
-    fn thrift(protocol: Protocol, body: Vec<u8>) -> Self {
-        Self {
-            status: 200,
-            content_type: media::name(protocol),
+            content_type,
             body,
             rest: None,
             close: false,
         }
     }
 
+    fn text(status: u16, text: String) -> Self {
+        Self::new(status, "text/plain", text.into_bytes())
+    }
+
+    fn thrift(protocol: Protocol, body: Vec<u8>) -> Self {
+        Self::new(200, media::name(protocol), body)
+    }
+
     fn listing(content_type: &'static str, mut chunks: Chunks) -> Self {
+        let first = chunks.next().unwrap_or_default();
         Self {
-            status: 200,
-            content_type,
-            body: chunks.next().unwrap_or_default(),
             rest: (!chunks.is_finished()).then_some(chunks),
-            close: false,
+            ..Self::new(200, content_type, first)
         }
     }
 
     fn json(status: u16, response: &Response) -> Self {
-        Self {
-            status,
-            content_type: "application/json",
-            body: plain_json::to_bytes(response),
-            rest: None,
-            close: false,
-        }
+        Self::new(status, "application/json", plain_json::to_bytes(response))
     }
 
     /// The answer to somebody who has to log in first, in every encoding the same: clients look at the status.
@@ -72,11 +62,8 @@ impl ApiReply {
 
     fn unknown() -> Self {
         Self {
-            status: 500,
-            content_type: "text/plain",
-            body: Vec::new(),
-            rest: None,
             close: true,
+            ..Self::text(500, String::new())
         }
     }
 }

@@ -31,6 +31,7 @@ use aurora_domain::validate::Rules;
 use aurora_engine::command::UpdateChange;
 use aurora_engine::command::request_of;
 use aurora_scheduler::{Backups, Handle};
+use aurora_thrift::api::ResponseResult;
 use aurora_thrift::api::{Response, ResponseCode, ServerInfo};
 use aurora_thrift::service::Scope;
 use aurora_thrift::stream::Rows;
@@ -88,21 +89,21 @@ pub enum Outcome {
     Unknown,
 }
 
-impl From<respond::ReadResult> for Outcome {
-    fn from(answer: respond::ReadResult) -> Self {
-        Self::Answer(match answer {
-            Ok(response) => Box::new(response),
-            Err(respond::Refusal(response)) => response,
-        })
+impl Outcome {
+    fn is_ok(&self) -> bool {
+        matches!(self, Self::Answer(response) if response.response_code == Some(ResponseCode::Ok))
     }
 }
 
-impl From<respond::Listing> for Outcome {
-    fn from(listing: respond::Listing) -> Self {
-        match listing {
-            Ok((result, rows)) => Self::Listing(Box::new(respond::found(result)), rows),
-            Err(respond::Refusal(response)) => Self::Answer(response),
-        }
+impl From<Response> for Outcome {
+    fn from(response: Response) -> Self {
+        Self::Answer(Box::new(response))
+    }
+}
+
+impl From<(ResponseResult, Rows)> for Outcome {
+    fn from((result, rows): (ResponseResult, Rows)) -> Self {
+        Self::Listing(Box::new(respond::found(result)), rows)
     }
 }
 
@@ -159,7 +160,10 @@ impl Api {
         };
         let job = authorize::job_key(&request).map(call_metrics::job);
         let outcome = match self.admit(caller, &request).await {
-            Ok(()) => self.dispatch(origin, request).await,
+            Ok(()) => match self.dispatch(origin, request).await {
+                Ok(outcome) => outcome,
+                Err(respond::Refusal(response)) => Outcome::Answer(response),
+            },
             Err(refused) => refused,
         };
         let took = clock::now().since(start);
@@ -186,59 +190,68 @@ impl Api {
         }
     }
 
-    async fn dispatch(&self, by: Origin<'_>, request: Request) -> Outcome {
+    async fn dispatch(&self, by: Origin<'_>, request: Request) -> respond::Handled {
         use Request as R;
         use UpdateChange as To;
-        match request {
-            R::GetRoleSummary(_) => self.get_role_summary().await.into(),
-            R::GetJobSummary(args) => self.get_job_summary(&args).await.into(),
-            R::GetTasksStatus(args) => self.get_tasks_status(&args).await.into(),
-            R::GetTasksWithoutConfigs(args) => self.get_tasks_without_configs(&args).await.into(),
-            R::GetPendingReason(args) => self.get_pending_reason(&args).await.into(),
-            R::GetConfigSummary(args) => self.get_config_summary(&args).await.into(),
-            R::GetJobs(args) => self.get_jobs(&args).await.into(),
-            R::GetQuota(args) => self.get_quota(&args).await.into(),
-            R::PopulateJobConfig(args) => self.populate_job_config(&args).into(),
-            R::GetJobUpdateSummaries(args) => self.get_job_update_summaries(&args).await.into(),
-            R::GetJobUpdateDetails(args) => self.get_job_update_details(&args).await,
-            R::GetJobUpdateDiff(args) => self.get_job_update_diff(&args).await.into(),
-            R::GetTierConfigs(_) => Outcome::Answer(Box::new(self.get_tier_configs())),
-            R::CreateJob(args) => self.create_job(by, *args).await,
-            R::ScheduleCronJob(args) => self.schedule_cron_job(by, args.description, false).await,
-            R::DescheduleCronJob(args) => self.deschedule_cron_job(by, *args).await,
-            R::StartCronJob(args) => self.start_cron_job(by, *args).await,
-            R::RestartShards(args) => self.restart_shards(by, *args).await,
-            R::KillTasks(args) => self.kill_tasks(by, *args).await,
-            R::AddInstances(args) => self.add_instances(by, *args).await,
-            R::ReplaceCronTemplate(args) => self.schedule_cron_job(by, args.config, true).await,
-            R::StartJobUpdate(args) => self.start_job_update(by, *args).await,
-            R::PauseJobUpdate(it) => self.change_update(by, To::Pause, it.key, it.message).await,
-            R::ResumeJobUpdate(it) => self.change_update(by, To::Resume, it.key, it.message).await,
-            R::AbortJobUpdate(it) => self.change_update(by, To::Abort, it.key, it.message).await,
+        Ok(match request {
+            R::GetRoleSummary(_) => self.get_role_summary().await?.into(),
+            R::GetJobSummary(args) => self.get_job_summary(&args).await?.into(),
+            R::GetTasksStatus(args) => self.get_tasks_status(&args).await?.into(),
+            R::GetTasksWithoutConfigs(args) => self.get_tasks_without_configs(&args).await?.into(),
+            R::GetPendingReason(args) => self.get_pending_reason(&args).await?.into(),
+            R::GetConfigSummary(args) => self.get_config_summary(&args).await?.into(),
+            R::GetJobs(args) => self.get_jobs(&args).await?.into(),
+            R::GetQuota(args) => self.get_quota(&args).await?.into(),
+            R::PopulateJobConfig(args) => self.populate_job_config(&args)?.into(),
+            R::GetJobUpdateSummaries(args) => self.get_job_update_summaries(&args).await?.into(),
+            R::GetJobUpdateDetails(args) => self.get_job_update_details(&args).await?,
+            R::GetJobUpdateDiff(args) => self.get_job_update_diff(&args).await?.into(),
+            R::GetTierConfigs(_) => self.get_tier_configs().into(),
+            R::CreateJob(args) => self.create_job(by, *args).await?,
+            R::ScheduleCronJob(args) => self.schedule_cron_job(by, args.description, false).await?,
+            R::DescheduleCronJob(args) => self.deschedule_cron_job(by, *args).await?,
+            R::StartCronJob(args) => self.start_cron_job(by, *args).await?,
+            R::RestartShards(args) => self.restart_shards(by, *args).await?,
+            R::KillTasks(args) => self.kill_tasks(by, *args).await?,
+            R::AddInstances(args) => self.add_instances(by, *args).await?,
+            R::ReplaceCronTemplate(args) => self.schedule_cron_job(by, args.config, true).await?,
+            R::StartJobUpdate(args) => self.start_job_update(by, *args).await?,
+            R::PauseJobUpdate(it) => {
+                self.change_update(by, To::Pause, it.key, it.message)
+                    .await?
+            }
+            R::ResumeJobUpdate(it) => {
+                self.change_update(by, To::Resume, it.key, it.message)
+                    .await?
+            }
+            R::AbortJobUpdate(it) => {
+                self.change_update(by, To::Abort, it.key, it.message)
+                    .await?
+            }
             R::RollbackJobUpdate(it) => {
                 let rollback = To::Rollback;
-                self.change_update(by, rollback, it.key, it.message).await
+                self.change_update(by, rollback, it.key, it.message).await?
             }
-            R::PulseJobUpdate(args) => self.pulse_job_update(by, *args).await,
-            R::SetQuota(args) => self.set_quota(by, *args).await,
-            R::ForceTaskState(args) => self.force_task_state(by, *args).await,
-            R::PerformBackup(_) => self.perform_backup().await.into(),
-            R::ListBackups(_) => self.list_backups().await.into(),
-            R::StageRecovery(args) => self.stage_recovery(&args).await.into(),
-            R::QueryRecovery(args) => self.query_recovery(&args).into(),
-            R::DeleteRecoveryTasks(args) => self.delete_recovery_tasks(&args).into(),
-            R::CommitRecovery(_) => self.commit_recovery(by).await,
-            R::UnloadRecovery(_) => self.unload_recovery().into(),
-            R::StartMaintenance(args) => self.start_maintenance(by, *args).await,
-            R::DrainHosts(args) => self.drain_hosts(by, *args).await,
-            R::MaintenanceStatus(args) => self.maintenance_status(&args).await.into(),
-            R::EndMaintenance(args) => self.end_maintenance(by, *args).await,
-            R::SlaDrainHosts(args) => self.sla_drain_hosts(by, *args).await,
-            R::Snapshot(_) => self.snapshot(by).await,
-            R::TriggerExplicitTaskReconciliation(args) => self.reconcile(by, *args).await,
-            R::TriggerImplicitTaskReconciliation(_) => self.reconcile_implicitly(by).await,
-            R::PruneTasks(args) => self.prune_tasks(by, *args).await,
-        }
+            R::PulseJobUpdate(args) => self.pulse_job_update(by, *args).await?,
+            R::SetQuota(args) => self.set_quota(by, *args).await?,
+            R::ForceTaskState(args) => self.force_task_state(by, *args).await?,
+            R::PerformBackup(_) => self.perform_backup().await?.into(),
+            R::ListBackups(_) => self.list_backups().await?.into(),
+            R::StageRecovery(args) => self.stage_recovery(&args).await?.into(),
+            R::QueryRecovery(args) => self.query_recovery(&args)?.into(),
+            R::DeleteRecoveryTasks(args) => self.delete_recovery_tasks(&args)?.into(),
+            R::CommitRecovery(_) => self.commit_recovery(by).await?,
+            R::UnloadRecovery(_) => self.unload_recovery()?.into(),
+            R::StartMaintenance(args) => self.start_maintenance(by, *args).await?,
+            R::DrainHosts(args) => self.drain_hosts(by, *args).await?,
+            R::MaintenanceStatus(args) => self.maintenance_status(&args).await?.into(),
+            R::EndMaintenance(args) => self.end_maintenance(by, *args).await?,
+            R::SlaDrainHosts(args) => self.sla_drain_hosts(by, *args).await?,
+            R::Snapshot(_) => self.snapshot(by).await?,
+            R::TriggerExplicitTaskReconciliation(args) => self.reconcile(by, *args).await?,
+            R::TriggerImplicitTaskReconciliation(_) => self.reconcile_implicitly(by).await?,
+            R::PruneTasks(args) => self.prune_tasks(by, *args).await?,
+        })
     }
 
     fn server_info(&self) -> ServerInfo {

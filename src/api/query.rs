@@ -16,9 +16,7 @@ use std::time::Duration;
 ///
 /// A refusal if the query is missing or holds an invalid job key.
 pub(super) fn task_query(query: Option<&api::TaskQuery>) -> Result<TaskQuery, Refusal> {
-    let Some(query) = query else {
-        return Err(respond::error("query is not set"));
-    };
+    let query = respond::required(query, "query")?;
     let role = query.role.as_deref().filter(|role| !role.trim().is_empty());
     if let (Some(role), Some(environment), Some(name)) = (role, &query.environment, &query.job_name)
         && JobKey::new(role, environment, name).is_err()

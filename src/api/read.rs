@@ -63,22 +63,21 @@ impl Api {
     }
 
     pub(super) async fn get_quota(&self, args: &GetQuota) -> ReadResult {
-        let role = args.owner_role.as_deref().unwrap_or_default();
-        if role.trim().is_empty() {
-            return Err(respond::error("ownerRole is not set"));
-        }
+        let role = args
+            .owner_role
+            .as_deref()
+            .filter(|role| !role.trim().is_empty());
+        let role = respond::required(role, "ownerRole")?;
         let tables = self.scheduler.read().await?;
         let used = tables.consumption(role);
         let aggregate = |quota: Quota| Some(quota_to_wire(quota));
-        Ok(respond::found(ResponseResult::GetQuotaResult(
-            GetQuotaResult {
-                quota: aggregate(tables.quota(role).unwrap_or_default()),
-                prod_shared_consumption: aggregate(used.prod_shared),
-                non_prod_shared_consumption: aggregate(used.non_prod_shared),
-                prod_dedicated_consumption: aggregate(used.prod_dedicated),
-                non_prod_dedicated_consumption: aggregate(used.non_prod_dedicated),
-            },
-        )))
+        Ok(respond::found(GetQuotaResult {
+            quota: aggregate(tables.quota(role).unwrap_or_default()),
+            prod_shared_consumption: aggregate(used.prod_shared),
+            non_prod_shared_consumption: aggregate(used.non_prod_shared),
+            prod_dedicated_consumption: aggregate(used.prod_dedicated),
+            non_prod_dedicated_consumption: aggregate(used.non_prod_dedicated),
+        }))
     }
 
     pub(super) fn get_tier_configs(&self) -> Response {
@@ -93,23 +92,19 @@ impl Api {
             name: Some(name.to_owned()),
             settings: settings(tier.preemptible, tier.revocable),
         });
-        respond::found(ResponseResult::GetTierConfigResult(GetTierConfigResult {
+        respond::found(GetTierConfigResult {
             default_tier_name: Some(tiers.default_name().to_owned()),
             tiers: all.collect(),
-        }))
+        })
     }
 
     pub(super) fn populate_job_config(&self, args: &PopulateJobConfig) -> ReadResult {
-        let Some(description) = &args.description else {
-            return Err(respond::error("description is not set"));
-        };
+        let description = respond::required(args.description.as_ref(), "description")?;
         let job = validate::job(&self.config.rules, description)
             .map_err(|invalid| respond::invalid(format!("Invalid configuration: {invalid}")))?;
-        Ok(respond::found(ResponseResult::PopulateJobResult(
-            PopulateJobResult {
-                task_config: Some(task_config_to_wire(&job.task)),
-            },
-        )))
+        Ok(respond::found(PopulateJobResult {
+            task_config: Some(task_config_to_wire(&job.task)),
+        }))
     }
 }
 

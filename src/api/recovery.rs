@@ -1,8 +1,9 @@
 //! Operators' methods for backups and recovery.
 
 use super::query::task_query;
+use super::respond::Handled;
 use super::respond::{self, ReadResult, Refusal};
-use super::{Api, Origin, Outcome, upstream_backup};
+use super::{Api, Origin, upstream_backup};
 use aurora_engine::command::{AdminCommand, Command, Restored};
 use aurora_engine::view::View;
 use aurora_model::TaskId;
@@ -105,17 +106,14 @@ impl Api {
                 backups.dir().display()
             ))
         })?;
-        let result = ListBackupsResult { backups: names };
-        Ok(respond::found(ResponseResult::ListBackupsResult(result)))
+        Ok(respond::found(ListBackupsResult { backups: names }))
     }
 
     /// Reads a backup for a recovery. Only the leader does, as only the leader can commit it.
     pub(super) async fn stage_recovery(&self, args: &StageRecovery) -> ReadResult {
         let backups = self.backups()?;
-        let id = args.backup_id.as_deref().unwrap_or_default();
-        if id.is_empty() {
-            return Err(respond::error("backupId is not set"));
-        }
+        let id = args.backup_id.as_deref().filter(|id| !id.is_empty());
+        let id = respond::required(id, "backupId")?;
         let tables = self.scheduler.read().await?;
         let staged = match backups.stage(id).await {
             Err(RecoveryError::Load(LoadError::Damaged {
@@ -172,20 +170,14 @@ impl Api {
     ///
     /// A repeated request reaches another leader or a restarted scheduler, where nothing is staged. It gets
     /// the first answer, which the recovery has stored.
-    pub(super) async fn commit_recovery(&self, origin: Origin<'_>) -> Outcome {
-        let staged = self
-            .backups()
-            .and_then(|backups| backups.staged().map_err(Refusal::from));
+    pub(super) async fn commit_recovery(&self, origin: Origin<'_>) -> Handled {
+        let staged = self.backups().and_then(|backups| Ok(backups.staged()?));
         let tables = match staged {
             Ok(tables) => tables,
-            Err(Refusal(response)) => {
+            Err(refusal) => {
                 let tables = self.scheduler.tables();
                 let known = origin.request_id.and_then(|request| tables.answer(request));
-                let reply = known.map(|answer| answer.reply.clone());
-                return Outcome::Answer(match reply {
-                    Some(reply) => Box::new(respond::replied(reply)),
-                    None => response,
-                });
+                return Ok(respond::replied(known.ok_or(refusal)?.reply.clone()).into());
             }
         };
         log::warn!(

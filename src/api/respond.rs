@@ -1,5 +1,6 @@
 //! Builders of answers.
 
+use super::Outcome;
 use aurora_domain::validate::Invalid;
 use aurora_scheduler::NotReady;
 use aurora_storage::{Reply, ReplyCode};
@@ -15,6 +16,9 @@ pub(super) struct Refusal(pub(super) Box<Response>);
 
 /// The answer to a request that only reads, or its refusal.
 pub(super) type ReadResult = Result<Response, Refusal>;
+
+/// The outcome of a request that was accepted, or its refusal.
+pub(super) type Handled = Result<Outcome, Refusal>;
 
 /// A result whose list is left empty, with the rows to stream into it; or a refusal.
 pub(super) type Listing = Result<(ResponseResult, Rows), Refusal>;
@@ -32,9 +36,9 @@ pub(super) fn with(code: ResponseCode, messages: impl IntoIterator<Item = String
 }
 
 /// Success with a payload.
-pub(super) fn found(result: ResponseResult) -> Response {
+pub(super) fn found(result: impl Into<ResponseResult>) -> Response {
     Response {
-        result: Some(result),
+        result: Some(result.into()),
         ..with(ResponseCode::Ok, [])
     }
 }
@@ -56,6 +60,11 @@ pub(super) fn error(message: impl Into<String>) -> Refusal {
 /// Nothing was done, and the same request may succeed later.
 pub(super) fn transient(message: impl Into<String>) -> Refusal {
     refuse(ResponseCode::ErrorTransient, [message.into()])
+}
+
+/// Refuses a request that lacks the argument `name`.
+pub(super) fn required<T>(value: Option<T>, name: &str) -> Result<T, Refusal> {
+    value.ok_or_else(|| error(format!("{name} is not set")))
 }
 
 /// The answer of a scheduler that waits for `initialize`. Clients retry a transient error for minutes, which

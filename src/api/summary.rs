@@ -5,6 +5,7 @@ use super::respond::{self, ReadResult};
 use aurora_base::clock;
 use aurora_domain::cron;
 use aurora_domain::update::by_description;
+use aurora_model::InstanceRange;
 use aurora_model::{JobKey, ScheduleStatus, ScheduledTask};
 use aurora_storage::Tables;
 use aurora_thrift::api::*;
@@ -28,11 +29,9 @@ impl Api {
             let config = convert::job_configuration_to_wire(&cron.job);
             configs.insert(cron.job.key.clone(), config);
         }
-        Ok(respond::found(ResponseResult::GetJobsResult(
-            GetJobsResult {
-                configs: configs.into_values().collect(),
-            },
-        )))
+        Ok(respond::found(GetJobsResult {
+            configs: configs.into_values().collect(),
+        }))
     }
 
     pub(super) async fn get_job_summary(&self, args: &GetJobSummary) -> ReadResult {
@@ -59,11 +58,9 @@ impl Api {
             summary.job = Some(convert::job_configuration_to_wire(&cron.job));
             summary.next_cron_run_ms = cron::next_run(cron, now).map(|at| at.as_ms());
         }
-        Ok(respond::found(ResponseResult::JobSummaryResult(
-            JobSummaryResult {
-                summaries: summaries.into_values().collect(),
-            },
-        )))
+        Ok(respond::found(JobSummaryResult {
+            summaries: summaries.into_values().collect(),
+        }))
     }
 
     pub(super) async fn get_role_summary(&self) -> ReadResult {
@@ -80,11 +77,9 @@ impl Api {
             job_count: jobs,
             cron_job_count: crons,
         };
-        Ok(respond::found(ResponseResult::RoleSummaryResult(
-            RoleSummaryResult {
-                summaries: roles.into_iter().map(summary).collect(),
-            },
-        )))
+        Ok(respond::found(RoleSummaryResult {
+            summaries: roles.into_iter().map(summary).collect(),
+        }))
     }
 
     pub(super) async fn get_config_summary(&self, args: &GetConfigSummary) -> ReadResult {
@@ -92,28 +87,16 @@ impl Api {
         let tables = self.scheduler.read().await?;
         let tasks = tables.active_tasks_of_job(&job);
         let groups = by_description(tasks.map(|task| (task.instance, &task.config)));
-        let group = |(config, instances): (
-            Arc<aurora_model::TaskConfig>,
-            Vec<aurora_model::InstanceId>,
-        )| {
-            let mut ranges = Vec::new();
-            // Ordered by instance, so ranges grow at their end.
-            instances
-                .into_iter()
-                .for_each(|instance| extend(&mut ranges, instance));
-            ConfigGroup {
-                config: Some(convert::task_config_to_wire(&config)),
-                instances: ranges,
-            }
-        };
-        Ok(respond::found(ResponseResult::ConfigSummaryResult(
-            ConfigSummaryResult {
-                summary: Some(ConfigSummary {
-                    key: Some(convert::job_key_to_wire(&job)),
-                    groups: groups.into_iter().map(group).collect(),
-                }),
-            },
-        )))
+        let groups = groups.into_iter().map(|(config, instances)| ConfigGroup {
+            config: Some(convert::task_config_to_wire(&config)),
+            instances: convert::ranges_to_wire(&InstanceRange::of(instances)),
+        });
+        Ok(respond::found(ConfigSummaryResult {
+            summary: Some(ConfigSummary {
+                key: Some(convert::job_key_to_wire(&job)),
+                groups: groups.collect(),
+            }),
+        }))
     }
 }
 
@@ -176,16 +159,4 @@ fn stats(tasks: &[&Arc<ScheduledTask>]) -> JobStats {
         *count += 1;
     }
     stats
-}
-
-/// Adds an instance to ranges; instances come in rising order.
-fn extend(ranges: &mut Vec<Range>, instance: aurora_model::InstanceId) {
-    let instance = instance.cast_signed();
-    match ranges.last_mut() {
-        Some(range) if range.last.checked_add(1) == Some(instance) => range.last = instance,
-        _ => ranges.push(Range {
-            first: instance,
-            last: instance,
-        }),
-    }
 }

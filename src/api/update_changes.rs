@@ -1,9 +1,10 @@
 //! Methods that start and change job updates.
 
+use super::respond::Handled;
 use super::respond::{self, Refusal};
-use super::{Api, Origin, Outcome, validate};
+use super::{Api, Origin, validate};
 use aurora_domain::update::{check_metadata, check_settings};
-use aurora_engine::command::{Command, SubmitError};
+use aurora_engine::command::Command;
 use aurora_engine::command::{UpdateChange, UpdateCommand, UpdateRequest};
 use aurora_model::UpdateKey;
 use aurora_storage::{Reply, ReplyResult};
@@ -20,19 +21,15 @@ impl Api {
         &self,
         origin: Origin<'_>,
         args: StartJobUpdate,
-    ) -> Outcome {
-        let planned = message(args.message)
-            .and_then(|message| Ok((self.update_request(args.request.as_ref(), true)?, message)));
-        let (request, message) = match planned {
-            Ok(planned) => planned,
-            Err(refusal) => return Outcome::Answer(refusal.0),
-        };
+    ) -> Handled {
+        let message = message(args.message)?;
+        let request = self.update_request(args.request.as_ref(), true)?;
         let command = UpdateCommand::Start {
             request: Box::new(request),
             message,
             user: origin.user(),
         };
-        self.submit_update(origin, command).await
+        self.submit(origin, Command::Update(command)).await
     }
 
     pub(super) async fn change_update(
@@ -41,34 +38,26 @@ impl Api {
         change: UpdateChange,
         key: Option<JobUpdateKey>,
         text: Option<String>,
-    ) -> Outcome {
-        let meant =
-            message(text).and_then(|text| Ok((respond::asserted_update(key.as_ref())?, text)));
-        let (key, message) = match meant {
-            Ok(meant) => meant,
-            Err(refusal) => return Outcome::Answer(refusal.0),
-        };
+    ) -> Handled {
+        let message = message(text)?;
+        let key = respond::asserted_update(key.as_ref())?;
         let command = UpdateCommand::Change {
             key,
             change,
             message,
             user: origin.user(),
         };
-        self.submit_update(origin, command).await
+        self.submit(origin, Command::Update(command)).await
     }
 
     pub(super) async fn pulse_job_update(
         &self,
         origin: Origin<'_>,
         args: PulseJobUpdate,
-    ) -> Outcome {
-        match respond::asserted_update(args.key.as_ref()) {
-            Ok(key) => {
-                self.submit_update(origin, UpdateCommand::Pulse { key })
-                    .await
-            }
-            Err(Refusal(response)) => Outcome::Answer(response),
-        }
+    ) -> Handled {
+        let key = respond::asserted_update(args.key.as_ref())?;
+        let command = UpdateCommand::Pulse { key };
+        self.submit(origin, Command::Update(command)).await
     }
 
     /// Converts and validates a request for an update. Its settings are only checked if `strict`.
@@ -81,9 +70,8 @@ impl Api {
         request: Option<&JobUpdateRequest>,
         strict: bool,
     ) -> Result<UpdateRequest, Refusal> {
-        let request = request.ok_or_else(|| respond::error("request is not set"))?;
-        let config = request.task_config.as_ref();
-        let config = config.ok_or_else(|| respond::error("taskConfig is not set"))?;
+        let request = respond::required(request, "request")?;
+        let config = respond::required(request.task_config.as_ref(), "taskConfig")?;
         let settings = request.settings.clone().unwrap_or_default();
         let settings = convert::update_settings(&settings)?;
         let count = u32::try_from(request.instance_count).unwrap_or(0);
@@ -103,30 +91,17 @@ impl Api {
         })
     }
 
-    async fn submit_update(&self, origin: Origin<'_>, command: UpdateCommand) -> Outcome {
-        let request = origin.request_id.map(str::to_owned);
-        let done = self.scheduler.submit(request, Command::Update(command));
-        match done.await {
-            Ok(reply) => Outcome::Answer(Box::new(self.told(reply))),
-            Err(error @ (SubmitError::Busy | SubmitError::NotReady)) => {
-                Outcome::Answer(respond::transient(error.to_string()).0)
-            }
-            Err(SubmitError::Unknown) => Outcome::Unknown,
-        }
-    }
-
     /// The response to a reply, with its payload.
-    fn told(&self, reply: Reply) -> Response {
+    pub(super) fn response_to(&self, reply: Reply) -> Response {
         let result = reply.result.as_ref().map(|result| match result {
             ReplyResult::Pulse(status) => {
-                ResponseResult::PulseJobUpdateResult(PulseJobUpdateResult {
-                    status: Some(match status {
-                        aurora_model::PulseStatus::Ok => JobUpdatePulseStatus::Ok,
-                        aurora_model::PulseStatus::Finished => JobUpdatePulseStatus::Finished,
-                    }),
-                })
+                let status = Some(match status {
+                    aurora_model::PulseStatus::Ok => JobUpdatePulseStatus::Ok,
+                    aurora_model::PulseStatus::Finished => JobUpdatePulseStatus::Finished,
+                });
+                PulseJobUpdateResult { status }.into()
             }
-            ReplyResult::Update(key) => ResponseResult::StartJobUpdateResult(self.started(key)),
+            ReplyResult::Update(key) => self.started(key).into(),
         });
         Response {
             result,

@@ -1,5 +1,6 @@
 //! Methods that read job updates.
 
+use super::respond::Handled;
 use super::respond::{self, Listing, ReadResult, Refusal};
 use super::{Api, Outcome};
 use aurora_base::{clock, stats};
@@ -105,20 +106,19 @@ impl Api {
         &self,
         args: &GetJobUpdateSummaries,
     ) -> ReadResult {
-        let query = args.job_update_query.as_ref();
-        let query = query.ok_or_else(|| respond::error("jobUpdateQuery is not set"))?;
+        let query = respond::required(args.job_update_query.as_ref(), "jobUpdateQuery")?;
         let query = Query::new(query)?;
         let found = query.run(&*self.scheduler.read().await?);
         let update_summaries = found.iter().map(|record| summary(record)).collect();
-        Ok(respond::found(ResponseResult::GetJobUpdateSummariesResult(
-            GetJobUpdateSummariesResult { update_summaries },
-        )))
+        Ok(respond::found(GetJobUpdateSummariesResult {
+            update_summaries,
+        }))
     }
 
-    pub(super) async fn get_job_update_details(&self, args: &GetJobUpdateDetails) -> Outcome {
+    pub(super) async fn get_job_update_details(&self, args: &GetJobUpdateDetails) -> Handled {
         match &args.query {
-            Some(query) => self.update_details_by_query(query).await.into(),
-            None => self.update_details_by_key(args).await.into(),
+            Some(query) => self.update_details_by_query(query).await.map(Outcome::from),
+            None => self.update_details_by_key(args).await.map(Outcome::from),
         }
     }
 
@@ -165,14 +165,12 @@ impl Api {
             instances: diff.add,
         };
         let come = (!come.instances.is_empty()).then_some(come);
-        Ok(respond::found(ResponseResult::GetJobUpdateDiffResult(
-            GetJobUpdateDiffResult {
-                add: come.iter().map(config_group).collect(),
-                remove: groups(&diff.remove),
-                update: groups(&diff.update),
-                unchanged: groups(&diff.unchanged),
-            },
-        )))
+        Ok(respond::found(GetJobUpdateDiffResult {
+            add: come.iter().map(config_group).collect(),
+            remove: groups(&diff.remove),
+            update: groups(&diff.update),
+            unchanged: groups(&diff.unchanged),
+        }))
     }
 }
 

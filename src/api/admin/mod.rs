@@ -1,8 +1,9 @@
 //! Operators' methods for quotas, maintenance, reconciliation and history.
 
 use super::query::{fetch_host, task_query};
+use super::respond::Handled;
 use super::respond::{self, Refusal};
-use super::{Api, Origin, Outcome};
+use super::{Api, Origin};
 use aurora_base::stats;
 use aurora_domain::quota;
 use aurora_engine::command::{AdminCommand, Command};
@@ -25,15 +26,8 @@ const HOSTS_MAX: usize = 100_000;
 /// The longest name that a machine or a role can have.
 const NAME_MAX: usize = 255;
 
-fn refused(refusal: Refusal) -> Outcome {
-    let Refusal(response) = refusal;
-    Outcome::Answer(response)
-}
-
 fn names(hosts: Option<&Hosts>) -> Result<BTreeSet<String>, Refusal> {
-    let Some(hosts) = hosts else {
-        return Err(respond::error("hosts is not set"));
-    };
+    let hosts = respond::required(hosts, "hosts")?;
     if hosts.host_names.len() > HOSTS_MAX {
         let message = format!("No more than {HOSTS_MAX} hosts may be named.");
         return Err(respond::invalid(message));
@@ -65,65 +59,51 @@ fn statuses(tables: &Tables, hosts: &BTreeSet<String>) -> Vec<HostStatus> {
 }
 
 impl Api {
-    async fn admin(&self, origin: Origin<'_>, command: AdminCommand) -> Outcome {
+    async fn admin(&self, origin: Origin<'_>, command: AdminCommand) -> Handled {
         self.submit(origin, Command::Admin(command)).await
     }
 
     /// Submits an order about machines and answers with their modes afterwards.
-    async fn on_hosts(
+    async fn on_hosts<R: Into<ResponseResult>>(
         &self,
         origin: Origin<'_>,
-        hosts: BTreeSet<String>,
-        command: AdminCommand,
-        result: fn(Vec<HostStatus>) -> ResponseResult,
-    ) -> Outcome {
-        let outcome = self.admin(origin, command).await;
-        let Outcome::Answer(response) = &outcome else {
-            return outcome;
-        };
-        if response.response_code != Some(ResponseCode::Ok) {
-            return outcome;
+        hosts: Option<&Hosts>,
+        command: impl FnOnce(BTreeSet<String>) -> AdminCommand,
+        result: fn(Vec<HostStatus>) -> R,
+    ) -> Handled {
+        let hosts = names(hosts)?;
+        let outcome = self.admin(origin, command(hosts.clone())).await?;
+        if !outcome.is_ok() {
+            return Ok(outcome);
         }
         // The order is in the committed tables once it is answered.
         let statuses = statuses(&self.scheduler.tables(), &hosts);
-        Outcome::Answer(Box::new(respond::found(result(statuses))))
+        Ok(respond::found(result(statuses)).into())
     }
 
     pub(super) async fn start_maintenance(
         &self,
         origin: Origin<'_>,
         args: StartMaintenance,
-    ) -> Outcome {
-        let hosts = match names(args.hosts.as_ref()) {
-            Ok(hosts) => hosts,
-            Err(refusal) => return refused(refusal),
-        };
-        let command = AdminCommand::StartMaintenance {
-            hosts: hosts.clone(),
-        };
-        let result =
-            |statuses| ResponseResult::StartMaintenanceResult(StartMaintenanceResult { statuses });
-        self.on_hosts(origin, hosts, command, result).await
+    ) -> Handled {
+        let command = |hosts| AdminCommand::StartMaintenance { hosts };
+        let result = |statuses| StartMaintenanceResult { statuses };
+        self.on_hosts(origin, args.hosts.as_ref(), command, result)
+            .await
     }
 
     pub(super) async fn end_maintenance(
         &self,
         origin: Origin<'_>,
         args: EndMaintenance,
-    ) -> Outcome {
-        let hosts = match names(args.hosts.as_ref()) {
-            Ok(hosts) => hosts,
-            Err(refusal) => return refused(refusal),
-        };
-        let command = AdminCommand::EndMaintenance {
-            hosts: hosts.clone(),
-        };
-        let result =
-            |statuses| ResponseResult::EndMaintenanceResult(EndMaintenanceResult { statuses });
-        self.on_hosts(origin, hosts, command, result).await
+    ) -> Handled {
+        let command = |hosts| AdminCommand::EndMaintenance { hosts };
+        let result = |statuses| EndMaintenanceResult { statuses };
+        self.on_hosts(origin, args.hosts.as_ref(), command, result)
+            .await
     }
 
-    pub(super) async fn drain_hosts(&self, origin: Origin<'_>, args: DrainHosts) -> Outcome {
+    pub(super) async fn drain_hosts(&self, origin: Origin<'_>, args: DrainHosts) -> Handled {
         let nothing = SlaPolicy::Percentage {
             milli_percent: 0,
             duration_secs: 0,
@@ -131,10 +111,8 @@ impl Api {
         self.drain(origin, args.hosts.as_ref(), nothing, 0).await
     }
 
-    pub(super) async fn sla_drain_hosts(&self, origin: Origin<'_>, args: SlaDrainHosts) -> Outcome {
-        let Some(policy) = &args.default_sla_policy else {
-            return refused(respond::error("defaultSlaPolicy is not set"));
-        };
+    pub(super) async fn sla_drain_hosts(&self, origin: Origin<'_>, args: SlaDrainHosts) -> Handled {
+        let policy = respond::required(args.default_sla_policy.as_ref(), "defaultSlaPolicy")?;
         let (policy, timeout) = (convert::sla_policy(policy), args.timeout_secs);
         self.drain(origin, args.hosts.as_ref(), policy, timeout)
             .await
@@ -146,17 +124,13 @@ impl Api {
         hosts: Option<&Hosts>,
         default_policy: SlaPolicy,
         timeout_secs: i64,
-    ) -> Outcome {
-        let hosts = match names(hosts) {
-            Ok(hosts) => hosts,
-            Err(refusal) => return refused(refusal),
-        };
-        let command = AdminCommand::DrainHosts {
-            hosts: hosts.clone(),
+    ) -> Handled {
+        let command = |hosts| AdminCommand::DrainHosts {
+            hosts,
             default_policy,
             timeout_secs,
         };
-        let result = |statuses| ResponseResult::DrainHostsResult(DrainHostsResult { statuses });
+        let result = |statuses| DrainHostsResult { statuses };
         self.on_hosts(origin, hosts, command, result).await
     }
 
@@ -167,26 +141,21 @@ impl Api {
             .add(hosts.len() as u64);
         let tables = self.scheduler.read().await?;
         let statuses = statuses(&tables, &hosts);
-        Ok(respond::found(ResponseResult::MaintenanceStatusResult(
-            MaintenanceStatusResult { statuses },
-        )))
+        Ok(respond::found(MaintenanceStatusResult { statuses }))
     }
 
-    pub(super) async fn set_quota(&self, origin: Origin<'_>, args: SetQuota) -> Outcome {
-        match quota_command(&args) {
-            Ok(command) => self.admin(origin, command).await,
-            Err(refusal) => refused(refusal),
-        }
+    pub(super) async fn set_quota(&self, origin: Origin<'_>, args: SetQuota) -> Handled {
+        self.admin(origin, quota_command(&args)?).await
     }
 
     pub(super) async fn force_task_state(
         &self,
         origin: Origin<'_>,
         args: ForceTaskState,
-    ) -> Outcome {
+    ) -> Handled {
         let task = args.task_id.filter(|task| !task.trim().is_empty());
         let (Some(task), Some(status)) = (task, args.status) else {
-            return refused(respond::error("taskId and status must be set"));
+            return Err(respond::error("taskId and status must be set"));
         };
         let task = TaskId::new(&task);
         let is_known = self.scheduler.tables().task(&task).is_some();
@@ -195,63 +164,50 @@ impl Api {
             status: convert::schedule_status(status),
             user: origin.user(),
         };
-        let outcome = self.admin(origin, command).await;
-        match outcome {
-            // COMPAT: an unknown task is no error, but whoever mistyped an id wants to know.
-            Outcome::Answer(response)
-                if !is_known && response.response_code == Some(ResponseCode::Ok) =>
-            {
-                let shown: String = task.as_str().chars().take(300).collect();
-                let message = format!("There is no task {shown}.");
-                Outcome::Answer(Box::new(respond::with(ResponseCode::Ok, [message])))
-            }
-            outcome => outcome,
+        let outcome = self.admin(origin, command).await?;
+        if is_known || !outcome.is_ok() {
+            return Ok(outcome);
         }
+        // COMPAT: an unknown task is no error, but whoever mistyped an id wants to know.
+        let shown: String = task.as_str().chars().take(300).collect();
+        let message = format!("There is no task {shown}.");
+        Ok(respond::with(ResponseCode::Ok, [message]).into())
     }
 
-    pub(super) async fn prune_tasks(&self, origin: Origin<'_>, args: PruneTasks) -> Outcome {
-        match task_query(args.query.as_ref()) {
-            Ok(query) => self.admin(origin, AdminCommand::PruneTasks { query }).await,
-            Err(refusal) => refused(refusal),
-        }
+    pub(super) async fn prune_tasks(&self, origin: Origin<'_>, args: PruneTasks) -> Handled {
+        let query = task_query(args.query.as_ref())?;
+        self.admin(origin, AdminCommand::PruneTasks { query }).await
     }
 
     pub(super) async fn reconcile(
         &self,
         origin: Origin<'_>,
         args: TriggerExplicitTaskReconciliation,
-    ) -> Outcome {
-        let Some(settings) = args.settings else {
-            return refused(respond::error("settings is not set"));
-        };
-        let batch = match settings.batch_size {
-            None => None,
-            Some(size) => match usize::try_from(size) {
-                Ok(size) if size > 0 => Some(size),
-                _ => {
-                    let message = "Batch size must be greater than zero.";
-                    return refused(respond::invalid(message));
-                }
-            },
-        };
+    ) -> Handled {
+        let settings = respond::required(args.settings, "settings")?;
+        if settings.batch_size.is_some_and(|size| size <= 0) {
+            return Err(respond::invalid("Batch size must be greater than zero."));
+        }
+        let batch = settings.batch_size.map(|size| size as usize);
         self.admin(origin, AdminCommand::ReconcileExplicitly { batch })
             .await
     }
 
-    pub(super) async fn reconcile_implicitly(&self, origin: Origin<'_>) -> Outcome {
+    pub(super) async fn reconcile_implicitly(&self, origin: Origin<'_>) -> Handled {
         self.admin(origin, AdminCommand::ReconcileImplicitly).await
     }
 
-    pub(super) async fn snapshot(&self, origin: Origin<'_>) -> Outcome {
+    pub(super) async fn snapshot(&self, origin: Origin<'_>) -> Handled {
         self.admin(origin, AdminCommand::Snapshot).await
     }
 }
 
 fn quota_command(args: &SetQuota) -> Result<AdminCommand, Refusal> {
-    let role = args.owner_role.as_deref().unwrap_or_default();
-    if role.trim().is_empty() {
-        return Err(respond::error("ownerRole is not set"));
-    }
+    let role = args
+        .owner_role
+        .as_deref()
+        .filter(|role| !role.trim().is_empty());
+    let role = respond::required(role, "ownerRole")?;
     if !aurora_model::is_identifier(role) {
         let shown: String = role.chars().take(300).collect();
         let message = format!("Role contains illegal characters: {shown}");

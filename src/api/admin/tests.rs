@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::ApiConfig;
+use crate::Outcome;
 use aurora_access::Caller;
 use aurora_engine::view::View;
 use aurora_model::{AgentId, HostAttributes, MilliCpus, Resources};
