@@ -1,14 +1,15 @@
 //! Completes job keys for shells: `aurora --complete WORD` prints how the word may go on.
 
 use super::context::{Context, Settings, Time};
-use super::exit::{CommandError, Exit};
+use super::exit::CommandError;
 use super::http::HttpTransport;
-use super::scheduler::{COMMAND_FAILURE, Retry, Transport};
+use super::scheduler::Transport;
 use super::session::{Session, instance_of, task_query};
 use aurora_base::clock::{Instant, Timestamp};
 use aurora_base::rng::Rng;
 use aurora_model::JobKey;
-use aurora_thrift::api::{ACTIVE_STATES, ResponseResult};
+use aurora_thrift::api::ACTIVE_STATES;
+use aurora_thrift::api::{GetJobsResult, ScheduleStatusResult};
 use aurora_thrift::service::{GetJobs, GetTasksWithoutConfigs, Request};
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -99,12 +100,8 @@ fn jobs(
     let request = Request::GetJobs(Box::new(GetJobs {
         owner_role: role.map(str::to_owned),
     }));
-    let heading = (Exit::Api, COMMAND_FAILURE);
-    let jobs = match session.demand(cluster, &request, Retry::Always, heading)? {
-        Some(ResponseResult::GetJobsResult(jobs)) => jobs.configs,
-        _ => Vec::new(),
-    };
-    let keys = jobs.into_iter().filter_map(|job| job.key);
+    let jobs: GetJobsResult = session.query(cluster, &request)?.unwrap_or_default();
+    let keys = jobs.configs.into_iter().filter_map(|job| job.key);
     Ok(keys.filter_map(|key| Some([key.role?, key.environment?, key.name?])))
 }
 
@@ -118,11 +115,7 @@ fn instances(
     let query = task_query(&job, ACTIVE_STATES, None);
     let request =
         Request::GetTasksWithoutConfigs(Box::new(GetTasksWithoutConfigs { query: Some(query) }));
-    let heading = (Exit::Api, COMMAND_FAILURE);
-    let tasks = match session.demand(cluster, &request, Retry::Always, heading)? {
-        Some(ResponseResult::ScheduleStatusResult(result)) => result.tasks,
-        _ => Vec::new(),
-    };
-    let numbers = tasks.iter().filter_map(instance_of);
+    let found: ScheduleStatusResult = session.query(cluster, &request)?.unwrap_or_default();
+    let numbers = found.tasks.iter().filter_map(instance_of);
     Ok(numbers.map(|number| number.to_string()).collect())
 }

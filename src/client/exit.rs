@@ -82,6 +82,19 @@ impl CommandError {
     pub fn usage(message: impl Into<String>) -> Self {
         Self::new(Exit::Usage, message)
     }
+
+    /// The command was valid, but failed.
+    pub(crate) fn failure(message: impl Into<String>) -> Self {
+        Self::new(Exit::CommandFailure, message)
+    }
+
+    /// The scheduler's response lacks `what`.
+    pub(crate) fn missing(what: &str) -> Self {
+        Self::new(
+            Exit::Unknown,
+            format!("the scheduler's reply holds no {what}"),
+        )
+    }
 }
 
 /// The result of a command.

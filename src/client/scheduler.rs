@@ -340,17 +340,9 @@ impl Scheduler {
 
 /// Joins the messages of a reply.
 pub fn details(response: &Response) -> String {
-    let text = |d: &aurora_thrift::api::ResponseDetail| {
-        d.message
-            .clone()
-            .unwrap_or_else(|| "Unknown error".to_owned())
-    };
-    response
-        .details
-        .iter()
-        .map(text)
-        .collect::<Vec<_>>()
-        .join(", ")
+    let messages = response.details.iter().map(|it| it.message.as_deref());
+    let messages: Vec<_> = messages.map(|it| it.unwrap_or("Unknown error")).collect();
+    messages.join(", ")
 }
 
 /// Returns the result of an OK reply and logs its messages. Any other reply becomes an error under

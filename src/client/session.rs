@@ -111,9 +111,8 @@ impl<'w, 'a> Session<'w, 'a> {
         request: &Request,
         repeat: Retry,
     ) -> Result<Response, CommandError> {
-        self.connect(cluster)?;
-        let scheduler = self.open.get_mut(cluster).expect("it was just put there");
-        scheduler.call(self.world, request, repeat)
+        let (scheduler, world) = self.connect(cluster)?;
+        scheduler.call(world, request, repeat)
     }
 
     /// Sends a call into tasks of `cluster`.
@@ -126,9 +125,8 @@ impl<'w, 'a> Session<'w, 'a> {
         cluster: &str,
         call: &TaskCall,
     ) -> Result<TaskResponse, CommandError> {
-        self.connect(cluster)?;
-        let scheduler = self.open.get_mut(cluster).expect("it was just put there");
-        let answer = scheduler.ask_tasks(self.world, &call.encode())?;
+        let (scheduler, world) = self.connect(cluster)?;
+        let answer = scheduler.ask_tasks(world, &call.encode())?;
         let answer = TaskResponse::decode(&answer);
         answer.map_err(|error| {
             CommandError::new(Exit::Unknown, format!("The scheduler sent {error}"))
@@ -141,9 +139,8 @@ impl<'w, 'a> Session<'w, 'a> {
     ///
     /// No such cluster (status 3), or no page; see [`Scheduler::call`].
     pub fn read_page(&mut self, cluster: &str, path: &str) -> Result<Vec<u8>, CommandError> {
-        self.connect(cluster)?;
-        let scheduler = self.open.get_mut(cluster).expect("it was just put there");
-        scheduler.read_page(self.world, path)
+        let (scheduler, world) = self.connect(cluster)?;
+        scheduler.read_page(world, path)
     }
 
     /// Returns where the scheduler of `cluster` is and how to talk to it, for connections beside this session's own.
@@ -159,7 +156,10 @@ impl<'w, 'a> Session<'w, 'a> {
         ))
     }
 
-    fn connect(&mut self, cluster: &str) -> Result<(), CommandError> {
+    fn connect(
+        &mut self,
+        cluster: &str,
+    ) -> Result<(&mut Scheduler, &mut Context<'a>), CommandError> {
         if !self.open.contains_key(cluster) {
             let (uri, settings) = self.address(cluster)?;
             let transport = (self.connect)(&uri, &settings);
@@ -167,7 +167,8 @@ impl<'w, 'a> Session<'w, 'a> {
             let scheduler = Scheduler::new(transport, uri, rng);
             self.open.insert(cluster.to_owned(), scheduler);
         }
-        Ok(())
+        let scheduler = self.open.get_mut(cluster).expect("it was just put there");
+        Ok((scheduler, self.world))
     }
 
     /// Calls the scheduler of `cluster` and accepts only an OK.
@@ -184,6 +185,17 @@ impl<'w, 'a> Session<'w, 'a> {
     ) -> Result<Option<ResponseResult>, CommandError> {
         let response = self.call(cluster, request, repeat)?;
         scheduler::expect_ok(self.world, response, exit, heading)
+    }
+
+    /// Sends a read-only request. Returns `None` if the response holds no result of type `T`.
+    pub(crate) fn query<T: TryFrom<ResponseResult>>(
+        &mut self,
+        cluster: &str,
+        request: &Request,
+    ) -> Result<Option<T>, CommandError> {
+        let heading = (Exit::Api, COMMAND_FAILURE);
+        let result = self.demand(cluster, request, Retry::Always, heading)?;
+        Ok(result.and_then(|result| result.try_into().ok()))
     }
 
     /// Returns the tasks of a job without their executors' data. An empty `statuses` means all

@@ -54,23 +54,15 @@ fn wire(hosts: &BTreeSet<String>) -> Option<Hosts> {
     })
 }
 
-fn statuses(result: Option<ResponseResult>) -> Vec<HostStatus> {
-    match result {
-        Some(ResponseResult::StartMaintenanceResult(found)) => found.statuses,
-        Some(ResponseResult::DrainHostsResult(found)) => found.statuses,
-        Some(ResponseResult::MaintenanceStatusResult(found)) => found.statuses,
-        Some(ResponseResult::EndMaintenanceResult(found)) => found.statuses,
-        _ => Vec::new(),
-    }
-}
-
 impl Admin<'_, '_> {
-    fn on_hosts(
-        &mut self,
-        request: &Request,
-        repeat: Retry,
-    ) -> Result<Vec<HostStatus>, CommandError> {
-        Ok(statuses(self.call(request, repeat)?))
+    fn on_hosts(&mut self, request: &Request) -> Result<Vec<HostStatus>, CommandError> {
+        Ok(match self.call(request, Retry::Always)? {
+            Some(ResponseResult::StartMaintenanceResult(found)) => found.statuses,
+            Some(ResponseResult::DrainHostsResult(found)) => found.statuses,
+            Some(ResponseResult::MaintenanceStatusResult(found)) => found.statuses,
+            Some(ResponseResult::EndMaintenanceResult(found)) => found.statuses,
+            _ => Vec::new(),
+        })
     }
 
     pub(super) fn start_maintenance(
@@ -79,7 +71,7 @@ impl Admin<'_, '_> {
     ) -> Result<Vec<HostStatus>, CommandError> {
         let hosts = wire(hosts);
         let request = Request::StartMaintenance(Box::new(StartMaintenance { hosts }));
-        self.on_hosts(&request, Retry::Always)
+        self.on_hosts(&request)
     }
 
     pub(super) fn drain_hosts(
@@ -87,10 +79,7 @@ impl Admin<'_, '_> {
         hosts: &BTreeSet<String>,
     ) -> Result<Vec<HostStatus>, CommandError> {
         let hosts = wire(hosts);
-        self.on_hosts(
-            &Request::DrainHosts(Box::new(DrainHosts { hosts })),
-            Retry::Always,
-        )
+        self.on_hosts(&Request::DrainHosts(Box::new(DrainHosts { hosts })))
     }
 
     pub(super) fn maintenance_status(
@@ -99,7 +88,7 @@ impl Admin<'_, '_> {
     ) -> Result<Vec<HostStatus>, CommandError> {
         let hosts = wire(hosts);
         let request = Request::MaintenanceStatus(Box::new(MaintenanceStatus { hosts }));
-        self.on_hosts(&request, Retry::Always)
+        self.on_hosts(&request)
     }
 
     /// Warns of hosts that the scheduler does not know.
@@ -133,7 +122,7 @@ pub(super) fn activate(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> Admi
     let request = Request::EndMaintenance(Box::new(EndMaintenance {
         hosts: wire(&hosts),
     }));
-    admin.on_hosts(&request, Retry::Always)?;
+    admin.on_hosts(&request)?;
     let known = admin.maintenance_status(&hosts)?;
     admin.warn_of_unknown(&hosts, &known);
     for status in known {
@@ -178,7 +167,7 @@ pub(super) fn sla_drain(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> Adm
         default_sla_policy: Some(SlaPolicy::PercentageSlaPolicy(policy)),
         timeout_secs: span("force_drain_timeout", 7 * 86_400)?,
     }));
-    let known = admin.on_hosts(&request, Retry::Always)?;
+    let known = admin.on_hosts(&request)?;
     admin.warn_of_unknown(&hosts, &known);
     Ok(())
 }

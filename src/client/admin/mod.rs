@@ -16,11 +16,13 @@ mod tests;
 
 use super::context::{Context, RealTime, Settings};
 use super::exit::{CommandError, Exit};
-use super::scheduler::{Retry, Transport, details};
+use super::scheduler::{Retry, details};
 use super::session::{Connect, Session};
 use super::zookeeper;
 use aurora_base::rng::Rng;
 use aurora_thrift::api::{Response, ResponseCode, ResponseResult};
+use aurora_thrift::api::{ScheduleStatus, ScheduleStatusResult, ScheduledTask, TaskQuery};
+use aurora_thrift::service::GetTasksWithoutConfigs;
 use aurora_thrift::service::Request;
 use command::{Invocation, ParsedCommand};
 use std::io::Write;
@@ -37,10 +39,7 @@ fn fail(message: impl Into<String>) -> CommandError {
 /// name; everything else comes from the environment.
 pub fn main(args: &[String], out: &mut dyn Write, err: &mut dyn Write) -> u8 {
     let mut world = Context::new(out, err, &RealTime, Settings::from_env());
-    let connect = |uri: &str, settings: &Settings| -> Box<dyn Transport> {
-        zookeeper::transport(uri, settings)
-    };
-    run(args, &mut world, &connect)
+    run(args, &mut world, &zookeeper::transport)
 }
 
 /// Runs the tool in a given world and returns its exit status.
@@ -121,6 +120,26 @@ impl Admin<'_, '_> {
     ) -> Result<Option<ResponseResult>, CommandError> {
         self.call_for_all(request, repeat)
             .map(|response| response.result)
+    }
+
+    /// Sends a read-only request. Returns `None` if the response holds no result of type `T`.
+    fn query<T: TryFrom<ResponseResult>>(
+        &mut self,
+        request: &Request,
+    ) -> Result<Option<T>, CommandError> {
+        let result = self.call(request, Retry::Always)?;
+        Ok(result.and_then(|result| result.try_into().ok()))
+    }
+
+    /// Returns the tasks that are in one of these states, without their executor data.
+    fn tasks_in(&mut self, states: &[ScheduleStatus]) -> Result<Vec<ScheduledTask>, CommandError> {
+        let query = Some(TaskQuery {
+            statuses: states.to_vec(),
+            ..TaskQuery::default()
+        });
+        let request = Request::GetTasksWithoutConfigs(Box::new(GetTasksWithoutConfigs { query }));
+        let found: ScheduleStatusResult = self.query(&request)?.unwrap_or_default();
+        Ok(found.tasks)
     }
 
     /// Like [`Admin::call`], but returns the whole response.

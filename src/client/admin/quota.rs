@@ -4,7 +4,8 @@ use super::command::ParsedCommand;
 use super::{Admin, AdminResult, fail};
 use crate::exit::CommandError;
 use crate::scheduler::Retry;
-use aurora_thrift::api::{Resource, ResourceAggregate, ResponseResult};
+use aurora_thrift::api::GetQuotaResult;
+use aurora_thrift::api::{Resource, ResourceAggregate};
 use aurora_thrift::service::{GetQuota, Request, SetQuota};
 
 /// CPUs in cores, memory and disk in MB.
@@ -66,9 +67,8 @@ pub(super) fn increase(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> Admi
     let request = Request::GetQuota(Box::new(GetQuota {
         owner_role: Some(role.to_owned()),
     }));
-    let Some(ResponseResult::GetQuotaResult(found)) = admin.call(&request, Retry::Always)? else {
-        return Err(fail("the scheduler's reply holds no quota"));
-    };
+    let found: Option<GetQuotaResult> = admin.query(&request)?;
+    let found = found.ok_or_else(|| CommandError::missing("quota"))?;
     let mut sum = more;
     for resource in found.quota.map(|quota| quota.resources).unwrap_or_default() {
         match resource {
@@ -78,11 +78,7 @@ pub(super) fn increase(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> Admi
             Resource::NamedPort(_) | Resource::NumGpus(_) => {}
         }
     }
-    let Amounts {
-        cpu,
-        ram_mb,
-        disk_mb,
-    } = sum;
+    let (cpu, ram_mb, disk_mb) = (sum.cpu, sum.ram_mb, sum.disk_mb);
     admin.info(&format!(
         "Setting quota for user:{role} cpu:{cpu:?} ram:{ram_mb} disk:{disk_mb}"
     ));

@@ -4,9 +4,10 @@ use super::command::ParsedCommand;
 use super::{Admin, AdminResult, fail};
 use crate::exit::CommandError;
 use crate::scheduler::Retry;
-use aurora_thrift::api::{ACTIVE_STATES, ResponseResult, TaskQuery};
+use aurora_thrift::api::{ACTIVE_STATES, TaskQuery};
+use aurora_thrift::api::{ListBackupsResult, QueryRecoveryResult, ScheduledTask};
 use aurora_thrift::service::{
-    DeleteRecoveryTasks, GetTasksWithoutConfigs, NoArguments, QueryRecovery, Request, StageRecovery,
+    DeleteRecoveryTasks, NoArguments, QueryRecovery, Request, StageRecovery,
 };
 use std::time::Duration;
 
@@ -32,11 +33,7 @@ pub(super) fn unload(admin: &mut Admin<'_, '_>) -> AdminResult {
 
 pub(super) fn list_backups(admin: &mut Admin<'_, '_>) -> AdminResult {
     let request = Request::ListBackups(Box::new(NoArguments));
-    let result = admin.call(&request, Retry::Always)?;
-    let mut backups = match result {
-        Some(ResponseResult::ListBackupsResult(found)) => found.backups,
-        _ => Vec::new(),
-    };
+    let ListBackupsResult { mut backups } = admin.query(&request)?.unwrap_or_default();
     backups.sort();
     admin.print(&format!("{} available backups:", backups.len()));
     for backup in backups {
@@ -59,11 +56,7 @@ pub(super) fn restore(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> Admin
         backup_id: Some(backup_id.clone()),
     }));
     let staged = admin.call_for_all(&stage, Retry::ById)?;
-    let result = admin.call(&active_tasks(), Retry::Always)?;
-    let tasks = match result {
-        Some(ResponseResult::QueryRecoveryResult(found)) => found.tasks.len(),
-        _ => 0,
-    };
+    let tasks = staged_tasks(admin)?.len();
     admin.print(&format!(
         "{backup_id} has {tasks} active task(s). Those that still run go on; the others are started \
          again. All changes made after the backup are lost."
@@ -118,15 +111,8 @@ fn is_confirmed(admin: &mut Admin<'_, '_>) -> Option<bool> {
 fn wait_for_leader(admin: &mut Admin<'_, '_>) -> Result<usize, CommandError> {
     // The old leader is ending, but its port may stay open for a moment.
     admin.session.world.time().sleep(Duration::from_millis(500));
-    let active = Request::GetTasksWithoutConfigs(Box::new(GetTasksWithoutConfigs {
-        query: Some(TaskQuery {
-            statuses: ACTIVE_STATES.to_vec(),
-            ..TaskQuery::default()
-        }),
-    }));
-    match admin.call(&active, Retry::Always) {
-        Ok(Some(ResponseResult::ScheduleStatusResult(found))) => Ok(found.tasks.len()),
-        Ok(_) => Ok(0),
+    match admin.tasks_in(ACTIVE_STATES) {
+        Ok(tasks) => Ok(tasks.len()),
         Err(error) => Err(fail(format!(
             "the backup is in the log, but no scheduler serves it yet: start the schedulers again (a \
              supervisor does), they begin with the backup. {}",
@@ -135,21 +121,18 @@ fn wait_for_leader(admin: &mut Admin<'_, '_>) -> Result<usize, CommandError> {
     }
 }
 
-fn active_tasks() -> Request {
-    Request::QueryRecovery(Box::new(QueryRecovery {
-        query: Some(TaskQuery {
-            statuses: ACTIVE_STATES.to_vec(),
-            ..TaskQuery::default()
-        }),
-    }))
+fn staged_tasks(admin: &mut Admin<'_, '_>) -> Result<Vec<ScheduledTask>, CommandError> {
+    let query = Some(TaskQuery {
+        statuses: ACTIVE_STATES.to_vec(),
+        ..TaskQuery::default()
+    });
+    let request = Request::QueryRecovery(Box::new(QueryRecovery { query }));
+    let found: QueryRecoveryResult = admin.query(&request)?.unwrap_or_default();
+    Ok(found.tasks)
 }
 
 pub(super) fn print_tasks(admin: &mut Admin<'_, '_>) -> AdminResult {
-    let result = admin.call(&active_tasks(), Retry::Always)?;
-    let tasks = match result {
-        Some(ResponseResult::QueryRecoveryResult(found)) => found.tasks,
-        _ => Vec::new(),
-    };
+    let tasks = staged_tasks(admin)?;
     admin.info("Role\tJob\tShard\tStatus\tTask ID");
     for task in tasks {
         let status = task.status.map_or("", |status| status.name());

@@ -8,10 +8,8 @@ use super::hosts::{lines, listed, named};
 use super::{Admin, AdminResult, fail};
 use crate::duration::Span;
 use crate::exit::CommandError;
-use crate::scheduler::Retry;
 use crate::uptime::{LIVE_STATES, share_up, uptimes};
-use aurora_thrift::api::{ResponseResult, ScheduledTask, TaskQuery};
-use aurora_thrift::service::{GetTasksWithoutConfigs, Request};
+use aurora_thrift::api::ScheduledTask;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The percentage of a job's instances that must stay up, and the uptime from which on an instance
@@ -59,16 +57,7 @@ pub(super) struct Domain {
 impl Domain {
     /// Loads the tasks from the scheduler.
     pub(super) fn load(admin: &mut Admin<'_, '_>, min_count: usize) -> Result<Self, CommandError> {
-        let request = Request::GetTasksWithoutConfigs(Box::new(GetTasksWithoutConfigs {
-            query: Some(TaskQuery {
-                statuses: LIVE_STATES.to_vec(),
-                ..TaskQuery::default()
-            }),
-        }));
-        let tasks = match admin.call(&request, Retry::Always)? {
-            Some(ResponseResult::ScheduleStatusResult(found)) => found.tasks,
-            _ => Vec::new(),
-        };
+        let tasks = admin.tasks_in(LIVE_STATES)?;
         let now = admin.session.world.time().wall();
         let mut of_job: BTreeMap<String, Vec<&ScheduledTask>> = BTreeMap::new();
         let mut hosts: BTreeMap<String, BTreeMap<String, BTreeSet<i32>>> = BTreeMap::new();
@@ -237,16 +226,8 @@ pub(super) fn list_safe_domain(admin: &mut Admin<'_, '_>, given: &ParsedCommand)
             }
             let here = BTreeSet::from([host.clone()]);
             for fate in domain.without(&here, limit, &own) {
-                let SlaImpact {
-                    job,
-                    percentage,
-                    limit,
-                    ..
-                } = fate;
-                admin.print(&format!(
-                    "{host}\t{job}\t{percentage:.2}\t{}",
-                    limit.seconds
-                ));
+                let (job, percentage, seconds) = (fate.job, fate.percentage, fate.limit.seconds);
+                admin.print(&format!("{host}\t{job}\t{percentage:.2}\t{seconds}"));
             }
         }
     }

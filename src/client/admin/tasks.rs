@@ -6,9 +6,9 @@ use super::{Admin, AdminResult, fail};
 use crate::exit::CommandError;
 use crate::scheduler::Retry;
 use aurora_base::terminal;
+use aurora_thrift::api::ScheduleStatusResult;
 use aurora_thrift::api::{
-    ACTIVE_STATES, ExplicitReconciliationSettings, ResponseResult, ScheduleStatus, ScheduledTask,
-    TaskQuery,
+    ACTIVE_STATES, ExplicitReconciliationSettings, ScheduleStatus, ScheduledTask, TaskQuery,
 };
 use aurora_thrift::protocol::plain_json;
 use aurora_thrift::service::{
@@ -91,11 +91,8 @@ pub(super) fn query(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> AdminRe
     } else {
         Request::GetTasksWithoutConfigs(Box::new(GetTasksWithoutConfigs { query }))
     };
-    let tasks = match admin.call(&request, Retry::Always)? {
-        Some(ResponseResult::ScheduleStatusResult(found)) => found.tasks,
-        _ => Vec::new(),
-    };
-    for task in &tasks {
+    let found: ScheduleStatusResult = admin.query(&request)?.unwrap_or_default();
+    for task in &found.tasks {
         let line = show(format, &flat(task)).map_err(fail)?;
         admin.session.world.print_raw(&line);
     }

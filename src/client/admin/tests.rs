@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::context::Time;
+use crate::scheduler::Transport;
 use crate::scheduler::{Reply, TransportError};
 use aurora_base::clock::{Instant, Timestamp};
 use aurora_thrift::api::{

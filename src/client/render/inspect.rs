@@ -1,25 +1,20 @@
 //! Formats a job for `job inspect`.
 
 use serde_json::Value;
-use std::fmt::Write;
-
-const STRINGS: &str = "strings take all that is written";
 
 /// Formats a job, given as JSON.
 pub fn text(job: &Value) -> String {
-    let mut out = String::new();
+    let mut out = Vec::new();
     job_level(&mut out, job);
     task_level(&mut out, &job["task"]);
     for process in list(&job["task"]["processes"]) {
         self::process(&mut out, process);
     }
-    // The caller ends the last line.
-    out.pop();
-    out
+    out.join("\n")
 }
 
-fn job_level(out: &mut String, job: &Value) {
-    let mut line = |text: String| writeln!(out, "{text}").expect(STRINGS);
+fn job_level(out: &mut Vec<String>, job: &Value) {
+    let mut line = |text: String| out.push(text);
     line("Job level information".to_owned());
     line(format!("  name:       {}", quoted(&job["name"])));
     line(format!("  role:       {}", quoted(&job["role"])));
@@ -53,8 +48,8 @@ fn job_level(out: &mut String, job: &Value) {
     line(String::new());
 }
 
-fn task_level(out: &mut String, task: &Value) {
-    let mut line = |text: String| writeln!(out, "{text}").expect(STRINGS);
+fn task_level(out: &mut Vec<String>, task: &Value) {
+    let mut line = |text: String| out.push(text);
     line("Task level information".to_owned());
     line(format!("  name: {}", quoted(&task["name"])));
     let constraints = list(&task["constraints"]);
@@ -68,8 +63,8 @@ fn task_level(out: &mut String, task: &Value) {
     line(String::new());
 }
 
-fn process(out: &mut String, process: &Value) {
-    let mut line = |text: String| writeln!(out, "{text}").expect(STRINGS);
+fn process(out: &mut Vec<String>, process: &Value) {
+    let mut line = |text: String| out.push(text);
     line(format!("Process {}:", quoted(&process["name"])));
     for property in ["daemon", "ephemeral", "final"] {
         if process[property] == Value::Bool(true) {

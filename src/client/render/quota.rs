@@ -33,29 +33,18 @@ pub fn text(quota: &GetQuotaResult) -> String {
 }
 
 fn amounts(out: &mut String, aggregate: Option<&ResourceAggregate>) {
-    let resources = aggregate
-        .map(|a| a.resources.as_slice())
-        .unwrap_or_default();
-    let rank = |r: &Resource| match r {
-        Resource::NumCpus(_) => 0,
-        Resource::RamMb(_) => 1,
-        Resource::DiskMb(_) => 2,
-        Resource::NamedPort(_) => 3,
-        Resource::NumGpus(_) => 4,
-    };
-    let mut sorted: Vec<&Resource> = resources.iter().collect();
-    sorted.sort_by_key(|r| rank(r));
-    for resource in sorted {
-        let line = match resource {
-            Resource::NumCpus(n) => format!("CPU: {n:?} core(s)"),
-            Resource::RamMb(n) => format!("RAM: {n} MB"),
-            Resource::DiskMb(n) => format!("Disk: {n} MB"),
-            Resource::NamedPort(name) => format!("Port: {name}"),
-            Resource::NumGpus(n) => format!("GPU: {n} GPU(s)"),
-        };
-        out.push_str("\n  ");
-        out.push_str(&line);
-    }
+    let all = aggregate.iter().flat_map(|it| &it.resources);
+    let mut lines: Vec<_> = all
+        .map(|resource| match resource {
+            Resource::NumCpus(n) => (0, format!("\n  CPU: {n:?} core(s)")),
+            Resource::RamMb(n) => (1, format!("\n  RAM: {n} MB")),
+            Resource::DiskMb(n) => (2, format!("\n  Disk: {n} MB")),
+            Resource::NamedPort(name) => (3, format!("\n  Port: {name}")),
+            Resource::NumGpus(n) => (4, format!("\n  GPU: {n} GPU(s)")),
+        })
+        .collect();
+    lines.sort_by_key(|(rank, _)| *rank);
+    out.extend(lines.into_iter().map(|(_, line)| line));
 }
 
 /// Formats a quota as JSON on one line.

@@ -11,7 +11,7 @@ pub fn list(session: &mut Session<'_, '_>, args: &ConfigList) -> Outcome {
     let request = session.load_request(&source, None);
     let keys = jobfile::list(&request).map_err(|error| {
         let message = format!("Error loading configuration file: {error}");
-        CommandError::new(Exit::CommandFailure, message)
+        CommandError::failure(message)
     })?;
     if keys.is_empty() {
         let file = args.config_file.display();

@@ -20,12 +20,9 @@ pub fn create(session: &mut Session<'_, '_>, args: &Create) -> Outcome {
     let source = JobSource::new(&args.config_file, &args.bind, args.read_json);
     let job = session.load_job(key, &source)?;
     if job.config.cron_schedule.is_some() {
-        return Err(CommandError::new(
-            Exit::CommandFailure,
-            format!(
-                "{key} is a cron job: use \"aurora cron schedule\" instead of \"aurora job create\""
-            ),
-        ));
+        return Err(CommandError::failure(format!(
+            "{key} is a cron job: use \"aurora cron schedule\" instead of \"aurora job create\""
+        )));
     }
     session
         .world
@@ -47,21 +44,17 @@ pub fn create(session: &mut Session<'_, '_>, args: &Create) -> Outcome {
     if PRIVILEGED_ROLES.contains(&key.job.role())
         && let Some(message) = first_launch_failure(session, key)?
     {
-        return Err(CommandError::new(
-            Exit::CommandFailure,
-            format!(
-                "{key} was created, but its task cannot start: {message}\n\
+        return Err(CommandError::failure(format!(
+            "{key} was created, but its task cannot start: {message}\n\
                  A job runs as the user that its role names. To use an unprivileged user instead, run \
                  \"aurora job killall {key}\" and create the job with that role."
-            ),
-        ));
+        )));
     }
     wait_until(session, key, None, args.wait_until)?;
     if session.tasks(key, &[], None, Exit::Api)?.is_empty() {
-        return Err(CommandError::new(
-            Exit::CommandFailure,
-            format!("Error occurred while creating job {key}"),
-        ));
+        return Err(CommandError::failure(format!(
+            "Error occurred while creating job {key}"
+        )));
     }
     session
         .world

@@ -4,9 +4,9 @@ use crate::args::{CronDeschedule, CronSchedule, CronShow, CronStart};
 use crate::convert;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::hooks::HookedCall;
-use crate::scheduler::{COMMAND_FAILURE, Retry};
+use crate::scheduler::Retry;
 use crate::session::{JobSource, Session};
-use aurora_thrift::api::ResponseResult;
+use aurora_thrift::api::GetJobsResult;
 use aurora_thrift::service::{DescheduleCronJob, GetJobs, Request, ScheduleCronJob, StartCronJob};
 use serde_json::json;
 
@@ -16,13 +16,10 @@ pub fn schedule(session: &mut Session<'_, '_>, args: &CronSchedule) -> Outcome {
     let source = JobSource::new(&args.config_file, &args.bind, args.read_json);
     let job = session.load_job(key, &source)?;
     if job.config.cron_schedule.is_none() {
-        return Err(CommandError::new(
-            Exit::CommandFailure,
-            format!(
-                "{key} has no cron_schedule: use \"aurora job create\" instead of \
+        return Err(CommandError::failure(format!(
+            "{key} has no cron_schedule: use \"aurora job create\" instead of \
                  \"aurora cron schedule\""
-            ),
-        ));
+        )));
     }
     let request = Request::ScheduleCronJob(Box::new(ScheduleCronJob {
         description: Some(job.config.clone()),
@@ -74,17 +71,10 @@ pub fn show(session: &mut Session<'_, '_>, args: &CronShow) -> Outcome {
     let request = Request::GetJobs(Box::new(GetJobs {
         owner_role: Some(key.job.role().to_owned()),
     }));
-    let heading = (Exit::Api, COMMAND_FAILURE);
-    let result = session.demand(&key.cluster, &request, Retry::Always, heading)?;
+    let jobs: GetJobsResult = session.query(&key.cluster, &request)?.unwrap_or_default();
     let wanted = Some(convert::job_key(&key.job));
-    let schedule = match result {
-        Some(ResponseResult::GetJobsResult(jobs)) => {
-            let mut found = jobs.configs.into_iter().filter(|job| job.key == wanted);
-            found.find_map(|job| job.cron_schedule)
-        }
-        _ => None,
-    };
-    let Some(schedule) = schedule else {
+    let mut found = jobs.configs.into_iter().filter(|job| job.key == wanted);
+    let Some(schedule) = found.find_map(|job| job.cron_schedule) else {
         let message = format!("No cron entry found for job {key}");
         return Err(CommandError::parameter(message));
     };

@@ -7,9 +7,9 @@ use crate::exit::{CommandError, Exit, Outcome};
 use crate::key::ClusterJob;
 use crate::render::diff::{dump, ranges};
 use crate::render::fields::{self, differences};
-use crate::scheduler::{COMMAND_FAILURE, Retry};
 use crate::session::{JobSource, Session};
-use aurora_thrift::api::{ConfigGroup, ResponseResult, TaskConfig};
+use aurora_thrift::api::ConfigSummaryResult;
+use aurora_thrift::api::{ConfigGroup, TaskConfig};
 use aurora_thrift::service::{GetConfigSummary, Request};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,14 +38,8 @@ fn remote_groups(
     let request = Request::GetConfigSummary(Box::new(GetConfigSummary {
         job: Some(convert::job_key(&key.job)),
     }));
-    let heading = (Exit::Api, COMMAND_FAILURE);
-    let result = session.demand(&key.cluster, &request, Retry::Always, heading)?;
-    Ok(match result {
-        Some(ResponseResult::ConfigSummaryResult(result)) => {
-            result.summary.map(|s| s.groups).unwrap_or_default()
-        }
-        _ => Vec::new(),
-    })
+    let result: Option<ConfigSummaryResult> = session.query(&key.cluster, &request)?;
+    Ok(result.and_then(|it| it.summary).unwrap_or_default().groups)
 }
 
 /// What becomes of each instance.
@@ -115,24 +109,19 @@ fn show(
         session.world.answer(&text);
         return Ok(());
     }
-    session.world.print("This job update will:");
+    let world = &mut *session.world;
+    world.print("This job update will:");
     if !change.add.is_empty() {
-        session
-            .world
-            .print(&format!("add instances: {}", ranges(&change.add)));
+        world.print(&format!("add instances: {}", ranges(&change.add)));
     }
     if !change.remove.is_empty() {
-        session
-            .world
-            .print(&format!("remove instances: {}", ranges(&change.remove)));
+        world.print(&format!("remove instances: {}", ranges(&change.remove)));
     }
-    let viewer = session.world.settings.diff_viewer.clone();
+    let viewer = world.settings.diff_viewer.clone();
     for (remote, (config, instances)) in &change.update {
-        session
-            .world
-            .print(&format!("update instances: {}", ranges(instances)));
-        session.world.print("with diff:\n");
-        let world = &mut session.world;
+        world.print(&format!("update instances: {}", ranges(instances)));
+        world.print("with diff:\n");
+
         match &viewer {
             // The viewer may add colours; its input is already escaped.
             Some(viewer) => world.print_raw(&compare(viewer, remote, &dump(local))?),
@@ -140,7 +129,7 @@ fn show(
         }
     }
     if !change.unchanged.is_empty() {
-        session.world.print(&format!(
+        world.print(&format!(
             "not change instances: {}",
             ranges(&change.unchanged)
         ));
@@ -157,9 +146,7 @@ fn temp_file(text: &str) -> std::io::Result<NamedTempFile> {
 
 /// What the user's program says of two texts.
 fn compare(program: &str, remote: &str, local: &str) -> Result<String, CommandError> {
-    let failed = |reason: String| {
-        CommandError::new(Exit::CommandFailure, format!("{program} failed: {reason}"))
-    };
+    let failed = |reason: String| CommandError::failure(format!("{program} failed: {reason}"));
     let mut words = program.split_whitespace();
     let name = words
         .next()

@@ -201,15 +201,14 @@ fn kill_in_batches(
             .complain(&format!("Instances {late} were not killed in time"));
         errors += 1;
         if errors > order.max_total_failures {
-            return Err(CommandError::new(
-                Exit::CommandFailure,
+            return Err(CommandError::failure(
                 "Exceeded maximum number of errors while killing instances",
             ));
         }
     }
     if errors > 0 {
         let message = "Errors occurred while killing instances";
-        return Err(CommandError::new(Exit::CommandFailure, message));
+        return Err(CommandError::failure(message));
     }
     Ok(())
 }

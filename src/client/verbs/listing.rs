@@ -5,10 +5,10 @@ use crate::exit::{CommandError, Exit, Outcome};
 use crate::key::{ClusterJob, PartialKey};
 use crate::pending;
 use crate::render::status::{self, JobTasks};
-use crate::scheduler::{COMMAND_FAILURE, Retry};
 use crate::session::Session;
 use aurora_model::JobKey;
-use aurora_thrift::api::{JobKey as ApiKey, ResponseResult};
+use aurora_thrift::api::GetJobsResult;
+use aurora_thrift::api::JobKey as ApiKey;
 use aurora_thrift::service::{GetJobs, Request};
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -95,11 +95,7 @@ fn matching(
     }));
     let mut found = BTreeSet::new();
     for cluster in clusters {
-        let heading = (Exit::Api, COMMAND_FAILURE);
-        let result = session.demand(&cluster, &request, Retry::Always, heading)?;
-        let Some(ResponseResult::GetJobsResult(jobs)) = result else {
-            continue;
-        };
+        let jobs: GetJobsResult = session.query(&cluster, &request)?.unwrap_or_default();
         let keys = jobs
             .configs
             .iter()

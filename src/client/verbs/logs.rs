@@ -9,7 +9,6 @@ use crate::context::Context;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::key::InstanceSpec;
 use crate::render::logs::{Names, Printer};
-use crate::scheduler::{COMMAND_FAILURE, Retry};
 use crate::session::{Session, instance_of, show_instances, task_query};
 use aurora_base::clock::Instant;
 use aurora_model::job_data::JobData;
@@ -17,7 +16,8 @@ use aurora_protocol::task_calls::{
     LOG_BYTES_MAX, LogPosition, LogQuery, LogStart, LogState, Output, TaskCall, TaskLog,
     TaskPosition, TaskResponse,
 };
-use aurora_thrift::api::{ACTIVE_STATES, ResponseResult, ScheduledTask, TaskQuery};
+use aurora_thrift::api::ScheduleStatusResult;
+use aurora_thrift::api::{ACTIVE_STATES, ScheduledTask, TaskQuery};
 use aurora_thrift::service::{GetTasksStatus, Request};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
@@ -435,9 +435,7 @@ fn names(
         ..task_query(&args.key.key.job, &[], args.key.instances.as_ref())
     };
     let request = Request::GetTasksStatus(Box::new(GetTasksStatus { query: Some(query) }));
-    let heading = (Exit::Api, COMMAND_FAILURE);
-    let found = session.demand(&args.key.key.cluster, &request, Retry::Always, heading)?;
-    if let Some(ResponseResult::ScheduleStatusResult(found)) = found {
+    if let Some(found) = session.query::<ScheduleStatusResult>(&args.key.key.cluster, &request)? {
         let processes = found.tasks.iter().flat_map(processes);
         let processes: BTreeSet<String> = processes.collect();
         if processes.len() != 1 {

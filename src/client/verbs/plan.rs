@@ -8,12 +8,12 @@ use crate::plans::{Plan, fingerprint};
 use crate::render::diff::ranges;
 use crate::render::fields::{self, differences};
 use crate::render::to_json;
-use crate::scheduler::{COMMAND_FAILURE, Retry};
 use crate::session::{JobSource, Session};
 use aurora_base::rng::Rng;
+use aurora_thrift::api::PopulateJobResult;
 use aurora_thrift::api::{
     ConfigGroup, GetJobUpdateDiffResult, JobConfiguration, JobUpdateInstructions, JobUpdateRequest,
-    Metadata, Range, ResponseResult, TaskConfig,
+    Metadata, Range, TaskConfig,
 };
 use aurora_thrift::service::{GetJobUpdateDiff, PopulateJobConfig, Request};
 use serde_json::{Value, json};
@@ -108,7 +108,7 @@ impl Intent {
             let message = format!(
                 "{key} is a cron job: use \"aurora cron schedule\" instead of \"aurora update start\""
             );
-            return Err(CommandError::new(Exit::CommandFailure, message));
+            return Err(CommandError::failure(message));
         }
         let settings = job.update.as_ref().map_err(|reason| {
             let message = format!("Error loading configuration: {reason}");
@@ -176,7 +176,7 @@ impl Intent {
             "The {what} has changed since the plan was made, and nothing was done. \
              Look at a new one: aurora job plan"
         );
-        Err(CommandError::new(Exit::CommandFailure, message))
+        Err(CommandError::failure(message))
     }
 }
 
@@ -227,25 +227,18 @@ pub fn update_diff(
     let request = Request::GetJobUpdateDiff(Box::new(GetJobUpdateDiff {
         request: Some(update.request.clone()),
     }));
-    let heading = (Exit::Api, COMMAND_FAILURE);
-    match session.demand(cluster, &request, Retry::Always, heading)? {
-        Some(ResponseResult::GetJobUpdateDiffResult(mut diff)) => {
-            // Sets come in any order.
-            for groups in [
-                &mut diff.add,
-                &mut diff.remove,
-                &mut diff.update,
-                &mut diff.unchanged,
-            ] {
-                groups.sort_by_key(|group| instances(std::slice::from_ref(group)).first().copied());
-            }
-            Ok(diff)
-        }
-        _ => Err(CommandError::new(
-            Exit::Unknown,
-            "the scheduler's reply holds no difference",
-        )),
+    let diff: Option<GetJobUpdateDiffResult> = session.query(cluster, &request)?;
+    let mut diff = diff.ok_or_else(|| CommandError::missing("difference"))?;
+    // Sets come in any order.
+    for groups in [
+        &mut diff.add,
+        &mut diff.remove,
+        &mut diff.update,
+        &mut diff.unchanged,
+    ] {
+        groups.sort_by_key(|group| instances(std::slice::from_ref(group)).first().copied());
     }
+    Ok(diff)
 }
 
 /// Returns the configuration that the scheduler makes of a job's.
@@ -261,16 +254,9 @@ pub fn populated(
     let request = Request::PopulateJobConfig(Box::new(PopulateJobConfig {
         description: Some(configuration),
     }));
-    let heading = (Exit::Api, COMMAND_FAILURE);
-    let result = session.demand(cluster, &request, Retry::Always, heading)?;
-    let config = match result {
-        Some(ResponseResult::PopulateJobResult(result)) => result.task_config,
-        _ => None,
-    };
-    config.ok_or_else(|| {
-        let message = "the scheduler's reply holds no task description";
-        CommandError::new(Exit::Unknown, message)
-    })
+    let result: Option<PopulateJobResult> = session.query(cluster, &request)?;
+    let config = result.and_then(|result| result.task_config);
+    config.ok_or_else(|| CommandError::missing("task description"))
 }
 
 /// Returns the instances of some groups.

@@ -107,10 +107,9 @@ fn rolling(
         }
         if i64::try_from(given_up.len()).unwrap_or(i64::MAX) > args.max_total_failures {
             let shown = show_instances(&given_up);
-            return Err(CommandError::new(
-                Exit::CommandFailure,
-                format!("Restart of job {key} stopped: instances {shown} failed too often"),
-            ));
+            return Err(CommandError::failure(format!(
+                "Restart of job {key} stopped: instances {shown} failed too often"
+            )));
         }
     }
     Ok(())

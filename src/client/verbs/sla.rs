@@ -1,7 +1,6 @@
 //! `aurora sla`.
 
 use crate::args::{JobUptime, TaskUpCount};
-use crate::duration::Span;
 use crate::exit::{Exit, Outcome};
 use crate::session::Session;
 use crate::uptime::{LIVE_STATES, reached, share_up, uptimes};
@@ -33,25 +32,17 @@ pub fn job_uptime(session: &mut Session<'_, '_>, args: &JobUptime) -> Outcome {
 pub fn task_up_count(session: &mut Session<'_, '_>, args: &TaskUpCount) -> Outcome {
     let tasks = session.tasks(&args.job, LIVE_STATES, None, Exit::Api)?;
     let uptimes = uptimes(&tasks, session.world.time().wall());
+    let shares = args.durations.0.iter().map(|duration| {
+        let seconds = i64::try_from(duration.0).unwrap_or(i64::MAX);
+        (duration, share_up(&uptimes, seconds, uptimes.len()))
+    });
     if session.world.json {
-        let share = |it: &Span| {
-            let seconds = i64::try_from(it.0).unwrap_or(i64::MAX);
-            let share = share_up(&uptimes, seconds, uptimes.len());
-            json!({"seconds": it.0, "percent_up": share})
-        };
-        let text = args
-            .durations
-            .0
-            .iter()
-            .map(share)
-            .collect::<Value>()
-            .to_string();
-        session.world.answer(&text);
+        let all =
+            shares.map(|(duration, share)| json!({"seconds": duration.0, "percent_up": share}));
+        session.world.answer(&all.collect::<Value>().to_string());
         return Ok(Exit::Ok);
     }
-    for duration in &args.durations.0 {
-        let seconds = i64::try_from(duration.0).unwrap_or(i64::MAX);
-        let share = share_up(&uptimes, seconds, uptimes.len());
+    for (duration, share) in shares {
         session.world.print(&format!("{duration}\t- {share:.2} %"));
     }
     Ok(Exit::Ok)

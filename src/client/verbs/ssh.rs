@@ -103,7 +103,7 @@ fn words(options: Option<&String>) -> impl Iterator<Item = &str> {
 
 fn missing(program: &str, error: &std::io::Error) -> CommandError {
     let message = format!("cannot run {program}: {error}; is it installed?");
-    CommandError::new(Exit::CommandFailure, message)
+    CommandError::failure(message)
 }
 
 /// Runs a command beside each task. Failures there do not change the status, as with upstream.

@@ -10,13 +10,14 @@ use crate::pending;
 use crate::progress::Progress;
 use crate::render::diff::ranges;
 use crate::render::update as render;
-use crate::scheduler::{COMMAND_FAILURE, Retry, details, expect_ok};
+use crate::scheduler::{Retry, details, expect_ok};
 use crate::session::Session;
 use aurora_thrift::api::{
     ACTIVE_JOB_UPDATE_STATES, GetJobUpdateDiffResult, JobUpdateDetails, JobUpdateKey,
     JobUpdateQuery, JobUpdateStatus, JobUpdateSummary, Metadata, Response, ResponseCode,
     ResponseResult, ScheduleStatus, StartJobUpdateResult,
 };
+use aurora_thrift::api::{GetJobUpdateDetailsResult, GetJobUpdateSummariesResult};
 use aurora_thrift::service::{
     AbortJobUpdate, GetJobUpdateDetails, GetJobUpdateSummaries, PauseJobUpdate, Request,
     ResumeJobUpdate, RollbackJobUpdate, StartJobUpdate,
@@ -108,7 +109,7 @@ fn verify(
         "Job {key} changed while the update began, so the update is being rolled back. \
          Look at a new plan: aurora job plan"
     );
-    Err(CommandError::new(Exit::CommandFailure, message))
+    Err(CommandError::failure(message))
 }
 
 /// Returns the update that was started, or `None` if there is nothing to change.
@@ -167,42 +168,28 @@ pub enum Change {
 /// Aborts, pauses or resumes the active update of a job.
 pub fn change(
     session: &mut Session<'_, '_>,
-    key: &ClusterJob,
+    job: &ClusterJob,
     message: Option<&String>,
     change: Change,
 ) -> Outcome {
-    let update = require_active(session, key)?;
-    let (update, message) = (Some(update), message.cloned());
+    let (key, message) = (Some(require_active(session, job)?), message.cloned());
     let (request, verb, done) = match change {
         Change::Abort => {
-            let args = AbortJobUpdate {
-                key: update,
-                message,
-            };
-            let request = Request::AbortJobUpdate(Box::new(args));
+            let request = Request::AbortJobUpdate(Box::new(AbortJobUpdate { key, message }));
             (request, "abort", "Update has been aborted.")
         }
         Change::Pause => {
-            let args = PauseJobUpdate {
-                key: update,
-                message,
-            };
-            let request = Request::PauseJobUpdate(Box::new(args));
+            let request = Request::PauseJobUpdate(Box::new(PauseJobUpdate { key, message }));
             (request, "pause", "Update has been paused.")
         }
         Change::Resume => {
-            let args = ResumeJobUpdate {
-                key: update,
-                message,
-            };
-            let request = Request::ResumeJobUpdate(Box::new(args));
+            let request = Request::ResumeJobUpdate(Box::new(ResumeJobUpdate { key, message }));
             (request, "resume", "Update has been resumed.")
         }
     };
     let heading = format!("Failed to {verb} update due to error:");
-    let heading = (Exit::Api, heading.as_str());
-    session.demand(&key.cluster, &request, Retry::ById, heading)?;
-    session.world.report("job", key.to_string());
+    session.demand(&job.cluster, &request, Retry::ById, (Exit::Api, &heading))?;
+    session.world.report("job", job.to_string());
     session.world.print(done);
     Ok(Exit::Ok)
 }
@@ -256,9 +243,7 @@ fn wait_for(
             [_, _, ..] => return Err(ambiguous()),
         };
         let status = summary.state.as_ref().and_then(|state| state.status);
-        let status = status.ok_or_else(|| {
-            CommandError::new(Exit::Unknown, "the scheduler's reply holds no state")
-        })?;
+        let status = status.ok_or_else(|| CommandError::missing("state"))?;
         if last != Some(status) {
             // Remove the progress line before printing.
             progress = None;
@@ -392,15 +377,8 @@ fn update_details(
             ..JobUpdateQuery::default()
         }),
     }));
-    let heading = (Exit::Api, COMMAND_FAILURE);
-    Ok(
-        match session.demand(cluster, &request, Retry::Always, heading)? {
-            Some(ResponseResult::GetJobUpdateDetailsResult(result)) => {
-                result.details_list.into_iter().next()
-            }
-            _ => None,
-        },
-    )
+    let result: Option<GetJobUpdateDetailsResult> = session.query(cluster, &request)?;
+    Ok(result.and_then(|result| result.details_list.into_iter().next()))
 }
 
 fn named(key: &ClusterJob, id: &str) -> JobUpdateKey {
@@ -448,9 +426,6 @@ fn summaries(
     let request = Request::GetJobUpdateSummaries(Box::new(GetJobUpdateSummaries {
         job_update_query: Some(query),
     }));
-    let heading = (Exit::Api, COMMAND_FAILURE);
-    match session.demand(cluster, &request, Retry::Always, heading)? {
-        Some(ResponseResult::GetJobUpdateSummariesResult(result)) => Ok(result.update_summaries),
-        _ => Ok(Vec::new()),
-    }
+    let result: Option<GetJobUpdateSummariesResult> = session.query(cluster, &request)?;
+    Ok(result.unwrap_or_default().update_summaries)
 }
