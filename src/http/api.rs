@@ -3,6 +3,7 @@
 use super::access;
 use super::api_service::ApiCall;
 use super::extensions::{self, CloseConnection};
+use super::probe::redirect;
 use super::state::Shared;
 use aurora_access::Caller;
 use aurora_api::ApiReply;
@@ -46,9 +47,7 @@ fn allow_others(response: &mut Response, app: &Shared) {
 
 /// Redirects `GET /apibeta` to the list of methods.
 pub(super) async fn to_help(_: Request<Shared>) -> tide::Result {
-    let mut response = Response::new(303);
-    response.insert_header("location", "/apihelp/index.html");
-    Ok(response)
+    Ok(redirect(303, "/apihelp/index.html"))
 }
 
 pub(super) async fn json(request: Request<Shared>) -> tide::Result {

@@ -2,6 +2,7 @@
 
 use super::path;
 use super::probe::plain;
+use super::probe::redirect;
 use super::state::Shared;
 use super::vars::json_response;
 use aurora_base::frame;
@@ -11,7 +12,7 @@ use aurora_thrift::convert::task_config_to_wire;
 use aurora_thrift::protocol::plain_json;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
-use tide::{Request, Response};
+use tide::Request;
 
 /// A value of the API as JSON.
 pub(super) fn json_of(value: &impl Thrift) -> Value {
@@ -82,9 +83,7 @@ pub(super) async fn mname(request: Request<Shared>) -> tide::Result {
             let rest = request.param("forward").unwrap_or_default();
             let query = request.url().query();
             let query = query.map(|q| format!("?{q}")).unwrap_or_default();
-            let mut response = Response::new(307);
-            response.insert_header("location", format!("http://{host}:{port}/{rest}{query}"));
-            response
+            redirect(307, &format!("http://{host}:{port}/{rest}{query}"))
         }
         Err(why) => plain(404, why),
     })

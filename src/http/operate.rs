@@ -4,9 +4,10 @@ use super::extensions;
 use super::pages;
 use super::path;
 use super::probe::plain;
+use super::probe::redirect;
 use super::state::Shared;
 use log::LevelFilter;
-use tide::{Request, Response};
+use tide::Request;
 
 /// The name of the root logger, whose prefix is empty.
 const ROOT: &str = "root";
@@ -64,9 +65,7 @@ pub(super) async fn set_log_level(request: Request<Shared>) -> tide::Result {
         incoming.peer
     );
     request.state().config.log_levels.set_level(prefix, level);
-    let mut response = Response::new(303);
-    response.insert_header("location", "/logconfig");
-    Ok(response)
+    Ok(redirect(303, "/logconfig"))
 }
 
 /// Whether a text could be a log target: requests must not fill the table with anything else.
@@ -77,13 +76,8 @@ fn is_target(name: &str) -> bool {
 
 /// Parses upstream's names of levels. After INHERIT and unknown names, a shorter prefix decides.
 fn parse_level(word: &str) -> Option<LevelFilter> {
-    match word.to_ascii_uppercase().as_str() {
-        "OFF" => Some(LevelFilter::Off),
-        "ERROR" => Some(LevelFilter::Error),
-        "WARN" => Some(LevelFilter::Warn),
-        "INFO" => Some(LevelFilter::Info),
-        "DEBUG" => Some(LevelFilter::Debug),
-        "TRACE" | "ALL" => Some(LevelFilter::Trace),
-        _ => None,
+    if word.eq_ignore_ascii_case("ALL") {
+        return Some(LevelFilter::Trace);
     }
+    word.parse().ok()
 }

@@ -1,5 +1,6 @@
 //! Health checks for monitors and load balancers: alive, ready, leading.
 
+use super::state::is_serving;
 use super::state::{Leadership, Shared};
 use aurora_base::clock::{self, Instant};
 use aurora_engine::view::Lifecycle;
@@ -14,6 +15,13 @@ pub(super) fn plain(status: u16, body: impl Into<String>) -> Response {
     response.set_body(body.into().into_bytes());
     response.insert_header("content-type", PLAIN);
     response.insert_header("cache-control", "no-store");
+    response
+}
+
+/// A redirect with an empty body.
+pub(super) fn redirect(status: u16, location: &str) -> Response {
+    let mut response = Response::new(status);
+    response.insert_header("location", location);
     response
 }
 
@@ -79,17 +87,6 @@ pub(super) async fn ready(request: Request<Shared>) -> tide::Result {
     }
     text.push_str(if ready { "OK\n" } else { "NOT READY\n" });
     Ok(plain(if ready { 200 } else { 503 }, text))
-}
-
-/// Whether the tables can be read and changed in this state.
-pub(super) const fn is_serving(lifecycle: Lifecycle) -> bool {
-    match lifecycle {
-        Lifecycle::Active | Lifecycle::LeaderAwaitingRegistration => true,
-        Lifecycle::Dead
-        | Lifecycle::Idle
-        | Lifecycle::PreparingStorage
-        | Lifecycle::StoragePrepared => false,
-    }
 }
 
 pub(super) async fn leader_health(request: Request<Shared>) -> tide::Result {

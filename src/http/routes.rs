@@ -1,6 +1,8 @@
 //! The table of routes.
 
+use super::access::RouteGuard::{Free, Inside, Operate};
 use super::access::{self, RouteGuard};
+use super::probe::redirect;
 use super::state::Shared;
 use super::{
     api, cron, endpoints, graph, inspect, metrics, operate, pages, probe, tables, tasks, threads,
@@ -8,7 +10,7 @@ use super::{
 };
 use std::sync::Arc;
 use tide::http::Method;
-use tide::{Endpoint, Request, Response, Server};
+use tide::{Endpoint, Request, Server};
 
 /// Paths that only the leader can answer. Every scheduler answers the others for itself.
 const LEADER_ONLY: [&str; 19] = [
@@ -73,10 +75,15 @@ pub(super) struct Routes {
 
 impl Routes {
     fn at(&mut self, path: &'static str) -> RouteBuilder<'_> {
+        self.guarded(path, RouteGuard::Read)
+    }
+
+    /// Like [`Routes::at`], with another access requirement.
+    fn guarded(&mut self, path: &'static str, door: RouteGuard) -> RouteBuilder<'_> {
         RouteBuilder {
             routes: self,
             path,
-            door: RouteGuard::Read,
+            door,
         }
     }
 
@@ -118,11 +125,6 @@ struct RouteBuilder<'a> {
 }
 
 impl RouteBuilder<'_> {
-    /// Says what the methods that follow ask of their callers. Without it, they ask for leave to read.
-    fn door(self, door: RouteGuard) -> Self {
-        Self { door, ..self }
-    }
-
     /// `name` is how the `Allow` header lists the method.
     fn on(self, method: Method, name: &'static str, endpoint: impl Endpoint<Shared>) -> Self {
         let (endpoint, door) = (Arc::new(endpoint), self.door);
@@ -158,6 +160,7 @@ impl RouteBuilder<'_> {
 }
 
 pub(super) fn routes(app: Shared) -> Routes {
+    const JOB: &str = "/scheduler/:role/:environment/:job";
     let mut server = Routes {
         server: tide::with_state(app),
         table: Vec::new(),
@@ -180,10 +183,7 @@ pub(super) fn routes(app: Shared) -> Routes {
     server.at("/offers").get(tables::offers);
     server.at("/pendingtasks").get(tables::pending);
     server.at("/quotas").get(tables::quotas);
-    server
-        .at("/tasks")
-        .door(RouteGuard::Inside)
-        .post(tasks::call);
+    server.guarded("/tasks", Inside).post(tasks::call);
     server.at("/tiers").get(tables::tiers);
     server.at("/cron").get(cron::cron);
     server.at("/maintenance").get(tables::maintenance);
@@ -198,11 +198,8 @@ pub(super) fn routes(app: Shared) -> Routes {
     server
         .at("/scheduler/:role/:environment")
         .get(pages::environment);
-    server
-        .at("/scheduler/:role/:environment/:job")
-        .get(pages::job)
-        .door(RouteGuard::Inside)
-        .post(pages::act);
+    server.at(JOB).get(pages::job);
+    server.guarded(JOB, Inside).post(pages::act);
     server
         .at("/scheduler/:role/:environment/:job/:instance")
         .get(pages::instance);
@@ -210,18 +207,9 @@ pub(super) fn routes(app: Shared) -> Routes {
         .at("/scheduler/:role/:environment/:job/update/:id")
         .get(pages::update);
     server.at("/updates").get(pages::updates);
-    server
-        .at(pages::STYLE_PATH)
-        .door(RouteGuard::Free)
-        .get(pages::style);
-    server
-        .at(pages::SCRIPT_PATH)
-        .door(RouteGuard::Free)
-        .get(pages::script);
-    server
-        .at("/favicon.ico")
-        .door(RouteGuard::Free)
-        .get(pages::icon);
+    server.guarded(pages::STYLE_PATH, Free).get(pages::style);
+    server.guarded(pages::SCRIPT_PATH, Free).get(pages::script);
+    server.guarded("/favicon.ico", Free).get(pages::icon);
     server
 }
 
@@ -247,38 +235,25 @@ fn discovery(server: &mut Routes) {
 
 /// Adds the health checks, which nobody has to log in for.
 fn probing(server: &mut Routes) {
+    server.guarded("/health", Free).get(probe::health);
+    server.guarded("/livez", Free).get(probe::health);
+    server.guarded("/readyz", Free).get(probe::ready);
     server
-        .at("/health")
-        .door(RouteGuard::Free)
-        .get(probe::health);
-    server
-        .at("/livez")
-        .door(RouteGuard::Free)
-        .get(probe::health);
-    server
-        .at("/readyz")
-        .door(RouteGuard::Free)
-        .get(probe::ready);
-    server
-        .at("/leaderhealth")
-        .door(RouteGuard::Free)
+        .guarded("/leaderhealth", Free)
         .get(probe::leader_health);
 }
 
 /// Adds what operators do to the process.
 fn operating(server: &mut Routes) {
     server
-        .at("/quitquitquit")
-        .door(RouteGuard::Operate("quitquitquit"))
+        .guarded("/quitquitquit", Operate("quitquitquit"))
         .post(operate::quit);
     server
-        .at("/abortabortabort")
-        .door(RouteGuard::Operate("abortabortabort"))
+        .guarded("/abortabortabort", Operate("abortabortabort"))
         .post(operate::abort);
+    server.at("/logconfig").get(operate::log_levels);
     server
-        .at("/logconfig")
-        .get(operate::log_levels)
-        .door(RouteGuard::Operate("logconfig"))
+        .guarded("/logconfig", Operate("logconfig"))
         .post(operate::set_log_level);
 }
 
@@ -286,17 +261,12 @@ fn operating(server: &mut Routes) {
 fn calling(server: &mut Routes) {
     // COMPAT: a GET is read as a call as well.
     server
-        .at("/api")
-        .door(RouteGuard::Inside)
+        .guarded("/api", Inside)
         .get(api::thrift)
-        .post(api::thrift)
-        .door(RouteGuard::Free)
-        .options(api::options);
+        .post(api::thrift);
+    server.guarded("/api", Free).options(api::options);
     server.at("/apibeta").get(api::to_help);
-    server
-        .at("/apibeta/:method")
-        .door(RouteGuard::Inside)
-        .post(api::json);
+    server.guarded("/apibeta/:method", Inside).post(api::json);
     server.at("/apiclient").get(pages::to_documentation);
     server.at("/apiclient/:file").get(pages::file);
     server.at("/apihelp").get(pages::methods);
@@ -333,7 +303,5 @@ fn inspecting(server: &mut Routes) {
 }
 
 async fn to_pages(_: Request<Shared>) -> tide::Result {
-    let mut response = Response::new(302);
-    response.insert_header("location", "/scheduler");
-    Ok(response)
+    Ok(redirect(302, "/scheduler"))
 }

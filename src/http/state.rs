@@ -197,13 +197,8 @@ impl App {
         match &view.leader {
             Some(leader) if *leader != self.config.advertised => Leadership::Other(leader.clone()),
             Some(_) => Leadership::Here,
-            None => match view.lifecycle {
-                Lifecycle::Active | Lifecycle::LeaderAwaitingRegistration => Leadership::Here,
-                Lifecycle::Dead
-                | Lifecycle::Idle
-                | Lifecycle::PreparingStorage
-                | Lifecycle::StoragePrepared => Leadership::Nobody,
-            },
+            None if is_serving(view.lifecycle) => Leadership::Here,
+            None => Leadership::Nobody,
         }
     }
 }
@@ -215,4 +210,15 @@ pub(super) enum Leadership {
     Nobody,
     /// At this `host:port`.
     Other(String),
+}
+
+/// Whether the tables can be read and changed in this state.
+pub(super) const fn is_serving(lifecycle: Lifecycle) -> bool {
+    match lifecycle {
+        Lifecycle::Active | Lifecycle::LeaderAwaitingRegistration => true,
+        Lifecycle::Dead
+        | Lifecycle::Idle
+        | Lifecycle::PreparingStorage
+        | Lifecycle::StoragePrepared => false,
+    }
 }

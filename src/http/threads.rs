@@ -1,7 +1,8 @@
 //! The activity of the process: `/threads`, `/contention`, `/services`.
 
-use super::probe::{is_serving, plain};
+use super::probe::plain;
 use super::state::Shared;
+use super::state::is_serving;
 use super::vars::json_response;
 use aurora_engine::view::Lifecycle;
 use serde_json::{Value, json};

@@ -9,6 +9,7 @@ use super::super::state::Shared;
 use super::layout::{Context, Page, frame, missing};
 use super::links::{crumbs, job_of, job_path, update_path};
 use super::text;
+use crate::probe::redirect;
 use aurora_access::Requirement;
 use aurora_base::rng::Rng;
 use aurora_model::{InstanceId, JobKey, UpdateKey, UpdateStatus};
@@ -118,6 +119,12 @@ impl Plan {
             update: field("update"),
         };
         (plan.deed.is_of_update() == plan.update.is_some()).then_some(plan)
+    }
+
+    fn of(request: &Request<Shared>, fields: &str) -> tide::Result<Option<Self>> {
+        Ok(job_of(request)?
+            .ok()
+            .and_then(|job| Self::read(&job, fields)))
     }
 
     fn need(&self) -> Requirement<'_> {
@@ -237,12 +244,8 @@ pub(super) async fn question(request: &Request<Shared>) -> tide::Result<Option<R
         return Ok(None);
     };
     let context = Context::at(request.state(), request.url().path());
-    let plan = job_of(request)?
-        .ok()
-        .and_then(|job| Plan::read(&job, query));
-    let Some(plan) = plan else {
-        let page = missing("This cannot be done from here.", Vec::new());
-        return Ok(Some(frame(&context, &page)));
+    let Some(plan) = Plan::of(request, query)? else {
+        return Ok(Some(impossible(&context)));
     };
     // Who may not do it learns so before the question, and how to log in. Nothing was done yet, so that the audit log
     // has no line of it.
@@ -315,14 +318,8 @@ pub async fn act(request: Request<Shared>) -> tide::Result {
     let incoming = extensions::incoming(&request);
     let form = String::from_utf8_lossy(&incoming.body).into_owned();
     let context = Context::at(request.state(), request.url().path());
-    let plan = job_of(&request)?
-        .ok()
-        .and_then(|job| Plan::read(&job, &form));
-    let Some(plan) = plan else {
-        return Ok(frame(
-            &context,
-            &missing("This cannot be done from here.", Vec::new()),
-        ));
+    let Some(plan) = Plan::of(&request, &form)? else {
+        return Ok(impossible(&context));
     };
     if !is_own(&incoming, &form) {
         let why = "The form is not from this scheduler's page, or the browser keeps no cookies. Nothing was done.";
@@ -354,9 +351,7 @@ pub async fn act(request: Request<Shared>) -> tide::Result {
     }
     let answer: Value = serde_json::from_slice(&reply.body).unwrap_or_default();
     if answer["responseCode"] == "OK" {
-        let mut response = Response::new(303);
-        response.insert_header("location", plan.place());
-        return Ok(response);
+        return Ok(redirect(303, &plan.place()));
     }
     let details = answer["details"].as_array().into_iter().flatten();
     let said: Vec<&str> = details.filter_map(|it| it["message"].as_str()).collect();
@@ -372,6 +367,11 @@ pub async fn act(request: Request<Shared>) -> tide::Result {
     let mut response = outcome(&context, &plan, status, &said);
     challenge(&request.state().config.access, &mut response);
     Ok(response)
+}
+
+fn impossible(context: &Context) -> Response {
+    let page = missing("This cannot be done from here.", Vec::new());
+    frame(context, &page)
 }
 
 /// Why something was not done.

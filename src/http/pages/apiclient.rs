@@ -7,6 +7,7 @@
 use super::super::path;
 use super::super::state::Shared;
 use super::layout::{Page, asset, render};
+use crate::probe::redirect;
 use aurora_thrift::api::{
     ACTIVE_JOB_UPDATE_STATES, ACTIVE_STATES, AURORA_EXECUTOR_NAME,
     AWAITING_PULSE_JOB_UPDATE_STATES, BYPASS_LEADER_REDIRECT_HEADER_NAME, JobUpdateStatus,
@@ -28,9 +29,7 @@ const GOOD_IDENTIFIER: &str = r"^[\w\-\.]+$";
 
 /// Redirects to the page that explains the files.
 pub async fn to_documentation(_: Request<Shared>) -> tide::Result {
-    let mut response = Response::new(302);
-    response.insert_header("location", "/apiclient/api.html");
-    Ok(response)
+    Ok(redirect(302, "/apiclient/api.html"))
 }
 
 /// Serves one of the files.

@@ -2,7 +2,7 @@
 
 use super::super::extensions;
 use super::super::path;
-use super::super::probe::is_serving;
+use super::super::state::is_serving;
 use super::super::state::{Leadership, Shared};
 use super::observer_links::ObserverLinks;
 use super::pending::MaxResources;

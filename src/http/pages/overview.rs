@@ -1,8 +1,8 @@
 //! `/scheduler`, the first page: what is broken, what waits, what changes, which machines are away.
 
 use super::super::path;
-use super::super::probe::is_serving;
 use super::super::state::Shared;
+use super::super::state::is_serving;
 use super::health::UnhealthyJob;
 use super::job_summary::{Jobs, RoleRow, roles};
 use super::layout::{Context, Page, render};

@@ -6,6 +6,7 @@ use super::jobs::matches;
 use super::layout::{Context, Page, render};
 use super::links::{job_path, role_path, update_path};
 use super::text;
+use crate::probe::redirect;
 use aurora_model::{JobKey, TaskId};
 use aurora_storage::Tables;
 use maud::{Markup, html};
@@ -30,9 +31,7 @@ pub async fn search(request: Request<Shared>) -> tide::Result {
 }
 
 fn go_to(place: &str) -> Response {
-    let mut response = Response::new(303);
-    response.insert_header("location", place);
-    response
+    redirect(303, place)
 }
 
 /// The page of what bears exactly this name.
