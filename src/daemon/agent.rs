@@ -31,13 +31,10 @@ pub fn run(args: &[String], out: &mut dyn Write) -> Result<(), Failure> {
             )),
         };
     }
-    let AgentPlan {
-        options,
-        log_level,
-        ends_with_parent,
-    } = AgentPlan::new(&flags)?;
+    let plan = AgentPlan::new(&flags)?;
+    let options = plan.options;
     let signals = signals::listen_also(&[Signal::SIGPWR, Signal::SIGUSR1, Signal::SIGUSR2])?;
-    logging::start(log_level)?;
+    logging::start(plan.log_level)?;
     log::info!(
         "aurora-agent {} starts; its files are in {}",
         version::version(),
@@ -50,7 +47,7 @@ pub fn run(args: &[String], out: &mut dyn Write) -> Result<(), Failure> {
         hardening::leave_no_core();
     }
     // When the first process of a container ends, all others do.
-    let follows = ends_with_parent && !aurora_agent::is_below_first();
+    let follows = plan.ends_with_parent && !aurora_agent::is_below_first();
     if follows && !signals::follow_parent() {
         return Ok(());
     }

@@ -118,16 +118,18 @@ pub fn main() -> ExitCode {
     let (mut out, mut err) = (std::io::stdout(), std::io::stderr());
     if args == ["--version"] || args == ["-version"] {
         let version = aurora_base::version::version();
-        return code(u8::from(
+        return ExitCode::from(u8::from(
             writeln!(out, "{} {version}", program.name()).is_err(),
         ));
     }
     let result = match program {
-        Program::Admin => return code(aurora_client::admin::main(&args, &mut out, &mut err)),
+        Program::Admin => {
+            return ExitCode::from(aurora_client::admin::main(&args, &mut out, &mut err));
+        }
         Program::Agent => agent::run(&args, &mut out),
-        Program::Client => return code(aurora_client::main(&args, &mut out, &mut err)),
+        Program::Client => return ExitCode::from(aurora_client::main(&args, &mut out, &mut err)),
         Program::Executor => return aurora_executor::main(),
-        Program::Log => return code(log_tool::run(&args, &mut out, &mut err)),
+        Program::Log => return ExitCode::from(log_tool::run(&args, &mut out, &mut err)),
         Program::Observer => observer::run(&args, &mut out),
         Program::Quickstart => signals::listen()
             .map_err(Failure::from)
@@ -136,22 +138,18 @@ pub fn main() -> ExitCode {
             password::run(&args[1..], &mut out, &mut err)
         }
         Program::Scheduler => scheduler::run(&args, &mut out),
-        Program::Thermos => return code(thermos::run(&args, &mut out, &mut err)),
+        Program::Thermos => return ExitCode::from(thermos::run(&args, &mut out, &mut err)),
     };
     match result {
-        Ok(()) => code(exit::OK),
+        Ok(()) => ExitCode::from(exit::OK),
         Err(failure) => {
             logging::flush();
             // If nobody reads stderr, the status still tells.
             writeln!(err, "{}: {failure}", program.name()).unwrap_or_default();
             logging::flush();
-            code(failure.status())
+            ExitCode::from(failure.status())
         }
     }
-}
-
-fn code(status: u8) -> ExitCode {
-    ExitCode::from(status)
 }
 
 #[cfg(test)]

@@ -23,16 +23,10 @@ pub fn run(args: &[String], out: &mut dyn Write) -> Result<(), Failure> {
         write!(out, "{}", help("thermos_observer", purpose, OBSERVER_FLAGS))?;
         return Ok(());
     }
-    let ObserverPlan {
-        root,
-        address,
-        hostname,
-        log_level,
-        tls,
-        access,
-    } = ObserverPlan::new(&flags)?;
+    let plan = ObserverPlan::new(&flags)?;
+    let address = plan.address;
     let signals = signals::listen()?;
-    logging::start(log_level)?;
+    logging::start(plan.log_level)?;
     for warning in flags.warnings() {
         log::warn!("{warning}");
     }
@@ -41,8 +35,8 @@ pub fn run(args: &[String], out: &mut dyn Write) -> Result<(), Failure> {
         .map_err(|e| Failure::new(format!("cannot serve on {address}: {e}")))?;
     log::info!(
         "the pages of the tasks below {} are at {}://{}/",
-        root.display(),
-        ServerTls::scheme(tls.as_ref()),
+        plan.root.display(),
+        ServerTls::scheme(plan.tls.as_ref()),
         listener.0
     );
     let (trigger, shutdown) = Shutdown::new();
@@ -55,8 +49,8 @@ pub fn run(args: &[String], out: &mut dyn Write) -> Result<(), Failure> {
     })
     .detach();
     rt::block_on(observe::serve(
-        Listeners::tcp(listener.1, tls),
-        Observer::alone(root, hostname).with_access(access),
+        Listeners::tcp(listener.1, plan.tls),
+        Observer::alone(plan.root, plan.hostname).with_access(plan.access),
         shutdown,
     ));
     logging::flush();

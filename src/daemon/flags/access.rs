@@ -94,8 +94,7 @@ fn server_key(flags: &Values, mechanism: Mechanism) -> Result<Option<ServerKey>,
 }
 
 fn realms(flags: &Values, mechanism: Mechanism) -> Result<Vec<RealmSource>, Failure> {
-    let names = flags.text("shiro_realm_modules").unwrap_or(INI).split(',');
-    let names = names.map(str::trim).filter(|name| !name.is_empty());
+    let names = flags.list("shiro_realm_modules");
     // With Kerberos, users are known by their tickets already.
     let names = names.filter(|name| mechanism != Mechanism::Negotiate || *name != KERBEROS);
     let realms: Vec<RealmSource> = names

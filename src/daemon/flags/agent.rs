@@ -148,12 +148,8 @@ fn options(flags: &Values) -> Result<AgentOptions, Failure> {
     if !flags.is_on("allow_key_access_tasks") {
         host.protected_keys = key_files(Path::new(key_file))?;
     }
-    let schedulers: Vec<String> = flags
-        .required("scheduler")?
-        .split(',')
-        .map(|s| s.trim().to_owned())
-        .filter(|s| !s.is_empty())
-        .collect();
+    flags.required("scheduler")?;
+    let schedulers: Vec<String> = flags.list("scheduler").map(str::to_owned).collect();
     if schedulers.is_empty() {
         return Err(Failure::new(
             "-scheduler names no scheduler: host:port,host:port".into(),
@@ -195,10 +191,7 @@ fn host_config(flags: &Values, host: HostConfig) -> Result<HostConfig, Failure> 
         sandbox_age_max: flags.time("sandbox_keep"),
         limits: limits(flags)?,
         containers: containers(flags)?,
-        fetch_cache_dir: match flags.text("fetcher_cache_dir") {
-            Some(path) => Some(std::path::absolute(path)?),
-            None => None,
-        },
+        fetch_cache_dir: flags.path("fetcher_cache_dir")?,
         fetch_cache_bytes: flags.size("fetcher_cache_size"),
         disk_headroom_percent: percent(flags, "disk_headroom")?,
         ..host
@@ -216,11 +209,10 @@ fn revocable(flags: &Values) -> Result<Resources, Failure> {
 }
 
 fn containers(flags: &Values) -> Result<ContainerConfig, Failure> {
-    let path = |name: &'static str| flags.text(name).map(std::path::absolute).transpose();
     Ok(ContainerConfig {
-        docker_socket: path("docker_socket")?.unwrap_or_default(),
-        docker_config: path("docker_config")?,
-        image_store_dir: path("image_store_dir")?,
+        docker_socket: flags.path("docker_socket")?.unwrap_or_default(),
+        docker_config: flags.path("docker_config")?,
+        image_store_dir: flags.path("image_store_dir")?,
         image_store_bytes: flags.size("image_store_size"),
         is_image_read_only: flags.is_on("image_read_only"),
     })
@@ -270,8 +262,7 @@ fn observer(flags: &Values) -> Result<Option<SocketAddr>, Failure> {
 ///
 /// `cargo run` builds this program alone. It can be the executor too, under that name, so it gets a link.
 fn executor(flags: &Values, work_dir: &Path) -> Result<PathBuf, Failure> {
-    if let Some(path) = flags.text("executor_path") {
-        let path = std::path::absolute(path)?;
+    if let Some(path) = flags.path("executor_path")? {
         return if path.is_file() {
             Ok(path)
         } else {

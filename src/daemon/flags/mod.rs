@@ -58,6 +58,7 @@ use aurora_base::units;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use std::path::PathBuf;
 use std::time::Duration;
 use thiserror::Error;
 
@@ -242,6 +243,17 @@ impl Values {
             .ok_or(FlagError::Required(name))
     }
 
+    /// The items of a comma-separated value, without empty ones.
+    pub fn list(&self, name: &str) -> impl Iterator<Item = &str> {
+        let items = self.text(name).unwrap_or_default().split(',');
+        items.map(str::trim).filter(|item| !item.is_empty())
+    }
+
+    /// The value as an absolute path; `None` if it was not given and has no default.
+    pub fn path(&self, name: &str) -> std::io::Result<Option<PathBuf>> {
+        self.text(name).map(std::path::absolute).transpose()
+    }
+
     /// Whether the table has this flag.
     pub fn has(&self, name: &str) -> bool {
         find(self.table, name).is_some()
@@ -388,28 +400,17 @@ fn check(flag: &Flag, value: &str) -> Result<(), FlagError> {
         },
         reason,
     };
-    match flag.kind {
-        Kind::Bool if !matches!(value, "true" | "false") => {
-            Err(bad("expected true or false".to_owned()))
-        }
-        Kind::Int if value.parse::<i64>().is_err() => {
-            Err(bad("expected a whole number".to_owned()))
-        }
-        Kind::Float if !value.parse::<f64>().is_ok_and(f64::is_finite) => {
-            Err(bad("expected a number".to_owned()))
-        }
-        Kind::Time => units::parse_duration(value)
-            .map(|_| ())
-            .map_err(|e| bad(e.to_string())),
-        Kind::Data => units::parse_size(value)
-            .map(|_| ())
-            .map_err(|e| bad(e.to_string())),
-        Kind::Bool | Kind::Float | Kind::Int | Kind::Text => Ok(()),
-    }?;
-    match bounds::refuse(flag, value) {
-        Some(reason) => Err(bad(reason.to_owned())),
-        None => Ok(()),
-    }
+    let expect = |is_valid: bool, what: &str| (!is_valid).then(|| format!("expected {what}"));
+    let reason = match flag.kind {
+        Kind::Bool => expect(matches!(value, "true" | "false"), "true or false"),
+        Kind::Int => expect(value.parse::<i64>().is_ok(), "a whole number"),
+        Kind::Float => expect(value.parse().is_ok_and(f64::is_finite), "a number"),
+        Kind::Time => units::parse_duration(value).err().map(|e| e.to_string()),
+        Kind::Data => units::parse_size(value).err().map(|e| e.to_string()),
+        Kind::Text => None,
+    };
+    let reason = reason.or_else(|| bounds::refuse(flag, value).map(str::to_owned));
+    reason.map_or(Ok(()), |reason| Err(bad(reason)))
 }
 
 /// The help text of a table.

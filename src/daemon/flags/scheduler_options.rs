@@ -259,11 +259,8 @@ fn executor_setup(flags: &Values) -> Result<(ExecutorSetup, Vec<String>), Failur
     let idle = |(name, why)| format!("-thermos_executor_flags: --{name} has no effect: {why}");
     let mut warnings: Vec<String> = read.idle.into_iter().map(idle).collect();
     let path = Some(text("thermos_executor_path")).filter(|path| !path.is_empty());
-    let files = text("thermos_executor_resources").split(',').map(str::trim);
-    let files: Vec<String> = files
-        .filter(|it| !it.is_empty())
-        .map(str::to_owned)
-        .collect();
+    let files = flags.list("thermos_executor_resources");
+    let files: Vec<String> = files.map(str::to_owned).collect();
     let all = path.into_iter().chain(files.iter().map(String::as_str));
     let mut names = BTreeSet::new();
     for file in all {
@@ -413,15 +410,11 @@ fn api_config(flags: &Values, tiers: Tiers) -> Result<ApiConfig, Failure> {
     let environments = EnvironmentRule::new(pattern)
         .map_err(|e| Failure::new(format!("-allowed_job_environments: {e}")))?;
     let mut container_types = BTreeSet::new();
-    for name in flags
-        .text("allowed_container_types")
-        .unwrap_or_default()
-        .split(',')
-    {
-        container_types.insert(match name.trim() {
+    for name in flags.list("allowed_container_types") {
+        container_types.insert(match name {
             "DOCKER" => ContainerType::Docker,
             "MESOS" => ContainerType::Mesos,
-            "" => continue,
+
             other => {
                 return Err(Failure::new(format!(
                     "-allowed_container_types: {other} is neither MESOS nor DOCKER"
@@ -459,8 +452,6 @@ fn api_config(flags: &Values, tiers: Tiers) -> Result<ApiConfig, Failure> {
 
 /// The kinds of SLA statistics that a flag names.
 fn metrics(flags: &Values, name: &str) -> Result<BTreeSet<Metric>, Failure> {
-    let names = flags.text(name).unwrap_or_default().split(',');
-    let names = names.map(str::trim).filter(|name| !name.is_empty());
     let metric = |text: &str| {
         Metric::from_name(text).ok_or_else(|| {
             Failure::new(format!(
@@ -468,7 +459,7 @@ fn metrics(flags: &Values, name: &str) -> Result<BTreeSet<Metric>, Failure> {
             ))
         })
     };
-    names.map(metric).collect()
+    flags.list(name).map(metric).collect()
 }
 
 #[cfg(test)]

@@ -27,7 +27,11 @@ fn text(error: impl ToString) -> String {
 }
 
 /// The user who runs this program.
-fn own_user() -> Result<String, String> {
+/// The user of `--user`, or else the current one.
+fn user(options: &RunOptions) -> Result<String, String> {
+    if let Some(user) = &options.user {
+        return Ok(user.clone());
+    }
     let uid = Uid::effective();
     let user = User::from_uid(uid).map_err(text)?;
     user.map(|it| it.name)
@@ -40,10 +44,7 @@ fn request(file: &str, options: &RunOptions) -> Result<LoadRequest, String> {
         bindings: options.bindings.clone(),
         select: None,
         read_json: options.is_json,
-        user: match &options.user {
-            Some(user) => user.clone(),
-            None => own_user()?,
-        },
+        user: user(options)?,
     })
 }
 
@@ -157,10 +158,7 @@ fn run_job(
 ) -> Result<(), String> {
     let task = StandaloneTask {
         order: order(job, &line.runs)?,
-        user: match &line.runs.user {
-            Some(user) => user.clone(),
-            None => own_user()?,
-        },
+        user: user(&line.runs)?,
         sandbox: line.runs.sandbox.clone(),
     };
     if line.runs.is_daemon {
