@@ -2,7 +2,7 @@
 
 use super::tasks::{Process, Run, RunState, TaskView};
 use super::usage::{Meter, Usage};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 fn secs(ms: i64) -> f64 {
     ms as f64 / 1000.0
@@ -38,9 +38,9 @@ pub(super) fn run_usage(task: &TaskView, meter: &Meter, run: &Run) -> Option<Usa
 
 /// Usage under upstream's names. `ram` and `rss` are the same, and `status` has no meaning for several
 /// processes.
-fn used(usage: Option<Usage>) -> Map<String, Value> {
+fn used(usage: Option<Usage>) -> Value {
     let usage = usage.unwrap_or_default();
-    let object = json!({
+    json!({
         "cpu": usage.cpu,
         "ram": usage.rss,
         "disk": usage.disk,
@@ -51,11 +51,7 @@ fn used(usage: Option<Usage>) -> Map<String, Value> {
         "nice": Value::Null,
         "status": Value::Null,
         "threads": usage.threads,
-    });
-    match object {
-        Value::Object(object) => object,
-        _ => Map::new(),
-    }
+    })
 }
 
 /// One entry of the list of tasks.
@@ -71,10 +67,10 @@ pub(super) fn summary(task: &TaskView, meter: &Meter) -> Value {
         "ports": ports(task),
         "resources": resources(task),
     });
-    if let Value::Object(about) = about {
-        line.extend(about);
+    for (name, value) in about.as_object().into_iter().flatten() {
+        line[name] = value.clone();
     }
-    Value::Object(line)
+    line
 }
 
 /// The resources of a task.
@@ -132,42 +128,34 @@ pub(super) fn run(
     let Some(run) = process.runs.iter().rev().find(wanted) else {
         return json!({});
     };
-    let mut object = Map::new();
-    object.insert("process_name".to_owned(), json!(name));
-    object.insert("process_run".to_owned(), json!(run.number));
-    object.insert("state".to_owned(), json!(run.state.name()));
-    let mut put = |name: &str, value: Option<f64>| {
-        if let Some(value) = value {
-            object.insert(name.to_owned(), json!(value));
+    let mut object = json!({
+        "process_name": name,
+        "process_run": run.number,
+        "state": run.state.name(),
+    });
+    for (name, ms) in [("start_time", run.start_ms), ("stop_time", run.stop_ms)] {
+        if let Some(ms) = ms {
+            object[name] = secs(ms).into();
         }
-    };
-    put("start_time", run.start_ms.map(secs));
-    put("stop_time", run.stop_ms.map(secs));
+    }
     let code = match run.state {
         RunState::Failed(code) => Some(code),
         RunState::Killed(signal) => Some(-signal),
         RunState::NotStarted(_) | RunState::Running(_) | RunState::Success => None,
     };
     if let Some(code) = code {
-        object.insert("return_code".to_owned(), json!(code));
+        object["return_code"] = code.into();
     }
     if let Some(usage) = run_usage(task, meter, run) {
-        object.insert("used".to_owned(), Value::Object(used(Some(usage))));
+        object["used"] = used(Some(usage));
     }
-    Value::Object(object)
+    object
 }
 
 /// Part of a file. The text is escaped, as upstream's pages expect it.
 pub(super) fn file_data(offset: i64, bytes: &[u8]) -> Value {
     let text = String::from_utf8_lossy(bytes);
-    let mut data = String::with_capacity(text.len());
-    for c in text.chars() {
-        match c {
-            '&' => data.push_str("&amp;"),
-            '<' => data.push_str("&lt;"),
-            '>' => data.push_str("&gt;"),
-            c => data.push(c),
-        }
-    }
+    let data = text.replace('&', "&amp;");
+    let data = data.replace('<', "&lt;").replace('>', "&gt;");
     json!({ "offset": offset, "length": bytes.len(), "data": data })
 }

@@ -98,24 +98,20 @@ fn find_work_dir(root: &Path, depth: u32) -> Option<PathBuf> {
 impl Observer {
     /// Creates the observer of a running agent, whose tasks are in `work_dir`.
     pub fn new(work_dir: PathBuf, hostname: String, session: SessionStatus) -> Self {
-        Self {
-            inner: Arc::new(Inner {
-                place: TaskRoot::WorkDir(work_dir),
-                hostname,
-                session: Some(session),
-                meter: Meter::default(),
-            }),
-            access: Arc::default(),
-        }
+        Self::at(TaskRoot::WorkDir(work_dir), hostname, Some(session))
     }
 
     /// Creates an observer without an agent. `root` is a work directory, or a directory above one.
     pub fn alone(root: PathBuf, hostname: String) -> Self {
+        Self::at(TaskRoot::Below(root), hostname, None)
+    }
+
+    fn at(place: TaskRoot, hostname: String, session: Option<SessionStatus>) -> Self {
         Self {
             inner: Arc::new(Inner {
-                place: TaskRoot::Below(root),
+                place,
                 hostname,
-                session: None,
+                session,
                 meter: Meter::default(),
             }),
             access: Arc::default(),
