@@ -16,7 +16,7 @@ pub mod config_file;
 pub mod durable;
 pub mod format;
 pub mod frame;
-pub mod mistake;
+pub mod injected_bug;
 pub mod percent;
 pub mod proc_stat;
 pub mod record_io;

@@ -3,7 +3,7 @@
 use super::disk::DiskError;
 use super::store::Store;
 use super::stored;
-use aurora_base::mistake;
+use aurora_base::injected_bug;
 use aurora_paxos::{Ballot, Entry, Position, Run, Value};
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -102,7 +102,8 @@ impl Merge {
                 continue;
             }
             let held = self.pending.get(&entry.position);
-            let is_higher = |held: Ballot| held < entry.ballot || mistake::is_on("read-any-ballot");
+            let is_higher =
+                |held: Ballot| held < entry.ballot || injected_bug::is_on("read-any-ballot");
             if held.is_none_or(|(ballot, _)| is_higher(*ballot)) {
                 self.pending
                     .insert(entry.position, (entry.ballot, entry.value));

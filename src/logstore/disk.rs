@@ -16,7 +16,7 @@ use super::evidence::EvidenceFile;
 use super::store::{Batch, Store, StoreError};
 use super::stored::{self, Evidence, META_KEY, Meta, StoredError};
 use aurora_base::clock;
-use aurora_base::mistake;
+use aurora_base::injected_bug;
 use aurora_paxos::{Ballot, Configuration, Member, Position, Record, Recovered, Run, Status};
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -90,7 +90,7 @@ impl InitialState {
             configuration: Configuration::alone(0, me),
             promised: Ballot::ZERO,
             status: Status::Recovering,
-            needs_incarnation: needs_incarnation && !mistake::is_on("come-back-as-the-same"),
+            needs_incarnation: needs_incarnation && !injected_bug::is_on("come-back-as-the-same"),
         }
     }
 }
@@ -273,7 +273,7 @@ impl Disk {
                     self.meta.needs_incarnation = false;
                 }
                 Record::NeedsIncarnation => self.meta.needs_incarnation = true,
-                Record::Promise(_) if mistake::is_on("drop-promises") => {}
+                Record::Promise(_) if injected_bug::is_on("drop-promises") => {}
                 Record::Promise(ballot) => {
                     self.meta.promised = self.meta.promised.and_promise(ballot);
                 }
@@ -361,7 +361,8 @@ impl Disk {
                 let Some((begins, ends)) = stored::run_bounds(key) else {
                     return ControlFlow::Break(());
                 };
-                let is_kept = ends >= first && !(mistake::is_on("sweep-too-far") && begins < first);
+                let is_kept =
+                    ends >= first && !(injected_bug::is_on("sweep-too-far") && begins < first);
                 let is_enough = removes.len() >= most.runs || bytes >= most.bytes;
                 if is_kept || is_enough {
                     swept = begins.min(first);
@@ -402,11 +403,11 @@ impl Disk {
         self.meta.sequence += 1;
         let meta = self.meta.encode().into();
         batch.puts.push((META_KEY.to_vec(), meta));
-        if mistake::is_on("evidence-before-store") {
+        if injected_bug::is_on("evidence-before-store") {
             self.attest()?;
         }
         match self.store.commit(batch) {
-            Err(_) if mistake::is_on("go-on-after-a-failed-sync") => Ok(()),
+            Err(_) if injected_bug::is_on("go-on-after-a-failed-sync") => Ok(()),
             committed => Ok(committed?),
         }
     }
@@ -417,7 +418,7 @@ impl Disk {
     ///
     /// As for [`Disk::commit`].
     pub fn attest(&mut self) -> Result<(), DiskError> {
-        if !self.is_evidence_behind() || mistake::is_on("skip-the-evidence") {
+        if !self.is_evidence_behind() || injected_bug::is_on("skip-the-evidence") {
             return Ok(());
         }
         // ORDER: the evidence may lag behind the store, but never be ahead of it.
@@ -450,7 +451,7 @@ fn prove_meta(store: &dyn Store, evidence: &Evidence) -> Result<Meta, DiskError>
         ));
     };
     let meta = Meta::decode(&value)?;
-    if meta.sequence < evidence.sequence && !mistake::is_on("believe-an-older-store") {
+    if meta.sequence < evidence.sequence && !injected_bug::is_on("believe-an-older-store") {
         return unproven(format!(
             "the database ends at commit {}, but commit {} had been acknowledged",
             meta.sequence, evidence.sequence
@@ -466,7 +467,7 @@ fn prove_meta(store: &dyn Store, evidence: &Evidence) -> Result<Meta, DiskError>
     if meta.promised < evidence.promised && !evidence.promised.is_nobodys() {
         return unproven("the database is older than the evidence file: it lacks a promise".into());
     }
-    let is_unchecked = mistake::is_on("believe-any-meta");
+    let is_unchecked = injected_bug::is_on("believe-any-meta");
     if !is_unchecked
         && meta.sequence == evidence.sequence
         && stored::hash(META_KEY, &value) != evidence.hash
@@ -496,7 +497,7 @@ fn prove_runs(store: &dyn Store, meta: &Meta) -> Result<(Vec<Run>, Position), Di
                     covered = covered.max(run.last());
                 }
                 highest = highest.max(run.last());
-                if run.last() > meta.learned && !mistake::is_on("recover-learned-only") {
+                if run.last() > meta.learned && !injected_bug::is_on("recover-learned-only") {
                     accepted.push(run);
                 }
                 ControlFlow::Continue(())
@@ -508,7 +509,7 @@ fn prove_runs(store: &dyn Store, meta: &Meta) -> Result<(Vec<Run>, Position), Di
         }
     })?;
     result?;
-    let is_unchecked = mistake::is_on("believe-any-runs");
+    let is_unchecked = injected_bug::is_on("believe-any-runs");
     if !is_unchecked && (runs != meta.runs || hash != meta.hash) {
         return Err(DiskError::Unproven(format!(
             "of {} records of entries {runs} are there, or some are not what they were at commit {}",

@@ -7,7 +7,7 @@ use super::raw_file::RawFile;
 use super::store;
 use super::stored::{Evidence, StoredError};
 use aurora_base::advice;
-use aurora_base::mistake;
+use aurora_base::injected_bug;
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -122,7 +122,7 @@ impl EvidenceFile {
             | [_, Err(error @ StoredError::Newer { .. })]
             | [Err(error), Err(_)] => Err(error),
             [Ok(one), Ok(other)]
-                if (one.sequence < other.sequence) != mistake::is_on("older-slot") =>
+                if (one.sequence < other.sequence) != injected_bug::is_on("older-slot") =>
             {
                 self.next.store(0, Ordering::Relaxed);
                 Ok(other)
@@ -152,14 +152,18 @@ impl EvidenceFile {
         // The sequence does not tell the slot: where evidence is deferred, two in a row may have
         // the same parity.
         let at = self.next.load(Ordering::Relaxed);
-        let at = if mistake::is_on("one-slot") { 0 } else { at };
+        let at = if injected_bug::is_on("one-slot") {
+            0
+        } else {
+            at
+        };
         self.slots.write(&bytes, at)?;
         self.next.store(SLOT_BYTES - at, Ordering::Relaxed);
-        if mistake::is_on("skip-evidence-sync") {
+        if injected_bug::is_on("skip-evidence-sync") {
             return Ok(());
         }
         match self.slots.sync() {
-            Err(_) if mistake::is_on("retry-a-failed-sync") => self.slots.sync(),
+            Err(_) if injected_bug::is_on("retry-a-failed-sync") => self.slots.sync(),
             synced => synced,
         }
     }

@@ -3,7 +3,7 @@
 use super::ballot::Ballot;
 use super::entry::{Entry, Position, Run};
 use super::status::Status;
-use aurora_base::mistake;
+use aurora_base::injected_bug;
 use std::collections::VecDeque;
 
 /// The state of an acceptor. It runs ahead of the disk: what it has asked to be made durable counts
@@ -130,12 +130,12 @@ impl Acceptor {
     /// Another ballot of the same round is refused even if it is higher. So no two terms share a
     /// round, and those who take orders from coordinators can compare the rounds alone.
     pub(super) fn promise(&mut self, ballot: Ballot) -> Result<bool, Refusal> {
-        if self.status != Status::Voting && !mistake::is_on("promise-while-not-voting") {
+        if self.status != Status::Voting && !injected_bug::is_on("promise-while-not-voting") {
             return Err(Refusal::Ignored(self.status));
         }
         let is_low = ballot != self.promised && ballot.round <= self.promised.round;
-        let is_low = is_low && !(mistake::is_on("share-a-round") && ballot > self.promised);
-        if is_low && !mistake::is_on("promise-lower-ballot") {
+        let is_low = is_low && !(injected_bug::is_on("share-a-round") && ballot > self.promised);
+        if is_low && !injected_bug::is_on("promise-lower-ballot") {
             return Err(Refusal::Reject(self.promised));
         }
         let is_new = ballot > self.promised;
@@ -153,15 +153,15 @@ impl Acceptor {
     /// Accepts `run`. Positions that are learned already, or accepted under the same ballot, do not
     /// change.
     pub(super) fn write(&mut self, run: &Run) -> Result<Accepted, Refusal> {
-        if self.status != Status::Voting && !mistake::is_on("accept-while-not-voting") {
+        if self.status != Status::Voting && !injected_bug::is_on("accept-while-not-voting") {
             return Err(Refusal::Ignored(self.status));
         }
-        if run.ballot < self.promised && !mistake::is_on("accept-lower-ballot") {
+        if run.ballot < self.promised && !injected_bug::is_on("accept-lower-ballot") {
             return Err(Refusal::Reject(self.promised));
         }
         // The classic rule, which the Mesos log misses: to accept is to promise.
         let is_promise_raised = run.ballot > self.promised;
-        if !mistake::is_on("accept-without-promise") {
+        if !injected_bug::is_on("accept-without-promise") {
             self.promised = run.ballot;
         }
         let runs = self.new_of(run);
@@ -198,7 +198,7 @@ impl Acceptor {
         while let Some(run) = self.accepted.front()
             && run.first == self.learned.next()
             && run.first <= to
-            && (run.ballot == ballot || mistake::is_on("learn-any-ballot"))
+            && (run.ballot == ballot || injected_bug::is_on("learn-any-ballot"))
         {
             let last = run.last().min(to);
             runs.extend(run.part(run.first, last));
@@ -232,13 +232,13 @@ impl Acceptor {
     pub(super) fn learn_chosen(&mut self, runs: &[Run]) -> (Vec<Run>, Vec<Run>) {
         let (mut learned, mut new) = (Vec::new(), Vec::new());
         for run in runs {
-            if run.first > self.learned.next() && !mistake::is_on("learn-over-a-gap") {
+            if run.first > self.learned.next() && !injected_bug::is_on("learn-over-a-gap") {
                 break;
             }
             let Some(run) = run.part(self.learned.next(), Position(u64::MAX)) else {
                 continue;
             };
-            if !mistake::is_on("learn-without-storing") {
+            if !injected_bug::is_on("learn-without-storing") {
                 new.extend(self.new_of(&run));
             }
             self.learned = run.last();

@@ -7,7 +7,7 @@ use super::peer::Peer;
 use super::quorum;
 use super::read::Reads;
 use aurora_base::clock::Instant;
-use aurora_base::mistake;
+use aurora_base::injected_bug;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -87,7 +87,7 @@ impl Candidate {
     fn has_quorum(&self, configuration: &Configuration) -> bool {
         quorum::is_reached(configuration, |id, incarnation| {
             let promised = self.promises.get(&id);
-            let counts = |life| life == incarnation || mistake::is_on("count-any-incarnation");
+            let counts = |life| life == incarnation || injected_bug::is_on("count-any-incarnation");
             promised.is_some_and(|promised| counts(promised.incarnation))
         })
     }
@@ -120,14 +120,15 @@ impl Candidate {
     /// The candidate's own promise must be among them, so that it holds nothing that they leave
     /// out.
     pub(super) fn next(&self, configuration: &Configuration, learned: Position) -> Next {
-        let is_enough = self.has_quorum(configuration) || mistake::is_on("lead-without-quorum");
+        let is_enough =
+            self.has_quorum(configuration) || injected_bug::is_on("lead-without-quorum");
         if !is_enough || !self.promises.contains_key(&self.ballot.replica) {
             return Next::Wait;
         }
         let furthest = self.promises.iter().max_by_key(|(_, p)| p.learned);
         if let Some((id, promised)) = furthest
             && promised.learned > learned
-            && !mistake::is_on("lead-without-catching-up")
+            && !injected_bug::is_on("lead-without-catching-up")
         {
             return Next::CatchUp(*id);
         }
@@ -140,7 +141,7 @@ impl Candidate {
         } in runs.flat_map(Run::entries)
         {
             let held = best.get(&position);
-            let is_higher = |held: Ballot| held < ballot && !mistake::is_on("keep-any-ballot");
+            let is_higher = |held: Ballot| held < ballot && !injected_bug::is_on("keep-any-ballot");
             if position > learned && held.is_none_or(|(held, _)| is_higher(*held)) {
                 best.insert(position, (ballot, value));
             }
@@ -161,7 +162,7 @@ impl Candidate {
         if !is_joint {
             return Next::Wait;
         }
-        if mistake::is_on("settle-nothing") {
+        if injected_bug::is_on("settle-nothing") {
             best.clear();
         }
         let end = best.last_key_value().map_or(learned, |(at, _)| *at);
@@ -278,13 +279,13 @@ impl Leader {
             }
             Some(matched)
         };
-        if mistake::is_on("count-new-members-only") {
+        if injected_bug::is_on("count-new-members-only") {
             return quorum::watermark(&change.configuration, |id, incarnation| {
                 self.matched(id, incarnation)
             });
         }
         let old = quorum::watermark(configuration, counted);
-        if mistake::is_on("count-old-members-only") {
+        if injected_bug::is_on("count-old-members-only") {
             return old;
         }
         let new = quorum::watermark(&change.configuration, counted);
@@ -294,7 +295,8 @@ impl Leader {
     /// How far a member has accepted in the incarnation that counts.
     fn matched(&self, id: ReplicaId, incarnation: Incarnation) -> Option<Position> {
         let peer = self.peers.get(&id)?;
-        let counts = peer.incarnation == incarnation || mistake::is_on("count-any-incarnation");
+        let counts =
+            peer.incarnation == incarnation || injected_bug::is_on("count-any-incarnation");
         counts.then_some(peer.matched)
     }
 
@@ -316,7 +318,7 @@ impl Leader {
 
     /// Whether proposals have to wait: the ensemble is being changed, or the term handed over.
     pub(super) fn is_closed(&self) -> bool {
-        if mistake::is_on("propose-during-a-change") {
+        if injected_bug::is_on("propose-during-a-change") {
             return false;
         }
         let drains = self.change.as_ref().is_some_and(|change| change.drains);

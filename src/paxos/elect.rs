@@ -14,7 +14,7 @@ use super::message::Body;
 use super::replica::Replica;
 use super::status::Status;
 use aurora_base::clock::Instant;
-use aurora_base::mistake;
+use aurora_base::injected_bug;
 use aurora_base::rng::Rng;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -114,13 +114,13 @@ impl Replica {
     pub(super) fn may_stand(&self) -> bool {
         self.acceptor.status == Status::Voting
             && self.is_warm
-            && (self.configuration().counts(self.me) || mistake::is_on("stand-without-a-seat"))
+            && (self.configuration().counts(self.me) || injected_bug::is_on("stand-without-a-seat"))
             && self.acceptor.learned >= self.configured.position
             && self.configuration().feature_level <= self.options.feature_level
     }
 
     fn next_ballot(&self) -> Ballot {
-        if mistake::is_on("reuse-a-ballot") {
+        if injected_bug::is_on("reuse-a-ballot") {
             return Ballot::ZERO.above(self.me.id);
         }
         self.seen.max(self.acceptor.promised).above(self.me.id)
@@ -238,7 +238,7 @@ impl Replica {
         }
         let body = Body::Promise {
             learned: self.acceptor.learned,
-            accepted: if mistake::is_on("promise-without-entries") {
+            accepted: if injected_bug::is_on("promise-without-entries") {
                 Vec::new()
             } else {
                 self.acceptor.accepted_from(Position::ZERO).collect()
@@ -246,7 +246,7 @@ impl Replica {
         };
         // DURABILITY: a promise binds only once it cannot be forgotten. One given before rests on
         // an earlier ticket, which may still be under way.
-        let records = if is_new && !mistake::is_on("promise-without-storing") {
+        let records = if is_new && !injected_bug::is_on("promise-without-storing") {
             vec![Record::Promise(ballot)]
         } else {
             Vec::new()
@@ -324,7 +324,9 @@ impl Replica {
         rng: &mut Rng,
     ) {
         self.seen = self.seen.max(promised);
-        if promised.round < ballot.round || promised == ballot || mistake::is_on("ignore-refusals")
+        if promised.round < ballot.round
+            || promised == ballot
+            || injected_bug::is_on("ignore-refusals")
         {
             return;
         }

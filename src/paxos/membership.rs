@@ -27,7 +27,7 @@ use super::read::Requester;
 use super::replica::Replica;
 use super::status::Status;
 use aurora_base::clock::Instant;
-use aurora_base::mistake;
+use aurora_base::injected_bug;
 use aurora_base::rng::Rng;
 use std::sync::Arc;
 
@@ -84,7 +84,7 @@ impl Replica {
             position: Position::ZERO,
             configuration: Arc::clone(&configuration),
         };
-        if !mistake::is_on("form-without-storing") {
+        if !injected_bug::is_on("form-without-storing") {
             self.persist(vec![Record::Forming(configuration)]);
         }
         self.become_status(Status::Voting);
@@ -285,7 +285,7 @@ impl Replica {
             return;
         };
         // At any time the quorums of two configurations matter, never of three.
-        if leader.settled < position && !mistake::is_on("change-before-settled") {
+        if leader.settled < position && !injected_bug::is_on("change-before-settled") {
             return;
         }
         if !is_drained {
@@ -344,7 +344,7 @@ impl Replica {
     /// is done, unless that is this replica.
     pub(super) fn keep_configuration(&mut self, ballot: Ballot) {
         let is_new = |record: &Record| matches!(record, Record::Configuration(_));
-        if !self.deferred.iter().any(is_new) || mistake::is_on("defer-configurations") {
+        if !self.deferred.iter().any(is_new) || injected_bug::is_on("defer-configurations") {
             return;
         }
         self.persist(Vec::new());
@@ -402,7 +402,7 @@ impl Replica {
             return;
         }
         let is_counted =
-            configured.configuration.counts(self.me) || mistake::is_on("vote-before-the-seat");
+            configured.configuration.counts(self.me) || injected_bug::is_on("vote-before-the-seat");
         // In its first life it has no votes to remember, so it votes even before it has a seat. If
         // it did not, an ensemble that has just added it would lack a vote until it learns of its
         // seat.

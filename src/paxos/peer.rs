@@ -4,7 +4,7 @@ use super::ballot::Incarnation;
 use super::entry::Position;
 use super::status::Status;
 use aurora_base::clock::Instant;
-use aurora_base::mistake;
+use aurora_base::injected_bug;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -73,7 +73,7 @@ impl Peer {
     /// What an older life has acknowledged is gone with its disk: it stops counting at the first
     /// word of the newer life.
     pub(super) fn hears(&mut self, now: Instant, incarnation: Incarnation) -> bool {
-        if incarnation < self.incarnation && !mistake::is_on("hear-older-incarnations") {
+        if incarnation < self.incarnation && !injected_bug::is_on("hear-older-incarnations") {
             return false;
         }
         if incarnation > self.incarnation {
@@ -93,7 +93,7 @@ impl Peer {
         if last >= next || last < first {
             return;
         }
-        if first <= self.matched.next() || mistake::is_on("acknowledge-over-a-gap") {
+        if first <= self.matched.next() || injected_bug::is_on("acknowledge-over-a-gap") {
             self.matched = last.max(self.matched);
             self.close_gaps();
         } else if self.ahead.len() < Self::AHEAD_MAX || self.ahead.contains_key(&first) {
@@ -120,7 +120,7 @@ impl Peer {
     /// chosen other values than this leader has written.
     pub(super) fn progressed(&mut self, learned: Position, own: Position) {
         self.learned = Some(learned);
-        let is_bounded = !mistake::is_on("count-what-others-learned");
+        let is_bounded = !injected_bug::is_on("count-what-others-learned");
         let known = if is_bounded {
             learned.min(own)
         } else {

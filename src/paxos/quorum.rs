@@ -2,7 +2,7 @@
 
 use super::ballot::{Incarnation, ReplicaId};
 use super::entry::{Configuration, Position};
-use aurora_base::mistake;
+use aurora_base::injected_bug;
 
 /// The smallest number that is more than half of `size`.
 pub(super) fn majority(size: usize) -> u32 {
@@ -33,7 +33,7 @@ pub(super) fn watermark(
     }
     highest.sort_unstable_by(|a, b| b.cmp(a));
     let index = (configuration.quorum as usize).saturating_sub(1);
-    let index = index.saturating_sub(usize::from(mistake::is_on("one-vote-less")));
+    let index = index.saturating_sub(usize::from(injected_bug::is_on("one-vote-less")));
     highest.get(index).copied().unwrap_or(Position::ZERO)
 }
 

@@ -12,7 +12,7 @@ use super::entry::Position;
 use super::message::Body;
 use super::replica::Replica;
 use aurora_base::clock::Instant;
-use aurora_base::mistake;
+use aurora_base::injected_bug;
 use aurora_base::rng::Rng;
 use std::collections::VecDeque;
 
@@ -72,7 +72,7 @@ impl Replica {
         };
         let reads = &mut leader.reads;
         // A round under way may have been answered before this read was asked for.
-        let joins = mistake::is_on("join-a-round-under-way");
+        let joins = injected_bug::is_on("join-a-round-under-way");
         let round = if joins { reads.begun } else { reads.begun + 1 };
         let is_idle = reads.begun == reads.answered;
         reads.waiting.push_back(PendingRead {
@@ -103,7 +103,7 @@ impl Replica {
         let configuration = &self.configured.configuration;
         if leader.reads.answered == begun
             || !leader.has_quorum(configuration, |id, peer| {
-                id == me || peer.round >= begun || mistake::is_on("read-without-quorum")
+                id == me || peer.round >= begun || injected_bug::is_on("read-without-quorum")
             })
         {
             return;

@@ -10,7 +10,7 @@ use super::message::{Body, Message};
 use super::replica::Replica;
 use super::status::Status;
 use aurora_base::clock::Instant;
-use aurora_base::mistake;
+use aurora_base::injected_bug;
 use aurora_base::rng::Rng;
 
 impl Replica {
@@ -159,10 +159,10 @@ impl Replica {
         self.hear_leader(now, run.ballot, rng);
         self.hear_watermark(now, run.ballot, learned);
         let mut records: Vec<Record> = Vec::with_capacity(runs.len() + 1);
-        if is_promise_raised && !mistake::is_on("raise-promise-unstored") {
+        if is_promise_raised && !injected_bug::is_on("raise-promise-unstored") {
             records.push(Record::Promise(run.ballot));
         }
-        if !mistake::is_on("accept-without-storing") {
+        if !injected_bug::is_on("accept-without-storing") {
             records.extend(runs.into_iter().map(Record::Run));
         }
         let body = Body::Accepted {
@@ -335,7 +335,7 @@ impl Replica {
                     Value::Append(_) | Value::Nop => {}
                     Value::Truncate { to } => {
                         let to = (*to).min(Position(at));
-                        let too_far = mistake::is_on("truncate-everything");
+                        let too_far = injected_bug::is_on("truncate-everything");
                         let to = if too_far { Position(at) } else { to };
                         if to > self.acceptor.first {
                             self.acceptor.first = to;

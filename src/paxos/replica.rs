@@ -9,7 +9,7 @@ use super::heartbeat::HeartbeatIntervals;
 use super::message::{Body, Message};
 use super::status::{PeerStatus, Status};
 use aurora_base::clock::Instant;
-use aurora_base::mistake;
+use aurora_base::injected_bug;
 use aurora_base::rng::Rng;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -219,7 +219,7 @@ impl Replica {
             catching_up: BTreeMap::new(),
             deadline: Instant::NEVER,
         };
-        let is_hasty = mistake::is_on("vote-unformed");
+        let is_hasty = injected_bug::is_on("vote-unformed");
         if !is_hasty && replica.must_form_first() && replica.acceptor.status == Status::Voting {
             replica.acceptor.status = Status::Starting;
         }
@@ -414,7 +414,7 @@ impl Replica {
         let first = match &self.role {
             Role::Leader(leader)
                 if leader.is_announced
-                    && (leader.ballot == ballot || mistake::is_on("reuse-a-stale-handle")) =>
+                    && (leader.ballot == ballot || injected_bug::is_on("reuse-a-stale-handle")) =>
             {
                 leader.next
             }
@@ -478,7 +478,7 @@ impl Replica {
             self.held = held;
         }
         while let Some((waits_for, ..)) = self.withheld.front()
-            && (*waits_for <= ticket || mistake::is_on("release-later-tickets"))
+            && (*waits_for <= ticket || injected_bug::is_on("release-later-tickets"))
         {
             if let Some((_, to, message)) = self.withheld.pop_front() {
                 self.send_message(to, message);
@@ -545,14 +545,14 @@ impl Replica {
             | Record::Promise(_)
             | Record::Status(_) => true,
             // Who reports a configuration as learned must not forget it: see `keep_configuration`.
-            Record::Configuration(_) => !mistake::is_on("defer-configurations"),
+            Record::Configuration(_) => !injected_bug::is_on("defer-configurations"),
             Record::First(_) | Record::Learned(_) | Record::Run(_) => false,
         };
         if !records.is_empty() || self.deferred.iter().any(binds) {
             self.persist(records);
         }
-        let is_own = to == self.me.id && mistake::is_on("count-own-vote-before-sync");
-        let is_hasty = is_own || mistake::is_on("answer-before-sync");
+        let is_own = to == self.me.id && injected_bug::is_on("count-own-vote-before-sync");
+        let is_hasty = is_own || injected_bug::is_on("answer-before-sync");
         if self.asked > self.persisted && !is_hasty {
             let message = self.message(ballot, body);
             self.withheld.push_back((self.asked, to, message));

@@ -9,13 +9,13 @@
 //! see. `paxos::peer` tests it.
 
 use crate::scenario::live;
-use aurora_base::{clock, mistake};
+use aurora_base::{clock, injected_bug};
 use aurora_sim::plan::Plan;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 /// All mistakes, by the names that their places in the code ask for.
-const MISTAKES: &[&str] = &[
+const INJECTED_BUGS: &[&str] = &[
     "follow-any-state",
     "forget-the-write-ahead-file",
     "overwrite-what-is-not-settled",
@@ -143,9 +143,9 @@ const SEEDS: u64 = 400;
 fn find(name: &'static str) -> Option<(u64, Duration)> {
     let started = clock::now();
     for seed in 1..=SEEDS {
-        mistake::set(Some(name));
+        injected_bug::set(Some(name));
         let result = catch_unwind(AssertUnwindSafe(|| live(plan_for(name, seed))));
-        mistake::set(None);
+        injected_bug::set(None);
         if result.is_err() {
             return Some((seed, clock::now().since(started)));
         }
@@ -162,7 +162,7 @@ fn every_mistake_is_found() {
     let mut missed = Vec::new();
     let only = std::env::var("AURORA_MISTAKE").ok();
     let is_wanted = |name: &str| only.as_deref().is_none_or(|only| only.contains(name));
-    let wanted = MISTAKES.iter().filter(|name| is_wanted(name));
+    let wanted = INJECTED_BUGS.iter().filter(|name| is_wanted(name));
     let wanted: Vec<&'static str> = wanted.copied().collect();
     for name in &wanted {
         match find(name) {
@@ -177,12 +177,12 @@ fn every_mistake_is_found() {
 
 #[test]
 fn no_mistake_is_left_out_of_the_table() {
-    mistake::set(None);
+    injected_bug::set(None);
     for seed in 1..40 {
         live(Plan::from_seed(seed));
     }
-    let known = |name: &String| [MISTAKES, DOUBLED].concat().contains(&name.as_str());
-    let names = mistake::names_asked();
+    let known = |name: &String| [INJECTED_BUGS, DOUBLED].concat().contains(&name.as_str());
+    let names = injected_bug::checked_names();
     assert!(names.len() >= 40, "{} places ask", names.len());
     let unknown: Vec<_> = names.iter().filter(|name| !known(name)).collect();
     assert!(unknown.is_empty(), "not in the table: {unknown:?}");

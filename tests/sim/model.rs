@@ -731,11 +731,11 @@ fn every_behaviour_of_a_tiny_ensemble_is_safe() {
 #[cfg(inject_bugs)]
 #[test]
 fn mistakes_of_the_protocol_are_found_by_looking_at_everything() {
-    use aurora_base::mistake;
+    use aurora_base::injected_bug;
     std::panic::set_hook(Box::new(|_| {}));
     let mut missed = Vec::new();
-    for name in MISTAKES {
-        mistake::set(Some(name));
+    for name in INJECTED_BUGS {
+        injected_bug::set(Some(name));
         let started = aurora_base::clock::now();
         // With refusals, messages that only a broken rule would accept are kept.
         let bounds = Bounds {
@@ -744,7 +744,7 @@ fn mistakes_of_the_protocol_are_found_by_looking_at_everything() {
         };
         let result = std::panic::catch_unwind(|| search(bounds));
         let took = aurora_base::clock::now().since(started);
-        mistake::set(None);
+        injected_bug::set(None);
         println!(
             "{name}: {:?} in {} ms",
             result.as_ref().ok(),
@@ -759,7 +759,7 @@ fn mistakes_of_the_protocol_are_found_by_looking_at_everything() {
 }
 
 #[cfg(inject_bugs)]
-const MISTAKES: &[&str] = &[
+const INJECTED_BUGS: &[&str] = &[
     "accept-lower-ballot",
     "accept-without-promise",
     "answer-before-sync",

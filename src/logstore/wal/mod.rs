@@ -44,7 +44,7 @@ use super::store::{Batch, Store, StoreError, Usage, Visit};
 use super::stored::{self, META_KEY};
 use aurora_base::advice;
 use aurora_base::frame;
-use aurora_base::mistake;
+use aurora_base::injected_bug;
 use aurora_base::sync::Mutex;
 use pending::PendingChanges;
 use std::collections::BTreeMap;
@@ -125,8 +125,10 @@ impl WalStore {
             records.extend(read.map(|record| (record.follows, record.batch)));
         }
         while let Some(batch) = match records.remove(&state) {
-            _ if mistake::is_on("forget-the-write-ahead-file") => None,
-            None if mistake::is_on("follow-any-state") => records.pop_first().map(|first| first.1),
+            _ if injected_bug::is_on("forget-the-write-ahead-file") => None,
+            None if injected_bug::is_on("follow-any-state") => {
+                records.pop_first().map(|first| first.1)
+            }
             next => next,
         } {
             state = state_after(&batch).unwrap_or_default();
@@ -247,11 +249,11 @@ impl Writer {
         self.next += self.record.len();
         self.record.clear();
         self.record.shrink_to(BUFFER_BYTES);
-        if mistake::is_on("skip-the-sync-ahead") {
+        if injected_bug::is_on("skip-the-sync-ahead") {
             return Ok(());
         }
         match self.file.sync() {
-            Err(_) if mistake::is_on("retry-a-failed-sync") => self.file.sync(),
+            Err(_) if injected_bug::is_on("retry-a-failed-sync") => self.file.sync(),
             synced => synced,
         }
     }
@@ -272,7 +274,7 @@ impl Store for WalStore {
         }
         let failed = |error| failed("writing the log", &self.log, &error);
         if !writer.has_room() {
-            if !mistake::is_on("overwrite-what-is-not-settled") {
+            if !injected_bug::is_on("overwrite-what-is-not-settled") {
                 self.advance(true)?;
             }
             writer.turn().map_err(failed)?;

@@ -11,37 +11,37 @@ pub const fn is_on(_name: &str) -> bool {
 }
 
 #[cfg(inject_bugs)]
-pub use switched::{is_on, names_asked, set};
+pub use enabled::{checked_names, is_on, set};
 
 #[cfg(inject_bugs)]
-mod switched {
+mod enabled {
     use std::cell::{Cell, RefCell};
     use std::collections::BTreeSet;
 
     thread_local! {
-        static ON: Cell<Option<&'static str>> = const { Cell::new(None) };
-        static ASKED: RefCell<BTreeSet<String>> = const { RefCell::new(BTreeSet::new()) };
+        static ACTIVE: Cell<Option<&'static str>> = const { Cell::new(None) };
+        static CHECKED: RefCell<BTreeSet<String>> = const { RefCell::new(BTreeSet::new()) };
     }
 
     /// Makes one mistake on this thread from here on, or none.
     pub fn set(name: Option<&'static str>) {
-        ON.set(name);
+        ACTIVE.set(name);
     }
 
     /// Whether the mistake `name` is being made.
     pub fn is_on(name: &str) -> bool {
-        if ON.get().is_none() {
-            ASKED.with_borrow_mut(|asked| {
-                if !asked.contains(name) {
-                    asked.insert(name.to_owned());
+        if ACTIVE.get().is_none() {
+            CHECKED.with_borrow_mut(|checked| {
+                if !checked.contains(name) {
+                    checked.insert(name.to_owned());
                 }
             });
         }
-        ON.get() == Some(name)
+        ACTIVE.get() == Some(name)
     }
 
     /// Every mistake that was asked for on this thread while none was made.
-    pub fn names_asked() -> Vec<String> {
-        ASKED.with_borrow(|asked| asked.iter().cloned().collect())
+    pub fn checked_names() -> Vec<String> {
+        CHECKED.with_borrow(|checked| checked.iter().cloned().collect())
     }
 }
