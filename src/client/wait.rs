@@ -24,14 +24,14 @@ const LAUNCH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The state to wait for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Goal {
+pub enum TargetState {
     /// Running, or already ended.
     Running,
     /// Ended.
     Ended,
 }
 
-impl Goal {
+impl TargetState {
     fn is_reached(self, status: ScheduleStatus) -> bool {
         TERMINAL_STATES.contains(&status)
             || (self == Self::Running && LIVE_STATES.contains(&status))
@@ -48,7 +48,7 @@ pub fn wait(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
     instances: Option<&BTreeSet<u32>>,
-    goal: Goal,
+    goal: TargetState,
     limit: Option<Duration>,
 ) -> Result<BTreeSet<u32>, CommandError> {
     let time = session.world.time();
@@ -237,9 +237,9 @@ mod tests {
 
     #[test]
     fn what_ended_counts_as_running_but_not_the_other_way_round() {
-        assert!(Goal::Running.is_reached(ScheduleStatus::Failed));
-        assert!(Goal::Running.is_reached(ScheduleStatus::Draining));
-        assert!(!Goal::Running.is_reached(ScheduleStatus::Starting));
-        assert!(!Goal::Ended.is_reached(ScheduleStatus::Running));
+        assert!(TargetState::Running.is_reached(ScheduleStatus::Failed));
+        assert!(TargetState::Running.is_reached(ScheduleStatus::Draining));
+        assert!(!TargetState::Running.is_reached(ScheduleStatus::Starting));
+        assert!(!TargetState::Ended.is_reached(ScheduleStatus::Running));
     }
 }

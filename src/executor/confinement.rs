@@ -98,13 +98,13 @@ pub fn to_environment(
 pub(super) fn enter() -> io::Result<()> {
     let cgroup_files = std::env::var_os(DOORS).unwrap_or_default();
     let cgroup_files = cgroup_files.as_bytes().split(|byte| *byte == b'\n');
-    for door in cgroup_files.filter(|door| !door.is_empty()) {
-        let door = Path::new(OsStr::from_bytes(door));
+    for file in cgroup_files.filter(|file| !file.is_empty()) {
+        let file = Path::new(OsStr::from_bytes(file));
         let named =
-            |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", door.display()));
-        let mut door = OpenOptions::new().write(true).open(door).map_err(named)?;
+            |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", file.display()));
+        let mut file = OpenOptions::new().write(true).open(file).map_err(named)?;
         // The program has one thread; `0` is whoever writes it.
-        door.write_all(b"0")?;
+        file.write_all(b"0")?;
     }
     let Some(limits) = std::env::var_os(LIMITS) else {
         return Ok(());

@@ -25,13 +25,13 @@ pub(super) enum RouteGuard {
 /// finds the caller by [`caller`].
 pub(super) async fn guard(
     mut request: Request<Shared>,
-    door: RouteGuard,
+    guard: RouteGuard,
     endpoint: &dyn Endpoint<Shared>,
 ) -> tide::Result {
     if let Err(refused) = check_origin(&request).await {
         return Ok(refused);
     }
-    let need = match door {
+    let need = match guard {
         RouteGuard::Free => return endpoint.call(request).await,
         RouteGuard::Read => Requirement::Read,
         RouteGuard::Operate(method) => Requirement::Admin { method },

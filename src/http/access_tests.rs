@@ -1,7 +1,7 @@
 //! Every route, asked by everybody.
 
 use super::access::RouteGuard;
-use super::fixture::{Site, cluster, open, site, site_with};
+use super::fixture::{TestRoutes, cluster, open, site, site_with};
 use aurora_access::fixture::{basic, login};
 use aurora_net::http1::{HandlerOutcome, Method};
 use aurora_protocol::task_calls::{CommandCall, LogQuery, LogStart, TaskCall, TaskPosition, Work};
@@ -21,7 +21,7 @@ fn concrete(pattern: &str) -> String {
     parts.join("/")
 }
 
-fn status(site: &Site, method: Method, path: &str, who: Option<&str>) -> u16 {
+fn status(site: &TestRoutes, method: Method, path: &str, who: Option<&str>) -> u16 {
     let header = who.map(login);
     let headers: Vec<(&str, &str)> = header.iter().map(|it| ("Authorization", &**it)).collect();
     match site.ask(method, path, &headers, b"") {
@@ -34,7 +34,7 @@ fn status(site: &Site, method: Method, path: &str, who: Option<&str>) -> u16 {
 fn every_route_asks_those_who_come() {
     for protects_reads in [false, true] {
         let site = site_with(cluster(), |state| state.access = basic(protects_reads));
-        for (index, (pattern, methods, door)) in site.routes().into_iter().enumerate() {
+        for (index, (pattern, methods, guard)) in site.routes().into_iter().enumerate() {
             let path = concrete(pattern);
             let method = Method::parse(methods.split(',').next().unwrap()).unwrap();
             // Each guess is somebody else's first one.
@@ -46,7 +46,7 @@ fn every_route_asks_those_who_come() {
                 Some("sally:apple"),
             ] {
                 let is_wrong = who == Some(&wrong);
-                let expected = match door {
+                let expected = match guard {
                     RouteGuard::Free => None,
                     _ if is_wrong => Some(401),
                     RouteGuard::Inside => None,
@@ -151,13 +151,13 @@ fn work_inside_of_tasks_asks_those_who_come() {
 fn what_changes_something_is_never_open_by_default() {
     let site = site(cluster());
     let mut free = Vec::new();
-    for (pattern, methods, door) in site.routes() {
+    for (pattern, methods, guard) in site.routes() {
         let only_reads = methods.contains("GET") || methods == "OPTIONS";
         // These send the browser on to a task's own port.
         let is_checked = only_reads || pattern.starts_with("/mname/");
-        let asks = matches!(door, RouteGuard::Operate(_) | RouteGuard::Inside);
-        assert!(is_checked || asks, "{methods} {pattern}: {door:?}");
-        if door == RouteGuard::Free {
+        let asks = matches!(guard, RouteGuard::Operate(_) | RouteGuard::Inside);
+        assert!(is_checked || asks, "{methods} {pattern}: {guard:?}");
+        if guard == RouteGuard::Free {
             free.push(pattern);
         }
     }

@@ -1,7 +1,7 @@
 //! Every endpoint that upstream's operators and scripts know, with its answer to a GET and the type of it.
 //! A comment names the test that checks more.
 
-use super::fixture::{Fixed, Site, cluster, open, site, site_with};
+use super::fixture::{Fixed, TestRoutes, cluster, open, site, site_with};
 use aurora_base::clock::Instant;
 use aurora_engine::view::{Lifecycle, View};
 use aurora_net::http1::{Body, HandlerOutcome, Method};
@@ -216,7 +216,7 @@ fn pages_of_other_sites_may_call_the_api_if_the_flag_says_so() {
     let open_site = site_with(cluster(), |state| state.cors_origin = origin);
     let closed_site = site(cluster());
     for method in [Method::Options, Method::Get, Method::Post, Method::Head] {
-        let headers_of = |site: &Site, path| {
+        let headers_of = |site: &TestRoutes, path| {
             let headers = [
                 ("Sec-Fetch-Site", "same-site"),
                 ("Origin", "http://here.example"),
@@ -254,7 +254,7 @@ fn other_sites_may_post_to_the_api_alone_and_only_those_that_are_named() {
         let origin = Some(origin.to_owned());
         site_with(cluster(), |state| state.cors_origin = origin)
     };
-    let post = |site: &Site, path: &str, origin: &str| {
+    let post = |site: &TestRoutes, path: &str, origin: &str| {
         let headers = [("Sec-Fetch-Site", "cross-site"), ("Origin", origin)];
         open(site.ask(Method::Post, path, &headers, b"")).0
     };

@@ -210,17 +210,17 @@ fn view(config: &Arc<TaskConfig>) -> View {
 }
 
 /// The routes over a source, without sockets.
-pub(super) struct Site {
-    door: TideAdapter,
+pub(super) struct TestRoutes {
+    adapter: TideAdapter,
     pub(super) shutdown: Shutdown,
 }
 
-pub(super) fn site(source: Fixed) -> Site {
+pub(super) fn site(source: Fixed) -> TestRoutes {
     site_with(source, |_| {})
 }
 
 /// The same, with a changed configuration.
-pub(super) fn site_with(source: Fixed, change: impl FnOnce(&mut HttpState)) -> Site {
+pub(super) fn site_with(source: Fixed, change: impl FnOnce(&mut HttpState)) -> TestRoutes {
     let (trigger, shutdown) = Shutdown::new();
     let mut state = HttpState {
         stats: Box::leak(Box::new(Registry::default())),
@@ -235,13 +235,13 @@ pub(super) fn site_with(source: Fixed, change: impl FnOnce(&mut HttpState)) -> S
     };
     state.live.renew(state.source.tables().tasks());
     change(&mut state);
-    Site {
-        door: TideAdapter::new(App::new(state)),
+    TestRoutes {
+        adapter: TideAdapter::new(App::new(state)),
         shutdown,
     }
 }
 
-impl Site {
+impl TestRoutes {
     pub(super) fn ask(
         &self,
         method: Method,
@@ -267,12 +267,12 @@ impl Site {
             peer: Peer::from(SocketAddr::from(([127, 0, 0, 1], 1))),
             disconnect: Default::default(),
         };
-        rt::block_on(self.door.handle(request))
+        rt::block_on(self.adapter.handle(request))
     }
 
     /// Pattern, methods and door of every route.
     pub(super) fn routes(&self) -> Vec<(&'static str, &'static str, RouteGuard)> {
-        self.door.routes.table.clone()
+        self.adapter.routes.table.clone()
     }
 
     /// Status, headers and text of a GET.

@@ -78,7 +78,7 @@ pub(super) async fn mname(request: Request<Shared>) -> tide::Result {
     let Some(task) = task else {
         return Ok(plain(404, "No such live instance found.\n"));
     };
-    Ok(match door_of(&task) {
+    Ok(match web_endpoint(&task) {
         Ok((host, port)) => {
             let rest = request.param("forward").unwrap_or_default();
             let query = request.url().query();
@@ -92,7 +92,7 @@ pub(super) async fn mname(request: Request<Shared>) -> tide::Result {
 /// Port names that stand for a web server, in order of preference.
 const WEB_PORTS: [&str; 5] = ["health", "http", "HTTP", "web", "admin"];
 
-fn door_of(task: &ScheduledTask) -> Result<(&str, u16), String> {
+fn web_endpoint(task: &ScheduledTask) -> Result<(&str, u16), String> {
     if task.status.name() != "RUNNING" {
         return Err(format!(
             "The selected instance is currently in state {}\n",

@@ -79,11 +79,11 @@ impl Routes {
     }
 
     /// Like [`Routes::at`], with another access requirement.
-    fn guarded(&mut self, path: &'static str, door: RouteGuard) -> RouteBuilder<'_> {
+    fn guarded(&mut self, path: &'static str, guard: RouteGuard) -> RouteBuilder<'_> {
         RouteBuilder {
             routes: self,
             path,
-            door,
+            guard,
         }
     }
 
@@ -121,19 +121,19 @@ fn leads_to(path: &str, place: &str) -> bool {
 struct RouteBuilder<'a> {
     routes: &'a mut Routes,
     path: &'static str,
-    door: RouteGuard,
+    guard: RouteGuard,
 }
 
 impl RouteBuilder<'_> {
     /// `name` is how the `Allow` header lists the method.
     fn on(self, method: Method, name: &'static str, endpoint: impl Endpoint<Shared>) -> Self {
-        let (endpoint, door) = (Arc::new(endpoint), self.door);
+        let (endpoint, guard) = (Arc::new(endpoint), self.guard);
         let guarded = move |request: Request<Shared>| {
             let endpoint = Arc::clone(&endpoint);
-            async move { access::guard(request, door, &*endpoint).await }
+            async move { access::guard(request, guard, &*endpoint).await }
         };
         self.routes.server.at(self.path).method(method, guarded);
-        self.routes.table.push((self.path, name, door));
+        self.routes.table.push((self.path, name, guard));
         self
     }
 

@@ -232,9 +232,9 @@ fn version_one() -> (Vec<u8>, Vec<u8>) {
 }
 
 /// Ends with the test, whatever comes of it.
-struct Innocent(std::process::Child);
+struct UnrelatedProcess(std::process::Child);
 
-impl Drop for Innocent {
+impl Drop for UnrelatedProcess {
     fn drop(&mut self) {
         self.0.kill().unwrap_or_default();
         drop(self.0.wait());
@@ -259,7 +259,7 @@ fn an_executor_whose_order_cannot_be_read_any_more_is_adopted_all_the_same() {
 #[test]
 fn after_a_reboot_tasks_are_lost_and_recorded_numbers_are_not_trusted() {
     let root = Directory::new("survive-reboot");
-    let mut innocent = Innocent(Command::new("sleep").arg("1000").spawn().unwrap());
+    let mut innocent = UnrelatedProcess(Command::new("sleep").arg("1000").spawn().unwrap());
     let pid = i32::try_from(innocent.0.id()).unwrap();
     let start_ticks = proc::stat(pid).unwrap().start_ticks;
     let at_ms = clock::wall().as_ms();

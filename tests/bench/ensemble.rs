@@ -140,7 +140,7 @@ impl Ensemble {
     pub fn wait_until_whole(&self) {
         for _ in 0..6_000 {
             let mut said: Vec<u16> = Vec::new();
-            said.extend(self.doors().iter().map(|d| get(*d, "/leaderhealth").0));
+            said.extend(self.http_ports().iter().map(|d| get(*d, "/leaderhealth").0));
             said.sort_unstable();
             if said == [200, 503, 503] {
                 return;
@@ -151,7 +151,7 @@ impl Ensemble {
     }
 
     /// The ports for clients.
-    pub fn doors(&self) -> Vec<u16> {
+    pub fn http_ports(&self) -> Vec<u16> {
         self.members.iter().map(|m| m.http).collect()
     }
 }

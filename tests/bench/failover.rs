@@ -127,15 +127,15 @@ fn kill_all(ensemble: &Ensemble, counts: &Counts) -> f64 {
 fn kill_leader(ensemble: &mut Ensemble, name: &str) -> (usize, f64) {
     let leader = ensemble.leader();
     let mut child = ensemble.members[leader].child.take().unwrap();
-    let doors: Vec<u16> = ensemble
-        .doors()
+    let http_ports: Vec<u16> = ensemble
+        .http_ports()
         .into_iter()
         .filter(|d| *d != ensemble.members[leader].http)
         .collect();
     let begun = figures::now();
     child.kill().unwrap();
     let mut at = 0;
-    while !create(doors[at % doors.len()], name, 1, true) {
+    while !create(http_ports[at % http_ports.len()], name, 1, true) {
         at += 1;
         sleep(Duration::from_millis(1));
         assert!(

@@ -217,7 +217,7 @@ fn bare_loop(listener: &TcpListener) {
 }
 
 /// A connection that waits for an answer.
-struct Asking<'a> {
+struct PendingRequest<'a> {
     stream: TcpStream,
     request: &'a [u8],
     /// How the answer ends.
@@ -252,7 +252,7 @@ fn measure(address: SocketAddr, request: &str, count: usize, duration: Duration)
             .add(&stream, EpollEvent::new(EpollFlags::EPOLLIN, index as u64))
             .unwrap();
         stream.write_all(request.as_bytes()).unwrap();
-        asking.push(Asking {
+        asking.push(PendingRequest {
             stream,
             request: request.as_bytes(),
             end: &end,
@@ -282,7 +282,7 @@ fn measure(address: SocketAddr, request: &str, count: usize, duration: Duration)
 }
 
 /// Reads what is there; asks again and gives true if that was a whole answer.
-fn take_answer(one: &mut Asking<'_>) -> bool {
+fn take_answer(one: &mut PendingRequest<'_>) -> bool {
     let mut buffer = [0; 4096];
     match one.stream.read(&mut buffer) {
         Ok(0) => panic!("the server closed the connection"),

@@ -19,7 +19,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 /// A failure in place of the next answer.
 #[derive(Clone, Debug)]
-pub enum Mishap {
+pub enum Fault {
     /// This HTTP answer, without a body.
     Http(String),
     /// The connection is closed after the call was carried out.
@@ -39,7 +39,7 @@ pub struct State {
     /// The jobs that were created.
     pub created: Vec<JobConfiguration>,
     /// Failures of coming calls, by method.
-    pub mishaps: VecDeque<(&'static str, Mishap)>,
+    pub mishaps: VecDeque<(&'static str, Fault)>,
     /// Killed tasks hang in KILLING.
     pub stubborn: bool,
     /// Running instances are replaced at each query.
@@ -92,7 +92,7 @@ impl Fake {
     }
 
     /// Makes the next call of `method` fail.
-    pub fn spoil(&self, method: &'static str, mishap: Mishap) {
+    pub fn spoil(&self, method: &'static str, mishap: Fault) {
         self.state().mishaps.push_back((method, mishap));
     }
 
@@ -156,14 +156,14 @@ fn serve(stream: TcpStream, state: &Mutex<State>) {
             .is_some_and(|(method, _)| *method == call.method);
         let mishap = spoiled.then(|| state.mishaps.pop_front().unwrap().1);
         let response = match &mishap {
-            Some(Mishap::Http(head)) => {
+            Some(Fault::Http(head)) => {
                 write!(stream, "HTTP/1.1 {head}\r\nContent-Length: 0\r\n\r\n").unwrap();
                 continue;
             }
-            Some(Mishap::Code(code, text)) => answer(*code, text, None),
-            Some(Mishap::CloseAfter) | None => state.once(id, &request),
+            Some(Fault::Code(code, text)) => answer(*code, text, None),
+            Some(Fault::CloseAfter) | None => state.once(id, &request),
         };
-        if matches!(mishap, Some(Mishap::CloseAfter)) {
+        if matches!(mishap, Some(Fault::CloseAfter)) {
             return;
         }
         let body = encode_reply(Protocol::Binary, &call.method, call.seqid, &response);

@@ -21,7 +21,7 @@ use aurora_client::scheduler::Transport;
 use aurora_client::session::Connect;
 use aurora_testkit::{TempDir, temp_dir};
 use aurora_thrift::api::{ResponseCode, ScheduleStatus};
-use fake::{Fake, Mishap};
+use fake::{Fake, Fault};
 use std::cell::Cell;
 use std::io::Write;
 use std::path::Path;
@@ -242,7 +242,7 @@ fn create_of_an_existing_job_is_refused() {
 #[test]
 fn a_call_that_broke_off_is_repeated_under_its_id_and_done_once() {
     let bench = Bench::new();
-    bench.fake.spoil("createJob", Mishap::CloseAfter);
+    bench.fake.spoil("createJob", Fault::CloseAfter);
     let done = bench.run("job create west/www/prod/hello JOB --bind greeting=hi");
     assert_eq!(done.status, 0, "{done:?}");
     assert!(
@@ -272,7 +272,7 @@ fn a_call_that_broke_off_is_repeated_under_its_id_and_done_once() {
 fn a_scheduler_without_request_ids_is_not_asked_twice() {
     let bench = Bench::new();
     bench.fake.state().keeps_ids = false;
-    bench.fake.spoil("createJob", Mishap::CloseAfter);
+    bench.fake.spoil("createJob", Fault::CloseAfter);
     let done = bench.run("job create west/www/prod/hello JOB --bind greeting=hi");
     assert_eq!(done.status, 7, "{done:?}");
     assert!(done.err.contains("during createJob"), "{}", done.err);
@@ -286,11 +286,11 @@ fn a_scheduler_that_is_not_ready_is_waited_for() {
         let text = "Storage is not READY".to_owned();
         bench
             .fake
-            .spoil("getJobs", Mishap::Code(ResponseCode::ErrorTransient, text));
+            .spoil("getJobs", Fault::Code(ResponseCode::ErrorTransient, text));
     }
     bench
         .fake
-        .spoil("getJobs", Mishap::Http("503 Busy".to_owned()));
+        .spoil("getJobs", Fault::Http("503 Busy".to_owned()));
     bench.fake.put("www", "hello", 1);
     let done = bench.run("job list west");
     let at = format!("at http://{}/", bench.fake.address);
@@ -308,7 +308,7 @@ fn redirections_to_the_leader_keep_the_call() {
     let bench = Bench::new();
     bench.fake.put("www", "hello", 1);
     let head = format!("307 Moved\r\nLocation: http://{}/api", bench.fake.address);
-    bench.fake.spoil("killTasks", Mishap::Http(head));
+    bench.fake.spoil("killTasks", Fault::Http(head));
     let done = bench.run("job killall west/www/prod/hello");
     done.expect(
         0,
@@ -323,7 +323,7 @@ fn a_refused_caller_is_told_so() {
     bench.fake.put("www", "hello", 1);
     bench
         .fake
-        .spoil("killTasks", Mishap::Http("401 Unauthorized".to_owned()));
+        .spoil("killTasks", Fault::Http("401 Unauthorized".to_owned()));
     let done = bench.run("job killall west/www/prod/hello");
     let said = format!(
         "The scheduler at http://{}/ refused killTasks: HTTP status 401 Unauthorized; ",
@@ -412,10 +412,7 @@ fn of_several_schedulers_one_that_is_down_or_knows_no_leader_is_passed_over() {
     );
     bench.folder.file("clusters.json", &clusters);
     bench.fake.put("www", "hello", 1);
-    idle.spoil(
-        "getJobs",
-        Mishap::Http("503 Service Unavailable".to_owned()),
-    );
+    idle.spoil("getJobs", Fault::Http("503 Service Unavailable".to_owned()));
     assert_eq!(bench.run("job list west").out, "west/www/prod/hello\n");
     assert!(idle.calls().is_empty() || idle.calls() == ["getJobs"]);
     assert_eq!(bench.fake.calls(), ["getJobs"]);

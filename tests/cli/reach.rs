@@ -1,6 +1,6 @@
 //! Messages about a scheduler that cannot be reached or is not ready, and the time to wait for it.
 
-use crate::fake::{Fake, Mishap};
+use crate::fake::{Fake, Fault};
 use crate::{Bench, Done, Folder, run, run_over};
 use aurora_client::context::Settings;
 use aurora_client::scheduler::{Reply, Transport, TransportError};
@@ -71,7 +71,7 @@ fn header_decides_whether_the_log_is_initialized() {
     ] {
         let bench = Bench::new();
         bench.fake.state().is_initialized = Some(is_initialized);
-        let mishap = Mishap::Code(ResponseCode::ErrorTransient, text.to_owned());
+        let mishap = Fault::Code(ResponseCode::ErrorTransient, text.to_owned());
         bench.fake.spoil("getJobs", mishap);
         let done = bench.run("job list west");
         assert_eq!(done.status, status, "{done:?}");
@@ -82,7 +82,7 @@ fn header_decides_whether_the_log_is_initialized() {
 fn uninitialized_0_1_scheduler_is_recognized_by_its_message() {
     let bench = Bench::new();
     let text = "Storage is not READY: Replica in EMPTY status. Run aurora-log initialize";
-    let mishap = Mishap::Code(ResponseCode::ErrorTransient, text.to_owned());
+    let mishap = Fault::Code(ResponseCode::ErrorTransient, text.to_owned());
     bench.fake.spoil("getJobs", mishap);
     let done = bench.run("job list west");
     let at = bench.fake.address;
@@ -97,7 +97,7 @@ fn something_else_at_the_address_is_told_from_a_scheduler() {
     let at = bench.fake.address;
     // Python's web server, for example, answers any POST with 501.
     for said in ["404 Not Found", "501 Not Implemented"] {
-        bench.fake.spoil("getJobs", Mishap::Http(said.to_owned()));
+        bench.fake.spoil("getJobs", Fault::Http(said.to_owned()));
         let err = format!(
             "No scheduler answers at http://{at}/: HTTP status {said}; is scheduler_uri in \
              clusters.json the scheduler's address?\n"
@@ -112,7 +112,7 @@ fn a_scheduler_that_was_there_is_waited_for_longer() {
     fake.put("www", "hello", 1);
     let folder = at(&format!("http://{}", fake.address));
     for _ in 0..60 {
-        let busy = Mishap::Http("503 Busy".to_owned());
+        let busy = Fault::Http("503 Busy".to_owned());
         fake.spoil("killTasks", busy);
     }
     let done = run(&folder.0, "job killall west/www/prod/hello");

@@ -221,15 +221,15 @@ fn three_schedulers_that_lost_their_disks_are_restored_by_one_command() {
     let mut ensemble = Ensemble::new("drill");
     ensemble.start_all();
     ensemble.wait_for_leader();
-    let doors: Vec<String> = ensemble
+    let http_ports: Vec<String> = ensemble
         .world
-        .doors
+        .http_ports
         .iter()
         .map(|port| format!("http://127.0.0.1:{port}"))
         .collect();
     let clusters = format!(
         r#"[{{"name": "local", "scheduler_uri": "{}"}}]"#,
-        doors.join(",")
+        http_ports.join(",")
     );
     fs::write(ensemble.world.path("clusters.json"), clusters).unwrap();
     make(&ensemble.world, &service(&ensemble.world, "kept", 3));
@@ -320,7 +320,7 @@ fn move_scheduler(world: &mut World, backup: &str) -> Vec<String> {
     assert!(out.status.success(), "{}", text(&out));
     let [http, peer, observer] = crate::world::free_ports();
     (world.http_port, world.peer_port, world.observer_port) = (http, peer, observer);
-    world.doors = vec![http];
+    world.http_ports = vec![http];
     let clusters = format!(r#"[{{"name": "local", "scheduler_uri": "http://127.0.0.1:{http}"}}]"#);
     fs::write(world.path("clusters.json"), clusters).unwrap();
     let mut flags = world.scheduler_args();

@@ -30,12 +30,12 @@ jobs = [Service(
   task=Task(processes=[count], resources=Resources(cpu=0.05, ram=8*MB, disk=8*MB)))]
 "#;
 
-struct Desk {
+struct ExecFixture {
     world: World,
     job: String,
 }
 
-impl Desk {
+impl ExecFixture {
     fn new(name: &str) -> Self {
         let mut world = World::new(name);
         world.start_all();
@@ -114,26 +114,26 @@ fn lines_by_task(log: &Path) -> BTreeMap<String, Vec<u32>> {
 
 #[test]
 fn every_line_arrives_once_through_an_update_rotations_and_a_killed_agent() {
-    let mut desk = Desk::new("follow");
-    let file = desk.file("old");
-    desk.expect(
+    let mut fixture = ExecFixture::new("follow");
+    let file = fixture.file("old");
+    fixture.expect(
         0,
-        &["job", "create", "--wait-until=RUNNING", &desk.job, &file],
+        &["job", "create", "--wait-until=RUNNING", &fixture.job, &file],
     );
-    let log = desk.world.path("followed");
+    let log = fixture.world.path("followed");
     let out = Stdio::from(File::create(&log).unwrap());
-    let follower = desk.start(&["task", "logs", "-f", "--tail=all", &desk.job], out);
-    let counts = desk.world.path("counts");
+    let follower = fixture.start(&["task", "logs", "-f", "--tail=all", &fixture.job], out);
+    let counts = fixture.world.path("counts");
     let started = || fs::read_dir(&counts).unwrap().count();
     wait("the tasks to write", || started() == INSTANCES);
-    let file = desk.file("new");
-    desk.expect(0, &["update", "start", &desk.job, &file]);
+    let file = fixture.file("new");
+    fixture.expect(0, &["update", "start", &fixture.job, &file]);
     wait("the update to begin", || started() > INSTANCES);
-    desk.world.kill_agent();
-    desk.world.start_agent();
-    desk.expect(0, &["update", "wait", &desk.job]);
+    fixture.world.kill_agent();
+    fixture.world.start_agent();
+    fixture.expect(0, &["update", "wait", &fixture.job]);
     assert_eq!(started(), 2 * INSTANCES);
-    desk.expect(0, &["job", "killall", "--no-batching", &desk.job]);
+    fixture.expect(0, &["job", "killall", "--no-batching", &fixture.job]);
     let ended = follower.wait_with_output().unwrap();
     assert!(ended.status.success(), "{}", text(&ended));
     let followed = lines_by_task(&log);
@@ -156,33 +156,33 @@ fn every_line_arrives_once_through_an_update_rotations_and_a_killed_agent() {
         );
     }
     // What has ended can still be read, by instance and by number of lines.
-    let one = format!("{}/3", desk.job);
-    let last = desk.expect(0, &["task", "logs", "-n", "2", &one]);
+    let one = format!("{}/3", fixture.job);
+    let last = fixture.expect(0, &["task", "logs", "-n", "2", &one]);
     let lines: Vec<&str> = last.lines().collect();
     assert!(lines.len() == 3 && lines[1].contains(" new "), "{last}");
     assert!(
         lines[2].starts_with("-- instance 3 on 127.0.0.1: KILLED"),
         "{last}"
     );
-    let all = desk.expect(0, &["task", "logs", "--history", &one]);
+    let all = fixture.expect(0, &["task", "logs", "--history", &one]);
     assert!(all.contains(" old ") && all.contains(" new "), "{all}");
 }
 
 #[test]
 fn commands_and_copies_work_beside_the_processes_of_a_task() {
-    let desk = Desk::new("beside");
-    let file = desk.file("old").replace("web.aurora", "one.aurora");
-    let one = fs::read_to_string(desk.world.path("web.aurora")).unwrap();
+    let fixture = ExecFixture::new("beside");
+    let file = fixture.file("old").replace("web.aurora", "one.aurora");
+    let one = fs::read_to_string(fixture.world.path("web.aurora")).unwrap();
     fs::write(&file, one.replace("instances=20", "instances=1")).unwrap();
-    desk.expect(
+    fixture.expect(
         0,
-        &["job", "create", "--wait-until=RUNNING", &desk.job, &file],
+        &["job", "create", "--wait-until=RUNNING", &fixture.job, &file],
     );
     // Streams and status are the command's own.
     let bytes: Vec<u8> = (0..3_000_000u32)
         .map(|n| (n.wrapping_mul(n) >> 7) as u8)
         .collect();
-    let echoed = desk.exec(&["cat"], &bytes);
+    let echoed = fixture.exec(&["cat"], &bytes);
     assert!(
         echoed.status.success(),
         "{}",
@@ -193,7 +193,7 @@ fn commands_and_copies_work_beside_the_processes_of_a_task() {
         "{} bytes came back",
         echoed.stdout.len()
     );
-    let split = desk.exec(&["sh", "-c", "pwd; echo bad >&2; exit 7"], b"");
+    let split = fixture.exec(&["sh", "-c", "pwd; echo bad >&2; exit 7"], b"");
     assert_eq!(split.status.code(), Some(7));
     assert!(
         String::from_utf8_lossy(&split.stdout)
@@ -202,26 +202,26 @@ fn commands_and_copies_work_beside_the_processes_of_a_task() {
     );
     assert_eq!(split.stderr, b"bad\n");
     // Not by PATH: a search that meets a directory closed to the role ends with 126.
-    let missing = desk.exec(&["./no-such-program"], b"");
+    let missing = fixture.exec(&["./no-such-program"], b"");
     assert_eq!(missing.status.code(), Some(127), "{}", text(&missing));
     // Copies, both ways, of files and directories.
-    let task = |path: &str| format!("{}/0:{path}", desk.job);
-    let here = |name: &str| desk.world.path(name).display().to_string();
-    fs::create_dir_all(desk.world.path("tree/below")).unwrap();
-    fs::write(desk.world.path("tree/below/data"), &bytes).unwrap();
-    let copied = desk.expect(0, &["task", "cp", "--json", &here("tree"), &task("copied")]);
+    let task = |path: &str| format!("{}/0:{path}", fixture.job);
+    let here = |name: &str| fixture.world.path(name).display().to_string();
+    fs::create_dir_all(fixture.world.path("tree/below")).unwrap();
+    fs::write(fixture.world.path("tree/below/data"), &bytes).unwrap();
+    let copied = fixture.expect(0, &["task", "cp", "--json", &here("tree"), &task("copied")]);
     assert!(copied.contains("\"status\": 0"), "{copied}");
-    desk.expect(0, &["task", "cp", &task("copied"), &here("back")]);
-    assert!(fs::read(desk.world.path("back/below/data")).unwrap() == bytes);
-    desk.expect(
+    fixture.expect(0, &["task", "cp", &task("copied"), &here("back")]);
+    assert!(fs::read(fixture.world.path("back/below/data")).unwrap() == bytes);
+    fixture.expect(
         0,
         &["task", "cp", &task("copied/below/data"), &here("back")],
     );
-    assert!(fs::read(desk.world.path("back/data")).unwrap() == bytes);
-    let none = desk.expect(4, &["task", "cp", &task("none"), &here("none")]);
+    assert!(fs::read(fixture.world.path("back/data")).unwrap() == bytes);
+    let none = fixture.expect(4, &["task", "cp", &task("none"), &here("none")]);
     assert!(none.contains("/0:none: there is no none"), "{none}");
-    assert!(!desk.world.path("none").exists());
-    talk_on_a_terminal(&desk.world, &format!("{}/0", desk.job));
+    assert!(!fixture.world.path("none").exists());
+    talk_on_a_terminal(&fixture.world, &format!("{}/0", fixture.job));
 }
 
 /// A shell on a terminal: of its size, with its keys, and with the exit status of the shell.

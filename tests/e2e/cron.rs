@@ -27,12 +27,12 @@ jobs = [
 ]
 "#;
 
-struct Desk {
+struct CronFixture {
     world: World,
     role: String,
 }
 
-impl Desk {
+impl CronFixture {
     fn new() -> Self {
         let mut world = World::new("cron");
         world.start_all();
@@ -103,31 +103,31 @@ impl Desk {
 
 #[test]
 fn cron_jobs_are_scheduled_run_and_collide_as_their_policies_say() {
-    let mut desk = Desk::new();
+    let mut fixture = CronFixture::new();
     // Not a cron job, or no longer allowed.
-    desk.expect("cron schedule", "plain", true, 4);
-    desk.expect("job create", "kill", true, 4);
-    let said = desk.expect("cron schedule", "overlap", true, 10);
+    fixture.expect("cron schedule", "plain", true, 4);
+    fixture.expect("job create", "kill", true, 4);
+    let said = fixture.expect("cron schedule", "overlap", true, 10);
     assert!(
         said.contains("RUN_OVERLAP collision policy has been removed"),
         "{said}"
     );
-    desk.expect("cron show", "kill", false, 6);
-    let said = desk.expect("cron start", "kill", false, 10);
+    fixture.expect("cron show", "kill", false, 6);
+    let said = fixture.expect("cron start", "kill", false, 10);
     assert!(said.contains("No cron job found for"), "{said}");
 
     for name in ["kill", "cancel", "short"] {
-        let said = desk.expect("cron schedule", name, true, 0);
+        let said = fixture.expect("cron schedule", name, true, 0);
         assert!(
             said.contains("Cron job scheduled, status can be viewed at http"),
             "{said}"
         );
     }
-    let said = desk.expect("cron show", "kill", false, 0);
-    let role = &desk.role;
+    let said = fixture.expect("cron show", "kill", false, 0);
+    let role = &fixture.role;
     let shown = format!("local/{role}/devel/kill\t 15 3 * * MON-FRI");
     assert!(said.contains(&shown), "{said}");
-    let job = desk.job("kill");
+    let job = fixture.job("kill");
     assert_eq!(
         (&job["timezone"], &job["schedule"]),
         (&"GMT".into(), &"15 3 * * MON-FRI".into())
@@ -137,42 +137,50 @@ fn cron_jobs_are_scheduled_run_and_collide_as_their_policies_say() {
         "{job}"
     );
 
-    desk.start("short");
-    wait("the short run", || desk.outcomes("short") == ["FINISHED"]);
+    fixture.start("short");
+    wait("the short run", || {
+        fixture.outcomes("short") == ["FINISHED"]
+    });
 
-    desk.start("cancel");
-    let first = desk.wait_for_two("cancel", &[]);
-    let said = desk.start("cancel");
+    fixture.start("cancel");
+    let first = fixture.wait_for_two("cancel", &[]);
+    let said = fixture.start("cancel");
     assert!(said.contains("CANCEL_NEW: not started"), "{said}");
-    assert_eq!(desk.outcomes("cancel"), ["CANCELLED", "STARTED"]);
-    assert_eq!(desk.running("cancel"), first);
+    assert_eq!(fixture.outcomes("cancel"), ["CANCELLED", "STARTED"]);
+    assert_eq!(fixture.running("cancel"), first);
 
-    desk.start("kill");
-    let first = desk.wait_for_two("kill", &[]);
+    fixture.start("kill");
+    let first = fixture.wait_for_two("kill", &[]);
     // Without its agent the old run cannot end: the next one waits, and a third is dropped. A restart of the
     // scheduler changes none of that.
-    desk.world.kill_agent();
-    let said = desk.start("kill");
+    fixture.world.kill_agent();
+    let said = fixture.start("kill");
     assert!(said.contains("it is killed first"), "{said}");
-    desk.start("kill");
-    assert_eq!(desk.outcomes("kill"), ["OVERTAKEN", "WAITING", "STARTED"]);
-    desk.world.kill_scheduler();
-    desk.world.start_scheduler();
-    desk.world.wait_for_leader();
-    assert_eq!(desk.outcomes("kill"), ["OVERTAKEN", "WAITING", "STARTED"]);
-    desk.world.start_agent();
-    desk.wait_for_two("kill", &first);
-    assert_eq!(desk.outcomes("kill"), ["OVERTAKEN", "STARTED", "FAILED"]);
+    fixture.start("kill");
+    assert_eq!(
+        fixture.outcomes("kill"),
+        ["OVERTAKEN", "WAITING", "STARTED"]
+    );
+    fixture.world.kill_scheduler();
+    fixture.world.start_scheduler();
+    fixture.world.wait_for_leader();
+    assert_eq!(
+        fixture.outcomes("kill"),
+        ["OVERTAKEN", "WAITING", "STARTED"]
+    );
+    fixture.world.start_agent();
+    fixture.wait_for_two("kill", &first);
+    assert_eq!(fixture.outcomes("kill"), ["OVERTAKEN", "STARTED", "FAILED"]);
 
-    let page = format!("/scheduler/{}/devel/kill", desk.role);
-    let (_, page) = desk.world.get(&page).unwrap();
+    let page = format!("/scheduler/{}/devel/kill", fixture.role);
+    let (_, page) = fixture.world.get(&page).unwrap();
     assert!(
         page.contains("OVERTAKEN") && page.contains("15 3 * * MON-FRI"),
         "{page}"
     );
 
-    let said = desk.expect("cron deschedule", "kill", false, 0);
+    let said = fixture.expect("cron deschedule", "kill", false, 0);
     assert!(said.contains("Cron descheduling succeeded."), "{said}");
-    desk.expect("cron show", "kill", false, 6);
-    assert_eq!(desk.running("kill").len(), 2, "what runs goes on");
+    fixture.expect("cron show", "kill", false, 6);
+    assert_eq!(fixture.running("kill").len(), 2, "what runs goes on");
 }

@@ -69,7 +69,7 @@ impl Ensemble {
                 child: None,
             })
             .collect();
-        world.doors = members.iter().map(|m| m.http).collect();
+        world.http_ports = members.iter().map(|m| m.http).collect();
         Self {
             world,
             members,
@@ -139,9 +139,9 @@ impl Ensemble {
 
     /// An agent that knows all schedulers.
     pub fn start_agent(&mut self) {
-        let doors = self.members.iter();
-        let doors = doors.map(|m| format!("{}:{}", self.peer_ip, m.peer));
-        let scheduler = format!("-scheduler={}", doors.collect::<Vec<_>>().join(","));
+        let peers = self.members.iter();
+        let peers = peers.map(|m| format!("{}:{}", self.peer_ip, m.peer));
+        let scheduler = format!("-scheduler={}", peers.collect::<Vec<_>>().join(","));
         let mut args = self.world.agent_args();
         args.retain(|arg| !arg.starts_with("-scheduler="));
         self.world.start_agent_as({

@@ -16,9 +16,9 @@ export(task('bad', 'exit 3'))
 export({'name': 'long', 'processes': [{'name': 'wait', 'cmdline': 'sleep 86400'}]})
 "#;
 
-struct Desk(World);
+struct ThermosFixture(World);
 
-impl Desk {
+impl ThermosFixture {
     fn new(name: &str) -> Self {
         let world = World::uninitialised(name);
         fs::write(world.path("tasks.thermos"), TASKS).unwrap();
@@ -47,26 +47,26 @@ impl Desk {
 
 #[test]
 fn a_task_runs_without_a_scheduler() {
-    let desk = Desk::new("lone");
-    let (status, out, err) = desk.run("simplerun --task_id=simple -- echo hello; echo there");
+    let fixture = ThermosFixture::new("lone");
+    let (status, out, err) = fixture.run("simplerun --task_id=simple -- echo hello; echo there");
     assert_eq!(status, 0, "{err}");
     assert_eq!(out, "Running command: 'echo hello; echo there'\n");
     assert!(err.ends_with(" INFO] Task simple is FINISHED\n"), "{err}");
-    let log = desk
+    let log = fixture
         .0
         .path("lone/tasks/simple/sandbox/.logs/simple/0/stdout");
     assert_eq!(fs::read_to_string(log).unwrap(), "hello\nthere\n");
-    let (status, _, err) = desk.run("simplerun --task_id=simple true");
+    let (status, _, err) = fixture.run("simplerun --task_id=simple true");
     assert_eq!(status, 1);
     assert!(err.contains("there was a task simple before"), "{err}");
 
     let good = "run --task=good -E word=hi --task_id=g1 --sandbox=DIR/place DIR/tasks.thermos";
-    let (status, _, err) = desk.run(good);
+    let (status, _, err) = fixture.run(good);
     assert_eq!(status, 1, "{err}");
     assert!(err.contains("Unbound ports: http"), "{err}");
-    let (status, _, err) = desk.run(&format!("-P http:8080 {good}"));
+    let (status, _, err) = fixture.run(&format!("-P http:8080 {good}"));
     assert_eq!(status, 0, "{err}");
-    let place = desk.0.path("place");
+    let place = fixture.0.path("place");
     assert_eq!(
         fs::read_to_string(place.join("told")).unwrap(),
         "hi 8080 g1\n"
@@ -74,20 +74,20 @@ fn a_task_runs_without_a_scheduler() {
     let printed = fs::read_to_string(place.join(".logs/p1/0/stdout")).unwrap();
     assert_eq!(printed, "hi 8080 g1\n");
     // As upstream, the status tells that the task was run, not how it ended.
-    let (status, _, err) = desk.run("run --task=bad --task_id=b1 DIR/tasks.thermos");
+    let (status, _, err) = fixture.run("run --task=bad --task_id=b1 DIR/tasks.thermos");
     assert_eq!(status, 0, "{err}");
     assert!(err.contains("ERROR] Task b1 is FAILED: "), "{err}");
 
-    let (status, _, err) = desk.run("run DIR/tasks.thermos");
+    let (status, _, err) = fixture.run("run DIR/tasks.thermos");
     assert_eq!(status, 1);
     assert!(
         err.contains("Choose by --task from good, bad, long"),
         "{err}"
     );
-    let (_, shown, _) = desk.run("inspect --task=bad DIR/tasks.thermos");
+    let (_, shown, _) = fixture.run("inspect --task=bad DIR/tasks.thermos");
     let shown: serde_json::Value = serde_json::from_str(&shown).unwrap();
     assert_eq!(shown["processes"][0]["cmdline"], "exit 3");
-    let (_, listed, _) = desk.run("status");
+    let (_, listed, _) = fixture.run("status");
     for id in ["simple", "g1", "b1"] {
         assert!(listed.contains(&format!("  {id} ")), "{listed}");
     }
@@ -95,13 +95,13 @@ fn a_task_runs_without_a_scheduler() {
 
 #[test]
 fn an_interrupt_ends_the_task_and_a_daemon_goes_on() {
-    let desk = Desk::new("interrupt");
+    let fixture = ThermosFixture::new("interrupt");
     let long = "run --task=long DIR/tasks.thermos";
-    let mut command = desk.command(&format!("--task_id=long {long}"));
+    let mut command = fixture.command(&format!("--task_id=long {long}"));
     let child = command.stdout(Stdio::piped()).stderr(Stdio::piped());
     let child = child.spawn().unwrap();
     let is_running = |id: &str| {
-        let (_, listed, _) = desk.run(&format!("status --verbosity=2 ^{id}$"));
+        let (_, listed, _) = fixture.run(&format!("status --verbosity=2 ^{id}$"));
         listed.contains("process wait: run 0: RUNNING")
     };
     wait("the task to run", || is_running("long"));
@@ -113,16 +113,16 @@ fn an_interrupt_ends_the_task_and_a_daemon_goes_on() {
         said.contains("killing job!") && said.contains("is KILLED"),
         "{said}"
     );
-    let place = desk.0.path("lone");
+    let place = fixture.0.path("lone");
     wait("everything to end", || processes_below(&place).is_empty());
 
-    let (status, out, err) = desk.run(&format!("--task_id=daemon --daemon {long}"));
+    let (status, out, err) = fixture.run(&format!("--task_id=daemon --daemon {long}"));
     assert_eq!(
         (status, &*out),
         (0, "Daemonizing and starting runner.\n"),
         "{err}"
     );
     wait("the task to run", || is_running("daemon"));
-    let (_, killed, _) = desk.run("kill daemon");
+    let (_, killed, _) = fixture.run("kill daemon");
     assert_eq!(killed, "Killing daemon...done.\n");
 }

@@ -166,15 +166,15 @@ fn is_late(error: &std::io::Error) -> bool {
 }
 
 /// Ends the proxy however the test ends.
-struct Over(Arc<Wiring>);
+struct ProxyGuard(Arc<Wiring>);
 
-impl Drop for Over {
+impl Drop for ProxyGuard {
     fn drop(&mut self) {
         self.0.is_over.store(true, Ordering::Relaxed);
     }
 }
 
-fn wired(name: &str) -> (Ensemble, Over) {
+fn wired(name: &str) -> (Ensemble, ProxyGuard) {
     let mut ensemble = Ensemble::new(name);
     ensemble.peer_ip = REAL_IP;
     let wiring = Arc::new(Wiring {
@@ -187,7 +187,7 @@ fn wired(name: &str) -> (Ensemble, Over) {
     }
     ensemble.start_all();
     wiring.know(&ensemble);
-    (ensemble, Over(wiring))
+    (ensemble, ProxyGuard(wiring))
 }
 
 /// A leader among those that reach a quorum.

@@ -44,9 +44,9 @@ const PAGES: &[&str] = &[
 
 /// Texts that people can see, with their sources.
 #[derive(Default)]
-struct Said(Vec<(String, String)>);
+struct CapturedOutput(Vec<(String, String)>);
 
-impl Said {
+impl CapturedOutput {
     fn add(&mut self, place: impl Into<String>, text: impl Into<String>) {
         self.0.push((place.into(), text.into()));
     }
@@ -169,7 +169,7 @@ fn start_daemons(world: &mut World) -> [Child; 2] {
 }
 
 /// Makes calls with secrets in them, all of which are refused.
-fn call_in_vain(world: &World, said: &mut Said) {
+fn call_in_vain(world: &World, said: &mut CapturedOutput) {
     let basic = format!("Basic {}", secret("Basic"));
     for headers in [
         vec![
@@ -193,7 +193,7 @@ fn call_in_vain(world: &World, said: &mut Said) {
 }
 
 /// Runs one job with a secret, and one that fails to fetch a file with a password. Returns all tasks.
-fn run_jobs(world: &World, said: &mut Said) -> Vec<ScheduledTask> {
+fn run_jobs(world: &World, said: &mut CapturedOutput) -> Vec<ScheduledTask> {
     let uri = format!("{}/file", login("Fetch"));
     crate::chaos::insist(world, &with_uri("fetches", &uri), "fetches");
     let line = format!("export PASSWORD={}; sleep 86400 & wait", secret("Job"));
@@ -244,7 +244,7 @@ fn knock_as_stranger(world: &World) -> (Child, String) {
 }
 
 /// Sends requests that try to write lines of their own into the log.
-fn forge_lines(world: &World, said: &mut Said) {
+fn forge_lines(world: &World, said: &mut CapturedOutput) {
     let forged = "GET /scheduler/a%0a2026-01-01T00:00:00Z%20ERROR%20[x]%20forged HTTP/1.1\r\nHost: x\r\n\
                   Connection: close\r\n\r\n";
     said.add(
@@ -263,7 +263,7 @@ fn forge_lines(world: &World, said: &mut Said) {
 }
 
 /// Reads the pages of the scheduler and of the agent.
-fn read_pages(world: &World, tasks: &[ScheduledTask], said: &mut Said) {
+fn read_pages(world: &World, tasks: &[ScheduledTask], said: &mut CapturedOutput) {
     let job_page = format!("/scheduler/{}/devel/fetches", key("fetches").role.unwrap());
     let mut paths: Vec<String> = PAGES.iter().map(|p| (*p).to_owned()).collect();
     paths.extend([job_page.clone(), format!("{job_page}/0")]);
@@ -296,7 +296,7 @@ fn read_pages(world: &World, tasks: &[ScheduledTask], said: &mut Said) {
 }
 
 /// Runs the client with secrets in its configuration.
-fn run_client(world: &World, said: &mut Said) {
+fn run_client(world: &World, said: &mut CapturedOutput) {
     let clusters = format!(
         r#"[{{"name": "local", "scheduler_uri": "{}"}}]"#,
         login("Cluster")
@@ -340,7 +340,7 @@ fn run_client(world: &World, said: &mut Said) {
 }
 
 /// Gives secrets to a scheduler in flags that it refuses.
-fn try_bad_flags(said: &mut Said) {
+fn try_bad_flags(said: &mut CapturedOutput) {
     for flag in [
         format!("-zk_digest_credentials=user:{}", secret("Digest")),
         format!("-zk_digest_credential=user:{}", secret("Digest")),
@@ -360,7 +360,7 @@ fn try_bad_flags(said: &mut Said) {
 #[test]
 fn no_secret_is_in_a_log_a_page_a_command_line_or_an_error() {
     let mut world = World::new("audit");
-    let mut said = Said::default();
+    let mut said = CapturedOutput::default();
     let [scheduler, agent] = start_daemons(&mut world);
     call_in_vain(&world, &mut said);
     let tasks = run_jobs(&world, &mut said);

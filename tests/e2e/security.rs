@@ -202,10 +202,10 @@ fn curl_gets_what_its_login_may_have_and_a_changed_file_counts_at_once() {
     assert_eq!(curl(&[&url("/offers")]).0, 200);
     assert_eq!(curl(&["-u", "nobody:x", &url("/offers")]).0, 401);
     assert_eq!(curl(&["-u", "nobody:y", &url("/health")]).0, 200);
-    for door in ["/quitquitquit", "/abortabortabort", "/logconfig"] {
-        assert_eq!(curl(&["-X", "POST", &url(door)]).0, 401, "{door}");
-        let steve = curl(&["-u", "steve:password", "-X", "POST", &url(door)]);
-        assert_eq!(steve.0, 403, "{door}");
+    for path in ["/quitquitquit", "/abortabortabort", "/logconfig"] {
+        assert_eq!(curl(&["-X", "POST", &url(path)]).0, 401, "{path}");
+        let steve = curl(&["-u", "steve:password", "-X", "POST", &url(path)]);
+        assert_eq!(steve.0, 403, "{path}");
     }
     thrift_calls_are_challenged(&world);
     let changed = security_ini(&role()).replace("letmein", "$6$damaged");

@@ -17,24 +17,25 @@ jobs = [Service(
     resources=Resources(cpu=0.05, ram=8*MB, disk=8*MB)))]
 "#;
 
-struct Desk {
+struct UpdateFixture {
     world: World,
     job: String,
 }
 
-impl Desk {
+impl UpdateFixture {
     /// A world in which the job runs.
     fn new(name: &str) -> Self {
         let mut world = World::new(name);
         world.start_all();
         let role = role();
         let job = format!("local/{role}/devel/web");
-        let desk = Self { world, job };
-        let file = desk.file("exec sleep 86401", 1);
-        let created = desk.client(&["job", "create", "--wait-until=RUNNING", &desk.job, &file]);
+        let fixture = Self { world, job };
+        let file = fixture.file("exec sleep 86401", 1);
+        let created =
+            fixture.client(&["job", "create", "--wait-until=RUNNING", &fixture.job, &file]);
         assert!(created.status.success(), "{}", text(&created));
-        wait("the job to run", || desk.running("86401") == INSTANCES);
-        desk
+        wait("the job to run", || fixture.running("86401") == INSTANCES);
+        fixture
     }
 
     /// Writes a version of the job. Returns the name of the file.
@@ -78,11 +79,19 @@ impl Desk {
 
 #[test]
 fn an_update_rolls_through_a_job_and_never_takes_down_more_than_its_batch() {
-    let desk = Desk::new("rolling");
-    let file = desk.file("exec sleep 86402", 1);
+    let fixture = UpdateFixture::new("rolling");
+    let file = fixture.file("exec sleep 86402", 1);
     let mut client = Command::new(AURORA)
-        .args(["update", "start", "--wait", "-m", "why", &desk.job, &file])
-        .env("AURORA_CONFIG_ROOT", &desk.world.dir)
+        .args([
+            "update",
+            "start",
+            "--wait",
+            "-m",
+            "why",
+            &fixture.job,
+            &file,
+        ])
+        .env("AURORA_CONFIG_ROOT", &fixture.world.dir)
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
@@ -90,8 +99,8 @@ fn an_update_rolls_through_a_job_and_never_takes_down_more_than_its_batch() {
         .unwrap();
     let mut fewest = INSTANCES;
     wait("the update", || {
-        if tasks(&desk.world).is_some() {
-            fewest = fewest.min(desk.running("8640"));
+        if tasks(&fixture.world).is_some() {
+            fewest = fewest.min(fixture.running("8640"));
         }
         client.try_wait().unwrap().is_some()
     });
@@ -107,20 +116,20 @@ fn an_update_rolls_through_a_job_and_never_takes_down_more_than_its_batch() {
     }
     assert_eq!(fewest, INSTANCES - 1);
     assert_eq!(
-        (desk.running("86401"), desk.running("86402")),
+        (fixture.running("86401"), fixture.running("86402")),
         (0, INSTANCES)
     );
-    let unchanged = desk.expect(0, &["update", "start", &desk.job, &file]);
+    let unchanged = fixture.expect(0, &["update", "start", &fixture.job, &file]);
     assert!(
         unchanged.contains("Job is unchanged by proposed update."),
         "{unchanged}"
     );
-    let none = desk.expect(6, &["update", "info", &desk.job]);
+    let none = fixture.expect(6, &["update", "info", &fixture.job]);
     assert!(
         none.contains("There is no active update for this job."),
         "{none}"
     );
-    let listed = desk.expect(0, &["update", "list", "--status=succeeded", &desk.job]);
+    let listed = fixture.expect(0, &["update", "list", "--status=succeeded", &fixture.job]);
     assert!(
         listed.contains("JOB ") && listed.contains("ROLLED_FORWARD"),
         "{listed}"
@@ -129,15 +138,15 @@ fn an_update_rolls_through_a_job_and_never_takes_down_more_than_its_batch() {
 
 #[test]
 fn an_update_to_a_version_that_fails_undoes_itself() {
-    let desk = Desk::new("failing");
-    let file = desk.file("exit 1", 1);
-    let said = desk.expect(4, &["update", "start", "--wait", &desk.job, &file]);
+    let fixture = UpdateFixture::new("failing");
+    let file = fixture.file("exit 1", 1);
+    let said = fixture.expect(4, &["update", "start", "--wait", &fixture.job, &file]);
     assert!(said.contains("Current state ROLLED_BACK"), "{said}");
-    assert_eq!(desk.running("86401"), INSTANCES);
-    let json = desk.expect(0, &["update", "list", "--write-json", "local"]);
+    assert_eq!(fixture.running("86401"), INSTANCES);
+    let json = fixture.expect(0, &["update", "list", "--write-json", "local"]);
     let updates: serde_json::Value = serde_json::from_str(&json).unwrap();
     let id = updates[0]["id"].as_str().unwrap();
-    let info = desk.expect(0, &["update", "info", &desk.job, id]);
+    let info = fixture.expect(0, &["update", "info", &fixture.job, id]);
     for line in [
         "Current status: ROLLED_BACK",
         "message: Latest failure: instance 0 exited.",
@@ -151,30 +160,30 @@ fn an_update_to_a_version_that_fails_undoes_itself() {
 
 #[test]
 fn an_update_is_paused_survives_a_scheduler_and_is_resumed() {
-    let mut desk = Desk::new("pausing");
-    let file = desk.file("exec sleep 86402", 2);
-    desk.expect(0, &["update", "start", &desk.job, &file]);
-    wait("the first instance", || desk.running("86402") == 1);
-    let paused = desk.expect(0, &["update", "pause", "-m", "lunch", &desk.job]);
+    let mut fixture = UpdateFixture::new("pausing");
+    let file = fixture.file("exec sleep 86402", 2);
+    fixture.expect(0, &["update", "start", &fixture.job, &file]);
+    wait("the first instance", || fixture.running("86402") == 1);
+    let paused = fixture.expect(0, &["update", "pause", "-m", "lunch", &fixture.job]);
     assert!(paused.contains("Update has been paused."), "{paused}");
-    let killed = desk.expect(10, &["job", "killall", "--no-batching", &desk.job]);
+    let killed = fixture.expect(10, &["job", "killall", "--no-batching", &fixture.job]);
     assert!(killed.contains("Job is currently updating"), "{killed}");
-    desk.world.kill_scheduler();
-    desk.world.start_scheduler();
-    desk.world.wait_for_leader();
-    let info = desk.expect(0, &["update", "info", &desk.job]);
+    fixture.world.kill_scheduler();
+    fixture.world.start_scheduler();
+    fixture.world.wait_for_leader();
+    let info = fixture.expect(0, &["update", "info", &fixture.job]);
     assert!(
         info.contains("Current status: ROLL_FORWARD_PAUSED"),
         "{info}"
     );
     assert!(info.contains("      message: lunch"), "{info}");
-    assert_eq!(desk.running("86402"), 1);
-    let resumed = desk.expect(0, &["update", "resume", &desk.job]);
+    assert_eq!(fixture.running("86402"), 1);
+    let resumed = fixture.expect(0, &["update", "resume", &fixture.job]);
     assert!(resumed.contains("Update has been resumed."), "{resumed}");
-    let waited = desk.expect(0, &["update", "wait", &desk.job]);
+    let waited = fixture.expect(0, &["update", "wait", &fixture.job]);
     assert!(waited.contains("Current state ROLLED_FORWARD"), "{waited}");
     assert_eq!(
-        (desk.running("86401"), desk.running("86402")),
+        (fixture.running("86401"), fixture.running("86402")),
         (0, INSTANCES)
     );
 }

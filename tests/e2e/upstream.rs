@@ -21,14 +21,14 @@ enum Client {
 }
 
 /// One client with a job of its own.
-struct Desk<'w> {
+struct ClientFixture<'w> {
     world: &'w World,
     client: Client,
     role: String,
     name: &'static str,
 }
 
-impl Desk<'_> {
+impl ClientFixture<'_> {
     fn is_go(&self) -> bool {
         self.client != Client::Python
     }
@@ -359,24 +359,24 @@ fn nothing_that_upstreams_clients_send_is_refused() {
     let mut world = World::new("upstream");
     world.start_all();
     let role = job::key("").role.unwrap();
-    let desk = |client, name| Desk {
+    let fixture = |client, name| ClientFixture {
         world: &world,
         client,
         role: role.clone(),
         name,
     };
-    for desk in [
-        desk(Client::Python, "python"),
-        desk(Client::GoJson, "go-json"),
-        desk(Client::GoBinary, "go-binary"),
+    for fixture in [
+        fixture(Client::Python, "python"),
+        fixture(Client::GoJson, "go-json"),
+        fixture(Client::GoBinary, "go-binary"),
     ] {
-        desk.jobs();
-        desk.updates();
-        desk.cron();
-        desk.operators();
-        let all = Wire::Struct(vec![(4, desk.key(desk.name))]);
-        desk.ok("killTasks", all);
-        wait("the job to end", || desk.tasks().is_empty());
+        fixture.jobs();
+        fixture.updates();
+        fixture.cron();
+        fixture.operators();
+        let all = Wire::Struct(vec![(4, fixture.key(fixture.name))]);
+        fixture.ok("killTasks", all);
+        wait("the job to end", || fixture.tasks().is_empty());
     }
 }
 
@@ -386,13 +386,13 @@ fn who_changes_from_one_client_to_another_restarts_nothing() {
     let mut world = World::new("changeover");
     world.start_all();
     let role = job::key("").role.unwrap();
-    let desk = |client| Desk {
+    let fixture = |client| ClientFixture {
         world: &world,
         client,
         role: role.clone(),
         name: "same",
     };
-    let (python, go) = (desk(Client::Python), desk(Client::GoJson));
+    let (python, go) = (fixture(Client::Python), fixture(Client::GoJson));
     python.ok("createJob", fields([(1, python.description("same", None))]));
     python.wait_for(2);
     let ids = || python.tasks().iter().map(job::id_of).collect::<Vec<_>>();

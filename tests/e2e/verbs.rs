@@ -25,12 +25,12 @@ jobs = [
 "#;
 
 /// A world with a file of jobs, in which commands are run and checked.
-struct Desk {
+struct CliFixture {
     world: World,
     role: String,
 }
 
-impl Desk {
+impl CliFixture {
     fn new(name: &str) -> Self {
         let mut world = World::new(name);
         world.start_all();
@@ -80,40 +80,40 @@ impl Desk {
 
 #[test]
 fn jobs_are_created_looked_at_restarted_and_killed_as_the_guide_says() {
-    let desk = Desk::new("verbs");
-    let port = desk.world.http_port;
+    let fixture = CliFixture::new("verbs");
+    let port = fixture.world.http_port;
     let url = format!("http://127.0.0.1:{port}/scheduler/ROLE/devel/web");
-    inspect(&desk);
-    create(&desk, &url);
-    show_status(&desk);
-    restart(&desk);
-    see_tasks_of_the_machine(&desk);
-    plan(&desk);
-    kill(&desk, &url);
-    desk.expect("job create WEB", 2, &[], &["config_file"]);
-    desk.expect("job destroy WEB", 2, &[], &["destroy"]);
-    desk.expect("job create --wait-until=SOON WEB FILE", 2, &[], &["SOON"]);
+    inspect(&fixture);
+    create(&fixture, &url);
+    show_status(&fixture);
+    restart(&fixture);
+    see_tasks_of_the_machine(&fixture);
+    plan(&fixture);
+    kill(&fixture, &url);
+    fixture.expect("job create WEB", 2, &[], &["config_file"]);
+    fixture.expect("job destroy WEB", 2, &[], &["destroy"]);
+    fixture.expect("job create --wait-until=SOON WEB FILE", 2, &[], &["SOON"]);
 }
 
-fn inspect(desk: &Desk) {
+fn inspect(fixture: &CliFixture) {
     let listed = "jobs=[local/ROLE/devel/web, local/ROLE/test/batch]";
-    desk.expect("config list FILE", 0, &[listed], &[]);
-    desk.expect("config list nothing.aurora", 4, &[], &["nothing.aurora"]);
+    fixture.expect("config list FILE", 0, &[listed], &[]);
+    fixture.expect("config list nothing.aurora", 4, &[], &["nothing.aurora"]);
     let inspected = ["name:       'web'", "instances:  '3'", "first < second"];
-    desk.expect("job inspect --bind word=x WEB FILE", 0, &inspected, &[]);
+    fixture.expect("job inspect --bind word=x WEB FILE", 0, &inspected, &[]);
     // The error names the file, the line and the field.
     let unbound = ["jobs.aurora:", "Job.task.processes[1].cmdline", "{{word}}"];
-    desk.expect("job create WEB FILE", 3, &[], &unbound);
-    let json = desk.expect(
+    fixture.expect("job create WEB FILE", 3, &[], &unbound);
+    let json = fixture.expect(
         "job inspect --write-json --bind word=x WEB FILE",
         0,
         &[],
         &[],
     );
-    fs::write(desk.world.path("web.json"), json).unwrap();
+    fs::write(fixture.world.path("web.json"), json).unwrap();
 }
 
-fn create(desk: &Desk, url: &str) {
+fn create(fixture: &CliFixture, url: &str) {
     let created = format!("Job create succeeded: job url={url}");
     let told = [
         " INFO] Creating job web",
@@ -121,84 +121,84 @@ fn create(desk: &Desk, url: &str) {
         &format!(" INFO] Job url: {url}"),
     ];
     let create = "job create --wait-until=RUNNING --bind word=x WEB FILE";
-    desk.expect(create, 0, &[&created], &told);
+    fixture.expect(create, 0, &[&created], &told);
     let exists = [
         "Job creation failed due to error:",
         "Job ROLE/devel/web already exists",
     ];
-    desk.expect("job create --read-json WEB JSON", 4, &[], &exists);
+    fixture.expect("job create --read-json WEB JSON", 4, &[], &exists);
     let finished = "job create --wait-until FINISHED --bind word=x BATCH FILE";
-    desk.expect(finished, 0, &["Job create succeeded"], &[]);
+    fixture.expect(finished, 0, &["Job create succeeded"], &[]);
 }
 
-fn show_status(desk: &Desk) {
+fn show_status(fixture: &CliFixture) {
     let running = [
         "Active tasks (3):",
         "instance: 2, status: RUNNING on 127.0.0.1",
     ];
-    desk.expect("job status WEB", 0, &running, &[]);
-    desk.expect("job status local/ROLE/*/we*", 0, &running, &[]);
+    fixture.expect("job status WEB", 0, &running, &[]);
+    fixture.expect("job status local/ROLE/*/we*", 0, &running, &[]);
     let ended = ["Active tasks (0):", "Inactive tasks (2):", "FINISHED"];
-    desk.expect("job status BATCH", 0, &ended, &[]);
+    fixture.expect("job status BATCH", 0, &ended, &[]);
     let none = "Found no jobs matching local/ROLE/devel/nothing";
-    desk.expect("job status local/ROLE/devel/nothing", 6, &[], &[none]);
-    desk.expect("job status nowhere/*", 3, &[], &["nowhere"]);
+    fixture.expect("job status local/ROLE/devel/nothing", 6, &[], &[none]);
+    fixture.expect("job status nowhere/*", 3, &[], &["nowhere"]);
     // As upstream, this lists only active jobs and cron jobs.
-    let listed = desk.expect("job list local", 0, &["local/ROLE/devel/web\n"], &[]);
+    let listed = fixture.expect("job list local", 0, &["local/ROLE/devel/web\n"], &[]);
     assert_eq!(listed.lines().count(), 1, "{listed}");
-    let all = desk.expect("job list */*/d*", 0, &[], &[]);
+    let all = fixture.expect("job list */*/d*", 0, &[], &[]);
     assert_eq!(all, listed);
-    let shown = desk.expect("job status --write-json WEB", 0, &["\"RUNNING\""], &[]);
+    let shown = fixture.expect("job status --write-json WEB", 0, &["\"RUNNING\""], &[]);
     assert!(serde_json::from_str::<serde_json::Value>(&shown).is_ok());
 }
 
-fn restart(desk: &Desk) {
-    desk.expect(
+fn restart(fixture: &CliFixture) {
+    fixture.expect(
         "job diff --bind word=x WEB FILE",
         0,
         &["not change instances: [0-2]"],
         &[],
     );
     let differs = ["update instances: [0-2]", "echo y"];
-    desk.expect("job diff --bind word=y WEB FILE", 0, &differs, &[]);
-    desk.expect("job add WEB/0 1", 0, &[], &[]);
+    fixture.expect("job diff --bind word=y WEB FILE", 0, &differs, &[]);
+    fixture.expect("job add WEB/0 1", 0, &[], &[]);
     let restart = "job restart --watch-secs=1 --healthcheck-interval-seconds=1 --batch-size=2";
     let restarted = ["Job local/ROLE/devel/web restarted successfully"];
-    desk.expect(&format!("{restart} WEB/0-1"), 0, &restarted, &[]);
+    fixture.expect(&format!("{restart} WEB/0-1"), 0, &restarted, &[]);
     let inactive = ["Error restarting job local/ROLE/devel/web:"];
-    desk.expect(&format!("{restart} WEB/9"), 10, &[], &inactive);
+    fixture.expect(&format!("{restart} WEB/9"), 10, &[], &inactive);
 }
 
-fn plan(desk: &Desk) {
+fn plan(fixture: &CliFixture) {
     let told = [
         "  changed [0-3]",
         "task.processes[second].cmdline: echo x -> echo y",
     ];
     let line = "job plan --bind word=y --bind profile.count=4 WEB FILE";
-    let shown = desk.expect(line, 0, &told, &[]);
+    let shown = fixture.expect(line, 0, &told, &[]);
     let (_, id) = shown.split_once("--plan ").unwrap();
     assert_eq!(
-        desk.expect(line, 0, &told, &[]),
+        fixture.expect(line, 0, &told, &[]),
         shown,
         "nothing has changed"
     );
-    desk.expect("job add WEB/0 1", 0, &[], &[]);
+    fixture.expect("job add WEB/0 1", 0, &[], &[]);
     let start = format!("update start --plan {}", id.trim());
-    desk.expect(&start, 4, &[], &["local/ROLE/devel/web has changed"]);
-    desk.expect("job kill WEB/4", 0, &["Job kill succeeded"], &[]);
-    desk.expect(&start, 0, &["Job update has started"], &[]);
-    desk.expect("update abort WEB", 0, &["Update has been aborted."], &[]);
-    let history = desk.expect("job history --json WEB/4", 0, &[], &[]);
+    fixture.expect(&start, 4, &[], &["local/ROLE/devel/web has changed"]);
+    fixture.expect("job kill WEB/4", 0, &["Job kill succeeded"], &[]);
+    fixture.expect(&start, 0, &["Job update has started"], &[]);
+    fixture.expect("update abort WEB", 0, &["Update has been aborted."], &[]);
+    let history = fixture.expect("job history --json WEB/4", 0, &[], &[]);
     let history: serde_json::Value = serde_json::from_str(&history).unwrap();
     assert_eq!(history[0]["state"], "KILLED", "{history}");
 }
 
 /// The `thermos` command reads what executors have written.
-fn see_tasks_of_the_machine(desk: &Desk) {
-    let root = format!("--mesos-root={}", desk.world.path("agent").display());
+fn see_tasks_of_the_machine(fixture: &CliFixture) {
+    let root = format!("--mesos-root={}", fixture.world.path("agent").display());
     let thermos = |line: &str, status| {
         let line = format!("thermos {line} {root}");
-        desk.expect(&line, status, &[], &[])
+        fixture.expect(&line, status, &[], &[])
     };
     let listed = thermos("status --verbosity=3 --only=active", 0);
     assert!(listed.starts_with("Active tasks:\n"), "{listed}");
@@ -207,7 +207,7 @@ fn see_tasks_of_the_machine(desk: &Desk) {
     let task = listed.lines().nth(1).unwrap();
     let task = task.split_whitespace().next().unwrap();
     assert!(thermos(&format!("read {task}"), 0).contains("process first:\n  run 0: RUNNING"));
-    let checkpoint = desk.world.path("agent").join("tasks").join(task);
+    let checkpoint = fixture.world.path("agent").join("tasks").join(task);
     let read = thermos(&format!("read {}", checkpoint.display()), 0);
     assert!(read.starts_with(&format!("task: {task}\n")), "{read}");
     let records = thermos(&format!("read --simple {}", checkpoint.display()), 0);
@@ -218,27 +218,27 @@ fn see_tasks_of_the_machine(desk: &Desk) {
     thermos("kill no-such-task", 1);
 }
 
-fn kill(desk: &Desk, url: &str) {
-    desk.expect("job kill WEB", 6, &[], &["killall"]);
-    desk.expect(
+fn kill(fixture: &CliFixture, url: &str) {
+    fixture.expect("job kill WEB", 6, &[], &["killall"]);
+    fixture.expect(
         "job kill --strict WEB/0,9",
         6,
         &[],
         &["Invalid instance parameter: [9]"],
     );
     let killed = ["Successfully killed instances [0]", "Job kill succeeded"];
-    desk.expect("job kill WEB/0,9", 0, &killed, &[]);
-    desk.expect(
+    fixture.expect("job kill WEB/0,9", 0, &killed, &[]);
+    fixture.expect(
         "job killall --no-batching WEB",
         0,
         &["Job killall succeeded"],
         &[],
     );
     let again = ["No tasks to kill found for job local/ROLE/devel/web"];
-    desk.expect("job killall WEB", 0, &["Job killall succeeded"], &again);
+    fixture.expect("job killall WEB", 0, &["Job killall succeeded"], &again);
     let created = format!("Job create succeeded: job url={url}");
-    desk.expect("job create --read-json WEB JSON", 0, &[&created], &[]);
-    desk.expect(
+    fixture.expect("job create --read-json WEB JSON", 0, &[&created], &[]);
+    fixture.expect(
         "job killall --batch-size=3 WEB",
         0,
         &["instances [0, 1, 2]"],

@@ -22,7 +22,7 @@ pub struct World {
     pub peer_port: u16,
     pub observer_port: u16,
     /// The HTTP ports that a call tries one after the other, where there are several schedulers.
-    pub doors: Vec<u16>,
+    pub http_ports: Vec<u16>,
     /// Further flags of the scheduler.
     pub flags: Vec<String>,
     scheduler: Option<Child>,
@@ -53,7 +53,7 @@ impl World {
             http_port,
             peer_port,
             observer_port,
-            doors: vec![http_port],
+            http_ports: vec![http_port],
             flags: Vec::new(),
             scheduler: None,
             agent: None,
@@ -250,8 +250,8 @@ impl World {
         let mut bytes = request.into_bytes();
         bytes.extend_from_slice(body);
         let mut last = std::io::Error::from(std::io::ErrorKind::NotConnected);
-        for door in &self.doors {
-            match self.knock(*door, &bytes) {
+        for port in &self.http_ports {
+            match self.send_to(*port, &bytes) {
                 Ok(answer) => return Ok(answer),
                 // Nothing was done there.
                 Err(error) if is_closed_door(&error) => last = error,
@@ -262,8 +262,8 @@ impl World {
     }
 
     /// One request to one scheduler, or to the leader that it names.
-    fn knock(&self, door: u16, bytes: &[u8]) -> std::io::Result<(u16, Vec<u8>)> {
-        let (mut status, head, mut body) = exchange(door, bytes)?;
+    fn send_to(&self, port: u16, bytes: &[u8]) -> std::io::Result<(u16, Vec<u8>)> {
+        let (mut status, head, mut body) = exchange(port, bytes)?;
         if status == 307 {
             let leader = head.lines().find_map(|l| {
                 let (name, value) = l.split_once(':')?;
@@ -277,7 +277,7 @@ impl World {
             (status, _, body) = exchange(leader, bytes)?;
         }
         // No leader is known, or it has moved on meanwhile.
-        if self.doors.len() > 1 && [307, 503].contains(&status) {
+        if self.http_ports.len() > 1 && [307, 503].contains(&status) {
             return Err(std::io::Error::from(std::io::ErrorKind::NotConnected));
         }
         Ok((status, body))
@@ -290,7 +290,7 @@ impl World {
             http_port: self.http_port,
             peer_port: self.peer_port,
             observer_port: self.observer_port,
-            doors: self.doors.clone(),
+            http_ports: self.http_ports.clone(),
             flags: self.flags.clone(),
             scheduler: None,
             agent: None,

@@ -33,14 +33,14 @@ const NEEDS: Resources = Resources {
 };
 
 /// A driver and its events. Reports in lists and single ones count the same.
-struct Side<'a> {
+struct DriverUnderTest<'a> {
     driver: &'a dyn Driver,
     events: Receiver<DriverEvent>,
     offer: Option<AgentOffer>,
     reports: VecDeque<TaskReport>,
 }
 
-impl Side<'_> {
+impl DriverUnderTest<'_> {
     fn take(&mut self) {
         let event = rt::block_on(rt::timeout(TIMEOUT, self.events.recv()));
         match event.expect("something happens soon").unwrap() {
@@ -151,7 +151,7 @@ fn launch(offer: &AgentOffer, task: &Arc<ScheduledTask>) -> DriverCommand {
 
 /// What every driver does.
 fn keep_the_contract(driver: &dyn Driver, events: Receiver<DriverEvent>) {
-    let mut side = Side {
+    let mut side = DriverUnderTest {
         driver,
         events,
         offer: None,

@@ -17,7 +17,7 @@ fn start_ensemble(world: &World, mesos: &Mesos) -> Vec<(World, Vec<String>)> {
     let start = |(index, (peer, http)): (usize, (u16, u16))| {
         let mut member = world.view();
         (member.peer_port, member.http_port) = (peer, http);
-        member.doors = vec![http];
+        member.http_ports = vec![http];
         let disk = world.path(&format!("db{index}")).display().to_string();
         let out = world.log_tool(&["initialize", &format!("--path={disk}")]);
         assert!(out.status.success(), "{}", text(&out));

@@ -70,7 +70,7 @@ impl Drop for ExecSocket {
 }
 
 impl ContainerExec {
-    fn open_door(&self) -> io::Result<ExecSocket> {
+    fn open_socket(&self) -> io::Result<ExecSocket> {
         let name = format!("enter-{:016x}", Rng::from_os().next_u64());
         let path = self.directory.join(&name);
         // Addresses of sockets are short, and the directory's path may be long.
@@ -96,9 +96,9 @@ impl ContainerExec {
         terminal: Option<&str>,
         streams: [OwnedFd; 3],
     ) -> io::Result<ContainerCommand> {
-        let door = self.open_door()?;
+        let socket = self.open_socket()?;
         let directory = self.directory.display().to_string();
-        let mut all = vec![ENTER_CONTAINER.to_owned(), directory, door.name.clone()];
+        let mut all = vec![ENTER_CONTAINER.to_owned(), directory, socket.name.clone()];
         all.extend_from_slice(words);
         let environment: Vec<String> = terminal
             .map(|it| format!("TERM={it}"))
@@ -109,7 +109,7 @@ impl ContainerExec {
         let program = started.await.map_err(io::Error::other)?;
         let coming = async {
             loop {
-                let (stream, _) = door.listener.accept().await?;
+                let (stream, _) = socket.listener.accept().await?;
                 let peer = getsockopt(&stream, PeerCredentials)?;
                 // Nobody else gets the streams.
                 if peer.uid() == Uid::effective().as_raw() {

@@ -74,13 +74,13 @@ fn time(ms: i64) -> String {
 }
 
 pub(super) fn badge(state: &str) -> Markup {
-    let mood = match state {
+    let severity = match state {
         "ACTIVE" | "FINISHED" | "RUNNING" | "SUCCESS" => "good",
         "FAILED" | "LOST" => "bad",
         "KILLED" | "STARTING" | "WAITING" => "waiting",
         _ => "done",
     };
-    html! { span class={ "chip " (mood) } { (state) } }
+    html! { span class={ "chip " (severity) } { (state) } }
 }
 
 /// The whole document. `title` is text; `heading` may be more.

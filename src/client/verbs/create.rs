@@ -6,7 +6,7 @@ use crate::hooks::HookedCall;
 use crate::key::ClusterJob;
 use crate::scheduler::Retry;
 use crate::session::{JobSource, Session};
-use crate::wait::{Goal, first_launch_failure, wait};
+use crate::wait::{TargetState, first_launch_failure, wait};
 use aurora_thrift::service::{CreateJob, Request};
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -71,8 +71,8 @@ pub fn wait_until(
 ) -> Result<(), CommandError> {
     let goal = match until {
         WaitUntil::Pending => return Ok(()),
-        WaitUntil::Running => Goal::Running,
-        WaitUntil::Finished => Goal::Ended,
+        WaitUntil::Running => TargetState::Running,
+        WaitUntil::Finished => TargetState::Ended,
     };
     wait(session, key, instances, goal, None).map(|_| ())
 }

@@ -8,7 +8,7 @@ use crate::hooks::HookedCall;
 use crate::key::ClusterJob;
 use crate::scheduler::Retry;
 use crate::session::{Session, instance_of, show_instances, wire_instances};
-use crate::wait::{Goal, KILL_LIMIT, wait};
+use crate::wait::{KILL_LIMIT, TargetState, wait};
 use aurora_thrift::api::{ScheduleStatus, ScheduledTask};
 use aurora_thrift::service::{KillTasks, Request};
 use serde_json::json;
@@ -139,7 +139,15 @@ fn kill_at_once(
         )));
     }
     send(session, order, instances)?;
-    if wait(session, order.key, instances, Goal::Ended, Some(KILL_LIMIT))?.is_empty() {
+    if wait(
+        session,
+        order.key,
+        instances,
+        TargetState::Ended,
+        Some(KILL_LIMIT),
+    )?
+    .is_empty()
+    {
         return Ok(());
     }
     let which = instances.map_or_else(
@@ -182,7 +190,7 @@ fn kill_in_batches(
     for listed in at_once.chain(watched.chunks(order.batch_size)) {
         let batch: BTreeSet<u32> = listed.iter().copied().collect();
         send(session, order, Some(&batch))?;
-        let goal = Goal::Ended;
+        let goal = TargetState::Ended;
         let late = wait(session, order.key, Some(&batch), goal, Some(KILL_LIMIT))?;
         // Scripts read lines of this size.
         let parts = listed.chunks(order.batch_size);

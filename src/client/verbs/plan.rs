@@ -25,7 +25,7 @@ use std::path::PathBuf;
 pub const MARK: &str = "org.apache.aurora.client.update_id";
 
 /// An update as the command line asks for it.
-pub struct Intent {
+pub struct UpdateIntent {
     /// The job, and the instances that may change.
     pub spec: InstanceSpec,
     /// The job file.
@@ -52,7 +52,7 @@ fn usage(problem: &str) -> CommandError {
     ))
 }
 
-impl Intent {
+impl UpdateIntent {
     /// Reads the arguments of `update start`.
     ///
     /// # Errors
@@ -286,7 +286,7 @@ pub fn plan(session: &mut Session<'_, '_>, args: &JobPlan) -> Outcome {
     };
     let mut shown = Vec::new();
     for spec in specs {
-        let intent = Intent {
+        let intent = UpdateIntent {
             spec,
             file: file.clone(),
             bind: args.bind.clone(),

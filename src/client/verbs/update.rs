@@ -1,6 +1,6 @@
 //! `aurora update`.
 
-use super::plan::{Intent, MARK, instances, is_as_checked, update_diff};
+use super::plan::{MARK, UpdateIntent, instances, is_as_checked, update_diff};
 use crate::args::{UpdateInfo, UpdateList, UpdateRollback, UpdateStart, UpdateWait};
 use crate::convert;
 use crate::exit::{CommandError, Exit, Outcome};
@@ -31,7 +31,7 @@ const POLL: Duration = Duration::from_secs(5);
 
 /// Starts an update.
 pub fn start(session: &mut Session<'_, '_>, args: &UpdateStart) -> Outcome {
-    let intent = Intent::to_start(session, args)?;
+    let intent = UpdateIntent::to_start(session, args)?;
     let key = &intent.spec.key;
     let (_, update) = intent.prepare(session)?;
     let diff = update_diff(session, &key.cluster, &update)?;

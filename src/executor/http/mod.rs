@@ -8,7 +8,7 @@ pub(crate) use codec::{Response, encode_request};
 pub(crate) use exchange::{Exchange, Progress};
 
 use aurora_base::clock::Instant;
-use redirect::{Place, RedirectError};
+use redirect::{HttpTarget, RedirectError};
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::os::fd::BorrowedFd;
@@ -34,7 +34,7 @@ pub(super) enum Method {
 #[derive(Debug)]
 pub(super) struct Call {
     method: Method,
-    place: Place,
+    place: HttpTarget,
     exchange: Exchange,
     /// Addresses to try if the connection is refused.
     fallbacks: &'static [IpAddr],
@@ -51,12 +51,12 @@ impl Call {
     ) -> Result<Self, String> {
         let slash = if path.starts_with('/') { "" } else { "/" };
         let path = format!("{slash}{path}");
-        Self::start(method, Place { port, path }, deadline, 0)
+        Self::start(method, HttpTarget { port, path }, deadline, 0)
     }
 
     fn start(
         method: Method,
-        place: Place,
+        place: HttpTarget,
         deadline: Instant,
         redirects: u32,
     ) -> Result<Self, String> {
@@ -136,7 +136,7 @@ impl Call {
 /// Consumes `addresses` until a connection starts. Reports the first error: the machine may lack IPv6.
 fn connect(
     method: Method,
-    place: &Place,
+    place: &HttpTarget,
     deadline: Instant,
     addresses: &mut &[IpAddr],
     mut first_error: Option<io::Error>,

@@ -8,7 +8,7 @@ const HTTP_PORT: u16 = 80;
 
 /// A page of this machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct HttpTarget {
     pub(crate) port: u16,
     /// With the query; begins with a slash.
     pub(crate) path: String,
@@ -27,7 +27,7 @@ pub(crate) enum RedirectError {
     TooMany,
 }
 
-impl Place {
+impl HttpTarget {
     /// The address for people.
     pub(crate) fn url(&self) -> String {
         format!("http://localhost:{}{}", self.port, self.path)
@@ -100,7 +100,7 @@ mod tests {
 
     #[test]
     fn redirects_lead_to_pages_of_this_machine_only() {
-        let asked = Place {
+        let asked = HttpTarget {
             port: 31_000,
             path: "/a/health?x=1".to_owned(),
         };

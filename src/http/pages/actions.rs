@@ -83,7 +83,7 @@ impl JobAction {
     }
 
     fn parse(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|deed| deed.name() == name)
+        Self::ALL.into_iter().find(|action| action.name() == name)
     }
 
     const fn is_of_update(self) -> bool {
@@ -97,7 +97,7 @@ impl JobAction {
 /// What is to be done to what.
 #[derive(Clone, Debug)]
 struct Plan {
-    deed: JobAction,
+    action: JobAction,
     job: JobKey,
     /// One instance; without it all.
     instance: Option<InstanceId>,
@@ -110,7 +110,7 @@ impl Plan {
     fn read(job: &JobKey, fields: &str) -> Option<Self> {
         let field = |name| path::form(fields, name).filter(|value| !value.is_empty());
         let plan = Self {
-            deed: JobAction::parse(&field("do")?)?,
+            action: JobAction::parse(&field("do")?)?,
             job: job.clone(),
             instance: match field("instance") {
                 Some(number) => Some(number.parse().ok()?),
@@ -118,7 +118,7 @@ impl Plan {
             },
             update: field("update"),
         };
-        (plan.deed.is_of_update() == plan.update.is_some()).then_some(plan)
+        (plan.action.is_of_update() == plan.update.is_some()).then_some(plan)
     }
 
     fn of(request: &Request<Shared>, fields: &str) -> tide::Result<Option<Self>> {
@@ -129,7 +129,7 @@ impl Plan {
 
     fn need(&self) -> Requirement<'_> {
         Requirement::Job {
-            method: self.deed.method(),
+            method: self.action.method(),
             job: &self.job,
         }
     }
@@ -155,7 +155,7 @@ impl Plan {
             Some(instance) => format!("Instance {instance}"),
             None => format!("All {}", text::count(all, "instance", "instances")),
         };
-        match self.deed {
+        match self.action {
             JobAction::Abort => format!(
                 "The update of {job} ends where it is: some instances run the new configuration, others the old one."
             ),
@@ -188,7 +188,7 @@ impl Plan {
         let active = tables
             .active_tasks_of_job(&self.job)
             .map(|task| task.instance);
-        match (self.deed, self.instance) {
+        match (self.action, self.instance) {
             (JobAction::Run, _) => json!({ "job": key }),
             (JobAction::Kill, one) => {
                 json!({"job": key, "instances": Vec::from_iter(one), "message": "From the web page"})
@@ -203,16 +203,16 @@ impl Plan {
 }
 
 /// A link to a question.
-pub(super) fn ask(deed: JobAction, job: &JobKey, instance: Option<InstanceId>) -> Markup {
+pub(super) fn ask(action: JobAction, job: &JobKey, instance: Option<InstanceId>) -> Markup {
     let instance = instance.map(|number| format!("&instance={number}"));
     html! {
-        a.button href={ (job_path(job)) "?do=" (deed.name()) (instance.unwrap_or_default()) } { (deed.title()) }
+        a.button href={ (job_path(job)) "?do=" (action.name()) (instance.unwrap_or_default()) } { (action.title()) }
     }
 }
 
 /// Links to what can be done to an update in its state.
 pub(super) fn ask_about(key: &UpdateKey, status: UpdateStatus) -> Markup {
-    let deeds: &[JobAction] = match status {
+    let actions: &[JobAction] = match status {
         _ if !status.is_active() => &[],
         UpdateStatus::RollingBack | UpdateStatus::RollBackAwaitingPulse => {
             &[JobAction::Pause, JobAction::Abort]
@@ -224,10 +224,10 @@ pub(super) fn ask_about(key: &UpdateKey, status: UpdateStatus) -> Markup {
         _ => &[JobAction::Pause, JobAction::RollBack, JobAction::Abort],
     };
     html! {
-        @if !deeds.is_empty() {
-            p.actions { @for deed in deeds {
-                a.button href={ (job_path(&key.job)) "?do=" (deed.name()) "&update=" (path::encode(&key.id)) } {
-                    (deed.title())
+        @if !actions.is_empty() {
+            p.actions { @for action in actions {
+                a.button href={ (job_path(&key.job)) "?do=" (action.name()) "&update=" (path::encode(&key.id)) } {
+                    (action.title())
                 } " "
             } }
         }
@@ -267,11 +267,11 @@ pub(super) async fn question(request: &Request<Shared>) -> tide::Result<Option<R
 }
 
 fn question_page(context: &Context, plan: &Plan, secret: &str) -> Page {
-    let title = format!("{} {}?", plan.deed.title(), plan.job.name());
+    let title = format!("{} {}?", plan.action.title(), plan.job.name());
     // A form that is sent twice does what it says once.
     let id = Rng::from_os().uuid().to_string();
     let fields = [
-        ("do", plan.deed.name().to_owned()),
+        ("do", plan.action.name().to_owned()),
         (
             "instance",
             plan.instance.map_or_else(String::new, |it| it.to_string()),
@@ -285,7 +285,7 @@ fn question_page(context: &Context, plan: &Plan, secret: &str) -> Page {
         p.lead { (plan.consequence(&context.tables)) }
         form.inline method="post" action=(job_path(&plan.job)) data-keep {
             @for (name, value) in fields { input type="hidden" name=(name) value=(value); }
-            button.danger type="submit" { (plan.deed.title()) }
+            button.danger type="submit" { (plan.action.title()) }
             a.button href=(plan.place()) { "Do nothing" }
         }
     };
@@ -339,7 +339,7 @@ pub async fn act(request: Request<Shared>) -> tide::Result {
         .state()
         .config
         .api
-        .serve_json(plan.deed.method(), call)
+        .serve_json(plan.action.method(), call)
         .await;
     if reply.close {
         return Ok(outcome(

@@ -16,7 +16,7 @@ const LINKED: usize = 3;
 
 /// The outcome of a run as a coloured word.
 pub(super) fn outcome(run: &CronRun) -> Markup {
-    let mood = match run.outcome {
+    let severity = match run.outcome {
         CronOutcome::Ended { failed: 0, .. } => Severity::Good,
         CronOutcome::Ended { .. } | CronOutcome::Missed { .. } => Severity::Bad,
         CronOutcome::Started { .. } => Severity::Moving,
@@ -25,7 +25,7 @@ pub(super) fn outcome(run: &CronRun) -> Markup {
             Severity::Done
         }
     };
-    html! { span class={ "chip " (mood.class()) } { (run.outcome.name()) } }
+    html! { span class={ "chip " (severity.class()) } { (run.outcome.name()) } }
 }
 
 /// The schedule, the next run and the latest ones.

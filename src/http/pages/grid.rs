@@ -14,16 +14,16 @@ const RANGES: u32 = 100;
 
 /// One instance.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Square {
+pub(super) struct GridCell {
     pub(super) instance: InstanceId,
-    pub(super) mood: Severity,
+    pub(super) severity: Severity,
     /// Its state, for those who see no colours.
     pub(super) state: &'static str,
 }
 
 /// The squares, in the order of instances. `single` and `range` make their links.
 pub(super) fn grid(
-    squares: &[Square],
+    squares: &[GridCell],
     single: impl Fn(InstanceId) -> String,
     range: impl Fn(InstanceId, InstanceId) -> String,
 ) -> Markup {
@@ -31,10 +31,10 @@ pub(super) fn grid(
         return html! {
             ul.grid aria-label="instances" {
                 @for square in squares {
-                    li { a class=(square.mood.class()) href=(single(square.instance))
+                    li { a class=(square.severity.class()) href=(single(square.instance))
                         title={ "instance " (square.instance) ": " (square.state) }
                         aria-label={ "instance " (square.instance) " " (square.state) } {
-                        (mark(square.mood)) (square.instance)
+                        (mark(square.severity)) (square.instance)
                     } }
                 }
             }
@@ -42,7 +42,7 @@ pub(super) fn grid(
     }
     let highest = squares.last().map_or(0, |square| square.instance);
     let size = step(highest);
-    let mut ranges: BTreeMap<InstanceId, Vec<Square>> = BTreeMap::new();
+    let mut ranges: BTreeMap<InstanceId, Vec<GridCell>> = BTreeMap::new();
     for square in squares {
         let first = square.instance / size * size;
         ranges.entry(first).or_default().push(*square);
@@ -52,9 +52,9 @@ pub(super) fn grid(
         ul.grid.ranges aria-label="ranges of instances" {
             @for (first, squares) in &ranges {
                 @let last = first + (size - 1);
-                @let worst = squares.iter().map(|square| square.mood).min().unwrap_or(Severity::Done);
-                @let alike = squares.iter().filter(|square| square.mood == worst).count();
-                @let state = squares.iter().find(|square| square.mood == worst).map_or("", |square| square.state);
+                @let worst = squares.iter().map(|square| square.severity).min().unwrap_or(Severity::Done);
+                @let alike = squares.iter().filter(|square| square.severity == worst).count();
+                @let state = squares.iter().find(|square| square.severity == worst).map_or("", |square| square.state);
                 li { a class=(worst.class()) href=(range(*first, last))
                     title={ "instances " (first) " to " (last) ": " (alike) " " (state) }
                     aria-label={ "instances " (first) " to " (last) ": " (alike) " " (state) } {
@@ -90,16 +90,16 @@ mod tests {
             [10, 100, 200, 5_000]
         );
         assert!(InstanceId::MAX / step(InstanceId::MAX) <= RANGES);
-        let square = |instance| Square {
+        let square = |instance| GridCell {
             instance,
-            mood: if instance == 777 {
+            severity: if instance == 777 {
                 Severity::Bad
             } else {
                 Severity::Good
             },
             state: "RUNNING",
         };
-        let squares: Vec<Square> = (0..10_000).map(square).collect();
+        let squares: Vec<GridCell> = (0..10_000).map(square).collect();
         let shown = grid(&squares, |_| String::new(), |a, b| format!("{a}-{b}")).into_string();
         assert_eq!(shown.matches("<li>").count(), 100);
         assert_eq!(shown.matches("class=\"bad\"").count(), 1);

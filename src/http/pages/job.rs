@@ -4,7 +4,7 @@ use super::super::path::parameter;
 use super::super::state::Shared;
 use super::actions::JobAction;
 use super::cron as schedule;
-use super::grid::{Square, grid};
+use super::grid::{GridCell, grid};
 use super::health::{self, UnhealthyJob};
 use super::job_summary::{Kind, Severity};
 use super::layout::{Context, Page, missing, render};
@@ -98,10 +98,10 @@ fn state_of(active: &[Arc<ScheduledTask>], broken: &UnhealthyJob) -> String {
             ),
         };
     }
-    let count = |mood: Severity| {
+    let count = |severity: Severity| {
         let alike = active
             .iter()
-            .filter(|task| Severity::of(task.status) == mood);
+            .filter(|task| Severity::of(task.status) == severity);
         alike
             .filter(|task| !broken.instances.contains(&task.instance))
             .count()
@@ -153,9 +153,9 @@ fn update_banner(context: &Context, key: &JobKey) -> Markup {
 fn overview(key: &JobKey, active: &[Arc<ScheduledTask>], broken: &UnhealthyJob) -> Markup {
     let square = |task: &Arc<ScheduledTask>| {
         let fails = broken.instances.contains(&task.instance);
-        Square {
+        GridCell {
             instance: task.instance,
-            mood: if fails {
+            severity: if fails {
                 Severity::Bad
             } else {
                 Severity::of(task.status)
@@ -167,7 +167,7 @@ fn overview(key: &JobKey, active: &[Arc<ScheduledTask>], broken: &UnhealthyJob) 
             },
         }
     };
-    let squares: Vec<Square> = active.iter().map(square).collect();
+    let squares: Vec<GridCell> = active.iter().map(square).collect();
     let job = job_path(key);
     html! {
         @if squares.len() > 1 {

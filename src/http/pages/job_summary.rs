@@ -112,7 +112,7 @@ impl State {
         }
     }
 
-    pub(super) const fn mood(self) -> Severity {
+    pub(super) const fn severity(self) -> Severity {
         match self {
             Self::Broken => Severity::Bad,
             Self::Waiting => Severity::Waiting,

@@ -96,7 +96,7 @@ fn quota_tiles(context: &Context, role: &str, quota: Option<Resources>) -> Marku
     let used = context.tables.consumption(role).prod_shared;
     let tile = |title: &str, used: i64, all: i64, show: fn(i64) -> String| {
         let percent = usize::try_from(text::percent(used, all)).unwrap_or(0);
-        let mood = if percent >= 90 {
+        let severity = if percent >= 90 {
             job_summary::Severity::Waiting
         } else {
             job_summary::Severity::Good
@@ -105,7 +105,7 @@ fn quota_tiles(context: &Context, role: &str, quota: Option<Resources>) -> Marku
             div.tile {
                 span { (title) }
                 b { (show(used)) small { " of " (show(all)) } }
-                (bar(&[(percent, mood)], 100))
+                (bar(&[(percent, severity)], 100))
             }
         }
     };
@@ -214,7 +214,7 @@ fn job_row(context: &Context, row: &JobRow) -> Markup {
         tr data-key=(row.key) {
             th scope="row" { a href=(job_path(&row.key)) { (row.key) } }
             td data-label="State" {
-                span class={ "chip " (row.state.mood().class()) } { (row.state.name()) }
+                span class={ "chip " (row.state.severity().class()) } { (row.state.name()) }
                 @if !detail.is_empty() { " " span.soft { (detail) } }
             }
             td.soft.nowrap data-label="Kind" { (Kind::of(&context.tables, &row.key).name()) }

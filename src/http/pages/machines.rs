@@ -27,7 +27,7 @@ pub(super) struct UnavailableAgent {
     host: String,
     state: &'static str,
     why: String,
-    mood: Severity,
+    severity: Severity,
 }
 
 /// Machines that are away, in maintenance, or that offer nothing.
@@ -40,7 +40,7 @@ pub(super) fn absent(context: &Context) -> Vec<UnavailableAgent> {
     };
     let of = |agent: &AgentView| {
         let here = text::count(count(agent), "task", "tasks");
-        let (state, why, mood) = if !agent.connected {
+        let (state, why, severity) = if !agent.connected {
             let why = format!("It does not answer; {here} there may run or not.");
             ("AWAY", why, Severity::Bad)
         } else if let Some(why) = shortage(agent) {
@@ -59,11 +59,11 @@ pub(super) fn absent(context: &Context) -> Vec<UnavailableAgent> {
             host,
             state,
             why,
-            mood,
+            severity,
         })
     };
     let mut all: Vec<UnavailableAgent> = context.view.agents.iter().filter_map(of).collect();
-    all.sort_by_key(|machine| machine.mood);
+    all.sort_by_key(|machine| machine.severity);
     all
 }
 
@@ -76,7 +76,7 @@ pub(super) fn absent_table(all: &[UnavailableAgent], rows: usize) -> Markup {
                 thead { tr { th { "Machine" } th { "State" } th { "Why" } } }
                 tbody { @for machine in all.iter().take(rows) { tr {
                     th scope="row" { a href={ "/agents/" (super::super::path::encode(&machine.host)) } { (machine.host) } }
-                    td data-label="State" { span class={ "chip " (machine.mood.class()) } { (machine.state) } }
+                    td data-label="State" { span class={ "chip " (machine.severity.class()) } { (machine.state) } }
                     td data-label="Why" { (machine.why) }
                 } } }
             } }
@@ -216,14 +216,14 @@ fn attributes(list: &[Attribute]) -> String {
 /// Used of total, in words and as a bar that warns when it is nearly full.
 fn meter(used: &str, total: &str, part: i64, whole: i64) -> Markup {
     let percent = text::percent(part, whole);
-    let mood = if percent >= 90 {
+    let severity = if percent >= 90 {
         Severity::Waiting
     } else {
         Severity::Good
     };
     html! {
         span.nowrap { (used) span.soft { " of " (total) } }
-        (bar(&[(usize::try_from(percent).unwrap_or(0), mood)], 100))
+        (bar(&[(usize::try_from(percent).unwrap_or(0), severity)], 100))
     }
 }
 

@@ -30,10 +30,10 @@ pub(super) fn bar(parts: &[(usize, Severity)], total: usize) -> Markup {
     html! {
         svg.bar viewBox="0 0 100 6" preserveAspectRatio="none" aria-hidden="true" focusable="false" {
             rect.empty width="100" height="6" {}
-            @for (number, mood) in parts {
+            @for (number, severity) in parts {
                 // What is there at all can be seen.
                 @let width = if *number == 0 { 0.0 } else { (*number as f64 * 100.0 / total).max(1.0) };
-                rect class=(mood.class()) x=(format!("{start:.1}")) width=(format!("{width:.1}")) height="6" {}
+                rect class=(severity.class()) x=(format!("{start:.1}")) width=(format!("{width:.1}")) height="6" {}
                 @let () = { start += width; };
             }
         }
@@ -68,8 +68,8 @@ pub(super) fn sorted_by(context: &Context, now: &str, key: &str, title: &str) ->
 }
 
 /// What an overview of tasks says beside its colours.
-pub(super) const fn mark(mood: Severity) -> &'static str {
-    match mood {
+pub(super) const fn mark(severity: Severity) -> &'static str {
+    match severity {
         Severity::Bad => "\u{00d7}",
         Severity::Done => "\u{2212}",
         Severity::Good => "",

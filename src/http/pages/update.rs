@@ -3,12 +3,12 @@
 use super::super::path::{self, parameter};
 use super::super::state::Shared;
 use super::config::changes;
-use super::grid::{Square, grid};
+use super::grid::{GridCell, grid};
 use super::health::is_failure;
 use super::job_summary::Severity;
 use super::layout::{Context, Page, missing, render};
 use super::links::{job_path, role_path};
-use super::update_list::{Progress, chip, status_mood};
+use super::update_list::{Progress, chip, status_severity};
 use super::{actions, text};
 use aurora_model::{
     InstanceId, InstanceRange, JobKey, ScheduledTask, UpdateAction, UpdateKey, UpdateStrategy,
@@ -156,7 +156,7 @@ fn instances(record: &UpdateRecord) -> Markup {
     let groups = update.initial.iter().chain(&update.desired);
     let all: BTreeSet<InstanceId> = groups.flat_map(|group| group.instances()).collect();
     let square = |instance: InstanceId| {
-        let (mood, state) = match record.latest(instance) {
+        let (severity, state) = match record.latest(instance) {
             Some(UpdateAction::Updated) => (Severity::Good, "updated"),
             Some(UpdateAction::RolledBack) => (Severity::Waiting, "rolled back"),
             Some(UpdateAction::Updating) => (Severity::Moving, "being updated"),
@@ -166,13 +166,13 @@ fn instances(record: &UpdateRecord) -> Markup {
             }
             None => (Severity::Done, "to go"),
         };
-        Square {
+        GridCell {
             instance,
-            mood,
+            severity,
             state,
         }
     };
-    let squares: Vec<Square> = all.into_iter().map(square).collect();
+    let squares: Vec<GridCell> = all.into_iter().map(square).collect();
     let job = job_path(&record.key().job);
     html! {
         h2 { "Instances" small { (text::grouped(squares.len())) } }
@@ -236,7 +236,7 @@ fn events(record: &UpdateRecord) -> Markup {
             summary { "Events" }
             ol.timeline {
                 @for event in record.events().iter().rev() { li {
-                    b class=(status_mood(event.status).class()) { (event.status) } " "
+                    b class=(status_severity(event.status).class()) { (event.status) } " "
                     time { (text::stamp(event.at)) }
                     @if let Some(user) = &event.user { span.soft { " by " (user) } }
                     @if let Some(message) = &event.message { " \u{b7} " (message) }

@@ -96,14 +96,14 @@ fn instances_of(update: &JobUpdate) -> usize {
 }
 
 /// An update that went through although instances failed is no success.
-pub(super) fn mood(record: &UpdateRecord) -> Severity {
+pub(super) fn severity(record: &UpdateRecord) -> Severity {
     match record.status() {
         UpdateStatus::RolledForward if Progress::of(record).failed > 0 => Severity::Bad,
-        status => status_mood(status),
+        status => status_severity(status),
     }
 }
 
-pub(super) fn status_mood(status: UpdateStatus) -> Severity {
+pub(super) fn status_severity(status: UpdateStatus) -> Severity {
     match status {
         UpdateStatus::RollingForward => Severity::Moving,
         UpdateStatus::RollingBack
@@ -119,9 +119,9 @@ pub(super) fn status_mood(status: UpdateStatus) -> Severity {
 
 pub(super) fn chip(record: &UpdateRecord) -> Markup {
     html! {
-        span class={ "chip " (mood(record).class()) } {
+        span class={ "chip " (severity(record).class()) } {
             (record.status().name())
-            @if mood(record) == Severity::Bad && record.status() == UpdateStatus::RolledForward { " WITH FAILURES" }
+            @if severity(record) == Severity::Bad && record.status() == UpdateStatus::RolledForward { " WITH FAILURES" }
         }
     }
 }
@@ -147,7 +147,7 @@ pub(super) fn noteworthy(context: &Context) -> Vec<Arc<UpdateRecord>> {
     let since = context.now.as_ms() - NOTED_MS;
     let all = context.tables.updates().all();
     let mut noted = newest(all.filter(|record| {
-        let is_bad = || record.modified().as_ms() > since && mood(record) == Severity::Bad;
+        let is_bad = || record.modified().as_ms() > since && severity(record) == Severity::Bad;
         record.status().is_active() || is_bad()
     }));
     noted.sort_by_key(|record| !record.status().is_active());

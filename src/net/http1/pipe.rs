@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, Waker};
 
 #[derive(Default)]
-struct Lane {
+struct PipeBuffer {
     bytes: VecDeque<u8>,
     ended: bool,
     reader: Option<Waker>,
@@ -16,8 +16,8 @@ struct Lane {
 
 /// One end of a pair.
 pub(super) struct Pipe {
-    incoming: Arc<Mutex<Lane>>,
-    outgoing: Arc<Mutex<Lane>>,
+    incoming: Arc<Mutex<PipeBuffer>>,
+    outgoing: Arc<Mutex<PipeBuffer>>,
     piece: usize,
     /// Every second poll waits, so that no read ever finds all of its bytes.
     stutter: bool,
@@ -25,7 +25,10 @@ pub(super) struct Pipe {
 
 /// Two connected ends. A read returns `piece` bytes at most, and waits first.
 pub(super) fn pair(piece: usize) -> (Pipe, Pipe) {
-    let (a, b) = (Arc::<Mutex<Lane>>::default(), Arc::<Mutex<Lane>>::default());
+    let (a, b) = (
+        Arc::<Mutex<PipeBuffer>>::default(),
+        Arc::<Mutex<PipeBuffer>>::default(),
+    );
     let end = |incoming: &Arc<_>, outgoing: &Arc<_>| Pipe {
         incoming: Arc::clone(incoming),
         outgoing: Arc::clone(outgoing),
@@ -35,8 +38,8 @@ pub(super) fn pair(piece: usize) -> (Pipe, Pipe) {
     (end(&a, &b), end(&b, &a))
 }
 
-fn lock(lane: &Mutex<Lane>) -> MutexGuard<'_, Lane> {
-    lane.lock().unwrap()
+fn lock(buffer: &Mutex<PipeBuffer>) -> MutexGuard<'_, PipeBuffer> {
+    buffer.lock().unwrap()
 }
 
 impl AsyncRead for Pipe {
@@ -50,14 +53,14 @@ impl AsyncRead for Pipe {
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }
-        let mut lane = lock(&self.incoming);
-        if lane.bytes.is_empty() && !lane.ended {
-            lane.reader = Some(cx.waker().clone());
+        let mut buffer = lock(&self.incoming);
+        if buffer.bytes.is_empty() && !buffer.ended {
+            buffer.reader = Some(cx.waker().clone());
             return Poll::Pending;
         }
-        let count = lane.bytes.len().min(buf.len()).min(self.piece);
+        let count = buffer.bytes.len().min(buf.len()).min(self.piece);
         for slot in &mut buf[..count] {
-            *slot = lane.bytes.pop_front().unwrap();
+            *slot = buffer.bytes.pop_front().unwrap();
         }
         Poll::Ready(Ok(count))
     }
@@ -69,13 +72,13 @@ impl AsyncWrite for Pipe {
         _: &mut Context<'_>,
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
-        let mut lane = lock(&self.outgoing);
-        if lane.ended {
+        let mut buffer = lock(&self.outgoing);
+        if buffer.ended {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         }
         let count = buf.len().min(self.piece);
-        lane.bytes.extend(&buf[..count]);
-        if let Some(reader) = lane.reader.take() {
+        buffer.bytes.extend(&buf[..count]);
+        if let Some(reader) = buffer.reader.take() {
             reader.wake();
         }
         Poll::Ready(Ok(count))
@@ -86,9 +89,9 @@ impl AsyncWrite for Pipe {
     }
 
     fn poll_close(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let mut lane = lock(&self.outgoing);
-        lane.ended = true;
-        if let Some(reader) = lane.reader.take() {
+        let mut buffer = lock(&self.outgoing);
+        buffer.ended = true;
+        if let Some(reader) = buffer.reader.take() {
             reader.wake();
         }
         Poll::Ready(Ok(()))
@@ -97,10 +100,10 @@ impl AsyncWrite for Pipe {
 
 impl Drop for Pipe {
     fn drop(&mut self) {
-        for lane in [&self.incoming, &self.outgoing] {
-            let mut lane = lock(lane);
-            lane.ended = true;
-            if let Some(reader) = lane.reader.take() {
+        for buffer in [&self.incoming, &self.outgoing] {
+            let mut buffer = lock(buffer);
+            buffer.ended = true;
+            if let Some(reader) = buffer.reader.take() {
                 reader.wake();
             }
         }

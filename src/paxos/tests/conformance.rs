@@ -29,7 +29,7 @@ fn truncate(ensemble: &mut Ensemble, id: u64, to: u64) -> Result<Position, Propo
 
 #[test]
 fn the_same_ballot_is_promised_to_its_owner_again_and_a_lower_or_other_one_is_rejected_with_it() {
-    let mut driven = Driven::new(recovered(&[1, 2, 3]));
+    let mut driven = TestReplica::new(recovered(&[1, 2, 3]));
     driven.hear(2, ballot(2, 2), Body::Prepare);
     driven.sync();
     let again = driven.hear(2, ballot(2, 2), Body::Prepare);
@@ -232,7 +232,7 @@ fn positions_around_the_limits_of_narrower_numbers_are_like_any_other() {
         alone.first = Position(at - 3);
         alone.learned = Position(at - 3);
         alone.configured = Position(1);
-        let mut driven = Driven::new(alone);
+        let mut driven = TestReplica::new(alone);
         driven.sync();
         let term = driven.core.leading().unwrap();
         let values = vec![value(1), value(2), value(3)];
@@ -249,7 +249,7 @@ fn the_last_positions_are_refused_and_not_given_twice() {
     alone.first = Position(u64::MAX - 4);
     alone.learned = Position(u64::MAX - 4);
     alone.configured = Position(1);
-    let mut driven = Driven::new(alone);
+    let mut driven = TestReplica::new(alone);
     driven.sync();
     let term = driven.core.leading().unwrap();
     for _ in 0..4 {

@@ -5,7 +5,7 @@ use super::*;
 #[test]
 fn a_lone_replica_elects_itself_and_settles_what_it_had_accepted() {
     let old = ballot(3, 1);
-    let mut driven = Driven::new(Recovered {
+    let mut driven = TestReplica::new(Recovered {
         promised: old,
         // Position 2 is a hole: nobody can have chosen anything there.
         accepted: vec![run(old, 1, &[1]), run(old, 3, &[3])],
@@ -27,7 +27,7 @@ fn a_lone_replica_elects_itself_and_settles_what_it_had_accepted() {
 
 #[test]
 fn a_lone_replica_leads_only_after_its_promise_is_durable() {
-    let mut driven = Driven::new(recovered(&[1]));
+    let mut driven = TestReplica::new(recovered(&[1]));
     let effects = driven.effects();
     let [Effect::Persist { ticket, records }] = &effects[..] else {
         panic!("{effects:?}");
@@ -50,7 +50,7 @@ fn a_lone_replica_leads_only_after_its_promise_is_durable() {
 
 #[test]
 fn the_accepted_value_of_the_highest_ballot_is_settled_and_leading_waits_for_all_of_it() {
-    let mut driven = Driven::new(Recovered {
+    let mut driven = TestReplica::new(Recovered {
         promised: ballot(4, 2),
         accepted: vec![run(ballot(4, 2), 1, &[42])],
         ..recovered(&[1, 2, 3])
@@ -96,7 +96,7 @@ fn whoever_knows_nothing_believes_rounds_that_began_at_the_time_and_none_beyond_
     // So much is the time in milliseconds by now; a log that is made anew begins there.
     let time = 1_800_000_000_000;
     let fresh = || {
-        Driven::new(Recovered {
+        TestReplica::new(Recovered {
             status: Status::Recovering,
             ..recovered(&[1])
         })
@@ -105,7 +105,7 @@ fn whoever_knows_nothing_believes_rounds_that_began_at_the_time_and_none_beyond_
         learned: Position::ZERO,
         round: 0,
     };
-    let is_answered = |driven: &mut Driven, round| {
+    let is_answered = |driven: &mut TestReplica, round| {
         let effects = driven.hear(2, ballot(round, 2), heartbeat.clone());
         !sent(&effects).is_empty()
     };

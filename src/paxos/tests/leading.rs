@@ -5,7 +5,7 @@ use super::*;
 #[test]
 fn a_replica_that_may_not_vote_says_so() {
     for status in [Status::Empty, Status::Starting, Status::Recovering] {
-        let mut driven = Driven::new(Recovered {
+        let mut driven = TestReplica::new(Recovered {
             status,
             ..recovered(&[1, 2, 3])
         });
@@ -25,7 +25,7 @@ fn a_replica_that_may_not_vote_says_so() {
 
 #[test]
 fn nothing_is_promised_or_acknowledged_before_it_is_durable() {
-    let mut driven = Driven::new(recovered(&[1, 2, 3]));
+    let mut driven = TestReplica::new(recovered(&[1, 2, 3]));
     let effects = driven.hear(2, ballot(1, 2), Body::Prepare);
     assert!(sent(&effects).is_empty());
     // Asking again does not get it out either.
@@ -51,7 +51,7 @@ fn nothing_is_promised_or_acknowledged_before_it_is_durable() {
 
 #[test]
 fn truncation_beyond_the_end_is_refused_and_up_to_it_moves_the_first_position() {
-    let mut driven = Driven::new(recovered(&[1]));
+    let mut driven = TestReplica::new(recovered(&[1]));
     driven.sync();
     let term = driven.core.leading().unwrap();
     let mut propose = |value: Value| {

@@ -53,7 +53,7 @@ fn the_seat_of_one_that_has_not_said_a_word_in_this_term_is_kept_for_one_second(
 
 #[test]
 fn a_configuration_that_was_learned_is_durable_before_learned_is_answered() {
-    let mut driven = Driven::new(Recovered {
+    let mut driven = TestReplica::new(Recovered {
         configured: Position(1),
         learned: Position(1),
         ..recovered(&[1, 2, 3])
@@ -157,7 +157,7 @@ fn a_member_that_has_promised_nothing_yet_is_bound_by_nothing_when_it_starts_aga
         ..recovered(&[1, 2, 3])
     };
     let prepare = |recovered, round| {
-        let mut driven = Driven::new(recovered);
+        let mut driven = TestReplica::new(recovered);
         driven.hear(2, ballot(round, 2), Body::Prepare);
         driven.sync();
         driven.core.promised()

@@ -594,7 +594,7 @@ fn a_follower_behind_the_truncation_starts_from_it_with_the_configuration_of_tha
 
 #[test]
 fn nobody_leads_by_a_configuration_whose_entry_it_has_not_learned() {
-    let mut driven = Driven::new(recovered(&[1, 2, 3]));
+    let mut driven = TestReplica::new(recovered(&[1, 2, 3]));
     let configuration = Arc::new(Configuration::majority(1, (1..=4).map(seat)));
     let learn = Body::Learn {
         first_kept: Position(10),
@@ -647,7 +647,7 @@ fn a_program_that_cannot_read_what_is_written_accepts_and_does_not_lead() {
     newer.configured = Position(1);
     newer.learned = Position(1);
     newer.first = Position(2);
-    let mut driven = Driven::new(newer);
+    let mut driven = TestReplica::new(newer);
     for _ in 0..3 {
         driven.pass_deadline();
         assert_eq!(sent(&driven.effects()), Vec::<&Body>::new());
@@ -750,7 +750,7 @@ fn a_configuration_is_settled_when_a_quorum_of_its_members_cannot_forget_it() {
 
 #[test]
 fn where_nobody_leads_whoever_lacks_entries_gets_them_from_anybody_who_has_them() {
-    let mut driven = Driven::new(Recovered {
+    let mut driven = TestReplica::new(Recovered {
         learned: Position(5),
         configured: Position(1),
         ..recovered(&[1, 2, 3])

@@ -82,14 +82,14 @@ fn recovered(members: &[u64]) -> Recovered {
     }
 }
 
-struct Driven {
+struct TestReplica {
     core: Replica,
     rng: Rng,
     asked: Ticket,
     synced: Ticket,
 }
 
-impl Driven {
+impl TestReplica {
     fn new(recovered: Recovered) -> Self {
         let mut driven = Self {
             core: Replica::new(recovered, Options::default()),
@@ -171,7 +171,7 @@ fn sent(effects: &[Effect]) -> Vec<&Body> {
 }
 
 /// Replica 1 of three, leading.
-fn leading_of_three() -> (Driven, Ballot) {
+fn leading_of_three() -> (TestReplica, Ballot) {
     let (mut driven, term) = candidate_of_three();
     driven.hear(2, term, promise(0, Vec::new()));
     driven.sync();
@@ -186,8 +186,8 @@ fn leading_of_three() -> (Driven, Ballot) {
 }
 
 /// Replica 1 of three, with a promise of its own for ballot 1.
-fn candidate_of_three() -> (Driven, Ballot) {
-    let mut driven = Driven::new(recovered(&[1, 2, 3]));
+fn candidate_of_three() -> (TestReplica, Ballot) {
+    let mut driven = TestReplica::new(recovered(&[1, 2, 3]));
     driven.stand(2);
     (driven, ballot(1, 1))
 }

@@ -53,7 +53,7 @@ fn a_lone_replica_leads_as_soon_as_its_owner_is_ready() {
     let mut core = Replica::new(recovered(&[1]), Options::default());
     core.set_warm(NOW, false, &mut rng);
     core.start(NOW, &mut rng);
-    let mut driven = Driven {
+    let mut driven = TestReplica {
         core,
         rng,
         asked: Ticket(0),

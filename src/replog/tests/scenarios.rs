@@ -14,7 +14,7 @@ use std::fs;
 enum Event {
     Restart,
     Wipe,
-    Damage,
+    DiskFault,
     Compact,
 }
 
@@ -64,7 +64,12 @@ async fn scenario(seed: u64, size: usize) {
             payloads.push(payload);
         }
         let victim = rng.index(size);
-        let events = [Event::Restart, Event::Wipe, Event::Damage, Event::Compact];
+        let events = [
+            Event::Restart,
+            Event::Wipe,
+            Event::DiskFault,
+            Event::Compact,
+        ];
         let event = events[rng.index(events.len())];
         println!(
             "seed {seed}: round {round}: {event:?} of {victim}, leader {:?}",
@@ -79,7 +84,7 @@ async fn scenario(seed: u64, size: usize) {
         match event {
             Event::Restart => {}
             Event::Wipe => fs::remove_dir_all(nodes[victim].path()).unwrap(),
-            Event::Damage => damage(&nodes[victim], &mut rng),
+            Event::DiskFault => damage(&nodes[victim], &mut rng),
             Event::Compact => {
                 let (disk, _) = crate::open::open_disk(&nodes[victim].path()).unwrap();
                 disk.store().compact().unwrap();

@@ -72,7 +72,7 @@ fn restore(root: &Path, files: &BTreeMap<PathBuf, Saved>) {
 
 /// What is done to a file.
 #[derive(Clone, Copy)]
-enum Damage {
+enum DiskFault {
     Cut {
         at: usize,
     },
@@ -95,7 +95,7 @@ enum Damage {
 /// What a file system writes at once.
 const PAGE: usize = 4096;
 
-impl Damage {
+impl DiskFault {
     fn strike(self, path: &Path) {
         let open = || File::options().read(true).write(true).open(path).unwrap();
         match self {
@@ -128,18 +128,18 @@ impl Damage {
 struct Case {
     log: usize,
     file: PathBuf,
-    damage: Damage,
+    damage: DiskFault,
 }
 
 impl Display for Case {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {} ", self.log, self.file.display())?;
         match self.damage {
-            Damage::Cut { at } => write!(f, "cut {at} 0"),
-            Damage::Flip { at, bit } => write!(f, "flip {at} {bit}"),
-            Damage::Removed => write!(f, "removed 0 0"),
-            Damage::Torn { at, lost } => write!(f, "torn {at} {lost}"),
-            Damage::Zeros { at, end } => write!(f, "zeros {at} {end}"),
+            DiskFault::Cut { at } => write!(f, "cut {at} 0"),
+            DiskFault::Flip { at, bit } => write!(f, "flip {at} {bit}"),
+            DiskFault::Removed => write!(f, "removed 0 0"),
+            DiskFault::Torn { at, lost } => write!(f, "torn {at} {lost}"),
+            DiskFault::Zeros { at, end } => write!(f, "zeros {at} {end}"),
         }
     }
 }
@@ -155,11 +155,11 @@ impl FromStr for Case {
         let number = |word: &str| word.parse::<usize>().map_err(drop);
         let (at, other) = (number(one)?, number(two)?);
         let damage = match *what {
-            "cut" => Damage::Cut { at },
-            "flip" => Damage::Flip { at, bit: other },
-            "removed" => Damage::Removed,
-            "torn" => Damage::Torn { at, lost: other },
-            "zeros" => Damage::Zeros { at, end: other },
+            "cut" => DiskFault::Cut { at },
+            "flip" => DiskFault::Flip { at, bit: other },
+            "removed" => DiskFault::Removed,
+            "torn" => DiskFault::Torn { at, lost: other },
+            "zeros" => DiskFault::Zeros { at, end: other },
             _ => return Err(()),
         };
         Ok(Self {
@@ -266,7 +266,8 @@ fn inspect_cases(root: PathBuf, list: PathBuf) {
         let file = path.join(&case.file);
         case.damage.strike(&file);
         let is_member = matches!(case.log, 1 | 2 | 5 | 8);
-        let struck = matches!(case.damage, Damage::Torn { .. }).then(|| fs::read(&file).unwrap());
+        let struck =
+            matches!(case.damage, DiskFault::Torn { .. }).then(|| fs::read(&file).unwrap());
         let mut answer = answer(&path, is_member);
         if struck.is_some_and(|struck| answer == "refused" && fs::read(&file).unwrap() == struck) {
             answer.push_str(" untouched");
@@ -495,7 +496,7 @@ fn torn_cases(log: usize, at: usize, files: &BTreeMap<PathBuf, Saved>, cases: &m
     cases.extend((1..1 << pages).map(|lost| Case {
         log,
         file: file.clone(),
-        damage: Damage::Torn { at, lost },
+        damage: DiskFault::Torn { at, lost },
     }));
 }
 
@@ -510,17 +511,17 @@ fn all_cases(log: usize, files: &BTreeMap<PathBuf, Saved>, cases: &mut Vec<Case>
             });
         };
         for at in 0..saved.used.len() {
-            push(Damage::Flip {
+            push(DiskFault::Flip {
                 at,
                 bit: (at * 5 + log) % 8,
             });
-            push(Damage::Cut { at });
+            push(DiskFault::Cut { at });
             if at.is_multiple_of(512) {
                 let end = (at + 512).min(saved.used.len());
-                push(Damage::Zeros { at, end });
+                push(DiskFault::Zeros { at, end });
             }
         }
-        push(Damage::Removed);
+        push(DiskFault::Removed);
     }
 }
 
@@ -535,20 +536,20 @@ fn some_cases(log: usize, files: &BTreeMap<PathBuf, Saved>, rng: &mut Rng, cases
                 damage,
             });
         };
-        push(Damage::Removed);
+        push(DiskFault::Removed);
         for _ in 0..24.min(used) {
             let (at, bit) = (rng.index(used), rng.index(8));
-            push(Damage::Flip { at, bit });
+            push(DiskFault::Flip { at, bit });
         }
         for _ in 0..8.min(used) {
-            push(Damage::Cut {
+            push(DiskFault::Cut {
                 at: rng.index(used),
             });
         }
         for _ in 0..3.min(used) {
             let at = rng.index(used);
             let end = (at + 512).min(used);
-            push(Damage::Zeros { at, end });
+            push(DiskFault::Zeros { at, end });
         }
     }
 }
@@ -740,7 +741,7 @@ fn a_torn_write_may_be_all_that_its_journal_holds() {
     fs::write(layout::evidence_path(&path), evidence).unwrap();
     let journals = journals();
     assert_eq!(journals.len(), 1);
-    Damage::Torn { at: 0, lost: 0b100 }.strike(&journals[0]);
+    DiskFault::Torn { at: 0, lost: 0b100 }.strike(&journals[0]);
     for _ in 0..2 {
         let (disk, recovered) = open_disk(&path).unwrap();
         let held = held(&disk, &recovered).unwrap();
