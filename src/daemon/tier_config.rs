@@ -2,7 +2,7 @@
 
 use super::exit::Failure;
 use aurora_base::config_file::{self, Json, ParseError};
-use aurora_domain::tier::{Tier, Tiers};
+use aurora_model::tier::{Tier, Tiers};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 

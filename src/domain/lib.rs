@@ -16,5 +16,3 @@ pub mod sla;
 pub mod update;
 pub mod usage;
 pub mod validate;
-
-pub use aurora_model::tier;

@@ -5,7 +5,7 @@ use aurora_base::backoff::Backoff;
 use aurora_domain::flapping::Flapping;
 use aurora_domain::placement::OfferOrder;
 use aurora_domain::sla::SlaRules;
-use aurora_domain::tier::Tiers;
+use aurora_model::tier::Tiers;
 use aurora_model::{ExecutorSetup, MilliCpus, Resources};
 use std::sync::Arc;
 use std::time::Duration;

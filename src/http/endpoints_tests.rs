@@ -342,7 +342,7 @@ fn long_answers_are_packed_for_those_who_take_it_on_get_and_post() {
 
 #[test]
 fn the_tiers_are_those_of_this_cluster() {
-    use aurora_domain::tier::{Tier, Tiers};
+    use aurora_model::tier::{Tier, Tiers};
     let tier = Tier {
         preemptible: false,
         revocable: true,

@@ -1,7 +1,7 @@
 //! The directory of one task: its order, checkpoint, verdict and lock.
 
-use super::durable;
 use aurora_base::clock::{self, Timestamp};
+use aurora_base::durable;
 use aurora_executor::checkpoint::{self, Header, ProcessEvent, Record, Tail, TaskRecord};
 use aurora_executor::confined::{Root, remove_tree};
 use aurora_executor::os::proc;

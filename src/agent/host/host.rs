@@ -6,7 +6,7 @@ use super::disk_space::DiskSpaceMonitor;
 use super::ended::EndedLog;
 use super::error::{HostError, LaunchError, UnknownTask};
 use super::identity::{self, file_error};
-pub(super) use super::layout::create_directory;
+use super::layout::create_directory;
 use super::local_task::LocalTask;
 use super::sandboxes;
 use super::shared::{RetainedSandboxes, Shared, WorkDirState};

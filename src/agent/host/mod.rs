@@ -52,8 +52,6 @@ mod tests;
 mod watch;
 mod wrapper;
 
-use aurora_base::durable;
-
 pub use config::HostConfig;
 pub(crate) use directory::TaskDirectory;
 pub use disk_space::DiskSpaceMonitor;

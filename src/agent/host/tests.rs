@@ -1,7 +1,7 @@
 //! Tests of task directories.
 
 use super::directory::TaskDirectory;
-use super::host::create_directory;
+use super::layout::create_directory;
 use aurora_executor::checkpoint::{Header, Record};
 use aurora_executor::os::proc;
 use aurora_executor::paths;

@@ -2,7 +2,7 @@
 
 use super::victims::VictimFilter;
 use crate::placement::Machine;
-use crate::tier::Tiers;
+use aurora_model::tier::Tiers;
 use aurora_model::{AgentId, Resources, ScheduledTask, TaskConfig};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! Chooses the tasks that must give way on one machine.
 
-use crate::tier::{Tier, Tiers};
+use aurora_model::tier::{Tier, Tiers};
 use aurora_model::{Resources, ScheduleStatus, ScheduledTask, TaskConfig};
 use std::cmp::Reverse;
 use std::sync::Arc;

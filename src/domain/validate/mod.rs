@@ -13,7 +13,7 @@ pub use environment::{BadPattern, EnvironmentRule};
 pub use runnable::check_runnable;
 pub use task::{ContainerType, ResourceKind};
 
-use super::tier::Tiers;
+use aurora_model::tier::Tiers;
 use aurora_model::{DockerParameter, JobKey, is_identifier};
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -5,7 +5,7 @@ use super::super::path::parameter;
 use super::super::state::Shared;
 use super::job_summary::{JobRow, Jobs, Kind, State};
 use super::layout::{Context, Page, missing, render};
-pub(super) use super::links::job_path;
+use super::links::job_path;
 use super::links::role_path;
 use super::parts::{bar, pager, sorted_by};
 use super::{cron, job_summary, text};

@@ -1,7 +1,7 @@
 //! Why tasks wait for a machine, with amounts.
 
-use super::jobs::job_path;
 use super::layout::Context;
+use super::links::job_path;
 use super::text;
 use aurora_domain::placement::{PendingReason, ResourceKind};
 use aurora_engine::view::{AgentView, PendingGroup};
