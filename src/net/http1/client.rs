@@ -312,17 +312,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Client<S> {
                     max: self.limits.head_bytes_max,
                 });
             }
-            match self.wire.fill(until, None).await? {
-                Fill::Bytes => {}
-                Fill::Eof | Fill::Stopped => return Err(ClientError::Truncated),
-                Fill::TimedOut => {
-                    let limit = self.limits.head_timeout;
-                    return Err(ClientError::TimedOut {
-                        phase: "answer",
-                        limit,
-                    });
-                }
-            }
+            let filled = self.wire.fill(until, None).await?;
+            expect_bytes(filled, "answer", self.limits.head_timeout)?;
         }
     }
 
@@ -332,21 +323,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Client<S> {
             return Ok(false);
         }
         if self.wire.buf.is_empty() {
-            match self.wire.fill(until, None).await? {
-                Fill::Bytes => {}
-                Fill::Eof if matches!(self.reading, BodyState::End) => {
-                    self.reading = BodyState::Done;
-                    return Ok(false);
-                }
-                Fill::Eof | Fill::Stopped => return Err(ClientError::Truncated),
-                Fill::TimedOut => {
-                    let limit = self.limits.body_timeout;
-                    return Err(ClientError::TimedOut {
-                        phase: "body",
-                        limit,
-                    });
-                }
+            let filled = self.wire.fill(until, None).await?;
+            if matches!((&filled, &self.reading), (Fill::Eof, BodyState::End)) {
+                self.reading = BodyState::Done;
+                return Ok(false);
             }
+            expect_bytes(filled, "body", self.limits.body_timeout)?;
         }
         let taken = match &mut self.reading {
             BodyState::Chunked(decoder) => decoder
@@ -375,6 +357,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Client<S> {
             self.reading = BodyState::Done;
         }
         Ok(!done)
+    }
+}
+
+fn expect_bytes(filled: Fill, phase: &'static str, limit: Duration) -> Result<(), ClientError> {
+    match filled {
+        Fill::Bytes => Ok(()),
+        Fill::Eof | Fill::Stopped => Err(ClientError::Truncated),
+        Fill::TimedOut => Err(ClientError::TimedOut { phase, limit }),
     }
 }
 

@@ -208,11 +208,7 @@ impl Response {
 
     /// A plain text answer.
     pub fn text(status: u16, body: impl Into<String>) -> Self {
-        Self::bytes(
-            status,
-            "text/plain; charset=utf-8",
-            body.into().into_bytes(),
-        )
+        Self::bytes(status, "text/plain; charset=utf-8", body.into())
     }
 
     /// The same with one more header.

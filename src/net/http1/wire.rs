@@ -1,6 +1,6 @@
 //! A stream with its read buffer and one lazy timer.
 
-use crate::rt;
+use crate::rt::Alarm;
 use aurora_base::clock::{self, Instant};
 use futures_lite::{AsyncRead, AsyncWrite};
 use std::cell::RefCell;
@@ -16,27 +16,6 @@ thread_local! {
     /// Reads land here first and are copied to the connection's buffer in the same poll: a thousand
     /// idle connections hold no buffers, and no zeroed tail can be left behind.
     static SCRATCH: RefCell<Vec<u8>> = RefCell::new(vec![0; SCRATCH_BYTES]);
-}
-
-/// A timer that is armed seldom: moving the deadline later costs nothing until it fires.
-#[derive(Default)]
-struct LazyTimer(Option<(Instant, Stop)>);
-
-impl LazyTimer {
-    fn poll_passed(&mut self, deadline: Instant, cx: &mut Context<'_>) -> Poll<()> {
-        loop {
-            match &mut self.0 {
-                Some((armed, timer)) if *armed <= deadline => {
-                    ready!(timer.as_mut().poll(cx));
-                    self.0 = None;
-                    if clock::now() >= deadline {
-                        return Poll::Ready(());
-                    }
-                }
-                _ => self.0 = Some((deadline, Box::pin(rt::sleep_until(deadline)))),
-            }
-        }
-    }
 }
 
 /// A signal to stop, polled beside every read.
@@ -59,7 +38,7 @@ pub(super) enum Fill {
 pub(super) struct Wire<S> {
     stream: S,
     pub(super) buf: Vec<u8>,
-    timer: LazyTimer,
+    timer: Alarm,
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
@@ -67,7 +46,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         Self {
             stream,
             buf: Vec::new(),
-            timer: LazyTimer::default(),
+            timer: Alarm::default(),
         }
     }
 
@@ -94,7 +73,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
                 return Poll::Ready(Ok(Fill::Stopped));
             }
             self.timer
-                .poll_passed(deadline, cx)
+                .poll_until(deadline, cx)
                 .map(|()| Ok(Fill::TimedOut))
         })
         .await
@@ -120,55 +99,37 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
 
     /// Writes all of `bytes`; `limit` bounds each stretch without progress.
     pub(super) async fn write_all(&mut self, bytes: &[u8], limit: Duration) -> io::Result<()> {
-        let mut written = 0;
-        let mut deadline = None;
-        poll_fn(|cx| {
-            while written < bytes.len() {
-                match Pin::new(&mut self.stream).poll_write(cx, &bytes[written..]) {
-                    Poll::Ready(Ok(0)) => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
-                    Poll::Ready(Ok(count)) => {
-                        written += count;
-                        deadline = None;
-                    }
-                    Poll::Ready(Err(error)) => return Poll::Ready(Err(error)),
-                    Poll::Pending => {
-                        let until = *deadline.get_or_insert_with(|| clock::now() + limit);
-                        return self
-                            .timer
-                            .poll_passed(until, cx)
-                            .map(|()| Err(io::ErrorKind::TimedOut.into()));
-                    }
-                }
+        let mut rest = bytes;
+        while !rest.is_empty() {
+            let written = self.within(limit, |stream, cx| stream.poll_write(cx, rest));
+            match written.await? {
+                0 => return Err(io::ErrorKind::WriteZero.into()),
+                count => rest = &rest[count..],
             }
-            Poll::Ready(Ok(()))
-        })
-        .await?;
-        self.flush(limit).await
-    }
-
-    async fn flush(&mut self, limit: Duration) -> io::Result<()> {
-        let mut deadline = None;
-        poll_fn(|cx| match Pin::new(&mut self.stream).poll_flush(cx) {
-            Poll::Ready(result) => Poll::Ready(result),
-            Poll::Pending => {
-                let until = *deadline.get_or_insert_with(|| clock::now() + limit);
-                self.timer
-                    .poll_passed(until, cx)
-                    .map(|()| Err(io::ErrorKind::TimedOut.into()))
-            }
-        })
-        .await
+        }
+        // TLS keeps what the socket has not taken yet.
+        self.within(limit, S::poll_flush).await
     }
 
     /// Ends our side of the stream.
     pub(super) async fn close(&mut self, limit: Duration) -> io::Result<()> {
-        let until = clock::now() + limit;
-        poll_fn(|cx| match Pin::new(&mut self.stream).poll_close(cx) {
-            Poll::Ready(result) => Poll::Ready(result),
-            Poll::Pending => self
-                .timer
-                .poll_passed(until, cx)
-                .map(|()| Err(io::ErrorKind::TimedOut.into())),
+        self.within(limit, S::poll_close).await
+    }
+
+    /// Polls `operation` until it is ready, or has been pending for `limit`.
+    async fn within<T>(
+        &mut self,
+        limit: Duration,
+        mut operation: impl FnMut(Pin<&mut S>, &mut Context<'_>) -> Poll<io::Result<T>>,
+    ) -> io::Result<T> {
+        let mut deadline = None;
+        poll_fn(|cx| {
+            if let Poll::Ready(result) = operation(Pin::new(&mut self.stream), cx) {
+                return Poll::Ready(result);
+            }
+            let until = *deadline.get_or_insert_with(|| clock::now() + limit);
+            ready!(self.timer.poll_until(until, cx));
+            Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
         })
         .await
     }

@@ -2,8 +2,9 @@
 
 use aurora_base::clock::{self, Instant};
 use std::future::Future;
-use std::future::pending;
+use std::future::poll_fn;
 use std::pin::Pin;
+use std::task::{Context, Poll, ready};
 
 /// Waits for one deadline after another, and sets a new timer only if a deadline comes sooner than the timer.
 ///
@@ -27,16 +28,21 @@ impl Alarm {
     ///
     /// Can be dropped at any point. The timer is kept for the next wait.
     pub async fn until(&mut self, deadline: Instant) {
+        poll_fn(|cx| self.poll_until(deadline, cx)).await;
+    }
+
+    /// The polling form of [`Alarm::until`].
+    pub(crate) fn poll_until(&mut self, deadline: Instant, cx: &mut Context<'_>) -> Poll<()> {
         if deadline == Instant::NEVER {
-            return pending().await;
+            return Poll::Pending;
         }
         loop {
             match &mut self.0 {
                 Some((at, timer)) if *at <= deadline => {
-                    timer.await;
+                    ready!(timer.as_mut().poll(cx));
                     self.0 = None;
                     if clock::now() >= deadline {
-                        return;
+                        return Poll::Ready(());
                     }
                 }
                 _ => self.0 = Some((deadline, Box::pin(super::sleep_until(deadline)))),
