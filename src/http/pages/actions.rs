@@ -289,12 +289,7 @@ fn question_page(context: &Context, plan: &Plan, secret: &str) -> Page {
             a.button href=(plan.place()) { "Do nothing" }
         }
     };
-    Page {
-        status: 200,
-        title,
-        crumbs: crumbs(&plan.job, None),
-        body,
-    }
+    Page::new(title, body).with_crumbs(crumbs(&plan.job, None))
 }
 
 fn cookie(incoming: &Incoming) -> Option<&str> {

@@ -16,7 +16,7 @@ use aurora_thrift::api::{
 };
 use aurora_thrift::catalog::{FieldDoc, ServiceDoc, StructDoc, TypeDoc, services, types};
 use maud::{Markup, html};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use std::sync::OnceLock;
 use tide::{Request, Response};
 
@@ -74,59 +74,42 @@ fn fields(doc: &StructDoc) -> Value {
 }
 
 /// Constants of the interface.
-fn constants() -> Map<String, Value> {
+fn constants() -> Value {
     let tasks = |states: &[ScheduleStatus]| -> Value {
         states.iter().map(|status| status.number()).collect()
     };
     let updates = |states: &[JobUpdateStatus]| -> Value {
         states.iter().map(|status| status.number()).collect()
     };
-    let all = [
-        (
-            "ACTIVE_JOB_UPDATE_STATES",
-            updates(ACTIVE_JOB_UPDATE_STATES),
-        ),
-        ("ACTIVE_STATES", tasks(ACTIVE_STATES)),
-        ("AURORA_EXECUTOR_NAME", AURORA_EXECUTOR_NAME.into()),
+    json!({
+        "ACTIVE_JOB_UPDATE_STATES": updates(ACTIVE_JOB_UPDATE_STATES),
+        "ACTIVE_STATES": tasks(ACTIVE_STATES),
+        "AURORA_EXECUTOR_NAME": AURORA_EXECUTOR_NAME,
         // Upstream's spelling.
-        (
-            "AWAITNG_PULSE_JOB_UPDATE_STATES",
-            updates(AWAITING_PULSE_JOB_UPDATE_STATES),
-        ),
-        (
-            "BYPASS_LEADER_REDIRECT_HEADER_NAME",
-            BYPASS_LEADER_REDIRECT_HEADER_NAME.into(),
-        ),
-        ("GOOD_IDENTIFIER_PATTERN", GOOD_IDENTIFIER.into()),
-        ("GOOD_IDENTIFIER_PATTERN_JVM", GOOD_IDENTIFIER.into()),
-        ("GOOD_IDENTIFIER_PATTERN_PYTHON", GOOD_IDENTIFIER.into()),
-        ("LIVE_STATES", tasks(LIVE_STATES)),
-        ("SLAVE_ASSIGNED_STATES", tasks(SLAVE_ASSIGNED_STATES)),
-        (
-            "TASK_FILESYSTEM_MOUNT_POINT",
-            TASK_FILESYSTEM_MOUNT_POINT.into(),
-        ),
-        ("TERMINAL_STATES", tasks(TERMINAL_STATES)),
-    ];
-    let named = all.into_iter();
-    named
-        .map(|(name, value)| (name.to_owned(), value))
-        .collect()
+        "AWAITNG_PULSE_JOB_UPDATE_STATES": updates(AWAITING_PULSE_JOB_UPDATE_STATES),
+        "BYPASS_LEADER_REDIRECT_HEADER_NAME": BYPASS_LEADER_REDIRECT_HEADER_NAME,
+        "GOOD_IDENTIFIER_PATTERN": GOOD_IDENTIFIER,
+        "GOOD_IDENTIFIER_PATTERN_JVM": GOOD_IDENTIFIER,
+        "GOOD_IDENTIFIER_PATTERN_PYTHON": GOOD_IDENTIFIER,
+        "LIVE_STATES": tasks(LIVE_STATES),
+        "SLAVE_ASSIGNED_STATES": tasks(SLAVE_ASSIGNED_STATES),
+        "TASK_FILESYSTEM_MOUNT_POINT": TASK_FILESYSTEM_MOUNT_POINT,
+        "TERMINAL_STATES": tasks(TERMINAL_STATES),
+    })
 }
 
 fn type_script() -> String {
     static TEXT: OnceLock<String> = OnceLock::new();
     let text = TEXT.get_or_init(|| {
         let types = types();
-        let enums = types.enums.iter().map(|(name, doc)| {
-            let members = doc.members.iter();
-            let members: Map<String, Value> = members
-                .map(|(name, number)| ((*name).to_owned(), (*number).into()))
-                .collect();
-            ((*name).to_owned(), Value::Object(members))
-        });
-        let names: Map<String, Value> = enums.chain(constants()).collect();
-        let mut text = format!("{RUNTIME}AuroraThrift.names({});\n", Value::Object(names));
+        let mut names = json!({});
+        for (name, doc) in &types.enums {
+            names[name] = doc.members.iter().copied().collect();
+        }
+        for (name, value) in constants().as_object().into_iter().flatten() {
+            names[name] = value.clone();
+        }
+        let mut text = format!("{RUNTIME}AuroraThrift.names({names});\n");
         for (name, doc) in &types.structs {
             text += &format!("AuroraThrift.struct({}, {});\n", json!(name), fields(doc));
         }
@@ -213,12 +196,7 @@ fn documentation() -> Page {
             ul { @for (member, number) in doc.members { li { code { (member) } " " (number) } } }
         }
     };
-    Page {
-        status: 200,
-        title: "API".to_owned(),
-        crumbs: Vec::new(),
-        body,
-    }
+    Page::new("API", body)
 }
 
 #[cfg(test)]

@@ -15,12 +15,7 @@ pub async fn methods(request: Request<Shared>) -> tide::Result {
             }
             ul { @for method in aurora_thrift::Request::METHODS { li { code { (method) } } } }
         };
-        Page {
-            status: 200,
-            title: "Methods".to_owned(),
-            crumbs: Vec::new(),
-            body,
-        }
+        Page::new("Methods", body)
     };
     render(request, build).await
 }

@@ -48,10 +48,7 @@ fn rows(
         if looked_at >= SCANNED || rows.len() >= ROWS {
             return (rows, Some(*at));
         }
-        let said = task
-            .events
-            .last()
-            .and_then(|event| event.message.as_deref());
+        let said = tasks::last_message(task);
         let index = *known
             .entry((task.instance, task.status, said))
             .or_insert(rows.len());

@@ -78,12 +78,7 @@ fn job_page(context: &Context, key: &JobKey) -> Page {
         (changes::of_job(context, key))
         (config::section(&active, cron.map(|cron| &cron.job.task)))
     };
-    Page {
-        status: 200,
-        title: key.to_string(),
-        crumbs: crumbs(key, None),
-        body,
-    }
+    Page::new(key.to_string(), body).with_crumbs(crumbs(key, None))
 }
 
 /// How the job is, in one sentence.
@@ -230,9 +225,7 @@ fn instances(context: &Context, active: &[Arc<ScheduledTask>], broken: &Unhealth
         let runs = Severity::of(task.status) == Severity::Good;
         (!broken.instances.contains(&task.instance), runs)
     });
-    let from = context.asked("from").and_then(|from| from.parse().ok());
-    let from = from.unwrap_or(0).min(listed.len());
-    let shown = &listed[from..listed.len().min(from + PAGE)];
+    let (from, shown) = context.paginate(&listed, PAGE);
     html! {
         h2 #instances { "Instances" small { (text::grouped(listed.len())) ", those that do not run first" } }
         @if active.len() > 10 { (filter_form(context)) }
@@ -270,7 +263,10 @@ fn instance_page(context: &Context, key: &JobKey, number: InstanceId) -> Page {
         .cloned()
         .collect();
     if lives.is_empty() {
-        return missing("This job has no such instance.", crumbs(key, Some(number)));
+        return missing(
+            "This job has no such instance.",
+            crumbs(key, Some(number.to_string())),
+        );
     }
     lives.sort_by_key(|task| Reverse((task.status.is_active(), task.last_event_at())));
     let newest = &lives[0];
@@ -289,10 +285,5 @@ fn instance_page(context: &Context, key: &JobKey, number: InstanceId) -> Page {
         h2 { "Configuration" }
         div.card { (config::facts(&newest.config)) }
     };
-    Page {
-        status: 200,
-        title: format!("{key}/{number}"),
-        crumbs: crumbs(key, Some(number)),
-        body,
-    }
+    Page::new(format!("{key}/{number}"), body).with_crumbs(crumbs(key, Some(number.to_string())))
 }

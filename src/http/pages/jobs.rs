@@ -29,12 +29,8 @@ pub async fn jobs(request: Request<Shared>) -> tide::Result {
     render(request, |context| {
         let title = "Jobs".to_owned();
         let list = list(context, &Jobs::new(context), Scope::default());
-        Page {
-            status: 200,
-            body: html! { h1 { (title) } (list.unwrap_or_else(|| html! { p.soft { "There is no job yet." } })) },
-            title,
-            crumbs: Vec::new(),
-        }
+        let body = html! { h1 { (title) } (list.unwrap_or_else(|| html! { p.soft { "There is no job yet." } })) };
+Page::new(title, body)
     })
     .await
 }
@@ -80,12 +76,7 @@ fn role_page(context: &Context, role: &str, environment: Option<&str>) -> Page {
         (quota_tiles(context, role, quota))
         (list.unwrap_or_else(|| html! { p.soft { "This role has no jobs." } }))
     };
-    Page {
-        status: 200,
-        title,
-        crumbs,
-        body,
-    }
+    Page::new(title, body).with_crumbs(crumbs)
 }
 
 /// What a role uses of what it may.
@@ -148,9 +139,7 @@ fn list(context: &Context, jobs: &Jobs<'_>, scope: Scope<'_>) -> Option<Markup> 
         "memory" => rows.sort_by_key(|row| Reverse(row.used.ram_mb)),
         _ => rows.sort_by_key(|row| row.state),
     }
-    let from = context.asked("from").and_then(|from| from.parse().ok());
-    let from = from.unwrap_or(0).min(rows.len());
-    let shown = &rows[from..rows.len().min(from + PAGE)];
+    let (from, shown) = context.paginate(&rows, PAGE);
     Some(html! {
         (filters(context, state.as_deref(), all, &counts))
         @if shown.is_empty() { p.soft { "No job is like this." } }

@@ -61,6 +61,22 @@ pub(super) struct Page {
     pub(super) body: Markup,
 }
 
+impl Page {
+    /// A page with status 200 and no breadcrumbs.
+    pub(super) fn new(title: impl Into<String>, body: Markup) -> Self {
+        Self {
+            status: 200,
+            title: title.into(),
+            crumbs: Vec::new(),
+            body,
+        }
+    }
+
+    pub(super) fn with_crumbs(self, crumbs: Vec<(String, Option<String>)>) -> Self {
+        Self { crumbs, ..self }
+    }
+}
+
 /// Renders a page off the reactor's thread, as that of a large cluster would delay others.
 ///
 /// A browser that has the page already, made from the same state, gets no new one.
@@ -91,12 +107,7 @@ pub async fn simple(
     title: &'static str,
     content: Markup,
 ) -> tide::Result {
-    let build = move |_: &Context| Page {
-        status: 200,
-        title: title.to_owned(),
-        crumbs: Vec::new(),
-        body: html! { h1 { (title) } (content) },
-    };
+    let build = move |_: &Context| Page::new(title, html! { h1 { (title) } (content) });
     render(request, build).await
 }
 
@@ -129,6 +140,13 @@ impl Context {
     /// A parameter of the page's address.
     pub(super) fn asked(&self, name: &str) -> Option<String> {
         path::form(&self.query, name).filter(|value| !value.is_empty())
+    }
+
+    /// The page of `items` that the query's `from` selects, and its offset.
+    pub(super) fn paginate<'a, T>(&self, items: &'a [T], size: usize) -> (usize, &'a [T]) {
+        let from = self.asked("from").and_then(|from| from.parse().ok());
+        let from = from.unwrap_or(0).min(items.len());
+        (from, &items[from..items.len().min(from + size)])
     }
 
     /// The page's address with one parameter changed, or removed if `value` is empty.

@@ -34,11 +34,6 @@ pub fn log_levels(app: &Shared, levels: &[(String, String)]) -> Response {
             }
         }
     };
-    let page = Page {
-        status: 200,
-        title: "Logging".to_owned(),
-        crumbs: Vec::new(),
-        body,
-    };
+    let page = Page::new("Logging", body);
     frame(&Context::at(app, "/logconfig"), &page)
 }

@@ -2,7 +2,7 @@
 
 use crate::path::{self, parameter};
 use crate::state::Shared;
-use aurora_model::{InstanceId, JobKey, UpdateKey};
+use aurora_model::{JobKey, UpdateKey};
 use tide::Request;
 
 /// The address of a job's page.
@@ -30,7 +30,7 @@ pub(super) fn job_of(request: &Request<Shared>) -> tide::Result<Result<JobKey, S
     Ok(key.map_err(|error| error.to_string()))
 }
 
-pub(super) fn crumbs(job: &JobKey, instance: Option<InstanceId>) -> Vec<(String, Option<String>)> {
+pub(super) fn crumbs(job: &JobKey, below: Option<String>) -> Vec<(String, Option<String>)> {
     let role = role_path(job.role());
     let environment = format!("{role}/{}", path::encode(job.environment()));
     let mut crumbs = vec![
@@ -38,10 +38,10 @@ pub(super) fn crumbs(job: &JobKey, instance: Option<InstanceId>) -> Vec<(String,
         (job.role().to_owned(), Some(role)),
         (job.environment().to_owned(), Some(environment)),
     ];
-    match instance {
-        Some(instance) => {
+    match below {
+        Some(below) => {
             crumbs.push((job.name().to_owned(), Some(job_path(job))));
-            crumbs.push((instance.to_string(), None));
+            crumbs.push((below, None));
         }
         None => crumbs.push((job.name().to_owned(), None)),
     }

@@ -111,9 +111,7 @@ pub async fn machines(request: Request<Shared>) -> tide::Result {
             "disk" => agents.sort_by_key(|agent| Reverse(shares(agent)[2])),
             _ => agents.sort_by_key(|agent| Reverse(shares(agent).into_iter().max())),
         }
-        let from = context.asked("from").and_then(|from| from.parse().ok());
-        let from = from.unwrap_or(0).min(agents.len());
-        let shown = &agents[from..agents.len().min(from + PAGE)];
+        let (from, shown) = context.paginate(&agents, PAGE);
         let body = html! {
             h1 { "Machines" small { (agents.len()) ", the fullest first" } }
             @if agents.is_empty() {
@@ -128,12 +126,7 @@ pub async fn machines(request: Request<Shared>) -> tide::Result {
             }
             (silent(context))
         };
-        Page {
-            status: 200,
-            title: "Machines".to_owned(),
-            crumbs: Vec::new(),
-            body,
-        }
+        Page::new("Machines", body)
     })
     .await
 }
@@ -307,12 +300,7 @@ fn machine_page(context: &Context, host: &str) -> Page {
             (tasks::active(context, &ended, true))
         }
     };
-    Page {
-        status: 200,
-        title: host.to_owned(),
-        crumbs,
-        body,
-    }
+    Page::new(host, body).with_crumbs(crumbs)
 }
 
 fn about(context: &Context, agent: &AgentView) -> Markup {

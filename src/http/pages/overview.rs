@@ -35,12 +35,7 @@ pub async fn now(request: Request<Shared>) -> tide::Result {
             (machines::absent_table(&absent, EXTRACT))
             (role_table(&roles))
         };
-        Page {
-            status: 200,
-            title: headline,
-            crumbs: Vec::new(),
-            body,
-        }
+        Page::new(headline, body)
     })
     .await
 }

@@ -117,10 +117,5 @@ fn results(context: &Context, asked: &str) -> Page {
             p { a href={ "/jobs?q=" (path::encode(asked)) } { "all " (jobs.len()) " jobs" } }
         }
     };
-    Page {
-        status: 200,
-        title,
-        crumbs: Vec::new(),
-        body,
-    }
+    Page::new(title, body)
 }

@@ -54,10 +54,7 @@ fn why(context: &Context, task: &ScheduledTask) -> Markup {
     } else {
         String::new()
     };
-    let said = task
-        .events
-        .last()
-        .and_then(|event| event.message.as_deref());
+    let said = last_message(task);
     // Of a healthy task this is a formality.
     let said = said.filter(|_| waits.is_empty() && task.status != ScheduleStatus::Running);
     html! {
@@ -142,9 +139,11 @@ fn timeline(context: &Context, events: &[TaskEvent]) -> Markup {
 
 /// A task that has ended, as a state and a reason.
 pub(super) fn end(task: &ScheduledTask) -> (Markup, &str) {
-    let said = task
-        .events
-        .last()
-        .and_then(|event| event.message.as_deref());
+    let said = last_message(task);
     (chip(task.status), said.unwrap_or(""))
+}
+
+/// The message of a task's last event.
+pub(super) fn last_message(task: &ScheduledTask) -> Option<&str> {
+    task.events.last()?.message.as_deref()
 }

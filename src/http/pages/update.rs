@@ -1,17 +1,19 @@
 //! One update: `/scheduler/ROLE/ENVIRONMENT/JOB/update/ID`.
 
-use super::super::path::{self, parameter};
+use super::super::path::parameter;
 use super::super::state::Shared;
 use super::config::changes;
 use super::grid::{GridCell, grid};
 use super::health::is_failure;
 use super::job_summary::Severity;
 use super::layout::{Context, Page, missing, render};
-use super::links::{job_path, role_path};
+use super::links::crumbs;
+use super::links::job_of;
+use super::links::job_path;
 use super::update_list::{Progress, chip, status_severity};
 use super::{actions, text};
 use aurora_model::{
-    InstanceId, InstanceRange, JobKey, ScheduledTask, UpdateAction, UpdateKey, UpdateStrategy,
+    InstanceId, InstanceRange, ScheduledTask, UpdateAction, UpdateKey, UpdateStrategy,
 };
 use aurora_storage::UpdateRecord;
 use maud::{Markup, html};
@@ -30,14 +32,9 @@ const COMPARED: usize = 10;
 
 /// One update.
 pub async fn update(request: Request<Shared>) -> tide::Result {
-    let (role, environment, name) = (
-        parameter(&request, "role")?,
-        parameter(&request, "environment")?,
-        parameter(&request, "job")?,
-    );
+    let job = job_of(&request)?;
     let id = parameter(&request, "id")?;
     render(request, move |context| {
-        let job = JobKey::new(&role, &environment, &name);
         let record = job.ok().and_then(|job| {
             let id = Arc::from(id.as_str());
             let key = UpdateKey { job, id };
@@ -54,11 +51,7 @@ pub async fn update(request: Request<Shared>) -> tide::Result {
 fn page(context: &Context, record: &UpdateRecord) -> Page {
     let (update, key) = (record.update(), record.key());
     let progress = Progress::of(record);
-    let environment = format!(
-        "{}/{}",
-        role_path(key.job.role()),
-        path::encode(key.job.environment())
-    );
+
     let message = record.events().front().and_then(|it| it.message.as_deref());
     let body = html! {
         h1 { "Update of " (key.job.name()) " " (chip(record)) }
@@ -76,18 +69,8 @@ fn page(context: &Context, record: &UpdateRecord) -> Page {
         (settings(record))
         (events(record))
     };
-    Page {
-        status: 200,
-        title: format!("Update of {}", key.job),
-        crumbs: vec![
-            ("Jobs".to_owned(), Some("/jobs".to_owned())),
-            (key.job.role().to_owned(), Some(role_path(key.job.role()))),
-            (key.job.environment().to_owned(), Some(environment)),
-            (key.job.name().to_owned(), Some(job_path(&key.job))),
-            ("update".to_owned(), None),
-        ],
-        body,
-    }
+    let crumbs = crumbs(&key.job, Some("update".to_owned()));
+    Page::new(format!("Update of {}", key.job), body).with_crumbs(crumbs)
 }
 
 /// The instances that failed, or were taken back: each with its last failure since the update began.

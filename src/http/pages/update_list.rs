@@ -161,22 +161,16 @@ pub async fn updates(request: Request<Shared>) -> tide::Result {
         let (active, ended): (Vec<_>, Vec<_>) = all
             .into_iter()
             .partition(|record| record.status().is_active());
-        let from = context.asked("from").and_then(|from| from.parse().ok());
-        let from = from.unwrap_or(0).min(ended.len());
-        let shown = &ended[from..ended.len().min(from + PAGE)];
-        Page {
-            status: 200,
-            title: "Updates".to_owned(),
-            crumbs: Vec::new(),
-            body: html! {
-                h1 { "Updates" }
-                h2 { "Under way" small { (active.len()) } }
-                @if active.is_empty() { p.soft { "No job is being updated." } }
-                @else { (table(context, &active, true)) }
-                @if !ended.is_empty() { h2 { "Ended" small { (ended.len()) } } (table(context, shown, true)) }
-                (pager(context, from, PAGE, ended.len()))
-            },
-        }
+        let (from, shown) = context.paginate(&ended, PAGE);
+        let body = html! {
+            h1 { "Updates" }
+            h2 { "Under way" small { (active.len()) } }
+            @if active.is_empty() { p.soft { "No job is being updated." } }
+            @else { (table(context, &active, true)) }
+            @if !ended.is_empty() { h2 { "Ended" small { (ended.len()) } } (table(context, shown, true)) }
+            (pager(context, from, PAGE, ended.len()))
+        };
+Page::new("Updates", body)
     })
     .await
 }

@@ -84,12 +84,7 @@ fn page(title: &str, what: &str, rows: &[Row]) -> Page {
             }
         }
     };
-    Page {
-        status: 200,
-        title: title.to_owned(),
-        crumbs: Vec::new(),
-        body,
-    }
+    Page::new(title, body)
 }
 
 pub async fn utilization(request: Request<Shared>) -> tide::Result {
