@@ -1,6 +1,7 @@
 //! From the interface to the model.
 
 use crate::api;
+use aurora_model as model;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use thiserror::Error;
@@ -46,23 +47,23 @@ fn show(key: Option<&api::JobKey>) -> String {
 /// # Errors
 ///
 /// [`ConvertError::JobKey`] if a part is missing or invalid.
-pub fn job_key(key: Option<&api::JobKey>) -> Converted<aurora_model::JobKey> {
+pub fn job_key(key: Option<&api::JobKey>) -> Converted<model::JobKey> {
     let text = |part: &Option<String>| part.clone().unwrap_or_default();
     key.and_then(|key| {
-        aurora_model::JobKey::new(&text(&key.role), &text(&key.environment), &text(&key.name)).ok()
+        model::JobKey::new(&text(&key.role), &text(&key.environment), &text(&key.name)).ok()
     })
     .ok_or_else(|| ConvertError::JobKey(show(key)))
 }
 
 /// Instance numbers. A negative one becomes a number that no instance has: dropping it could turn
 /// "these instances" into "all".
-pub fn instance_ids(ids: &[i32]) -> BTreeSet<aurora_model::InstanceId> {
+pub fn instance_ids(ids: &[i32]) -> BTreeSet<model::InstanceId> {
     ids.iter().map(|id| id.cast_unsigned()).collect()
 }
 
 /// The model's name for a state.
-pub fn schedule_status(status: api::ScheduleStatus) -> aurora_model::ScheduleStatus {
-    aurora_model::ScheduleStatus::from_number(status.number())
+pub fn schedule_status(status: api::ScheduleStatus) -> model::ScheduleStatus {
+    model::ScheduleStatus::from_number(status.number())
         .expect("the model has every state of the interface")
 }
 
@@ -71,21 +72,17 @@ pub fn schedule_status(status: api::ScheduleStatus) -> aurora_model::ScheduleSta
 /// # Errors
 ///
 /// An invalid job key, or a missing field that the job needs.
-pub fn job_configuration(job: &api::JobConfiguration) -> Converted<aurora_model::JobConfiguration> {
-    Ok(aurora_model::JobConfiguration {
+pub fn job_configuration(job: &api::JobConfiguration) -> Converted<model::JobConfiguration> {
+    Ok(model::JobConfiguration {
         key: job_key(job.key.as_ref())?,
         owner: owner(job.owner.as_ref()),
         cron_schedule: job.cron_schedule.clone(),
         cron_collision_policy: match job.cron_collision_policy {
             None | Some(api::CronCollisionPolicy::KillExisting) => {
-                aurora_model::CronCollisionPolicy::KillExisting
+                model::CronCollisionPolicy::KillExisting
             }
-            Some(api::CronCollisionPolicy::CancelNew) => {
-                aurora_model::CronCollisionPolicy::CancelNew
-            }
-            Some(api::CronCollisionPolicy::RunOverlap) => {
-                aurora_model::CronCollisionPolicy::RunOverlap
-            }
+            Some(api::CronCollisionPolicy::CancelNew) => model::CronCollisionPolicy::CancelNew,
+            Some(api::CronCollisionPolicy::RunOverlap) => model::CronCollisionPolicy::RunOverlap,
         },
         task: Arc::new(task_config(set(job.task_config.as_ref(), "taskConfig")?)?),
         instance_count: u32::try_from(job.instance_count).unwrap_or(0),
@@ -97,10 +94,10 @@ pub fn job_configuration(job: &api::JobConfiguration) -> Converted<aurora_model:
 /// # Errors
 ///
 /// An invalid job key, or a missing field that the configuration needs.
-pub fn task_config(config: &api::TaskConfig) -> Converted<aurora_model::TaskConfig> {
+pub fn task_config(config: &api::TaskConfig) -> Converted<model::TaskConfig> {
     let (resources, port_names) = resources(&config.resources);
     let executor = config.executor_config.as_ref();
-    Ok(aurora_model::TaskConfig {
+    Ok(model::TaskConfig {
         job: job_key(config.job.as_ref())?,
         owner: owner(config.owner.as_ref()),
         is_service: config.is_service,
@@ -118,26 +115,22 @@ pub fn task_config(config: &api::TaskConfig) -> Converted<aurora_model::TaskConf
         fetcher_uris: all(&config.mesos_fetcher_uris, fetcher_uri)?,
         task_links: config.task_links.clone(),
         contact_email: config.contact_email.clone(),
-        executor: executor.map(|executor| aurora_model::ExecutorConfig {
+        executor: executor.map(|executor| model::ExecutorConfig {
             name: executor.name.clone(),
             data: executor.data.clone(),
         }),
-        metadata: all(&config.metadata, |pair| {
-            Ok(aurora_model::Metadata {
-                key: pair.key.clone().unwrap_or_default(),
-                value: pair.value.clone().unwrap_or_default(),
-            })
-        })?,
-        partition_policy: config.partition_policy.as_ref().map(|policy| {
-            aurora_model::PartitionPolicy {
+        metadata: super::metadata(&config.metadata),
+        partition_policy: config
+            .partition_policy
+            .as_ref()
+            .map(|policy| model::PartitionPolicy {
                 reschedule: policy.reschedule,
                 delay_secs: policy.delay_secs,
-            }
-        }),
+            }),
         sla_policy: config.sla_policy.as_ref().map(sla_policy),
         container: match &config.container {
             Some(given) => container(given)?,
-            None => aurora_model::Container::default(),
+            None => model::Container::default(),
         },
     })
 }
@@ -151,18 +144,18 @@ fn all<W, M: Ord>(values: &[W], convert: impl Fn(&W) -> Converted<M>) -> Convert
 }
 
 /// The sum of all resources.
-pub fn resource_amounts(values: &[api::Resource]) -> aurora_model::Resources {
+pub fn resource_amounts(values: &[api::Resource]) -> model::Resources {
     resources(values).0
 }
 
 /// The sum of all resources, and the names of the ports.
-fn resources(values: &[api::Resource]) -> (aurora_model::Resources, BTreeSet<String>) {
+fn resources(values: &[api::Resource]) -> (model::Resources, BTreeSet<String>) {
     let mut names = BTreeSet::new();
-    let mut sum = aurora_model::Resources::default();
+    let mut sum = model::Resources::default();
     for value in values {
-        let mut one = aurora_model::Resources::default();
+        let mut one = model::Resources::default();
         match value {
-            api::Resource::NumCpus(cores) => one.cpus = aurora_model::MilliCpus::from_cores(*cores),
+            api::Resource::NumCpus(cores) => one.cpus = model::MilliCpus::from_cores(*cores),
             api::Resource::RamMb(mb) => one.ram_mb = *mb,
             api::Resource::DiskMb(mb) => one.disk_mb = *mb,
             api::Resource::NumGpus(count) => one.gpus = *count,
@@ -176,22 +169,22 @@ fn resources(values: &[api::Resource]) -> (aurora_model::Resources, BTreeSet<Str
     (sum, names)
 }
 
-fn constraint(constraint: &api::Constraint) -> Converted<aurora_model::Constraint> {
+fn constraint(constraint: &api::Constraint) -> Converted<model::Constraint> {
     let kind = match set(constraint.constraint.as_ref(), "constraint")? {
-        api::TaskConstraint::Limit(limit) => aurora_model::ConstraintKind::Limit(limit.limit),
-        api::TaskConstraint::Value(value) => aurora_model::ConstraintKind::Value {
+        api::TaskConstraint::Limit(limit) => model::ConstraintKind::Limit(limit.limit),
+        api::TaskConstraint::Value(value) => model::ConstraintKind::Value {
             negated: value.negated,
             values: value.values.iter().cloned().collect(),
         },
     };
-    Ok(aurora_model::Constraint {
+    Ok(model::Constraint {
         name: set(constraint.name.clone(), "constraint name")?,
         kind,
     })
 }
 
-fn fetcher_uri(uri: &api::MesosFetcherUri) -> Converted<aurora_model::FetcherUri> {
-    Ok(aurora_model::FetcherUri {
+fn fetcher_uri(uri: &api::MesosFetcherUri) -> Converted<model::FetcherUri> {
+    Ok(model::FetcherUri {
         value: set(uri.value.clone(), "mesosFetcherUri value")?,
         extract: Some(uri.extract),
         cache: Some(uri.cache),
@@ -200,17 +193,17 @@ fn fetcher_uri(uri: &api::MesosFetcherUri) -> Converted<aurora_model::FetcherUri
 }
 
 /// An SLA policy. Missing fields are zero or empty.
-pub fn sla_policy(policy: &api::SlaPolicy) -> aurora_model::SlaPolicy {
+pub fn sla_policy(policy: &api::SlaPolicy) -> model::SlaPolicy {
     match policy {
-        api::SlaPolicy::CoordinatorSlaPolicy(policy) => aurora_model::SlaPolicy::Coordinator {
+        api::SlaPolicy::CoordinatorSlaPolicy(policy) => model::SlaPolicy::Coordinator {
             url: policy.coordinator_url.clone().unwrap_or_default(),
             status_key: policy.status_key.clone().unwrap_or_default(),
         },
-        api::SlaPolicy::CountSlaPolicy(policy) => aurora_model::SlaPolicy::Count {
+        api::SlaPolicy::CountSlaPolicy(policy) => model::SlaPolicy::Count {
             count: policy.count,
             duration_secs: policy.duration_secs,
         },
-        api::SlaPolicy::PercentageSlaPolicy(policy) => aurora_model::SlaPolicy::Percentage {
+        api::SlaPolicy::PercentageSlaPolicy(policy) => model::SlaPolicy::Percentage {
             // The cast saturates and maps NaN to zero, as intended.
             milli_percent: (policy.percentage * 1000.0).round() as i64,
             duration_secs: policy.duration_secs,
@@ -218,46 +211,46 @@ pub fn sla_policy(policy: &api::SlaPolicy) -> aurora_model::SlaPolicy {
     }
 }
 
-fn container(container: &api::Container) -> Converted<aurora_model::Container> {
+fn container(container: &api::Container) -> Converted<model::Container> {
     match container {
-        api::Container::Docker(docker) => Ok(aurora_model::Container::Docker {
+        api::Container::Docker(docker) => Ok(model::Container::Docker {
             image: docker.image.clone().unwrap_or_default(),
             parameters: docker.parameters.iter().map(docker_parameter).collect(),
         }),
-        api::Container::Mesos(mesos) => Ok(aurora_model::Container::Mesos {
+        api::Container::Mesos(mesos) => Ok(model::Container::Mesos {
             image: mesos.image.as_ref().map(image),
             volumes: mesos.volumes.iter().map(volume).collect::<Converted<_>>()?,
         }),
     }
 }
 
-fn docker_parameter(parameter: &api::DockerParameter) -> aurora_model::DockerParameter {
-    aurora_model::DockerParameter {
+fn docker_parameter(parameter: &api::DockerParameter) -> model::DockerParameter {
+    model::DockerParameter {
         name: parameter.name.clone().unwrap_or_default(),
         value: parameter.value.clone().unwrap_or_default(),
     }
 }
 
-fn image(image: &api::Image) -> aurora_model::Image {
+fn image(image: &api::Image) -> model::Image {
     match image {
-        api::Image::Docker(docker) => aurora_model::Image::Docker {
+        api::Image::Docker(docker) => model::Image::Docker {
             name: docker.name.clone().unwrap_or_default(),
             tag: docker.tag.clone().unwrap_or_default(),
         },
-        api::Image::Appc(appc) => aurora_model::Image::Appc {
+        api::Image::Appc(appc) => model::Image::Appc {
             name: appc.name.clone().unwrap_or_default(),
             image_id: appc.image_id.clone().unwrap_or_default(),
         },
     }
 }
 
-fn volume(volume: &api::Volume) -> Converted<aurora_model::Volume> {
-    Ok(aurora_model::Volume {
+fn volume(volume: &api::Volume) -> Converted<model::Volume> {
+    Ok(model::Volume {
         container_path: set(volume.container_path.clone(), "volume containerPath")?,
         host_path: set(volume.host_path.clone(), "volume hostPath")?,
         mode: match set(volume.mode, "volume mode")? {
-            api::Mode::Ro => aurora_model::VolumeMode::ReadOnly,
-            api::Mode::Rw => aurora_model::VolumeMode::ReadWrite,
+            api::Mode::Ro => model::VolumeMode::ReadOnly,
+            api::Mode::Rw => model::VolumeMode::ReadWrite,
         },
     })
 }

@@ -4,6 +4,7 @@ use super::from_wire::{ConvertError, job_key};
 use super::to_wire::{job_key_to_wire, task_config_to_wire};
 use crate::api;
 use aurora_base::clock::Timestamp;
+use aurora_model as model;
 use std::collections::BTreeSet;
 
 /// The update that `key` names.
@@ -11,25 +12,23 @@ use std::collections::BTreeSet;
 /// # Errors
 ///
 /// No valid job, or no id.
-pub fn update_key(
-    key: Option<&api::JobUpdateKey>,
-) -> Result<aurora_model::UpdateKey, ConvertError> {
+pub fn update_key(key: Option<&api::JobUpdateKey>) -> Result<model::UpdateKey, ConvertError> {
     let key = key.ok_or(ConvertError::Unset("key"))?;
     let job = job_key(key.job.as_ref())?;
     let id = key.id.as_deref().filter(|id| !id.trim().is_empty());
     let id = id.ok_or(ConvertError::Unset("update id"))?;
-    Ok(aurora_model::UpdateKey { job, id: id.into() })
+    Ok(model::UpdateKey { job, id: id.into() })
 }
 
 /// The model's name for a state.
-pub fn update_status(status: api::JobUpdateStatus) -> aurora_model::UpdateStatus {
-    aurora_model::UpdateStatus::from_number(status.number())
+pub fn update_status(status: api::JobUpdateStatus) -> model::UpdateStatus {
+    model::UpdateStatus::from_number(status.number())
         .expect("the model has every state of the interface")
 }
 
 /// The notes of whoever starts an update.
-pub fn metadata(pairs: &[api::Metadata]) -> BTreeSet<aurora_model::Metadata> {
-    let pair = |pair: &api::Metadata| aurora_model::Metadata {
+pub fn metadata(pairs: &[api::Metadata]) -> BTreeSet<model::Metadata> {
+    let pair = |pair: &api::Metadata| model::Metadata {
         key: pair.key.clone().unwrap_or_default(),
         value: pair.value.clone().unwrap_or_default(),
     };
@@ -43,35 +42,33 @@ pub fn metadata(pairs: &[api::Metadata]) -> BTreeSet<aurora_model::Metadata> {
 /// An invalid range of instances.
 pub fn update_settings(
     settings: &api::JobUpdateSettings,
-) -> Result<aurora_model::UpdateSettings, ConvertError> {
+) -> Result<model::UpdateSettings, ConvertError> {
     let group_size = settings.update_group_size;
     let strategy = match &settings.update_strategy {
-        Some(api::JobUpdateStrategy::QueueStrategy(queue)) => aurora_model::UpdateStrategy::Queue {
+        Some(api::JobUpdateStrategy::QueueStrategy(queue)) => model::UpdateStrategy::Queue {
             group_size: queue.group_size,
         },
-        Some(api::JobUpdateStrategy::BatchStrategy(batch)) => aurora_model::UpdateStrategy::Batch {
+        Some(api::JobUpdateStrategy::BatchStrategy(batch)) => model::UpdateStrategy::Batch {
             group_size: batch.group_size,
             autopause: batch.autopause_after_batch,
         },
         Some(api::JobUpdateStrategy::VarBatchStrategy(batches)) => {
-            aurora_model::UpdateStrategy::VariableBatch {
+            model::UpdateStrategy::VariableBatch {
                 group_sizes: batches.group_sizes.clone(),
                 autopause: batches.autopause_after_batch,
             }
         }
         Some(api::JobUpdateStrategy::Unknown) => return Err(ConvertError::Strategy),
-        None if settings.wait_for_batch_completion => aurora_model::UpdateStrategy::Batch {
+        None if settings.wait_for_batch_completion => model::UpdateStrategy::Batch {
             group_size,
             autopause: false,
         },
-        None => aurora_model::UpdateStrategy::Queue { group_size },
+        None => model::UpdateStrategy::Queue { group_size },
     };
     let range = |range: &api::Range| {
         let ends = (u32::try_from(range.first), u32::try_from(range.last));
         match ends {
-            (Ok(first), Ok(last)) if first <= last => {
-                Ok(aurora_model::InstanceRange { first, last })
-            }
+            (Ok(first), Ok(last)) if first <= last => Ok(model::InstanceRange { first, last }),
             _ => Err(ConvertError::Range(range.first, range.last)),
         }
     };
@@ -80,7 +77,7 @@ pub fn update_settings(
         .iter()
         .map(range)
         .collect();
-    Ok(aurora_model::UpdateSettings {
+    Ok(model::UpdateSettings {
         strategy,
         max_per_instance_failures: settings.max_per_instance_failures,
         max_failed_instances: settings.max_failed_instances,
@@ -95,13 +92,13 @@ pub fn update_settings(
 }
 
 /// The interface's name for a state.
-pub fn update_status_to_wire(status: aurora_model::UpdateStatus) -> api::JobUpdateStatus {
+pub fn update_status_to_wire(status: model::UpdateStatus) -> api::JobUpdateStatus {
     api::JobUpdateStatus::from_number(status.number())
         .expect("the interface has every state of the model")
 }
 
 /// An update's name.
-pub fn update_key_to_wire(key: &aurora_model::UpdateKey) -> api::JobUpdateKey {
+pub fn update_key_to_wire(key: &model::UpdateKey) -> api::JobUpdateKey {
     api::JobUpdateKey {
         job: Some(job_key_to_wire(&key.job)),
         id: Some(key.id.to_string()),
@@ -109,8 +106,8 @@ pub fn update_key_to_wire(key: &aurora_model::UpdateKey) -> api::JobUpdateKey {
 }
 
 /// An update in short, without its state.
-pub fn update_summary_to_wire(update: &aurora_model::JobUpdate) -> api::JobUpdateSummary {
-    let pair = |pair: &aurora_model::Metadata| api::Metadata {
+pub fn update_summary_to_wire(update: &model::JobUpdate) -> api::JobUpdateSummary {
+    let pair = |pair: &model::Metadata| api::Metadata {
         key: Some(pair.key.clone()),
         value: Some(pair.value.clone()),
     };
@@ -124,7 +121,7 @@ pub fn update_summary_to_wire(update: &aurora_model::JobUpdate) -> api::JobUpdat
 
 /// The state of an update.
 pub fn update_state_to_wire(
-    status: aurora_model::UpdateStatus,
+    status: model::UpdateStatus,
     created: Timestamp,
     modified: Timestamp,
 ) -> api::JobUpdateState {
@@ -136,8 +133,8 @@ pub fn update_state_to_wire(
 }
 
 /// The old and the new configuration of an update.
-pub fn update_instructions_to_wire(update: &aurora_model::JobUpdate) -> api::JobUpdateInstructions {
-    let group = |group: &aurora_model::InstanceConfig| api::InstanceTaskConfig {
+pub fn update_instructions_to_wire(update: &model::JobUpdate) -> api::JobUpdateInstructions {
+    let group = |group: &model::InstanceConfig| api::InstanceTaskConfig {
         task: Some(task_config_to_wire(&group.config)),
         instances: ranges_to_wire(&group.instances),
     };
@@ -149,7 +146,7 @@ pub fn update_instructions_to_wire(update: &aurora_model::JobUpdate) -> api::Job
 }
 
 /// A change of an update's state.
-pub fn update_event_to_wire(event: &aurora_model::UpdateEvent) -> api::JobUpdateEvent {
+pub fn update_event_to_wire(event: &model::UpdateEvent) -> api::JobUpdateEvent {
     api::JobUpdateEvent {
         status: Some(update_status_to_wire(event.status)),
         timestamp_ms: event.at.as_ms(),
@@ -159,9 +156,7 @@ pub fn update_event_to_wire(event: &aurora_model::UpdateEvent) -> api::JobUpdate
 }
 
 /// An event of an instance.
-pub fn instance_event_to_wire(
-    event: &aurora_model::InstanceUpdateEvent,
-) -> api::JobInstanceUpdateEvent {
+pub fn instance_event_to_wire(event: &model::InstanceUpdateEvent) -> api::JobInstanceUpdateEvent {
     let action = api::JobUpdateAction::from_number(event.action.number());
     api::JobInstanceUpdateEvent {
         instance_id: event.instance.cast_signed(),
@@ -172,29 +167,29 @@ pub fn instance_event_to_wire(
 }
 
 /// Instances.
-pub fn ranges_to_wire(ranges: &[aurora_model::InstanceRange]) -> Vec<api::Range> {
-    let range = |range: &aurora_model::InstanceRange| api::Range {
+pub fn ranges_to_wire(ranges: &[model::InstanceRange]) -> Vec<api::Range> {
+    let range = |range: &model::InstanceRange| api::Range {
         first: range.first.cast_signed(),
         last: range.last.cast_signed(),
     };
     ranges.iter().map(range).collect()
 }
 
-fn settings_to_wire(settings: &aurora_model::UpdateSettings) -> api::JobUpdateSettings {
+fn settings_to_wire(settings: &model::UpdateSettings) -> api::JobUpdateSettings {
     let strategy = match &settings.strategy {
-        aurora_model::UpdateStrategy::Batch {
+        model::UpdateStrategy::Batch {
             group_size,
             autopause,
         } => api::JobUpdateStrategy::BatchStrategy(api::BatchJobUpdateStrategy {
             group_size: *group_size,
             autopause_after_batch: *autopause,
         }),
-        aurora_model::UpdateStrategy::Queue { group_size } => {
+        model::UpdateStrategy::Queue { group_size } => {
             api::JobUpdateStrategy::QueueStrategy(api::QueueJobUpdateStrategy {
                 group_size: *group_size,
             })
         }
-        aurora_model::UpdateStrategy::VariableBatch {
+        model::UpdateStrategy::VariableBatch {
             group_sizes,
             autopause,
         } => api::JobUpdateStrategy::VarBatchStrategy(api::VariableBatchJobUpdateStrategy {
@@ -231,13 +226,13 @@ mod tests {
         let queue = update_settings(&settings).unwrap();
         assert_eq!(
             queue.strategy,
-            aurora_model::UpdateStrategy::Queue { group_size: 3 }
+            model::UpdateStrategy::Queue { group_size: 3 }
         );
         let again = update_settings(&settings_to_wire(&queue));
         assert_eq!(again.as_ref(), Ok(&queue));
         settings.wait_for_batch_completion = true;
         let batch = update_settings(&settings).unwrap();
-        let expected = aurora_model::UpdateStrategy::Batch {
+        let expected = model::UpdateStrategy::Batch {
             group_size: 3,
             autopause: false,
         };
