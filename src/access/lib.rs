@@ -182,14 +182,7 @@ pub struct Access {
 }
 
 impl Default for Access {
-    /// Everybody may do everything.
     fn default() -> Self {
-        Self::with(AuditLog::default())
-    }
-}
-
-impl Access {
-    fn with(audit: AuditLog) -> Self {
         Self {
             mechanism: Mechanism::Open,
             realms: Vec::new(),
@@ -199,10 +192,12 @@ impl Access {
             known: CredentialCache::default(),
             guesses: RateLimiter::default(),
             checks: Arc::new(Semaphore::new(CHECKS)),
-            audit,
+            audit: AuditLog::default(),
         }
     }
+}
 
+impl Access {
     /// Opens the realms and the audit log. Blocks.
     ///
     /// # Errors
@@ -235,7 +230,8 @@ impl Access {
             kerberos: kerberos.map_err(|error| error.to_string())?,
             realms,
             protects_reads: options.protects_reads,
-            ..Self::with(audit)
+            audit,
+            ..Self::default()
         })
     }
 

@@ -30,11 +30,7 @@ pub(super) fn resolve(
         format!("{host}/")
     };
     // For Docker's own registry, a short name is that of one of its own images.
-    let image = if is_default {
-        format!("{name}:{tag}")
-    } else {
-        format!("{prefix}{name}:{tag}")
-    };
+    let image = format!("{prefix}{name}:{tag}");
     let image = Reference::parse(&image).map_err(|error| error.to_string())?;
     // A public image needs no login, so an unusable file matters only if the request fails.
     let (login, hint) = match login(&image) {

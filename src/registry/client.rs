@@ -281,14 +281,9 @@ fn choose(all: &[Value]) -> Result<String, RegistryError> {
         "x86_64" => "amd64",
         other => other,
     };
-    let is_own = |it: &&Value| {
-        let word = |name: &str| it.pointer(name).and_then(Value::as_str);
-        word("/platform/architecture") == Some(own) && word("/platform/os") == Some("linux")
-    };
-    let digest = all
-        .iter()
-        .find(is_own)
-        .and_then(|it| it.get("digest")?.as_str());
+    let is_own =
+        |it: &&Value| it["platform"]["architecture"] == own && it["platform"]["os"] == "linux";
+    let digest = all.iter().find(is_own).and_then(|it| it["digest"].as_str());
     let digest = digest.filter(|it| it.starts_with("sha256:"));
     let none = RegistryError::Malformed("the image is not for this kind of machine");
     digest.map(str::to_owned).ok_or(none)
@@ -302,23 +297,15 @@ fn read_manifest(digest: String, value: &Value) -> Result<Manifest, RegistryErro
         let is_hex = hex.len() == 64 && hex.bytes().all(|it| it.is_ascii_hexdigit());
         is_hex.then(|| Blob {
             digest: digest.to_owned(),
-            bytes: it.get("size").and_then(Value::as_u64).unwrap_or(0),
-            media_type: it
-                .get("mediaType")
-                .and_then(Value::as_str)
-                .unwrap_or_default()
-                .to_owned(),
+            bytes: it["size"].as_u64().unwrap_or(0),
+            media_type: it["mediaType"].as_str().unwrap_or_default().to_owned(),
         })
     };
     let read = || {
+        let layers = value["layers"].as_array()?;
         Some(Manifest {
-            config: part(value.get("config")?)?,
-            layers: value
-                .get("layers")?
-                .as_array()?
-                .iter()
-                .map(part)
-                .collect::<Option<_>>()?,
+            config: part(&value["config"])?,
+            layers: layers.iter().map(part).collect::<Option<_>>()?,
             digest,
         })
     };

@@ -2,7 +2,7 @@
 
 use crate::Node;
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value, json};
+use serde_json::json;
 use std::collections::BTreeMap;
 
 /// The name of each member, without the number that the server adds.
@@ -33,19 +33,15 @@ pub struct Member {
 impl Member {
     /// The bytes for the node.
     pub fn encode(&self) -> Vec<u8> {
-        let named = self.additional_endpoints.iter();
-        let named = named.map(|(name, place)| (name.clone(), json!(place)));
-        let mut member = Map::new();
-        member.insert("serviceEndpoint".to_owned(), json!(self.service_endpoint));
-        member.insert(
-            "additionalEndpoints".to_owned(),
-            Value::Object(named.collect()),
-        );
-        member.insert("status".to_owned(), "ALIVE".into());
+        let mut member = json!({
+            "serviceEndpoint": self.service_endpoint,
+            "additionalEndpoints": self.additional_endpoints,
+            "status": "ALIVE",
+        });
         if let Some(shard) = self.shard {
-            member.insert("shard".to_owned(), shard.into());
+            member["shard"] = shard.into();
         }
-        Value::Object(member).to_string().into_bytes()
+        member.to_string().into_bytes()
     }
 
     /// The node that registers this member in `directory`. See [`Node::is_only`].
