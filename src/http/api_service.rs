@@ -33,20 +33,13 @@ pub trait ApiService: Send + Sync + 'static {
 
 impl ApiService for Api {
     fn serve<'a>(&'a self, call: ApiCall<'a>) -> BoxFuture<'a, ApiReply> {
-        let ApiCall {
-            caller,
-            content_type,
-            accept,
-            request_id,
-            body,
-        } = call;
         Box::pin(Self::serve(
             self,
-            caller,
-            content_type,
-            accept,
-            request_id,
-            body,
+            call.caller,
+            call.content_type,
+            call.accept,
+            call.request_id,
+            call.body,
         ))
     }
 

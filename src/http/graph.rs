@@ -3,13 +3,14 @@
 use super::pages;
 use super::path;
 use super::probe::plain;
+use super::probe::with_body;
 use super::series::{QueryError, SAMPLES};
 use super::state::Shared;
 use super::vars::json_response;
 use aurora_base::clock::Timestamp;
 use maud::{Markup, html};
 use serde_json::{Value, json};
-use tide::{Request, Response, StatusCode};
+use tide::Request;
 
 pub(super) async fn data(request: Request<Shared>) -> tide::Result {
     let series = &request.state().series;
@@ -26,10 +27,7 @@ pub(super) async fn data(request: Request<Shared>) -> tide::Result {
     {
         let Some(column) = series.of(name) else {
             let error = json!({ "error": format!("Unknown metric {name}") });
-            let mut response = Response::new(StatusCode::InternalServerError);
-            response.set_body(error.to_string().into_bytes());
-            response.insert_header("content-type", "application/json");
-            return Ok(response);
+            return Ok(with_body(500, "application/json", error.to_string()));
         };
         names.push(name.to_owned());
         columns.push(column);

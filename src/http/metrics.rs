@@ -4,11 +4,12 @@
 //! milliseconds and nanoseconds become seconds, megabytes bytes. Rates and averages are left out, as
 //! Prometheus computes them itself. So are texts; the version is a label of `aurora_build_info`.
 
+use super::probe::{uncached, with_body};
 use super::state::Shared;
 use aurora_base::stats::Value;
 use std::collections::BTreeMap;
 use std::fmt::Write;
-use tide::{Request, Response};
+use tide::Request;
 
 const FORMAT: &str = "text/plain; version=0.0.4; charset=utf-8";
 
@@ -44,11 +45,7 @@ pub(super) async fn metrics(request: Request<Shared>) -> tide::Result {
         };
         (name.as_str(), value, kind)
     }));
-    let mut response = Response::new(200);
-    response.set_body(text.into_bytes());
-    response.insert_header("content-type", FORMAT);
-    response.insert_header("cache-control", "no-store");
-    Ok(response)
+    Ok(uncached(with_body(200, FORMAT, text)))
 }
 
 fn render<'a>(values: impl Iterator<Item = (&'a str, &'a Value, Kind)>) -> String {

@@ -11,9 +11,19 @@ use tide::{Request, Response};
 const PLAIN: &str = "text/plain; charset=utf-8";
 
 pub(super) fn plain(status: u16, body: impl Into<String>) -> Response {
+    uncached(with_body(status, PLAIN, body.into()))
+}
+
+/// A response with a body of this type.
+pub(super) fn with_body(status: u16, content_type: &str, body: impl Into<Vec<u8>>) -> Response {
     let mut response = Response::new(status);
-    response.set_body(body.into().into_bytes());
-    response.insert_header("content-type", PLAIN);
+    response.set_body(body.into());
+    response.insert_header("content-type", content_type);
+    response
+}
+
+/// Forbids caching of `response`.
+pub(super) fn uncached(mut response: Response) -> Response {
     response.insert_header("cache-control", "no-store");
     response
 }

@@ -9,7 +9,6 @@ use aurora_base::stats::Value;
 use aurora_base::sync::Mutex;
 use std::collections::BTreeMap;
 use std::fs;
-use std::sync::MutexGuard;
 use std::time::Duration;
 
 const MIB: u64 = 1 << 20;
@@ -38,14 +37,10 @@ impl ProcessClock {
         Self { started: now, last }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Sample> {
-        self.last.lock()
-    }
-
     /// Measures the processor use since the last call.
     pub(super) fn sample(&self, now: Instant) {
         let Some(cpu) = cpu_time() else { return };
-        let mut last = self.lock();
+        let mut last = self.last.lock();
         let elapsed = now.since(last.at).as_secs_f64();
         if elapsed > 0.0 {
             let cores = cpu.saturating_sub(last.cpu).as_secs_f64() / elapsed;
@@ -60,42 +55,35 @@ impl ProcessClock {
     /// Adds the current figures, except those that the machine does not provide.
     pub(super) fn show(&self, out: &mut BTreeMap<String, Value>) {
         let uptime = clock::now().since(self.started).as_secs();
-        let mut put = |name: &str, value: Option<Value>| {
-            if let Some(value) = value {
-                out.insert(name.to_owned(), value);
-            }
-        };
-        put("jvm_uptime_secs", Some(Value::Count(uptime)));
-        put("jvm_time_ms", Some(Value::Int(clock::wall().as_ms())));
-        put("jvm_available_processors", processors().map(Value::Count));
-        put(
-            "process_cpu_cores_utilized",
-            Some(Value::Float(self.lock().cores)),
-        );
-        put(
-            "process_cpu_time_nanos",
-            cpu_time().and_then(|cpu| u64::try_from(cpu.as_nanos()).ok().map(Value::Count)),
-        );
-        put("process_open_fd_count", open_files().map(Value::Count));
-        put("process_max_fd_count", open_files_max().map(Value::Count));
-        put("system_load_avg", load_average().map(Value::Float));
+        let cores = self.last.lock().cores;
+        let cpu_nanos = cpu_time().and_then(|cpu| u64::try_from(cpu.as_nanos()).ok());
         let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
         let memory = fs::read_to_string("/proc/meminfo").unwrap_or_default();
-        let mb = |text: &str, name| field(text, name).map(|kb| Value::Count(kb * 1024 / MIB));
-        put("jvm_memory_heap_mb_used", mb(&status, "VmRSS"));
-        put("jvm_memory_mb_total", mb(&status, "VmRSS"));
-        put("jvm_memory_max_mb", mb(&memory, "MemTotal"));
-        put("jvm_memory_free_mb", mb(&memory, "MemAvailable"));
-        put(
-            "jvm_threads_active",
-            field(&status, "Threads").map(Value::Count),
-        );
-        put("system_free_physical_memory_mb", mb(&memory, "MemFree"));
-        put("system_free_swap_mb", mb(&memory, "SwapFree"));
-        put(
-            "build.version",
-            Some(Value::Text(aurora_base::version::version().to_owned())),
-        );
+        let mb = |text: &str, name| field(text, name).map(|kb| kb * 1024 / MIB);
+        let counts = [
+            ("jvm_uptime_secs", Some(uptime)),
+            ("jvm_available_processors", processors()),
+            ("process_cpu_time_nanos", cpu_nanos),
+            ("process_open_fd_count", open_files()),
+            ("process_max_fd_count", open_files_max()),
+            ("jvm_memory_heap_mb_used", mb(&status, "VmRSS")),
+            ("jvm_memory_mb_total", mb(&status, "VmRSS")),
+            ("jvm_memory_max_mb", mb(&memory, "MemTotal")),
+            ("jvm_memory_free_mb", mb(&memory, "MemAvailable")),
+            ("jvm_threads_active", field(&status, "Threads")),
+            ("system_free_physical_memory_mb", mb(&memory, "MemFree")),
+            ("system_free_swap_mb", mb(&memory, "SwapFree")),
+        ];
+        let counts = counts.map(|(name, count)| (name, count.map(Value::Count)));
+        let version = aurora_base::version::version().to_owned();
+        let others = [
+            ("jvm_time_ms", Some(Value::Int(clock::wall().as_ms()))),
+            ("process_cpu_cores_utilized", Some(Value::Float(cores))),
+            ("system_load_avg", load_average().map(Value::Float)),
+            ("build.version", Some(Value::Text(version))),
+        ];
+        let all = counts.into_iter().chain(others);
+        out.extend(all.filter_map(|(name, value)| Some((name.to_owned(), value?))));
     }
 }
 
@@ -133,12 +121,8 @@ fn open_files_max() -> Option<u64> {
 }
 
 fn load_average() -> Option<f64> {
-    fs::read_to_string("/proc/loadavg")
-        .ok()?
-        .split_whitespace()
-        .next()?
-        .parse()
-        .ok()
+    let text = fs::read_to_string("/proc/loadavg").ok()?;
+    text.split_whitespace().next()?.parse().ok()
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@
 use super::access;
 use super::extensions;
 use super::probe::plain;
+use super::probe::with_body;
 use super::state::{App, Shared};
 use aurora_access::{Caller, Entry, Requirement};
 use aurora_model::{AgentId, InstanceId, JobKey, TaskId};
@@ -51,10 +52,7 @@ pub(super) async fn call(request: Request<Shared>) -> tide::Result {
         Ok(answer) => answer,
         Err(refused) => return Ok(refused),
     };
-    let mut response = Response::new(200);
-    response.set_body(answer.encode());
-    response.insert_header("content-type", "application/octet-stream");
-    Ok(response)
+    Ok(with_body(200, "application/octet-stream", answer.encode()))
 }
 
 async fn authorize_and_forward(

@@ -1,5 +1,6 @@
 //! `/vars` and `/vars.json`.
 
+use super::probe::{uncached, with_body};
 use super::state::Shared;
 use aurora_base::clock;
 use aurora_base::stats::Value;
@@ -8,7 +9,7 @@ use aurora_model::ScheduleStatus;
 use aurora_storage::Tables;
 use serde_json::{Map, Number};
 use std::collections::BTreeMap;
-use tide::{Request, Response};
+use tide::Request;
 
 /// Every variable by name.
 pub(super) fn collect(app: &Shared) -> BTreeMap<String, Value> {
@@ -104,9 +105,5 @@ pub(super) fn json_response(request: &Request<Shared>, value: &serde_json::Value
     } else {
         serde_json::to_string(value)
     }?;
-    let mut response = Response::new(200);
-    response.set_body(text.into_bytes());
-    response.insert_header("content-type", "application/json");
-    response.insert_header("cache-control", "no-store");
-    Ok(response)
+    Ok(uncached(with_body(200, "application/json", text)))
 }

@@ -8,6 +8,7 @@ use super::observer_links::ObserverLinks;
 use super::pending::MaxResources;
 use super::text;
 use super::version::tag_of;
+use crate::probe::with_body;
 use aurora_base::clock::{self, Timestamp};
 use aurora_base::version;
 use aurora_engine::view::{OUTDATED, View};
@@ -256,10 +257,11 @@ pub(super) fn frame(context: &Context, page: &Page) -> Response {
             }
         }
     };
-    let mut response = Response::new(page.status);
-    response.set_body(document.into_string().into_bytes());
-    response.insert_header("content-type", "text/html; charset=utf-8");
-    response
+    with_body(
+        page.status,
+        "text/html; charset=utf-8",
+        document.into_string(),
+    )
 }
 
 fn header(context: &Context) -> Markup {
@@ -385,9 +387,7 @@ pub async fn icon(_: Request<Shared>) -> tide::Result {
 }
 
 pub(super) fn asset(text: &str, content_type: &str) -> Response {
-    let mut response = Response::new(200);
-    response.set_body(text.as_bytes());
-    response.insert_header("content-type", content_type);
+    let mut response = with_body(200, content_type, text);
     response.insert_header("cache-control", "max-age=3600");
     response
 }

@@ -11,7 +11,7 @@ use aurora_model::{JobKey, TaskId};
 use aurora_storage::Tables;
 use maud::{Markup, html};
 use std::collections::BTreeSet;
-use tide::{Request, Response};
+use tide::Request;
 
 /// How many of each kind are listed.
 const LISTED: usize = 100;
@@ -21,17 +21,13 @@ pub async fn search(request: Request<Shared>) -> tide::Result {
     let asked = asked.trim().to_owned();
     let source = &request.state().config.source;
     if let Some(place) = place_of(&source.tables(), &asked) {
-        return Ok(go_to(&place));
+        return Ok(redirect(303, &place));
     }
     let view = source.view();
     if view.agents.iter().any(|agent| agent.host == asked) {
-        return Ok(go_to(&format!("/agents/{}", path::encode(&asked))));
+        return Ok(redirect(303, &format!("/agents/{}", path::encode(&asked))));
     }
     render(request, move |context| results(context, &asked)).await
-}
-
-fn go_to(place: &str) -> Response {
-    redirect(303, place)
 }
 
 /// The page of what bears exactly this name.
