@@ -124,20 +124,6 @@ pub fn open_ahead(directory: &Path) -> io::Result<File> {
 ///
 /// See [`InitializeError`].
 pub fn initialize(path: &Path, rng: &mut Rng) -> Result<(), InitializeError> {
-    let path_buf = || path.to_path_buf();
-    let failed = |cause: io::Error| InitializeError::Io {
-        path: path_buf(),
-        cause: advice::explain(path, &cause),
-    };
-    refuse_unless_empty(path)?;
-    let nearest = nearest_existing(path);
-    let owner = fs::metadata(&nearest).map_err(failed)?;
-    make_directories(path, &nearest, &owner).map_err(failed)?;
-    // If two processes do this at once, the lock on the directory lets one go on, and the other
-    // looks again.
-    let directory = File::open(path).map_err(failed)?;
-    directory.lock().map_err(failed)?;
-    refuse_unless_empty(path)?;
     let me = Member {
         // Zero names nobody.
         id: ReplicaId(rng.next_u64().max(1)),
@@ -149,6 +135,24 @@ pub fn initialize(path: &Path, rng: &mut Rng) -> Result<(), InitializeError> {
         ..Configuration::alone(cluster, me)
     };
     let fresh = InitialState::voting(me, configuration, first_ballot(clock::wall()));
+    create(path, fresh)
+}
+
+/// Creates a replica in the empty directory `path`, which need not exist.
+fn create(path: &Path, fresh: InitialState) -> Result<(), InitializeError> {
+    let failed = |cause: io::Error| InitializeError::Io {
+        path: path.to_path_buf(),
+        cause: advice::explain(path, &cause),
+    };
+    refuse_unless_empty(path)?;
+    let nearest = nearest_existing(path);
+    let owner = fs::metadata(&nearest).map_err(failed)?;
+    make_directories(path, &nearest, &owner).map_err(failed)?;
+    // If two processes do this at once, the lock on the directory lets one go on, and the other
+    // looks again.
+    let directory = File::open(path).map_err(failed)?;
+    directory.lock().map_err(failed)?;
+    refuse_unless_empty(path)?;
     publish_replica(path, &directory, &owner, fresh).map_err(failed)
 }
 
@@ -172,18 +176,7 @@ fn publish_replica(
 ///
 /// See [`InitializeError`].
 pub fn make_joining(path: &Path, me: Member) -> Result<(), InitializeError> {
-    let failed = |cause: io::Error| InitializeError::Io {
-        path: path.to_path_buf(),
-        cause: advice::explain(path, &cause),
-    };
-    refuse_unless_empty(path)?;
-    let nearest = nearest_existing(path);
-    let owner = fs::metadata(&nearest).map_err(failed)?;
-    make_directories(path, &nearest, &owner).map_err(failed)?;
-    let directory = File::open(path).map_err(failed)?;
-    directory.lock().map_err(failed)?;
-    refuse_unless_empty(path)?;
-    publish_replica(path, &directory, &owner, InitialState::joining(me, false)).map_err(failed)
+    create(path, InitialState::joining(me, false))
 }
 
 /// Sets aside a replica that cannot prove what it held, and makes one in its place that has lost
