@@ -6,7 +6,7 @@
 #![forbid(unsafe_code)]
 
 pub mod admin;
-pub mod args;
+mod args;
 mod auth;
 pub mod clusters;
 mod complete;

@@ -17,15 +17,10 @@ pub struct Cron {
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand)]
 pub enum CronVerb {
-    /// See [`CronDeschedule`].
     Deschedule(CronDeschedule),
-    /// See [`CronSchedule`].
     Schedule(CronSchedule),
-    /// See [`CronShow`].
     Show(CronShow),
-    /// See [`CronStart`].
     Start(CronStart),
-    /// See [`CronHistory`].
     History(CronHistory),
 }
 

@@ -18,29 +18,17 @@ pub struct Job {
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand)]
 pub enum JobVerb {
-    /// See [`Create`].
     Create(Create),
-    /// See [`Status`].
     Status(Status),
-    /// See [`List`].
     List(List),
-    /// See [`Inspect`].
     Inspect(Inspect),
-    /// See [`Kill`].
     Kill(Kill),
-    /// See [`KillAll`].
     KillAll(KillAll),
-    /// See [`Restart`].
     Restart(Restart),
-    /// See [`Add`].
     Add(Add),
-    /// See [`Diff`].
     Diff(Diff),
-    /// See [`Open`].
     Open(Open),
-    /// See [`JobPlan`].
     Plan(JobPlan),
-    /// See [`JobHistory`].
     History(JobHistory),
 }
 

@@ -29,19 +29,12 @@ pub struct Aurora {
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand)]
 pub enum Noun {
-    /// See [`Job`].
     Job(Job),
-    /// See [`Config`].
     Config(Config),
-    /// See [`Quota`].
     Quota(Quota),
-    /// See [`Cron`].
     Cron(Cron),
-    /// See [`Update`].
     Update(Update),
-    /// See [`Task`].
     Task(Task),
-    /// See [`Sla`].
     Sla(Sla),
 }
 
@@ -58,7 +51,6 @@ pub struct Config {
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand)]
 pub enum ConfigVerb {
-    /// See [`ConfigList`].
     List(ConfigList),
 }
 
@@ -90,7 +82,6 @@ pub struct Quota {
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand)]
 pub enum QuotaVerb {
-    /// See [`QuotaGet`].
     Get(QuotaGet),
 }
 

@@ -19,9 +19,7 @@ pub struct Sla {
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand)]
 pub enum SlaVerb {
-    /// See [`JobUptime`].
     JobUptime(JobUptime),
-    /// See [`TaskUpCount`].
     TaskUpCount(TaskUpCount),
 }
 

@@ -18,17 +18,11 @@ pub struct Task {
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand)]
 pub enum TaskVerb {
-    /// See [`TaskLogs`].
     Logs(TaskLogs),
-    /// See [`TaskExec`].
     Exec(TaskExec),
-    /// See [`TaskCp`].
     Cp(TaskCp),
-    /// See [`TaskRun`].
     Run(TaskRun),
-    /// See [`TaskSsh`].
     Ssh(TaskSsh),
-    /// See [`TaskScp`].
     Scp(TaskScp),
 }
 

@@ -18,21 +18,13 @@ pub struct Update {
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand)]
 pub enum UpdateVerb {
-    /// See [`UpdateStart`].
     Start(UpdateStart),
-    /// See [`UpdatePause`].
     Pause(UpdatePause),
-    /// See [`UpdateResume`].
     Resume(UpdateResume),
-    /// See [`UpdateAbort`].
     Abort(UpdateAbort),
-    /// See [`UpdateRollback`].
     Rollback(UpdateRollback),
-    /// See [`UpdateList`].
     List(UpdateList),
-    /// See [`UpdateInfo`].
     Info(UpdateInfo),
-    /// See [`UpdateWait`].
     Wait(UpdateWait),
 }
 
