@@ -32,13 +32,13 @@ pub struct Counts {
     pub acknowledged: AtomicU64,
 }
 
-struct Puppet {
+struct FakeAgent {
     id: AgentId,
     tasks: BTreeMap<TaskId, TaskReport>,
     term: u64,
 }
 
-impl Puppet {
+impl FakeAgent {
     async fn live(mut self, peers: Vec<String>, key: SecretKey, counts: Arc<Counts>) {
         for at in 0.. {
             let peer = &peers[at % peers.len()];
@@ -141,7 +141,7 @@ impl Puppet {
 pub fn start(peers: &[String], dir: &Path, count: u64, counts: &Arc<Counts>) {
     let key_file = dir.join("agent.key");
     for index in 0..count {
-        let puppet = Puppet {
+        let puppet = FakeAgent {
             id: AgentId::new(&format!("agent{index:05}")),
             tasks: BTreeMap::new(),
             term: 0,

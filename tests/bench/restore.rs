@@ -35,9 +35,9 @@ use std::time::Duration;
 const PER_JOB: u32 = 100;
 
 /// No machines.
-struct Nothing;
+struct NoAgents;
 
-impl Driver for Nothing {
+impl Driver for NoAgents {
     fn command(&self, _: DriverCommand) {}
     fn lead(&self, _: u64) {}
     fn set_leader(&self, _: Option<String>) {}
@@ -124,7 +124,7 @@ fn start(path: &Path) -> (Handle, LogHandle, ShutdownTrigger) {
         backups: None,
         coordinators: None,
     };
-    let driver = Arc::new(Nothing);
+    let driver = Arc::new(NoAgents);
     let (handle, running) = aurora_scheduler::start(
         options,
         log.clone(),

@@ -96,7 +96,7 @@ stage_static() {
 # The simulator must find every injected bug. A separate target directory keeps them out of all other builds.
 stage_mistakes() {
     export RUSTFLAGS="--cfg inject_bugs" CARGO_TARGET_DIR=target/inject-bugs
-    cargo_test mistakes -p aurora-sim --test sim mistake
+    cargo_test mistakes -p aurora-sim --test sim injected_bug
 }
 
 stage_loader() {

@@ -6,7 +6,7 @@
 #![expect(clippy::unwrap_used, reason = "a test may stop at the first surprise")]
 
 #[cfg(inject_bugs)]
-mod mistakes;
+mod injected_bugs;
 mod model;
 mod scenario;
 

@@ -730,7 +730,7 @@ fn every_behaviour_of_a_tiny_ensemble_is_safe() {
 /// A search of everything finds mistakes without luck.
 #[cfg(inject_bugs)]
 #[test]
-fn mistakes_of_the_protocol_are_found_by_looking_at_everything() {
+fn model_checker_finds_injected_bugs() {
     use aurora_base::injected_bug;
     std::panic::set_hook(Box::new(|_| {}));
     let mut missed = Vec::new();

@@ -49,7 +49,7 @@ pub(crate) async fn run(
     status: SessionStatus,
     shutdown: Shutdown,
 ) {
-    let desk = CallHandler::new(host);
+    let handler = CallHandler::new(host);
     let mut rng = Rng::from_os();
     let backoff = Backoff::new(timing.pause, PAUSE_MAX);
     let serving = async {
@@ -63,7 +63,7 @@ pub(crate) async fn run(
                 continue;
             };
             let serving = async {
-                let ended = serve(&desk, &scheduler, &key, timing.connect, &mut pause).await;
+                let ended = serve(&handler, &scheduler, &key, timing.connect, &mut pause).await;
                 if let Err(error) = ended {
                     log::debug!("task calls of scheduler {scheduler}: {error}");
                 }
@@ -78,7 +78,7 @@ pub(crate) async fn run(
 
 /// Serves one connection until it ends. Sets `pause` to zero once the scheduler has taken it.
 async fn serve(
-    desk: &CallHandler,
+    handler: &CallHandler,
     scheduler: &str,
     key: &SecretKey,
     limit: Duration,
@@ -89,11 +89,11 @@ async fn serve(
     let Connection {
         reader, mut writer, ..
     } = dialed.await?;
-    let hello = CallMessage::Hello(desk.host.agent_id().as_str().to_owned());
+    let hello = CallMessage::Hello(handler.host.agent_id().as_str().to_owned());
     rt::timeout(limit, writer.send(&hello.encode())).await??;
     *pause = Duration::ZERO;
     let (outbox, answers) = async_channel::bounded(1);
-    listen(desk, reader, outbox)
+    listen(handler, reader, outbox)
         .or(speak(writer, answers))
         .await
 }
@@ -114,7 +114,7 @@ impl PendingCalls {
 type NumberedResponse = (u64, super::CallResponse);
 
 async fn listen(
-    desk: &CallHandler,
+    handler: &CallHandler,
     mut reader: FrameReader,
     outbox: Sender<NumberedResponse>,
 ) -> Result<(), LinkError> {
@@ -126,11 +126,11 @@ async fn listen(
             CallMessage::Heartbeat => {}
             CallMessage::Call(id, call) => {
                 let under_way = calls.acquire_arc().await;
-                let (desk, outbox) = (desk.clone(), outbox.clone());
+                let (handler, outbox) = (handler.clone(), outbox.clone());
                 let (waiting, given_up) = (Arc::clone(&waiting), waiting.begin(id));
                 rt::spawn("task call", async move {
                     let answering = async {
-                        let answer = desk.answer(&call).await;
+                        let answer = handler.answer(&call).await;
                         // If the connection has ended, nobody waits for it.
                         drop(outbox.send((id, answer)).await);
                     };

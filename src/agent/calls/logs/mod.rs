@@ -34,14 +34,17 @@ const PART_BYTES_MAX: u64 = 32 << 10;
 const POLL_BACKOFF: Backoff = Backoff::new(Duration::from_millis(15), Duration::from_millis(240));
 
 /// Reads what is new, and waits for it if nothing is. The answer counts as long as the guard is kept.
-pub(super) async fn read(desk: &CallHandler, query: LogQuery) -> (Vec<TaskLog>, SemaphoreGuardArc) {
+pub(super) async fn read(
+    handler: &CallHandler,
+    query: LogQuery,
+) -> (Vec<TaskLog>, SemaphoreGuardArc) {
     let wait = Duration::from_millis(query.wait_ms.min(WAIT_MS_MAX).into());
     let until = clock::now() + wait;
-    let tasks = desk.host.tasks_dir().to_owned();
+    let tasks = handler.host.tasks_dir().to_owned();
     let reader = rt::unblock(move || Arc::new(Reader::open(&tasks, query))).await;
     let mut pause = Duration::ZERO;
     loop {
-        let turn = desk.answers.acquire_arc().await;
+        let turn = handler.answers.acquire_arc().await;
         let reading = Arc::clone(&reader);
         let logs = rt::unblock(move || reading.read()).await;
         if clock::now() >= until || logs.iter().any(TaskLog::is_news) {

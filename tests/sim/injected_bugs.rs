@@ -154,13 +154,13 @@ fn find(name: &'static str) -> Option<(u64, Duration)> {
 }
 
 #[test]
-fn every_mistake_is_found() {
+fn every_injected_bug_is_found() {
     // A found mistake panics. A hundred such messages help nobody.
     if std::env::var_os("AURORA_LOUD").is_none() {
         std::panic::set_hook(Box::new(|_| {}));
     }
     let mut missed = Vec::new();
-    let only = std::env::var("AURORA_MISTAKE").ok();
+    let only = std::env::var("AURORA_BUG").ok();
     let is_wanted = |name: &str| only.as_deref().is_none_or(|only| only.contains(name));
     let wanted = INJECTED_BUGS.iter().filter(|name| is_wanted(name));
     let wanted: Vec<&'static str> = wanted.copied().collect();
@@ -176,7 +176,7 @@ fn every_mistake_is_found() {
 }
 
 #[test]
-fn no_mistake_is_left_out_of_the_table() {
+fn every_injected_bug_is_in_the_table() {
     injected_bug::set(None);
     for seed in 1..40 {
         live(Plan::from_seed(seed));
