@@ -198,9 +198,7 @@ impl<'a> Context<'a> {
             return;
         }
         // The reader may have gone away, as `head` does. The command still goes on.
-        writeln!(self.out, "{text}")
-            .and_then(|()| self.out.flush())
-            .ok();
+        self.print_bare(&format!("{text}\n"));
     }
 
     /// Prints the JSON that a command has for programs. There is no report at its end then.
@@ -235,9 +233,7 @@ impl<'a> Context<'a> {
 
     /// Writes `text` to the output, without an end of line.
     pub fn print_bare(&mut self, text: &str) {
-        write!(self.out, "{text}")
-            .and_then(|()| self.out.flush())
-            .ok();
+        self.write(text.as_bytes());
     }
 
     /// Writes bytes to the output. Returns false if nobody reads it any more.
@@ -254,9 +250,7 @@ impl<'a> Context<'a> {
 
     /// Writes `text` and an end of line to the error stream, with control characters escaped.
     pub fn complain(&mut self, text: &str) {
-        writeln!(self.err, "{}", terminal::escape(text))
-            .and_then(|()| self.err.flush())
-            .ok();
+        self.write_error(format!("{}\n", terminal::escape(text)).as_bytes());
     }
 
     /// Logs a message.

@@ -1,6 +1,6 @@
 //! The command line client: `aurora NOUN VERB ...`.
 //!
-//! [`args`] parses the command line into an [`args::Noun`], and the function of its verb does the
+//! `args` parses the command line into an `args::Noun`, and the function of its verb does the
 //! work in a [`session::Session`]. Output and exit statuses are the same as in upstream's client,
 //! because scripts depend on them.
 #![forbid(unsafe_code)]
@@ -45,10 +45,7 @@ use std::io::Write;
 /// name; everything else comes from the environment.
 pub fn main(args: &[String], out: &mut dyn Write, err: &mut dyn Write) -> u8 {
     let mut world = Context::new(out, err, &RealTime, Settings::from_env());
-    let connect = |uri: &str, settings: &Settings| -> Box<dyn scheduler::Transport> {
-        zookeeper::transport(uri, settings)
-    };
-    run(args, &mut world, &connect)
+    run(args, &mut world, &zookeeper::transport)
 }
 
 /// Runs the client in a given world and returns its exit status.
