@@ -69,7 +69,7 @@ pub enum AgentError {
     Host(#[from] HostError),
     /// The work directory cannot be inspected.
     #[error("cannot look at {path}: {source}")]
-    Place {
+    WorkDir {
         /// The directory.
         path: String,
         /// Why.
@@ -214,7 +214,7 @@ async fn serve_pages(
 /// Identifies this copy of the work directory: a copied directory has another inode, and another machine another
 /// boot id.
 fn place(work_dir: &Path) -> Result<String, AgentError> {
-    let meta = fs::metadata(work_dir).map_err(|source| AgentError::Place {
+    let meta = fs::metadata(work_dir).map_err(|source| AgentError::WorkDir {
         path: work_dir.display().to_string(),
         source,
     })?;

@@ -103,31 +103,31 @@ impl CronFixture {
 
 #[test]
 fn cron_jobs_are_scheduled_run_and_collide_as_their_policies_say() {
-    let mut fixture = CronFixture::new();
+    let mut cron = CronFixture::new();
     // Not a cron job, or no longer allowed.
-    fixture.expect("cron schedule", "plain", true, 4);
-    fixture.expect("job create", "kill", true, 4);
-    let said = fixture.expect("cron schedule", "overlap", true, 10);
+    cron.expect("cron schedule", "plain", true, 4);
+    cron.expect("job create", "kill", true, 4);
+    let said = cron.expect("cron schedule", "overlap", true, 10);
     assert!(
         said.contains("RUN_OVERLAP collision policy has been removed"),
         "{said}"
     );
-    fixture.expect("cron show", "kill", false, 6);
-    let said = fixture.expect("cron start", "kill", false, 10);
+    cron.expect("cron show", "kill", false, 6);
+    let said = cron.expect("cron start", "kill", false, 10);
     assert!(said.contains("No cron job found for"), "{said}");
 
     for name in ["kill", "cancel", "short"] {
-        let said = fixture.expect("cron schedule", name, true, 0);
+        let said = cron.expect("cron schedule", name, true, 0);
         assert!(
             said.contains("Cron job scheduled, status can be viewed at http"),
             "{said}"
         );
     }
-    let said = fixture.expect("cron show", "kill", false, 0);
-    let role = &fixture.role;
+    let said = cron.expect("cron show", "kill", false, 0);
+    let role = &cron.role;
     let shown = format!("local/{role}/devel/kill\t 15 3 * * MON-FRI");
     assert!(said.contains(&shown), "{said}");
-    let job = fixture.job("kill");
+    let job = cron.job("kill");
     assert_eq!(
         (&job["timezone"], &job["schedule"]),
         (&"GMT".into(), &"15 3 * * MON-FRI".into())
@@ -137,50 +137,42 @@ fn cron_jobs_are_scheduled_run_and_collide_as_their_policies_say() {
         "{job}"
     );
 
-    fixture.start("short");
-    wait("the short run", || {
-        fixture.outcomes("short") == ["FINISHED"]
-    });
+    cron.start("short");
+    wait("the short run", || cron.outcomes("short") == ["FINISHED"]);
 
-    fixture.start("cancel");
-    let first = fixture.wait_for_two("cancel", &[]);
-    let said = fixture.start("cancel");
+    cron.start("cancel");
+    let first = cron.wait_for_two("cancel", &[]);
+    let said = cron.start("cancel");
     assert!(said.contains("CANCEL_NEW: not started"), "{said}");
-    assert_eq!(fixture.outcomes("cancel"), ["CANCELLED", "STARTED"]);
-    assert_eq!(fixture.running("cancel"), first);
+    assert_eq!(cron.outcomes("cancel"), ["CANCELLED", "STARTED"]);
+    assert_eq!(cron.running("cancel"), first);
 
-    fixture.start("kill");
-    let first = fixture.wait_for_two("kill", &[]);
+    cron.start("kill");
+    let first = cron.wait_for_two("kill", &[]);
     // Without its agent the old run cannot end: the next one waits, and a third is dropped. A restart of the
     // scheduler changes none of that.
-    fixture.world.kill_agent();
-    let said = fixture.start("kill");
+    cron.world.kill_agent();
+    let said = cron.start("kill");
     assert!(said.contains("it is killed first"), "{said}");
-    fixture.start("kill");
-    assert_eq!(
-        fixture.outcomes("kill"),
-        ["OVERTAKEN", "WAITING", "STARTED"]
-    );
-    fixture.world.kill_scheduler();
-    fixture.world.start_scheduler();
-    fixture.world.wait_for_leader();
-    assert_eq!(
-        fixture.outcomes("kill"),
-        ["OVERTAKEN", "WAITING", "STARTED"]
-    );
-    fixture.world.start_agent();
-    fixture.wait_for_two("kill", &first);
-    assert_eq!(fixture.outcomes("kill"), ["OVERTAKEN", "STARTED", "FAILED"]);
+    cron.start("kill");
+    assert_eq!(cron.outcomes("kill"), ["OVERTAKEN", "WAITING", "STARTED"]);
+    cron.world.kill_scheduler();
+    cron.world.start_scheduler();
+    cron.world.wait_for_leader();
+    assert_eq!(cron.outcomes("kill"), ["OVERTAKEN", "WAITING", "STARTED"]);
+    cron.world.start_agent();
+    cron.wait_for_two("kill", &first);
+    assert_eq!(cron.outcomes("kill"), ["OVERTAKEN", "STARTED", "FAILED"]);
 
-    let page = format!("/scheduler/{}/devel/kill", fixture.role);
-    let (_, page) = fixture.world.get(&page).unwrap();
+    let page = format!("/scheduler/{}/devel/kill", cron.role);
+    let (_, page) = cron.world.get(&page).unwrap();
     assert!(
         page.contains("OVERTAKEN") && page.contains("15 3 * * MON-FRI"),
         "{page}"
     );
 
-    let said = fixture.expect("cron deschedule", "kill", false, 0);
+    let said = cron.expect("cron deschedule", "kill", false, 0);
     assert!(said.contains("Cron descheduling succeeded."), "{said}");
-    fixture.expect("cron show", "kill", false, 6);
-    assert_eq!(fixture.running("kill").len(), 2, "what runs goes on");
+    cron.expect("cron show", "kill", false, 6);
+    assert_eq!(cron.running("kill").len(), 2, "what runs goes on");
 }
