@@ -81,7 +81,7 @@ impl Caller {
     }
 
     /// The user who acts in the name of this one.
-    pub fn acts_by(&self) -> Option<&str> {
+    pub(crate) fn acts_by(&self) -> Option<&str> {
         self.by.as_deref()
     }
 

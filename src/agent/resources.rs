@@ -8,7 +8,7 @@ use std::path::Path;
 use thiserror::Error;
 
 /// Ports for tasks unless a flag names others.
-pub const DEFAULT_PORTS: PortRange = PortRange {
+pub(crate) const DEFAULT_PORTS: PortRange = PortRange {
     first: 31_000,
     last: 32_000,
 };
@@ -162,7 +162,7 @@ pub fn parse_revocable(text: &str) -> Result<Resources, SpecError> {
 }
 
 /// The attributes of a machine: those of the flag, and `host` unless the flag sets it.
-pub fn with_host(mut attributes: Vec<Attribute>, hostname: &str) -> Vec<Attribute> {
+pub(crate) fn with_host(mut attributes: Vec<Attribute>, hostname: &str) -> Vec<Attribute> {
     if attributes.iter().all(|a| a.name != "host") {
         let values = BTreeSet::from([hostname.to_owned()]);
         let name = "host".to_owned();
@@ -172,7 +172,7 @@ pub fn with_host(mut attributes: Vec<Attribute>, hostname: &str) -> Vec<Attribut
 }
 
 /// The resources that this machine gives to tasks whose files are under `work_dir`.
-pub fn detect(spec: &ResourceSpec, work_dir: &Path) -> (Resources, Ports) {
+pub(crate) fn detect(spec: &ResourceSpec, work_dir: &Path) -> (Resources, Ports) {
     let ports = spec.ports.clone();
     let ports = ports.unwrap_or_else(|| Ports(vec![DEFAULT_PORTS]));
     let total = Resources {

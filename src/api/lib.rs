@@ -22,7 +22,11 @@ mod upstream_backup;
 mod validate;
 
 pub use entry::ApiReply;
-pub use media::{BINARY, COMPACT, JSON};
+pub use media::BINARY;
+#[cfg(test)]
+pub(crate) use media::COMPACT;
+#[cfg(test)]
+pub(crate) use media::JSON;
 pub use query::{fetch_host, fetch_hosts};
 
 use aurora_access::{Access, AccessError, Caller, Entry};

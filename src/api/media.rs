@@ -5,9 +5,9 @@ use aurora_thrift::Protocol;
 /// The media type of the binary protocol.
 pub const BINARY: &str = "application/vnd.apache.thrift.binary";
 /// The media type of the compact protocol.
-pub const COMPACT: &str = "application/vnd.apache.thrift.compact";
+pub(crate) const COMPACT: &str = "application/vnd.apache.thrift.compact";
 /// The media type of Thrift's JSON.
-pub const JSON: &str = "application/vnd.apache.thrift.json";
+pub(crate) const JSON: &str = "application/vnd.apache.thrift.json";
 
 /// The protocol of a body of this Content-Type; `None` if it is not supported.
 ///

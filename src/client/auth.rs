@@ -9,7 +9,7 @@ use std::path::Path;
 
 /// The login for one request.
 #[derive(Debug)]
-pub enum Authentication {
+pub(crate) enum Authentication {
     /// A ticket for the scheduler.
     Ticket(String),
     /// Why there is no ticket, or `.netrc` is unusable. The request is still sent: it may need no credentials.
@@ -24,7 +24,7 @@ pub enum Authentication {
 
 impl Authentication {
     /// Finds the login for the scheduler on `host`.
-    pub fn find(settings: &Settings, host: &str) -> Self {
+    pub(crate) fn find(settings: &Settings, host: &str) -> Self {
         let found = if settings.is_kerberos {
             gssapi::login(host)
                 .map(Self::Ticket)
@@ -54,7 +54,7 @@ impl Authentication {
     }
 
     /// Returns the value of `Authorization`.
-    pub fn header(&self) -> Option<&str> {
+    pub(crate) fn header(&self) -> Option<&str> {
         match self {
             Self::Ticket(header) | Self::Password(header) | Self::Default(header) => Some(header),
             Self::Unavailable(_) | Self::Nobody => None,
@@ -63,7 +63,7 @@ impl Authentication {
 
     /// Says what to do about a scheduler that wants to know who calls. `challenge` is the value of
     /// `WWW-Authenticate`.
-    pub fn advice(&self, settings: &Settings, host: &str, challenge: &str) -> String {
+    pub(crate) fn advice(&self, settings: &Settings, host: &str, challenge: &str) -> String {
         let netrc = settings.netrc.as_deref().unwrap_or("~/.netrc".as_ref());
         let netrc = netrc.display();
         match self {

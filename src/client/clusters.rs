@@ -79,7 +79,7 @@ impl Cluster {
     /// # Errors
     ///
     /// There is no usable `scheduler_uri`.
-    pub fn scheduler_uri(&self) -> Result<String, ClusterError> {
+    pub(crate) fn scheduler_uri(&self) -> Result<String, ClusterError> {
         let auth = self.text("auth_mechanism")?.unwrap_or("UNAUTHENTICATED");
         if !["UNAUTHENTICATED", "KERBEROS"].contains(&auth) {
             let reason = format!("auth_mechanism {auth} is neither UNAUTHENTICATED nor KERBEROS");
@@ -153,7 +153,7 @@ impl Cluster {
     /// # Errors
     ///
     /// Like [`Cluster::scheduler_uri`].
-    pub fn display_uri(&self) -> Result<String, ClusterError> {
+    pub(crate) fn display_uri(&self) -> Result<String, ClusterError> {
         match self.text("proxy_url")? {
             Some(url) => Ok(format!("{}/", url.trim_end_matches('/'))),
             None => {
@@ -173,7 +173,7 @@ impl Cluster {
 
 /// All clusters, by name.
 #[derive(Clone, Debug, Default)]
-pub struct Clusters {
+pub(crate) struct Clusters {
     known: BTreeMap<String, Cluster>,
     files: Vec<PathBuf>,
 }
@@ -184,7 +184,7 @@ impl Clusters {
     /// # Errors
     ///
     /// A file exists but cannot be used.
-    pub fn load(files: &[PathBuf]) -> Result<Self, ClusterError> {
+    pub(crate) fn load(files: &[PathBuf]) -> Result<Self, ClusterError> {
         let mut clusters = Self {
             known: BTreeMap::new(),
             files: files.to_vec(),
@@ -257,7 +257,7 @@ impl Clusters {
     /// # Errors
     ///
     /// It is unknown; the message lists the known ones.
-    pub fn get(&self, name: &str) -> Result<&Cluster, ClusterError> {
+    pub(crate) fn get(&self, name: &str) -> Result<&Cluster, ClusterError> {
         self.known.get(name).ok_or_else(|| {
             let known = if self.known.is_empty() {
                 let files: Vec<_> = self.files.iter().map(|f| f.display().to_string()).collect();
@@ -274,7 +274,7 @@ impl Clusters {
     }
 
     /// Returns all clusters, sorted by name.
-    pub fn all(&self) -> impl Iterator<Item = &Cluster> {
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Cluster> {
         self.known.values()
     }
 }

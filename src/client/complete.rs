@@ -18,7 +18,7 @@ use std::sync::mpsc::sync_channel;
 use std::time::Duration;
 
 /// The first argument that asks for completions.
-pub const WORD: &str = "--complete";
+pub(crate) const WORD: &str = "--complete";
 /// How long somebody who pressed a key waits for the scheduler.
 const COMPLETION_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -40,7 +40,7 @@ impl Time for NoWaitClock {
 }
 
 /// Returns how `word` may go on; nothing if the scheduler is not there.
-pub fn words(word: &str, settings: Settings) -> Vec<String> {
+pub(crate) fn words(word: &str, settings: Settings) -> Vec<String> {
     let (sender, found) = sync_channel(1);
     let word = word.to_owned();
     std::thread::spawn(move || {

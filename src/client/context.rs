@@ -159,7 +159,7 @@ impl<'a> Context<'a> {
 
     /// Reads answers from `input`, not from standard input.
     #[cfg(test)]
-    pub fn take_answers_from(&mut self, input: &'a mut dyn BufRead) {
+    pub(crate) fn take_answers_from(&mut self, input: &'a mut dyn BufRead) {
         self.input = Some(input);
     }
 
@@ -183,7 +183,7 @@ impl<'a> Context<'a> {
     }
 
     /// Writes `text` and an end of line to the output, with control characters escaped.
-    pub fn print(&mut self, text: &str) {
+    pub(crate) fn print(&mut self, text: &str) {
         if self.collects {
             self.print_raw(text);
         } else {
@@ -192,7 +192,7 @@ impl<'a> Context<'a> {
     }
 
     /// Like [`Self::print`] without escaping, for the output of a program or format that the user chose.
-    pub fn print_raw(&mut self, text: &str) {
+    pub(crate) fn print_raw(&mut self, text: &str) {
         if self.collects {
             self.messages.push(text.into());
             return;
@@ -213,7 +213,7 @@ impl<'a> Context<'a> {
     }
 
     /// Prints the report for programs, unless the command had an answer of its own.
-    pub fn conclude(&mut self, status: u8, error: Option<&str>) {
+    pub(crate) fn conclude(&mut self, status: u8, error: Option<&str>) {
         if !self.collects {
             return;
         }
@@ -232,7 +232,7 @@ impl<'a> Context<'a> {
     }
 
     /// Writes `text` to the output, without an end of line.
-    pub fn print_bare(&mut self, text: &str) {
+    pub(crate) fn print_bare(&mut self, text: &str) {
         self.write(text.as_bytes());
     }
 
@@ -243,13 +243,13 @@ impl<'a> Context<'a> {
     }
 
     /// Writes bytes to the error stream. Returns false if nobody reads it any more.
-    pub fn write_error(&mut self, bytes: &[u8]) -> bool {
+    pub(crate) fn write_error(&mut self, bytes: &[u8]) -> bool {
         let written = self.err.write_all(bytes);
         written.and_then(|()| self.err.flush()).is_ok()
     }
 
     /// Writes `text` and an end of line to the error stream, with control characters escaped.
-    pub fn complain(&mut self, text: &str) {
+    pub(crate) fn complain(&mut self, text: &str) {
         self.write_error(format!("{}\n", terminal::escape(text)).as_bytes());
     }
 

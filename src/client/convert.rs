@@ -5,7 +5,7 @@ use aurora_thrift::api::{JobKey, JobUpdateSettings, Range};
 use std::collections::BTreeSet;
 
 /// Converts a job key.
-pub fn job_key(key: &ModelKey) -> JobKey {
+pub(crate) fn job_key(key: &ModelKey) -> JobKey {
     JobKey {
         role: Some(key.role().to_owned()),
         environment: Some(key.environment().to_owned()),
@@ -14,7 +14,7 @@ pub fn job_key(key: &ModelKey) -> JobKey {
 }
 
 /// Limits an update to `instances`, if any are given.
-pub fn update_settings(
+pub(crate) fn update_settings(
     settings: &JobUpdateSettings,
     instances: Option<&BTreeSet<u32>>,
 ) -> JobUpdateSettings {

@@ -8,11 +8,11 @@ use thiserror::Error;
 /// Text that is not a duration.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("'{0}' is not a duration: expected something like 30s, 10m, 12h or 1d6h")]
-pub struct BadDuration(String);
+pub(crate) struct BadDuration(String);
 
 /// A whole number of seconds, written in days, hours, minutes and seconds in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Span(pub u64);
+pub(crate) struct Span(pub u64);
 
 const UNITS: [(char, u64); 4] = [('d', 86_400), ('h', 3_600), ('m', 60), ('s', 1)];
 

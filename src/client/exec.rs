@@ -41,7 +41,7 @@ const LOST_MAX: Duration = Duration::from_secs(60);
 const INTERRUPT: u8 = 3;
 
 /// A command to run beside the processes of a task.
-pub struct ExecCommand<'a> {
+pub(crate) struct ExecCommand<'a> {
     /// Where.
     pub place: &'a TaskInstance,
     /// What.
@@ -51,7 +51,7 @@ pub struct ExecCommand<'a> {
 }
 
 /// Where a command's input comes from.
-pub trait Source: Read + AsFd + Send + 'static {}
+pub(crate) trait Source: Read + AsFd + Send + 'static {}
 
 impl<T: Read + AsFd + Send + 'static> Source for T {}
 
@@ -73,7 +73,7 @@ impl ExecCommand<'_> {
     /// # Errors
     ///
     /// It cannot be started, or its end is not known.
-    pub fn run(
+    pub(crate) fn run(
         self,
         session: &mut Session<'_, '_>,
         input: impl Source,

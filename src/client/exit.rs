@@ -74,12 +74,12 @@ impl CommandError {
     }
 
     /// Makes an error for a value that does not fit: status 6.
-    pub fn parameter(message: impl Into<String>) -> Self {
+    pub(crate) fn parameter(message: impl Into<String>) -> Self {
         Self::new(Exit::InvalidParameter, message)
     }
 
     /// Makes an error for a wrong command line: status 2.
-    pub fn usage(message: impl Into<String>) -> Self {
+    pub(crate) fn usage(message: impl Into<String>) -> Self {
         Self::new(Exit::Usage, message)
     }
 
@@ -98,4 +98,4 @@ impl CommandError {
 }
 
 /// The result of a command.
-pub type Outcome = Result<Exit, CommandError>;
+pub(crate) type Outcome = Result<Exit, CommandError>;

@@ -36,7 +36,7 @@ struct HookedJob {
 }
 
 /// A call of the API by the names that upstream gives the method and its arguments.
-pub struct HookedCall {
+pub(crate) struct HookedCall {
     /// The method.
     pub method: &'static str,
     /// Its arguments except for `config`.
@@ -45,7 +45,7 @@ pub struct HookedCall {
 
 impl HookedCall {
     /// A call whose first argument is a job's key; `more` are the others.
-    pub fn on_job(method: &'static str, key: &ClusterJob, more: Value) -> Self {
+    pub(crate) fn on_job(method: &'static str, key: &ClusterJob, more: Value) -> Self {
         let job = &key.job;
         let key = [&*key.cluster, job.role(), job.environment(), job.name()];
         let mut values = json!({ "job_key": key });
@@ -58,7 +58,7 @@ impl HookedCall {
 
 /// What plug-ins make of a command line.
 #[derive(Default)]
-pub struct Dispatched {
+pub(crate) struct Dispatched {
     /// The command line.
     pub args: Vec<String>,
     /// The options that they add to every command.
@@ -137,7 +137,7 @@ impl Hooks {
     /// # Errors
     ///
     /// A plug-in is broken (status 3), or ends the command with a status of its own.
-    pub fn dispatch(
+    pub(crate) fn dispatch(
         &mut self,
         world: &mut Context<'_>,
         args: &[String],
@@ -215,7 +215,7 @@ impl Hooks {
     }
 
     /// Remembers the job that a command is about.
-    pub fn set_job(&mut self, job: &LoadedJob, is_json: bool) {
+    pub(crate) fn set_job(&mut self, job: &LoadedJob, is_json: bool) {
         let is_skipped = |hook: &String| self.skips(hook);
         self.job = Some(HookedJob {
             at: if is_json {
@@ -279,7 +279,7 @@ impl Session<'_, '_> {
     /// # Errors
     ///
     /// The command fails, or a plug-in ends it.
-    pub fn around(
+    pub(crate) fn around(
         &mut self,
         path: &[String],
         given: &Map<String, Value>,
@@ -301,7 +301,7 @@ impl Session<'_, '_> {
     /// # Errors
     ///
     /// As [`Session::hooked`] and [`Session::demand`].
-    pub fn demand_hooked(
+    pub(crate) fn demand_hooked(
         &mut self,
         cluster: &str,
         request: &Request,
@@ -319,7 +319,7 @@ impl Session<'_, '_> {
     /// # Errors
     ///
     /// A hook objects (status 1), or the call fails.
-    pub fn hooked(
+    pub(crate) fn hooked(
         &mut self,
         hooked: &HookedCall,
         work: impl FnOnce(&mut Self) -> Result<Response, CommandError>,

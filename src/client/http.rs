@@ -25,7 +25,7 @@ const JSON: &str = "application/json";
 const OCTETS: &str = "application/octet-stream";
 /// The header that identifies a change. The scheduler carries out a change once, however often its
 /// id arrives.
-pub const REQUEST_ID: &str = "X-Aurora-Request-Id";
+pub(crate) const REQUEST_ID: &str = "X-Aurora-Request-Id";
 /// The response header that is `false` until the scheduler's log is initialized.
 const LOG_INITIALIZED: &str = "X-Aurora-Log-Initialized";
 /// Largest accepted reply: enough for a million tasks.

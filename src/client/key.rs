@@ -44,7 +44,7 @@ fn shape(text: &str, wanted: &'static str) -> KeyError {
 }
 
 /// Largest number of instances in a list. Every scheduler has a lower limit.
-pub const MAX_INSTANCES: usize = 1_000_000;
+pub(crate) const MAX_INSTANCES: usize = 1_000_000;
 
 /// A job and its cluster: `CLUSTER/ROLE/ENV/NAME`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -90,7 +90,7 @@ impl fmt::Display for ClusterJob {
 
 /// Instances of a job: `CLUSTER/ROLE/ENV/NAME[/INSTANCES]`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct InstanceSpec {
+pub(crate) struct InstanceSpec {
     /// The job.
     pub key: ClusterJob,
     /// The instances; `None` for all.
@@ -139,7 +139,7 @@ fn parse_instances(text: &str) -> Result<BTreeSet<u32>, KeyError> {
 
 /// One instance: `CLUSTER/ROLE/ENV/NAME/INSTANCE`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TaskInstance {
+pub(crate) struct TaskInstance {
     /// The job.
     pub key: ClusterJob,
     /// The instance.
@@ -167,7 +167,7 @@ impl FromStr for TaskInstance {
 
 /// A pattern for jobs: `CLUSTER[/ROLE[/ENV[/NAME]]]`, with `*`, `?` and `[..]` in each part.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PartialKey {
+pub(crate) struct PartialKey {
     /// The cluster, or `*` for all.
     pub cluster: String,
     /// The role.
@@ -180,12 +180,12 @@ pub struct PartialKey {
 
 impl PartialKey {
     /// Returns the cluster, or `None` for all clusters.
-    pub fn one_cluster(&self) -> Option<&str> {
+    pub(crate) fn one_cluster(&self) -> Option<&str> {
         (self.cluster != "*").then_some(&self.cluster)
     }
 
     /// Returns the role, or `None` if it is a pattern.
-    pub fn one_role(&self) -> Option<&str> {
+    pub(crate) fn one_role(&self) -> Option<&str> {
         (!self.role.contains('*')).then_some(&self.role)
     }
 
@@ -194,7 +194,7 @@ impl PartialKey {
     /// # Errors
     ///
     /// A part is not valid in a job key.
-    pub fn one_job(&self) -> Result<Option<ClusterJob>, KeyError> {
+    pub(crate) fn one_job(&self) -> Result<Option<ClusterJob>, KeyError> {
         let parts = [&self.cluster, &self.role, &self.env, &self.name];
         if parts.iter().any(|part| part.contains('*')) {
             return Ok(None);
@@ -203,7 +203,7 @@ impl PartialKey {
     }
 
     /// Whether the job matches.
-    pub fn matches(&self, job: &JobKey) -> bool {
+    pub(crate) fn matches(&self, job: &JobKey) -> bool {
         glob(&self.role, job.role())
             && glob(&self.env, job.environment())
             && glob(&self.name, job.name())
@@ -243,7 +243,7 @@ impl fmt::Display for PartialKey {
 
 /// A page of the scheduler: `CLUSTER[/ROLE[/ENV[/NAME]]]`, as typed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PageKey {
+pub(crate) struct PageKey {
     /// The cluster.
     pub cluster: String,
     /// Role, environment and name, as far as given.
@@ -267,7 +267,7 @@ impl FromStr for PageKey {
 
 /// A role: `CLUSTER/ROLE`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RoleKey {
+pub(crate) struct RoleKey {
     /// The cluster.
     pub cluster: String,
     /// The role.
@@ -290,7 +290,7 @@ impl FromStr for RoleKey {
 
 /// A value for a name in a job file: `name=value`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Binding {
+pub(crate) struct Binding {
     /// The name, such as `profile.x`.
     pub name: String,
     /// The value.
@@ -312,7 +312,7 @@ impl FromStr for Binding {
 }
 
 /// Whether `text` matches a pattern with `*`, `?` and `[..]`, as shells match file names.
-pub fn glob(pattern: &str, text: &str) -> bool {
+pub(crate) fn glob(pattern: &str, text: &str) -> bool {
     let pattern: Vec<char> = pattern.chars().collect();
     let text: Vec<char> = text.chars().collect();
     let (mut p, mut t) = (0, 0);

@@ -4,10 +4,10 @@ use aurora_base::address::resolves_to_this_machine;
 use ureq::http::Uri;
 
 /// Where the packages' scheduler listens.
-pub const SOCKET: &str = "/run/aurora/scheduler.sock";
+pub(crate) const SOCKET: &str = "/run/aurora/scheduler.sock";
 
 /// Returns whether `url` leads to a port of this machine. Without a port it leads to a proxy or so.
-pub fn is_here(url: &str) -> bool {
+pub(crate) fn is_here(url: &str) -> bool {
     let uri: Uri = url.parse().unwrap_or_default();
     uri.port().is_some() && uri.host().is_some_and(resolves_to_this_machine)
 }

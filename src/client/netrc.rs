@@ -5,7 +5,7 @@ use aurora_base::config_file::ParseError;
 
 /// The credentials for one host.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Credentials {
+pub(crate) struct Credentials {
     pub user: String,
     pub password: String,
     /// Whether they come from the `default` entry, which may be meant for other servers.
@@ -17,7 +17,7 @@ pub struct Credentials {
 /// # Errors
 ///
 /// An unterminated quote. As in curl, the text after the host's entry is not checked.
-pub fn find(text: &str, host: &str) -> Result<Option<Credentials>, ParseError> {
+pub(crate) fn find(text: &str, host: &str) -> Result<Option<Credentials>, ParseError> {
     let mut tokens = Tokens {
         lines: text.lines(),
         rest: "",

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// # Errors
 ///
 /// The scheduler does not reply.
-pub fn reasons(
+pub(crate) fn reasons(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
 ) -> Result<BTreeMap<String, String>, CommandError> {
@@ -30,7 +30,10 @@ pub fn reasons(
 }
 
 /// Groups instances by reason, such as `[0-2]: Insufficient: CPU`.
-pub fn by_instance(tasks: &[ScheduledTask], reasons: &BTreeMap<String, String>) -> Vec<String> {
+pub(crate) fn by_instance(
+    tasks: &[ScheduledTask],
+    reasons: &BTreeMap<String, String>,
+) -> Vec<String> {
     let mut groups: BTreeMap<&str, BTreeSet<u32>> = BTreeMap::new();
     for task in tasks {
         let id = task.assigned_task.as_ref().and_then(|a| a.task_id.as_ref());

@@ -16,7 +16,7 @@ const KEPT: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
 /// An update that was shown. Neither the job file's text nor the job's is in it.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Plan {
+pub(crate) struct Plan {
     /// The job, with the instances that it is limited to.
     pub job: String,
     /// The job file.
@@ -32,7 +32,7 @@ pub struct Plan {
 }
 
 /// Returns a number that is another one for any other text. It tells changes, not forgeries.
-pub fn fingerprint(text: &str) -> u64 {
+pub(crate) fn fingerprint(text: &str) -> u64 {
     let mut hasher = DefaultHasher::new();
     text.hash(&mut hasher);
     hasher.finish()
@@ -45,7 +45,7 @@ fn folder(settings: &Settings) -> Option<PathBuf> {
 
 impl Plan {
     /// Returns the plan's name.
-    pub fn id(&self) -> String {
+    pub(crate) fn id(&self) -> String {
         let mut hasher = DefaultHasher::new();
         self.hash(&mut hasher);
         format!("{:016x}", hasher.finish())
@@ -53,7 +53,7 @@ impl Plan {
 
     /// Keeps the plan, and removes those that are too old. Returns whether that worked; if not, the
     /// user is told.
-    pub fn save(&self, world: &mut Context<'_>) -> bool {
+    pub(crate) fn save(&self, world: &mut Context<'_>) -> bool {
         let Some(folder) = folder(&world.settings) else {
             return false;
         };
@@ -90,7 +90,7 @@ impl Plan {
     /// # Errors
     ///
     /// There is none: status 6.
-    pub fn load(settings: &Settings, id: &str) -> Result<Self, CommandError> {
+    pub(crate) fn load(settings: &Settings, id: &str) -> Result<Self, CommandError> {
         let is_id = !id.is_empty() && id.chars().all(|c| c.is_ascii_hexdigit());
         let text = folder(settings)
             .filter(|_| is_id)
@@ -104,7 +104,7 @@ impl Plan {
     }
 
     /// Forgets the plan.
-    pub fn remove(&self, settings: &Settings) {
+    pub(crate) fn remove(&self, settings: &Settings) {
         if let Some(folder) = folder(settings) {
             // It is removed when it is too old, at the latest.
             fs::remove_file(folder.join(self.id())).ok();

@@ -9,7 +9,7 @@ use std::time::Duration;
 const TICK: Duration = Duration::from_millis(120);
 
 /// A line on a terminal, removed on drop. Without a terminal, each change is logged.
-pub struct Progress {
+pub(crate) struct Progress {
     bar: Option<ProgressBar>,
     logged: bool,
     last: String,
@@ -18,7 +18,7 @@ pub struct Progress {
 impl Progress {
     /// Starts without a text. Without a terminal, changes are logged as details unless `logged` is
     /// set.
-    pub fn new(world: &Context<'_>, logged: bool) -> Self {
+    pub(crate) fn new(world: &Context<'_>, logged: bool) -> Self {
         let bar = world.settings.interactive.then(|| {
             let bar = ProgressBar::new_spinner();
             if let Ok(style) = ProgressStyle::with_template("{spinner} {msg} ({elapsed})") {
@@ -34,7 +34,7 @@ impl Progress {
     }
 
     /// Shows the current state.
-    pub fn show(&mut self, world: &mut Context<'_>, text: &str) {
+    pub(crate) fn show(&mut self, world: &mut Context<'_>, text: &str) {
         if text == self.last {
             return;
         }

@@ -127,7 +127,7 @@ struct TransientError {
 }
 
 /// A scheduler to call.
-pub struct Scheduler {
+pub(crate) struct Scheduler {
     transport: Box<dyn Transport>,
     uri: String,
     rng: Rng,
@@ -138,7 +138,7 @@ pub struct Scheduler {
 
 impl Scheduler {
     /// Wraps a transport. `uri` appears in messages.
-    pub fn new(transport: Box<dyn Transport>, uri: String, rng: Rng) -> Self {
+    pub(crate) fn new(transport: Box<dyn Transport>, uri: String, rng: Rng) -> Self {
         Self {
             transport,
             uri: hide(&uri).into_owned(),
@@ -154,7 +154,7 @@ impl Scheduler {
     ///
     /// There is no reply: status 7 (connection lost), 9 (timeout), 20 (not a scheduler), 30
     /// (denied).
-    pub fn call(
+    pub(crate) fn call(
         &mut self,
         world: &mut Context<'_>,
         request: &Request,
@@ -181,7 +181,7 @@ impl Scheduler {
     /// # Errors
     ///
     /// As [`Scheduler::call`].
-    pub fn ask_tasks(
+    pub(crate) fn ask_tasks(
         &mut self,
         world: &mut Context<'_>,
         call: &[u8],
@@ -203,7 +203,7 @@ impl Scheduler {
     /// # Errors
     ///
     /// As [`Scheduler::call`].
-    pub fn read_page(
+    pub(crate) fn read_page(
         &mut self,
         world: &mut Context<'_>,
         path: &str,
@@ -339,7 +339,7 @@ impl Scheduler {
 }
 
 /// Joins the messages of a reply.
-pub fn details(response: &Response) -> String {
+pub(crate) fn details(response: &Response) -> String {
     let messages = response.details.iter().map(|it| it.message.as_deref());
     let messages: Vec<_> = messages.map(|it| it.unwrap_or("Unknown error")).collect();
     messages.join(", ")
@@ -351,7 +351,7 @@ pub fn details(response: &Response) -> String {
 /// # Errors
 ///
 /// The reply is not OK: status `exit`.
-pub fn expect_ok(
+pub(crate) fn expect_ok(
     world: &mut Context<'_>,
     response: Response,
     exit: Exit,
@@ -384,4 +384,4 @@ pub fn expect_ok(
 }
 
 /// The heading of an error if a command has none of its own.
-pub const COMMAND_FAILURE: &str = "Command failure:";
+pub(crate) const COMMAND_FAILURE: &str = "Command failure:";

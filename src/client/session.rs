@@ -45,7 +45,7 @@ pub struct Session<'w, 'a> {
 
 /// A job file and how to read it.
 #[derive(Clone, Debug)]
-pub struct JobSource<'s> {
+pub(crate) struct JobSource<'s> {
     /// The file.
     pub file: &'s Path,
     /// Values for names in the file.
@@ -96,7 +96,7 @@ impl<'w, 'a> Session<'w, 'a> {
     }
 
     /// Returns the names of all clusters.
-    pub fn cluster_names(&self) -> Vec<String> {
+    pub(crate) fn cluster_names(&self) -> Vec<String> {
         self.clusters.all().map(|c| c.name.clone()).collect()
     }
 
@@ -120,7 +120,7 @@ impl<'w, 'a> Session<'w, 'a> {
     /// # Errors
     ///
     /// No such cluster (status 3), or no reply; see [`Scheduler::call`].
-    pub fn ask_tasks(
+    pub(crate) fn ask_tasks(
         &mut self,
         cluster: &str,
         call: &TaskCall,
@@ -138,7 +138,7 @@ impl<'w, 'a> Session<'w, 'a> {
     /// # Errors
     ///
     /// No such cluster (status 3), or no page; see [`Scheduler::call`].
-    pub fn read_page(&mut self, cluster: &str, path: &str) -> Result<Vec<u8>, CommandError> {
+    pub(crate) fn read_page(&mut self, cluster: &str, path: &str) -> Result<Vec<u8>, CommandError> {
         let (scheduler, world) = self.connect(cluster)?;
         scheduler.read_page(world, path)
     }
@@ -176,7 +176,7 @@ impl<'w, 'a> Session<'w, 'a> {
     /// # Errors
     ///
     /// Like [`Session::call`]. Any other reply gives status `exit` and a text under `heading`.
-    pub fn demand(
+    pub(crate) fn demand(
         &mut self,
         cluster: &str,
         request: &Request,
@@ -227,7 +227,10 @@ impl<'w, 'a> Session<'w, 'a> {
     /// # Errors
     ///
     /// As [`Session::tasks`], with status 10 for a refusal.
-    pub fn active_tasks(&mut self, key: &ClusterJob) -> Result<Vec<ScheduledTask>, CommandError> {
+    pub(crate) fn active_tasks(
+        &mut self,
+        key: &ClusterJob,
+    ) -> Result<Vec<ScheduledTask>, CommandError> {
         self.tasks(key, ACTIVE_STATES, None, Exit::Api)
     }
 
@@ -251,7 +254,7 @@ impl<'w, 'a> Session<'w, 'a> {
     /// # Errors
     ///
     /// As [`Session::page`].
-    pub fn job_page(&self, key: &ClusterJob) -> Result<String, CommandError> {
+    pub(crate) fn job_page(&self, key: &ClusterJob) -> Result<String, CommandError> {
         let job = &key.job;
         self.page(&key.cluster, &[job.role(), job.environment(), job.name()])
     }
@@ -261,7 +264,11 @@ impl<'w, 'a> Session<'w, 'a> {
     /// # Errors
     ///
     /// As [`Session::page`].
-    pub fn open_job_page(&mut self, key: &ClusterJob, wanted: bool) -> Result<(), CommandError> {
+    pub(crate) fn open_job_page(
+        &mut self,
+        key: &ClusterJob,
+        wanted: bool,
+    ) -> Result<(), CommandError> {
         if wanted {
             let url = self.job_page(key)?;
             self.open_browser(&url);
@@ -270,7 +277,7 @@ impl<'w, 'a> Session<'w, 'a> {
     }
 
     /// Opens `url` in a browser, or shows it where there is none.
-    pub fn open_browser(&mut self, url: &str) {
+    pub(crate) fn open_browser(&mut self, url: &str) {
         let own = self.world.settings.browser.clone();
         let browser = own.unwrap_or_else(|| "xdg-open".to_owned());
         let started = Command::new(&browser)
@@ -291,7 +298,7 @@ impl<'w, 'a> Session<'w, 'a> {
     /// # Errors
     ///
     /// The file or the job cannot be used: status 3. It breaks a rule that is fatal: status 1.
-    pub fn read_job(
+    pub(crate) fn read_job(
         &mut self,
         key: &ClusterJob,
         source: &JobSource<'_>,
@@ -335,7 +342,7 @@ impl<'w, 'a> Session<'w, 'a> {
     /// # Errors
     ///
     /// As [`Session::read_job`]; no such cluster, or no answer about tiers: status 3.
-    pub fn load_job(
+    pub(crate) fn load_job(
         &mut self,
         key: &ClusterJob,
         source: &JobSource<'_>,
@@ -370,7 +377,7 @@ impl<'w, 'a> Session<'w, 'a> {
     /// # Errors
     ///
     /// As [`Session::read_job`].
-    pub fn read_hooks(
+    pub(crate) fn read_hooks(
         &mut self,
         key: &ClusterJob,
         file: Option<&PathBuf>,
@@ -385,7 +392,11 @@ impl<'w, 'a> Session<'w, 'a> {
     }
 
     /// Makes a request to load a job, or all jobs of a file.
-    pub fn load_request(&self, source: &JobSource<'_>, key: Option<&ClusterJob>) -> LoadRequest {
+    pub(crate) fn load_request(
+        &self,
+        source: &JobSource<'_>,
+        key: Option<&ClusterJob>,
+    ) -> LoadRequest {
         let pair = |b: &Binding| (b.name.clone(), b.value.clone());
         LoadRequest {
             file: source.file.to_owned(),
@@ -425,7 +436,7 @@ fn loading(error: &LoadError) -> CommandError {
 }
 
 /// Makes a query for tasks of one job.
-pub fn task_query(
+pub(crate) fn task_query(
     job: &JobKey,
     statuses: &[ScheduleStatus],
     instances: Option<&BTreeSet<u32>>,
@@ -439,7 +450,7 @@ pub fn task_query(
 }
 
 /// Converts instances to the API's type. Numbers out of its range cannot exist and are left out.
-pub fn wire_instances(instances: &BTreeSet<u32>) -> Vec<i32> {
+pub(crate) fn wire_instances(instances: &BTreeSet<u32>) -> Vec<i32> {
     instances
         .iter()
         .filter_map(|&i| i32::try_from(i).ok())
@@ -447,12 +458,12 @@ pub fn wire_instances(instances: &BTreeSet<u32>) -> Vec<i32> {
 }
 
 /// Returns the instance of a task.
-pub fn instance_of(task: &ScheduledTask) -> Option<u32> {
+pub(crate) fn instance_of(task: &ScheduledTask) -> Option<u32> {
     u32::try_from(task.assigned_task.as_ref()?.instance_id).ok()
 }
 
 /// Formats instances as a list: `[0, 2]`.
-pub fn show_instances<'i>(instances: impl IntoIterator<Item = &'i u32>) -> String {
+pub(crate) fn show_instances<'i>(instances: impl IntoIterator<Item = &'i u32>) -> String {
     let numbers: Vec<String> = instances.into_iter().map(u32::to_string).collect();
     format!("[{}]", numbers.join(", "))
 }

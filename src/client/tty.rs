@@ -8,11 +8,11 @@ use std::io::{self, IsTerminal};
 use terminal_size::{Height, Width, terminal_size};
 
 /// Sends every key to the program that reads, until it is dropped.
-pub struct RawMode(Option<Termios>);
+pub(crate) struct RawMode(Option<Termios>);
 
 impl RawMode {
     /// Begins, if the input is a terminal.
-    pub fn begin() -> Self {
+    pub(crate) fn begin() -> Self {
         let Ok(before) = tcgetattr(io::stdin()) else {
             return Self(None);
         };
@@ -33,13 +33,13 @@ impl Drop for RawMode {
 }
 
 /// The height and width of the terminal.
-pub fn size() -> Option<(u16, u16)> {
+pub(crate) fn size() -> Option<(u16, u16)> {
     let (Width(columns), Height(rows)) = terminal_size()?;
     Some((rows, columns)).filter(|(rows, columns)| *rows > 0 && *columns > 0)
 }
 
 /// The terminal as a program beside a task sees it, if both input and output are one.
-pub fn describe() -> Option<Terminal> {
+pub(crate) fn describe() -> Option<Terminal> {
     if !io::stdin().is_terminal() || !io::stdout().is_terminal() {
         return None;
     }
@@ -61,7 +61,7 @@ pub fn describe() -> Option<Terminal> {
 /// # Errors
 ///
 /// An error of the operating system.
-pub fn hold_signals() -> io::Result<SignalFd> {
+pub(crate) fn hold_signals() -> io::Result<SignalFd> {
     let mut set = SigSet::empty();
     for signal in [
         Signal::SIGHUP,

@@ -7,7 +7,7 @@ use aurora_thrift::api::{ScheduleStatus, ScheduledTask};
 use std::collections::BTreeMap;
 
 /// States of tasks that may be up.
-pub const LIVE_STATES: &[ScheduleStatus] = &[
+pub(crate) const LIVE_STATES: &[ScheduleStatus] = &[
     ScheduleStatus::Running,
     ScheduleStatus::Killing,
     ScheduleStatus::Restarting,
@@ -17,7 +17,7 @@ pub const LIVE_STATES: &[ScheduleStatus] = &[
 ];
 
 /// Returns the uptime in seconds of each instance that ever ran.
-pub fn uptimes<'t>(
+pub(crate) fn uptimes<'t>(
     tasks: impl IntoIterator<Item = &'t ScheduledTask>,
     now: Timestamp,
 ) -> BTreeMap<i32, i64> {
@@ -38,7 +38,7 @@ pub fn uptimes<'t>(
 }
 
 /// Returns the percentage of `total` instances that have been up for at least `seconds`.
-pub fn share_up(uptimes: &BTreeMap<i32, i64>, seconds: i64, total: usize) -> f64 {
+pub(crate) fn share_up(uptimes: &BTreeMap<i32, i64>, seconds: i64, total: usize) -> f64 {
     let up = uptimes.values().filter(|uptime| **uptime >= seconds);
     match total {
         0 => 0.0,
@@ -47,7 +47,7 @@ pub fn share_up(uptimes: &BTreeMap<i32, i64>, seconds: i64, total: usize) -> f64
 }
 
 /// Returns the uptime that `percentile` percent of the instances have reached.
-pub fn reached(uptimes: &BTreeMap<i32, i64>, percentile: f64) -> Option<i64> {
+pub(crate) fn reached(uptimes: &BTreeMap<i32, i64>, percentile: f64) -> Option<i64> {
     let mut sorted: Vec<i64> = uptimes.values().copied().collect();
     sorted.sort_unstable();
     let total = sorted.len();

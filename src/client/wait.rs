@@ -14,7 +14,7 @@ use std::time::Duration;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const POLL_BACKOFF: Backoff = Backoff::new(POLL_INTERVAL, Duration::from_secs(10));
 /// Time to wait for a kill: the sum of upstream's growing pauses.
-pub const KILL_LIMIT: Duration = Duration::from_secs(254);
+pub(crate) const KILL_LIMIT: Duration = Duration::from_secs(254);
 
 /// Time before the scheduler is asked why tasks are pending.
 const ASK_WHY: Duration = Duration::from_secs(3);
@@ -24,7 +24,7 @@ const LAUNCH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The state to wait for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TargetState {
+pub(crate) enum TargetState {
     /// Running, or already ended.
     Running,
     /// Ended.
@@ -44,7 +44,7 @@ impl TargetState {
 /// # Errors
 ///
 /// There is no reply, or a refusal (status 10).
-pub fn wait(
+pub(crate) fn wait(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
     instances: Option<&BTreeSet<u32>>,
@@ -90,7 +90,7 @@ pub fn wait(
 /// # Errors
 ///
 /// The scheduler does not respond, or rejects the query (status 10).
-pub fn first_launch_failure(
+pub(crate) fn first_launch_failure(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
 ) -> Result<Option<String>, CommandError> {

@@ -15,7 +15,7 @@ use std::io::Write;
 /// # Errors
 ///
 /// One line for the person who started it.
-pub fn run(args: &[String], out: &mut dyn Write) -> Result<(), Failure> {
+pub(crate) fn run(args: &[String], out: &mut dyn Write) -> Result<(), Failure> {
     let flags = Values::parse(AGENT_FLAGS, args)?;
     if flags.help {
         let purpose = "Runs tasks on this machine for the schedulers it is pointed at.";

@@ -15,7 +15,7 @@ const SILENCE: Duration = Duration::from_secs(60);
 
 /// The members that this scheduler may have to wait for.
 #[derive(Clone, Debug)]
-pub struct AwaitedMembers {
+pub(crate) struct AwaitedMembers {
     log: LogHandle,
     /// The members that the flags name, this scheduler among them; empty if it is alone.
     named: Vec<String>,
@@ -23,23 +23,23 @@ pub struct AwaitedMembers {
 
 impl AwaitedMembers {
     /// The members of this log, `named` by the flags.
-    pub fn new(log: LogHandle, named: Vec<String>) -> Self {
+    pub(crate) fn new(log: LogHandle, named: Vec<String>) -> Self {
         Self { log, named }
     }
 
     /// Whether this scheduler is one of several.
-    pub fn has_peers(&self) -> bool {
+    pub(crate) fn has_peers(&self) -> bool {
         self.named.len() > 1
     }
 
     /// The members that this scheduler waits for, in words; `None` if there is a leader or it is alone.
-    pub fn reason(&self) -> Option<String> {
+    pub(crate) fn reason(&self) -> Option<String> {
         let is_led = self.log.leader().is_some();
         (self.has_peers() && !is_led).then(|| reason(&self.log.ensemble(), &self.named))
     }
 
     /// Logs the reason for as long as it lasts. Runs until `shutdown`.
-    pub async fn tell(self, shutdown: Shutdown) {
+    pub(crate) async fn tell(self, shutdown: Shutdown) {
         if !self.has_peers() {
             return;
         }

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 /// The settings of backups, from the flags.
 #[derive(Clone, Debug)]
-pub struct BackupPlan {
+pub(crate) struct BackupPlan {
     pub options: BackupOptions,
     /// Whether a flag names the directory; if not, it is made when it is needed.
     pub is_named: bool,
@@ -23,7 +23,7 @@ impl BackupPlan {
     /// # Errors
     ///
     /// A directory that was named cannot be written.
-    pub fn start(&self) -> Result<Backups, Failure> {
+    pub(crate) fn start(&self) -> Result<Backups, Failure> {
         if self.is_named {
             let prepared = self.options.folder.prepare();
             prepared.map_err(|error| {
@@ -37,7 +37,7 @@ impl BackupPlan {
     }
 
     /// The failure to open the log, with advice.
-    pub fn refusal(&self, error: &OpenError) -> Failure {
+    pub(crate) fn refusal(&self, error: &OpenError) -> Failure {
         let path = self.log.display();
         let mut text = format!("cannot open the log at {path}: {error}");
         if let OpenError::Unproven { .. } = error {
@@ -48,7 +48,7 @@ impl BackupPlan {
 
     /// The failure to replay the log: its entries do not follow from each other, so the disk does not hold what
     /// was written.
-    pub fn not_replayed(&self, error: &RunError, has_peers: bool) -> Failure {
+    pub(crate) fn not_replayed(&self, error: &RunError, has_peers: bool) -> Failure {
         let path = self.log.display();
         let advice = if has_peers {
             format!(
@@ -68,7 +68,7 @@ impl BackupPlan {
     }
 
     /// The failure of the log's database, which panicked on its files.
-    pub fn gave_up(&self, _panic: &(dyn Any + Send)) -> Failure {
+    pub(crate) fn gave_up(&self, _panic: &(dyn Any + Send)) -> Failure {
         let path = self.log.display();
         Failure::new(format!(
             "cannot open the log at {path}: its database cannot be read, see above. {}",

@@ -4,28 +4,28 @@ use super::flags::FlagError;
 use thiserror::Error;
 
 /// Ended as asked.
-pub const OK: u8 = 0;
+pub(crate) const OK: u8 = 0;
 /// Bad flags, or something that the line on stderr names.
-pub const FAILED: u8 = 1;
+pub(crate) const FAILED: u8 = 1;
 /// The log failed to write or sync: the replica must recover by a restart.
-pub const LOG_POISONED: u8 = 70;
+pub(crate) const LOG_POISONED: u8 = 70;
 /// Leadership was lost; a supervisor starts the scheduler again as a follower.
-pub const NOT_LEADER: u8 = 71;
+pub(crate) const NOT_LEADER: u8 = 71;
 /// The other replicas of the log refuse this one: its disk is a copy, is older than what it has
 /// acknowledged, or belongs to another ensemble. Starting it again does not help.
-pub const LOG_REFUSED: u8 = 72;
+pub(crate) const LOG_REFUSED: u8 = 72;
 
 /// Why a program ends without having done what it was asked.
 #[derive(Debug, Error)]
 #[error("{text}")]
-pub struct Failure {
+pub(crate) struct Failure {
     text: String,
     status: u8,
 }
 
 impl Failure {
     /// A failure with the general status.
-    pub fn new(text: String) -> Self {
+    pub(crate) fn new(text: String) -> Self {
         Self {
             text,
             status: FAILED,
@@ -33,12 +33,12 @@ impl Failure {
     }
 
     /// A failure with a status of its own.
-    pub fn with_status(text: String, status: u8) -> Self {
+    pub(crate) fn with_status(text: String, status: u8) -> Self {
         Self { text, status }
     }
 
     /// The exit status.
-    pub fn status(&self) -> u8 {
+    pub(crate) fn status(&self) -> u8 {
         self.status
     }
 }

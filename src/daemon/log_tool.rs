@@ -9,27 +9,27 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 /// The name of the agents' key beside a scheduler's log.
-pub const AGENT_KEY: &str = "agent.key";
+pub(crate) const AGENT_KEY: &str = "agent.key";
 
 /// The name of the replicas' key beside a scheduler's log.
-pub const REPLICA_KEY: &str = "replica.key";
+pub(crate) const REPLICA_KEY: &str = "replica.key";
 
 /// The default path of the replicas' key: beside the log's directory.
-pub fn replica_key_beside(log: &Path) -> PathBuf {
+pub(crate) fn replica_key_beside(log: &Path) -> PathBuf {
     log.parent()
         .unwrap_or_else(|| Path::new("/"))
         .join(REPLICA_KEY)
 }
 
 /// The default path of the agents' key: beside the log's directory.
-pub fn agent_key_beside(log: &Path) -> PathBuf {
+pub(crate) fn agent_key_beside(log: &Path) -> PathBuf {
     log.parent()
         .unwrap_or_else(|| Path::new("/"))
         .join(AGENT_KEY)
 }
 
 /// Runs the tool and returns its exit status. A successful `initialize` also makes missing keys.
-pub fn run(args: &[String], out: &mut dyn Write, err: &mut dyn Write) -> u8 {
+pub(crate) fn run(args: &[String], out: &mut dyn Write, err: &mut dyn Write) -> u8 {
     // A replica runs as long as a daemon, so it logs like one.
     if args.first().map(String::as_str) == Some("replica")
         && let Err(error) = logging::start(LevelFilter::Info)

@@ -107,7 +107,7 @@ fn one_line(text: &str, failed: bool) -> String {
 /// # Errors
 ///
 /// If the process cannot make a pipe or a thread.
-pub fn start(level: LevelFilter) -> std::io::Result<()> {
+pub(crate) fn start(level: LevelFilter) -> std::io::Result<()> {
     let (lines, queue) = rt::queue(QUEUE);
     let levels = RwLock::new(vec![
         (String::new(), level),
@@ -249,7 +249,7 @@ impl Lines {
 }
 
 /// Waits until the lines so far are written, for half a second at most.
-pub fn flush() {
+pub(crate) fn flush() {
     let Some(logger) = LOGGER.get() else { return };
     for _ in 0..50 {
         std::thread::sleep(std::time::Duration::from_millis(10));
@@ -262,7 +262,7 @@ pub fn flush() {
 }
 
 /// The levels in force: prefix of the target and level; the empty prefix is the root.
-pub fn levels() -> Vec<(String, LevelFilter)> {
+pub(crate) fn levels() -> Vec<(String, LevelFilter)> {
     let levels = LOGGER
         .get()
         .map(|l| l.levels.read().map(|l| l.clone()).unwrap_or_default());
@@ -270,7 +270,7 @@ pub fn levels() -> Vec<(String, LevelFilter)> {
 }
 
 /// Sets the level of all targets that start with `prefix`; `None` lets the next shorter prefix decide.
-pub fn set_level(prefix: &str, level: Option<LevelFilter>) {
+pub(crate) fn set_level(prefix: &str, level: Option<LevelFilter>) {
     let Some(logger) = LOGGER.get() else { return };
     let mut levels = match logger.levels.write() {
         Ok(levels) => levels,

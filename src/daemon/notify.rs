@@ -27,14 +27,14 @@ const LEADERLESS: Duration = Duration::from_secs(10);
 
 /// The connection to the service manager. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub struct Notifier {
+pub(crate) struct Notifier {
     socket: Option<Arc<(UnixDatagram, SocketAddr)>>,
     watchdog: Option<Duration>,
 }
 
 impl Notifier {
     /// Reads `NOTIFY_SOCKET`, `WATCHDOG_USEC` and `WATCHDOG_PID`.
-    pub fn from_env() -> Self {
+    pub(crate) fn from_env() -> Self {
         let text = |name| std::env::var(name).ok();
         let pid = text("WATCHDOG_PID").and_then(|it| it.parse::<u32>().ok());
         let is_ours = pid.is_none_or(|pid| pid == std::process::id());
@@ -73,17 +73,17 @@ impl Notifier {
     }
 
     /// Reports that the daemon works from now on, with its status for people.
-    pub fn ready(&self, status: &str) {
+    pub(crate) fn ready(&self, status: &str) {
         self.send(&format!("READY=1\nSTATUS={}", one_line(status)));
     }
 
     /// Reports the daemon's status for people.
-    pub fn status(&self, status: &str) {
+    pub(crate) fn status(&self, status: &str) {
         self.send(&format!("STATUS={}", one_line(status)));
     }
 
     /// Reports that the daemon is stopping.
-    pub fn stopping(&self) {
+    pub(crate) fn stopping(&self) {
         self.send("STOPPING=1\nSTATUS=Stopping");
     }
 
@@ -101,7 +101,7 @@ impl Notifier {
     }
 
     /// Reports `status`, and asks for more time until `work` is done.
-    pub async fn during<T>(&self, status: &str, work: impl Future<Output = T>) -> T {
+    pub(crate) async fn during<T>(&self, status: &str, work: impl Future<Output = T>) -> T {
         self.status(status);
         let extend = async {
             loop {
@@ -114,7 +114,7 @@ impl Notifier {
 
     /// Reports on a scheduler until `shutdown`. It is ready once it can do its part or waits for others; only
     /// the turns of its loop feed the watchdog.
-    pub async fn follow(
+    pub(crate) async fn follow(
         self,
         handle: Handle,
         advice: Advice,
@@ -151,7 +151,7 @@ fn one_line(text: &str) -> String {
 
 /// Advice for the operator that the scheduler waits for.
 #[derive(Clone, Debug)]
-pub struct Advice {
+pub(crate) struct Advice {
     /// The path of the log.
     pub log: PathBuf,
     /// The user that the scheduler runs as, unless that is root.
@@ -162,7 +162,7 @@ pub struct Advice {
 
 impl Advice {
     /// Advice for the log at this path and the user of this process.
-    pub fn new(log: PathBuf, has_peers: bool) -> Self {
+    pub(crate) fn new(log: PathBuf, has_peers: bool) -> Self {
         let uid = nix::unistd::Uid::effective();
         let user = nix::unistd::User::from_uid(uid).ok().flatten();
         Self {
@@ -186,7 +186,7 @@ impl Advice {
     }
 
     /// The command that initialises the log.
-    pub fn initialize(&self) -> String {
+    pub(crate) fn initialize(&self) -> String {
         let mut text = String::new();
         if let Some(user) = &self.user {
             write!(text, "sudo -u {user} ").expect("writing to a string cannot fail");

@@ -16,7 +16,7 @@ use std::net::TcpListener;
 /// # Errors
 ///
 /// One line for the person who started it.
-pub fn run(args: &[String], out: &mut dyn Write) -> Result<(), Failure> {
+pub(crate) fn run(args: &[String], out: &mut dyn Write) -> Result<(), Failure> {
     let flags = Values::parse(OBSERVER_FLAGS, args)?;
     if flags.help {
         let purpose = "Shows the tasks of this machine, their processes and their files.";

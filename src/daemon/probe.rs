@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 /// The status that a GET is answered with; `None` without an answer.
-pub fn status(port: u16, path: &str) -> Option<u16> {
+pub(crate) fn status(port: u16, path: &str) -> Option<u16> {
     let second = Duration::from_secs(1);
     let limits = ClientLimits {
         connect_timeout: second,

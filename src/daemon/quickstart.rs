@@ -29,7 +29,7 @@ const STEPS_MAX: u32 = 600;
 /// # Errors
 ///
 /// One line that says what is in the way. Nothing that was started is left running.
-pub fn run(
+pub(crate) fn run(
     args: &[String],
     out: &mut dyn Write,
     signals: &Receiver<Signal>,

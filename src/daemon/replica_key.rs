@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 /// # Errors
 ///
 /// If the key cannot be used, or is missing although there are peers. A lone replica does without one.
-pub fn load(
+pub(crate) fn load(
     flag: Option<&str>,
     log: &Path,
     has_peers: bool,

@@ -49,7 +49,7 @@ const QUEUE: usize = 4096;
 /// # Errors
 ///
 /// One line for the person who started it, and a status for the supervisor.
-pub fn run(args: &[String], out: &mut dyn Write) -> Result<(), Failure> {
+pub(crate) fn run(args: &[String], out: &mut dyn Write) -> Result<(), Failure> {
     let flags = Values::parse(SCHEDULER_FLAGS, args)?;
     if flags.help {
         let purpose =

@@ -16,7 +16,7 @@ use nix::unistd::getppid;
 /// # Errors
 ///
 /// If the system refuses the mask or the descriptor.
-pub fn listen() -> std::io::Result<Receiver<Signal>> {
+pub(crate) fn listen() -> std::io::Result<Receiver<Signal>> {
     listen_also(&[])
 }
 
@@ -25,7 +25,7 @@ pub fn listen() -> std::io::Result<Receiver<Signal>> {
 /// # Errors
 ///
 /// If the system refuses the mask or the descriptor.
-pub fn listen_also(more: &[Signal]) -> std::io::Result<Receiver<Signal>> {
+pub(crate) fn listen_also(more: &[Signal]) -> std::io::Result<Receiver<Signal>> {
     let mut set = SigSet::empty();
     for signal in [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP] {
         set.add(signal);
@@ -53,7 +53,7 @@ pub fn listen_also(more: &[Signal]) -> std::io::Result<Receiver<Signal>> {
 }
 
 /// Asks for SIGTERM when the parent ends. Returns false if it has ended already.
-pub fn follow_parent() -> bool {
+pub(crate) fn follow_parent() -> bool {
     let parent = getppid();
     // The parent may have gone between its spawn of us and this call: then nobody would tell us.
     prctl::set_pdeathsig(Signal::SIGTERM).is_ok() && parent == getppid() && parent.as_raw() != 1

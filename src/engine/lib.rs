@@ -624,7 +624,7 @@ impl Engine {
     }
 
     /// Begins a snapshot of the committed tables, unless one is being taken.
-    pub fn begin_snapshot(&mut self) {
+    pub(crate) fn begin_snapshot(&mut self) {
         if self.is_leading() && self.snapshot.is_none() && self.committed.version() > 0 {
             let attempt = self.context.rng.next_u64();
             let snapshot = Snapshot::new(Arc::clone(&self.committed), attempt);

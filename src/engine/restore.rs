@@ -72,7 +72,7 @@ impl Engine {
     }
 
     /// Whether a recovery is under way or done. Nothing else happens then.
-    pub fn is_restoring(&self) -> bool {
+    pub(crate) fn is_restoring(&self) -> bool {
         self.restoring.is_some()
     }
 

@@ -139,7 +139,7 @@ impl Record {
     ///
     /// DURABILITY: a header, because a task with one is never started again; an end, because the task does not run
     /// any more. What runs does not survive the loss of power anyway.
-    pub fn is_durable(&self) -> bool {
+    pub(crate) fn is_durable(&self) -> bool {
         match self {
             Self::Header(_) => true,
             Self::Process(_) => false,
@@ -189,7 +189,7 @@ pub fn cut_message(message: &str) -> String {
 
 /// Appends records. Those that cannot be written are kept and tried again: a full disk must not end a task.
 #[derive(Debug)]
-pub struct Writer {
+pub(crate) struct Writer {
     file: File,
     /// Where the next record goes: all before it is whole.
     offset: u64,
@@ -205,7 +205,7 @@ impl Writer {
     /// # Errors
     ///
     /// The file cannot be emptied.
-    pub fn create(file: File) -> io::Result<Self> {
+    pub(crate) fn create(file: File) -> io::Result<Self> {
         file.set_len(0)?;
         let mut new = Self {
             file,
@@ -242,13 +242,13 @@ impl Writer {
     }
 
     /// Queues a record.
-    pub fn push(&mut self, record: &Record) {
+    pub(crate) fn push(&mut self, record: &Record) {
         record.encode(&mut self.pending);
         self.must_sync |= record.is_durable();
     }
 
     /// Queues a state in the newest version that feature level `level` allows.
-    pub fn push_state(&mut self, state: TaskRecord, level: u32) {
+    pub(crate) fn push_state(&mut self, state: TaskRecord, level: u32) {
         if level < 2 {
             return self.push(&Record::Task(state));
         }
@@ -260,7 +260,7 @@ impl Writer {
     }
 
     /// Whether something is not written yet.
-    pub fn is_behind(&self) -> bool {
+    pub(crate) fn is_behind(&self) -> bool {
         self.must_sync || !self.pending.is_empty()
     }
 
@@ -269,7 +269,7 @@ impl Writer {
     /// # Errors
     ///
     /// The file cannot be written or synced. Everything is kept for the next call.
-    pub fn flush(&mut self) -> io::Result<()> {
+    pub(crate) fn flush(&mut self) -> io::Result<()> {
         if !self.pending.is_empty() {
             // After an error, a part of it may be there. Readers stop at it, and the next try overwrites it. To cut
             // it off would give the reserved space to whoever has filled the disk.

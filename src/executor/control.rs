@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 pub(super) const COMMAND_BYTES_MAX: usize = 4 << 10;
 
 /// The byte that the executor sends when the checkpoint has grown.
-pub const NUDGE: u8 = b'n';
+pub(crate) const NUDGE: u8 = b'n';
 
 #[derive(Serialize, Deserialize)]
 enum Envelope {

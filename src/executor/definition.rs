@@ -15,7 +15,7 @@ use thiserror::Error;
 
 /// Why an order cannot be run.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum OrderDataError {
+pub(crate) enum OrderDataError {
     /// It is not JSON.
     #[error("executor data is not JSON: {0}")]
     NotJson(String),

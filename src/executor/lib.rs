@@ -27,7 +27,7 @@ mod journal;
 mod listener;
 pub mod log_dirs;
 mod log_file;
-pub mod logger;
+mod logger;
 mod logs;
 pub mod memory;
 mod mesos;

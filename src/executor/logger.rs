@@ -2,7 +2,7 @@
 
 use super::log_file::Rotation;
 use crate::supervise::limits::MB;
-pub use aurora_model::job_data::Destination;
+pub(crate) use aurora_model::job_data::Destination;
 use aurora_model::job_data::{LogMode, LogSettings};
 
 /// The most rotated logs that are kept, whatever a job asks for.

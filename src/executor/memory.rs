@@ -73,7 +73,7 @@ impl MemoryGroup {
     /// # Errors
     ///
     /// They are not there.
-    pub fn open_first(directory: &Path) -> io::Result<Self> {
+    pub(crate) fn open_first(directory: &Path) -> io::Result<Self> {
         let mut new = Self::open(directory)?;
         if let Self::V1 {
             kills, shortages, ..

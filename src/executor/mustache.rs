@@ -10,7 +10,7 @@ const PASSES_MAX: usize = 100;
 
 /// A reference that means nothing here.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum ReferenceError {
+pub(crate) enum ReferenceError {
     /// The text grows without end.
     #[error("references in '{0}' lead to each other")]
     Endless(String),
@@ -21,7 +21,7 @@ pub enum ReferenceError {
 
 /// The values of one task.
 #[derive(Clone, Debug, Default)]
-pub struct Values(pub BTreeMap<String, String>);
+pub(crate) struct Values(pub BTreeMap<String, String>);
 
 impl Values {
     /// Replaces every reference to a value in `text`, inner ones first.
@@ -32,7 +32,7 @@ impl Values {
     /// # Errors
     ///
     /// A reference into one of the two namespaces that has no value.
-    pub fn fill(&self, text: &str) -> Result<String, ReferenceError> {
+    pub(crate) fn fill(&self, text: &str) -> Result<String, ReferenceError> {
         let mut text = text.to_owned();
         for _ in 0..PASSES_MAX {
             let next = template::replace(&text, |name| self.value(name))?;

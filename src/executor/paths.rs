@@ -45,7 +45,7 @@ pub const COMMAND_VARIABLE: &str = "AURORA_COMMAND";
 /// redirect; set by the agent.
 pub const PRIVATE_DIR_VARIABLE: &str = "AURORA_PRIVATE_DIR";
 /// The variables between agent and executor, which no task gets.
-pub const OWN_VARIABLES: [&str; 8] = [
+pub(crate) const OWN_VARIABLES: [&str; 8] = [
     CGROUP_VARIABLE,
     COMMAND_VARIABLE,
     DOORS_VARIABLE,

@@ -49,5 +49,5 @@ mod routes_tests;
 pub use api_service::{ApiCall, ApiService, BoxFuture};
 pub use aurora_api::ApiReply;
 pub use startup::serve_opening;
-pub use state::{HttpState, LogLevels, NoLogLevels, NoTaskPeers, Operator, Source, TaskPeers};
+pub use state::{HttpState, LogLevels, Operator, Source, TaskPeers};
 pub use tide_adapter::serve;

@@ -73,7 +73,7 @@ pub trait TaskPeers: Send + Sync + 'static {
 
 /// No agents.
 #[derive(Clone, Copy, Debug)]
-pub struct NoTaskPeers;
+pub(crate) struct NoTaskPeers;
 
 impl TaskPeers for NoTaskPeers {
     fn call(&self, _: AgentId, _: Vec<u8>, _: Duration) -> Boxed<Result<Vec<u8>, String>> {
@@ -91,7 +91,7 @@ pub trait LogLevels: Send + Sync + 'static {
 
 /// One level for all targets: that of the `log` crate.
 #[derive(Clone, Copy, Debug)]
-pub struct NoLogLevels;
+pub(crate) struct NoLogLevels;
 
 impl LogLevels for NoLogLevels {
     fn levels(&self) -> Vec<(String, log::LevelFilter)> {

@@ -227,7 +227,7 @@ pub fn long_run_key(run: &Run) -> Vec<u8> {
 }
 
 /// Returns the key at which the runs begin that start at `position` or later.
-pub fn runs_from(position: Position) -> Vec<u8> {
+pub(crate) fn runs_from(position: Position) -> Vec<u8> {
     let mut key = Vec::with_capacity(9);
     key.push(b'r');
     key.extend_from_slice(&position.0.to_be_bytes());
@@ -294,7 +294,7 @@ fn decode<'a, T: Deserialize<'a>>(
 /// # Errors
 ///
 /// See [`StoredError`].
-pub fn decode_payload<'a, T: Deserialize<'a>>(
+pub(crate) fn decode_payload<'a, T: Deserialize<'a>>(
     what: &'static str,
     newest: u8,
     payload: &'a [u8],

@@ -7,7 +7,7 @@ use aurora_base::{tagged_enum, tagged_struct};
 use std::sync::Arc;
 
 /// How many of a job's latest runs are remembered.
-pub const CRON_RUNS_KEPT: usize = 20;
+pub(crate) const CRON_RUNS_KEPT: usize = 20;
 
 /// Missed instants are counted up to here.
 pub const MISSED_COUNTED: u32 = 1_000;

@@ -21,7 +21,7 @@ pub fn is_identifier(text: &str) -> bool {
 /// # Errors
 ///
 /// Names the text (cut to a readable length) and the rule.
-pub fn check_identifier(what: &'static str, text: &str) -> Result<(), IdentifierError> {
+pub(crate) fn check_identifier(what: &'static str, text: &str) -> Result<(), IdentifierError> {
     if is_identifier(text) {
         return Ok(());
     }

@@ -25,12 +25,12 @@ pub mod v1;
 pub use agent::{AgentProfile, AgentState, Capabilities, Capability, ObserverPort};
 pub use constraint::{Constraint, ConstraintKind};
 pub use container::{Container, DockerParameter, Image, Volume, VolumeMode};
-pub use cron::{CRON_RUNS_KEPT, CronJob, CronOutcome, CronRun, CronTrigger, MISSED_COUNTED};
+pub use cron::{CronJob, CronOutcome, CronRun, CronTrigger, MISSED_COUNTED};
 pub use event::{Cause, Exit, TaskEvent};
 pub use host::{
     AgentId, AgentSession, Attribute, HostAttributes, MaintenanceMode, MaintenanceRequest,
 };
-pub use identifier::{IdentifierError, check_identifier, is_identifier};
+pub use identifier::{IdentifierError, is_identifier};
 pub use job::{CronCollisionPolicy, JobConfiguration, JobKey};
 pub use launch::{ExecutorSetup, LaunchOrder, TaskReport, TaskState};
 pub use quota::Quota;

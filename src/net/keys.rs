@@ -19,7 +19,7 @@ use thiserror::Error;
 pub const KEY_BYTES: usize = 32;
 
 /// The mode of a key file: its owner writes, its group (the other daemon's) may read.
-pub const KEY_FILE_MODE: u32 = 0o640;
+pub(crate) const KEY_FILE_MODE: u32 = 0o640;
 
 /// Longest key file that is read.
 const FILE_LIMIT: u64 = 256;

@@ -26,5 +26,7 @@ mod throttle;
 pub mod tls;
 pub mod web;
 
-pub use preamble::{PREAMBLE_BYTES, Protocol};
+#[cfg(test)]
+pub(crate) use preamble::PREAMBLE_BYTES;
+pub use preamble::Protocol;
 pub use throttle::Throttle;

@@ -23,10 +23,10 @@ use thiserror::Error;
 const PATTERN: &str = "Noise_NNpsk0_25519_ChaChaPoly_BLAKE2s";
 
 /// Bytes that authentication adds to a message.
-pub const TAG_BYTES: usize = 16;
+pub(crate) const TAG_BYTES: usize = 16;
 
 /// Longest record on the wire, without its length.
-pub const RECORD_BYTES_MAX: usize = 65_535;
+pub(crate) const RECORD_BYTES_MAX: usize = 65_535;
 
 /// Longest handshake message; ours have 48 bytes.
 const HANDSHAKE_BYTES_MAX: usize = 96;
@@ -116,9 +116,9 @@ impl Cipher {
 }
 
 /// The first record number of the dialer's direction; number zero confirmed the handshake.
-pub const DIALER_FIRST: u64 = 1;
+pub(crate) const DIALER_FIRST: u64 = 1;
 /// The first record number of the acceptor's direction.
-pub const ACCEPTOR_FIRST: u64 = 0;
+pub(crate) const ACCEPTOR_FIRST: u64 = 0;
 
 /// Runs the dialer's side: sends the preamble of `protocol` and shows that we hold `key`.
 ///

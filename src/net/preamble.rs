@@ -3,7 +3,7 @@
 use super::keys::KeyKind;
 
 /// Length of every preamble.
-pub const PREAMBLE_BYTES: usize = 16;
+pub(crate) const PREAMBLE_BYTES: usize = 16;
 
 /// Protocols of the port for agents and replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -23,7 +23,7 @@ impl Protocol {
     pub const ALL: [Self; 4] = [Self::Agent, Self::Calls, Self::Control, Self::Replica];
 
     /// The bytes that a dialer sends first. They are part of the Noise prologue as well.
-    pub const fn preamble(self) -> &'static [u8; PREAMBLE_BYTES] {
+    pub(crate) const fn preamble(self) -> &'static [u8; PREAMBLE_BYTES] {
         match self {
             Self::Agent => b"AURORA1 agent  \n",
             Self::Calls => b"AURORA1 calls  \n",
@@ -33,12 +33,12 @@ impl Protocol {
     }
 
     /// Returns the protocol that these bytes name.
-    pub fn from_preamble(bytes: &[u8; PREAMBLE_BYTES]) -> Option<Self> {
+    pub(crate) fn from_preamble(bytes: &[u8; PREAMBLE_BYTES]) -> Option<Self> {
         Self::ALL.into_iter().find(|p| p.preamble() == bytes)
     }
 
     /// Returns the kind of key that it needs.
-    pub const fn key_kind(self) -> KeyKind {
+    pub(crate) const fn key_kind(self) -> KeyKind {
         match self {
             Self::Agent | Self::Calls => KeyKind::Agent,
             Self::Control | Self::Replica => KeyKind::Replica,

@@ -62,7 +62,7 @@ pub struct Configuration {
 
 impl Configuration {
     /// Most members that a configuration may have.
-    pub const MEMBERS_MAX: usize = 15;
+    pub(crate) const MEMBERS_MAX: usize = 15;
 
     /// `seats` with the smallest majority of them as its quorum.
     pub fn majority(

@@ -45,7 +45,7 @@ pub(super) enum Requester {
 
 impl Replica {
     /// Most reads that wait at once: more are refused.
-    pub const READS_MAX: usize = 64 * 1024;
+    pub(crate) const READS_MAX: usize = 64 * 1024;
 
     /// Asks for a read that sees everything acknowledged before this call. [`Effect::ReadReady`]
     /// follows once all of that is learned here, or [`Effect::ReadFailed`] if this replica does not

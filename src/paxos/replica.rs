@@ -165,9 +165,9 @@ pub struct Replica {
 
 impl Replica {
     /// Most entries a coordinator has in flight.
-    pub const IN_FLIGHT_MAX: u64 = 16 * 1024;
+    pub(crate) const IN_FLIGHT_MAX: u64 = 16 * 1024;
     /// Most bytes a coordinator has in flight, give or take one proposal.
-    pub const IN_FLIGHT_BYTES: usize = 32 << 20;
+    pub(crate) const IN_FLIGHT_BYTES: usize = 32 << 20;
 
     /// A replica as its disk describes it. Does nothing until [`Replica::start`].
     pub fn new(recovered: Recovered, options: Options) -> Self {
@@ -499,7 +499,7 @@ impl Replica {
 
     /// Panics on a broken invariant.
     #[doc(hidden)]
-    pub fn check_invariants(&self) {
+    pub(crate) fn check_invariants(&self) {
         self.acceptor.check_invariants();
         assert!(self.seen >= self.acceptor.promised);
         assert!(self.held() <= self.acceptor.learned);

@@ -83,7 +83,7 @@ impl Reference {
     }
 
     /// Whether it names the content, which never changes.
-    pub fn is_digest(&self) -> bool {
+    pub(crate) fn is_digest(&self) -> bool {
         self.version.contains(':')
     }
 

@@ -32,7 +32,7 @@ const SEQUENCE_MAX: u64 = 1 << 62;
 /// # Errors
 ///
 /// If a file is corrupt or cannot be read.
-pub fn verify(store: &Path) -> Result<Option<u64>, StoreError> {
+pub(crate) fn verify(store: &Path) -> Result<Option<u64>, StoreError> {
     verify_files(store).map_err(|(file, error)| {
         let is_refused = advice::is_refusal(&error);
         StoreError {

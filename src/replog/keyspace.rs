@@ -52,7 +52,7 @@ const PAUSE: Duration = Duration::from_millis(2);
 const PROBE_BYTES: usize = 8 << 20;
 
 /// A fjall database.
-pub struct FjallStore {
+pub(crate) struct FjallStore {
     /// The directory of the log, for messages.
     path: PathBuf,
     database: Database,
@@ -121,7 +121,7 @@ impl FjallStore {
     /// # Errors
     ///
     /// If it is in use, corrupt, or cannot be read.
-    pub fn open(path: &Path) -> Result<Self, StoreError> {
+    pub(crate) fn open(path: &Path) -> Result<Self, StoreError> {
         if integrity::verify(path)?.is_some() {
             return Err(StoreError {
                 doing: "opening the database",
@@ -139,7 +139,7 @@ impl FjallStore {
     /// # Errors
     ///
     /// As for [`FjallStore::open`].
-    pub fn open_torn(
+    pub(crate) fn open_torn(
         path: &Path,
         may_cut: impl FnOnce(&Torn) -> bool,
     ) -> Result<(Self, Option<Torn>), StoreError> {

@@ -29,14 +29,14 @@ const REPLICA: &str = "replica";
 const UNFINISHED: &str = ".initializing";
 const ASIDE: &str = "replica.unproven";
 /// The evidence file in a replica directory.
-pub const EVIDENCE: &str = "evidence";
+pub(crate) const EVIDENCE: &str = "evidence";
 const AHEAD: &str = "ahead";
 /// The database in a replica directory.
-pub const STORE: &str = "store";
+pub(crate) const STORE: &str = "store";
 
 /// The content of a path.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum PathContent {
+pub(crate) enum PathContent {
     /// Nothing, or no such path.
     Empty,
     /// Something else than a replica.
@@ -52,7 +52,7 @@ pub enum PathContent {
 /// # Errors
 ///
 /// If it cannot be read.
-pub fn inspect(path: &Path) -> io::Result<PathContent> {
+pub(crate) fn inspect(path: &Path) -> io::Result<PathContent> {
     let entries = match fs::read_dir(path) {
         Ok(entries) => entries,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(PathContent::Empty),
@@ -75,22 +75,22 @@ pub fn inspect(path: &Path) -> io::Result<PathContent> {
 }
 
 /// The directory of the replica in `path`.
-pub fn replica_path(path: &Path) -> PathBuf {
+pub(crate) fn replica_path(path: &Path) -> PathBuf {
     path.join(REPLICA)
 }
 
 /// The directory of the replica that was set aside in `path`.
-pub fn aside_path(path: &Path) -> PathBuf {
+pub(crate) fn aside_path(path: &Path) -> PathBuf {
     path.join(ASIDE)
 }
 
 /// The evidence file of the replica in `path`.
-pub fn evidence_path(path: &Path) -> PathBuf {
+pub(crate) fn evidence_path(path: &Path) -> PathBuf {
     path.join(REPLICA).join(EVIDENCE)
 }
 
 /// The database of the replica in `path`.
-pub fn store_path(path: &Path) -> PathBuf {
+pub(crate) fn store_path(path: &Path) -> PathBuf {
     path.join(REPLICA).join(STORE)
 }
 
@@ -100,7 +100,7 @@ pub fn store_path(path: &Path) -> PathBuf {
 /// # Errors
 ///
 /// If the file system refuses.
-pub fn open_ahead(directory: &Path) -> io::Result<File> {
+pub(crate) fn open_ahead(directory: &Path) -> io::Result<File> {
     let name = directory.join(AHEAD);
     let open = || File::options().read(true).write(true).open(&name);
     match open() {
@@ -175,7 +175,7 @@ fn publish_replica(
 /// # Errors
 ///
 /// See [`InitializeError`].
-pub fn make_joining(path: &Path, me: Member) -> Result<(), InitializeError> {
+pub(crate) fn make_joining(path: &Path, me: Member) -> Result<(), InitializeError> {
     create(path, InitialState::joining(me, false))
 }
 
@@ -187,7 +187,7 @@ pub fn make_joining(path: &Path, me: Member) -> Result<(), InitializeError> {
 /// # Errors
 ///
 /// If the file system refuses. A replica that is half made is not taken for one.
-pub fn set_aside(path: &Path, me: Option<Member>) -> io::Result<PathBuf> {
+pub(crate) fn set_aside(path: &Path, me: Option<Member>) -> io::Result<PathBuf> {
     let owner = fs::metadata(path)?;
     let directory = File::open(path)?;
     let aside = path.join(ASIDE);
@@ -209,7 +209,7 @@ pub fn set_aside(path: &Path, me: Option<Member>) -> io::Result<PathBuf> {
 /// # Errors
 ///
 /// If the file system refuses.
-pub fn restore_aside(path: &Path) -> io::Result<()> {
+pub(crate) fn restore_aside(path: &Path) -> io::Result<()> {
     use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
     let (aside, replica) = (aside_path(path), replica_path(path));
     let flags = RenameFlags::RENAME_EXCHANGE;
@@ -325,7 +325,7 @@ fn publish(draft: &Path, directory: &Path) -> io::Result<()> {
 ///
 /// If the clock is set back, or before 1970, the new log may begin below the old one. If it is far
 /// ahead, the round is limited to what other replicas believe.
-pub fn first_ballot(now: Timestamp) -> Ballot {
+pub(crate) fn first_ballot(now: Timestamp) -> Ballot {
     Ballot {
         round: u64::try_from(now.as_ms())
             .unwrap_or(0)

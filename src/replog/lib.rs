@@ -42,7 +42,7 @@ pub use peer_list::Peers;
 pub use wire::{MemberStatus, Role};
 
 /// Longest entry.
-pub const ENTRY_BYTES_MAX: usize = 16 << 20;
+pub(crate) const ENTRY_BYTES_MAX: usize = 16 << 20;
 
 #[cfg(test)]
 mod tests;

@@ -16,7 +16,7 @@ const SECTOR: usize = 512;
 
 /// The last batch of the newest journal, cut off.
 #[derive(Debug)]
-pub struct Torn {
+pub(crate) struct Torn {
     journal: PathBuf,
     /// The offset of the batch.
     at: usize,
@@ -30,7 +30,7 @@ impl Torn {
     /// # Errors
     ///
     /// If a file cannot be read or written.
-    pub fn cut(
+    pub(crate) fn cut(
         store: &Path,
         offset: Option<u64>,
         may_cut: impl FnOnce(&Self) -> bool,
@@ -59,7 +59,7 @@ impl Torn {
     /// Whether a part of it never reached the disk: unwritten parts of a file read as zeros.
     ///
     /// Any other defect may have come after the sync.
-    pub fn lacks_a_part(&self) -> bool {
+    pub(crate) fn lacks_a_part(&self) -> bool {
         let begins = self.at.next_multiple_of(SECTOR) - self.at;
         let sectors = self.bytes.get(begins..).unwrap_or_default();
         let mut sectors = sectors.chunks_exact(SECTOR);
@@ -67,7 +67,7 @@ impl Torn {
     }
 
     /// The length of the batch.
-    pub fn byte_count(&self) -> usize {
+    pub(crate) fn byte_count(&self) -> usize {
         self.bytes.len()
     }
 
@@ -76,7 +76,7 @@ impl Torn {
     /// # Errors
     ///
     /// If the journal cannot be written, or has changed since the cut.
-    pub fn put_back(&self) -> io::Result<()> {
+    pub(crate) fn put_back(&self) -> io::Result<()> {
         let file = OpenOptions::new().write(true).open(&self.journal)?;
         if file.metadata()?.len() != self.at as u64 {
             return Err(io::Error::other("the database has written to it"));

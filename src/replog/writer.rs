@@ -16,7 +16,7 @@ use std::time::Duration;
 
 /// Records to make durable.
 #[derive(Debug)]
-pub struct Job {
+pub(crate) struct Job {
     /// Returned when they are durable.
     pub ticket: Ticket,
     /// The records.
@@ -27,7 +27,7 @@ pub struct Job {
 
 /// A report of the thread.
 #[derive(Debug)]
-pub enum Done {
+pub(crate) enum Done {
     /// The disk has failed. Nothing more will be written.
     Failed(String),
     /// Every job up to this ticket is durable.
@@ -42,7 +42,7 @@ pub enum Done {
 }
 
 /// Most jobs that wait for the thread. The sender keeps below this.
-pub const JOBS_MAX: usize = 1024;
+pub(crate) const JOBS_MAX: usize = 1024;
 /// Most records made durable by one commit.
 const GROUP_RECORDS: usize = 4096;
 /// No job is added to a commit of so many bytes. A backlog would otherwise be in memory three times, and too long for
@@ -68,7 +68,7 @@ const COMPACT_PART: u64 = 3;
 /// # Errors
 ///
 /// If the system has no thread to give.
-pub fn spawn(
+pub(crate) fn spawn(
     disk: Disk,
     jobs: Receiver<Job>,
     done: Sender<Done>,
@@ -348,7 +348,7 @@ fn tell(done: &Sender<Done>, news: Done) {
 }
 
 /// Waits for a thread of the log to end.
-pub fn join(thread: JoinHandle<()>) {
+pub(crate) fn join(thread: JoinHandle<()>) {
     if thread.join().is_err() {
         log::error!("a thread of the log panicked");
     }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 const BEHIND: usize = 4_096;
 
 /// The changes of one turn of the loop, in their order.
-pub type TaskChanges = Arc<[TaskChange]>;
+pub(crate) type TaskChanges = Arc<[TaskChange]>;
 
 /// The followers.
 #[derive(Debug, Default)]

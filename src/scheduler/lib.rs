@@ -5,9 +5,9 @@
 #![forbid(unsafe_code)]
 
 pub mod backups;
-pub mod changes;
+mod changes;
 pub mod coordinator;
-pub mod handle;
+mod handle;
 mod metrics;
 mod port;
 mod run;

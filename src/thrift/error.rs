@@ -32,14 +32,14 @@ impl ThriftError {
 
     /// The same error, inside the field `name`.
     #[must_use]
-    pub fn in_field(mut self, name: &'static str) -> Self {
+    pub(crate) fn in_field(mut self, name: &'static str) -> Self {
         self.0.path.push(Segment::Field(name));
         self
     }
 
     /// The same error, inside the element `index` of a collection.
     #[must_use]
-    pub fn in_element(mut self, index: usize) -> Self {
+    pub(crate) fn in_element(mut self, index: usize) -> Self {
         self.0.path.push(Segment::Index(index));
         self
     }

@@ -23,9 +23,9 @@ pub mod stream;
 mod value;
 
 pub use error::ThriftError;
-pub use message::{Call, MessageKind, Protocol};
+pub use message::{Call, Protocol};
 pub use service::Request;
-pub use value::{FieldHead, FieldInfo, Input, Kind, MAX_DEPTH, Output, Read, Value};
+pub use value::{FieldHead, FieldInfo, Input, Kind, Output, Read, Value};
 
 #[cfg(test)]
 mod golden_tests;

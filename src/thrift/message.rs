@@ -28,7 +28,7 @@ impl Protocol {
 
 /// The purpose of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MessageKind {
+pub(crate) enum MessageKind {
     /// A call that waits for a reply.
     Call = 1,
     /// The result of a call.
@@ -61,7 +61,7 @@ thrift_struct! {
 
 impl ApplicationException {
     /// `kind` of a method that does not exist.
-    pub const UNKNOWN_METHOD: i32 = 1;
+    pub(crate) const UNKNOWN_METHOD: i32 = 1;
 
     /// The answer to a call of `method`, which does not exist.
     pub fn unknown_method(method: &str) -> Self {

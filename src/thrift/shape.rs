@@ -4,45 +4,50 @@
 //! collection is empty, as in upstream's server.
 
 /// Bool, number: a plain value, always written; unset is the default.
-pub mod plain {
+pub(crate) mod plain {
     use crate::value::{Input, Output, Read, Value};
 
     /// Writes the field.
-    pub fn write<T: Value>(value: &T, id: i16, name: &'static str, out: &mut dyn Output) {
+    pub(crate) fn write<T: Value>(value: &T, id: i16, name: &'static str, out: &mut dyn Output) {
         out.field_begin(id, name, T::KIND);
         value.write(out);
         out.field_end();
     }
 
     /// Reads the value.
-    pub fn read<T: Value>(input: &mut dyn Input) -> Read<T> {
+    pub(crate) fn read<T: Value>(input: &mut dyn Input) -> Read<T> {
         T::read(input)
     }
 
     #[cfg(test)]
-    pub fn sample<T: Value>(rng: &mut aurora_base::rng::Rng) -> T {
+    pub(crate) fn sample<T: Value>(rng: &mut aurora_base::rng::Rng) -> T {
         T::sample(rng)
     }
 }
 
 /// String, enum, struct, union: `Option`, written if set.
-pub mod opt {
+pub(crate) mod opt {
     use crate::value::{Input, Output, Read, Value};
 
     /// Writes the field if it is set.
-    pub fn write<T: Value>(value: &Option<T>, id: i16, name: &'static str, out: &mut dyn Output) {
+    pub(crate) fn write<T: Value>(
+        value: &Option<T>,
+        id: i16,
+        name: &'static str,
+        out: &mut dyn Output,
+    ) {
         if let Some(value) = value {
             super::plain::write(value, id, name, out);
         }
     }
 
     /// Reads the value.
-    pub fn read<T: Value>(input: &mut dyn Input) -> Read<Option<T>> {
+    pub(crate) fn read<T: Value>(input: &mut dyn Input) -> Read<Option<T>> {
         T::read_optional(input)
     }
 
     #[cfg(test)]
-    pub fn sample<T: Value>(rng: &mut aurora_base::rng::Rng) -> Option<T> {
+    pub(crate) fn sample<T: Value>(rng: &mut aurora_base::rng::Rng) -> Option<T> {
         if rng.one_in(3) {
             None
         } else {
@@ -68,16 +73,16 @@ fn write_seq<T: crate::value::Value>(
 }
 
 /// List: `Vec`, always written; unset is empty.
-pub mod list {
+pub(crate) mod list {
     use crate::value::{Input, Kind, Output, Read, Value};
 
     /// Writes the field.
-    pub fn write<T: Value>(values: &[T], id: i16, name: &'static str, out: &mut dyn Output) {
+    pub(crate) fn write<T: Value>(values: &[T], id: i16, name: &'static str, out: &mut dyn Output) {
         super::write_seq(values, Kind::List, (id, name), out);
     }
 
     /// Reads the elements in their order.
-    pub fn read<T: Value>(input: &mut dyn Input) -> Read<Vec<T>> {
+    pub(crate) fn read<T: Value>(input: &mut dyn Input) -> Read<Vec<T>> {
         input.seq_begin(T::KIND)?;
         let mut values = Vec::new();
         while input.seq_next()? {
@@ -89,33 +94,33 @@ pub mod list {
     }
 
     #[cfg(test)]
-    pub fn sample<T: Value>(rng: &mut aurora_base::rng::Rng) -> Vec<T> {
+    pub(crate) fn sample<T: Value>(rng: &mut aurora_base::rng::Rng) -> Vec<T> {
         let most = if rng.one_in(20) { 20 } else { 3 };
         (0..rng.below(most)).map(|_| T::sample(rng)).collect()
     }
 }
 
 /// Set: `Vec` in the order received, always written; unset is empty. Equal members may repeat.
-pub mod set {
+pub(crate) mod set {
     use crate::value::{Kind, Output, Value};
 
-    pub use super::list::read;
+    pub(crate) use super::list::read;
     #[cfg(test)]
-    pub use super::list::sample;
+    pub(crate) use super::list::sample;
 
     /// Writes the field.
-    pub fn write<T: Value>(values: &[T], id: i16, name: &'static str, out: &mut dyn Output) {
+    pub(crate) fn write<T: Value>(values: &[T], id: i16, name: &'static str, out: &mut dyn Output) {
         super::write_seq(values, Kind::Set, (id, name), out);
     }
 }
 
 /// Map from strings: `BTreeMap`, always written; unset is empty.
-pub mod map {
+pub(crate) mod map {
     use crate::value::{Input, Kind, Output, Read, Value};
     use std::collections::BTreeMap;
 
     /// Writes the field.
-    pub fn write<T: Value>(
+    pub(crate) fn write<T: Value>(
         values: &BTreeMap<String, T>,
         id: i16,
         name: &'static str,
@@ -132,7 +137,7 @@ pub mod map {
     }
 
     /// Reads the entries; of equal keys the last counts.
-    pub fn read<T: Value>(input: &mut dyn Input) -> Read<BTreeMap<String, T>> {
+    pub(crate) fn read<T: Value>(input: &mut dyn Input) -> Read<BTreeMap<String, T>> {
         input.map_begin(T::KIND)?;
         let mut values = BTreeMap::new();
         let mut index = 0;
@@ -146,7 +151,7 @@ pub mod map {
     }
 
     #[cfg(test)]
-    pub fn sample<T: Value>(rng: &mut aurora_base::rng::Rng) -> BTreeMap<String, T> {
+    pub(crate) fn sample<T: Value>(rng: &mut aurora_base::rng::Rng) -> BTreeMap<String, T> {
         (0..rng.below(4))
             .map(|_| (String::sample(rng), T::sample(rng)))
             .collect()

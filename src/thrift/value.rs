@@ -10,7 +10,7 @@ use aurora_base::rng::Rng;
 pub type Read<T> = Result<T, ThriftError>;
 
 /// Collections and structs inside each other deeper than this are refused.
-pub const MAX_DEPTH: usize = 64;
+pub(crate) const MAX_DEPTH: usize = 64;
 
 /// The wire types of Thrift, numbered as in the binary protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -306,7 +306,7 @@ impl<T: Value> Value for Box<T> {
 ///
 /// When a described field has another wire type: dropping it quietly, as Apache's generated code does,
 /// could turn "kill these instances" into "kill all".
-pub fn next_field(
+pub(crate) fn next_field(
     input: &mut dyn Input,
     fields: &'static [FieldInfo],
 ) -> Read<Option<&'static FieldInfo>> {

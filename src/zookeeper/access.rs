@@ -12,7 +12,7 @@ const ALL: i32 = 31;
 
 /// How a session identifies itself.
 #[derive(Clone, PartialEq, Eq)]
-pub struct AuthInfo {
+pub(crate) struct AuthInfo {
     pub(super) scheme: String,
     pub(super) credential: String,
 }
@@ -25,7 +25,7 @@ impl fmt::Debug for AuthInfo {
 
 /// What somebody may do with a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Acl {
+pub(crate) struct Acl {
     pub(super) permissions: i32,
     pub(super) scheme: String,
     pub(super) id: String,

@@ -12,7 +12,7 @@
 //! - [`access`] has logins and access lists, [`ensemble`] the servers, [`member`] what upstream writes into a node.
 #![forbid(unsafe_code)]
 
-pub mod access;
+mod access;
 mod connection;
 pub mod ensemble;
 pub mod member;

@@ -19,13 +19,13 @@ use std::process::{Command, Output};
 use std::time::Duration;
 
 /// Nothing in these tests takes longer on a machine that works.
-pub const TIMEOUT: Duration = Duration::from_secs(180);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// A temporary directory. Dropping it kills the processes that use it, then removes it.
-pub struct Directory(pub PathBuf);
+pub(crate) struct Directory(pub PathBuf);
 
 impl Directory {
-    pub fn new(name: &str) -> Self {
+    pub(crate) fn new(name: &str) -> Self {
         Self(fs::canonicalize(temp_dir(name).keep()).unwrap())
     }
 }
@@ -50,7 +50,7 @@ impl Drop for Directory {
 }
 
 /// The executor that cargo built, unless another one is to be tested.
-pub fn executor_path() -> PathBuf {
+pub(crate) fn executor_path() -> PathBuf {
     std::env::var_os("AURORA_TEST_EXECUTOR").map_or_else(
         || PathBuf::from(env!("CARGO_BIN_EXE_aurora-executor")),
         PathBuf::from,
@@ -58,7 +58,7 @@ pub fn executor_path() -> PathBuf {
 }
 
 /// Waits until `check` gives something. What it asks of the system has no event to wait for.
-pub fn until<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> T {
+pub(crate) fn until<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> T {
     let deadline: Instant = clock::now() + TIMEOUT;
     loop {
         if let Some(value) = check() {
@@ -70,7 +70,7 @@ pub fn until<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> T {
 }
 
 /// The processes that the sandbox of a task leads to: by its directory in their environment.
-pub fn processes_of(sandbox: &Path) -> Vec<i32> {
+pub(crate) fn processes_of(sandbox: &Path) -> Vec<i32> {
     let marker = format!("HOME={}", sandbox.display()).into_bytes();
     let is_marked = |pid: i32| {
         let environment = fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
@@ -83,13 +83,13 @@ pub fn processes_of(sandbox: &Path) -> Vec<i32> {
 }
 
 /// A task's directory, with an executor started on it by hand.
-pub struct Task {
+pub(crate) struct Task {
     pub directory: PathBuf,
     flags: Vec<String>,
     control: Option<UnixStream>,
 }
 
-pub fn own_identity() -> Identity {
+pub(crate) fn own_identity() -> Identity {
     Identity {
         user: "tester".to_owned(),
         uid: nix::unistd::getuid().as_raw(),
@@ -117,13 +117,13 @@ fn task_identity() -> Identity {
 }
 
 /// Gives a file that the test created to the default user of tasks.
-pub fn chown_to_task(path: &Path) {
+pub(crate) fn chown_to_task(path: &Path) {
     let Identity { uid, gid, .. } = task_identity();
     chown(path, Some(uid), Some(gid)).unwrap();
 }
 
 impl Task {
-    pub fn prepare(root: &Path, data: &str, change: impl FnOnce(&mut Order)) -> Self {
+    pub(crate) fn prepare(root: &Path, data: &str, change: impl FnOnce(&mut Order)) -> Self {
         let directory = root.join("task");
         fs::create_dir_all(directory.join(paths::SANDBOX)).unwrap();
         let mut order = Order {
@@ -154,16 +154,16 @@ impl Task {
         }
     }
 
-    pub fn start(&mut self) -> Output {
+    pub(crate) fn start(&mut self) -> Output {
         self.start_with("TEST", "1")
     }
 
-    pub fn start_with(&mut self, name: &str, value: &str) -> Output {
+    pub(crate) fn start_with(&mut self, name: &str, value: &str) -> Output {
         self.start_by(&[], name, value)
     }
 
     /// Started by another program, which becomes the executor.
-    pub fn start_by(&mut self, program: &[&str], name: &str, value: &str) -> Output {
+    pub(crate) fn start_by(&mut self, program: &[&str], name: &str, value: &str) -> Output {
         let journal = File::create(self.directory.join(paths::JOURNAL)).unwrap();
         let executor = executor_path();
         let mut words = program.iter().map(OsStr::new).chain([executor.as_os_str()]);
@@ -177,23 +177,23 @@ impl Task {
             .unwrap()
     }
 
-    pub fn run(root: &Path, data: &str, change: impl FnOnce(&mut Order)) -> Self {
+    pub(crate) fn run(root: &Path, data: &str, change: impl FnOnce(&mut Order)) -> Self {
         let mut task = Self::prepare(root, data, change);
         let output = task.start();
         assert!(output.status.success(), "{}", task.journal());
         task
     }
 
-    pub fn journal(&self) -> String {
+    pub(crate) fn journal(&self) -> String {
         fs::read_to_string(self.directory.join(paths::JOURNAL)).unwrap_or_default()
     }
 
-    pub fn records(&self) -> Vec<Record> {
+    pub(crate) fn records(&self) -> Vec<Record> {
         let file = File::open(self.directory.join(paths::CHECKPOINT)).unwrap();
         Tail::default().poll(&file).unwrap()
     }
 
-    pub fn states(&self) -> Vec<TaskRecord> {
+    pub(crate) fn states(&self) -> Vec<TaskRecord> {
         let task = |record| match record {
             Record::Task(task) => Some(task),
             Record::Header(_) | Record::Process(_) => None,
@@ -201,7 +201,7 @@ impl Task {
         self.records().into_iter().filter_map(task).collect()
     }
 
-    pub fn processes(&self) -> Vec<ProcessRecord> {
+    pub(crate) fn processes(&self) -> Vec<ProcessRecord> {
         let process = |record| match record {
             Record::Process(process) => Some(process),
             Record::Header(_) | Record::Task(_) => None,
@@ -209,7 +209,7 @@ impl Task {
         self.records().into_iter().filter_map(process).collect()
     }
 
-    pub fn executor(&self) -> i32 {
+    pub(crate) fn executor(&self) -> i32 {
         match self.records().first() {
             Some(Record::Header(header)) => header.pid,
             other => panic!("{other:?}"),
@@ -217,7 +217,7 @@ impl Task {
     }
 
     /// Waits for a record, woken by the executor's nudges; the end of the stream ends the wait.
-    pub fn wait<T>(&mut self, what: &str, check: impl Fn(&Self) -> Option<T>) -> T {
+    pub(crate) fn wait<T>(&mut self, what: &str, check: impl Fn(&Self) -> Option<T>) -> T {
         let control = match self.control.take() {
             Some(control) => Some(control),
             None => UnixStream::connect(self.directory.join(paths::CONTROL)).ok(),
@@ -242,37 +242,37 @@ impl Task {
         }
     }
 
-    pub fn wait_for(&mut self, state: TaskStateRecord) -> TaskRecord {
+    pub(crate) fn wait_for(&mut self, state: TaskStateRecord) -> TaskRecord {
         self.wait(&format!("{state:?}"), |task| {
             task.states().into_iter().find(|it| it.state == state)
         })
     }
 
-    pub fn wait_for_event(&mut self, process: &str, event: impl Fn(&ProcessEvent) -> bool) {
+    pub(crate) fn wait_for_event(&mut self, process: &str, event: impl Fn(&ProcessEvent) -> bool) {
         self.wait(process, |task| {
             let mut all = task.processes().into_iter();
             all.find(|it| it.process == process && event(&it.event))
         });
     }
 
-    pub fn kill(&mut self) {
+    pub(crate) fn kill(&mut self) {
         let mut stream = UnixStream::connect(self.directory.join(paths::CONTROL)).unwrap();
         stream.write_all(&Control::Kill.encode()).unwrap();
         self.control = Some(stream);
     }
 
-    pub fn sandbox(&self) -> PathBuf {
+    pub(crate) fn sandbox(&self) -> PathBuf {
         self.directory.join(paths::SANDBOX)
     }
 
-    pub fn log(&self, process: &str, run: u32, stream: &str) -> String {
+    pub(crate) fn log(&self, process: &str, run: u32, stream: &str) -> String {
         let path = self
             .sandbox()
             .join(format!(".logs/{process}/{run}/{stream}"));
         String::from_utf8_lossy(&fs::read(path).unwrap()).into_owned()
     }
 
-    pub fn assert_nothing_is_left(&self) {
+    pub(crate) fn assert_nothing_is_left(&self) {
         assert_eq!(processes_of(&self.sandbox()), Vec::<i32>::new());
     }
 }

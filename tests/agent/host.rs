@@ -13,29 +13,29 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-pub struct Agent {
+pub(crate) struct Agent {
     pub host: TaskHost,
     pub reports: async_channel::Receiver<TaskReport>,
     work_dir: PathBuf,
 }
 
-pub fn config(root: &Path) -> HostConfig {
+pub(crate) fn config(root: &Path) -> HostConfig {
     let mut config = HostConfig::new(root.join("work"), executor_path(), "one.example");
     config.kill_wait = Duration::from_secs(5);
     config
 }
 
 /// A user that every machine has and that is not root.
-pub fn role() -> &'static str {
+pub(crate) fn role() -> &'static str {
     "nobody"
 }
 
-pub fn data(cmdline: &str) -> String {
+pub(crate) fn data(cmdline: &str) -> String {
     let cmdline = serde_json::Value::from(cmdline);
     format!(r#"{{"task": {{"processes": [{{"name": "main", "cmdline": {cmdline}}}]}}}}"#)
 }
 
-pub fn order(task: &str, data: &str) -> LaunchOrder {
+pub(crate) fn order(task: &str, data: &str) -> LaunchOrder {
     LaunchOrder {
         task: TaskId::new(task),
         job: JobKey::new(role(), "test", "job").unwrap(),
@@ -45,7 +45,7 @@ pub fn order(task: &str, data: &str) -> LaunchOrder {
 }
 
 impl Agent {
-    pub fn open(config: HostConfig) -> Self {
+    pub(crate) fn open(config: HostConfig) -> Self {
         let work_dir = config.work_dir.clone();
         let (host, reports) = TaskHost::open(config).unwrap();
         Self {
@@ -55,21 +55,21 @@ impl Agent {
         }
     }
 
-    pub fn launch(&self, task: &str, cmdline: &str) -> Result<(), LaunchError> {
+    pub(crate) fn launch(&self, task: &str, cmdline: &str) -> Result<(), LaunchError> {
         rt::block_on(self.host.launch(order(task, &data(cmdline))))
     }
 
-    pub fn kill(&self, task: &str) {
+    pub(crate) fn kill(&self, task: &str) {
         rt::block_on(self.host.kill(&TaskId::new(task))).unwrap();
     }
 
-    pub fn known(&self, task: &str) -> Option<TaskReport> {
+    pub(crate) fn known(&self, task: &str) -> Option<TaskReport> {
         let mut all = self.host.reports().into_iter();
         all.find(|it| it.task.as_str() == task)
     }
 
     /// Waits until the task is in a state, by its reports.
-    pub fn wait(&self, task: &str, state: TaskState) -> TaskReport {
+    pub(crate) fn wait(&self, task: &str, state: TaskState) -> TaskReport {
         let deadline: Instant = clock::now() + TIMEOUT;
         loop {
             if let Some(report) = self.known(task).filter(|it| it.state == state) {
@@ -82,19 +82,19 @@ impl Agent {
         }
     }
 
-    pub fn acknowledge(&self, report: &TaskReport) {
+    pub(crate) fn acknowledge(&self, report: &TaskReport) {
         rt::block_on(self.host.acknowledge(&report.task, report.sequence));
     }
 
-    pub fn directory(&self, task: &str) -> PathBuf {
+    pub(crate) fn directory(&self, task: &str) -> PathBuf {
         self.work_dir.join("tasks").join(task)
     }
 
-    pub fn sandbox(&self, task: &str) -> PathBuf {
+    pub(crate) fn sandbox(&self, task: &str) -> PathBuf {
         self.directory(task).join("sandbox")
     }
 
-    pub fn executor(&self, task: &str) -> i32 {
+    pub(crate) fn executor(&self, task: &str) -> i32 {
         let file = File::open(self.directory(task).join("checkpoint")).unwrap();
         match Tail::default().poll(&file).unwrap().first() {
             Some(Record::Header(header)) => header.pid,
@@ -102,17 +102,17 @@ impl Agent {
         }
     }
 
-    pub fn kill_executor(&self, task: &str) {
+    pub(crate) fn kill_executor(&self, task: &str) {
         kill(Pid::from_raw(self.executor(task)), Signal::SIGKILL).unwrap();
     }
 
-    pub fn reopen(self, config: HostConfig) -> Self {
+    pub(crate) fn reopen(self, config: HostConfig) -> Self {
         drop(self.host);
         drop(self.reports);
         Self::open(config)
     }
 
-    pub fn lines(&self, task: &str, file: &str) -> usize {
+    pub(crate) fn lines(&self, task: &str, file: &str) -> usize {
         let text = fs::read_to_string(self.sandbox(task).join(file)).unwrap_or_default();
         text.lines().count()
     }

@@ -45,7 +45,7 @@ fn follower(path: &Path) -> TcpStream {
 }
 
 /// The median milliseconds until the leader and one of its followers have synced.
-pub fn p50_ms(dir: &Path) -> f64 {
+pub(crate) fn p50_ms(dir: &Path) -> f64 {
     let followers = ["bare1", "bare2"].map(|name| follower(&dir.join(name)));
     let mut sync = syncer(&dir.join("bare0"));
     let (mut answers, mut times) = ([0; 2], Vec::new());

@@ -14,13 +14,13 @@ use std::net::{TcpListener, TcpStream};
 use std::time::Duration;
 
 /// Ports that nobody has.
-pub fn free_ports<const N: usize>() -> [u16; N] {
+pub(crate) fn free_ports<const N: usize>() -> [u16; N] {
     let held: [TcpListener; N] = std::array::from_fn(|_| TcpListener::bind("127.0.0.1:0").unwrap());
     std::array::from_fn(|i| held[i].local_addr().unwrap().port())
 }
 
 /// Status and whole answer; status 0 if there is none.
-pub fn exchange(port: u16, request: &[u8]) -> (u16, Vec<u8>) {
+pub(crate) fn exchange(port: u16, request: &[u8]) -> (u16, Vec<u8>) {
     let answer = || -> std::io::Result<Vec<u8>> {
         let mut stream = TcpStream::connect(("127.0.0.1", port))?;
         stream.set_read_timeout(Some(Duration::from_secs(120)))?;
@@ -35,13 +35,13 @@ pub fn exchange(port: u16, request: &[u8]) -> (u16, Vec<u8>) {
     (status.unwrap_or(0), answer)
 }
 
-pub fn get(port: u16, path: &str) -> (u16, Vec<u8>) {
+pub(crate) fn get(port: u16, path: &str) -> (u16, Vec<u8>) {
     let request = format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
     exchange(port, request.as_bytes())
 }
 
 /// Whether this scheduler acknowledged that it has made the job, now or before.
-pub fn create(port: u16, name: &str, instances: u64, service: bool) -> bool {
+pub(crate) fn create(port: u16, name: &str, instances: u64, service: bool) -> bool {
     let key = job_key(name);
     let config = TaskConfig {
         job: Some(key.clone()),
@@ -74,7 +74,7 @@ pub fn create(port: u16, name: &str, instances: u64, service: bool) -> bool {
 }
 
 /// The key of a job.
-pub fn job_key(name: &str) -> JobKey {
+pub(crate) fn job_key(name: &str) -> JobKey {
     JobKey {
         role: Some("bench".into()),
         environment: Some("prod".into()),
@@ -83,7 +83,7 @@ pub fn job_key(name: &str) -> JobKey {
 }
 
 /// Whether this scheduler acknowledged a request. `name` tells it from others.
-pub fn call(port: u16, name: &str, request: &Request) -> bool {
+pub(crate) fn call(port: u16, name: &str, request: &Request) -> bool {
     const BINARY: &str = "application/vnd.apache.thrift.binary";
     let body = message::encode_call(aurora_thrift::Protocol::Binary, 1, request);
     let mut bytes = format!(

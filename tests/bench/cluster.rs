@@ -8,7 +8,7 @@ use aurora_testkit::{agents, tasks};
 use std::collections::BTreeSet;
 
 /// So many thousandths of a core, megabytes of memory and of disk.
-pub fn amount(milli_cpus: i64, ram_mb: i64, disk_mb: i64) -> Resources {
+pub(crate) fn amount(milli_cpus: i64, ram_mb: i64, disk_mb: i64) -> Resources {
     Resources {
         cpus: MilliCpus(milli_cpus),
         ram_mb,
@@ -19,7 +19,7 @@ pub fn amount(milli_cpus: i64, ram_mb: i64, disk_mb: i64) -> Resources {
 
 /// Machine `number`, which gives `total` and a thousand ports. Two machines share a rack, and racks are
 /// of two zones in turn.
-pub fn offer(number: u64, total: Resources) -> AgentOffer {
+pub(crate) fn offer(number: u64, total: Resources) -> AgentOffer {
     let attribute = |name: &str, value: String| Attribute {
         name: name.to_owned(),
         values: BTreeSet::from([value]),
@@ -45,7 +45,7 @@ pub fn offer(number: u64, total: Resources) -> AgentOffer {
 }
 
 /// A task of job `role/dev/name` that may be preempted.
-pub fn config(role: &str, name: &str, resources: Resources) -> TaskConfig {
+pub(crate) fn config(role: &str, name: &str, resources: Resources) -> TaskConfig {
     TaskConfig {
         tier: Some("preemptible".into()),
         resources,

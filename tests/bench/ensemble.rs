@@ -14,7 +14,7 @@ const SIZE: usize = 3;
 
 /// One scheduler.
 #[derive(Debug)]
-pub struct Member {
+pub(crate) struct Member {
     /// Its port for clients.
     pub http: u16,
     /// Its port for agents and the other members.
@@ -25,7 +25,7 @@ pub struct Member {
 
 /// The schedulers and their disks. All are gone in the end.
 #[derive(Debug)]
-pub struct Ensemble {
+pub(crate) struct Ensemble {
     /// Where disks, keys and the schedulers' logs are.
     pub dir: PathBuf,
     /// The schedulers.
@@ -52,7 +52,7 @@ impl Drop for Ensemble {
 
 impl Ensemble {
     /// Makes the logs and starts all members. `bench` is in the name of the directory.
-    pub fn new(bench: &str) -> Self {
+    pub(crate) fn new(bench: &str) -> Self {
         let dir = temp_dir(bench).keep();
         let ports: [u16; 2 * SIZE] = free_ports();
         let member = |pair: &[u16]| Member {
@@ -83,13 +83,13 @@ impl Ensemble {
     }
 
     /// Where agents dial.
-    pub fn peers(&self) -> Vec<String> {
+    pub(crate) fn peers(&self) -> Vec<String> {
         let peers = self.members.iter().map(|m| format!("127.0.0.1:{}", m.peer));
         peers.collect()
     }
 
     /// Starts a member that does not run.
-    pub fn start(&mut self, index: usize) {
+    pub(crate) fn start(&mut self, index: usize) {
         let member = &self.members[index];
         let log = self.dir.join(format!("{index}.log"));
         let log = fs::File::options().append(true).create(true).open(log);
@@ -121,7 +121,7 @@ impl Ensemble {
     }
 
     /// Waits until one leads.
-    pub fn leader(&self) -> usize {
+    pub(crate) fn leader(&self) -> usize {
         for _ in 0..60_000 {
             let leads = |m: &Member| get(m.http, "/leaderhealth").0 == 200;
             if let Some(leader) = self.members.iter().position(leads) {
@@ -137,7 +137,7 @@ impl Ensemble {
 
     /// Waits until one leads and all others follow it: whoever was started last has replayed the log up to
     /// what the leader wrote of itself. Before that the loss of another one would leave no quorum.
-    pub fn wait_until_whole(&self) {
+    pub(crate) fn wait_until_whole(&self) {
         for _ in 0..6_000 {
             let mut said: Vec<u16> = Vec::new();
             said.extend(self.http_ports().iter().map(|d| get(*d, "/leaderhealth").0));
@@ -151,7 +151,7 @@ impl Ensemble {
     }
 
     /// The ports for clients.
-    pub fn http_ports(&self) -> Vec<u16> {
+    pub(crate) fn http_ports(&self) -> Vec<u16> {
         self.members.iter().map(|m| m.http).collect()
     }
 }

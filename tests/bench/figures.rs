@@ -15,15 +15,15 @@ use std::path::Path;
 use std::time::Instant;
 
 /// A time of the real clock.
-pub type Moment = Instant;
+pub(crate) type Moment = Instant;
 
 /// The real clock.
-pub fn now() -> Moment {
+pub(crate) fn now() -> Moment {
     Instant::now()
 }
 
 /// The value of `--NAME=VALUE` among the arguments, or `default`.
-pub fn argument(name: &str, default: u64) -> u64 {
+pub(crate) fn argument(name: &str, default: u64) -> u64 {
     let prefix = format!("--{name}=");
     let given = std::env::args().find_map(|a| a.strip_prefix(&prefix).map(str::to_owned));
     given.map_or(default, |value| {
@@ -32,7 +32,7 @@ pub fn argument(name: &str, default: u64) -> u64 {
 }
 
 /// The middle one; the mean of the middle two of an even number.
-pub fn median(values: &mut [f64]) -> f64 {
+pub(crate) fn median(values: &mut [f64]) -> f64 {
     assert!(!values.is_empty(), "a median of nothing");
     values.sort_by(f64::total_cmp);
     let middle = values.len() / 2;
@@ -44,14 +44,14 @@ pub fn median(values: &mut [f64]) -> f64 {
 
 /// The figures of one benchmark.
 #[derive(Debug)]
-pub struct Report {
+pub(crate) struct Report {
     bench: &'static str,
     lines: Vec<String>,
 }
 
 impl Report {
     /// A report that begins with the machine's load of the last minute.
-    pub fn new(bench: &'static str) -> Self {
+    pub(crate) fn new(bench: &'static str) -> Self {
         let mut report = Self {
             bench,
             lines: Vec::new(),
@@ -63,7 +63,7 @@ impl Report {
     }
 
     /// Prints a figure and keeps it.
-    pub fn figure(&mut self, name: &str, value: f64, unit: &str) {
+    pub(crate) fn figure(&mut self, name: &str, value: f64, unit: &str) {
         let digits = if value.abs() >= 100.0 { 0 } else { 3 };
         println!("figure {name} {value:.digits$} {unit}");
         self.lines.push(format!(
@@ -72,7 +72,7 @@ impl Report {
     }
 
     /// Writes the figures as JSON.
-    pub fn finish(self) {
+    pub(crate) fn finish(self) {
         let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/bench");
         fs::create_dir_all(&dir).unwrap();
         let json = format!("{{\n{}\n}}\n", self.lines.join(",\n"));

@@ -27,7 +27,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// A temporary directory, under `--dir` if that is given.
-pub fn bench_dir(name: &str) -> TempDir {
+pub(crate) fn bench_dir(name: &str) -> TempDir {
     let given = std::env::args().find_map(|a| a.strip_prefix("--dir=").map(PathBuf::from));
     let parent = given.unwrap_or_else(std::env::temp_dir);
     fs::create_dir_all(&parent).unwrap();
@@ -36,7 +36,7 @@ pub fn bench_dir(name: &str) -> TempDir {
 
 /// Machines that start whatever they are told to at once.
 #[derive(Debug)]
-pub struct Machines {
+pub(crate) struct Machines {
     offers: Vec<AgentOffer>,
     events: async_channel::Sender<DriverEvent>,
     /// Whether they report that tasks run.
@@ -88,7 +88,7 @@ impl Driver for Machines {
 }
 
 /// A scheduler that leads.
-pub struct Live {
+pub(crate) struct Live {
     /// Its services.
     pub api: Arc<Api>,
     /// Its tables and view.
@@ -113,19 +113,24 @@ fn log_options(path: &Path) -> LogOptions {
 }
 
 /// Opens a log alone.
-pub fn open(path: &Path) -> (LogHandle, async_channel::Receiver<LogEvent>) {
+pub(crate) fn open(path: &Path) -> (LogHandle, async_channel::Receiver<LogEvent>) {
     aurora_replog::open(log_options(path), None, Rng::from_os()).unwrap()
 }
 
 impl Live {
     /// Makes a log in `path` and starts on it.
-    pub fn new(path: &Path, engine: EngineOptions, offers: Vec<AgentOffer>, reports: bool) -> Self {
+    pub(crate) fn new(
+        path: &Path,
+        engine: EngineOptions,
+        offers: Vec<AgentOffer>,
+        reports: bool,
+    ) -> Self {
         aurora_replog::initialize(path, &mut Rng::from_os()).unwrap();
         Self::start(path, engine, offers, reports)
     }
 
     /// Starts on a log that is there; returns when it serves and knows its machines.
-    pub fn start(
+    pub(crate) fn start(
         path: &Path,
         engine: EngineOptions,
         offers: Vec<AgentOffer>,
@@ -179,14 +184,14 @@ impl Live {
     }
 
     /// Waits by looking again and again.
-    pub fn wait_until(&self, done: impl Fn(&Self) -> bool) {
+    pub(crate) fn wait_until(&self, done: impl Fn(&Self) -> bool) {
         while !done(self) {
             std::thread::sleep(Duration::from_millis(1));
         }
     }
 
     /// Stops it, and waits until its files are closed.
-    pub fn stop(self) {
+    pub(crate) fn stop(self) {
         self.trigger.fire();
         self.machines.ended.store(true, Ordering::Relaxed);
         rt::block_on(async {
@@ -198,7 +203,7 @@ impl Live {
 }
 
 /// One call as the HTTP port would make it, between bytes and bytes. It must be answered OK.
-pub async fn call(api: &Api, request: Request) -> Response {
+pub(crate) async fn call(api: &Api, request: Request) -> Response {
     let name = request.name();
     let body = message::encode_call(Protocol::Binary, 1, &request);
     let mut reply = api
@@ -221,7 +226,7 @@ pub async fn call(api: &Api, request: Request) -> Response {
 }
 
 /// The median time of a small write with `fdatasync` in `dir`, in milliseconds.
-pub fn probe_ms(dir: &Path) -> f64 {
+pub(crate) fn probe_ms(dir: &Path) -> f64 {
     let mut file = File::create(dir.join("probe")).unwrap();
     let mut times: Vec<f64> = (0..100)
         .map(|_| {
@@ -235,7 +240,7 @@ pub fn probe_ms(dir: &Path) -> f64 {
 }
 
 /// What this process holds of memory, in megabytes.
-pub fn rss_mb() -> f64 {
+pub(crate) fn rss_mb() -> f64 {
     let status = fs::read_to_string("/proc/self/status").unwrap();
     let line = status.lines().find_map(|l| l.strip_prefix("VmRSS:"));
     let kb = line.unwrap().trim().trim_end_matches(" kB");

@@ -33,10 +33,10 @@ mod cluster;
 mod figures;
 mod live;
 mod placement {
-    pub mod attempts;
-    pub mod fill;
-    pub mod slow;
-    pub mod stores;
+    pub(crate) mod attempts;
+    pub(crate) mod fill;
+    pub(crate) mod slow;
+    pub(crate) mod stores;
 }
 mod world;
 

@@ -25,7 +25,7 @@ use std::time::Duration;
 
 /// What all of them have counted.
 #[derive(Debug, Default)]
-pub struct Counts {
+pub(crate) struct Counts {
     /// Tasks that run.
     pub live: AtomicU64,
     /// Reports that the scheduler has stored.
@@ -138,7 +138,7 @@ impl FakeAgent {
 }
 
 /// Starts agents that serve the schedulers at `peers`, whose key is in `dir`.
-pub fn start(peers: &[String], dir: &Path, count: u64, counts: &Arc<Counts>) {
+pub(crate) fn start(peers: &[String], dir: &Path, count: u64, counts: &Arc<Counts>) {
     let key_file = dir.join("agent.key");
     for index in 0..count {
         let puppet = FakeAgent {

@@ -17,7 +17,7 @@ const SERVERS: usize = 3;
 
 /// What can be compared with.
 #[derive(Clone, Copy, Debug)]
-pub enum Store {
+pub(crate) enum Store {
     Etcd,
     ZooKeeper,
 }
@@ -30,7 +30,7 @@ struct Cluster {
 
 impl Store {
     /// Those that are installed; says which are not.
-    pub fn installed() -> Vec<Self> {
+    pub(crate) fn installed() -> Vec<Self> {
         let mut all = Vec::new();
         for (store, file, package) in [
             (Self::Etcd, "/usr/bin/etcd", "etcd-server"),
@@ -50,7 +50,7 @@ impl Store {
         all
     }
 
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Etcd => "etcd",
             Self::ZooKeeper => "zookeeper",
@@ -59,7 +59,7 @@ impl Store {
 
     /// Milliseconds from the SIGKILL of the leader of three servers in `dir` to the first write that one of
     /// the others acknowledges.
-    pub fn kill_to_ack_ms(self, dir: &Path) -> f64 {
+    pub(crate) fn kill_to_ack_ms(self, dir: &Path) -> f64 {
         let mut cluster = self.start(dir);
         let leader = self.leader_of(&cluster);
         let begun = figures::now();
@@ -129,7 +129,13 @@ impl Store {
     }
 
     /// Writes a second of three servers in `dir`, with so many in flight.
-    pub fn writes_per_s(self, dir: &Path, bytes: usize, in_flight: u64, seconds: u64) -> f64 {
+    pub(crate) fn writes_per_s(
+        self,
+        dir: &Path,
+        bytes: usize,
+        in_flight: u64,
+        seconds: u64,
+    ) -> f64 {
         let connections = in_flight.min(CONNECTIONS);
         let window = in_flight / connections;
         self.measure(dir, |cluster| {
@@ -149,7 +155,7 @@ impl Store {
     }
 
     /// Milliseconds of one write after the other, on average, asked of the leader of three servers in `dir`.
-    pub fn write_ms(self, dir: &Path, bytes: usize, seconds: u64) -> f64 {
+    pub(crate) fn write_ms(self, dir: &Path, bytes: usize, seconds: u64) -> f64 {
         self.measure(dir, |cluster| {
             let port = cluster.clients[self.leader_of(cluster)];
             let begun = figures::now();

@@ -22,7 +22,7 @@ use std::time::Duration;
 const NEVER: Duration = Duration::from_secs(1_000_000);
 
 /// An engine and its clock.
-pub struct World {
+pub(crate) struct World {
     /// The engine.
     pub engine: Engine,
     /// The time.
@@ -36,18 +36,18 @@ pub struct World {
 }
 
 /// What upstream's hosts give: 8 cores, 16 GB, 256 GB.
-pub fn host() -> Resources {
+pub(crate) fn host() -> Resources {
     cluster::amount(8_000, 16 << 10, 256 << 10)
 }
 
 /// What upstream's tasks need: 6 cores, 8 GB, 128 GB.
-pub fn task() -> Resources {
+pub(crate) fn task() -> Resources {
     cluster::amount(6_000, 8 << 10, 128 << 10)
 }
 
 impl World {
     /// So many of upstream's hosts. An attempt places up to `batch` tasks.
-    pub fn new(hosts: u64, batch: usize) -> Self {
+    pub(crate) fn new(hosts: u64, batch: usize) -> Self {
         let options = EngineOptions {
             max_tasks_per_job: u32::MAX,
             max_tasks_per_attempt: batch,
@@ -84,7 +84,7 @@ impl World {
     }
 
     /// Does what is due, proposes it, and lets it be learned; `false` if there was nothing.
-    pub fn turn(&mut self) -> bool {
+    pub(crate) fn turn(&mut self) -> bool {
         self.propose();
         let any = !self.under_way.is_empty();
         self.learn_all();
@@ -92,7 +92,7 @@ impl World {
     }
 
     /// Does what is due and proposes it.
-    pub fn propose(&mut self) {
+    pub(crate) fn propose(&mut self) {
         self.engine.handle_timeout(self.now);
         self.engine.seal();
         self.collect();
@@ -108,7 +108,7 @@ impl World {
     }
 
     /// Lets be learned what is on its way, each entry when its time has come.
-    pub fn learn_all(&mut self) {
+    pub(crate) fn learn_all(&mut self) {
         while let Some((due, ticket, payload)) = self.under_way.pop_front() {
             if !self.latency.is_zero() {
                 std::thread::sleep(due.saturating_duration_since(figures::now()));
@@ -122,23 +122,23 @@ impl World {
     }
 
     /// Turns until there is nothing more to do now.
-    pub fn settle(&mut self) {
+    pub(crate) fn settle(&mut self) {
         while self.turn() {}
     }
 
     /// Lets time pass.
-    pub fn pass(&mut self, time: Duration) {
+    pub(crate) fn pass(&mut self, time: Duration) {
         self.now.mono = self.now.mono + time;
         self.now.wall = self.now.wall + time;
     }
 
     /// Asks for something.
-    pub fn command(&mut self, command: &Command) {
+    pub(crate) fn command(&mut self, command: &Command) {
         self.engine.handle_command(self.now, 1, None, command);
     }
 
     /// A machine tells of a task.
-    pub fn report(&mut self, agent: &AgentId, task: &TaskId, state: TaskState) {
+    pub(crate) fn report(&mut self, agent: &AgentId, task: &TaskId, state: TaskState) {
         self.reports += 1;
         let report = tasks::report(task.clone(), self.reports, state, self.now.wall);
         let agent = agent.clone();
@@ -147,7 +147,7 @@ impl World {
     }
 
     /// Makes a job and places what there is room for.
-    pub fn place(&mut self, config: TaskConfig, instances: u64) {
+    pub(crate) fn place(&mut self, config: TaskConfig, instances: u64) {
         self.command(&create(config, instances));
         let mut before = -1;
         loop {
@@ -162,7 +162,7 @@ impl World {
     }
 
     /// Quota without end for the benchmarks' role.
-    pub fn allow(&mut self) {
+    pub(crate) fn allow(&mut self) {
         let quota = cluster::amount(i64::MAX / 4, i64::MAX / 4, i64::MAX / 4);
         let role = "jmh".to_owned();
         self.command(&Command::Admin(AdminCommand::SetQuota { role, quota }));
@@ -170,13 +170,13 @@ impl World {
     }
 
     /// One of the engine's counters.
-    pub fn counter(&self, name: &str) -> i64 {
+    pub(crate) fn counter(&self, name: &str) -> i64 {
         self.engine.view().counters.get(name).copied().unwrap_or(0)
     }
 }
 
 /// The command that makes a job.
-pub fn create(config: TaskConfig, instances: u64) -> Command {
+pub(crate) fn create(config: TaskConfig, instances: u64) -> Command {
     Command::CreateJob {
         job: JobConfiguration {
             key: config.job.clone(),

@@ -19,7 +19,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 /// A failure in place of the next answer.
 #[derive(Clone, Debug)]
-pub enum Fault {
+pub(crate) enum Fault {
     /// This HTTP answer, without a body.
     Http(String),
     /// The connection is closed after the call was carried out.
@@ -30,7 +30,7 @@ pub enum Fault {
 
 /// The scheduler's tasks, and the failures that it plays.
 #[derive(Default)]
-pub struct State {
+pub(crate) struct State {
     pub tasks: Vec<ScheduledTask>,
     /// The calls, by name, with the ids that they carried.
     pub calls: Vec<(String, Option<String>)>,
@@ -62,14 +62,14 @@ pub struct State {
 }
 
 /// The scheduler, stopped when dropped.
-pub struct Fake {
+pub(crate) struct Fake {
     pub address: SocketAddr,
     state: Arc<Mutex<State>>,
 }
 
 impl Fake {
     /// Starts to listen.
-    pub fn start() -> Self {
+    pub(crate) fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         let state = Arc::new(Mutex::new(State {
@@ -87,17 +87,17 @@ impl Fake {
     }
 
     /// Locks the state.
-    pub fn state(&self) -> MutexGuard<'_, State> {
+    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap()
     }
 
     /// Makes the next call of `method` fail.
-    pub fn spoil(&self, method: &'static str, mishap: Fault) {
+    pub(crate) fn spoil(&self, method: &'static str, mishap: Fault) {
         self.state().mishaps.push_back((method, mishap));
     }
 
     /// The names of the calls so far.
-    pub fn calls(&self) -> Vec<String> {
+    pub(crate) fn calls(&self) -> Vec<String> {
         self.state()
             .calls
             .iter()
@@ -106,7 +106,7 @@ impl Fake {
     }
 
     /// Puts `count` running instances of a job there.
-    pub fn put(&self, role: &str, name: &str, count: i32) {
+    pub(crate) fn put(&self, role: &str, name: &str, count: i32) {
         let key = JobKey {
             role: Some(role.to_owned()),
             environment: Some("prod".to_owned()),

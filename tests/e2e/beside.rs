@@ -225,7 +225,7 @@ fn commands_and_copies_work_beside_the_processes_of_a_task() {
 }
 
 /// A shell on a terminal: of its size, with its keys, and with the exit status of the shell.
-pub fn talk_on_a_terminal(world: &World, place: &str) {
+pub(crate) fn talk_on_a_terminal(world: &World, place: &str) {
     let size = Winsize {
         ws_row: 33,
         ws_col: 77,

@@ -28,7 +28,7 @@ enum Known {
     Open,
 }
 
-pub struct Job {
+pub(crate) struct Job {
     name: String,
     /// The request that created it, if it had a request id.
     request: Option<Request>,
@@ -44,19 +44,19 @@ fn tell(what: &str, judge: &Path) -> String {
     format!("printf '%-127s\\n' \"{what} {{{{thermos.task_id}}}} $$\" >> {file}")
 }
 
-pub fn service_line(judge: &Path) -> String {
+pub(crate) fn service_line(judge: &Path) -> String {
     format!("{}; exec sleep 86400", tell("start", judge))
 }
 
-pub fn batch_line(judge: &Path) -> String {
+pub(crate) fn batch_line(judge: &Path) -> String {
     let (start, end) = (tell("start", judge), tell("end", judge));
     format!("{start}; sleep 0.2; {end}")
 }
 
 /// The record: process ids by task id, for starts and for ends.
-pub type Lines = BTreeMap<String, Vec<u32>>;
+pub(crate) type Lines = BTreeMap<String, Vec<u32>>;
 
-pub fn verdict(judge: &Path) -> (Lines, Lines) {
+pub(crate) fn verdict(judge: &Path) -> (Lines, Lines) {
     let (mut starts, mut ends) = (Lines::new(), Lines::new());
     for line in fs::read_to_string(judge).unwrap_or_default().lines() {
         let parts: Vec<&str> = line.trim_end().split(' ').collect();
@@ -77,7 +77,7 @@ pub fn verdict(judge: &Path) -> (Lines, Lines) {
 }
 
 /// Repeats a call until its outcome is known, which a request id makes safe.
-pub fn insist(world: &World, request: &Request, id: &str) {
+pub(crate) fn insist(world: &World, request: &Request, id: &str) {
     wait("an answer to a repeated request", || {
         match call(world, request, Some(id)) {
             Outcome::Answered(response) if is_transient(&response) => false,
@@ -92,7 +92,7 @@ pub fn insist(world: &World, request: &Request, id: &str) {
 }
 
 /// Stops the loader when dropped, as a failed test would otherwise wait for its thread.
-pub struct Stopping<'a>(pub &'a AtomicBool);
+pub(crate) struct Stopping<'a>(pub &'a AtomicBool);
 
 impl Drop for Stopping<'_> {
     fn drop(&mut self) {
@@ -101,7 +101,7 @@ impl Drop for Stopping<'_> {
 }
 
 /// Creates and kills jobs until told to stop.
-pub fn load(world: &World, judge: &Path, round: usize, stop: &AtomicBool) -> Vec<Job> {
+pub(crate) fn load(world: &World, judge: &Path, round: usize, stop: &AtomicBool) -> Vec<Job> {
     let mut rng = Rng::from_seed(round as u64);
     let mut jobs: Vec<Job> = Vec::new();
     for number in 0.. {
@@ -183,7 +183,7 @@ fn rounds() -> usize {
 }
 
 /// The file holds a whole number of lines of both kinds by the time it is looked at.
-pub fn steady_tasks(world: &World) -> Option<Vec<ScheduledTask>> {
+pub(crate) fn steady_tasks(world: &World) -> Option<Vec<ScheduledTask>> {
     let all = tasks(world)?;
     Some(all.into_iter().filter(|t| job_of(t) == "steady").collect())
 }
@@ -253,7 +253,7 @@ fn nothing_acknowledged_is_lost_and_nothing_runs_twice() {
 /// Repeats old requests. Each must get its first answer, and nothing may be done again.
 ///
 /// The jobs that were killed since would be created anew by a scheduler that has forgotten.
-pub fn repeat_everything(world: &World, jobs: &[Job]) {
+pub(crate) fn repeat_everything(world: &World, jobs: &[Job]) {
     let ids = || {
         let all = tasks_at_last(world);
         all.iter().map(id_of).collect::<BTreeSet<String>>()
@@ -267,7 +267,7 @@ pub fn repeat_everything(world: &World, jobs: &[Job]) {
     assert_eq!(ids(), before, "a repeated request was carried out again");
 }
 
-pub fn judge_the_end(world: &World, judge: &Path, jobs: &[Job], before: &Lines) {
+pub(crate) fn judge_the_end(world: &World, judge: &Path, jobs: &[Job], before: &Lines) {
     let mut last = String::new();
     let settled = |last: &mut String| {
         let Some(all) = tasks(world) else {
@@ -388,7 +388,7 @@ fn difference(all: &[ScheduledTask], jobs: &[Job], judge: &Path) -> String {
 }
 
 /// Whether this process is one of our services.
-pub fn is_sleeping(pid: u32) -> bool {
+pub(crate) fn is_sleeping(pid: u32) -> bool {
     let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
     line.starts_with(b"sleep\x0086400")
 }

@@ -13,7 +13,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 /// A scheduler and an agent for jobs with containers.
-pub fn world(name: &str, engine: &Engine, scheduler: &[&str], agent: &[&str]) -> World {
+pub(crate) fn world(name: &str, engine: &Engine, scheduler: &[&str], agent: &[&str]) -> World {
     let mut world = World::new(name);
     let own = |all: &[&str]| all.iter().map(|it| (*it).to_owned()).collect::<Vec<_>>();
     let mut args = own(scheduler);
@@ -28,7 +28,7 @@ pub fn world(name: &str, engine: &Engine, scheduler: &[&str], agent: &[&str]) ->
 
 /// Writes a job file with one job for each container, and returns its path. The jobs belong to a user whom every
 /// machine has, and who is not root.
-pub fn job_file(world: &World, cmdline: &str, jobs: &[(&str, &str)]) -> PathBuf {
+pub(crate) fn job_file(world: &World, cmdline: &str, jobs: &[(&str, &str)]) -> PathBuf {
     let mut file = format!(
         "work = Process(name='work', cmdline={cmdline:?})\n\
          task = Task(processes=[work], resources=Resources(cpu=0.1, ram=16*MB, disk=16*MB))\n\
@@ -46,14 +46,14 @@ pub fn job_file(world: &World, cmdline: &str, jobs: &[(&str, &str)]) -> PathBuf 
     path
 }
 
-pub fn create(world: &World, file: &Path, name: &str) -> String {
+pub(crate) fn create(world: &World, file: &Path, name: &str) -> String {
     let key = format!("local/nobody/devel/{name}");
     let output = world.client(&["job", "create", &key, &file.display().to_string()]);
     text(&output)
 }
 
 /// Waits until the task of a job has ended.
-pub fn ended(world: &World, name: &str) -> ScheduledTask {
+pub(crate) fn ended(world: &World, name: &str) -> ScheduledTask {
     let mut found = None;
     wait(&format!("the end of {name}"), || {
         let all = tasks_at_last(world).into_iter();
@@ -66,12 +66,12 @@ pub fn ended(world: &World, name: &str) -> ScheduledTask {
     found.unwrap()
 }
 
-pub fn last_words(task: &ScheduledTask) -> String {
+pub(crate) fn last_words(task: &ScheduledTask) -> String {
     let last = task.task_events.last().unwrap();
     last.message.clone().unwrap_or_default()
 }
 
-pub fn output(world: &World, task: &ScheduledTask) -> String {
+pub(crate) fn output(world: &World, task: &ScheduledTask) -> String {
     let sandbox = world.path("agent/tasks").join(id_of(task)).join("sandbox");
     let log =
         |name| fs::read_to_string(sandbox.join(".logs/work/0").join(name)).unwrap_or_default();
@@ -138,7 +138,7 @@ fn a_job_does_the_same_on_the_machine_in_docker_and_in_an_image_without_docker()
 }
 
 /// Creates a job whose one task sleeps, and waits until it runs. Returns the key of the task.
-pub fn sleeping(world: &World, file: &Path, name: &str) -> String {
+pub(crate) fn sleeping(world: &World, file: &Path, name: &str) -> String {
     let key = format!("local/nobody/devel/{name}");
     let file = file.display().to_string();
     let created = world.client(&["job", "create", "--wait-until=RUNNING", &key, &file]);

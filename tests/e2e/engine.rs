@@ -28,7 +28,7 @@ fn find(program: &str) -> Option<PathBuf> {
 }
 
 /// An engine and a registry that end with the test.
-pub struct Engine {
+pub(crate) struct Engine {
     pub dir: PathBuf,
     /// Name and tag of the image, as the registry has it.
     pub image: (String, String),
@@ -59,7 +59,7 @@ fn is_podman() -> bool {
 }
 
 /// Starts both, or says why it cannot.
-pub fn start(name: &str) -> Option<Engine> {
+pub(crate) fn start(name: &str) -> Option<Engine> {
     let daemon = if is_podman() { "podman" } else { "dockerd" };
     let programs = [daemon, "docker", "docker-registry", "busybox"];
     let missing: Vec<&str> = programs
@@ -99,12 +99,12 @@ pub fn start(name: &str) -> Option<Engine> {
 }
 
 impl Engine {
-    pub fn socket(&self) -> PathBuf {
+    pub(crate) fn socket(&self) -> PathBuf {
         self.dir.join("docker.sock")
     }
 
     /// The image's whole name.
-    pub fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         format!("{}:{}", self.image.0, self.image.1)
     }
 
@@ -136,7 +136,7 @@ impl Engine {
     }
 
     /// Starts the engine, again after it was killed.
-    pub fn start_daemon(&mut self) {
+    pub(crate) fn start_daemon(&mut self) {
         let place = |name: &str| self.dir.join(name).display().to_string();
         if is_podman() {
             let (config, registries) = (place("containers.conf"), place("registries.conf"));
@@ -184,7 +184,7 @@ impl Engine {
     }
 
     /// SIGKILL, and waits until it is gone. Its containers run on.
-    pub fn kill_daemon(&mut self) {
+    pub(crate) fn kill_daemon(&mut self) {
         if let Some(mut child) = self.daemon.take() {
             child.kill().unwrap();
             child.wait().unwrap();
@@ -207,7 +207,7 @@ impl Engine {
         });
     }
 
-    pub fn try_docker(&self, args: &[&str]) -> Output {
+    pub(crate) fn try_docker(&self, args: &[&str]) -> Output {
         Command::new(find("docker").unwrap())
             .env("DOCKER_HOST", format!("unix://{}", self.socket().display()))
             .env("DOCKER_CONFIG", &self.dir)
@@ -218,7 +218,7 @@ impl Engine {
     }
 
     /// Runs the `docker` program, and returns what it says.
-    pub fn docker(&self, args: &[&str]) -> String {
+    pub(crate) fn docker(&self, args: &[&str]) -> String {
         let output = self.try_docker(args);
         let said = crate::world::text(&output);
         assert!(output.status.success(), "docker {args:?}: {said}");
@@ -290,7 +290,7 @@ impl Engine {
 
     /// Puts the same image into the registry with its layer compressed by zstd, which this engine cannot do. Returns
     /// its tag.
-    pub fn push_zstd(&self) -> &'static str {
+    pub(crate) fn push_zstd(&self) -> &'static str {
         let archive = fs::read(self.dir.join("root.tar")).unwrap();
         let layer = compress_to_vec(archive.as_slice(), CompressionLevel::Fastest);
         let config = br#"{"architecture":"amd64","os":"linux","config":{"Env":["KIND=image"]}}"#;
@@ -299,7 +299,7 @@ impl Engine {
     }
 
     /// Pushes the image with an additional uncompressed layer and its own configuration.
-    pub fn push_with_layer(&self, tag: &str, layer: &[u8], config: &Value) {
+    pub(crate) fn push_with_layer(&self, tag: &str, layer: &[u8], config: &Value) {
         let base = fs::read(self.dir.join("root.tar")).unwrap();
         let layers = [base.as_slice(), layer];
         let digests = layers.map(|it| format!("sha256:{:x}", Sha256::digest(it)));
@@ -332,7 +332,7 @@ impl Engine {
     }
 
     /// Gives the image's tag to another image.
-    pub fn move_tag(&self) {
+    pub(crate) fn move_tag(&self) {
         let archive = self.dir.join("root.tar").display().to_string();
         let change = "--change=ENV KIND=another";
         self.docker(&["import", change, &archive, &self.name()]);
@@ -340,7 +340,7 @@ impl Engine {
     }
 
     /// The containers of tasks that the engine has, running or not.
-    pub fn containers(&self) -> Vec<String> {
+    pub(crate) fn containers(&self) -> Vec<String> {
         let said = self.docker(&["ps", "--all", "--format", "{{.Names}}"]);
         said.lines().map(str::to_owned).collect()
     }

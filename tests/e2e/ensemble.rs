@@ -20,7 +20,7 @@ use std::time::Duration;
 const SIZE: usize = 3;
 
 /// One of the schedulers.
-pub struct Member {
+pub(crate) struct Member {
     pub http: u16,
     pub peer: u16,
     /// Its flags: the replicas (none: the flag is left out) and the quorum.
@@ -34,7 +34,7 @@ pub struct Member {
 }
 
 /// All of them, with the world in which they live.
-pub struct Ensemble {
+pub(crate) struct Ensemble {
     pub world: World,
     pub members: Vec<Member>,
     /// Flags of every scheduler.
@@ -45,7 +45,7 @@ pub struct Ensemble {
 
 impl Ensemble {
     /// Initialised logs, and nothing running.
-    pub fn new(name: &str) -> Self {
+    pub(crate) fn new(name: &str) -> Self {
         let ensemble = Self::of(name, &free_ports::<{ 2 * SIZE }>());
         for index in 0..SIZE {
             ensemble.initialize(index);
@@ -54,7 +54,7 @@ impl Ensemble {
     }
 
     /// Two ports for each, no logs, and nothing running.
-    pub fn of(name: &str, ports: &[u16]) -> Self {
+    pub(crate) fn of(name: &str, ports: &[u16]) -> Self {
         let mut world = World::uninitialised(name);
         let size = ports.len() / 2;
         let members: Vec<Member> = ports
@@ -78,27 +78,27 @@ impl Ensemble {
         }
     }
 
-    pub fn initialize(&self, index: usize) {
+    pub(crate) fn initialize(&self, index: usize) {
         let path = format!("--path={}", self.disk(index).display());
         let out = self.world.log_tool(&["initialize", &path]);
         assert!(out.status.success(), "initialize: {}", text(&out));
     }
 
-    pub fn disk(&self, index: usize) -> PathBuf {
+    pub(crate) fn disk(&self, index: usize) -> PathBuf {
         self.world.path(&format!("db{index}"))
     }
 
     /// The port for the log's tools.
-    pub fn peer(&self, index: usize) -> u16 {
+    pub(crate) fn peer(&self, index: usize) -> u16 {
         self.members[index].peer
     }
 
     /// As the peers of `index` and its tools name it.
-    pub fn address(&self, index: usize) -> String {
+    pub(crate) fn address(&self, index: usize) -> String {
         format!("127.0.0.1:{}", self.members[index].peer)
     }
 
-    pub fn start(&mut self, index: usize) {
+    pub(crate) fn start(&mut self, index: usize) {
         assert!(self.members[index].child.is_none(), "it runs already");
         let member = &self.members[index];
         let mut args = self.world.scheduler_args();
@@ -130,7 +130,7 @@ impl Ensemble {
         self.members[index].child = Some(child);
     }
 
-    pub fn start_all(&mut self) {
+    pub(crate) fn start_all(&mut self) {
         for index in 0..SIZE {
             self.start(index);
         }
@@ -138,7 +138,7 @@ impl Ensemble {
     }
 
     /// An agent that knows all schedulers.
-    pub fn start_agent(&mut self) {
+    pub(crate) fn start_agent(&mut self) {
         let peers = self.members.iter();
         let peers = peers.map(|m| format!("{}:{}", self.peer_ip, m.peer));
         let scheduler = format!("-scheduler={}", peers.collect::<Vec<_>>().join(","));
@@ -151,12 +151,12 @@ impl Ensemble {
     }
 
     /// The scheduler that claims to lead.
-    pub fn leader(&self) -> Option<usize> {
+    pub(crate) fn leader(&self) -> Option<usize> {
         let leads = |m: &Member| m.child.is_some() && status(m.http, "/leaderhealth") == Some(200);
         self.members.iter().position(leads)
     }
 
-    pub fn wait_for_leader(&self) -> usize {
+    pub(crate) fn wait_for_leader(&self) -> usize {
         let mut leader = None;
         wait("a leader", || {
             leader = self.leader();
@@ -166,20 +166,20 @@ impl Ensemble {
     }
 
     /// SIGKILL, and waits until it is gone.
-    pub fn kill(&mut self, index: usize) {
+    pub(crate) fn kill(&mut self, index: usize) {
         if let Some(mut child) = self.members[index].child.take() {
             child.kill().unwrap();
             child.wait().unwrap();
         }
     }
 
-    pub fn signal(&self, index: usize, signal: Signal) {
+    pub(crate) fn signal(&self, index: usize, signal: Signal) {
         let child = self.members[index].child.as_ref().unwrap();
         kill(Pid::from_raw(i32::try_from(child.id()).unwrap()), signal).unwrap();
     }
 
     /// Waits until a scheduler has ended, and returns its exit status.
-    pub fn join(&mut self, index: usize) -> i32 {
+    pub(crate) fn join(&mut self, index: usize) -> i32 {
         let mut child = self.members[index].child.take().unwrap();
         wait("the scheduler to end", || {
             child.try_wait().unwrap().is_some()
@@ -188,12 +188,12 @@ impl Ensemble {
     }
 
     /// Whether every scheduler has a seat in the ensemble, votes, and is heard: another disk may be lost.
-    pub fn all_vote(&self) -> bool {
+    pub(crate) fn all_vote(&self) -> bool {
         self.votes(SIZE)
     }
 
     /// Whether the ensemble has so many members, all of which vote and are heard.
-    pub fn votes(&self, size: usize) -> bool {
+    pub(crate) fn votes(&self, size: usize) -> bool {
         let Some(leader) = self.leader() else {
             return false;
         };
@@ -236,13 +236,13 @@ impl Drop for Ensemble {
     }
 }
 
-pub fn page(port: u16, path: &str) -> Option<String> {
+pub(crate) fn page(port: u16, path: &str) -> Option<String> {
     let request = format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
     let (_, _, body) = exchange(port, request.as_bytes()).ok()?;
     Some(String::from_utf8_lossy(&body).into_owned())
 }
 
-pub fn status(port: u16, path: &str) -> Option<u16> {
+pub(crate) fn status(port: u16, path: &str) -> Option<u16> {
     let request = format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
     exchange(port, request.as_bytes())
         .ok()
@@ -258,7 +258,7 @@ fn rounds() -> usize {
 }
 
 /// Makes the steady job, whose tasks must not notice anything.
-pub fn begin(ensemble: &Ensemble, judge: &Path) -> crate::chaos::Lines {
+pub(crate) fn begin(ensemble: &Ensemble, judge: &Path) -> crate::chaos::Lines {
     let world = &ensemble.world;
     insist(
         world,

@@ -6,7 +6,7 @@ use aurora_thrift::service::{CreateJob, GetTasksStatus, KillTasks, Request};
 use aurora_thrift::{Protocol, message};
 
 /// The outcome of a call.
-pub enum Outcome {
+pub(crate) enum Outcome {
     /// The scheduler answered.
     Answered(Box<Response>),
     /// The connection ended without an answer, so that the outcome is unknown.
@@ -16,7 +16,7 @@ pub enum Outcome {
 const BINARY: &str = "application/vnd.apache.thrift.binary";
 
 /// Calls once, with a request id if there is one.
-pub fn call(world: &World, request: &Request, id: Option<&str>) -> Outcome {
+pub(crate) fn call(world: &World, request: &Request, id: Option<&str>) -> Outcome {
     let body = message::encode_call(Protocol::Binary, 7, request);
     let mut headers = vec![("Content-Type", BINARY), ("Accept", BINARY)];
     if let Some(id) = id {
@@ -36,15 +36,15 @@ pub fn call(world: &World, request: &Request, id: Option<&str>) -> Outcome {
     Outcome::Answered(Box::new(reply.outcome.unwrap()))
 }
 
-pub fn is_ok(response: &Response) -> bool {
+pub(crate) fn is_ok(response: &Response) -> bool {
     response.response_code == Some(ResponseCode::Ok)
 }
 
-pub fn is_transient(response: &Response) -> bool {
+pub(crate) fn is_transient(response: &Response) -> bool {
     response.response_code == Some(ResponseCode::ErrorTransient)
 }
 
-pub fn key(name: &str) -> JobKey {
+pub(crate) fn key(name: &str) -> JobKey {
     JobKey {
         role: Some(role()),
         environment: Some("devel".into()),
@@ -53,7 +53,7 @@ pub fn key(name: &str) -> JobKey {
 }
 
 /// A job of one process.
-pub fn create(name: &str, instances: i32, service: bool, cmdline: &str) -> Request {
+pub(crate) fn create(name: &str, instances: i32, service: bool, cmdline: &str) -> Request {
     let key = key(name);
     let role = key.role.clone().unwrap();
     let data = serde_json::json!({
@@ -98,7 +98,7 @@ pub fn create(name: &str, instances: i32, service: bool, cmdline: &str) -> Reque
     }))
 }
 
-pub fn kill(name: &str) -> Request {
+pub(crate) fn kill(name: &str) -> Request {
     let call = KillTasks {
         job: Some(key(name)),
         ..KillTasks::default()
@@ -107,7 +107,7 @@ pub fn kill(name: &str) -> Request {
 }
 
 /// All tasks that the scheduler stores.
-pub fn tasks(world: &World) -> Option<Vec<ScheduledTask>> {
+pub(crate) fn tasks(world: &World) -> Option<Vec<ScheduledTask>> {
     let query = GetTasksStatus {
         query: Some(TaskQuery::default()),
     };
@@ -122,7 +122,7 @@ pub fn tasks(world: &World) -> Option<Vec<ScheduledTask>> {
 }
 
 /// All tasks. Asks until somebody answers, as a scheduler that has just started knows no leader.
-pub fn tasks_at_last(world: &World) -> Vec<ScheduledTask> {
+pub(crate) fn tasks_at_last(world: &World) -> Vec<ScheduledTask> {
     let mut found = None;
     wait("an answer", || {
         found = tasks(world);
@@ -131,7 +131,7 @@ pub fn tasks_at_last(world: &World) -> Vec<ScheduledTask> {
     found.unwrap_or_default()
 }
 
-pub fn id_of(task: &ScheduledTask) -> String {
+pub(crate) fn id_of(task: &ScheduledTask) -> String {
     task.assigned_task
         .as_ref()
         .unwrap()
@@ -140,11 +140,11 @@ pub fn id_of(task: &ScheduledTask) -> String {
         .unwrap()
 }
 
-pub fn job_of(task: &ScheduledTask) -> String {
+pub(crate) fn job_of(task: &ScheduledTask) -> String {
     let config = task.assigned_task.as_ref().unwrap().task.as_ref().unwrap();
     config.job.as_ref().unwrap().name.clone().unwrap()
 }
 
-pub fn status_of(task: &ScheduledTask) -> ScheduleStatus {
+pub(crate) fn status_of(task: &ScheduledTask) -> ScheduleStatus {
     task.status.unwrap()
 }

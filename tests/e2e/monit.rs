@@ -63,7 +63,7 @@ fn recipe(world: &World) -> String {
 }
 
 /// What the guide says, as it says it.
-pub const GUIDE: &str = r#"if failed port 8081 send "GET /health HTTP/1.0\r\n" expect "OK\n" with timeout 2 seconds for 10 cycles then restart"#;
+pub(crate) const GUIDE: &str = r#"if failed port 8081 send "GET /health HTTP/1.0\r\n" expect "OK\n" with timeout 2 seconds for 10 cycles then restart"#;
 
 /// Sends requests of all kinds from several threads for some seconds.
 fn load(world: &World) {

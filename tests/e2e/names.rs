@@ -5,7 +5,7 @@
 //! operation: its `_events`, `_nanos_total`, `_nanos_per_event` and both rates.
 
 /// Rise between the beginning of the scenario and its end.
-pub const MOVING: &str = "
+pub(crate) const MOVING: &str = "
     async_tasks_completed variable_scrape_events variable_scrape_micros_total
     jvm_uptime_secs jvm_time_ms process_cpu_time_nanos
     http_200_responses*
@@ -48,7 +48,7 @@ pub const MOVING: &str = "
 
 /// Present, but the scenario need not change them. As upstream, errors, reconnects and timeouts of
 /// `task_delivery_delay` never change: updates of tasks are pushed, not requested.
-pub const STANDING: &str = "
+pub(crate) const STANDING: &str = "
     timeout_queue_size
     jvm_available_processors jvm_memory_free_mb jvm_memory_max_mb jvm_memory_mb_total
     jvm_memory_heap_mb_used jvm_threads_active system_load_avg system_free_physical_memory_mb
@@ -118,7 +118,7 @@ pub const STANDING: &str = "
 ";
 
 /// Not there, and why.
-pub const ABSENT: &[(&str, &str)] = &[
+pub(crate) const ABSENT: &[(&str, &str)] = &[
     (
         "uncaught_exceptions async_executor_uncaught_exceptions",
         "a panic ends the process, or is answered with HTTP 500, which is counted",

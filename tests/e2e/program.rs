@@ -3,10 +3,10 @@
 use std::process::{Child, Command, Stdio};
 
 /// A program that ends with the test.
-pub struct Program(pub Child);
+pub(crate) struct Program(pub Child);
 
 impl Program {
-    pub fn start(command: &mut Command) -> Self {
+    pub(crate) fn start(command: &mut Command) -> Self {
         let command = command.stdin(Stdio::null()).stdout(Stdio::null());
         Self(command.spawn().unwrap())
     }

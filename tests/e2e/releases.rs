@@ -10,7 +10,7 @@ const PROGRAMS: [&str; 2] = ["aurora", "aurora-executor"];
 /// Copies the programs of release `commit` into `directory`, and returns the path of `aurora`.
 ///
 /// They come from `$AURORA_RELEASES/COMMIT` (default `target/releases`), and are built there if they are missing.
-pub fn install(commit: &str, directory: &Path) -> PathBuf {
+pub(crate) fn install(commit: &str, directory: &Path) -> PathBuf {
     let releases = std::env::var_os("AURORA_RELEASES").map(PathBuf::from);
     let release = releases
         .unwrap_or(repository().join("target/releases"))

@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 
 /// A value on the wire.
 #[derive(Clone, Debug)]
-pub enum Wire {
+pub(crate) enum Wire {
     Bool(bool),
     Double(f64),
     I32(i32),
@@ -19,29 +19,29 @@ pub enum Wire {
 
 /// The type of a set's members, which is written even if the set is empty.
 #[derive(Clone, Copy, Debug)]
-pub enum Kind {
+pub(crate) enum Kind {
     I32,
     Struct,
     Text,
 }
 
-pub fn text(value: impl Into<String>) -> Wire {
+pub(crate) fn text(value: impl Into<String>) -> Wire {
     Wire::Text(value.into())
 }
 
-pub fn fields<const N: usize>(fields: [(i16, Wire); N]) -> Wire {
+pub(crate) fn fields<const N: usize>(fields: [(i16, Wire); N]) -> Wire {
     Wire::Struct(fields.into())
 }
 
-pub fn structs(all: Vec<Wire>) -> Wire {
+pub(crate) fn structs(all: Vec<Wire>) -> Wire {
     Wire::Set(Kind::Struct, all)
 }
 
-pub fn numbers<const N: usize>(all: [i32; N]) -> Wire {
+pub(crate) fn numbers<const N: usize>(all: [i32; N]) -> Wire {
     Wire::Set(Kind::I32, all.map(Wire::I32).into())
 }
 
-pub fn texts(all: &[&str]) -> Wire {
+pub(crate) fn texts(all: &[&str]) -> Wire {
     Wire::Set(Kind::Text, all.iter().map(|it| text(*it)).collect())
 }
 
@@ -146,13 +146,13 @@ fn string(text: &str, out: &mut Vec<u8>) {
 }
 
 /// A call in Thrift's JSON.
-pub fn json_call(method: &str, arguments: &Wire) -> Vec<u8> {
+pub(crate) fn json_call(method: &str, arguments: &Wire) -> Vec<u8> {
     let call = json!([1, method, 1, 3, arguments.json().1]);
     call.to_string().into_bytes()
 }
 
 /// A call in the strict form of the binary protocol.
-pub fn binary_call(method: &str, arguments: &Wire) -> Vec<u8> {
+pub(crate) fn binary_call(method: &str, arguments: &Wire) -> Vec<u8> {
     let mut out = vec![0x80, 1, 0, 1];
     string(method, &mut out);
     out.extend(3_i32.to_be_bytes());

@@ -11,12 +11,12 @@ use std::process::{Child, Command, Output, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-pub const AURORA: &str = env!("CARGO_BIN_EXE_aurora");
+pub(crate) const AURORA: &str = env!("CARGO_BIN_EXE_aurora");
 /// Maximum duration of a wait.
-pub const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A scheduler and an agent, started and killed at will. All ends when it is dropped.
-pub struct World {
+pub(crate) struct World {
     pub dir: PathBuf,
     pub http_port: u16,
     pub peer_port: u16,
@@ -32,7 +32,7 @@ pub struct World {
 
 impl World {
     /// Creates a world with an initialised log; nothing runs.
-    pub fn new(name: &str) -> Self {
+    pub(crate) fn new(name: &str) -> Self {
         let world = Self::uninitialised(name);
         let out = world.log_tool(&[
             "initialize",
@@ -43,7 +43,7 @@ impl World {
     }
 
     /// Creates a world without a log; nothing runs.
-    pub fn uninitialised(name: &str) -> Self {
+    pub(crate) fn uninitialised(name: &str) -> Self {
         // Kept after a failure.
         let dir = temp_dir(&format!("e2e-{name}")).keep();
         create_shared_dir(&dir);
@@ -65,12 +65,12 @@ impl World {
         world
     }
 
-    pub fn path(&self, name: &str) -> PathBuf {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.dir.join(name)
     }
 
     /// The log tool, under its Mesos name.
-    pub fn log_tool(&self, args: &[&str]) -> Output {
+    pub(crate) fn log_tool(&self, args: &[&str]) -> Output {
         Command::new(AURORA)
             .arg("log")
             .args(args)
@@ -80,7 +80,7 @@ impl World {
     }
 
     /// The client, as a person would call it.
-    pub fn client(&self, args: &[&str]) -> Output {
+    pub(crate) fn client(&self, args: &[&str]) -> Output {
         let mut command = Command::new(AURORA);
         command
             .args(args)
@@ -92,7 +92,7 @@ impl World {
         command.output().unwrap()
     }
 
-    pub fn scheduler_args(&self) -> Vec<String> {
+    pub(crate) fn scheduler_args(&self) -> Vec<String> {
         let mut args = vec![
             "scheduler".to_owned(),
             "-cluster_name=local".to_owned(),
@@ -111,11 +111,11 @@ impl World {
     }
 
     /// Starts a program whose log is `name`.log.
-    pub fn spawn(&self, program: &Path, name: &str, args: &[String]) -> Child {
+    pub(crate) fn spawn(&self, program: &Path, name: &str, args: &[String]) -> Child {
         self.start_program(program, name, args)
     }
 
-    pub fn agent_args(&self) -> Vec<String> {
+    pub(crate) fn agent_args(&self) -> Vec<String> {
         vec![
             "agent".to_owned(),
             "-hostname=127.0.0.1".to_owned(),
@@ -149,44 +149,44 @@ impl World {
             .unwrap()
     }
 
-    pub fn start_scheduler(&mut self) {
+    pub(crate) fn start_scheduler(&mut self) {
         self.start_scheduler_as(self.scheduler_args());
     }
 
-    pub fn start_scheduler_as(&mut self, args: impl AsRef<[String]>) {
+    pub(crate) fn start_scheduler_as(&mut self, args: impl AsRef<[String]>) {
         self.start_scheduler_by(Path::new(AURORA), args.as_ref());
     }
 
     /// Starts it by another program.
-    pub fn start_scheduler_by(&mut self, program: &Path, args: &[String]) {
+    pub(crate) fn start_scheduler_by(&mut self, program: &Path, args: &[String]) {
         assert!(self.scheduler.is_none(), "the scheduler runs already");
         self.scheduler = Some(self.start_program(program, "scheduler", args));
     }
 
-    pub fn start_agent(&mut self) {
+    pub(crate) fn start_agent(&mut self) {
         self.start_agent_as(self.agent_args());
     }
 
-    pub fn start_agent_as(&mut self, args: Vec<String>) {
+    pub(crate) fn start_agent_as(&mut self, args: Vec<String>) {
         assert!(self.agent.is_none(), "the agent runs already");
         self.agent = Some(self.start("agent", &args));
     }
 
     /// Both, and waits until the scheduler leads.
-    pub fn start_all(&mut self) {
+    pub(crate) fn start_all(&mut self) {
         self.start_scheduler();
         self.start_agent();
         self.wait_for_leader();
     }
 
-    pub fn wait_for_leader(&mut self) {
+    pub(crate) fn wait_for_leader(&mut self) {
         wait("the scheduler to lead", || {
             self.get("/leaderhealth").is_some_and(|(s, _)| s == 200)
         });
     }
 
     /// SIGKILL, and waits until it is gone.
-    pub fn kill_scheduler(&mut self) {
+    pub(crate) fn kill_scheduler(&mut self) {
         if let Some(mut child) = self.scheduler.take() {
             child.kill().unwrap();
             child.wait().unwrap();
@@ -194,7 +194,7 @@ impl World {
     }
 
     /// SIGKILL, and waits until it is gone. Its tasks run on.
-    pub fn kill_agent(&mut self) {
+    pub(crate) fn kill_agent(&mut self) {
         if let Some(mut child) = self.agent.take() {
             child.kill().unwrap();
             child.wait().unwrap();
@@ -202,17 +202,17 @@ impl World {
     }
 
     /// Both processes, for a test that ends them itself.
-    pub fn take(&mut self) -> (Child, Child) {
+    pub(crate) fn take(&mut self) -> (Child, Child) {
         (self.scheduler.take().unwrap(), self.agent.take().unwrap())
     }
 
     /// The process of the scheduler.
-    pub fn scheduler_pid(&self) -> u32 {
+    pub(crate) fn scheduler_pid(&self) -> u32 {
         self.scheduler.as_ref().unwrap().id()
     }
 
     /// Waits for the scheduler to end by itself, and returns its exit status.
-    pub fn join_scheduler(&mut self) -> i32 {
+    pub(crate) fn join_scheduler(&mut self) -> i32 {
         let mut child = self.scheduler.take().unwrap();
         wait("the scheduler to end", || {
             child.try_wait().unwrap().is_some()
@@ -221,19 +221,19 @@ impl World {
     }
 
     /// What the scheduler has logged.
-    pub fn scheduler_log(&self) -> String {
+    pub(crate) fn scheduler_log(&self) -> String {
         fs::read_to_string(self.path("scheduler.log")).unwrap_or_default()
     }
 
     /// GET from the scheduler; `None` if it does not answer.
-    pub fn get(&self, path: &str) -> Option<(u16, String)> {
+    pub(crate) fn get(&self, path: &str) -> Option<(u16, String)> {
         let request = format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
         let (status, _, body) = exchange(self.http_port, request.as_bytes()).ok()?;
         Some((status, String::from_utf8_lossy(&body).into_owned()))
     }
 
     /// POST to the scheduler; an error if the connection ended without a whole answer.
-    pub fn post(
+    pub(crate) fn post(
         &self,
         path: &str,
         headers: &[(&str, &str)],
@@ -284,7 +284,7 @@ impl World {
     }
 
     /// The same ports and files without the processes: for a thread that only calls.
-    pub fn view(&self) -> Self {
+    pub(crate) fn view(&self) -> Self {
         Self {
             dir: self.dir.clone(),
             http_port: self.http_port,
@@ -325,7 +325,7 @@ impl Drop for World {
 
 /// The role of test jobs. Under root it is an unprivileged account that all distributions have, as root would pass
 /// every permission check. Other users can run tasks only as themselves.
-pub fn role() -> String {
+pub(crate) fn role() -> String {
     if nix::unistd::Uid::effective().is_root() {
         "games".to_owned()
     } else {
@@ -334,19 +334,19 @@ pub fn role() -> String {
 }
 
 /// The user that runs the tests and the daemons.
-pub fn current_user() -> String {
+pub(crate) fn current_user() -> String {
     let user = nix::unistd::User::from_uid(nix::unistd::Uid::effective());
     user.unwrap().unwrap().name
 }
 
 /// Creates a directory in which tasks of any role can create files.
-pub fn create_shared_dir(path: &Path) {
+pub(crate) fn create_shared_dir(path: &Path) {
     fs::create_dir_all(path).unwrap();
     fs::set_permissions(path, fs::Permissions::from_mode(0o1777)).unwrap();
 }
 
 /// Both streams of a program as text.
-pub fn text(output: &Output) -> String {
+pub(crate) fn text(output: &Output) -> String {
     let (out, err) = (&output.stdout, &output.stderr);
     format!(
         "{}{}",
@@ -356,7 +356,7 @@ pub fn text(output: &Output) -> String {
 }
 
 /// Looks again until `done`, or fails the test.
-pub fn wait(what: &str, mut done: impl FnMut() -> bool) {
+pub(crate) fn wait(what: &str, mut done: impl FnMut() -> bool) {
     let end = now() + WAIT_TIMEOUT;
     while !done() {
         assert!(now() < end, "waited too long for {what}");
@@ -369,12 +369,12 @@ pub fn wait(what: &str, mut done: impl FnMut() -> bool) {
     clippy::disallowed_methods,
     reason = "tests of real processes run in real time"
 )]
-pub fn now() -> Instant {
+pub(crate) fn now() -> Instant {
     Instant::now()
 }
 
 /// A port that nobody has.
-pub fn free_port() -> u16 {
+pub(crate) fn free_port() -> u16 {
     let [port] = free_ports();
     port
 }
@@ -385,7 +385,7 @@ fn is_closed_door(error: &std::io::Error) -> bool {
     [K::NotConnected, K::ConnectionRefused].contains(&error.kind())
 }
 
-pub fn free_ports<const N: usize>() -> [u16; N] {
+pub(crate) fn free_ports<const N: usize>() -> [u16; N] {
     // Below the range for outgoing connections, so that a daemon finds its port free after a restart. All are
     // bound at once, so that they differ. Each call starts elsewhere, as tests run side by side and a port is
     // free until a daemon binds it.
@@ -401,7 +401,7 @@ pub fn free_ports<const N: usize>() -> [u16; N] {
 }
 
 /// One request on one connection: status, head, body.
-pub fn exchange(port: u16, request: &[u8]) -> std::io::Result<(u16, String, Vec<u8>)> {
+pub(crate) fn exchange(port: u16, request: &[u8]) -> std::io::Result<(u16, String, Vec<u8>)> {
     let mut stream = TcpStream::connect(("127.0.0.1", port))?;
     stream.set_read_timeout(Some(WAIT_TIMEOUT))?;
     stream.write_all(request)?;
@@ -438,7 +438,7 @@ pub fn exchange(port: u16, request: &[u8]) -> std::io::Result<(u16, String, Vec<
 }
 
 /// The processes whose command line or environment names `dir`.
-pub fn processes_below(dir: &Path) -> Vec<u32> {
+pub(crate) fn processes_below(dir: &Path) -> Vec<u32> {
     let dir = dir.to_str().unwrap().as_bytes();
     let mut found = Vec::new();
     for entry in fs::read_dir("/proc").unwrap() {
@@ -469,7 +469,7 @@ pub fn processes_below(dir: &Path) -> Vec<u32> {
 }
 
 /// SIGKILL to everything that names `dir`, until nothing is left.
-pub fn kill_all_below(dir: &Path) {
+pub(crate) fn kill_all_below(dir: &Path) {
     for _ in 0..50 {
         let left = processes_below(dir);
         if left.is_empty() {

@@ -10,7 +10,7 @@ use std::process::Command;
 const JAR: &str = "/usr/share/java/zookeeper.jar";
 
 /// Started and killed at will. All end when this is dropped.
-pub struct Servers {
+pub(crate) struct Servers {
     pub dir: PathBuf,
     pub ports: Vec<u16>,
     running: Vec<Option<Program>>,
@@ -18,7 +18,7 @@ pub struct Servers {
 
 impl Servers {
     /// Starts as many servers. `None` if something is not installed.
-    pub fn start(world: &World, count: usize) -> Option<Self> {
+    pub(crate) fn start(world: &World, count: usize) -> Option<Self> {
         require_program("java")?;
         if !Path::new(JAR).exists() {
             skip("zookeeper is not installed");
@@ -51,13 +51,13 @@ impl Servers {
     }
 
     /// Their addresses, as clients are given them.
-    pub fn hosts(&self) -> String {
+    pub(crate) fn hosts(&self) -> String {
         let ports = self.ports.iter();
         let hosts: Vec<String> = ports.map(|it| format!("127.0.0.1:{it}")).collect();
         hosts.join(",")
     }
 
-    pub fn run(&mut self, server: usize) {
+    pub(crate) fn run(&mut self, server: usize) {
         let data = self.dir.join(server.to_string());
         let log = fs::File::options()
             .create(true)
@@ -73,7 +73,7 @@ impl Servers {
         self.running[server] = Some(Program::start(&mut command));
     }
 
-    pub fn kill(&mut self, server: usize) {
+    pub(crate) fn kill(&mut self, server: usize) {
         self.running[server] = None;
     }
 }

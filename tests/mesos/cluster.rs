@@ -12,7 +12,7 @@ const TOOLS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/mesos");
 const EXECUTOR: &str = env!("CARGO_BIN_EXE_aurora-executor");
 
 /// A Mesos cluster of one machine. It ends with the world that its files are in.
-pub struct Mesos {
+pub(crate) struct Mesos {
     folder: String,
     /// The value of `-mesos_master_address`.
     pub address: String,
@@ -42,11 +42,11 @@ impl Mesos {
     }
 
     /// Starts it, or says why the test is skipped.
-    pub fn start(world: &World) -> Option<Self> {
+    pub(crate) fn start(world: &World) -> Option<Self> {
         Self::start_with(world, Vec::new())
     }
 
-    pub fn start_with(world: &World, settings: Vec<(&'static str, String)>) -> Option<Self> {
+    pub(crate) fn start_with(world: &World, settings: Vec<(&'static str, String)>) -> Option<Self> {
         let mut new = Self::new(world, None);
         new.settings = settings;
         new.begin(&[&new.master.to_string(), &new.agent.to_string()])?;
@@ -54,14 +54,14 @@ impl Mesos {
     }
 
     /// Starts a master without any agent.
-    pub fn start_master_alone(world: &World) -> Option<Self> {
+    pub(crate) fn start_master_alone(world: &World) -> Option<Self> {
         let new = Self::new(world, None);
         new.begin(&["master", &new.master.to_string()])?;
         Some(new)
     }
 
     /// Starts one with two masters, which are elected by the ZooKeeper at `zk://...`.
-    pub fn start_elected(world: &World, zookeeper: &str) -> Option<Self> {
+    pub(crate) fn start_elected(world: &World, zookeeper: &str) -> Option<Self> {
         let new = Self::new(world, Some(zookeeper));
         new.begin(&["master", &new.master.to_string(), zookeeper])?;
         new.start_standby(zookeeper);
@@ -111,45 +111,45 @@ impl Mesos {
         );
     }
 
-    pub fn kill_master(&self) {
+    pub(crate) fn kill_master(&self) {
         self.run_well("stop", &["master"]);
     }
 
-    pub fn start_master(&self) {
+    pub(crate) fn start_master(&self) {
         let port = self.master.to_string();
         let mut args = vec!["master", &port];
         args.extend(self.address.starts_with("zk://").then_some(&*self.address));
         self.run_well("start", &args);
     }
 
-    pub fn kill_agent(&self) {
+    pub(crate) fn kill_agent(&self) {
         self.run_well("stop", &["agent"]);
     }
 
-    pub fn start_agent(&self) {
+    pub(crate) fn start_agent(&self) {
         self.run_well("start", &["agent", &self.agent.to_string(), &self.address]);
     }
 
     /// Starts a second master, which asks there who leads.
-    pub fn start_standby(&self, place: &str) {
+    pub(crate) fn start_standby(&self, place: &str) {
         self.run_well("start", &["standby", &self.standby.to_string(), place]);
     }
 
-    pub fn kill_standby(&self) {
+    pub(crate) fn kill_standby(&self) {
         self.run_well("stop", &["standby"]);
     }
 
     /// The agent's work directory.
-    pub fn agent_dir(&self) -> String {
+    pub(crate) fn agent_dir(&self) -> String {
         format!("{}/agent", self.folder)
     }
 
     /// What the master says.
-    pub fn state(&self) -> Value {
+    pub(crate) fn state(&self) -> Value {
         self.state_at(self.master)
     }
 
-    pub fn state_at(&self, master: u16) -> Value {
+    pub(crate) fn state_at(&self, master: u16) -> Value {
         let request = b"GET /state HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";
         let answer = crate::world::exchange(master, request);
         let body = answer.map(|(_, _, body)| body).unwrap_or_default();
@@ -167,13 +167,13 @@ impl Mesos {
     }
 
     /// Ends a framework with all its tasks, as an operator can.
-    pub fn tear_down(&self, framework: &str) {
+    pub(crate) fn tear_down(&self, framework: &str) {
         let body = format!("frameworkId={framework}");
         self.post("/teardown", "application/x-www-form-urlencoded", &body);
     }
 
     /// Takes a framework over, as another scheduler would. It is held until the connection is dropped.
-    pub fn take_over(&self, framework: &str) -> TcpStream {
+    pub(crate) fn take_over(&self, framework: &str) -> TcpStream {
         let id = serde_json::json!({"value": framework});
         let info = serde_json::json!({"id": id, "user": "root", "name": "other"});
         let call = serde_json::json!({
@@ -191,7 +191,7 @@ impl Mesos {
     }
 
     /// Announces that the machine leaves in so many seconds, or, without a number, that it stays.
-    pub fn schedule_maintenance(&self, leaves_in: Option<i64>) {
+    pub(crate) fn schedule_maintenance(&self, leaves_in: Option<i64>) {
         let now = aurora_base::clock::wall().as_ms();
         let window = |seconds: i64| {
             let start = (now + seconds * 1_000) * 1_000_000;
@@ -213,7 +213,7 @@ impl Drop for Mesos {
 }
 
 /// The scheduler's arguments for this cluster. Executors are started where they were built, not copied.
-pub fn arguments(world: &World, mesos: &Mesos) -> Vec<String> {
+pub(crate) fn arguments(world: &World, mesos: &Mesos) -> Vec<String> {
     let start = world.path("run-executor");
     std::fs::write(&start, format!("#!/bin/sh\nexec {EXECUTOR} \"$@\"\n")).unwrap();
     let mut args = world.scheduler_args();
@@ -226,13 +226,13 @@ pub fn arguments(world: &World, mesos: &Mesos) -> Vec<String> {
 }
 
 /// Starts a scheduler and waits until it is registered.
-pub fn start_scheduler(world: &mut World, mesos: &Mesos) {
+pub(crate) fn start_scheduler(world: &mut World, mesos: &Mesos) {
     let args = arguments(world, mesos);
     world.start_scheduler_as(args);
     wait_until_registered(world);
 }
 
-pub fn wait_until_registered(world: &World) {
+pub(crate) fn wait_until_registered(world: &World) {
     wait("the registration", || {
         let vars = world.get("/vars");
         vars.is_some_and(|(_, text)| text.contains("framework_registered 1"))

@@ -14,26 +14,26 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-pub fn ask(world: &World, request: &Request) {
+pub(crate) fn ask(world: &World, request: &Request) {
     let Outcome::Answered(answer) = call(world, request, None) else {
         panic!("the scheduler does not answer");
     };
     assert!(is_ok(&answer), "{answer:?}");
 }
 
-pub fn count(world: &World, job: &str, status: S) -> usize {
+pub(crate) fn count(world: &World, job: &str, status: S) -> usize {
     let tasks = job::tasks(world).unwrap_or_default();
     let of_job = tasks.iter().filter(|task| job::job_of(task) == job);
     of_job.filter(|task| status_of(task) == status).count()
 }
 
-pub fn lines(world: &World, name: &str) -> usize {
+pub(crate) fn lines(world: &World, name: &str) -> usize {
     let text = fs::read_to_string(world.path(name)).unwrap_or_default();
     text.lines().count()
 }
 
 /// A command that notes its start and then runs on.
-pub fn service(world: &World, name: &str) -> String {
+pub(crate) fn service(world: &World, name: &str) -> String {
     format!("echo $$ >> {}; exec sleep 1000", world.path(name).display())
 }
 

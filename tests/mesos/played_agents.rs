@@ -91,7 +91,7 @@ fn find<'a>(mut message: &'a [u8], path: &[u64]) -> &'a [u8] {
 
 /// What a machine has beside the usual.
 #[derive(Clone, Copy, Default)]
-pub struct Machine {
+pub(crate) struct Machine {
     pub gpus: f64,
     /// Processor time that it may take back.
     pub revocable_cpus: f64,
@@ -104,7 +104,7 @@ fn amount(name: &str, value: f64) -> Message {
 }
 
 /// All agents of a master.
-pub struct Agents {
+pub(crate) struct Agents {
     machines: Vec<Machine>,
     master: Mutex<TcpStream>,
     port: u16,
@@ -116,7 +116,7 @@ pub struct Agents {
 
 impl Agents {
     /// Starts an agent for each machine, and waits until the master knows them.
-    pub fn start(master: u16, machines: Vec<Machine>) -> Arc<Self> {
+    pub(crate) fn start(master: u16, machines: Vec<Machine>) -> Arc<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let stream = TcpStream::connect(("127.0.0.1", master)).unwrap();
         stream.set_nodelay(true).unwrap();

@@ -36,7 +36,7 @@ impl TaskGroup {
 
     /// A group of version 1 whose files in `memory` a test writes in place of the kernel.
     #[cfg(test)]
-    pub fn of_test(memory: PathBuf) -> Self {
+    pub(crate) fn of_test(memory: PathBuf) -> Self {
         Self::new(Version::One, BTreeMap::from([(Controller::Memory, memory)]))
     }
 
@@ -47,7 +47,7 @@ impl TaskGroup {
     }
 
     /// Its directory in the memory hierarchy.
-    pub fn memory(&self) -> Option<&Path> {
+    pub(crate) fn memory(&self) -> Option<&Path> {
         self.directories
             .get(&Controller::Memory)
             .map(PathBuf::as_path)
@@ -92,7 +92,7 @@ impl TaskGroup {
     }
 
     /// The files through which a single-threaded process enters the group, by writing `0` to each.
-    pub fn cgroup_files(&self) -> Vec<PathBuf> {
+    pub(crate) fn cgroup_files(&self) -> Vec<PathBuf> {
         let name = match self.version {
             Version::One => TASKS,
             Version::Two => PROCS,
@@ -103,7 +103,7 @@ impl TaskGroup {
 
     /// The directory in which a process can be spawned at once, which is faster than entering the group later.
     /// Version 2 only.
-    pub fn spawn_cgroup(&self) -> Option<&Path> {
+    pub(crate) fn spawn_cgroup(&self) -> Option<&Path> {
         match self.version {
             Version::One => None,
             Version::Two => self.directories.values().next().map(PathBuf::as_path),

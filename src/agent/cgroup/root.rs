@@ -68,7 +68,7 @@ impl Cgroups {
     }
 
     /// All existing groups of tasks, sorted by [`TaskGroup::name`].
-    pub fn leftovers(&self) -> Vec<TaskGroup> {
+    pub(crate) fn leftovers(&self) -> Vec<TaskGroup> {
         let mut names = std::collections::BTreeSet::new();
         for parent in self.parents.values().chain(&self.earlier) {
             for entry in fs::read_dir(parent).into_iter().flatten().flatten() {

@@ -83,7 +83,7 @@ pub(crate) struct StartOptions<'a> {
 
 /// A Docker engine that runs tasks.
 #[derive(Clone, Debug)]
-pub struct Docker {
+pub(crate) struct Docker {
     engine: Engine,
     logins: Option<PathBuf>,
 }

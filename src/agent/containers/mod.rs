@@ -19,7 +19,7 @@ mod parameters;
 mod store;
 mod zstd;
 
-pub use docker::Docker;
+pub(crate) use docker::Docker;
 pub(super) use docker::{DockerError, StartOptions, name_of};
 pub(super) use exec::ContainerExec;
 pub(super) use store::ImageStore;

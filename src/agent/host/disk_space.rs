@@ -47,7 +47,7 @@ impl Default for DiskSpaceMonitor {
 
 impl DiskSpaceMonitor {
     /// The shortage in words, if there is one.
-    pub fn shortage(&self) -> Option<String> {
+    pub(crate) fn shortage(&self) -> Option<String> {
         self.0.shortage.lock().clone()
     }
 

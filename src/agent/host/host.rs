@@ -237,7 +237,7 @@ impl TaskHost {
     }
 
     /// The free space for further tasks.
-    pub fn room(&self) -> DiskSpaceMonitor {
+    pub(crate) fn room(&self) -> DiskSpaceMonitor {
         self.shared.room.clone()
     }
 

@@ -10,7 +10,7 @@ use std::process::Command;
 
 /// The control group and the resource limits of a process that is about to start. Its children inherit both.
 #[derive(Debug)]
-pub struct Confinement {
+pub(crate) struct Confinement {
     pub(super) cgroup_files: Vec<PathBuf>,
     /// The group in which an executor is spawned, so that it need not enter through `cgroup_files`.
     pub(super) spawn_cgroup: Option<PathBuf>,
@@ -21,7 +21,7 @@ pub struct Confinement {
 impl Confinement {
     /// Confines an executor, which enters the group by itself or is spawned in it. The standard library can then
     /// spawn the command without a fork of the agent.
-    pub fn apply_to_executor(mut self, command: &mut Command) {
+    pub(crate) fn apply_to_executor(mut self, command: &mut Command) {
         if let Some(directory) = self.spawn_cgroup.take() {
             command.env(paths::CGROUP_VARIABLE, directory);
             self.cgroup_files.clear();
@@ -40,7 +40,7 @@ impl Confinement {
     /// # Errors
     ///
     /// The group does not exist, or the agent's own limits cannot be read.
-    pub fn apply(self, command: &mut Command) -> io::Result<()> {
+    pub(crate) fn apply(self, command: &mut Command) -> io::Result<()> {
         if let Some(directory) = &self.memory {
             command.env(paths::MEMORY_VARIABLE, directory);
         }

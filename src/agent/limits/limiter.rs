@@ -31,7 +31,7 @@ const MACHINE_KILLS: &str = "machine-kills";
 
 /// A task with its limits.
 #[derive(Clone, Debug)]
-pub struct LimitedTask {
+pub(crate) struct LimitedTask {
     cpus_milli: i64,
     /// Whether it runs on revocable resources.
     is_revocable: bool,
@@ -110,7 +110,7 @@ impl LimitedTask {
     }
 
     /// Measures the sandbox, and returns the limit if the task exceeds it. Blocks.
-    pub fn check_disk(&self) -> Option<Exceeded> {
+    pub(crate) fn check_disk(&self) -> Option<Exceeded> {
         if self.disk_mb <= 0 {
             return None;
         }
@@ -126,7 +126,7 @@ impl LimitedTask {
 
 /// Enforces the limits of tasks.
 #[derive(Debug)]
-pub struct Limiter {
+pub(crate) struct Limiter {
     config: LimitConfig,
     groups: Option<Cgroups>,
     tasks: Mutex<BTreeMap<TaskId, LimitedTask>>,
@@ -134,7 +134,7 @@ pub struct Limiter {
 
 impl Limiter {
     /// Finds out whether tasks can have control groups, and logs it.
-    pub fn open(config: LimitConfig, agent: &str) -> Self {
+    pub(crate) fn open(config: LimitConfig, agent: &str) -> Self {
         let groups = config
             .cgroup_root
             .as_deref()
@@ -170,7 +170,7 @@ impl Limiter {
     }
 
     /// Adds a new task.
-    pub fn begin(&self, task: &TaskId, order: &Order, sandbox: &Path) {
+    pub(crate) fn begin(&self, task: &TaskId, order: &Order, sandbox: &Path) {
         let ram_mb = u64::try_from(order.ram_mb).unwrap_or(0);
         let memory = match ram_mb {
             0 => 0,
@@ -193,7 +193,7 @@ impl Limiter {
     }
 
     /// Adds a task that an earlier agent has started.
-    pub fn resume(&self, task: &TaskId, order: &Order, sandbox: &Path) {
+    pub(crate) fn resume(&self, task: &TaskId, order: &Order, sandbox: &Path) {
         self.begin(task, order, sandbox);
         if let Some(limited) = self.lock().get_mut(task) {
             limited.resume();
@@ -201,7 +201,7 @@ impl Limiter {
     }
 
     /// Notes the executor of a task.
-    pub fn note_executor(&self, task: &TaskId, pid: i32, start_ticks: u64) {
+    pub(crate) fn note_executor(&self, task: &TaskId, pid: i32, start_ticks: u64) {
         if let Some(limited) = self.lock().get_mut(task) {
             limited.executor = Some((pid, start_ticks));
         }
@@ -212,7 +212,7 @@ impl Limiter {
     /// # Errors
     ///
     /// The group cannot be created with its limits.
-    pub fn confine(&self, task: &TaskId) -> io::Result<Confinement> {
+    pub(crate) fn confine(&self, task: &TaskId) -> io::Result<Confinement> {
         let limited = self.lock().get(task).cloned();
         let mut confinement = Confinement {
             cgroup_files: Vec::new(),
@@ -244,7 +244,7 @@ impl Limiter {
     }
 
     /// Returns the confinement for one more process of a task that runs.
-    pub fn join(&self, task: &TaskId) -> Confinement {
+    pub(crate) fn join(&self, task: &TaskId) -> Confinement {
         let group = self.lock().get(task).and_then(|it| it.group.clone());
         let group = group.filter(TaskGroup::exists);
         Confinement {
@@ -281,19 +281,19 @@ impl Limiter {
     }
 
     /// The memory limit, if a process of the task was killed for it.
-    pub fn memory_exceeded(&self, task: &TaskId) -> Option<Exceeded> {
+    pub(crate) fn memory_exceeded(&self, task: &TaskId) -> Option<Exceeded> {
         let limited = self.lock().get(task).cloned()?;
         limited.memory_exceeded()
     }
 
     /// The message for a task that has lost a process because the whole machine was short of memory.
-    pub fn machine_shortage(&self, task: &TaskId) -> Option<String> {
+    pub(crate) fn machine_shortage(&self, task: &TaskId) -> Option<String> {
         Some(self.counters(task)?.machine_shortage()?.to_string())
     }
 
     /// Kills all processes in the group of a task and removes the group. With `may_leave`, the executor gets a
     /// moment to end by itself first. Blocks.
-    pub fn empty(&self, task: &TaskId, may_leave: bool) {
+    pub(crate) fn empty(&self, task: &TaskId, may_leave: bool) {
         let group = self.lock().get(task).and_then(|it| it.group.clone());
         let Some(group) = group.filter(TaskGroup::exists) else {
             return;
@@ -315,12 +315,12 @@ impl Limiter {
     }
 
     /// Removes a task that has ended.
-    pub fn end(&self, task: &TaskId) {
+    pub(crate) fn end(&self, task: &TaskId) {
         self.lock().remove(task);
     }
 
     /// All control groups without a task.
-    pub fn strays(&self) -> Vec<TaskGroup> {
+    pub(crate) fn strays(&self) -> Vec<TaskGroup> {
         let Some(groups) = &self.groups else {
             return Vec::new();
         };
@@ -334,7 +334,7 @@ impl Limiter {
     }
 
     /// All tasks with their limits.
-    pub fn tasks(&self) -> BTreeMap<TaskId, LimitedTask> {
+    pub(crate) fn tasks(&self) -> BTreeMap<TaskId, LimitedTask> {
         self.lock().clone()
     }
 
@@ -352,7 +352,7 @@ impl Limiter {
 
     /// Returns the tasks that exceed their memory limit. Reads one file for each group; without groups, it looks at
     /// all processes. Blocks.
-    pub fn check_memory(&self) -> Vec<(TaskId, Exceeded)> {
+    pub(crate) fn check_memory(&self) -> Vec<(TaskId, Exceeded)> {
         let tasks = self.tasks();
         let mut found = Vec::new();
         let mut uncounted = Vec::new();

@@ -14,7 +14,11 @@ const FIXED: [Signal; 2] = [Signal::SIGKILL, Signal::SIGSTOP];
 /// Makes the child enter the control groups whose process lists are `cgroup_files`, and take the limits. If it
 /// cannot, it does not start. It has no blocked or ignored signals: the agent blocks those that it reads from a
 /// descriptor, and children would inherit that.
-pub fn confine(command: &mut Command, cgroup_files: Vec<File>, limits: Vec<(Resource, u64)>) {
+pub(crate) fn confine(
+    command: &mut Command,
+    cgroup_files: Vec<File>,
+    limits: Vec<(Resource, u64)>,
+) {
     let enter = move || {
         for mut file in &cgroup_files {
             file.write_all(b"0")?;

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 /// Marks by which the processes of one task are found.
 #[derive(Clone, Debug)]
-pub struct OrphanProcesses {
+pub(crate) struct OrphanProcesses {
     sandbox: PathBuf,
     marker: Vec<u8>,
     /// Session leaders and when they started, in clock ticks since boot.
@@ -25,7 +25,7 @@ pub struct OrphanProcesses {
 impl OrphanProcesses {
     /// Describes the processes of the task in `sandbox`, whose executor started at `since_ticks` and recorded these
     /// `sessions`.
-    pub fn new(sandbox: &Path, sessions: BTreeMap<i32, u64>, since_ticks: u64) -> Self {
+    pub(crate) fn new(sandbox: &Path, sessions: BTreeMap<i32, u64>, since_ticks: u64) -> Self {
         let mut marker = b"HOME=".to_vec();
         marker.extend_from_slice(sandbox.as_os_str().as_encoded_bytes());
         Self {
@@ -41,7 +41,7 @@ impl OrphanProcesses {
     /// # Errors
     ///
     /// `/proc` cannot be read.
-    pub fn kill(&self) -> io::Result<usize> {
+    pub(crate) fn kill(&self) -> io::Result<usize> {
         let all = proc::all()?;
         let roots = all.iter().filter(|it| self.is_ours(it, &all));
         let doomed = proc::with_descendants(&all, roots.map(|it| it.pid).collect());

@@ -10,7 +10,7 @@ use std::os::fd::{AsRawFd, OwnedFd};
 
 /// The agent's side of a terminal.
 #[derive(Debug)]
-pub struct Terminal(File);
+pub(crate) struct Terminal(File);
 
 fn size(rows: u16, columns: u16) -> Winsize {
     Winsize {
@@ -27,7 +27,7 @@ impl Terminal {
     /// # Errors
     ///
     /// The machine has no more of them.
-    pub fn open(rows: u16, columns: u16) -> io::Result<(Self, OwnedFd)> {
+    pub(crate) fn open(rows: u16, columns: u16) -> io::Result<(Self, OwnedFd)> {
         let OpenptyResult { master, slave } = openpty(&size(rows, columns), None)?;
         // Programs that are started at this moment close what they do not know.
         for side in [&master, &slave] {
@@ -41,7 +41,7 @@ impl Terminal {
     /// # Errors
     ///
     /// An error of the operating system.
-    pub fn resize(&self, rows: u16, columns: u16) -> io::Result<()> {
+    pub(crate) fn resize(&self, rows: u16, columns: u16) -> io::Result<()> {
         let size = size(rows, columns);
         // SAFETY: the call reads one structure of this type, which lives until it returns.
         let set = unsafe { libc::ioctl(self.0.as_raw_fd(), libc::TIOCSWINSZ, &raw const size) };
@@ -54,7 +54,7 @@ impl Terminal {
     /// # Errors
     ///
     /// There are too many open files.
-    pub fn file(&self) -> io::Result<File> {
+    pub(crate) fn file(&self) -> io::Result<File> {
         self.0.try_clone()
     }
 }

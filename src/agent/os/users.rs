@@ -7,7 +7,7 @@ use thiserror::Error;
 
 /// Reason why a role cannot run tasks here.
 #[derive(Debug, Error)]
-pub enum UserError {
+pub(crate) enum UserError {
     /// The user database cannot be read.
     #[error("Cannot look up user '{role}': {source}")]
     Database {
@@ -31,7 +31,7 @@ pub enum UserError {
 /// # Errors
 ///
 /// The role names no user, or one that may not run tasks.
-pub fn identity_of(role: &str, is_root_allowed: bool) -> Result<Identity, UserError> {
+pub(crate) fn identity_of(role: &str, is_root_allowed: bool) -> Result<Identity, UserError> {
     let database = |source| UserError::Database {
         role: role.to_owned(),
         source,

@@ -138,7 +138,7 @@ impl SessionStatus {
     }
 
     /// Why no task can be stored here, if that is so.
-    pub fn shortage(&self) -> Option<String> {
+    pub(crate) fn shortage(&self) -> Option<String> {
         self.room.shortage()
     }
 
@@ -167,7 +167,7 @@ impl SessionStatus {
     }
 
     /// Whether the machine drains: it offers nothing.
-    pub fn is_draining(&self) -> bool {
+    pub(crate) fn is_draining(&self) -> bool {
         self.drain.is_on()
     }
 

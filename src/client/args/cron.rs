@@ -7,7 +7,7 @@ use std::path::PathBuf;
 /// Schedule, look at, start and deschedule cron jobs.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand, name = "cron")]
-pub struct Cron {
+pub(crate) struct Cron {
     /// what to do
     #[argh(subcommand)]
     pub verb: CronVerb,
@@ -16,7 +16,7 @@ pub struct Cron {
 /// The verbs of `aurora cron`.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand)]
-pub enum CronVerb {
+pub(crate) enum CronVerb {
     Deschedule(CronDeschedule),
     Schedule(CronSchedule),
     Show(CronShow),
@@ -27,7 +27,7 @@ pub enum CronVerb {
 /// Create a cron job, or replace its template.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand, name = "schedule")]
-pub struct CronSchedule {
+pub(crate) struct CronSchedule {
     /// the job, as CLUSTER/ROLE/ENV/NAME
     #[argh(positional, arg_name = "jobspec")]
     pub key: ClusterJob,
@@ -45,7 +45,7 @@ pub struct CronSchedule {
 /// Remove a cron job. Tasks that run now go on.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand, name = "deschedule")]
-pub struct CronDeschedule {
+pub(crate) struct CronDeschedule {
     /// the job, as CLUSTER/ROLE/ENV/NAME
     #[argh(positional, arg_name = "jobspec")]
     pub key: ClusterJob,
@@ -54,7 +54,7 @@ pub struct CronDeschedule {
 /// Run a cron job now, whatever its schedule.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand, name = "start")]
-pub struct CronStart {
+pub(crate) struct CronStart {
     /// the job, as CLUSTER/ROLE/ENV/NAME
     #[argh(positional, arg_name = "jobspec")]
     pub key: ClusterJob,
@@ -78,7 +78,7 @@ pub struct CronStart {
 /// Show a cron job's schedule.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand, name = "show")]
-pub struct CronShow {
+pub(crate) struct CronShow {
     /// the job, as CLUSTER/ROLE/ENV/NAME
     #[argh(positional, arg_name = "jobspec")]
     pub key: ClusterJob,
@@ -87,7 +87,7 @@ pub struct CronShow {
 /// Show the runs of a cron job, and how they ended.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand, name = "history")]
-pub struct CronHistory {
+pub(crate) struct CronHistory {
     /// the job, as CLUSTER/ROLE/ENV/NAME
     #[argh(positional, arg_name = "jobspec")]
     pub key: ClusterJob,

@@ -8,7 +8,7 @@ use std::str::FromStr;
 /// Create, list, look at, kill and restart jobs.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand, name = "job")]
-pub struct Job {
+pub(crate) struct Job {
     /// what to do
     #[argh(subcommand)]
     pub verb: JobVerb,
@@ -17,7 +17,7 @@ pub struct Job {
 /// The verbs of `aurora job`.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand)]
-pub enum JobVerb {
+pub(crate) enum JobVerb {
     Create(Create),
     Status(Status),
     List(List),
@@ -34,7 +34,7 @@ pub enum JobVerb {
 
 /// The state to wait for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum WaitUntil {
+pub(crate) enum WaitUntil {
     /// Do not wait.
     #[default]
     Pending,
@@ -60,7 +60,7 @@ impl FromStr for WaitUntil {
 /// Create and run a job from a configuration file.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand, name = "create")]
-pub struct Create {
+pub(crate) struct Create {
     /// the job, as CLUSTER/ROLE/ENV/NAME
     #[argh(positional, arg_name = "jobspec")]
     pub key: ClusterJob,
@@ -84,7 +84,7 @@ pub struct Create {
 /// Show the state of a job's tasks.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand, name = "status")]
-pub struct Status {
+pub(crate) struct Status {
     /// the jobs, as CLUSTER[/ROLE[/ENV[/NAME]]], with * for any
     #[argh(positional, arg_name = "jobspec")]
     pub key: PartialKey,
@@ -93,7 +93,7 @@ pub struct Status {
 /// List jobs.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand, name = "list")]
-pub struct List {
+pub(crate) struct List {
     /// the jobs, as CLUSTER[/ROLE[/ENV[/NAME]]], with * for any
     #[argh(positional, arg_name = "jobspec")]
     pub key: PartialKey,
@@ -102,7 +102,7 @@ pub struct List {
 /// Check a job of a configuration file and show it.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand, name = "inspect")]
-pub struct Inspect {
+pub(crate) struct Inspect {
     /// the job, as CLUSTER/ROLE/ENV/NAME
     #[argh(positional, arg_name = "jobspec")]
     pub key: ClusterJob,
@@ -123,7 +123,7 @@ pub struct Inspect {
 /// Kill some instances of a job.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand, name = "kill")]
-pub struct Kill {
+pub(crate) struct Kill {
     /// the instances, as CLUSTER/ROLE/ENV/NAME/INSTANCES, such as c/r/e/n/0-3,5
     #[argh(positional, arg_name = "instance_spec")]
     pub spec: InstanceSpec,
@@ -162,7 +162,7 @@ pub struct Kill {
 /// Kill all instances of a job.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand, name = "killall")]
-pub struct KillAll {
+pub(crate) struct KillAll {
     /// the job, as CLUSTER/ROLE/ENV/NAME
     #[argh(positional, arg_name = "jobspec")]
     pub key: ClusterJob,
@@ -198,7 +198,7 @@ pub struct KillAll {
 /// Restart a job's instances, a batch at a time.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand, name = "restart")]
-pub struct Restart {
+pub(crate) struct Restart {
     /// the job or some of its instances, as CLUSTER/ROLE/ENV/NAME[/INSTANCES]
     #[argh(positional, arg_name = "instance_spec")]
     pub spec: InstanceSpec,
@@ -243,7 +243,7 @@ pub struct Restart {
 /// Add instances that are like an active one.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand, name = "add")]
-pub struct Add {
+pub(crate) struct Add {
     /// the instance to add more of, as CLUSTER/ROLE/ENV/NAME/INSTANCE
     #[argh(positional, arg_name = "task_instance")]
     pub pattern: TaskInstance,
@@ -273,7 +273,7 @@ pub struct Add {
 /// Compare a configuration file with the running job.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand, name = "diff")]
-pub struct Diff {
+pub(crate) struct Diff {
     /// the job or some of its instances, as CLUSTER/ROLE/ENV/NAME[/INSTANCES]
     #[argh(positional, arg_name = "instance_spec")]
     pub spec: InstanceSpec,
@@ -298,7 +298,7 @@ pub struct Diff {
     name = "plan",
     note = "Give a file to see all its jobs, or a job as CLUSTER/ROLE/ENV/NAME[/INSTANCES] and its file."
 )]
-pub struct JobPlan {
+pub(crate) struct JobPlan {
     /// the file that describes the jobs, or one job of it
     #[argh(positional, arg_name = "file_or_job")]
     pub file_or_job: String,
@@ -316,7 +316,7 @@ pub struct JobPlan {
 /// Show what has run of a job, and how it ended.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand, name = "history")]
-pub struct JobHistory {
+pub(crate) struct JobHistory {
     /// the job or some of its instances, as CLUSTER/ROLE/ENV/NAME[/INSTANCES]
     #[argh(positional, arg_name = "instance_spec")]
     pub spec: InstanceSpec,
@@ -328,7 +328,7 @@ pub struct JobHistory {
 /// Open the scheduler's page of a cluster, role or job in a browser.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand, name = "open")]
-pub struct Open {
+pub(crate) struct Open {
     /// what to show, as CLUSTER[/ROLE[/ENV[/NAME]]]
     #[argh(positional, arg_name = "key")]
     pub page: PageKey,

@@ -9,14 +9,16 @@ mod ssh;
 mod task;
 mod update;
 
-pub use cron::{CronDeschedule, CronHistory, CronSchedule, CronShow, CronStart, CronVerb};
-pub use job::{
+pub(crate) use cron::{CronDeschedule, CronHistory, CronSchedule, CronShow, CronStart, CronVerb};
+pub(crate) use job::{
     Add, Create, Diff, Inspect, JobHistory, JobPlan, JobVerb, Kill, KillAll, List, Open, Restart,
     Status, WaitUntil,
 };
-pub use noun::{ConfigList, ConfigVerb, Noun, QuotaGet, QuotaVerb};
-pub use sla::{JobUptime, SlaVerb, TaskUpCount};
-pub use spelling::{Invocation, read};
-pub use ssh::{TaskRun, TaskScp, TaskSsh};
-pub use task::{CopyLocation, Lines, Since, TaskCp, TaskExec, TaskLogs, TaskVerb};
-pub use update::{UpdateInfo, UpdateList, UpdateRollback, UpdateStart, UpdateVerb, UpdateWait};
+pub(crate) use noun::{ConfigList, ConfigVerb, Noun, QuotaGet, QuotaVerb};
+pub(crate) use sla::{JobUptime, SlaVerb, TaskUpCount};
+pub(crate) use spelling::{Invocation, read};
+pub(crate) use ssh::{TaskRun, TaskScp, TaskSsh};
+pub(crate) use task::{CopyLocation, Lines, Since, TaskCp, TaskExec, TaskLogs, TaskVerb};
+pub(crate) use update::{
+    UpdateInfo, UpdateList, UpdateRollback, UpdateStart, UpdateVerb, UpdateWait,
+};

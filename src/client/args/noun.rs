@@ -16,7 +16,7 @@ use std::path::PathBuf;
     note = "Every command takes -v (--verbose), --json and --skip-hooks.",
     note = "Other programs: aurora quickstart, aurora scheduler, aurora agent, aurora log, aurora admin."
 )]
-pub struct Aurora {
+pub(crate) struct Aurora {
     /// print the version
     #[argh(switch)]
     pub version: bool,
@@ -28,7 +28,7 @@ pub struct Aurora {
 /// What a command is about.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand)]
-pub enum Noun {
+pub(crate) enum Noun {
     Job(Job),
     Config(Config),
     Quota(Quota),
@@ -41,7 +41,7 @@ pub enum Noun {
 /// Look at configuration files.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand, name = "config")]
-pub struct Config {
+pub(crate) struct Config {
     /// what to do
     #[argh(subcommand)]
     pub verb: ConfigVerb,
@@ -50,14 +50,14 @@ pub struct Config {
 /// The verbs of `aurora config`.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand)]
-pub enum ConfigVerb {
+pub(crate) enum ConfigVerb {
     List(ConfigList),
 }
 
 /// List the jobs that a configuration file describes.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand, name = "list")]
-pub struct ConfigList {
+pub(crate) struct ConfigList {
     /// the file
     #[argh(positional, arg_name = "config_file")]
     pub config_file: PathBuf,
@@ -72,7 +72,7 @@ pub struct ConfigList {
 /// Show quotas.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand, name = "quota")]
-pub struct Quota {
+pub(crate) struct Quota {
     /// what to do
     #[argh(subcommand)]
     pub verb: QuotaVerb,
@@ -81,14 +81,14 @@ pub struct Quota {
 /// The verbs of `aurora quota`.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand)]
-pub enum QuotaVerb {
+pub(crate) enum QuotaVerb {
     Get(QuotaGet),
 }
 
 /// Show the quota of a role and what it uses.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand, name = "get")]
-pub struct QuotaGet {
+pub(crate) struct QuotaGet {
     /// the role, as CLUSTER/ROLE
     #[argh(positional, arg_name = "role")]
     pub role: RoleKey,

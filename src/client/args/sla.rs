@@ -9,7 +9,7 @@ use thiserror::Error;
 /// Show how well a job stays up.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand, name = "sla")]
-pub struct Sla {
+pub(crate) struct Sla {
     /// what to do
     #[argh(subcommand)]
     pub verb: SlaVerb,
@@ -18,7 +18,7 @@ pub struct Sla {
 /// The verbs of `aurora sla`.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand)]
-pub enum SlaVerb {
+pub(crate) enum SlaVerb {
     JobUptime(JobUptime),
     TaskUpCount(TaskUpCount),
 }
@@ -26,7 +26,7 @@ pub enum SlaVerb {
 /// Show the uptime that given percentages of a job's instances have reached.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand, name = "get-job-uptime")]
-pub struct JobUptime {
+pub(crate) struct JobUptime {
     /// the job, as CLUSTER/ROLE/ENV/NAME
     #[argh(positional, arg_name = "jobspec")]
     pub job: ClusterJob,
@@ -38,7 +38,7 @@ pub struct JobUptime {
 /// Show the percentage of a job's instances that have been up for given times.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand, name = "get-task-up-count")]
-pub struct TaskUpCount {
+pub(crate) struct TaskUpCount {
     /// the job, as CLUSTER/ROLE/ENV/NAME
     #[argh(positional, arg_name = "jobspec")]
     pub job: ClusterJob,
@@ -49,7 +49,7 @@ pub struct TaskUpCount {
 
 /// Durations in ascending order.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Durations(pub Vec<Span>);
+pub(crate) struct Durations(pub Vec<Span>);
 
 impl Durations {
     fn usual() -> Self {
@@ -71,11 +71,11 @@ impl FromStr for Durations {
 /// Text that is not a percentile.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("'{0}' is not a percentile: expected a number above 0 and below 100")]
-pub struct BadPercentile(String);
+pub(crate) struct BadPercentile(String);
 
 /// Percentiles in descending order.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Percentiles(pub Vec<f64>);
+pub(crate) struct Percentiles(pub Vec<f64>);
 
 impl Percentiles {
     fn usual() -> Self {

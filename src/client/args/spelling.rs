@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 
 /// A parsed command line.
 #[derive(Debug, PartialEq)]
-pub enum Invocation {
+pub(crate) enum Invocation {
     /// A command.
     Run {
         /// The command.
@@ -60,7 +60,7 @@ fn shared_flags() -> Vec<Flag> {
 /// # Errors
 ///
 /// It is wrong (status 2), or asks for something that is not there yet (status 5).
-pub fn read(args: &[String], extra: &[Flag]) -> Result<Invocation, CommandError> {
+pub(crate) fn read(args: &[String], extra: &[Flag]) -> Result<Invocation, CommandError> {
     let info = Aurora::get_args_info();
     let mut rest = args;
     let mut verbose = false;

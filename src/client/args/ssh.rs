@@ -13,7 +13,7 @@ use std::str::FromStr;
     note = "The command may hold {{{{thermos.task_id}}}}, {{{{thermos.ports[NAME]}}}} and {{{{mesos.instance}}}}.",
     note = "An option of the command itself is written behind --."
 )]
-pub struct TaskRun {
+pub(crate) struct TaskRun {
     /// the job or some of its instances, as CLUSTER/ROLE/ENV/NAME[/INSTANCES]
     #[argh(positional, arg_name = "instance_spec")]
     pub spec: InstanceSpec,
@@ -37,7 +37,7 @@ pub struct TaskRun {
 /// Open a shell by ssh in the sandbox of a task.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand, name = "ssh")]
-pub struct TaskSsh {
+pub(crate) struct TaskSsh {
     /// the instance, as CLUSTER/ROLE/ENV/NAME/INSTANCE; without it, any of the job
     #[argh(positional, arg_name = "instance_spec")]
     pub spec: InstanceSpec,
@@ -68,7 +68,7 @@ pub struct TaskSsh {
     name = "scp",
     note = "A file in a task is written as CLUSTER/ROLE/ENV/NAME/INSTANCE:PATH; PATH begins in the sandbox."
 )]
-pub struct TaskScp {
+pub(crate) struct TaskScp {
     /// one or more files, and where they go
     #[argh(positional, arg_name = "source dest")]
     pub files: Vec<String>,
@@ -82,7 +82,7 @@ pub struct TaskScp {
 
 /// A port of this machine and a named port of a task: `PORT:NAME`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Tunnel {
+pub(crate) struct Tunnel {
     /// The port here.
     pub port: u16,
     /// The task's port.

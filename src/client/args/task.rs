@@ -8,7 +8,7 @@ use std::path::PathBuf;
 /// See and work inside the tasks of a job.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand, name = "task")]
-pub struct Task {
+pub(crate) struct Task {
     /// what to do
     #[argh(subcommand)]
     pub verb: TaskVerb,
@@ -17,7 +17,7 @@ pub struct Task {
 /// The verbs of `aurora task`.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand)]
-pub enum TaskVerb {
+pub(crate) enum TaskVerb {
     Logs(TaskLogs),
     Exec(TaskExec),
     Cp(TaskCp),
@@ -34,7 +34,7 @@ pub enum TaskVerb {
     note = "Each line bears the number of its instance and the name of its process, where there can be several.",
     note = "With --follow the command goes on through restarts, updates and new machines, until the job has ended."
 )]
-pub struct TaskLogs {
+pub(crate) struct TaskLogs {
     /// the job or some of its instances, as CLUSTER/ROLE/ENV/NAME[/INSTANCES]
     #[argh(positional, arg_name = "instance_spec")]
     pub key: InstanceSpec,
@@ -66,7 +66,7 @@ pub struct TaskLogs {
 
 /// How many lines of a log to begin with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Lines {
+pub(crate) enum Lines {
     /// All there are.
     All,
     /// The last ones.
@@ -85,7 +85,7 @@ fn lines(text: &str) -> Result<Lines, String> {
 
 /// From when on something is shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Since {
+pub(crate) enum Since {
     /// So long ago.
     Ago(std::time::Duration),
     /// At this time, in the zone of this machine.
@@ -130,7 +130,7 @@ impl std::str::FromStr for Since {
     example = "aurora task exec local/www/prod/web/0",
     note = "The exit status is the command's own."
 )]
-pub struct TaskExec {
+pub(crate) struct TaskExec {
     /// the instance, as CLUSTER/ROLE/ENV/NAME/INSTANCE
     #[argh(positional, arg_name = "instance")]
     pub place: TaskInstance,
@@ -166,7 +166,7 @@ pub(super) fn part_command(words: &[String]) -> Vec<String> {
     example = "aurora task cp new.conf local/www/prod/web/0:conf/",
     note = "Paths in a task begin at its sandbox."
 )]
-pub struct TaskCp {
+pub(crate) struct TaskCp {
     /// what to copy: a path here, or CLUSTER/ROLE/ENV/NAME/INSTANCE:PATH
     #[argh(positional, arg_name = "source")]
     pub source: CopyLocation,
@@ -177,7 +177,7 @@ pub struct TaskCp {
 
 /// One end of a copy.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum CopyLocation {
+pub(crate) enum CopyLocation {
     /// On this machine.
     Here(PathBuf),
     /// In a task.

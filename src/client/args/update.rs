@@ -8,7 +8,7 @@ use std::str::FromStr;
 /// Start job updates, follow them, and end them.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand, name = "update")]
-pub struct Update {
+pub(crate) struct Update {
     /// what to do
     #[argh(subcommand)]
     pub verb: UpdateVerb,
@@ -17,7 +17,7 @@ pub struct Update {
 /// The verbs of `aurora update`.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand)]
-pub enum UpdateVerb {
+pub(crate) enum UpdateVerb {
     Start(UpdateStart),
     Pause(UpdatePause),
     Resume(UpdateResume),
@@ -31,7 +31,7 @@ pub enum UpdateVerb {
 /// Start an update of a job to what a configuration file says.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand, name = "start")]
-pub struct UpdateStart {
+pub(crate) struct UpdateStart {
     /// the job, as CLUSTER/ROLE/ENV/NAME[/INSTANCES], and the file that describes it
     #[argh(positional, arg_name = "jobspec config_file")]
     pub target: Vec<String>,
@@ -68,7 +68,7 @@ macro_rules! changes {
         #[doc = $doc]
         #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
         #[argh(subcommand, name = $name)]
-        pub struct $verb {
+        pub(crate) struct $verb {
             /// the job, as CLUSTER/ROLE/ENV/NAME
             #[argh(positional, arg_name = "jobspec")]
             pub key: ClusterJob,
@@ -88,7 +88,7 @@ changes! {
 /// Roll back the update of a job that is under way.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand, name = "rollback")]
-pub struct UpdateRollback {
+pub(crate) struct UpdateRollback {
     /// the job, as CLUSTER/ROLE/ENV/NAME
     #[argh(positional, arg_name = "jobspec")]
     pub key: ClusterJob,
@@ -103,7 +103,7 @@ pub struct UpdateRollback {
 /// List job updates.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand, name = "list")]
-pub struct UpdateList {
+pub(crate) struct UpdateList {
     /// the jobs, as CLUSTER[/ROLE[/ENV[/NAME]]]
     #[argh(positional, arg_name = "filter")]
     pub filter: PageKey,
@@ -118,7 +118,7 @@ pub struct UpdateList {
 /// Show what an update has done.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand, name = "info")]
-pub struct UpdateInfo {
+pub(crate) struct UpdateInfo {
     /// the job, as CLUSTER/ROLE/ENV/NAME
     #[argh(positional, arg_name = "jobspec")]
     pub key: ClusterJob,
@@ -130,7 +130,7 @@ pub struct UpdateInfo {
 /// Wait until an update has ended.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand, name = "wait")]
-pub struct UpdateWait {
+pub(crate) struct UpdateWait {
     /// the job, as CLUSTER/ROLE/ENV/NAME
     #[argh(positional, arg_name = "jobspec")]
     pub key: ClusterJob,
@@ -141,7 +141,7 @@ pub struct UpdateWait {
 
 /// States of updates under one name.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct States(pub Vec<JobUpdateStatus>);
+pub(crate) struct States(pub Vec<JobUpdateStatus>);
 
 impl FromStr for States {
     type Err = String;

@@ -193,13 +193,13 @@ impl LoadedJob {
     /// executor's data. A job without a tier gets the first one that is not revocable and whose
     /// `preemptible` is the opposite of the job's `production`, or else the default. A job with a
     /// known tier gets that tier's `production`.
-    pub fn apply_tiers(&mut self, default: &str, tiers: &[(&str, Tier)]) {
+    pub(crate) fn apply_tiers(&mut self, default: &str, tiers: &[(&str, Tier)]) {
         let task = self.config.task_config.get_or_insert_default();
         tiers::apply(&mut self.job, task, default, tiers);
     }
 
     /// Does the same with the default tiers of a scheduler.
-    pub fn apply_default_tiers(&mut self) {
+    pub(crate) fn apply_default_tiers(&mut self) {
         let tiers = Tiers::default();
         self.apply_tiers(tiers.default_name(), &Vec::from_iter(tiers.iter()));
     }
@@ -259,7 +259,7 @@ pub fn of_answer(request: &LoadRequest, answer: Value) -> Result<JobFile, LoadEr
 
 /// Loads the jobs of a file.
 #[cfg(test)]
-pub fn load(request: &LoadRequest, loader: &mut Loader) -> Result<LoadResponse, LoadError> {
+pub(crate) fn load(request: &LoadRequest, loader: &mut Loader) -> Result<LoadResponse, LoadError> {
     read(request, loader)?.load(request.select.as_ref(), &request.user)
 }
 
@@ -268,7 +268,7 @@ pub fn load(request: &LoadRequest, loader: &mut Loader) -> Result<LoadResponse, 
 /// # Errors
 ///
 /// See [`LoadError`].
-pub fn list(request: &LoadRequest) -> Result<Vec<LoadedKey>, LoadError> {
+pub(crate) fn list(request: &LoadRequest) -> Result<Vec<LoadedKey>, LoadError> {
     Ok(read(request, &mut Loader::default())?.keys())
 }
 

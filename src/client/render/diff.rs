@@ -8,7 +8,7 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 
 /// Formats instances as ranges: `[0-2], [5]`.
-pub fn ranges(instances: &BTreeSet<u32>) -> String {
+pub(crate) fn ranges(instances: &BTreeSet<u32>) -> String {
     let show = |it: InstanceRange| format!("[{}]", format::range_list([(it.first, it.last)]));
     Vec::from_iter(
         InstanceRange::of(instances.iter().copied())
@@ -19,7 +19,7 @@ pub fn ranges(instances: &BTreeSet<u32>) -> String {
 }
 
 /// Formats a task's configuration. Equal configurations have the same text.
-pub fn dump(config: &TaskConfig) -> String {
+pub(crate) fn dump(config: &TaskConfig) -> String {
     let mut value = to_json(config);
     if let Some(fields) = value.as_object_mut() {
         for set in ["constraints", "metadata", "resources", "mesosFetcherUris"] {

@@ -29,7 +29,7 @@ const SHORT: usize = 60;
 
 /// A field that differs. `None` stands for one that is not set.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Difference {
+pub(crate) struct Difference {
     /// Its path, as in `task.processes[web].cmdline`.
     pub field: String,
     /// What runs.
@@ -39,7 +39,7 @@ pub struct Difference {
 }
 
 /// Returns the differences between what runs and what is wanted, sorted by field.
-pub fn differences(old: &TaskConfig, new: &TaskConfig) -> Vec<Difference> {
+pub(crate) fn differences(old: &TaskConfig, new: &TaskConfig) -> Vec<Difference> {
     let (mut old_api, mut new_api) = (to_json(old), to_json(new));
     let (old_job, new_job) = (job_data(&old_api), job_data(&new_api));
     if let (Some(old_job), Some(new_job)) = (old_job, new_job) {
@@ -112,7 +112,7 @@ fn step(item: &Value, at: usize) -> String {
 }
 
 /// Formats differences, a line each. Longer texts are shown by the lines that differ.
-pub fn text(differences: &[Difference]) -> Vec<String> {
+pub(crate) fn text(differences: &[Difference]) -> Vec<String> {
     if differences.is_empty() {
         return vec!["the order of lists alone".to_owned()];
     }
@@ -130,7 +130,7 @@ pub fn text(differences: &[Difference]) -> Vec<String> {
 }
 
 /// Formats differences for scripts.
-pub fn json(differences: &[Difference]) -> Value {
+pub(crate) fn json(differences: &[Difference]) -> Value {
     let one = |it: &Difference| json!({"field": it.field, "from": it.old, "to": it.new});
     differences.iter().map(one).collect()
 }

@@ -18,7 +18,7 @@ const FULL: &str = "%Y-%m-%d %H:%M:%S";
 /// Tasks that belong together: one of a job, or all that one start of a cron job has led to. A start that was never
 /// made has none.
 #[derive(Clone, Debug)]
-pub struct Run {
+pub(crate) struct Run {
     tasks: Vec<ScheduledTask>,
     decision: Option<Decision>,
 }
@@ -26,7 +26,7 @@ pub struct Run {
 /// What the scheduler has decided about a run of a cron job, as its page `/cron` tells it.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub struct Decision {
+pub(crate) struct Decision {
     /// When it was due.
     pub at_ms: i64,
     outcome: String,
@@ -113,7 +113,7 @@ fn exit_status(task: &ScheduledTask) -> Option<i32> {
 
 impl Run {
     /// Takes the tasks of a run, and what was decided about it if that is known. One of them is there.
-    pub fn new(mut tasks: Vec<ScheduledTask>, decision: Option<Decision>) -> Self {
+    pub(crate) fn new(mut tasks: Vec<ScheduledTask>, decision: Option<Decision>) -> Self {
         tasks.sort_by_key(|task| (instance_of(task), began(task)));
         Self { tasks, decision }
     }
@@ -125,7 +125,7 @@ impl Run {
     }
 
     /// Returns its place among others: when it began or should have begun.
-    pub fn at(&self) -> i64 {
+    pub(crate) fn at(&self) -> i64 {
         let due = || self.decision.as_ref().map(|it| it.at_ms);
         self.began().or_else(due).unwrap_or_default()
     }
@@ -176,7 +176,7 @@ impl Run {
     }
 
     /// Formats the run for scripts, with times in milliseconds.
-    pub fn json(&self, zone: &TimeZone) -> Value {
+    pub(crate) fn json(&self, zone: &TimeZone) -> Value {
         let task = |task: &ScheduledTask| {
             let assigned = task.assigned_task.as_ref();
             let end = last(task).filter(|_| is_over(task));
@@ -238,7 +238,7 @@ fn span(millis: i64) -> String {
 }
 
 /// Formats runs as a table.
-pub fn table(runs: &[Run], now: Now, zone: &TimeZone) -> Vec<String> {
+pub(crate) fn table(runs: &[Run], now: Now, zone: &TimeZone) -> Vec<String> {
     let head = [
         "BEGAN",
         "TOOK",

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 /// Formats a job, given as JSON.
-pub fn text(job: &Value) -> String {
+pub(crate) fn text(job: &Value) -> String {
     let mut out = Vec::new();
     job_level(&mut out, job);
     task_level(&mut out, &job["task"]);

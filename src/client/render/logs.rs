@@ -13,7 +13,7 @@ const DIM: u8 = 2;
 
 /// What stands before the lines.
 #[derive(Clone, Debug, Default)]
-pub struct Names {
+pub(crate) struct Names {
     /// How wide the numbers of instances are; nothing if there is only one.
     pub instance_width: usize,
     /// The processes, if there can be several.
@@ -21,7 +21,7 @@ pub struct Names {
 }
 
 /// Writes lines under the names of their instances and processes.
-pub struct Printer {
+pub(crate) struct Printer {
     names: Names,
     is_terminal: bool,
     is_coloured: bool,
@@ -33,7 +33,7 @@ pub struct Printer {
 
 impl Printer {
     /// Lines for a terminal are coloured, unless the environment asks for none.
-    pub fn new(names: Names, is_terminal: bool, is_dim: bool) -> Self {
+    pub(crate) fn new(names: Names, is_terminal: bool, is_dim: bool) -> Self {
         let takes_colours = std::env::var_os("NO_COLOR").is_none_or(|it| it.is_empty());
         Self {
             names,
@@ -45,7 +45,7 @@ impl Printer {
     }
 
     /// Says something that is not of a log.
-    pub fn note(&mut self, world: &mut Context<'_>, text: &str) {
+    pub(crate) fn note(&mut self, world: &mut Context<'_>, text: &str) {
         self.end_line(world);
         let text = terminal::escape(text);
         let line = if self.is_dim {
@@ -57,14 +57,14 @@ impl Printer {
     }
 
     /// Ends a line that was left open.
-    pub fn end_line(&mut self, world: &mut Context<'_>) {
+    pub(crate) fn end_line(&mut self, world: &mut Context<'_>) {
         if self.open.take().is_some() {
             world.print("");
         }
     }
 
     /// Writes a part of a log. Returns false if nobody reads it any more.
-    pub fn print(&mut self, world: &mut Context<'_>, instance: u32, part: &LogPart) -> bool {
+    pub(crate) fn print(&mut self, world: &mut Context<'_>, instance: u32, part: &LogPart) -> bool {
         let Some(last) = part.bytes.last() else {
             return true;
         };

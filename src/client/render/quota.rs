@@ -5,7 +5,7 @@ use aurora_thrift::api::{GetQuotaResult, Resource, ResourceAggregate};
 use std::fmt::Write;
 
 /// Formats a quota for people.
-pub fn text(quota: &GetQuotaResult) -> String {
+pub(crate) fn text(quota: &GetQuotaResult) -> String {
     let mut out = String::from("Allocated:");
     amounts(&mut out, quota.quota.as_ref());
     let sections = [
@@ -48,7 +48,7 @@ fn amounts(out: &mut String, aggregate: Option<&ResourceAggregate>) {
 }
 
 /// Formats a quota as JSON on one line.
-pub fn json(quota: &GetQuotaResult) -> String {
+pub(crate) fn json(quota: &GetQuotaResult) -> String {
     to_json(quota).to_string()
 }
 

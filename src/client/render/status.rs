@@ -16,7 +16,7 @@ const STRINGS: &str = "strings take all that is written";
 
 /// A job and its tasks: active and inactive ones apart, each sorted by instance.
 #[derive(Clone, Debug)]
-pub struct JobTasks {
+pub(crate) struct JobTasks {
     key: ClusterJob,
     active: Vec<ScheduledTask>,
     inactive: Vec<ScheduledTask>,
@@ -24,7 +24,7 @@ pub struct JobTasks {
 
 impl JobTasks {
     /// Sorts the tasks of a job.
-    pub fn new(key: ClusterJob, mut tasks: Vec<ScheduledTask>) -> Self {
+    pub(crate) fn new(key: ClusterJob, mut tasks: Vec<ScheduledTask>) -> Self {
         for task in &mut tasks {
             task.task_events.sort_by_key(|e| e.timestamp);
         }
@@ -42,13 +42,13 @@ impl JobTasks {
 
 impl JobTasks {
     /// Whether any task is pending.
-    pub fn is_pending(&self) -> bool {
+    pub(crate) fn is_pending(&self) -> bool {
         let pending = |task: &ScheduledTask| task.status == Some(ScheduleStatus::Pending);
         self.active.iter().any(pending)
     }
 
     /// Adds the reasons for pending tasks, given by task id, to the messages of their events.
-    pub fn explain(&mut self, reasons: &BTreeMap<String, String>) {
+    pub(crate) fn explain(&mut self, reasons: &BTreeMap<String, String>) {
         for task in &mut self.active {
             let id = task.assigned_task.as_ref().and_then(|a| a.task_id.as_ref());
             let reason = id.and_then(|id| reasons.get(id));
@@ -69,11 +69,11 @@ fn born(task: &ScheduledTask) -> Option<i64> {
 }
 
 /// How upstream's client writes that an event has no message. Scripts may expect it, people need not see it.
-pub const NO_MESSAGE: &str = ": None";
+pub(crate) const NO_MESSAGE: &str = ": None";
 
 /// Formats a job for people, with times in `zone`. Events without a message end with `no_message`. The last line has
 /// no end.
-pub fn text(job: &JobTasks, zone: &TimeZone, no_message: &str) -> String {
+pub(crate) fn text(job: &JobTasks, zone: &TimeZone, no_message: &str) -> String {
     let mut out = String::new();
     for (name, tasks) in [("Active", &job.active), ("Inactive", &job.inactive)] {
         if !out.is_empty() {
@@ -163,7 +163,7 @@ fn event(event: &TaskEvent, zone: &TimeZone, no_message: &str) -> String {
 }
 
 /// Formats jobs as JSON.
-pub fn json(jobs: &[JobTasks]) -> String {
+pub(crate) fn json(jobs: &[JobTasks]) -> String {
     let group = |tasks: &[ScheduledTask]| tasks.iter().map(task_json).collect::<Vec<_>>();
     let all: Vec<Value> = jobs
         .iter()
@@ -179,7 +179,7 @@ pub fn json(jobs: &[JobTasks]) -> String {
 }
 
 /// Formats the answer if no job matches.
-pub fn nothing_json(key: &PartialKey) -> String {
+pub(crate) fn nothing_json(key: &PartialKey) -> String {
     json!({"jobspec": key.to_string(), "error": "No matching jobs found"}).to_string()
 }
 

@@ -39,7 +39,7 @@ impl Row {
 }
 
 /// Formats updates as lines of a table, with a heading unless there are none.
-pub fn table(cluster: &str, summaries: &[JobUpdateSummary]) -> Vec<String> {
+pub(crate) fn table(cluster: &str, summaries: &[JobUpdateSummary]) -> Vec<String> {
     let line = |cells: [&str; 6]| {
         let [job, id, status, user, started, modified] = cells;
         let line = format!("{job:47} {id:36} {status:15} {user:11} {started:19} {modified:19}");
@@ -67,7 +67,7 @@ pub fn table(cluster: &str, summaries: &[JobUpdateSummary]) -> Vec<String> {
 }
 
 /// Formats updates as JSON.
-pub fn table_json(cluster: &str, summaries: &[JobUpdateSummary]) -> String {
+pub(crate) fn table_json(cluster: &str, summaries: &[JobUpdateSummary]) -> String {
     let row = |summary: &JobUpdateSummary| {
         let row = Row::new(cluster, summary);
         json!({
@@ -99,13 +99,13 @@ fn pairs(metadata: &[Metadata]) -> Vec<(String, String)> {
 }
 
 /// Whether an update is active.
-pub fn is_active(details: &JobUpdateDetails) -> bool {
+pub(crate) fn is_active(details: &JobUpdateDetails) -> bool {
     let status = summary(details).state.and_then(|state| state.status);
     status.is_some_and(|status| ACTIVE_JOB_UPDATE_STATES.contains(&status))
 }
 
 /// Formats an update with all its events.
-pub fn info(cluster: &str, details: &JobUpdateDetails) -> String {
+pub(crate) fn info(cluster: &str, details: &JobUpdateDetails) -> String {
     let summary = summary(details);
     let row = Row::new(cluster, &summary);
     let mut out = format!("Job: {}, UpdateID: {}\n", row.job, row.id);
@@ -141,7 +141,7 @@ pub fn info(cluster: &str, details: &JobUpdateDetails) -> String {
 }
 
 /// Formats an update with all its events as JSON.
-pub fn info_json(cluster: &str, details: &JobUpdateDetails) -> String {
+pub(crate) fn info_json(cluster: &str, details: &JobUpdateDetails) -> String {
     let summary = summary(details);
     let row = Row::new(cluster, &summary);
     let events = details.update_events.iter().map(|event| {

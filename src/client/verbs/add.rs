@@ -14,7 +14,7 @@ use serde_json::json;
 use std::collections::BTreeSet;
 
 /// Adds copies of an active instance, numbered from the highest one on.
-pub fn add(session: &mut Session<'_, '_>, args: &Add) -> Outcome {
+pub(crate) fn add(session: &mut Session<'_, '_>, args: &Add) -> Outcome {
     let key = &args.pattern.key;
     let count = u32::try_from(args.count).ok().filter(|&count| count > 0);
     let count = count.ok_or_else(|| CommandError::parameter("instance_count must be positive"))?;

@@ -6,7 +6,7 @@ use crate::jobfile;
 use crate::session::{JobSource, Session};
 
 /// Lists the jobs of a file.
-pub fn list(session: &mut Session<'_, '_>, args: &ConfigList) -> Outcome {
+pub(crate) fn list(session: &mut Session<'_, '_>, args: &ConfigList) -> Outcome {
     let source = JobSource::new(&args.config_file, &args.bind, args.read_json);
     let request = session.load_request(&source, None);
     let keys = jobfile::list(&request).map_err(|error| {

@@ -15,7 +15,7 @@ use std::path::Path;
 use std::thread::{self, JoinHandle};
 
 /// Copies a file or directory.
-pub fn copy(session: &mut Session<'_, '_>, args: &TaskCp) -> Outcome {
+pub(crate) fn copy(session: &mut Session<'_, '_>, args: &TaskCp) -> Outcome {
     match (&args.source, &args.target) {
         (CopyLocation::Task(task, path), CopyLocation::Here(target)) => {
             fetch(session, task, path, target)

@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 const PRIVILEGED_ROLES: [&str; 2] = ["root", "aurora"];
 
 /// Creates a job from its file, and waits if asked to.
-pub fn create(session: &mut Session<'_, '_>, args: &Create) -> Outcome {
+pub(crate) fn create(session: &mut Session<'_, '_>, args: &Create) -> Outcome {
     let key = &args.key;
     let source = JobSource::new(&args.config_file, &args.bind, args.read_json);
     let job = session.load_job(key, &source)?;
@@ -63,7 +63,7 @@ pub fn create(session: &mut Session<'_, '_>, args: &Create) -> Outcome {
 }
 
 /// Waits until instances reach the state of `--wait-until`.
-pub fn wait_until(
+pub(crate) fn wait_until(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
     instances: Option<&BTreeSet<u32>>,

@@ -11,7 +11,7 @@ use aurora_thrift::service::{DescheduleCronJob, GetJobs, Request, ScheduleCronJo
 use serde_json::json;
 
 /// Creates a cron job or replaces its template.
-pub fn schedule(session: &mut Session<'_, '_>, args: &CronSchedule) -> Outcome {
+pub(crate) fn schedule(session: &mut Session<'_, '_>, args: &CronSchedule) -> Outcome {
     let key = &args.key;
     let source = JobSource::new(&args.config_file, &args.bind, args.read_json);
     let job = session.load_job(key, &source)?;
@@ -36,7 +36,7 @@ pub fn schedule(session: &mut Session<'_, '_>, args: &CronSchedule) -> Outcome {
 }
 
 /// Removes a cron job.
-pub fn deschedule(session: &mut Session<'_, '_>, args: &CronDeschedule) -> Outcome {
+pub(crate) fn deschedule(session: &mut Session<'_, '_>, args: &CronDeschedule) -> Outcome {
     let key = &args.key;
     let request = Request::DescheduleCronJob(Box::new(DescheduleCronJob {
         job: Some(convert::job_key(&key.job)),
@@ -49,7 +49,7 @@ pub fn deschedule(session: &mut Session<'_, '_>, args: &CronDeschedule) -> Outco
 }
 
 /// Runs a cron job now.
-pub fn start(session: &mut Session<'_, '_>, args: &CronStart) -> Outcome {
+pub(crate) fn start(session: &mut Session<'_, '_>, args: &CronStart) -> Outcome {
     let key = &args.key;
     let config = args.config.as_ref().or(args.config_file.as_ref());
     session.read_hooks(key, config, &args.bind, args.read_json)?;
@@ -66,7 +66,7 @@ pub fn start(session: &mut Session<'_, '_>, args: &CronStart) -> Outcome {
 }
 
 /// Shows a cron job's schedule.
-pub fn show(session: &mut Session<'_, '_>, args: &CronShow) -> Outcome {
+pub(crate) fn show(session: &mut Session<'_, '_>, args: &CronShow) -> Outcome {
     let key = &args.key;
     let request = Request::GetJobs(Box::new(GetJobs {
         owner_role: Some(key.job.role().to_owned()),

@@ -18,7 +18,7 @@ use std::process::Command;
 use tempfile::NamedTempFile;
 
 /// Says which instances would come, go, change or stay.
-pub fn diff(session: &mut Session<'_, '_>, args: &Diff) -> Outcome {
+pub(crate) fn diff(session: &mut Session<'_, '_>, args: &Diff) -> Outcome {
     let key = &args.spec.key;
     let source = JobSource::new(&args.config_file, &args.bind, args.read_json);
     let job = session.load_job(key, &source)?;

@@ -8,7 +8,7 @@ use crate::tty;
 use aurora_protocol::task_calls::{Output, Work};
 
 /// Runs the command, and returns its exit status.
-pub fn exec(session: &mut Session<'_, '_>, args: &TaskExec) -> Outcome {
+pub(crate) fn exec(session: &mut Session<'_, '_>, args: &TaskExec) -> Outcome {
     let beside = ExecCommand {
         place: &args.place,
         work: Work::Run(args.command.clone()),

@@ -12,7 +12,7 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 
 /// Shows each task of a job, the newest first.
-pub fn job(session: &mut Session<'_, '_>, args: &JobHistory) -> Outcome {
+pub(crate) fn job(session: &mut Session<'_, '_>, args: &JobHistory) -> Outcome {
     let key = &args.spec.key;
     let tasks = session.tasks(key, &[], args.spec.instances.as_ref(), Exit::Api)?;
     let runs = tasks.into_iter().map(|task| Run::new(vec![task], None));
@@ -55,7 +55,7 @@ fn decisions(session: &mut Session<'_, '_>, key: &ClusterJob) -> Vec<Decision> {
 }
 
 /// Shows each run of a cron job, the newest first. The tasks that one start has led to are one run.
-pub fn cron(session: &mut Session<'_, '_>, args: &CronHistory) -> Outcome {
+pub(crate) fn cron(session: &mut Session<'_, '_>, args: &CronHistory) -> Outcome {
     let tasks = session.tasks(&args.key, &[], None, Exit::Api)?;
     let decisions = decisions(session, &args.key);
     show(session, &args.key, runs(tasks, decisions), args.limit)

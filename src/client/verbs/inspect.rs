@@ -6,7 +6,7 @@ use crate::render::inspect as render;
 use crate::session::{JobSource, Session};
 
 /// Loads a job and shows it.
-pub fn inspect(session: &mut Session<'_, '_>, args: &Inspect) -> Outcome {
+pub(crate) fn inspect(session: &mut Session<'_, '_>, args: &Inspect) -> Outcome {
     let source = JobSource::new(&args.config_file, &args.bind, args.read_json);
     // Looking at a file needs no scheduler.
     let mut job = session.read_job(&args.key, &source)?;

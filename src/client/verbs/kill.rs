@@ -15,7 +15,7 @@ use serde_json::json;
 use std::collections::BTreeSet;
 
 /// Kills some instances.
-pub fn kill(session: &mut Session<'_, '_>, args: &Kill) -> Outcome {
+pub(crate) fn kill(session: &mut Session<'_, '_>, args: &Kill) -> Outcome {
     let key = &args.spec.key;
     let Some(wanted) = &args.spec.instances else {
         return Err(CommandError::parameter(
@@ -51,7 +51,7 @@ pub fn kill(session: &mut Session<'_, '_>, args: &Kill) -> Outcome {
 }
 
 /// Kills all instances.
-pub fn kill_all(session: &mut Session<'_, '_>, args: &KillAll) -> Outcome {
+pub(crate) fn kill_all(session: &mut Session<'_, '_>, args: &KillAll) -> Outcome {
     let key = &args.key;
     let batch_size = args.batch_size.unwrap_or(1);
     let max_total_failures = args.max_total_failures.unwrap_or(0);

@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use std::io::IsTerminal;
 
 /// Lists the jobs that match.
-pub fn list(session: &mut Session<'_, '_>, args: &List) -> Outcome {
+pub(crate) fn list(session: &mut Session<'_, '_>, args: &List) -> Outcome {
     let found = matching(session, &args.key)?;
     let keys: Vec<String> = found.iter().map(ToString::to_string).collect();
     if session.world.json {
@@ -29,7 +29,7 @@ pub fn list(session: &mut Session<'_, '_>, args: &List) -> Outcome {
 }
 
 /// Shows the tasks of the jobs that match.
-pub fn status(session: &mut Session<'_, '_>, args: &Status) -> Outcome {
+pub(crate) fn status(session: &mut Session<'_, '_>, args: &Status) -> Outcome {
     let mut found = Vec::new();
     for key in matching(session, &args.key)? {
         let tasks = session.tasks(&key, &[], None, Exit::InvalidParameter)?;
@@ -69,7 +69,7 @@ pub fn status(session: &mut Session<'_, '_>, args: &Status) -> Outcome {
 }
 
 /// Opens a page.
-pub fn open(session: &mut Session<'_, '_>, args: &Open) -> Outcome {
+pub(crate) fn open(session: &mut Session<'_, '_>, args: &Open) -> Outcome {
     let path: Vec<&str> = args.page.path.iter().map(String::as_str).collect();
     let url = session.page(&args.page.cluster, &path)?;
     session.world.report("url", url.as_str());

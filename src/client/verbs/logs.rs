@@ -43,7 +43,7 @@ const HOLD: Duration = Duration::from_secs(10);
 const AWAY_LIMIT: Duration = Duration::from_secs(15);
 
 /// Shows the logs of a job.
-pub fn logs(session: &mut Session<'_, '_>, args: &TaskLogs) -> Outcome {
+pub(crate) fn logs(session: &mut Session<'_, '_>, args: &TaskLogs) -> Outcome {
     let mut reader = Reader::begin(session, args)?;
     while reader.go_on(session)? {}
     reader.tell_missing(session.world);

@@ -37,7 +37,7 @@ impl From<KeyError> for CommandError {
 /// # Errors
 ///
 /// The command failed.
-pub fn run(session: &mut Session<'_, '_>, noun: &Noun) -> Outcome {
+pub(crate) fn run(session: &mut Session<'_, '_>, noun: &Noun) -> Outcome {
     match noun {
         Noun::Job(job) => match &job.verb {
             JobVerb::Create(args) => create::create(session, args),

@@ -22,10 +22,10 @@ use std::path::PathBuf;
 
 /// Metadata key that marks an update as ours. It identifies an update if the reply to its start was
 /// lost.
-pub const MARK: &str = "org.apache.aurora.client.update_id";
+pub(crate) const MARK: &str = "org.apache.aurora.client.update_id";
 
 /// An update as the command line asks for it.
-pub struct UpdateIntent {
+pub(crate) struct UpdateIntent {
     /// The job, and the instances that may change.
     pub spec: InstanceSpec,
     /// The job file.
@@ -39,7 +39,7 @@ pub struct UpdateIntent {
 }
 
 /// An update that is ready to start.
-pub struct Update {
+pub(crate) struct Update {
     /// What the scheduler is asked.
     pub request: JobUpdateRequest,
     /// What identifies the update.
@@ -58,7 +58,10 @@ impl UpdateIntent {
     /// # Errors
     ///
     /// An argument is missing (status 2), or there is no such plan (status 6).
-    pub fn to_start(session: &Session<'_, '_>, args: &UpdateStart) -> Result<Self, CommandError> {
+    pub(crate) fn to_start(
+        session: &Session<'_, '_>,
+        args: &UpdateStart,
+    ) -> Result<Self, CommandError> {
         let (given, file) = match args.target.as_slice() {
             [] if args.plan.is_some() => (None, None),
             [job, file] => (Some(job.parse::<InstanceSpec>()), Some(file)),
@@ -97,7 +100,7 @@ impl UpdateIntent {
     /// # Errors
     ///
     /// The job cannot be used (status 1 or 3), or is a cron job (status 4).
-    pub fn prepare(
+    pub(crate) fn prepare(
         &self,
         session: &mut Session<'_, '_>,
     ) -> Result<(JobConfiguration, Update), CommandError> {
@@ -156,7 +159,7 @@ impl UpdateIntent {
     /// # Errors
     ///
     /// The job or its file has changed: status 4.
-    pub fn check(
+    pub(crate) fn check(
         &self,
         update: &Update,
         diff: &GetJobUpdateDiffResult,
@@ -181,7 +184,7 @@ impl UpdateIntent {
 }
 
 /// Whether an update began with the job as `diff` had it.
-pub fn is_as_checked(diff: &GetJobUpdateDiffResult, began: &JobUpdateInstructions) -> bool {
+pub(crate) fn is_as_checked(diff: &GetJobUpdateDiffResult, began: &JobUpdateInstructions) -> bool {
     let mut before: BTreeMap<u32, &TaskConfig> = BTreeMap::new();
     for group in diff.update.iter().chain(&diff.remove) {
         let Some(config) = &group.config else {
@@ -219,7 +222,7 @@ pub fn is_as_checked(diff: &GetJobUpdateDiffResult, began: &JobUpdateInstruction
 /// # Errors
 ///
 /// There is no answer, or the update is refused.
-pub fn update_diff(
+pub(crate) fn update_diff(
     session: &mut Session<'_, '_>,
     cluster: &str,
     update: &Update,
@@ -246,7 +249,7 @@ pub fn update_diff(
 /// # Errors
 ///
 /// There is no answer, or the job is refused.
-pub fn populated(
+pub(crate) fn populated(
     session: &mut Session<'_, '_>,
     cluster: &str,
     configuration: JobConfiguration,
@@ -260,7 +263,7 @@ pub fn populated(
 }
 
 /// Returns the instances of some groups.
-pub fn instances(groups: &[ConfigGroup]) -> BTreeSet<u32> {
+pub(crate) fn instances(groups: &[ConfigGroup]) -> BTreeSet<u32> {
     numbers(groups.iter().flat_map(|group| &group.instances))
 }
 
@@ -275,7 +278,7 @@ fn numbers<'r>(ranges: impl IntoIterator<Item = &'r Range>) -> BTreeSet<u32> {
 }
 
 /// Shows what updates to the jobs of a file would change, and keeps each as a plan.
-pub fn plan(session: &mut Session<'_, '_>, args: &JobPlan) -> Outcome {
+pub(crate) fn plan(session: &mut Session<'_, '_>, args: &JobPlan) -> Outcome {
     let (spec, file) = match &args.config_file {
         Some(file) => (Some(args.file_or_job.parse()?), file.clone()),
         None => (None, PathBuf::from(&args.file_or_job)),

@@ -7,7 +7,7 @@ use crate::session::Session;
 use aurora_thrift::service::{GetQuota, Request};
 
 /// Shows a role's quota.
-pub fn get(session: &mut Session<'_, '_>, args: &QuotaGet) -> Outcome {
+pub(crate) fn get(session: &mut Session<'_, '_>, args: &QuotaGet) -> Outcome {
     let request = Request::GetQuota(Box::new(GetQuota {
         owner_role: Some(args.role.role.clone()),
     }));

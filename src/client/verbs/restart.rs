@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 /// Restarts instances batch by batch.
-pub fn restart(session: &mut Session<'_, '_>, args: &Restart) -> Outcome {
+pub(crate) fn restart(session: &mut Session<'_, '_>, args: &Restart) -> Outcome {
     let key = &args.spec.key;
     check_limits(args.batch_size, args.max_total_failures)?;
     let config = args.config.as_ref().or(args.config_file.as_ref());

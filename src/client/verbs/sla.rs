@@ -7,7 +7,7 @@ use crate::uptime::{LIVE_STATES, reached, share_up, uptimes};
 use serde_json::{Value, json};
 
 /// Shows the uptime that given percentages of a job's instances have reached.
-pub fn job_uptime(session: &mut Session<'_, '_>, args: &JobUptime) -> Outcome {
+pub(crate) fn job_uptime(session: &mut Session<'_, '_>, args: &JobUptime) -> Outcome {
     let tasks = session.tasks(&args.job, LIVE_STATES, None, Exit::Api)?;
     let uptimes = uptimes(&tasks, session.world.time().wall());
     if session.world.json {
@@ -29,7 +29,7 @@ pub fn job_uptime(session: &mut Session<'_, '_>, args: &JobUptime) -> Outcome {
 }
 
 /// Shows the percentage of a job's instances that have been up for given times.
-pub fn task_up_count(session: &mut Session<'_, '_>, args: &TaskUpCount) -> Outcome {
+pub(crate) fn task_up_count(session: &mut Session<'_, '_>, args: &TaskUpCount) -> Outcome {
     let tasks = session.tasks(&args.job, LIVE_STATES, None, Exit::Api)?;
     let uptimes = uptimes(&tasks, session.world.time().wall());
     let shares = args.durations.0.iter().map(|duration| {

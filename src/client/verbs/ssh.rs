@@ -107,7 +107,7 @@ fn missing(program: &str, error: &std::io::Error) -> CommandError {
 }
 
 /// Runs a command beside each task. Failures there do not change the status, as with upstream.
-pub fn run(session: &mut Session<'_, '_>, args: &TaskRun) -> Outcome {
+pub(crate) fn run(session: &mut Session<'_, '_>, args: &TaskRun) -> Outcome {
     if args.cmd.is_empty() {
         return Err(CommandError::usage(
             "aurora task run: a command is missing (see aurora task run --help)",
@@ -214,7 +214,7 @@ fn listen(
 }
 
 /// Opens a shell beside a task, or runs a command there.
-pub fn ssh(session: &mut Session<'_, '_>, args: &TaskSsh) -> Outcome {
+pub(crate) fn ssh(session: &mut Session<'_, '_>, args: &TaskSsh) -> Outcome {
     let InstanceSpec { key, instances } = &args.spec;
     if instances.is_none() && args.command.is_some() {
         return Err(CommandError::parameter(
@@ -261,7 +261,7 @@ fn exit_of(status: ExitStatus) -> Exit {
 }
 
 /// Copies files to or from tasks.
-pub fn scp(session: &mut Session<'_, '_>, args: &TaskScp) -> Outcome {
+pub(crate) fn scp(session: &mut Session<'_, '_>, args: &TaskScp) -> Outcome {
     if args.files.len() < 2 {
         return Err(CommandError::usage(
             "aurora task scp: give one or more files, and where they go \

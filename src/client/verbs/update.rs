@@ -30,7 +30,7 @@ use std::time::Duration;
 const POLL: Duration = Duration::from_secs(5);
 
 /// Starts an update.
-pub fn start(session: &mut Session<'_, '_>, args: &UpdateStart) -> Outcome {
+pub(crate) fn start(session: &mut Session<'_, '_>, args: &UpdateStart) -> Outcome {
     let intent = UpdateIntent::to_start(session, args)?;
     let key = &intent.spec.key;
     let (_, update) = intent.prepare(session)?;
@@ -156,7 +156,7 @@ fn show_diff(session: &mut Session<'_, '_>, diff: &GetJobUpdateDiffResult) {
 
 /// A change of an active update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Change {
+pub(crate) enum Change {
     /// End it where it stands.
     Abort,
     /// Stop it for a while.
@@ -166,7 +166,7 @@ pub enum Change {
 }
 
 /// Aborts, pauses or resumes the active update of a job.
-pub fn change(
+pub(crate) fn change(
     session: &mut Session<'_, '_>,
     job: &ClusterJob,
     message: Option<&String>,
@@ -195,7 +195,7 @@ pub fn change(
 }
 
 /// Rolls back the active update of a job.
-pub fn rollback(session: &mut Session<'_, '_>, args: &UpdateRollback) -> Outcome {
+pub(crate) fn rollback(session: &mut Session<'_, '_>, args: &UpdateRollback) -> Outcome {
     let key = &args.key;
     let update = require_active(session, key)?;
     let request = Request::RollbackJobUpdate(Box::new(RollbackJobUpdate {
@@ -214,7 +214,7 @@ pub fn rollback(session: &mut Session<'_, '_>, args: &UpdateRollback) -> Outcome
 }
 
 /// Waits for an update.
-pub fn wait(session: &mut Session<'_, '_>, args: &UpdateWait) -> Outcome {
+pub(crate) fn wait(session: &mut Session<'_, '_>, args: &UpdateWait) -> Outcome {
     let key = &args.key;
     let update = match &args.id {
         Some(id) => named(key, id),
@@ -290,7 +290,7 @@ fn waiting(session: &mut Session<'_, '_>, key: &ClusterJob) -> Result<Vec<String
 }
 
 /// Lists updates.
-pub fn list(session: &mut Session<'_, '_>, args: &UpdateList) -> Outcome {
+pub(crate) fn list(session: &mut Session<'_, '_>, args: &UpdateList) -> Outcome {
     let cluster = &args.filter.cluster;
     let path: Vec<&str> = args.filter.path.iter().map(String::as_str).collect();
     let job = match path.as_slice() {
@@ -335,7 +335,7 @@ pub fn list(session: &mut Session<'_, '_>, args: &UpdateList) -> Outcome {
 }
 
 /// Shows an update.
-pub fn info(session: &mut Session<'_, '_>, args: &UpdateInfo) -> Outcome {
+pub(crate) fn info(session: &mut Session<'_, '_>, args: &UpdateInfo) -> Outcome {
     let (key, cluster) = (&args.key, &args.key.cluster);
     let update = match &args.id {
         Some(id) => Some(named(key, id)),

@@ -19,7 +19,7 @@ const KERBEROS: &str = "KERBEROS5_AUTHN";
 /// # Errors
 ///
 /// The first one that makes no sense, or that would protect nothing.
-pub fn access(flags: &Values) -> Result<AccessOptions, Failure> {
+pub(crate) fn access(flags: &Values) -> Result<AccessOptions, Failure> {
     let mechanism = mechanism(flags)?;
     let protects_reads = flags.is_on("require_login_to_read");
     if mechanism == Mechanism::Open {
@@ -143,7 +143,7 @@ fn realm(flags: &Values, name: &str) -> Result<RealmSource, Failure> {
 }
 
 /// The warning for a scheduler that everybody may change, unless only this machine reaches it.
-pub fn warning(options: &AccessOptions, http: SocketAddr) -> Option<String> {
+pub(crate) fn warning(options: &AccessOptions, http: SocketAddr) -> Option<String> {
     let is_open = options.mechanism == Mechanism::Open && !http.ip().is_loopback();
     is_open.then(|| {
         format!(
@@ -159,12 +159,12 @@ pub fn warning(options: &AccessOptions, http: SocketAddr) -> Option<String> {
 /// # Errors
 ///
 /// A line that names the file and what is wrong with it.
-pub fn open(options: &AccessOptions) -> Result<Arc<Access>, Failure> {
+pub(crate) fn open(options: &AccessOptions) -> Result<Arc<Access>, Failure> {
     Access::open(options).map(Arc::new).map_err(Failure::new)
 }
 
 /// The socket for people on this machine.
-pub fn local_socket(flags: &Values) -> Result<Option<PathBuf>, Failure> {
+pub(crate) fn local_socket(flags: &Values) -> Result<Option<PathBuf>, Failure> {
     let path = flags.text("local_socket").filter(|path| !path.is_empty());
     Ok(path.map(std::path::absolute).transpose()?)
 }

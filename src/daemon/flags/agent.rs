@@ -112,7 +112,7 @@ table! {
 }
 
 /// The checked settings of the agent.
-pub struct AgentPlan {
+pub(crate) struct AgentPlan {
     pub options: AgentOptions,
     pub log_level: LevelFilter,
     /// Whether the agent ends when the process that started it does.
@@ -125,7 +125,7 @@ impl AgentPlan {
     /// # Errors
     ///
     /// The first flag that makes no sense.
-    pub fn new(flags: &Values) -> Result<Self, Failure> {
+    pub(crate) fn new(flags: &Values) -> Result<Self, Failure> {
         Ok(Self {
             options: options(flags)?,
             log_level: log_level(flags, "log_level")?,

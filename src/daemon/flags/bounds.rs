@@ -8,7 +8,7 @@ use super::{Flag, FlagError, Kind, Values};
 
 /// A limit on a flag's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Bound {
+pub(crate) enum Bound {
     /// `<= name`: at most the value of another flag, up to which pauses grow from this one.
     NoMoreThan(&'static str),
     /// `>= 0`

@@ -11,7 +11,7 @@ macro_rules! table {
     ($(#[$doc:meta])* $table:ident $($name:ident: $kind:ident = $default:literal $([$($sign:tt $limit:tt),+])?,
         $support:ident $(($why:literal))?, $help:literal;)*) => {
         $(#[$doc])*
-        pub const $table: &[$crate::daemon::flags::Flag] = &[$(
+        pub(crate) const $table: &[$crate::daemon::flags::Flag] = &[$(
             $crate::daemon::flags::Flag {
                 name: stringify!($name),
                 kind: $crate::daemon::flags::Kind::$kind,
@@ -44,13 +44,13 @@ mod shared;
 mod tests;
 mod zookeeper;
 
-pub use access::open as open_access;
-pub use agent::{AGENT_FLAGS, AgentPlan};
-pub use bounds::Bound;
-pub use observer::{OBSERVER_FLAGS, ObserverPlan};
-pub use quickstart::{QUICKSTART_FLAGS, QuickstartOptions};
-pub use scheduler::SCHEDULER_FLAGS;
-pub use scheduler_options::SchedulerPlan;
+pub(crate) use access::open as open_access;
+pub(crate) use agent::{AGENT_FLAGS, AgentPlan};
+pub(crate) use bounds::Bound;
+pub(crate) use observer::{OBSERVER_FLAGS, ObserverPlan};
+pub(crate) use quickstart::{QUICKSTART_FLAGS, QuickstartOptions};
+pub(crate) use scheduler::SCHEDULER_FLAGS;
+pub(crate) use scheduler_options::SchedulerPlan;
 
 use aurora_base::argv::{self, Arg, ArgvError, Arity, Table};
 use aurora_base::secret::{HIDDEN, hide};
@@ -64,7 +64,7 @@ use thiserror::Error;
 
 /// The type of a flag's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub(crate) enum Kind {
     /// `true` or `false`; bare means true.
     Bool,
     /// A size such as `64MB`.
@@ -94,7 +94,7 @@ impl Kind {
 
 /// The effect of a flag in this version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FlagSupport {
+pub(crate) enum FlagSupport {
     /// It is accepted but has no effect, and a warning gives this reason.
     Idle(&'static str),
     /// A value other than the default stops the start: the scheduler would otherwise do this.
@@ -105,7 +105,7 @@ pub enum FlagSupport {
 
 /// One flag.
 #[derive(Clone, Copy, Debug)]
-pub struct Flag {
+pub(crate) struct Flag {
     /// Its name, with underscores.
     pub name: &'static str,
     /// The type of its value.
@@ -122,7 +122,7 @@ pub struct Flag {
 
 /// The reason to refuse a command line: one line that names the flag.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum FlagError {
+pub(crate) enum FlagError {
     /// A value that is not of the flag's type.
     #[error("-{flag}={value}: {reason}")]
     BadValue {
@@ -162,7 +162,7 @@ const SECRETS: &[&str] = &["zk_digest_credentials"];
 
 /// The flags of one run, all valid.
 #[derive(Clone, Debug)]
-pub struct Values {
+pub(crate) struct Values {
     table: &'static [Flag],
     given: BTreeMap<&'static str, String>,
     /// Whether help was asked for.
@@ -175,7 +175,7 @@ impl Values {
     /// # Errors
     ///
     /// The first flag that is unknown, wrong, repeated, or that stops the start.
-    pub fn parse(table: &'static [Flag], args: &[String]) -> Result<Self, FlagError> {
+    pub(crate) fn parse(table: &'static [Flag], args: &[String]) -> Result<Self, FlagError> {
         let mut values = Self {
             table,
             given: BTreeMap::new(),
@@ -212,7 +212,7 @@ impl Values {
     }
 
     /// One line for each accepted flag that has no effect.
-    pub fn warnings(&self) -> Vec<String> {
+    pub(crate) fn warnings(&self) -> Vec<String> {
         let idle = |flag: &&Flag| self.given.contains_key(flag.name);
         let warn = |flag: &Flag| match flag.support {
             FlagSupport::Idle(why) => Some(format!("-{} has no effect: {why}", flag.name)),
@@ -226,7 +226,7 @@ impl Values {
     /// # Panics
     ///
     /// If the table has no such flag: names are literals of this program.
-    pub fn text(&self, name: &str) -> Option<&str> {
+    pub(crate) fn text(&self, name: &str) -> Option<&str> {
         let flag = find(self.table, name).expect("the flag is in the table");
         let default = (!flag.default.is_empty()).then_some(flag.default);
         self.given.get(name).map(String::as_str).or(default)
@@ -237,30 +237,30 @@ impl Values {
     /// # Errors
     ///
     /// If it was not given and has no default.
-    pub fn required(&self, name: &'static str) -> Result<&str, FlagError> {
+    pub(crate) fn required(&self, name: &'static str) -> Result<&str, FlagError> {
         self.text(name)
             .filter(|v| !v.is_empty())
             .ok_or(FlagError::Required(name))
     }
 
     /// The items of a comma-separated value, without empty ones.
-    pub fn list(&self, name: &str) -> impl Iterator<Item = &str> {
+    pub(crate) fn list(&self, name: &str) -> impl Iterator<Item = &str> {
         let items = self.text(name).unwrap_or_default().split(',');
         items.map(str::trim).filter(|item| !item.is_empty())
     }
 
     /// The value as an absolute path; `None` if it was not given and has no default.
-    pub fn path(&self, name: &str) -> std::io::Result<Option<PathBuf>> {
+    pub(crate) fn path(&self, name: &str) -> std::io::Result<Option<PathBuf>> {
         self.text(name).map(std::path::absolute).transpose()
     }
 
     /// Whether the table has this flag.
-    pub fn has(&self, name: &str) -> bool {
+    pub(crate) fn has(&self, name: &str) -> bool {
         find(self.table, name).is_some()
     }
 
     /// Whether the flag was given another value than its default.
-    pub fn is_changed(&self, name: &str) -> bool {
+    pub(crate) fn is_changed(&self, name: &str) -> bool {
         let default = find(self.table, name).map(|flag| flag.default);
         self.given
             .get(name)
@@ -268,7 +268,7 @@ impl Values {
     }
 
     /// Whether the flag is true.
-    pub fn is_on(&self, name: &str) -> bool {
+    pub(crate) fn is_on(&self, name: &str) -> bool {
         self.text(name) == Some("true")
     }
 
@@ -277,7 +277,7 @@ impl Values {
     /// # Panics
     ///
     /// If the flag has neither value nor default: see [`Values::text`].
-    pub fn time(&self, name: &str) -> Duration {
+    pub(crate) fn time(&self, name: &str) -> Duration {
         let text = self.text(name).expect("durations have defaults");
         units::parse_duration(text).expect("values are checked when they are read")
     }
@@ -287,7 +287,7 @@ impl Values {
     /// # Panics
     ///
     /// If the flag has neither value nor default: see [`Values::text`].
-    pub fn size(&self, name: &str) -> u64 {
+    pub(crate) fn size(&self, name: &str) -> u64 {
         let text = self.text(name).expect("sizes have defaults");
         units::parse_size(text).expect("values are checked when they are read")
     }
@@ -297,7 +297,7 @@ impl Values {
     /// # Panics
     ///
     /// If the flag has neither value nor default: see [`Values::text`].
-    pub fn int(&self, name: &str) -> i64 {
+    pub(crate) fn int(&self, name: &str) -> i64 {
         let text = self.text(name).expect("numbers have defaults");
         text.parse().expect("values are checked when they are read")
     }
@@ -307,7 +307,7 @@ impl Values {
     /// # Errors
     ///
     /// A number that is out of range.
-    pub fn count<T: TryFrom<i64>>(&self, name: &'static str) -> Result<T, FlagError> {
+    pub(crate) fn count<T: TryFrom<i64>>(&self, name: &'static str) -> Result<T, FlagError> {
         let value = self.int(name);
         T::try_from(value).map_err(|_| FlagError::BadValue {
             flag: name.to_owned(),
@@ -321,13 +321,13 @@ impl Values {
     /// # Panics
     ///
     /// If the flag has neither value nor default: see [`Values::text`].
-    pub fn float(&self, name: &str) -> f64 {
+    pub(crate) fn float(&self, name: &str) -> f64 {
         let text = self.text(name).expect("numbers have defaults");
         text.parse().expect("values are checked when they are read")
     }
 
     /// All flags with their values in force, for the log and `/vars`. A secret is only shown as set.
-    pub fn effective(&self) -> Vec<(&'static str, Cow<'_, str>)> {
+    pub(crate) fn effective(&self) -> Vec<(&'static str, Cow<'_, str>)> {
         let shown = |flag: &Flag| {
             let value = self.text(flag.name)?;
             Some((flag.name, shown_value(flag.name, value)))
@@ -336,7 +336,7 @@ impl Values {
     }
 
     /// The values that nobody should see in a list of processes: secrets, and addresses with a login.
-    pub fn secrets(&self) -> Vec<&str> {
+    pub(crate) fn secrets(&self) -> Vec<&str> {
         let is_secret = |name: &str, value: &str| !matches!(shown_value(name, value), Cow::Borrowed(it) if it == value);
         self.given
             .iter()
@@ -414,7 +414,7 @@ fn check(flag: &Flag, value: &str) -> Result<(), FlagError> {
 }
 
 /// The help text of a table.
-pub fn help(program: &str, purpose: &str, table: &[Flag]) -> String {
+pub(crate) fn help(program: &str, purpose: &str, table: &[Flag]) -> String {
     let mut text = format!("usage: {program} -flag=value ...\n\n{purpose}\n\nflags:\n");
     for flag in table {
         // Some flags name their default in words.

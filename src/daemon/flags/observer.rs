@@ -53,7 +53,7 @@ table! {
 }
 
 /// The checked settings of the observer.
-pub struct ObserverPlan {
+pub(crate) struct ObserverPlan {
     /// The directory below which tasks are.
     pub root: PathBuf,
     pub address: SocketAddr,
@@ -69,7 +69,7 @@ impl ObserverPlan {
     /// # Errors
     ///
     /// The first flag that makes no sense.
-    pub fn new(flags: &Values) -> Result<Self, Failure> {
+    pub(crate) fn new(flags: &Values) -> Result<Self, Failure> {
         let log_level = log_level(flags, "log_level")?;
         let root = std::path::absolute(flags.required("mesos_root")?)?;
         let ip = address(flags, "ip")?.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));

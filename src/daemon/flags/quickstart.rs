@@ -20,7 +20,7 @@ table! {
 }
 
 /// The settings of quickstart.
-pub struct QuickstartOptions {
+pub(crate) struct QuickstartOptions {
     pub dir: PathBuf,
     pub http_port: u16,
     pub observer_port: u16,
@@ -34,7 +34,7 @@ impl QuickstartOptions {
     /// # Errors
     ///
     /// The first flag that makes no sense.
-    pub fn new(flags: &Values) -> Result<Self, Failure> {
+    pub(crate) fn new(flags: &Values) -> Result<Self, Failure> {
         Ok(Self {
             dir: directory(flags)?,
             http_port: flags.count("http_port")?,

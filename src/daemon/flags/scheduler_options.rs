@@ -39,7 +39,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The checked settings of the scheduler.
-pub struct SchedulerPlan {
+pub(crate) struct SchedulerPlan {
     pub cluster: String,
     pub hostname: String,
     pub http: SocketAddr,
@@ -84,7 +84,7 @@ impl SchedulerPlan {
     /// # Errors
     ///
     /// The first flag that makes no sense.
-    pub fn new(flags: &Values) -> Result<Self, Failure> {
+    pub(crate) fn new(flags: &Values) -> Result<Self, Failure> {
         let path = std::path::absolute(flags.required("native_log_file_path")?)?;
         let ip = address(flags, "ip")?.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
         let peer_ip = address(flags, "peer_ip")?.unwrap_or(ip);

@@ -11,7 +11,7 @@ use std::net::IpAddr;
 /// # Errors
 ///
 /// An unknown level.
-pub fn log_level(flags: &Values, name: &str) -> Result<LevelFilter, Failure> {
+pub(crate) fn log_level(flags: &Values, name: &str) -> Result<LevelFilter, Failure> {
     let text = flags.text(name).unwrap_or("INFO");
     text.parse().map_err(|_| {
         Failure::new(format!(
@@ -25,7 +25,7 @@ pub fn log_level(flags: &Values, name: &str) -> Result<LevelFilter, Failure> {
 /// # Errors
 ///
 /// A text that is no address.
-pub fn address(flags: &Values, name: &str) -> Result<Option<IpAddr>, Failure> {
+pub(crate) fn address(flags: &Values, name: &str) -> Result<Option<IpAddr>, Failure> {
     let Some(text) = flags.text(name) else {
         return Ok(None);
     };
@@ -42,7 +42,7 @@ pub fn address(flags: &Values, name: &str) -> Result<Option<IpAddr>, Failure> {
 /// # Errors
 ///
 /// One flag without the other, or files that cannot be used.
-pub fn tls(flags: &Values) -> Result<Option<ServerTls>, Failure> {
+pub(crate) fn tls(flags: &Values) -> Result<Option<ServerTls>, Failure> {
     let file = |name| flags.text(name).filter(|file| !file.is_empty());
     let files = match (file("tls_certificate_file"), file("tls_key_file")) {
         (None, None) => return Ok(None),
@@ -69,7 +69,7 @@ pub fn tls(flags: &Values) -> Result<Option<ServerTls>, Failure> {
 /// # Errors
 ///
 /// See [`system_hostname`].
-pub fn hostname(flags: &Values, name: &str) -> Result<String, Failure> {
+pub(crate) fn hostname(flags: &Values, name: &str) -> Result<String, Failure> {
     match flags.text(name) {
         Some(name) => Ok(name.to_owned()),
         None => system_hostname(),
@@ -81,7 +81,7 @@ pub fn hostname(flags: &Values, name: &str) -> Result<String, Failure> {
 /// # Errors
 ///
 /// If it is not text.
-pub fn system_hostname() -> Result<String, Failure> {
+pub(crate) fn system_hostname() -> Result<String, Failure> {
     let name = nix::unistd::gethostname().map_err(std::io::Error::from)?;
     name.into_string()
         .map_err(|_| Failure::new("this machine's name is not text; set -hostname".into()))

@@ -46,7 +46,7 @@ Options:
 ";
 
 /// Runs the command and returns its exit status.
-pub fn run(args: &[String], out: &mut dyn Write, err: &mut dyn Write) -> u8 {
+pub(crate) fn run(args: &[String], out: &mut dyn Write, err: &mut dyn Write) -> u8 {
     let (out, err) = (&mut Escaping(out), &mut Escaping(err));
     let result = CommandLine::parse(args).and_then(|line| match line {
         Some(line) => obey(&line, out, err),

@@ -115,7 +115,7 @@ impl Schedule {
     }
 
     /// Whether it runs at intervals, whatever the hour.
-    pub fn is_interval(&self) -> bool {
+    pub(crate) fn is_interval(&self) -> bool {
         self.hours.is_open()
     }
 

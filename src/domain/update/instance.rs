@@ -24,7 +24,7 @@ pub enum NextStep {
 /// it has one.
 ///
 /// Tasks that have ended do not count: they are followed by an active task, or by none.
-pub fn need(
+pub(crate) fn need(
     desired: Option<&Arc<TaskConfig>>,
     actual: Option<&ScheduledTask>,
     min_wait: Duration,

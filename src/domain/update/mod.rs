@@ -27,8 +27,11 @@ mod updater;
 
 pub use config_match::by_description;
 pub use diff::{Diff, diff, group};
-pub use instance::{NextStep, need};
+pub use instance::NextStep;
+#[cfg(test)]
+pub(crate) use instance::need;
 pub use settings::{check_metadata, check_settings, irrelevant};
 pub use status::{awaiting, can_go, failed, paused, resumed};
-pub use strategy::next_group;
+#[cfg(test)]
+pub(crate) use strategy::next_group;
 pub use updater::{Direction, InstanceAction, Turn, TurnOutcome, UpdateHistory, Updater};

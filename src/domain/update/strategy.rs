@@ -6,7 +6,7 @@ use aurora_model::UpdateStrategy;
 ///
 /// `total` is how many were idle when the updater began; `forward` is false on the way back, where
 /// batches of different sizes are undone in the order in which they were made, last one first.
-pub fn next_group(
+pub(crate) fn next_group(
     strategy: &UpdateStrategy,
     forward: bool,
     total: usize,

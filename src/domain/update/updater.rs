@@ -175,7 +175,7 @@ impl Updater {
 
     /// The instances that are being updated: begun, and neither done nor given up.
     #[cfg(test)]
-    pub fn working(&self) -> &BTreeSet<InstanceId> {
+    pub(crate) fn working(&self) -> &BTreeSet<InstanceId> {
         &self.working
     }
 

@@ -140,7 +140,7 @@ impl View {
     ///
     /// Searches all groups; for many tasks use [`View::pending_reasons`].
     #[cfg(test)]
-    pub fn pending_reason(&self, task: &ScheduledTask) -> String {
+    pub(crate) fn pending_reason(&self, task: &ScheduledTask) -> String {
         reason(self.pending.iter(), task)
     }
 

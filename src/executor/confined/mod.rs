@@ -27,4 +27,5 @@ pub use entry::{Entry, remove_tree};
 pub use resolve::Root;
 #[cfg(any(test, feature = "testing"))]
 pub mod fixture;
-pub use user::{as_user, exists_for, open_as_owner};
+pub(crate) use user::exists_for;
+pub use user::{as_user, open_as_owner};

@@ -57,7 +57,7 @@ impl Root {
     }
 
     /// Also treats entering another file system as an escape.
-    pub fn one_file_system(mut self) -> Self {
+    pub(crate) fn one_file_system(mut self) -> Self {
         self.rules |= ResolveFlags::NO_XDEV;
         self
     }
@@ -84,7 +84,7 @@ impl Root {
     }
 
     /// Opens a directory with `O_PATH`. Creates missing directories, including the targets of dangling symlinks.
-    pub fn create_directories(&self, path: &Path) -> io::Result<OwnedFd> {
+    pub(crate) fn create_directories(&self, path: &Path) -> io::Result<OwnedFd> {
         match self.open(path, DIRECTORY) {
             Err(error) if error.kind() == ErrorKind::NotFound => {
                 self.walk(path, DIRECTORY, Missing::Create)

@@ -21,7 +21,7 @@ pub fn as_user<T>(user: &Identity, work: impl FnOnce() -> io::Result<T>) -> io::
 }
 
 /// Whether a path exists, as far as the user can see.
-pub fn exists_for(user: &Identity, path: &Path) -> bool {
+pub(crate) fn exists_for(user: &Identity, path: &Path) -> bool {
     as_user(user, || path.metadata()).is_ok()
 }
 

@@ -92,7 +92,7 @@ fn children(pid: i32) -> Option<BTreeSet<i32>> {
 /// # Errors
 ///
 /// `/proc` cannot be read.
-pub fn children_of(pid: i32) -> io::Result<Vec<ProcessStat>> {
+pub(crate) fn children_of(pid: i32) -> io::Result<Vec<ProcessStat>> {
     match children(pid) {
         Some(children) => Ok(children.into_iter().filter_map(stat).collect()),
         None => Ok(all()?.into_iter().filter(|it| it.parent == pid).collect()),
@@ -104,7 +104,7 @@ pub fn children_of(pid: i32) -> io::Result<Vec<ProcessStat>> {
 /// # Errors
 ///
 /// `/proc` cannot be read.
-pub fn descendants_of(pid: i32) -> io::Result<Vec<ProcessStat>> {
+pub(crate) fn descendants_of(pid: i32) -> io::Result<Vec<ProcessStat>> {
     let Some(children_of_root) = children(pid) else {
         let all = all()?;
         let mut found = with_descendants(&all, BTreeSet::from([pid]));
@@ -149,7 +149,7 @@ pub fn with_descendants(all: &[ProcessStat], roots: BTreeSet<i32>) -> BTreeSet<i
 }
 
 /// The pipe behind a descriptor of a process, if it is one that can be seen.
-pub fn pipe_of(pid: i32, descriptor: u32) -> Option<PathBuf> {
+pub(crate) fn pipe_of(pid: i32, descriptor: u32) -> Option<PathBuf> {
     let target = fs::read_link(format!("/proc/{pid}/fd/{descriptor}")).ok()?;
     target.to_str()?.starts_with("pipe:").then_some(target)
 }

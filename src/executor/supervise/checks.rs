@@ -6,7 +6,7 @@ use aurora_base::clock::Instant;
 
 /// Index of a check in the task's list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct CheckId(pub usize);
+pub(crate) struct CheckId(pub usize);
 
 /// State of a check between its rounds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

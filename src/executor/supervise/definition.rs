@@ -5,7 +5,7 @@ use std::time::Duration;
 
 /// The task's own shutdown endpoints, asked before any signal is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Lifecycle {
+pub(crate) struct Lifecycle {
     /// How long to wait after the first endpoint took the request.
     pub graceful_wait: Duration,
     /// How long to wait after the second one did.
@@ -14,7 +14,7 @@ pub struct Lifecycle {
 
 /// Rules for when a task counts as healthy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct HealthPolicy {
+pub(crate) struct HealthPolicy {
     /// Pause between the end of a check and the start of the next.
     pub interval: Duration,
     /// Number of first checks whose failures do not count.
@@ -29,7 +29,7 @@ pub struct HealthPolicy {
 ///
 /// The supervisor decides when a check is due and what its result means; how it is made is the executor's.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StatusCheck {
+pub(crate) struct StatusCheck {
     /// Text before the reason of a failure.
     pub failure: &'static str,
     /// Rules for when it is due and how its results count.
@@ -38,7 +38,7 @@ pub struct StatusCheck {
 
 /// A task: its processes, their order and their limits.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TaskDefinition {
+pub(crate) struct TaskDefinition {
     /// At least one.
     pub processes: Vec<Process>,
     /// Chains of names. Each process starts only after the one before it has finished.

@@ -122,7 +122,7 @@ pub fn check_memory(limit: u64, used: u64) -> Option<Exceeded> {
 }
 
 /// The number after `key` in lines of a key and a number, as the kernel writes them.
-pub fn counter(text: &str, key: &str) -> Option<u64> {
+pub(crate) fn counter(text: &str, key: &str) -> Option<u64> {
     let value = |line: &str| {
         line.strip_prefix(key)?
             .strip_prefix(' ')?

@@ -28,7 +28,7 @@ mod supervisor;
 #[cfg(test)]
 mod tests;
 
-pub use checks::CheckId;
-pub use definition::{HealthPolicy, Lifecycle, StatusCheck, TaskDefinition};
+pub(crate) use checks::CheckId;
+pub(crate) use definition::{HealthPolicy, Lifecycle, StatusCheck, TaskDefinition};
 pub use exit::Exit;
-pub use supervisor::{Effect, Endpoint, KillReason, Run, Supervisor};
+pub(crate) use supervisor::{Effect, Endpoint, KillReason, Run, Supervisor};

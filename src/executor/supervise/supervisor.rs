@@ -19,7 +19,7 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One run of one process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Run {
+pub(crate) struct Run {
     /// The index of the process in the definition.
     pub process: usize,
     /// The number of the run, from zero.
@@ -28,7 +28,7 @@ pub struct Run {
 
 /// The task's own shutdown endpoints.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Endpoint {
+pub(crate) enum Endpoint {
     /// The second one: end now.
     Abort,
     /// The first one: end in order.
@@ -37,7 +37,7 @@ pub enum Endpoint {
 
 /// Reason for killing a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum KillReason {
+pub(crate) enum KillReason {
     /// The scheduler wants it.
     Instructed,
     /// The executor itself was told to stop.
@@ -55,7 +55,7 @@ impl KillReason {
 
 /// Action for the executor. Effects are carried out in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Effect {
+pub(crate) enum Effect {
     /// Make a status check; answered by [`Supervisor::handle_checked`].
     Check(CheckId),
     /// The task is over; nothing follows.
@@ -109,7 +109,7 @@ enum Stage {
 
 /// Supervises one task.
 #[derive(Clone, Debug)]
-pub struct Supervisor {
+pub(crate) struct Supervisor {
     plan: Plan,
     stage: Stage,
     effects: VecDeque<Effect>,
@@ -128,7 +128,7 @@ impl Supervisor {
     /// # Errors
     ///
     /// The rule of planning that the definition breaks.
-    pub fn new(definition: TaskDefinition, now: Instant) -> Result<Self, PlanError> {
+    pub(crate) fn new(definition: TaskDefinition, now: Instant) -> Result<Self, PlanError> {
         let checks = Checks::new(&definition.checks);
         let mut new = Self {
             plan: Plan::new(definition)?,
@@ -146,17 +146,17 @@ impl Supervisor {
     }
 
     /// The definition of the task.
-    pub fn definition(&self) -> &TaskDefinition {
+    pub(crate) fn definition(&self) -> &TaskDefinition {
         self.plan.definition()
     }
 
     /// Takes the next effect.
-    pub fn poll_effect(&mut self) -> Option<Effect> {
+    pub(crate) fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front()
     }
 
     /// The time for the next call of [`Supervisor::handle_timeout`], if one is needed.
-    pub fn deadline(&self) -> Option<Instant> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         let stage = match self.stage {
             Stage::Active => self.plan.next_start(Phase::Regular),
             Stage::Asking { until, .. } => until,
@@ -180,7 +180,7 @@ impl Supervisor {
     }
 
     /// Handles the start of a run.
-    pub fn handle_started(&mut self, now: Instant, run: Run) {
+    pub(crate) fn handle_started(&mut self, now: Instant, run: Run) {
         debug_assert_eq!(self.plan.active_run(run.process), Some(run.number));
         if !self.is_running && self.stage == Stage::Active {
             if self.checks.is_empty() {
@@ -193,7 +193,7 @@ impl Supervisor {
     }
 
     /// Handles a run that could not start. It counts as a failed run.
-    pub fn handle_start_failed(&mut self, now: Instant, run: Run, why: String) {
+    pub(crate) fn handle_start_failed(&mut self, now: Instant, run: Run, why: String) {
         if self.plan.active_run(run.process) == Some(run.number) {
             self.plan.end_run(now, run.process, RunEnd::NotStarted(why));
         }
@@ -201,7 +201,7 @@ impl Supervisor {
     }
 
     /// Handles the end of a run's leader, which is not yet reaped: the effects must be carried out before that.
-    pub fn handle_exit(&mut self, now: Instant, run: Run, exit: Exit) {
+    pub(crate) fn handle_exit(&mut self, now: Instant, run: Run, exit: Exit) {
         if self.plan.active_run(run.process) != Some(run.number) {
             return;
         }
@@ -225,7 +225,7 @@ impl Supervisor {
     }
 
     /// Notes that no child of any kind is left. May be called repeatedly.
-    pub fn handle_childless(&mut self, now: Instant) {
+    pub(crate) fn handle_childless(&mut self, now: Instant) {
         if self.plan.active().next().is_none() && !self.is_childless {
             self.is_childless = true;
             self.step(now);
@@ -233,12 +233,12 @@ impl Supervisor {
     }
 
     /// Acts on the time that has passed.
-    pub fn handle_timeout(&mut self, now: Instant) {
+    pub(crate) fn handle_timeout(&mut self, now: Instant) {
         self.step(now);
     }
 
     /// Handles the answer to the last [`Effect::Post`], or the failure to reach the endpoint.
-    pub fn handle_posted(&mut self, now: Instant, is_reached: bool) {
+    pub(crate) fn handle_posted(&mut self, now: Instant, is_reached: bool) {
         let Stage::Asking {
             endpoint,
             until: None,
@@ -259,7 +259,7 @@ impl Supervisor {
     }
 
     /// Handles the result of a check; without a `failure`, it was good.
-    pub fn handle_checked(&mut self, now: Instant, check: CheckId, failure: Option<String>) {
+    pub(crate) fn handle_checked(&mut self, now: Instant, check: CheckId, failure: Option<String>) {
         if self.stage != Stage::Active {
             return;
         }
@@ -269,7 +269,7 @@ impl Supervisor {
     }
 
     /// Kills the task. Harmless if it is already ending.
-    pub fn kill(&mut self, now: Instant, reason: KillReason) {
+    pub(crate) fn kill(&mut self, now: Instant, reason: KillReason) {
         let end = || (TaskState::Killed, reason.message().to_owned());
         match self.stage {
             Stage::Active => self.shut_down(now, end()),
@@ -298,12 +298,12 @@ impl Supervisor {
     }
 
     /// Fails the task with this message, as for an exceeded limit, unless it is already ending.
-    pub fn fail(&mut self, now: Instant, message: String) {
+    pub(crate) fn fail(&mut self, now: Instant, message: String) {
         self.impose(now, (TaskState::Failed, message));
     }
 
     /// Ends the task as lost with this message, as the machine could not hold it, unless it is already ending.
-    pub fn lose(&mut self, now: Instant, message: String) {
+    pub(crate) fn lose(&mut self, now: Instant, message: String) {
         self.impose(now, (TaskState::Lost, message));
     }
 
@@ -394,7 +394,7 @@ impl Supervisor {
     }
 
     /// How the process that decided the outcome exited. `None` until the task ends, and if it was killed.
-    pub fn exit(&self) -> Option<aurora_model::Exit> {
+    pub(crate) fn exit(&self) -> Option<aurora_model::Exit> {
         self.exit
     }
 
@@ -508,7 +508,7 @@ impl Supervisor {
 
     /// Asserts what must hold after every call.
     #[doc(hidden)]
-    pub fn check_invariants(&self) {
+    pub(crate) fn check_invariants(&self) {
         self.plan.check_invariants();
         let processes = &self.definition().processes;
         for at in self.plan.active() {

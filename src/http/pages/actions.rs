@@ -309,7 +309,7 @@ fn is_own(incoming: &Incoming, form: &str) -> bool {
 }
 
 /// Does what a question's form says, and goes where it can be seen.
-pub async fn act(request: Request<Shared>) -> tide::Result {
+pub(crate) async fn act(request: Request<Shared>) -> tide::Result {
     let incoming = extensions::incoming(&request);
     let form = String::from_utf8_lossy(&incoming.body).into_owned();
     let context = Context::at(request.state(), request.url().path());

@@ -28,12 +28,12 @@ const SCRIPT: &str = "application/javascript; charset=utf-8";
 const GOOD_IDENTIFIER: &str = r"^[\w\-\.]+$";
 
 /// Redirects to the page that explains the files.
-pub async fn to_documentation(_: Request<Shared>) -> tide::Result {
+pub(crate) async fn to_documentation(_: Request<Shared>) -> tide::Result {
     Ok(redirect(302, "/apiclient/api.html"))
 }
 
 /// Serves one of the files.
-pub async fn file(request: Request<Shared>) -> tide::Result {
+pub(crate) async fn file(request: Request<Shared>) -> tide::Result {
     let name = path::parameter(&request, "file")?;
     if name == "api.html" {
         return render(request, |_| documentation()).await;

@@ -37,7 +37,7 @@ async fn usage(
     render(request, build).await
 }
 
-pub async fn struct_usage(request: Request<Shared>) -> tide::Result {
+pub(crate) async fn struct_usage(request: Request<Shared>) -> tide::Result {
     let paths = &[
         "/structdump/task/{task_id}",
         "/structdump/cron/{role}/{environment}/{job}",
@@ -45,12 +45,12 @@ pub async fn struct_usage(request: Request<Shared>) -> tide::Result {
     usage(request, "Stored record of a task or cron job", paths).await
 }
 
-pub async fn mname_usage(request: Request<Shared>) -> tide::Result {
+pub(crate) async fn mname_usage(request: Request<Shared>) -> tide::Result {
     let paths = &["/mname/{role}/{environment}/{job}/{instance}[/{path}]"];
     usage(request, "The web port of a running instance", paths).await
 }
 
-pub async fn struct_task(request: Request<Shared>) -> tide::Result {
+pub(crate) async fn struct_task(request: Request<Shared>) -> tide::Result {
     let name = path::parameter(&request, "task")?;
     let id = TaskId::new(&name);
     let tables = request.state().config.source.tables();
@@ -59,7 +59,7 @@ pub async fn struct_task(request: Request<Shared>) -> tide::Result {
     dump(request, format!("Task {name}"), found).await
 }
 
-pub async fn struct_cron(request: Request<Shared>) -> tide::Result {
+pub(crate) async fn struct_cron(request: Request<Shared>) -> tide::Result {
     let part = |name| path::parameter(&request, name);
     let name = format!(
         "{}/{}/{}",

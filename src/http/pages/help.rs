@@ -5,7 +5,7 @@ use super::layout::{Page, render};
 use maud::html;
 use tide::Request;
 
-pub async fn methods(request: Request<Shared>) -> tide::Result {
+pub(crate) async fn methods(request: Request<Shared>) -> tide::Result {
     let build = |_: &_| {
         let body = html! {
             h1 { "Methods" small { (aurora_thrift::Request::METHODS.len()) } }

@@ -24,7 +24,7 @@ const PAGE: usize = 100;
 const LIVES: usize = 200;
 
 /// One job, or a question about what to do with it.
-pub async fn job(request: Request<Shared>) -> tide::Result {
+pub(crate) async fn job(request: Request<Shared>) -> tide::Result {
     if let Some(question) = actions::question(&request).await? {
         return Ok(question);
     }
@@ -37,7 +37,7 @@ pub async fn job(request: Request<Shared>) -> tide::Result {
 }
 
 /// One instance of a job, with all that ran as it.
-pub async fn instance(request: Request<Shared>) -> tide::Result {
+pub(crate) async fn instance(request: Request<Shared>) -> tide::Result {
     let key = job_of(&request)?;
     let number = parameter(&request, "instance")?;
     render(request, move |context| match (&key, number.parse()) {

@@ -25,7 +25,7 @@ struct Scope<'a> {
 }
 
 /// All jobs.
-pub async fn jobs(request: Request<Shared>) -> tide::Result {
+pub(crate) async fn jobs(request: Request<Shared>) -> tide::Result {
     render(request, |context| {
         let title = "Jobs".to_owned();
         let list = list(context, &Jobs::new(context), Scope::default());
@@ -36,13 +36,13 @@ Page::new(title, body)
 }
 
 /// One role.
-pub async fn role(request: Request<Shared>) -> tide::Result {
+pub(crate) async fn role(request: Request<Shared>) -> tide::Result {
     let role = parameter(&request, "role")?;
     render(request, move |context| role_page(context, &role, None)).await
 }
 
 /// One role's environment.
-pub async fn environment(request: Request<Shared>) -> tide::Result {
+pub(crate) async fn environment(request: Request<Shared>) -> tide::Result {
     let role = parameter(&request, "role")?;
     let environment = parameter(&request, "environment")?;
     render(request, move |context| {

@@ -21,9 +21,9 @@ use std::sync::{Arc, OnceLock};
 use tide::{Request, Response};
 
 /// Where the style sheet is; the version makes browsers fetch it anew after an upgrade.
-pub const STYLE_PATH: &str = concat!("/assets/aurora-", env!("CARGO_PKG_VERSION"), ".css");
+pub(crate) const STYLE_PATH: &str = concat!("/assets/aurora-", env!("CARGO_PKG_VERSION"), ".css");
 /// Where the script is.
-pub const SCRIPT_PATH: &str = concat!("/assets/aurora-", env!("CARGO_PKG_VERSION"), ".js");
+pub(crate) const SCRIPT_PATH: &str = concat!("/assets/aurora-", env!("CARGO_PKG_VERSION"), ".js");
 
 const ICON: &str = include_str!("icon.svg");
 /// The shortest interval in which a page without script may ask to be loaded again, in seconds.
@@ -103,7 +103,7 @@ pub(super) async fn render(
 }
 
 /// A page of a few things that need no module of their own.
-pub async fn simple(
+pub(crate) async fn simple(
     request: Request<Shared>,
     title: &'static str,
     content: Markup,
@@ -372,17 +372,17 @@ fn footer(context: &Context) -> Markup {
 }
 
 /// The style sheet.
-pub async fn style(_: Request<Shared>) -> tide::Result {
+pub(crate) async fn style(_: Request<Shared>) -> tide::Result {
     Ok(asset(STYLE, "text/css; charset=utf-8"))
 }
 
 /// The script.
-pub async fn script(_: Request<Shared>) -> tide::Result {
+pub(crate) async fn script(_: Request<Shared>) -> tide::Result {
     Ok(asset(SCRIPT, "text/javascript; charset=utf-8"))
 }
 
 /// The icon.
-pub async fn icon(_: Request<Shared>) -> tide::Result {
+pub(crate) async fn icon(_: Request<Shared>) -> tide::Result {
     Ok(asset(ICON, "image/svg+xml"))
 }
 

@@ -10,7 +10,7 @@ const WORDS: [&str; 8] = [
 ];
 
 /// The loggers with their levels, and a form to change one.
-pub fn log_levels(app: &Shared, levels: &[(String, String)]) -> Response {
+pub(crate) fn log_levels(app: &Shared, levels: &[(String, String)]) -> Response {
     let body = html! {
         h1 { "Logging" }
         div.scroll {

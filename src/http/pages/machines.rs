@@ -96,7 +96,7 @@ fn shares(agent: &AgentView) -> [i64; 3] {
 }
 
 /// All machines with what is used of them, the fullest first.
-pub async fn machines(request: Request<Shared>) -> tide::Result {
+pub(crate) async fn machines(request: Request<Shared>) -> tide::Result {
     render(request, |context| {
         let mut agents: Vec<&AgentView> = context.view.agents.iter().collect();
         let total = agents.iter().filter(|agent| agent.connected).fold(
@@ -266,7 +266,7 @@ fn silent(context: &Context) -> Markup {
 }
 
 /// One machine with its tasks.
-pub async fn machine(request: Request<Shared>) -> tide::Result {
+pub(crate) async fn machine(request: Request<Shared>) -> tide::Result {
     let host = parameter(&request, "host")?;
     render(request, move |context| machine_page(context, &host)).await
 }

@@ -16,7 +16,7 @@ use tide::Request;
 /// How many rows each part of the page has at most.
 const EXTRACT: usize = 25;
 
-pub async fn now(request: Request<Shared>) -> tide::Result {
+pub(crate) async fn now(request: Request<Shared>) -> tide::Result {
     render(request, |context| {
         let jobs = Jobs::new(context);
         let roles = roles(&jobs);

@@ -16,7 +16,7 @@ use tide::Request;
 /// How many of each kind are listed.
 const LISTED: usize = 100;
 
-pub async fn search(request: Request<Shared>) -> tide::Result {
+pub(crate) async fn search(request: Request<Shared>) -> tide::Result {
     let asked = path::query(&request, "q").unwrap_or_default();
     let asked = asked.trim().to_owned();
     let source = &request.state().config.source;

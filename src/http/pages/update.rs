@@ -31,7 +31,7 @@ const SEARCHED: usize = 5_000;
 const COMPARED: usize = 10;
 
 /// One update.
-pub async fn update(request: Request<Shared>) -> tide::Result {
+pub(crate) async fn update(request: Request<Shared>) -> tide::Result {
     let job = job_of(&request)?;
     let id = parameter(&request, "id")?;
     render(request, move |context| {

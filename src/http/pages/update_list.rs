@@ -155,7 +155,7 @@ pub(super) fn noteworthy(context: &Context) -> Vec<Arc<UpdateRecord>> {
 }
 
 /// The updates of all jobs.
-pub async fn updates(request: Request<Shared>) -> tide::Result {
+pub(crate) async fn updates(request: Request<Shared>) -> tide::Result {
     render(request, |context| {
         let all = newest(context.tables.updates().all());
         let (active, ended): (Vec<_>, Vec<_>) = all

@@ -87,7 +87,7 @@ fn page(title: &str, what: &str, rows: &[Row]) -> Page {
     Page::new(title, body)
 }
 
-pub async fn utilization(request: Request<Shared>) -> tide::Result {
+pub(crate) async fn utilization(request: Request<Shared>) -> tide::Result {
     render(request, |context| {
         let all = METRICS.map(|(metric, title)| {
             let sums = sums(&context.tables, metric, |_| Some(String::new()));
@@ -107,7 +107,7 @@ fn metric_of(request: &Request<Shared>) -> tide::Result<Option<(&'static str, &'
     Ok(METRICS.into_iter().find(|(metric, _)| *metric == asked))
 }
 
-pub async fn utilization_by_role(request: Request<Shared>) -> tide::Result {
+pub(crate) async fn utilization_by_role(request: Request<Shared>) -> tide::Result {
     let Some((metric, title)) = metric_of(&request)? else {
         return Ok(plain(400, "Invalid metric type.\n"));
     };
@@ -124,7 +124,7 @@ pub async fn utilization_by_role(request: Request<Shared>) -> tide::Result {
     .await
 }
 
-pub async fn utilization_by_job(request: Request<Shared>) -> tide::Result {
+pub(crate) async fn utilization_by_job(request: Request<Shared>) -> tide::Result {
     let Some((metric, title)) = metric_of(&request)? else {
         return Ok(plain(400, "Invalid metric type.\n"));
     };

@@ -12,7 +12,7 @@ const WHAT: &str = "the write-ahead file";
 
 /// A commit.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Record {
+pub(crate) struct Record {
     /// The state that it changes.
     pub follows: u64,
     /// The changes.
@@ -43,7 +43,7 @@ fn as_bytes<S: Serializer>(bytes: &&[u8], serializer: S) -> Result<S::Ok, S::Err
 }
 
 /// Puts the record of a commit in place of what is in `out`.
-pub fn encode(follows: u64, batch: &Batch, out: &mut Vec<u8>) {
+pub(crate) fn encode(follows: u64, batch: &Batch, out: &mut Vec<u8>) {
     let puts = batch.puts.iter();
     let removes = batch.removes.iter();
     let envelope = RecordEnvelope::V1(RecordV1 {
@@ -62,7 +62,7 @@ pub fn encode(follows: u64, batch: &Batch, out: &mut Vec<u8>) {
 /// # Errors
 ///
 /// If a newer program has written one.
-pub fn read_all(area: &[u8]) -> Result<Vec<Record>, StoredError> {
+pub(crate) fn read_all(area: &[u8]) -> Result<Vec<Record>, StoredError> {
     let (mut records, mut next) = (Vec::new(), 0);
     while let Ok(Some((payload, end))) = frame::decode(area, next, area.len()) {
         match stored::decode_payload(WHAT, VERSION, payload) {

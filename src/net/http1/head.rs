@@ -8,11 +8,11 @@ use std::fmt;
 use std::mem::MaybeUninit;
 
 /// Most headers of one head; more are refused with 431.
-pub const HEADERS_MAX: usize = 100;
+pub(crate) const HEADERS_MAX: usize = 100;
 
 /// Faults for which a head is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fault {
+pub(crate) enum Fault {
     /// A line feed without a carriage return before it.
     BareLineFeed,
     /// Content-Length with Transfer-Encoding, or Transfer-Encoding in HTTP/1.0.
@@ -37,7 +37,7 @@ pub enum Fault {
 
 impl Fault {
     /// Returns the status for the answer.
-    pub const fn status(self) -> u16 {
+    pub(crate) const fn status(self) -> u16 {
         match self {
             Self::BareLineFeed
             | Self::ConflictingLength
@@ -70,7 +70,7 @@ impl Fault {
 /// A fault, and the byte where it was noticed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{fault} at byte {at}")]
-pub struct HeadError {
+pub(crate) struct HeadError {
     /// The fault.
     pub fault: Fault,
     /// Offset from the head's first byte.
@@ -89,7 +89,7 @@ const fn fault(fault: Fault, at: usize) -> HeadError {
 
 /// Finds the end of a head as its bytes arrive. Looks at each byte once.
 #[derive(Clone, Debug, Default)]
-pub struct Scan {
+pub(crate) struct Scan {
     line_start: usize,
     seen: usize,
 }
@@ -101,7 +101,7 @@ impl Scan {
     /// # Errors
     ///
     /// On a bare line feed.
-    pub fn advance(&mut self, buf: &[u8]) -> Result<Option<usize>, HeadError> {
+    pub(crate) fn advance(&mut self, buf: &[u8]) -> Result<Option<usize>, HeadError> {
         while let Some(found) = buf[self.seen..].iter().position(|byte| *byte == b'\n') {
             let at = self.seen + found;
             if at == 0 || buf[at - 1] != b'\r' || at == self.line_start {
@@ -120,7 +120,7 @@ impl Scan {
 }
 
 /// Returns whether `buf` is exactly one line of an HTTP/1.0 GET or HEAD, which is all that some monitors send.
-pub fn is_bare_http10_line(buf: &[u8]) -> bool {
+pub(crate) fn is_bare_http10_line(buf: &[u8]) -> bool {
     buf.strip_suffix(b" HTTP/1.0\r\n").is_some_and(|line| {
         (line.starts_with(b"GET ") || line.starts_with(b"HEAD ")) && !line.contains(&b'\n')
     })
@@ -139,7 +139,7 @@ pub enum Framing {
 
 /// A request's head.
 #[derive(Clone, Debug)]
-pub struct RequestHead {
+pub(crate) struct RequestHead {
     /// The method.
     pub method: Method,
     /// Path and query, percent-encoded.
@@ -178,7 +178,7 @@ type Slots<'b> = [MaybeUninit<httparse::Header<'b>>; HEADERS_MAX];
 /// # Errors
 ///
 /// [`HeadError`] with the fault and its place.
-pub fn parse_request(head: &[u8]) -> Result<RequestHead, HeadError> {
+pub(crate) fn parse_request(head: &[u8]) -> Result<RequestHead, HeadError> {
     let mut slots: Slots<'_> = [const { MaybeUninit::uninit() }; HEADERS_MAX];
     let mut raw = httparse::Request::new(&mut []);
     match raw.parse_with_uninit_headers(head, &mut slots) {
@@ -215,7 +215,7 @@ pub fn parse_request(head: &[u8]) -> Result<RequestHead, HeadError> {
 /// # Errors
 ///
 /// [`HeadError`] with the fault and its place.
-pub fn parse_response(head: &[u8]) -> Result<ResponseHead, HeadError> {
+pub(crate) fn parse_response(head: &[u8]) -> Result<ResponseHead, HeadError> {
     let mut slots: Slots<'_> = [const { MaybeUninit::uninit() }; HEADERS_MAX];
     let mut raw = httparse::Response::new(&mut []);
     let parsed = httparse::ParserConfig::default()

@@ -23,7 +23,7 @@ mod connection;
 mod date;
 mod disconnect;
 mod encode;
-pub mod head;
+mod head;
 mod limits;
 mod listen;
 mod message;

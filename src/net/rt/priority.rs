@@ -21,7 +21,7 @@ thread_local! {
 ///
 /// Without the right to do so nothing changes: everything works, but may wait longer on a busy machine. The
 /// packages' unit gives that right.
-pub fn raise() {
+pub(crate) fn raise() {
     if let Ok(usual) = getpriority_process(None) {
         USUAL.get_or_init(|| usual);
     }
@@ -45,7 +45,7 @@ pub fn raise() {
 }
 
 /// Takes back what this thread has inherited from one that was raised. Costs something only once.
-pub fn lower() {
+pub(crate) fn lower() {
     if IS_USUAL.replace(true) {
         return;
     }

@@ -62,7 +62,7 @@ pub const REPORTS_PER_MESSAGE: usize = 1_000;
 pub const TASKS_PER_RECONCILE: usize = 2_000;
 
 /// Most bytes of a report's message, or of the reason of a refusal.
-pub const TEXT_BYTES_MAX: usize = 4_096;
+pub(crate) const TEXT_BYTES_MAX: usize = 4_096;
 
 /// Sequence number of a report about an unknown task. No later report can follow it.
 pub const UNKNOWN_TASK_SEQUENCE: u64 = u64::MAX;

@@ -9,7 +9,7 @@ const REMEMBERED_MAX: usize = 256;
 
 /// The newest state that each replica has shown.
 #[derive(Debug, Default)]
-pub struct PeerHistory(BTreeMap<(u128, Member), ReportedState>);
+pub(crate) struct PeerHistory(BTreeMap<(u128, Member), ReportedState>);
 
 #[derive(Clone, Copy, Debug, Default)]
 struct ReportedState {
@@ -21,7 +21,7 @@ struct ReportedState {
 
 impl PeerHistory {
     /// Notes the state of a replica that has greeted as `hello`.
-    pub fn note(&mut self, hello: &Hello, pulse: &Keepalive) {
+    pub(crate) fn note(&mut self, hello: &Hello, pulse: &Keepalive) {
         let key = (hello.cluster, hello.member);
         if pulse.status != Status::Voting {
             return;
@@ -43,7 +43,7 @@ impl PeerHistory {
     /// # Errors
     ///
     /// The answer to give instead.
-    pub fn judge(&self, me: &Hello, them: &Hello) -> Result<(), Refusal> {
+    pub(crate) fn judge(&self, me: &Hello, them: &Hello) -> Result<(), Refusal> {
         if them.boot == me.boot {
             return Err(Refusal::Yourself);
         }
@@ -98,7 +98,7 @@ fn given(pulse: &Keepalive) -> Ballot {
 }
 
 /// The message for a second process of the same identity.
-pub fn twice(them: &Hello, elsewhere: &str) -> String {
+pub(crate) fn twice(them: &Hello, elsewhere: &str) -> String {
     format!(
         "the replica {} runs already at {elsewhere}: the disk of the one at {} is a copy of its disk. \
          Stop that one, move its -native_log_file_path away and start it again: it then joins as a \

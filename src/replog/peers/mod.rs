@@ -23,4 +23,4 @@ mod network;
 mod pace;
 mod queue;
 
-pub use network::{Network, NetworkOptions, PeerEvent, PeerInfo};
+pub(crate) use network::{Network, NetworkOptions, PeerEvent, PeerInfo};

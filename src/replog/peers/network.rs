@@ -29,7 +29,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The options of a network.
 #[derive(Debug)]
-pub struct NetworkOptions {
+pub(crate) struct NetworkOptions {
     /// The key that all replicas share.
     pub key: SecretKey,
     /// Its path, for messages.
@@ -44,7 +44,7 @@ pub struct NetworkOptions {
 
 /// News of the peers.
 #[derive(Debug)]
-pub enum PeerEvent {
+pub(crate) enum PeerEvent {
     /// The connection to a replica is over.
     Gone(ReplicaId),
     /// A replica is connected, or says something new of itself.
@@ -64,7 +64,7 @@ pub enum PeerEvent {
 
 /// The newest knowledge of another replica.
 #[derive(Clone, Debug)]
-pub struct PeerInfo {
+pub(crate) struct PeerInfo {
     /// Its last greeting.
     pub hello: Arc<Hello>,
     /// Its last pulse.
@@ -77,7 +77,7 @@ pub struct PeerInfo {
 
 /// The connections of one replica. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Network(pub(super) Arc<Inner>);
+pub(crate) struct Network(pub(super) Arc<Inner>);
 
 /// The state that all fibers of a network share.
 #[derive(Debug)]
@@ -122,7 +122,7 @@ struct Link {
 
 impl Network {
     /// Returns a network without connections, the news of peers, and their messages with entries.
-    pub fn new(options: NetworkOptions) -> (Self, Receiver<PeerEvent>, Receiver<Message>) {
+    pub(crate) fn new(options: NetworkOptions) -> (Self, Receiver<PeerEvent>, Receiver<Message>) {
         let (events, heard) = async_channel::bounded(EVENTS_MAX);
         let (entries, entries_heard) = async_channel::bounded(ENTRIES_MAX);
         let inner = Arc::new(Inner {
@@ -151,14 +151,14 @@ impl Network {
     }
 
     /// Takes connections from peers from now on.
-    pub fn listen(&self, incoming: Receiver<Incoming>) {
+    pub(crate) fn listen(&self, incoming: Receiver<Incoming>) {
         let acceptor = dial::accept_all(Arc::clone(&self.0), incoming);
         let acceptor = self.0.worker.spawn("replica acceptor", acceptor);
         self.0.lock().acceptor = Some(acceptor);
     }
 
     /// Keeps a connection to the replica at each of these addresses, and dials no other one.
-    pub fn dial(&self, addresses: &BTreeSet<Arc<str>>) {
+    pub(crate) fn dial(&self, addresses: &BTreeSet<Arc<str>>) {
         let mut state = self.0.lock();
         let me = Arc::clone(&state.me.address);
         state
@@ -176,7 +176,7 @@ impl Network {
     }
 
     /// Puts a message into the queue to a peer; without a connection it is lost.
-    pub fn send(&self, to: ReplicaId, message: Message) {
+    pub(crate) fn send(&self, to: ReplicaId, message: Message) {
         let state = self.0.lock();
         if let Some(link) = state.links.get(&to) {
             let queue = Arc::clone(&link.queue);
@@ -187,18 +187,18 @@ impl Network {
 
     /// Whether entries read from the disk may be sent to a peer. If not, `Room` comes when they
     /// may.
-    pub fn has_room(&self, to: ReplicaId) -> bool {
+    pub(crate) fn has_room(&self, to: ReplicaId) -> bool {
         let queue = self.0.lock().links.get(&to).map(|l| Arc::clone(&l.queue));
         queue.is_none_or(|queue| queue.has_room())
     }
 
     /// Sets the state of this replica, told from now on.
-    pub fn set_pulse(&self, pulse: Keepalive) {
+    pub(crate) fn set_pulse(&self, pulse: Keepalive) {
         self.0.lock().me.pulse = pulse;
     }
 
     /// Tells everybody what is new in the greeting of this replica, if anything is.
-    pub fn set_hello(&self, hello: Hello) {
+    pub(crate) fn set_hello(&self, hello: Hello) {
         let mut state = self.0.lock();
         if state.me == hello {
             return;
@@ -211,13 +211,13 @@ impl Network {
     }
 
     /// The greetings of the connected replicas.
-    pub fn connected(&self) -> Vec<Arc<Hello>> {
+    pub(crate) fn connected(&self) -> Vec<Arc<Hello>> {
         let state = self.0.lock();
         state.links.values().map(|l| Arc::clone(&l.hello)).collect()
     }
 
     /// Every replica that has been connected since the start.
-    pub fn known(&self) -> BTreeMap<ReplicaId, PeerInfo> {
+    pub(crate) fn known(&self) -> BTreeMap<ReplicaId, PeerInfo> {
         let state = self.0.lock();
         let mut known = state.known.clone();
         for (id, known) in &mut known {
@@ -227,7 +227,7 @@ impl Network {
     }
 
     /// Ends all connections, and makes no more.
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         let mut state = self.0.lock();
         state.is_closed = true;
         let ended = (

@@ -26,7 +26,7 @@ struct Lanes {
 
 /// Two bounded lanes. The messages of a lane leave in order.
 #[derive(Debug)]
-pub struct Queue {
+pub(crate) struct Queue {
     lanes: Mutex<Lanes>,
     wake: Sender<()>,
     woken: Receiver<()>,
@@ -44,7 +44,7 @@ fn entry_bytes(message: &Message) -> Option<usize> {
 
 impl Queue {
     /// An empty queue.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let (wake, woken) = async_channel::bounded(1);
         Self {
             lanes: Mutex::default(),
@@ -61,7 +61,7 @@ impl Queue {
     ///
     /// If too many entries wait, all of them are dropped: those after a gap are useless, and the
     /// sender's core sends again from the gap on.
-    pub fn push(&self, message: Message) {
+    pub(crate) fn push(&self, message: Message) {
         let mut lanes = self.lock();
         match entry_bytes(&message) {
             Some(bytes) => {
@@ -84,7 +84,7 @@ impl Queue {
     }
 
     /// Wakes the sender.
-    pub fn wake(&self) {
+    pub(crate) fn wake(&self) {
         match self.wake.try_send(()) {
             // Woken already.
             Ok(()) | Err(TrySendError::Full(())) => {}
@@ -93,7 +93,7 @@ impl Queue {
     }
 
     /// Waits until something was pushed since the last call of [`Queue::take`].
-    pub async fn wait(&self) {
+    pub(crate) async fn wait(&self) {
         if self.woken.recv().await.is_err() {
             log::debug!("a queue to a peer is closed");
         }
@@ -101,7 +101,7 @@ impl Queue {
 
     /// Takes the messages for one write. Also returns whether there is room now for the one who
     /// wanted it.
-    pub fn take(&self) -> (Vec<Message>, bool) {
+    pub(crate) fn take(&self) -> (Vec<Message>, bool) {
         let mut lanes = self.lock();
         let mut batch: Vec<Message> = lanes.short.drain(..).collect();
         let mut bytes = 0;
@@ -120,7 +120,7 @@ impl Queue {
     }
 
     /// Whether entries read from a disk may be pushed. If not, the taker is told when they may.
-    pub fn has_room(&self) -> bool {
+    pub(crate) fn has_room(&self) -> bool {
         let mut lanes = self.lock();
         let has_room = lanes.long_bytes < ROOM_BYTES;
         lanes.is_room_wanted = !has_room;

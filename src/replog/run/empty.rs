@@ -17,7 +17,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 /// A replica without a disk of its own.
-pub struct Empty {
+pub(crate) struct Empty {
     /// The place of its future disk.
     pub path: PathBuf,
     /// The interval at which it says that it is empty.
@@ -56,14 +56,14 @@ fn pulse() -> Keepalive {
 
 impl Empty {
     /// The greeting of an empty replica.
-    pub fn hello(members: &Members, member: Member) -> Hello {
+    pub(crate) fn hello(members: &Members, member: Member) -> Hello {
         // A cluster of its own that is never formed.
         let configuration = Configuration::alone(0, member);
         members.hello(member, &configuration, false, pulse())
     }
 
     /// Runs until every handle is gone, the log is closed, or what it has become ends.
-    pub async fn run(self) {
+    pub(crate) async fn run(self) {
         if let Some(transport) = &self.inlets.transport {
             transport.network.listen(transport.incoming.clone());
             transport.network.dial(self.members.peers());

@@ -32,7 +32,7 @@ const NEWCOMERS_MAX: usize = 64;
 const SAY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The ensemble as this replica was told of it, and the changes that it is about to make.
-pub struct Members {
+pub(crate) struct Members {
     /// The address of this replica, as its peers name it.
     address: Arc<str>,
     /// All replicas that the flags name, this one among them.
@@ -118,7 +118,7 @@ pub(super) fn tell<T>(to: &Sender<T>, answer: T) {
 
 impl Members {
     /// Takes what the flags say. `boot` tells this process from every other one.
-    pub fn new(
+    pub(crate) fn new(
         address: Arc<str>,
         peers: BTreeSet<Arc<str>>,
         quorum: u32,
@@ -155,17 +155,17 @@ impl Members {
     }
 
     /// The address of this replica.
-    pub fn address(&self) -> &Arc<str> {
+    pub(crate) fn address(&self) -> &Arc<str> {
         &self.address
     }
 
     /// The addresses that the flags name.
-    pub fn peers(&self) -> &BTreeSet<Arc<str>> {
+    pub(crate) fn peers(&self) -> &BTreeSet<Arc<str>> {
         &self.peers
     }
 
     /// The first greeting of a replica that has just been opened.
-    pub fn first_hello(&self, disk: &Disk, recovered: &aurora_paxos::Recovered) -> Hello {
+    pub(crate) fn first_hello(&self, disk: &Disk, recovered: &aurora_paxos::Recovered) -> Hello {
         let pulse = Keepalive {
             sequence: disk.sequence(),
             promised: disk.promised(),
@@ -181,7 +181,7 @@ impl Members {
     }
 
     /// The greeting of a replica with this configuration.
-    pub fn hello(
+    pub(crate) fn hello(
         &self,
         member: aurora_paxos::Member,
         configuration: &Configuration,

@@ -11,8 +11,8 @@ mod inputs;
 mod members;
 mod replay;
 
-pub use empty::Empty;
-pub use members::Members;
+pub(crate) use empty::Empty;
+pub(crate) use members::Members;
 
 use super::handle::{Command, Commands, LogEvent, ReplicaStatus, Shared};
 use super::peers::{Network, PeerEvent};
@@ -49,7 +49,7 @@ enum ExitReason {
 }
 
 /// The ends of the loop's channels.
-pub struct Receivers {
+pub(crate) struct Receivers {
     /// Requests of the handles.
     pub commands: Commands,
     /// The events for the owner.
@@ -64,7 +64,7 @@ pub struct Receivers {
 
 /// The connections to the other replicas.
 #[derive(Clone)]
-pub struct Transport {
+pub(crate) struct Transport {
     /// To send.
     pub network: Network,
     /// News of the peers.
@@ -107,7 +107,7 @@ struct QueuedRead {
 }
 
 /// The state of the loop.
-pub struct Runner {
+pub(crate) struct Runner {
     core: Replica,
     rng: Rng,
     alarm: rt::Alarm,
@@ -151,7 +151,7 @@ impl Runner {
     /// # Errors
     ///
     /// If the system has no thread to give.
-    pub fn new(
+    pub(crate) fn new(
         disk: Disk,
         recovered: Recovered,
         options: Options,
@@ -197,7 +197,7 @@ impl Runner {
     }
 
     /// Runs until the log is closed, the disk fails or the other replicas refuse this one.
-    pub async fn run(mut self) {
+    pub(crate) async fn run(mut self) {
         let end = self.serve().await;
         self.finish(end).await;
     }

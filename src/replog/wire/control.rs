@@ -11,7 +11,7 @@ const TEXT_BYTES_MAX: usize = 8192;
 
 /// A change of the ensemble, by addresses.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Change {
+pub(crate) enum Change {
     /// Add a member.
     Add {
         /// Its address.
@@ -43,7 +43,7 @@ pub enum Change {
 
 /// A request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Request {
+pub(crate) enum Request {
     /// Change the ensemble.
     Change(Change),
     /// Tell the state of the ensemble, as this replica knows it.
@@ -52,7 +52,7 @@ pub enum Request {
 
 /// An answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Response {
+pub(crate) enum Response {
     /// The ensemble is as requested; `text` says what was done.
     Done {
         /// For the operator.
@@ -182,7 +182,7 @@ struct MemberStatusV1 {
 
 impl Request {
     /// The bytes to send.
-    pub fn encode(&self) -> Vec<u8> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
         super::encode(&RequestEnvelope::V1(match self {
             Self::Change(change) => RequestV1::Change(change.clone()),
             Self::Status => RequestV1::Status,
@@ -194,7 +194,7 @@ impl Request {
     /// # Errors
     ///
     /// See [`WireError`].
-    pub fn decode(bytes: &[u8]) -> Result<Self, WireError> {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, WireError> {
         let RequestEnvelope::V1(request) = super::decode(bytes)?;
         let request = match request {
             RequestV1::Change(change) => Self::Change(change),
@@ -218,7 +218,7 @@ impl Request {
 
 impl Response {
     /// The bytes to send.
-    pub fn encode(&self) -> Vec<u8> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
         super::encode(&ResponseEnvelope::V1(match self {
             Self::Done { text } => ResponseV1::Done(text.clone()),
             Self::Failed { text } => ResponseV1::Failed(text.clone()),
@@ -233,7 +233,7 @@ impl Response {
     /// # Errors
     ///
     /// See [`WireError`].
-    pub fn decode(bytes: &[u8]) -> Result<Self, WireError> {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, WireError> {
         let ResponseEnvelope::V1(answer) = super::decode(bytes)?;
         let malformed = |why: &str| WireError::Malformed {
             bytes: bytes.len(),

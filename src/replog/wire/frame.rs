@@ -15,7 +15,7 @@ const REASON_BYTES_MAX: usize = 2048;
 
 /// The greeting of a replica, sent when a connection begins and again when it changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Hello {
+pub(crate) struct Hello {
     /// The ensemble, or the one it would form.
     pub cluster: u128,
     /// Whether that ensemble has been formed.
@@ -43,7 +43,7 @@ pub struct Hello {
 
 /// A place in an ensemble.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MemberSlot {
+pub(crate) struct MemberSlot {
     /// The member.
     pub member: Member,
     /// Its address.
@@ -52,7 +52,7 @@ pub struct MemberSlot {
 
 /// The state of a replica. Also shows that the connection lives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Keepalive {
+pub(crate) struct Keepalive {
     /// Its write sequence: the number of durable commits.
     pub sequence: u64,
     /// Its durable promise.
@@ -71,7 +71,7 @@ pub struct Keepalive {
 
 /// The reason why a connection is refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Refusal {
+pub(crate) enum Refusal {
     /// There is a connection already.
     Duplicate,
     /// The dialer belongs to another ensemble.
@@ -86,7 +86,7 @@ pub enum Refusal {
 
 /// One frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Frame {
+pub(crate) enum Frame {
     /// A greeting.
     Hello(Hello),
     /// A message between cores.
@@ -266,14 +266,14 @@ impl From<RefusalV1<'_>> for Refusal {
 
 impl Frame {
     /// The bytes to send.
-    pub fn encode(&self) -> Vec<u8> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         self.encode_behind(&mut out);
         out
     }
 
     /// Appends the bytes to send to `out`.
-    pub fn encode_behind(&self, out: &mut Vec<u8>) {
+    pub(crate) fn encode_behind(&self, out: &mut Vec<u8>) {
         let envelope = Envelope::V1(match self {
             Self::Hello(hello) => FrameV1::Hello(hello.into()),
             Self::Message(message) => FrameV1::Message(message.into()),
@@ -288,7 +288,7 @@ impl Frame {
     /// # Errors
     ///
     /// See [`WireError`]. Hang up on a peer that sends such bytes.
-    pub fn decode(bytes: &[u8]) -> Result<Self, WireError> {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, WireError> {
         let malformed = |why: &str| WireError::Malformed {
             bytes: bytes.len(),
             why: why.to_owned(),

@@ -14,26 +14,27 @@ mod frame;
 mod message;
 mod values;
 
-pub use control::{Change, MemberStatus, Request, Response, Role, StatusReport};
-pub use frame::{Frame, Hello, Keepalive, MemberSlot, Refusal};
+pub(crate) use control::{Change, Request, Response};
+pub use control::{MemberStatus, Role, StatusReport};
+pub(crate) use frame::{Frame, Hello, Keepalive, MemberSlot, Refusal};
 
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 /// Longest frame between replicas: all that an acceptor may hold above its watermark, and one run.
-pub const FRAME_BYTES_MAX: usize = 96 << 20;
+pub(crate) const FRAME_BYTES_MAX: usize = 96 << 20;
 /// Longest frame of the control protocol.
-pub const CONTROL_BYTES_MAX: usize = 256 << 10;
+pub(crate) const CONTROL_BYTES_MAX: usize = 256 << 10;
 /// The beginning of [`Response::Done`] if there was nothing to change.
-pub const NO_CHANGE: &str = "nothing to change: ";
+pub(crate) const NO_CHANGE: &str = "nothing to change: ";
 /// Longest address, as `host:port`.
-pub const ADDRESS_BYTES_MAX: usize = 280;
+pub(crate) const ADDRESS_BYTES_MAX: usize = 280;
 /// Most members or peers that are named at once.
-pub const MEMBERS_MAX: usize = 64;
+pub(crate) const MEMBERS_MAX: usize = 64;
 
 /// The reason why received bytes cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum WireError {
+pub(crate) enum WireError {
     /// Not what any version of this program sends.
     #[error("a frame of {bytes} bytes is malformed: {why}")]
     Malformed {

@@ -21,7 +21,7 @@ use aurora_base::{frame, tagged_enum, tagged_struct, version};
 use thiserror::Error;
 
 /// The largest record that is read or written, in bytes.
-pub const MAX_RECORD_BYTES: usize = 64 << 20;
+pub(crate) const MAX_RECORD_BYTES: usize = 64 << 20;
 
 /// The highest feature level that fits into the first byte.
 const LEVEL_MAX: u32 = 127;

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 /// Tables in the making.
 #[derive(Debug, Default)]
-pub struct Loader {
+pub(crate) struct Loader {
     /// Without the indexes by machine.
     tables: Tables,
     loads: Vec<AgentLoad>,
@@ -35,7 +35,7 @@ impl Loader {
     /// # Errors
     ///
     /// It does not fit, or changes a task, which no snapshot does. The loader is of no use then.
-    pub fn apply(&mut self, op: Op) -> Result<(), ApplyError> {
+    pub(crate) fn apply(&mut self, op: Op) -> Result<(), ApplyError> {
         match op {
             Op::RestoreTask(task) => self.restore(task),
             Op::Assign { task, .. } | Op::RemoveTask { task } | Op::SetStatus { task, .. } => {
@@ -46,12 +46,12 @@ impl Loader {
     }
 
     /// Returns the number of tasks so far.
-    pub fn task_count(&self) -> usize {
+    pub(crate) fn task_count(&self) -> usize {
         self.tables.task_count()
     }
 
     /// Returns the tables.
-    pub fn finish(self) -> Tables {
+    pub(crate) fn finish(self) -> Tables {
         let mut tables = self.tables;
         for load in self.loads {
             for host in load.names() {

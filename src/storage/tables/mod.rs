@@ -370,7 +370,7 @@ impl Tables {
     }
 
     /// The jobs of a role that have any task, with their tasks, in order.
-    pub fn tasks_of_role<'a>(
+    pub(crate) fn tasks_of_role<'a>(
         &'a self,
         role: &'a str,
     ) -> impl Iterator<Item = (&'a JobKey, &'a JobTasks)> + 'a {

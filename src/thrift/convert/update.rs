@@ -92,7 +92,7 @@ pub fn update_settings(
 }
 
 /// The interface's name for a state.
-pub fn update_status_to_wire(status: model::UpdateStatus) -> api::JobUpdateStatus {
+pub(crate) fn update_status_to_wire(status: model::UpdateStatus) -> api::JobUpdateStatus {
     api::JobUpdateStatus::from_number(status.number())
         .expect("the interface has every state of the model")
 }

@@ -28,7 +28,7 @@ impl BinaryOutput {
     }
 
     /// Writes the head of a message, in the strict form.
-    pub fn message_begin(&mut self, name: &str, kind: u8, seqid: i32) {
+    pub(crate) fn message_begin(&mut self, name: &str, kind: u8, seqid: i32) {
         let version = VERSION_1 | u32::from(kind);
         self.bytes.extend_from_slice(&version.to_be_bytes());
         self.string(name);
@@ -101,7 +101,7 @@ impl BinaryInput<'_> {
     /// # Errors
     ///
     /// When the bytes are no such head.
-    pub fn message_begin(&mut self) -> Read<(String, u8, i32)> {
+    pub(crate) fn message_begin(&mut self) -> Read<(String, u8, i32)> {
         let first = u32::from_be_bytes(self.array()?);
         if first & 0x8000_0000 == 0 {
             self.at = 0;

@@ -45,7 +45,7 @@ const fn kind_of(number: u8) -> Option<Kind> {
 
 /// Writes values in the compact protocol.
 #[derive(Default)]
-pub struct CompactOutput {
+pub(crate) struct CompactOutput {
     bytes: Vec<u8>,
     /// The last field's number, of each open struct.
     last_ids: Vec<i16>,
@@ -55,12 +55,12 @@ pub struct CompactOutput {
 
 impl CompactOutput {
     /// Nothing written yet.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self::default()
     }
 
     /// Writes the head of a message.
-    pub fn message_begin(&mut self, name: &str, kind: u8, seqid: i32) {
+    pub(crate) fn message_begin(&mut self, name: &str, kind: u8, seqid: i32) {
         self.bytes.push(PROTOCOL_ID);
         self.bytes.push(VERSION | (kind << 5));
         self.varint(u64::from(seqid.cast_unsigned()));
@@ -68,7 +68,7 @@ impl CompactOutput {
     }
 
     /// What was written.
-    pub fn into_bytes(self) -> Vec<u8> {
+    pub(crate) fn into_bytes(self) -> Vec<u8> {
         self.bytes
     }
 
@@ -164,11 +164,11 @@ impl Output for CompactOutput {
 }
 
 /// Reads values in the compact protocol.
-pub type CompactInput<'a> = Reader<'a, CompactState>;
+pub(crate) type CompactInput<'a> = Reader<'a, CompactState>;
 
 /// The state of a [`CompactInput`].
 #[derive(Default)]
-pub struct CompactState {
+pub(crate) struct CompactState {
     /// The value of a boolean field, read with its header.
     pending_bool: Option<bool>,
 }
@@ -179,7 +179,7 @@ impl CompactInput<'_> {
     /// # Errors
     ///
     /// When the bytes are no such head.
-    pub fn message_begin(&mut self) -> Read<(String, u8, i32)> {
+    pub(crate) fn message_begin(&mut self) -> Read<(String, u8, i32)> {
         let (id, version) = (self.byte()?, self.byte()?);
         if id != PROTOCOL_ID || version & 0x1f != VERSION {
             return Err(ThriftError::new(0, "not a message of the compact protocol"));

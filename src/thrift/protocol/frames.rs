@@ -9,14 +9,14 @@ const FREE_BYTES: usize = 1 << 20;
 const BYTES_PER_INPUT_BYTE: usize = 32;
 
 /// A stack of open structs and collections with its limits.
-pub struct Frames<F> {
+pub(crate) struct Frames<F> {
     open: Vec<F>,
     left_to_charge: usize,
 }
 
 impl<F> Frames<F> {
     /// The limits for an input of `len` bytes.
-    pub fn new(len: usize) -> Self {
+    pub(crate) fn new(len: usize) -> Self {
         Self {
             open: Vec::new(),
             left_to_charge: len
@@ -26,7 +26,7 @@ impl<F> Frames<F> {
     }
 
     /// Enters a struct or collection.
-    pub fn push(&mut self, offset: usize, frame: F) -> Read<()> {
+    pub(crate) fn push(&mut self, offset: usize, frame: F) -> Read<()> {
         if self.open.len() >= MAX_DEPTH {
             return Err(ThriftError::new(
                 offset,
@@ -42,24 +42,24 @@ impl<F> Frames<F> {
     /// # Panics
     ///
     /// If none is open: readers enter before they ask.
-    pub fn top(&mut self) -> &mut F {
+    pub(crate) fn top(&mut self) -> &mut F {
         self.open
             .last_mut()
             .expect("a reader enters before it asks")
     }
 
     /// Leaves the innermost.
-    pub fn pop(&mut self) {
+    pub(crate) fn pop(&mut self) {
         self.open.pop();
     }
 
     /// How many are open.
-    pub fn depth(&self) -> usize {
+    pub(crate) fn depth(&self) -> usize {
         self.open.len()
     }
 
     /// Accounts for memory.
-    pub fn charge(&mut self, offset: usize, bytes: usize) -> Read<()> {
+    pub(crate) fn charge(&mut self, offset: usize, bytes: usize) -> Read<()> {
         match self.left_to_charge.checked_sub(bytes) {
             Some(left) => {
                 self.left_to_charge = left;
@@ -74,7 +74,7 @@ impl<F> Frames<F> {
 }
 
 /// Refuses elements that are not what the description says; `place` is the collection's offset.
-pub fn same_kind(place: usize, expected: Kind, found: Kind) -> Read<()> {
+pub(crate) fn same_kind(place: usize, expected: Kind, found: Kind) -> Read<()> {
     if expected == found {
         return Ok(());
     }

@@ -82,7 +82,7 @@ enum Style {
 
 /// Writes values in plain JSON.
 #[derive(Default)]
-pub struct PlainJsonOutput {
+pub(crate) struct PlainJsonOutput {
     bytes: Vec<u8>,
     /// A field, key or element came before in the innermost object or array.
     comma: bool,
@@ -93,7 +93,7 @@ pub struct PlainJsonOutput {
 
 impl PlainJsonOutput {
     /// Nothing written yet.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self::default()
     }
 
@@ -105,7 +105,7 @@ impl PlainJsonOutput {
     }
 
     /// What was written.
-    pub fn into_bytes(self) -> Vec<u8> {
+    pub(crate) fn into_bytes(self) -> Vec<u8> {
         self.bytes
     }
 

@@ -5,34 +5,34 @@ use crate::error::ThriftError;
 use crate::value::{MAX_DEPTH, Read};
 
 /// Reads tokens one after the other; space between them is passed over.
-pub struct Scanner<'a> {
+pub(crate) struct Scanner<'a> {
     bytes: &'a [u8],
     at: usize,
 }
 
 impl<'a> Scanner<'a> {
     /// A reader of `bytes`.
-    pub fn new(bytes: &'a [u8]) -> Self {
+    pub(crate) fn new(bytes: &'a [u8]) -> Self {
         Self { bytes, at: 0 }
     }
 
     /// The next byte's offset.
-    pub fn offset(&self) -> usize {
+    pub(crate) fn offset(&self) -> usize {
         self.at
     }
 
     /// How many bytes are left.
-    pub fn left(&self) -> usize {
+    pub(crate) fn left(&self) -> usize {
         self.bytes.len() - self.at
     }
 
     /// An error at the next byte.
-    pub fn error(&self, reason: impl Into<String>) -> ThriftError {
+    pub(crate) fn error(&self, reason: impl Into<String>) -> ThriftError {
         ThriftError::new(self.at, reason)
     }
 
     /// The first byte of the next token.
-    pub fn peek(&mut self) -> Read<u8> {
+    pub(crate) fn peek(&mut self) -> Read<u8> {
         while let Some(b' ' | b'\t' | b'\n' | b'\r') = self.bytes.get(self.at) {
             self.at += 1;
         }
@@ -43,7 +43,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Checks that nothing is left.
-    pub fn end(&mut self) -> Read<()> {
+    pub(crate) fn end(&mut self) -> Read<()> {
         if self.peek().is_ok() {
             return Err(self.error("bytes after the end of the message"));
         }
@@ -51,7 +51,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Passes over the token `byte`, which must be next.
-    pub fn expect(&mut self, byte: u8) -> Read<()> {
+    pub(crate) fn expect(&mut self, byte: u8) -> Read<()> {
         let found = self.peek()?;
         if found != byte {
             let (expected, found) = (char::from(byte), char::from(found).escape_default());
@@ -62,14 +62,14 @@ impl<'a> Scanner<'a> {
     }
 
     /// Passes over the token `byte` if it is next.
-    pub fn accept(&mut self, byte: u8) -> Read<bool> {
+    pub(crate) fn accept(&mut self, byte: u8) -> Read<bool> {
         let found = self.peek()? == byte;
         self.at += usize::from(found);
         Ok(found)
     }
 
     /// A string.
-    pub fn string(&mut self) -> Read<String> {
+    pub(crate) fn string(&mut self) -> Read<String> {
         self.expect(b'"')?;
         let start = self.at;
         let plain = self.bytes[start..]
@@ -171,7 +171,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// A whole number.
-    pub fn integer(&mut self) -> Read<i64> {
+    pub(crate) fn integer(&mut self) -> Read<i64> {
         let (start, text) = self.number()?;
         text.parse().map_err(|_| {
             ThriftError::new(start, "not a whole number of at most 64 bits".to_owned())
@@ -185,7 +185,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// A number with a fraction, or the name of one that JSON cannot write.
-    pub fn double(&mut self) -> Read<f64> {
+    pub(crate) fn double(&mut self) -> Read<f64> {
         if self.peek()? == b'"' {
             let start = self.at;
             return match self.string()?.as_str() {
@@ -201,7 +201,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Passes over `word` (`true`, `false`, `null`) if it is next.
-    pub fn accept_word(&mut self, word: &str) -> Read<bool> {
+    pub(crate) fn accept_word(&mut self, word: &str) -> Read<bool> {
         self.peek()?;
         let found = self.bytes[self.at..].starts_with(word.as_bytes());
         self.at += if found { word.len() } else { 0 };
@@ -209,7 +209,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Passes over a value of any form, at most [`MAX_DEPTH`] levels deep, `depth` of which are used.
-    pub fn skip(&mut self, depth: usize) -> Read<()> {
+    pub(crate) fn skip(&mut self, depth: usize) -> Read<()> {
         let first = self.peek()?;
         let close = match first {
             b'{' => b'}',

@@ -43,7 +43,7 @@ fn kind_of(tag: &str) -> Option<Kind> {
 
 /// Writes values in Thrift's JSON.
 #[derive(Default)]
-pub struct TaggedJsonOutput {
+pub(crate) struct TaggedJsonOutput {
     bytes: Vec<u8>,
     /// A field or key came before in the innermost object.
     comma: bool,
@@ -51,24 +51,24 @@ pub struct TaggedJsonOutput {
 
 impl TaggedJsonOutput {
     /// Nothing written yet.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self::default()
     }
 
     /// Writes the head of a message; [`TaggedJsonOutput::message_end`] closes it.
-    pub fn message_begin(&mut self, name: &str, kind: u8, seqid: i32) {
+    pub(crate) fn message_begin(&mut self, name: &str, kind: u8, seqid: i32) {
         self.text(&format!("[{VERSION},"));
         self.string(name);
         self.text(&format!(",{kind},{seqid},"));
     }
 
     /// Closes a message.
-    pub fn message_end(&mut self) {
+    pub(crate) fn message_end(&mut self) {
         self.text("]");
     }
 
     /// What was written.
-    pub fn into_bytes(self) -> Vec<u8> {
+    pub(crate) fn into_bytes(self) -> Vec<u8> {
         self.bytes
     }
 
@@ -167,14 +167,14 @@ enum Frame {
 }
 
 /// Reads values in Thrift's JSON.
-pub struct TaggedJsonInput<'a> {
+pub(crate) struct TaggedJsonInput<'a> {
     scanner: Scanner<'a>,
     frames: Frames<Frame>,
 }
 
 impl<'a> TaggedJsonInput<'a> {
     /// A reader of `bytes`.
-    pub fn new(bytes: &'a [u8]) -> Self {
+    pub(crate) fn new(bytes: &'a [u8]) -> Self {
         Self {
             scanner: Scanner::new(bytes),
             frames: Frames::new(bytes.len()),
@@ -186,7 +186,7 @@ impl<'a> TaggedJsonInput<'a> {
     /// # Errors
     ///
     /// When the bytes are no such head.
-    pub fn message_begin(&mut self) -> Read<(String, u8, i32)> {
+    pub(crate) fn message_begin(&mut self) -> Read<(String, u8, i32)> {
         self.scanner.expect(b'[')?;
         if self.scanner.integer()? != VERSION {
             return Err(ThriftError::new(0, "not a message of Thrift's JSON"));
@@ -208,7 +208,7 @@ impl<'a> TaggedJsonInput<'a> {
     /// # Errors
     ///
     /// When something else comes.
-    pub fn message_end(&mut self) -> Read<()> {
+    pub(crate) fn message_end(&mut self) -> Read<()> {
         self.scanner.expect(b']')?;
         self.end()
     }
@@ -218,7 +218,7 @@ impl<'a> TaggedJsonInput<'a> {
     /// # Errors
     ///
     /// When bytes are left.
-    pub fn end(&mut self) -> Read<()> {
+    pub(crate) fn end(&mut self) -> Read<()> {
         self.scanner.end()
     }
 

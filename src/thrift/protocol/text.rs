@@ -4,7 +4,7 @@ use crate::error::ThriftError;
 use crate::value::Read;
 
 /// The text in `bytes`, which begin at `offset`.
-pub fn utf8(offset: usize, bytes: &[u8]) -> Read<String> {
+pub(crate) fn utf8(offset: usize, bytes: &[u8]) -> Read<String> {
     match std::str::from_utf8(bytes) {
         Ok(text) => Ok(text.to_owned()),
         Err(error) => {
@@ -15,7 +15,7 @@ pub fn utf8(offset: usize, bytes: &[u8]) -> Read<String> {
 }
 
 /// Writes `text` as a JSON string.
-pub fn write_string(out: &mut Vec<u8>, text: &str) {
+pub(crate) fn write_string(out: &mut Vec<u8>, text: &str) {
     out.push(b'"');
     for byte in text.bytes() {
         match byte {
@@ -32,7 +32,7 @@ pub fn write_string(out: &mut Vec<u8>, text: &str) {
 }
 
 /// Writes `value` so that reading returns the same bits. Values that JSON has no number for become strings.
-pub fn write_double(out: &mut Vec<u8>, value: f64) {
+pub(crate) fn write_double(out: &mut Vec<u8>, value: f64) {
     let text = if value.is_nan() {
         "\"NaN\"".to_owned()
     } else if value.is_infinite() {

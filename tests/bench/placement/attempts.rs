@@ -73,7 +73,7 @@ fn attempts(hosts: u64, siblings: u64, victims: u64, change: impl Fn(&mut TaskCo
 }
 
 /// The four workloads whose attempts fail.
-pub fn in_vain(report: &mut Report) {
+pub(crate) fn in_vain(report: &mut Report) {
     let resources = attempts(1_000, 250, 250, too_large);
     report.figure(
         "attempts_insufficient_resources_per_s",
@@ -125,7 +125,7 @@ fn search(hosts: u64, jobs: u64, change: impl Fn(&mut TaskConfig)) -> f64 {
 }
 
 /// The slot search.
-pub fn preemption(report: &mut Report) {
+pub(crate) fn preemption(report: &mut Report) {
     let hosts = 10_000;
     for jobs in [10, 1_000] {
         let time = search(hosts, jobs, denied);

@@ -62,7 +62,7 @@ fn fill(world: &mut World, tasks: u64, name: &str) -> f64 {
 }
 
 /// FillCluster in memory.
-pub fn in_memory(report: &mut Report) {
+pub(crate) fn in_memory(report: &mut Report) {
     let hosts = hosts();
     let mut world = prefilled(hosts);
     let portion = (hosts / 10).min(20_000);
@@ -77,7 +77,7 @@ pub fn in_memory(report: &mut Report) {
 }
 
 /// FillCluster with 100,000 tasks of 1,000 jobs that no machine can take, and without, in turns.
-pub fn crowd(report: &mut Report) {
+pub(crate) fn crowd(report: &mut Report) {
     let hosts = hosts().min(50_000);
     let mut without = prefilled(hosts);
     let mut with = prefilled(hosts);
@@ -111,7 +111,7 @@ pub fn crowd(report: &mut Report) {
 }
 
 /// FillCluster by the API's bytes, into a log that syncs, with many callers at once.
-pub fn committed(report: &mut Report) {
+pub(crate) fn committed(report: &mut Report) {
     let hosts = hosts();
     let dir = bench_dir("placement");
     let options = EngineOptions {

@@ -22,7 +22,7 @@ const RUNNING: ScheduleStatus = ScheduleStatus::Running;
 
 /// `RestoreSnapshotWithUpdates`, and more: upstream only begins the stream of changes; here the whole
 /// snapshot is cut and encoded, and then decoded and made tables again.
-pub fn snapshots(report: &mut Report) {
+pub(crate) fn snapshots(report: &mut Report) {
     for count in [1, 5, 10] {
         let mut tables = Tables::default();
         for number in 0..count {
@@ -74,7 +74,7 @@ pub fn snapshots(report: &mut Report) {
 
 /// `StatusUpdate`: a thousand STARTING tasks become RUNNING while the log takes so long for each entry.
 /// Upstream's figure is operations a second, each of which waits for all thousand changes.
-pub fn status_updates(report: &mut Report) {
+pub(crate) fn status_updates(report: &mut Report) {
     for ms in [5, 25, 100] {
         let mut world = World::new(TASKS, usize::try_from(TASKS).unwrap());
         let mut number = 0;

@@ -45,7 +45,7 @@ fn add(role: &str, environment: &str, name: &str, tasks: u32, status: ScheduleSt
 }
 
 /// Inserts, deletes, status updates and fetches, on the tables and the engine.
-pub fn stores(report: &mut Report) {
+pub(crate) fn stores(report: &mut Report) {
     for count in [1_000_u32, 10_000, 50_000] {
         let mut world = World::new(1, 1);
         let mut number = 0;
@@ -127,7 +127,7 @@ fn status_updates(report: &mut Report) {
 }
 
 /// An update with so many instance events, overrides and pairs of metadata, as upstream's fixture makes them.
-pub fn update(id: &str, events: u32, overrides: u32, metadata: u32) -> Vec<Op> {
+pub(crate) fn update(id: &str, events: u32, overrides: u32, metadata: u32) -> Vec<Op> {
     let mut config = cluster::config("jmh", id, task());
     config.executor = Some(ExecutorConfig {
         name: Some("AuroraExecutor".to_owned()),
@@ -227,7 +227,7 @@ fn calls(live: &Live, request: &Request) -> f64 {
 }
 
 /// The API's reads of updates, roles and tasks.
-pub fn api(report: &mut Report) {
+pub(crate) fn api(report: &mut Report) {
     updates(report);
     let (one, hundred) = ("role-0", 100);
     for (name, roles, jobs, instances) in [

@@ -128,7 +128,7 @@ impl JobFile {
     /// # Errors
     ///
     /// No job, or more than one, has this key.
-    pub fn images(
+    pub(crate) fn images(
         &self,
         select: Option<&LoadedKey>,
     ) -> Result<BTreeMap<(String, String), String>, LoadError> {
@@ -152,7 +152,7 @@ impl JobFile {
     }
 
     /// Gives an image of [`JobFile::images`] the name that stands for its content.
-    pub fn bind_image(&mut self, (name, tag): &(String, String), value: &str) {
+    pub(crate) fn bind_image(&mut self, (name, tag): &(String, String), value: &str) {
         let binding = Binding::new(&format!("docker.image[{name}][{tag}]"), value);
         // It was a reference in the file.
         self.bindings.extend(binding);
