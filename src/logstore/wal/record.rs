@@ -67,8 +67,10 @@ pub(crate) fn read_all(area: &[u8]) -> Result<Vec<Record>, StoredError> {
     while let Ok(Some((payload, end))) = frame::decode(area, next, area.len()) {
         match stored::decode_payload(WHAT, VERSION, payload) {
             Ok(RecordEnvelope::V1(stored)) => records.push(stored.into()),
-            Err(newer @ StoredError::Newer { .. }) => return Err(newer),
-            Err(StoredError::Damaged { .. }) => break,
+            // A newer program starts at the beginning of an area. Later frames may be stale bytes of an earlier
+            // round, such as a log entry inside one of its records.
+            Err(newer @ StoredError::Newer { .. }) if next == 0 => return Err(newer),
+            Err(StoredError::Newer { .. } | StoredError::Damaged { .. }) => break,
         }
         next = end;
     }
@@ -133,6 +135,14 @@ mod tests {
             assert_eq!(read_all(&torn).unwrap().len(), whole, "byte {at}");
         }
         assert!(read_all(&[0; 4096]).unwrap().is_empty());
+    }
+
+    #[test]
+    fn stale_frame_after_the_last_record_is_the_end() {
+        let mut area = Vec::new();
+        encode(1, &batch(), &mut area);
+        frame::encode(&[VERSION, 1, 2], &mut area);
+        assert_eq!(read_all(&area).unwrap().len(), 1);
     }
 
     #[test]
