@@ -65,7 +65,7 @@ const SAME: &[(&str, &str)] = &[
     // Planning.
     (
         "cycles, daemons and ephemerals as predecessors, mixed plans, unknown names are refused",
-        "rules_of_planning_are_checked",
+        "invalid_orders_name_their_constraint",
     ),
     (
         "order constraints",

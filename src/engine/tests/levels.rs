@@ -27,11 +27,15 @@ fn events_keep_their_cause_and_actor_across_a_failover() {
         let tables = world.tables();
         let events = &tables.tasks().next().unwrap().events;
         let event = |status| events.iter().find(|it| it.status == status).unwrap();
-        assert_eq!(event(S::Pending).cause, Some(Cause::CreateJob));
         assert_eq!(event(S::Killing).cause, Some(Cause::Kill));
         assert_eq!(event(S::Killing).actor.as_deref(), Some("someone"));
-        let reported = (level == 2).then_some(Cause::AgentReport);
-        assert_eq!(event(S::Killed).cause, reported);
+        // No message implies these, so level 1 loses them.
+        for (status, cause) in [
+            (S::Pending, Cause::CreateJob),
+            (S::Killed, Cause::AgentReport),
+        ] {
+            assert_eq!(event(status).cause, (level == 2).then_some(cause));
+        }
     }
 }
 
