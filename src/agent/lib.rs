@@ -1,10 +1,8 @@
-//! The agent: offers one machine to the scheduler and runs tasks on it.
+//! The agent: offers one host to the scheduler and runs tasks on it.
 //!
-//! [`host`] starts, adopts and ends executors and keeps everything that must survive a restart in the work
-//! directory. Before a task starts, `fetch` brings its files into the sandbox. [`cgroup`] and [`limits`] enforce
-//! what tasks asked for. `calls` answers those who want to see into tasks. [`os`] is the only place below the agent
-//! with unsafe code. [`proto`] defines the messages between agents and schedulers, and [`session`] is the agent's side
-//! of that connection.
+//! [`session`] is the connection to the leader. [`host`] starts, adopts and stops executors, and keeps its durable state
+//! in the work directory. `fetch` and [`containers`] prepare a task, [`cgroup`] and [`limits`] enforce its resources,
+//! and `calls` serves logs, exec and cp. Only `os` has unsafe code.
 
 mod calls;
 pub mod cgroup;

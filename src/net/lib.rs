@@ -1,8 +1,7 @@
 //! Bytes between machines: HTTP/1, keys, Noise, frames, and the listener for agents and replicas.
 //!
-//! Nothing here knows what a request or a frame means, but for [`task_calls`], which all programs pass on. [`http1`]
-//! is an HTTP server and client, and [`tls`] secures its ports. [`gssapi`] knows callers by Kerberos. [`web`] sends
-//! requests to servers outside the cluster, [`registry`] asks for container images.
+//! Nothing here interprets a request or a frame. [`http1`] is an HTTP server and client, [`tls`] secures its ports,
+//! and [`gssapi`] authenticates by Kerberos. [`web`] sends requests to external servers. [`rt`] is the async runtime.
 //!
 //! A connection between programs of ours goes through these steps:
 //!

@@ -4,8 +4,8 @@
 //! [`LogEvent`]s, from the first kept entry on.
 //!
 //! A fiber drives the core; a thread of its own owns the disk and turns whatever has queued up into
-//! one commit with its syncs (`writer`, `disk`). The core withholds whatever is not durable yet.
-//! The store behind the disk is a seam (`store`): a write-ahead file (`wal`) in front of a database. fjall is
+//! one commit with its syncs (`writer`). The core withholds whatever is not durable yet.
+//! The disk format is in [`aurora_logstore`]: a write-ahead file in front of a database. fjall is
 //! named in `keyspace` and nowhere else; `integrity` verifies its files before it opens them.
 //!
 //! **Durability.** An entry is acknowledged after the write-ahead file has synced it; in a log of one

@@ -118,7 +118,7 @@ impl Handle {
 
     /// Runs a command in one step. The reply comes only when its changes are learned by the log.
     ///
-    /// A `request_id`, made by [`request_of`], that was answered within the last 15 minutes gets
+    /// A `request_id`, made by `request_of`, that was answered within the last 15 minutes gets
     /// the same reply again and changes nothing. Another request with the same id is refused.
     ///
     /// # Errors

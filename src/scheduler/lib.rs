@@ -1,7 +1,6 @@
-//! The only part that changes the cluster's state: commands and reports go in; log entries, replies
-//! and orders come out.
+//! The loop that runs the engine against the replicated log and a driver, and the backup service.
 //!
-//! [`handle`] is what the rest of the program sees.
+//! It is the only writer of cluster state. Other crates use it through [`Handle`].
 #![forbid(unsafe_code)]
 
 pub mod backups;

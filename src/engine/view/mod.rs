@@ -159,7 +159,7 @@ impl View {
 pub struct PendingReasons<'a>(BTreeMap<&'a JobKey, Vec<&'a PendingGroup>>);
 
 impl PendingReasons<'_> {
-    /// The same as [`View::pending_reason`].
+    /// The reasons why a task is pending, joined by commas; empty if none is known.
     pub fn of(&self, task: &ScheduledTask) -> String {
         let groups = self.0.get(task.job());
         reason(groups.into_iter().flatten().copied(), task)
