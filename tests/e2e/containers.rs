@@ -79,6 +79,33 @@ pub(crate) fn output(world: &World, task: &ScheduledTask) -> String {
 }
 
 #[test]
+fn docker_task_waits_until_the_host_has_an_engine() {
+    let Some(engine) = engine::start("late") else {
+        return;
+    };
+    let mut world = World::new("containers-late");
+    world.flags = vec!["-allowed_container_types=DOCKER".to_owned()];
+    let socket = world.path("docker.sock");
+    let flag = format!("-docker_socket={}", socket.display());
+    world.start_scheduler();
+    world.start_agent_as([world.agent_args(), vec![flag]].concat());
+    world.wait_for_leader();
+    let (name, tag) = &engine.image;
+    let docker = format!("Docker(image='{name}:{tag}')");
+    create(
+        &world,
+        &job_file(&world, "true", &[("late", &docker)]),
+        "late",
+    );
+    wait("the reason", || {
+        let status = text(&world.client(&["job", "status", "local/nobody/devel/late"]));
+        status.contains("PENDING") && status.contains("start a Docker engine")
+    });
+    std::os::unix::fs::symlink(engine.socket(), socket).unwrap();
+    assert_eq!(status_of(&ended(&world, "late")), S::Finished);
+}
+
+#[test]
 fn a_job_does_the_same_on_the_machine_in_docker_and_in_an_image_without_docker() {
     let Some(engine) = engine::start("same") else {
         return;

@@ -7,6 +7,7 @@ use aurora_testkit::require_root;
 use aurora_thrift::Value as _;
 use aurora_thrift::api::{
     AssignedTask, ExecutorConfig, Hosts, MaintenanceMode, ResponseResult, ScheduleStatus as S,
+    ScheduledTask,
 };
 use aurora_thrift::protocol::binary::BinaryInput;
 use aurora_thrift::service::{MaintenanceStatus, Request};
@@ -163,6 +164,13 @@ fn jobs_run_end_and_are_killed_under_a_mesos_agent() {
         .iter()
         .filter_map(|event| event.message.as_deref());
     assert!(said.collect::<String>().contains("main"), "{bad:?}");
+    let exit_status = |task: &ScheduledTask| task.task_events.last().unwrap().exit_status;
+    assert_eq!(exit_status(bad), Some(3));
+    // No message implies this status, so it came in the label.
+    let finished = tasks
+        .iter()
+        .find(|task| job::status_of(task) == S::Finished);
+    assert_eq!(exit_status(finished.unwrap()), Some(0));
 
     ask(&world, &kill("web"));
     wait("the service to end", || {
