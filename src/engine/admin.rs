@@ -96,8 +96,7 @@ impl Engine {
             | AdminCommand::SetQuota { .. }
             | AdminCommand::StartMaintenance { .. } => return false,
         }
-        let result = Ok(Reply::ok());
-        self.open.outbox.push(Outgoing::Reply { token, result });
+        self.open.outbox.push(Outgoing::reply(token, Reply::ok()));
         true
     }
 

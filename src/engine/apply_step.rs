@@ -1,7 +1,7 @@
 //! Keeping a step: its changes join the open batch, and the engine's memory follows them.
 
 use super::expiry::has_timer;
-use super::step::{Done, Outgoing};
+use super::step::{Done, Outgoing, Step};
 use super::timers::Timer;
 use super::{Engine, FULL_BATCH};
 use crate::TaskChange;
@@ -18,6 +18,14 @@ const RETRY_WITHIN: Duration = Duration::from_secs(1);
 const MAX_RETRIED_GROUPS: usize = 1_000;
 
 impl Engine {
+    /// Runs `change` as one step and keeps it.
+    pub(super) fn run_step(&mut self, now: Now, change: impl FnOnce(&mut Step<'_>)) {
+        let mut step = Step::new(now, &mut self.context, &self.head);
+        change(&mut step);
+        let done = step.done();
+        self.apply_step(now, done);
+    }
+
     /// Keeps a step: its tables are the head, its changes part of the open batch.
     pub(super) fn apply_step(&mut self, now: Now, done: Done) {
         self.head = done.tables;
@@ -139,20 +147,12 @@ impl Engine {
 fn weight(op: &Op) -> usize {
     match op {
         Op::AddTasks { config, tasks, .. } => {
-            let executor = config.executor.as_ref();
-            let data = executor
-                .and_then(|e| e.data.as_ref())
-                .map_or(0, String::len);
-            1_000 + data + 150 * tasks.len()
+            1_000 + config.executor_data_len() + 150 * tasks.len()
         }
         Op::SetAnswer { answer, .. } => {
             400 + answer.reply.messages.iter().map(String::len).sum::<usize>()
         }
-        Op::SetCronJob(cron) => {
-            let executor = cron.job.task.executor.as_ref();
-            let data = executor.and_then(|e| e.data.as_ref());
-            1_000 + data.map_or(0, String::len) + 100 * cron.runs.len()
-        }
+        Op::SetCronJob(cron) => 1_000 + cron.job.task.executor_data_len() + 100 * cron.runs.len(),
         Op::Update(op) => updates_weight(op),
         _ => 400,
     }
@@ -165,9 +165,7 @@ fn updates_weight(op: &UpdateOp) -> usize {
         UpdateOp::Start { update, .. } => {
             let groups = update.initial.iter().chain(&update.desired);
             let data = |group: &InstanceConfig| {
-                let executor = group.config.executor.as_ref();
-                let data = executor.and_then(|e| e.data.as_ref());
-                1_000 + data.map_or(0, String::len) + 10 * group.instances.len()
+                1_000 + group.config.executor_data_len() + 10 * group.instances.len()
             };
             let metadata = update.metadata.iter();
             let metadata: usize = metadata.map(|m| m.key.len() + m.value.len() + 10).sum();

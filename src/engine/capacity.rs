@@ -1,18 +1,10 @@
 //! The room on machines and what tasks take of it, by the tables.
 
 use super::options::EngineOptions;
+pub(super) use aurora_domain::placement::needs;
 use aurora_domain::placement::{Limits, Machine};
 use aurora_model::{Resources, TaskConfig};
 use aurora_storage::Tables;
-
-/// The resources that a task takes of a machine, its executor's share included.
-pub(super) fn needs(config: &TaskConfig, overhead: Resources) -> Resources {
-    if config.executor.is_some() {
-        config.resources.plus(overhead)
-    } else {
-        config.resources
-    }
-}
 
 /// The part of a machine's total that the tables assign to no task.
 pub(super) fn free(tables: &Tables, machine: &Machine, overhead: Resources) -> Resources {

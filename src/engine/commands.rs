@@ -218,7 +218,7 @@ pub(super) fn check_size(step: &Step<'_>, have: usize, more: u32) -> Result<(), 
     }
 }
 
-fn check_quota(step: &Step<'_>, config: &TaskConfig, count: u32) -> Result<(), Reply> {
+pub(super) fn check_quota(step: &Step<'_>, config: &TaskConfig, count: u32) -> Result<(), Reply> {
     if !config.production {
         return Ok(());
     }

@@ -10,7 +10,6 @@
 
 use super::Engine;
 use super::cron_runs as runs;
-use super::step::Step;
 use crate::TaskChange;
 use aurora_base::clock::{Instant, Now, Timestamp};
 use aurora_domain::cron::{Schedule, Zone, catch_up_window, due, rewound};
@@ -124,15 +123,14 @@ impl Engine {
             let Some(cursor) = cursor else {
                 continue;
             };
-            let mut step = Step::new(now, &mut self.context, &self.head);
-            let version = (step.tables.version() + 1).max(cron.version + 1);
-            step.apply(Op::SetCronJob(Arc::new(CronJob {
-                cursor,
-                version,
-                ..CronJob::clone(&cron)
-            })));
-            let done = step.done();
-            self.apply_step(now, done);
+            self.run_step(now, |step| {
+                let version = (step.tables.version() + 1).max(cron.version + 1);
+                step.apply(Op::SetCronJob(Arc::new(CronJob {
+                    cursor,
+                    version,
+                    ..CronJob::clone(&cron)
+                })));
+            });
         }
     }
 
@@ -153,15 +151,14 @@ impl Engine {
             now.wall,
             window,
         );
-        let mut step = Step::new(now, &mut self.context, &self.head);
-        if let Some(missed) = due.missed {
-            runs::miss(&mut step, &cron, missed);
-        }
-        if let Some(at) = due.run {
-            runs::trigger(&mut step, job, CronTrigger::Schedule, at);
-        }
-        let done = step.done();
-        self.apply_step(now, done);
+        self.run_step(now, |step| {
+            if let Some(missed) = due.missed {
+                runs::miss(step, &cron, missed);
+            }
+            if let Some(at) = due.run {
+                runs::trigger(step, job, CronTrigger::Schedule, at);
+            }
+        });
         if let Some(cron) = self.head.cron_job(job).cloned() {
             self.cron.plan(&cron);
         }
@@ -215,9 +212,6 @@ impl Engine {
         {
             return;
         }
-        let mut step = Step::new(now, &mut self.context, &self.head);
-        runs::close(&mut step, &cron);
-        let done = step.done();
-        self.apply_step(now, done);
+        self.run_step(now, |step| runs::close(step, &cron));
     }
 }

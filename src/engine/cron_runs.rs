@@ -1,10 +1,9 @@
 //! Steps that start and end runs of cron jobs, and the commands for cron jobs.
 
-use super::commands::{check_not_updating, check_size};
+use super::commands::{check_not_updating, check_quota, check_size};
 use super::step::{Reason, Step};
 use aurora_base::clock::Timestamp;
 use aurora_domain::cron::{CATCH_UP_KEY, Missed, Schedule, Verdict, catch_up_window, collide};
-use aurora_domain::quota;
 use aurora_model::{
     Cause, CronCollisionPolicy, CronJob, CronOutcome, CronRun, CronTrigger, InstanceId,
     JobConfiguration, JobKey, ScheduleStatus, ScheduledTask,
@@ -174,7 +173,8 @@ pub(super) fn schedule(
     }
     let new = successor(step, old.as_deref(), job, &schedule);
     step.apply(Op::SetCronJob(Arc::new(new)));
-    check_quota(step, job)?;
+    // The stored template already counts as used.
+    check_quota(step, &job.task, 0)?;
     let counter = "thrift_workload_createOrUpdateCronTemplate";
     step.context.count(counter, job.instance_count.into());
     Ok(Reply::ok())
@@ -215,15 +215,6 @@ fn successor(
         cursor,
         ..old.clone()
     }
-}
-
-/// Checks the role's quota with the new template, which has just been stored.
-fn check_quota(step: &Step<'_>, job: &JobConfiguration) -> Result<(), Reply> {
-    let role = job.key.role();
-    let quota = step.tables.quota(role).unwrap_or_default();
-    let used = step.tables.consumption(role);
-    quota::check_addition(quota, &used, &job.task, 0)
-        .map_err(|details| Reply::invalid(format!("Insufficient resource quota: {details}")))
 }
 
 /// Removes a cron job. Its active tasks go on; a run that waits for them never begins.

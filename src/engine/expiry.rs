@@ -1,7 +1,7 @@
 //! The actions of timers.
 
 use super::Engine;
-use super::step::{Reason, Step};
+use super::step::Reason;
 use super::timers::{TaskTimer, Timer};
 use aurora_base::clock::Now;
 use aurora_model::{Cause, ScheduleStatus, ScheduledTask, TaskId};
@@ -136,19 +136,16 @@ impl Engine {
                 let (task, why) = (id.clone(), TaskTimer::Kill { delay, limit });
                 self.timers.set(at, Timer::Task { task, why });
                 self.context.count("task_kill_retries", 1);
-                let mut step = Step::new(now, &mut self.context, &self.head);
-                if let Some(task) = self.head.task(id) {
-                    step.kill(task);
-                }
-                let done = step.done();
-                return self.apply_step(now, done);
+                return self.run_step(now, |step| {
+                    if let Some(task) = step.tables.task(id).cloned() {
+                        step.kill(&task);
+                    }
+                });
             }
             TaskTimer::Kill { .. } | TaskTimer::TimedOut => {
                 self.context.count("timed_out_tasks", 1);
-                (
-                    ScheduleStatus::Lost,
-                    Reason::new(Cause::Timeout, "Task timed out"),
-                )
+                let why = Reason::new(Cause::Timeout, "Task timed out");
+                (ScheduleStatus::Lost, why)
             }
             TaskTimer::Partitioned => {
                 let why = Reason::new(Cause::AgentLost, "Task partitioned for too long.");
@@ -156,10 +153,9 @@ impl Engine {
             }
             TaskTimer::Throttled => (ScheduleStatus::Pending, Reason::default()),
         };
-        let mut step = Step::new(now, &mut self.context, &self.head);
-        step.transition(id, to, reason);
-        let done = step.done();
-        self.apply_step(now, done);
+        self.run_step(now, |step| {
+            step.transition(id, to, reason);
+        });
     }
 }
 

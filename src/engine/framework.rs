@@ -1,7 +1,6 @@
 //! The identity by which hosts know this cluster: a Mesos framework id, or the fingerprint of the agents' key.
 
 use super::Engine;
-use super::step::Step;
 use aurora_base::clock::Now;
 use aurora_storage::{Op, Tables};
 
@@ -26,9 +25,6 @@ impl Engine {
     }
 
     pub(super) fn store(&mut self, now: Now, op: Op) {
-        let mut step = Step::new(now, &mut self.context, &self.head);
-        step.apply(op);
-        let done = step.done();
-        self.apply_step(now, done);
+        self.run_step(now, |step| step.apply(op));
     }
 }

@@ -5,7 +5,6 @@
 //! for a share of the jobs at a time.
 
 use super::Engine;
-use super::step::Step;
 use aurora_base::clock::{Now, Timestamp};
 use aurora_domain::age::{SMALL, is_ahead};
 use aurora_model::{JobKey, ScheduledTask, TaskId};
@@ -32,16 +31,15 @@ impl Engine {
             return has_more;
         }
         self.context.count("tasks_pruned", prune.len() as u64);
-        let mut step = Step::new(now, &mut self.context, &self.head);
-        prune.iter().for_each(|task| step.remove(task));
-        if let Some(before) = forgotten {
-            step.apply(Op::ForgetAnswers { before });
-        }
-        for (request, answer) in renewed {
-            step.apply(Op::SetAnswer { request, answer });
-        }
-        let done = step.done();
-        self.apply_step(now, done);
+        self.run_step(now, |step| {
+            prune.iter().for_each(|task| step.remove(task));
+            if let Some(before) = forgotten {
+                step.apply(Op::ForgetAnswers { before });
+            }
+            for (request, answer) in renewed {
+                step.apply(Op::SetAnswer { request, answer });
+            }
+        });
         has_more
     }
 

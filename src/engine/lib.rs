@@ -437,10 +437,7 @@ impl Engine {
             None => None,
         };
         match known {
-            Some(reply) => {
-                let result = Ok(reply);
-                self.open.outbox.push(Outgoing::Reply { token, result });
-            }
+            Some(reply) => self.open.outbox.push(Outgoing::reply(token, reply)),
             None => self.run_command(now, token, request, command),
         }
     }
@@ -457,8 +454,7 @@ impl Engine {
 
     fn run_command(&mut self, now: Now, token: u64, request: Option<&str>, command: &Command) {
         if let Some(reply) = self.refuse_over_unknown_tasks(command) {
-            let result = Ok(reply);
-            self.open.outbox.push(Outgoing::Reply { token, result });
+            self.open.outbox.push(Outgoing::reply(token, reply));
             return;
         }
         let mut step = Step::new(now, &mut self.context, &self.head);
@@ -485,8 +481,7 @@ impl Engine {
         }
         // The reply belongs to the step's own outbox: a full batch is proposed at once, and nobody
         // whose change is in it may be told that nothing was done.
-        let result = Ok(reply);
-        step.outbox.push(Outgoing::Reply { token, result });
+        step.outbox.push(Outgoing::reply(token, reply));
         let done = step.done();
         self.apply_step(now, done);
     }
@@ -652,10 +647,8 @@ impl Engine {
         let mut outbox = Vec::new();
         if truncate.is_some() {
             let waiters = std::mem::take(&mut self.snapshot_waiters);
-            outbox.extend(waiters.into_iter().map(|token| Outgoing::Reply {
-                token,
-                result: Ok(Reply::ok()),
-            }));
+            let ok = |token| Outgoing::reply(token, Reply::ok());
+            outbox.extend(waiters.into_iter().map(ok));
             self.snapshot = None;
             self.context.count("scheduler_log_snapshots", 1);
         }

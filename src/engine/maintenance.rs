@@ -180,11 +180,8 @@ fn drain_host(step: &mut Step<'_>, host: &str) -> Vec<SlaRequest> {
         match may_drain(&rules, &request, &task, active, &|at| step.age(at)) {
             Permit::Denied => {}
             Permit::Granted => {
-                step.transition(
-                    &id,
-                    ScheduleStatus::Draining,
-                    Reason::new(Cause::Drain, WHY),
-                );
+                let why = Reason::new(Cause::Drain, WHY);
+                step.transition(&id, ScheduleStatus::Draining, why);
             }
             Permit::Ask { url, status_key } => questions.push(SlaRequest {
                 countdown_ms: Some(remaining_ms(&request, &|at| step.age(at))),
@@ -256,17 +253,16 @@ impl Engine {
             self.context.count_job(job, name, 1);
         }
         if answered.decision == SlaDecision::Granted {
-            let mut step = Step::new(now, &mut self.context, &self.head);
-            let task = step.tables.task(&answered.task);
-            let host = task.and_then(|task| task.host.clone());
+            let task = self.head.task(&answered.task);
+            let host = task.and_then(|task| task.host.as_ref());
             // The machine may be back in service by now.
-            let drained = host.is_some_and(|host| step.tables.maintenance(&host).is_some());
-            if drained {
-                let why = Reason::new(Cause::Drain, WHY);
-                step.transition(&answered.task, ScheduleStatus::Draining, why);
-            }
-            let done = step.done();
-            self.apply_step(now, done);
+            let drained = host.is_some_and(|host| self.head.maintenance(host).is_some());
+            self.run_step(now, |step| {
+                if drained {
+                    let why = Reason::new(Cause::Drain, WHY);
+                    step.transition(&answered.task, ScheduleStatus::Draining, why);
+                }
+            });
             if !drained && let Some(task) = self.head.task(&answered.task) {
                 self.updates.grant(task);
             }

@@ -374,12 +374,8 @@ fn preempt(
     victims: &[Arc<ScheduledTask>],
 ) {
     for victim in victims {
-        let why = format!("Preempting in favor of {task}");
-        step.transition(
-            &victim.id,
-            ScheduleStatus::Preempting,
-            Reason::new(Cause::Preemption, why),
-        );
+        let why = Reason::new(Cause::Preemption, format!("Preempting in favor of {task}"));
+        step.transition(&victim.id, ScheduleStatus::Preempting, why);
         count(step, "preemptor_tasks_preempted", "", &victim.config, 1);
     }
     let name = format!("preemptor_task_preemptor_{}", config.job);

@@ -145,20 +145,15 @@ impl Engine {
         }
         self.context.count("slaves_lost", 1);
         let tasks: Vec<_> = self.head.tasks_on_agent(agent).cloned().collect();
-        let mut step = Step::new(now, &mut self.context, &self.head);
-        for task in tasks {
-            let left = [ScheduleStatus::Assigned, ScheduleStatus::Partitioned];
-            if !left.contains(&task.status) {
-                let why = "Its agent cannot be reached.";
-                step.transition(
-                    &task.id,
-                    ScheduleStatus::Partitioned,
-                    Reason::new(Cause::AgentLost, why),
-                );
+        self.run_step(now, |step| {
+            for task in tasks {
+                let left = [ScheduleStatus::Assigned, ScheduleStatus::Partitioned];
+                if !left.contains(&task.status) {
+                    let why = Reason::new(Cause::AgentLost, "Its agent cannot be reached.");
+                    step.transition(&task.id, ScheduleStatus::Partitioned, why);
+                }
             }
-        }
-        let done = step.done();
-        self.apply_step(now, done);
+        });
     }
 
     pub(super) fn task_unreachable(
@@ -170,14 +165,13 @@ impl Engine {
     ) {
         let known = self.head.task(task);
         if known.is_some_and(|task| task.agent.as_ref() == Some(agent)) {
-            let mut step = Step::new(now, &mut self.context, &self.head);
-            let reason = Reason {
-                message: message.map(Into::into),
-                ..Cause::AgentLost.into()
-            };
-            step.transition(task, ScheduleStatus::Partitioned, reason);
-            let done = step.done();
-            self.apply_step(now, done);
+            self.run_step(now, |step| {
+                let reason = Reason {
+                    message: message.map(Into::into),
+                    ..Cause::AgentLost.into()
+                };
+                step.transition(task, ScheduleStatus::Partitioned, reason);
+            });
         }
     }
 
@@ -303,11 +297,8 @@ fn recover(step: &mut Step<'_>, machine: &Machine, task: &ScheduledTask, has_roo
     } else {
         return true;
     };
-    step.transition(
-        &task.id,
-        ScheduleStatus::Lost,
-        Reason::new(Cause::AgentLost, why),
-    );
+    let why = Reason::new(Cause::AgentLost, why);
+    step.transition(&task.id, ScheduleStatus::Lost, why);
     false
 }
 
@@ -341,12 +332,11 @@ fn take_back(step: &mut Step<'_>, revocable: &Revocable, machine: &Machine) {
             return;
         };
         held = held.minus(part(&task));
-        let why = "Its machine takes back what it had lent.";
-        step.transition(
-            &task.id,
-            ScheduleStatus::Preempting,
-            Reason::new(Cause::Preemption, why),
+        let why = Reason::new(
+            Cause::Preemption,
+            "Its machine takes back what it had lent.",
         );
+        step.transition(&task.id, ScheduleStatus::Preempting, why);
     }
 }
 

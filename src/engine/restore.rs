@@ -55,8 +55,7 @@ impl Engine {
             .context
             .refuse_above_level("This backup", tables.level())
         {
-            let result = Ok(reply);
-            return self.open.outbox.push(Outgoing::Reply { token, result });
+            return self.open.outbox.push(Outgoing::reply(token, reply));
         }
         // The chunks of two snapshots must not mix. Commands that wait for the other one get their
         // reply with this one.
@@ -121,10 +120,7 @@ impl Engine {
                 truncate = Some(restoring.position);
                 let waiters = std::mem::take(&mut self.snapshot_waiters);
                 let waiters = restoring.token.take().into_iter().chain(waiters);
-                outbox.extend(waiters.map(|token| Outgoing::Reply {
-                    token,
-                    result: Ok(Reply::ok()),
-                }));
+                outbox.extend(waiters.map(|token| Outgoing::reply(token, Reply::ok())));
                 outbox.push(Outgoing::Restored);
             }
             self.propose(Record::Snapshot(chunk), tables, outbox, truncate);

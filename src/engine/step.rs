@@ -50,6 +50,14 @@ pub(super) enum Outgoing {
     Restored,
 }
 
+impl Outgoing {
+    /// The reply to a command that was processed.
+    pub(super) fn reply(token: u64, reply: Reply) -> Self {
+        let result = Ok(reply);
+        Self::Reply { token, result }
+    }
+}
+
 /// The details of a task event.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Reason {

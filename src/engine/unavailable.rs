@@ -59,23 +59,13 @@ impl Engine {
             return;
         }
         let mode = self.head.host(host).map(|host| host.mode);
-        if [
-            Some(MaintenanceMode::Draining),
-            Some(MaintenanceMode::Drained),
-        ]
-        .contains(&mode)
-        {
+        if let Some(MaintenanceMode::Draining | MaintenanceMode::Drained) = mode {
             return;
         }
-        let mut step = Step::new(now, &mut self.context, &self.head);
         let left = i64::try_from(left.as_secs()).unwrap_or(i64::MAX);
-        maintenance::drain(
-            &mut step,
-            &BTreeSet::from([host.to_owned()]),
-            &NO_POLICY,
-            left,
-        );
-        let done = step.done();
-        self.apply_step(now, done);
+        let hosts = BTreeSet::from([host.to_owned()]);
+        self.run_step(now, |step| {
+            maintenance::drain(step, &hosts, &NO_POLICY, left);
+        });
     }
 }

@@ -194,6 +194,12 @@ pub struct TaskConfig {
 }
 
 impl TaskConfig {
+    /// The size of the executor's data in bytes.
+    pub fn executor_data_len(&self) -> usize {
+        let data = self.executor.as_ref().and_then(|it| it.data.as_ref());
+        data.map_or(0, String::len)
+    }
+
     /// A configuration of `job` whose other fields are empty.
     pub fn empty(job: JobKey) -> Self {
         Self {

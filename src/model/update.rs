@@ -123,11 +123,6 @@ impl UpdateStatus {
             Self::RollForwardAwaitingPulse | Self::RollBackAwaitingPulse
         )
     }
-
-    /// Whether it is paused.
-    pub fn is_paused(self) -> bool {
-        matches!(self, Self::RollForwardPaused | Self::RollBackPaused)
-    }
 }
 
 impl fmt::Display for UpdateStatus {

@@ -15,6 +15,16 @@ pub struct Demand<'a> {
     pub need: Resources,
 }
 
+/// The resources that a task takes of a machine, its executor's share included.
+#[inline]
+pub fn needs(config: &TaskConfig, overhead: Resources) -> Resources {
+    if config.executor.is_some() {
+        config.resources.plus(overhead)
+    } else {
+        config.resources
+    }
+}
+
 /// A machine as a candidate.
 #[derive(Clone, Copy, Debug)]
 pub struct Host<'a> {

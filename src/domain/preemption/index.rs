@@ -2,19 +2,11 @@
 
 use super::victims::VictimFilter;
 use crate::placement::Machine;
+use crate::placement::needs;
 use aurora_model::tier::Tiers;
 use aurora_model::{AgentId, Resources, ScheduledTask, TaskConfig};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-
-/// Returns the resources that a task holds, its executor's share included.
-pub(super) fn cost(config: &TaskConfig, overhead: Resources) -> Resources {
-    if config.executor.is_some() {
-        config.resources.plus(overhead)
-    } else {
-        config.resources
-    }
-}
 
 /// The resources that some tasks hold together.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -85,11 +77,6 @@ impl Index {
         }
     }
 
-    /// The tiers it judges by.
-    pub fn tiers(&self) -> &Tiers {
-        &self.tiers
-    }
-
     /// Sets what a machine offers now.
     pub fn set_machine(&mut self, machine: &Machine) {
         let total = if machine.connected {
@@ -125,7 +112,7 @@ impl Index {
     }
 
     fn add(&mut self, config: &TaskConfig, agent: &AgentId) {
-        let amount = cost(config, self.overhead);
+        let amount = needs(config, self.overhead);
         let preemptible = VictimFilter::tier(&self.tiers, config).preemptible;
         let on_agent = self.agents.entry(agent.clone()).or_default();
         on_agent.used.add(amount);
@@ -140,7 +127,7 @@ impl Index {
     }
 
     fn remove(&mut self, config: &TaskConfig, agent: &AgentId) {
-        let amount = cost(config, self.overhead);
+        let amount = needs(config, self.overhead);
         let preemptible = VictimFilter::tier(&self.tiers, config).preemptible;
         if let Some(on_agent) = self.agents.get_mut(agent) {
             on_agent.used.take(amount);
@@ -194,23 +181,14 @@ impl Index {
             }
             on_agent.total.fits(&seeker.need) && room.fits(&seeker.need)
         };
+        let fitting = |agent: &AgentId| {
+            let (agent, on_agent) = self.agents.get_key_value(agent)?;
+            fits(agent, on_agent).then_some(agent)
+        };
         let mut found: Vec<&AgentId> = match (seeker.only, of_role) {
-            (Some(only), _) => {
-                let known = only
-                    .iter()
-                    .filter_map(|agent| self.agents.get_key_value(agent));
-                known
-                    .filter(|(a, on)| fits(a, on))
-                    .map(|(a, _)| a)
-                    .collect()
-            }
+            (Some(only), _) => only.iter().filter_map(fitting).collect(),
             (None, Some(of_role)) if preemptible => {
-                let known = of_role.agents.keys();
-                let known = known.filter_map(|agent| self.agents.get_key_value(agent));
-                known
-                    .filter(|(a, on)| fits(a, on))
-                    .map(|(a, _)| a)
-                    .collect()
+                of_role.agents.keys().filter_map(fitting).collect()
             }
             (None, _) => {
                 let all = self.agents.iter();
@@ -307,7 +285,7 @@ mod tests {
                     tiers: &Tiers::default(),
                 };
                 let free = machine(number).total.minus(used);
-                let freed = |victim: &TaskConfig| cost(victim, Resources::default());
+                let freed = |victim: &TaskConfig| needs(victim, Resources::default());
                 let victims = super::super::choose(&eligible, &need, free, here(), freed);
                 let listed = found.iter().filter(|a| ***a == agent(number)).count();
                 let anybody = here().any(|task| eligible.takes(&task.config));

@@ -158,7 +158,7 @@ mod tests {
             tiers: &Tiers::default(),
         };
         let none = Resources::default();
-        let freed = |victim: &TaskConfig| super::super::index::cost(victim, none);
+        let freed = |victim: &TaskConfig| crate::placement::needs(victim, none);
         let victims = choose(&eligible, &amount(need), amount(free), tasks.iter(), freed)?;
         Some(victims.iter().map(|task| task.instance).collect())
     }

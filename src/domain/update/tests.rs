@@ -39,7 +39,7 @@ fn every_event_in_every_state_leads_where_the_table_says() {
     let events: [Event; 11] = [
         ("pause", paused),
         ("resume", resumed),
-        ("re-wait", |s| if s.is_paused() { awaiting(s) } else { s }),
+        ("re-wait", |s| if paused(s) == s { awaiting(s) } else { s }),
         ("rollback", |_| S::RollingBack),
         ("abort", |_| S::Aborted),
         (

@@ -60,8 +60,7 @@ pub(super) fn check(config: &TaskConfig) -> Result<(), Invalid> {
     {
         return refuse("Partition policy delaySecs must not be negative.");
     }
-    let data = config.executor.as_ref().and_then(|it| it.data.as_ref());
-    if data.is_some_and(|data| data.len() > DATA_MAX) {
+    if config.executor_data_len() > DATA_MAX {
         return refuse(format!("Executor data may have at most {DATA_MAX} bytes."));
     }
     container(&config.container)

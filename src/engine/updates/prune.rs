@@ -1,7 +1,6 @@
 //! Removing old updates.
 
 use super::super::Engine;
-use super::super::step::Step;
 use aurora_base::clock::Now;
 use aurora_model::UpdateKey;
 use aurora_storage::{Op, UpdateOp, UpdateRecord};
@@ -44,12 +43,11 @@ impl Engine {
             return false;
         }
         self.context.count("job_updates_pruned", gone.len() as u64);
-        let mut step = Step::new(now, &mut self.context, &self.head);
-        for key in gone {
-            step.apply(Op::Update(UpdateOp::Remove { key }));
-        }
-        let done = step.done();
-        self.apply_step(now, done);
+        self.run_step(now, |step| {
+            for key in gone {
+                step.apply(Op::Update(UpdateOp::Remove { key }));
+            }
+        });
         has_more
     }
 }

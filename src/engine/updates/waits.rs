@@ -1,7 +1,6 @@
 //! Events that explain why the instances of an update find no machine.
 
 use super::super::Engine;
-use super::super::step::Step;
 use super::turn::{event, has_told};
 use aurora_base::clock::Now;
 use aurora_domain::placement::PendingReason;
@@ -47,13 +46,12 @@ impl Engine {
             return;
         }
         let key = rolling.key.clone();
-        let mut step = Step::new(now, &mut self.context, &self.head);
-        let events = instances.into_iter();
-        let events = events
-            .map(|instance| event(&step, &record, instance, action, Some(&text)))
-            .collect();
-        step.apply(Op::Update(UpdateOp::InstanceEvents { key, events }));
-        let done = step.done();
-        self.apply_step(now, done);
+        self.run_step(now, |step| {
+            let events = instances.into_iter();
+            let events = events
+                .map(|instance| event(step, &record, instance, action, Some(&text)))
+                .collect();
+            step.apply(Op::Update(UpdateOp::InstanceEvents { key, events }));
+        });
     }
 }

@@ -182,9 +182,7 @@ fn take_tasks(
     while let Some(task) = rest.next() {
         // Instances of a job are neighbours and share their description.
         if config.is_none_or(|config| !Arc::ptr_eq(config, &task.config)) {
-            let executor = task.config.executor.as_ref();
-            let data = executor.and_then(|executor| executor.data.as_ref());
-            bytes += data.map_or(0, String::len);
+            bytes += task.config.executor_data_len();
             config = Some(&task.config);
         }
         ops.push(Op::RestoreTask(Arc::clone(task)));
