@@ -39,10 +39,10 @@ pub(super) enum Command {
 pub(super) struct Initialize {
     /// directory of the replica; made if it does not exist
     #[argh(option)]
-    path: Option<String>,
+    pub(super) path: Option<String>,
     /// give up after this long, such as 500ms or 10secs
     #[argh(option)]
-    timeout: Option<String>,
+    pub(super) timeout: Option<String>,
 }
 
 /// Lists the entries of a replica.
@@ -51,7 +51,7 @@ pub(super) struct Initialize {
 pub(super) struct Read {
     /// directory of the replica
     #[argh(option)]
-    path: Option<String>,
+    pub(super) path: Option<String>,
     /// first position (default: the first kept)
     #[argh(option)]
     pub(super) from: Option<u64>,
@@ -60,7 +60,7 @@ pub(super) struct Read {
     pub(super) to: Option<u64>,
     /// give up after this long, such as 500ms or 10secs
     #[argh(option)]
-    timeout: Option<String>,
+    pub(super) timeout: Option<String>,
     /// show what the entries hold: text as it is, other bytes in hexadecimal
     #[argh(switch)]
     pub(super) decode: bool,
@@ -72,7 +72,7 @@ pub(super) struct Read {
 pub(super) struct Verify {
     /// directory of the replica
     #[argh(option)]
-    path: Option<String>,
+    pub(super) path: Option<String>,
 }
 
 /// Says what a directory holds and how far its replica is; or, with --peer, how every replica of a
@@ -82,19 +82,19 @@ pub(super) struct Verify {
 pub(super) struct Status {
     /// directory of a replica
     #[argh(option)]
-    path: Option<String>,
+    pub(super) path: Option<String>,
     /// host:port of the peer port of a running replica
     #[argh(option)]
     pub(super) peer: Option<String>,
     /// file of the replica key (default: replica.key beside --path, or of the installed scheduler)
     #[argh(option)]
-    key: Option<String>,
+    pub(super) key: Option<String>,
     /// print one JSON object
     #[argh(switch)]
     pub(super) json: bool,
     /// give up after this long (default: 10secs)
     #[argh(option)]
-    timeout: Option<String>,
+    pub(super) timeout: Option<String>,
 }
 
 /// Adds a replica to a running ensemble. Give it any member; the leader is found. Start the new replica
@@ -105,16 +105,16 @@ pub(super) struct Status {
 pub(super) struct AddMember {
     /// host:port of the peer port of a running replica
     #[argh(option)]
-    peer: Option<String>,
+    pub(super) peer: Option<String>,
     /// host:port of the peer port of the new replica
     #[argh(option)]
     pub(super) member: Option<String>,
     /// file of the replica key (default: that of the installed scheduler)
     #[argh(option)]
-    key: Option<String>,
+    pub(super) key: Option<String>,
     /// give up after this long (default: 2mins); the change may still be made
     #[argh(option)]
-    timeout: Option<String>,
+    pub(super) timeout: Option<String>,
 }
 
 /// Removes a replica from a running ensemble; stop it afterwards, for good. Removing one that is no
@@ -124,16 +124,16 @@ pub(super) struct AddMember {
 pub(super) struct RemoveMember {
     /// host:port of the peer port of a running replica
     #[argh(option)]
-    peer: Option<String>,
+    pub(super) peer: Option<String>,
     /// the replica to remove: its host:port, or its id as status shows it
     #[argh(option)]
     pub(super) member: Option<String>,
     /// file of the replica key (default: that of the installed scheduler)
     #[argh(option)]
-    key: Option<String>,
+    pub(super) key: Option<String>,
     /// give up after this long (default: 2mins); the change may still be made
     #[argh(option)]
-    timeout: Option<String>,
+    pub(super) timeout: Option<String>,
 }
 
 /// Puts a new replica into the place of one that is gone for good, in one step.
@@ -142,7 +142,7 @@ pub(super) struct RemoveMember {
 pub(super) struct ReplaceMember {
     /// host:port of the peer port of a running replica
     #[argh(option)]
-    peer: Option<String>,
+    pub(super) peer: Option<String>,
     /// the replica that is gone: its host:port, or its id as status shows it
     #[argh(option)]
     pub(super) member: Option<String>,
@@ -151,10 +151,10 @@ pub(super) struct ReplaceMember {
     pub(super) with: Option<String>,
     /// file of the replica key (default: that of the installed scheduler)
     #[argh(option)]
-    key: Option<String>,
+    pub(super) key: Option<String>,
     /// give up after this long (default: 2mins); the change may still be made
     #[argh(option)]
-    timeout: Option<String>,
+    pub(super) timeout: Option<String>,
 }
 
 /// Changes how many members of a running ensemble decide: a majority at least, all of them at most.
@@ -163,16 +163,16 @@ pub(super) struct ReplaceMember {
 pub(super) struct SetQuorum {
     /// host:port of the peer port of a running replica
     #[argh(option)]
-    peer: Option<String>,
+    pub(super) peer: Option<String>,
     /// how many members decide
     #[argh(option)]
     pub(super) size: Option<u32>,
     /// file of the replica key (default: that of the installed scheduler)
     #[argh(option)]
-    key: Option<String>,
+    pub(super) key: Option<String>,
     /// give up after this long (default: 2mins); the change may still be made
     #[argh(option)]
-    timeout: Option<String>,
+    pub(super) timeout: Option<String>,
 }
 
 /// Raise the cluster's feature level to this release's now, instead of after -feature_level_delay. All
@@ -182,13 +182,13 @@ pub(super) struct SetQuorum {
 pub(super) struct RaiseLevel {
     /// host:port of the peer port of a running replica (default: 127.0.0.1:8083)
     #[argh(option, default = "\"127.0.0.1:8083\".to_owned()")]
-    peer: String,
+    pub(super) peer: String,
     /// file of the replica key (default: that of the installed scheduler)
     #[argh(option)]
-    key: Option<String>,
+    pub(super) key: Option<String>,
     /// give up after this long (default: 10secs); the change may still be made
     #[argh(option)]
-    timeout: Option<String>,
+    pub(super) timeout: Option<String>,
 }
 
 /// The last resort when a quorum is gone for good: makes the stopped replica in --path the only member
@@ -199,7 +199,7 @@ pub(super) struct RaiseLevel {
 pub(super) struct ForceNewEnsemble {
     /// directory of the replica
     #[argh(option)]
-    path: Option<String>,
+    pub(super) path: Option<String>,
     /// what is lost, as the command says it without this option
     #[argh(option)]
     pub(super) accept_loss: Option<String>,
@@ -211,7 +211,7 @@ pub(super) struct ForceNewEnsemble {
 pub(super) struct Replica {
     /// directory of the replica
     #[argh(option)]
-    path: Option<String>,
+    pub(super) path: Option<String>,
     /// all replicas by host:port of their peer port, this one among them
     #[argh(option)]
     pub(super) peers: Option<String>,
@@ -229,7 +229,7 @@ pub(super) struct Replica {
     pub(super) quorum: Option<u32>,
     /// file of the replica key (default: replica.key beside --path)
     #[argh(option)]
-    key: Option<String>,
+    pub(super) key: Option<String>,
     /// accepted for the sake of old scripts: discovery by ZooKeeper is not in this version
     #[argh(option)]
     pub(super) servers: Option<String>,
@@ -252,7 +252,7 @@ pub(super) struct Replica {
 pub(super) struct Benchmark {
     /// directory of the replica; made if it does not exist
     #[argh(option)]
-    path: Option<String>,
+    pub(super) path: Option<String>,
     /// file with one size a line, such as 100B or 2MB
     #[argh(option)]
     pub(super) input: Option<String>,
@@ -294,7 +294,7 @@ pub(super) struct Benchmark {
     pub(super) quorum: Option<u32>,
     /// file of the replica key (default: replica.key beside --path)
     #[argh(option)]
-    key: Option<String>,
+    pub(super) key: Option<String>,
     /// accepted for the sake of old scripts: discovery by ZooKeeper is not in this version
     #[argh(option)]
     pub(super) servers: Option<String>,
@@ -358,14 +358,13 @@ fn rewritten(args: Vec<String>) -> Vec<String> {
     out
 }
 
-fn path(given: Option<&String>) -> Result<PathBuf, Failure> {
-    match given {
-        Some(path) if !path.is_empty() => Ok(PathBuf::from(path)),
-        Some(_) | None => Err(Failure("Missing required option --path".to_owned())),
-    }
+/// The value of `--path`, which is required.
+pub(super) fn path(given: Option<&String>) -> Result<PathBuf, Failure> {
+    required(given, "path").map(PathBuf::from)
 }
 
-fn timeout(given: Option<&String>) -> Result<Option<Duration>, Failure> {
+/// The value of `--timeout`.
+pub(super) fn timeout(given: Option<&String>) -> Result<Option<Duration>, Failure> {
     let parsed = given.map(|text| units::parse_duration(text)).transpose();
     parsed.map_err(|error| Failure(format!("Failed to load option --timeout: {error}")))
 }
@@ -373,7 +372,8 @@ fn timeout(given: Option<&String>) -> Result<Option<Duration>, Failure> {
 /// The replica key of the installed scheduler.
 const INSTALLED_KEY: &str = "/var/lib/aurora/scheduler/replica.key";
 
-fn key(given: Option<&String>, path: Option<&String>) -> PathBuf {
+/// The key file: `--key`, else the one beside `--path`, else that of the installed scheduler.
+pub(super) fn key(given: Option<&String>, path: Option<&String>) -> PathBuf {
     match (given, path) {
         (Some(key), _) => PathBuf::from(key),
         (None, Some(path)) => {
@@ -390,136 +390,5 @@ pub(super) fn required<'a>(given: Option<&'a String>, name: &str) -> Result<&'a 
     match given {
         Some(text) if !text.is_empty() => Ok(text),
         Some(_) | None => Err(Failure(format!("Missing required option --{name}"))),
-    }
-}
-
-/// The running replica to ask, with which key, and for how long.
-#[derive(Debug)]
-pub(super) struct PeerTarget {
-    pub(super) peer: String,
-    pub(super) key: PathBuf,
-    pub(super) timeout: Duration,
-}
-
-fn whom(
-    peer: Option<&String>,
-    key_file: Option<&String>,
-    path: Option<&String>,
-    limit: Option<&String>,
-    default: Duration,
-) -> Result<PeerTarget, Failure> {
-    Ok(PeerTarget {
-        peer: required(peer, "peer")?.to_owned(),
-        key: key(key_file, path),
-        timeout: timeout(limit)?.unwrap_or(default),
-    })
-}
-
-/// The limit for a change.
-const CHANGE_TIMEOUT: Duration = Duration::from_secs(120);
-/// The limit for an answer about the status.
-const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
-
-impl AddMember {
-    pub(super) fn whom(&self) -> Result<PeerTarget, Failure> {
-        let (peer, key) = (self.peer.as_ref(), self.key.as_ref());
-        whom(peer, key, None, self.timeout.as_ref(), CHANGE_TIMEOUT)
-    }
-}
-
-impl RemoveMember {
-    pub(super) fn whom(&self) -> Result<PeerTarget, Failure> {
-        let (peer, key) = (self.peer.as_ref(), self.key.as_ref());
-        whom(peer, key, None, self.timeout.as_ref(), CHANGE_TIMEOUT)
-    }
-}
-
-impl ReplaceMember {
-    pub(super) fn whom(&self) -> Result<PeerTarget, Failure> {
-        let (peer, key) = (self.peer.as_ref(), self.key.as_ref());
-        whom(peer, key, None, self.timeout.as_ref(), CHANGE_TIMEOUT)
-    }
-}
-
-impl RaiseLevel {
-    pub(super) fn whom(&self) -> Result<PeerTarget, Failure> {
-        let (peer, key) = (Some(&self.peer), self.key.as_ref());
-        whom(peer, key, None, self.timeout.as_ref(), STATUS_TIMEOUT)
-    }
-}
-
-impl SetQuorum {
-    pub(super) fn whom(&self) -> Result<PeerTarget, Failure> {
-        let (peer, key) = (self.peer.as_ref(), self.key.as_ref());
-        whom(peer, key, None, self.timeout.as_ref(), CHANGE_TIMEOUT)
-    }
-}
-
-impl ForceNewEnsemble {
-    pub(super) fn path(&self) -> Result<PathBuf, Failure> {
-        path(self.path.as_ref())
-    }
-}
-
-impl Benchmark {
-    pub(super) fn path(&self) -> Result<PathBuf, Failure> {
-        path(self.path.as_ref())
-    }
-
-    pub(super) fn key(&self) -> PathBuf {
-        key(self.key.as_ref(), self.path.as_ref())
-    }
-}
-
-impl Replica {
-    pub(super) fn path(&self) -> Result<PathBuf, Failure> {
-        path(self.path.as_ref())
-    }
-
-    pub(super) fn key(&self) -> PathBuf {
-        key(self.key.as_ref(), self.path.as_ref())
-    }
-}
-
-impl Initialize {
-    pub(super) fn path(&self) -> Result<PathBuf, Failure> {
-        path(self.path.as_ref())
-    }
-
-    pub(super) fn timeout(&self) -> Result<Option<Duration>, Failure> {
-        timeout(self.timeout.as_ref())
-    }
-}
-
-impl Read {
-    pub(super) fn path(&self) -> Result<PathBuf, Failure> {
-        path(self.path.as_ref())
-    }
-
-    pub(super) fn timeout(&self) -> Result<Option<Duration>, Failure> {
-        timeout(self.timeout.as_ref())
-    }
-}
-
-impl Status {
-    pub(super) fn path(&self) -> Result<PathBuf, Failure> {
-        path(self.path.as_ref())
-    }
-
-    pub(super) fn whom(&self) -> Result<PeerTarget, Failure> {
-        let (key, path) = (self.key.as_ref(), self.path.as_ref());
-        whom(
-            self.peer.as_ref(),
-            key,
-            path,
-            self.timeout.as_ref(),
-            STATUS_TIMEOUT,
-        )
-    }
-}
-
-impl Verify {
-    pub(super) fn path(&self) -> Result<PathBuf, Failure> {
-        path(self.path.as_ref())
     }
 }

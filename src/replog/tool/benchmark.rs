@@ -22,7 +22,7 @@ const KEEP: u64 = 1_000_000;
 
 /// Replays a trace, or puts load on the log.
 pub(super) fn run(options: args::Benchmark, out: &mut dyn Write) -> Result<(), Failure> {
-    let path = options.path()?;
+    let path = args::path(options.path.as_ref())?;
     refuse_zookeeper(options.servers.as_ref(), options.znode.as_ref())?;
     let is_load = options.count.is_some() || options.seconds.is_some();
     let work = if is_load {
@@ -38,7 +38,7 @@ pub(super) fn run(options: args::Benchmark, out: &mut dyn Write) -> Result<(), F
     let kind = Kind::parse(options.kind.as_deref())?;
     let place = ReplicaSetup {
         path,
-        key: options.key(),
+        key: args::key(options.key.as_ref(), options.path.as_ref()),
         peers: options.peers,
         address: options.address,
         port: options.port,

@@ -1,22 +1,22 @@
 //! `aurora-log force-new-ensemble`: the last resort.
 
+use super::read::pending;
 use super::verify::stopped_replica;
 use super::{Failure, args};
 use crate::layout;
 use aurora_base::clock;
 use aurora_base::rng::Rng;
 use aurora_paxos::{
-    Ballot, Configuration, Configured, Entry, Incarnation, Member, Position, Record, Recovered,
-    ReplicaId, Run, Status, Value,
+    Ballot, Configuration, Configured, Incarnation, Member, Position, Record, Recovered, ReplicaId,
+    Run, Status, Value,
 };
-use std::collections::BTreeMap;
 use std::io::Write;
 use std::sync::Arc;
 
 /// Makes a stopped replica the only member of a new ensemble, if the caller names exactly what is
 /// lost.
 pub(super) fn run(options: &args::ForceNewEnsemble, out: &mut dyn Write) -> Result<(), Failure> {
-    let path = options.path()?;
+    let path = args::path(options.path.as_ref())?;
     let (mut disk, recovered) = stopped_replica(&path)?;
     let members = &recovered.configuration.members;
     if recovered.configured == Position::ZERO {
@@ -86,13 +86,7 @@ pub(super) fn run(options: &args::ForceNewEnsemble, out: &mut dyn Write) -> Resu
 /// Returns the accepted values above the watermark, up to the first hole: they may have been
 /// acknowledged.
 fn kept(recovered: &Recovered) -> Vec<Value> {
-    let mut pending: BTreeMap<Position, Entry> = BTreeMap::new();
-    for entry in recovered.accepted.iter().flat_map(Run::entries) {
-        let held = pending.get(&entry.position);
-        if entry.position > recovered.learned && held.is_none_or(|h| h.ballot < entry.ballot) {
-            pending.insert(entry.position, entry);
-        }
-    }
+    let mut pending = pending(recovered);
     let mut values = Vec::new();
     let mut next = recovered.learned.next();
     while let Some(entry) = pending.remove(&next) {

@@ -8,14 +8,18 @@ use std::time::Duration;
 
 /// Makes the replica. Prints nothing on success.
 pub(super) fn run(options: args::Initialize) -> Result<(), Failure> {
-    let path = options.path()?;
+    let path = args::path(options.path.as_ref())?;
     let work = move || {
         let made = layout::initialize(&path, &mut Rng::from_os());
         made.map_err(|error| Failure(error.to_string()))
     };
     // A replica appears at once and whole. So giving up while it is being made leaves none, or all
     // of it.
-    within(options.timeout()?, "initialize the log", work)
+    within(
+        args::timeout(options.timeout.as_ref())?,
+        "initialize the log",
+        work,
+    )
 }
 
 /// Does blocking work, for at most as long as the operator wants to wait.

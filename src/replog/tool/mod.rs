@@ -61,17 +61,17 @@ pub fn main(args: Vec<String>, out: &mut dyn Write, err: &mut dyn Write) -> u8 {
 
 fn run(command: Command, out: &mut dyn Write) -> Result<(), Failure> {
     match command {
-        Command::AddMember(options) => remote::add(&options, out),
+        Command::AddMember(options) => remote::add(options, out),
         Command::Benchmark(options) => benchmark::run(options, out),
         Command::ForceNewEnsemble(options) => force::run(&options, out),
         Command::Initialize(options) => initialize::run(options),
-        Command::RaiseLevel(options) => remote::raise_level(&options, out),
+        Command::RaiseLevel(options) => remote::raise_level(options, out),
         Command::Read(options) => read::run(options, out),
-        Command::RemoveMember(options) => remote::remove(&options, out),
+        Command::RemoveMember(options) => remote::remove(options, out),
         Command::Replica(options) => replica::run(options),
-        Command::ReplaceMember(options) => remote::replace(&options, out),
-        Command::SetQuorum(options) => remote::set_quorum(&options, out),
-        Command::Status(options) if options.peer.is_some() => remote::status(&options, out),
+        Command::ReplaceMember(options) => remote::replace(options, out),
+        Command::SetQuorum(options) => remote::set_quorum(options, out),
+        Command::Status(options) if options.peer.is_some() => remote::status(options, out),
         Command::Status(options) => status::run(&options, out),
         Command::Verify(options) => verify::run(&options, out),
     }

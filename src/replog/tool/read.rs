@@ -14,8 +14,8 @@ const PAGE_BYTES: usize = 1 << 20;
 
 /// Prints a line for every entry: position, ballot, kind, size, and whether it is learned.
 pub(super) fn run(options: args::Read, out: &mut dyn Write) -> Result<(), Failure> {
-    let path = options.path()?;
-    let limit = options.timeout()?;
+    let path = args::path(options.path.as_ref())?;
+    let limit = args::timeout(options.timeout.as_ref())?;
     let (disk, recovered) = within(limit, "read the log", move || stopped_replica(&path))?;
     let pending = pending(&recovered);
     let end = pending
@@ -68,7 +68,7 @@ fn print_learned(
 }
 
 /// Returns the entries that are accepted and not known to be learned.
-fn pending(recovered: &Recovered) -> BTreeMap<Position, Entry> {
+pub(super) fn pending(recovered: &Recovered) -> BTreeMap<Position, Entry> {
     let mut pending: BTreeMap<Position, Entry> = BTreeMap::new();
     for run in &recovered.accepted {
         for entry in run.entries().filter(|e| e.position > recovered.learned) {

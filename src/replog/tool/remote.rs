@@ -1,6 +1,6 @@
 //! Requests of the tool to a running ensemble: `status --peer`, and the changes.
 
-use super::args::{self, PeerTarget, required};
+use super::args::{self, required};
 use super::{Failure, load_key};
 use crate::wire::{
     CONTROL_BYTES_MAX, Change, MemberStatus, NO_CHANGE, Request, Response, Role, StatusReport,
@@ -12,7 +12,8 @@ use aurora_net::keys::SecretKey;
 use aurora_net::rt;
 use aurora_paxos::Status;
 use smol::net::TcpStream;
-use std::io::Write;
+use std::io::{self, Write};
+use std::path::PathBuf;
 use std::time::Duration;
 
 /// How long connecting may take.
@@ -21,6 +22,32 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(300);
 /// Most leaders that one request is sent on to.
 const REDIRECTS_MAX: usize = 8;
+/// The default timeout of a change.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(120);
+/// The default timeout of a status request.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The running replica to contact, with its key file and the timeout.
+struct PeerTarget {
+    peer: String,
+    key: PathBuf,
+    timeout: Duration,
+}
+
+impl PeerTarget {
+    fn new(
+        peer: Option<String>,
+        key: Option<String>,
+        timeout: Option<String>,
+        default: Duration,
+    ) -> Result<Self, Failure> {
+        Ok(Self {
+            peer: required(peer.as_ref(), "peer")?.to_owned(),
+            key: args::key(key.as_ref(), None),
+            timeout: args::timeout(timeout.as_ref())?.unwrap_or(default),
+        })
+    }
+}
 
 async fn connect(address: &str, key: &SecretKey) -> Result<Connection, String> {
     let stream = rt::timeout(CONNECT_TIMEOUT, TcpStream::connect(address))
@@ -47,8 +74,8 @@ async fn ask(address: &str, key: &SecretKey, request: &Request) -> Result<Respon
     Response::decode(&bytes).map_err(|error| error.to_string())
 }
 
-fn load(whom: &PeerTarget) -> Result<SecretKey, Failure> {
-    load_key(&whom.key, "name the replica key with --key=FILE")
+fn load(target: &PeerTarget) -> Result<SecretKey, Failure> {
+    load_key(&target.key, "name the replica key with --key=FILE")
 }
 
 /// Repeats a request until there is an answer, and follows redirections to the leader.
@@ -56,12 +83,12 @@ fn load(whom: &PeerTarget) -> Result<SecretKey, Failure> {
 /// A leader that begins a change and loses its term cannot tell the outcome. The next leader is
 /// asked then: if it finds nothing to change, the first one had done it.
 async fn ask_until(
-    whom: &PeerTarget,
+    target: &PeerTarget,
     key: &SecretKey,
     request: &Request,
 ) -> Result<Response, Failure> {
-    let deadline = clock::now() + whom.timeout;
-    let mut address = whom.peer.clone();
+    let deadline = clock::now() + target.timeout;
+    let mut address = target.peer.clone();
     let mut redirects = 0;
     let mut may_be_done = false;
     loop {
@@ -86,7 +113,7 @@ async fn ask_until(
         };
         may_be_done = true;
         // The leader may be gone. The first replica knows the next one.
-        address.clone_from(&whom.peer);
+        address.clone_from(&target.peer);
         redirects = 0;
         let is_status = matches!(request, Request::Status);
         if is_status || clock::now() + PAUSE >= deadline {
@@ -97,56 +124,58 @@ async fn ask_until(
 }
 
 /// Changes the ensemble, and prints its new state.
-fn change(whom: &PeerTarget, change: Change, out: &mut dyn Write) -> Result<(), Failure> {
-    let key = load(whom)?;
+fn change(target: &PeerTarget, change: Change, out: &mut dyn Write) -> Result<(), Failure> {
+    let key = load(target)?;
     let request = Request::Change(change);
-    match rt::block_on(ask_until(whom, &key, &request))? {
+    match rt::block_on(ask_until(target, &key, &request))? {
         Response::Done { text } => {
             writeln!(out, "{text}")?;
             Ok(())
         }
         Response::Failed { text } => Err(Failure(text)),
         Response::Later { .. } | Response::Redirect { .. } | Response::Status(_) => {
-            Err(Failure(format!("{} answers something else", whom.peer)))
+            Err(Failure(format!("{} answers something else", target.peer)))
         }
     }
 }
 
 /// `aurora-log add-member`.
-pub(super) fn add(options: &args::AddMember, out: &mut dyn Write) -> Result<(), Failure> {
+pub(super) fn add(options: args::AddMember, out: &mut dyn Write) -> Result<(), Failure> {
     let address = required(options.member.as_ref(), "member")?.to_owned();
-    change(&options.whom()?, Change::Add { address }, out)
+    let target = PeerTarget::new(options.peer, options.key, options.timeout, CHANGE_TIMEOUT)?;
+    change(&target, Change::Add { address }, out)
 }
 
 /// `aurora-log remove-member`.
-pub(super) fn remove(options: &args::RemoveMember, out: &mut dyn Write) -> Result<(), Failure> {
+pub(super) fn remove(options: args::RemoveMember, out: &mut dyn Write) -> Result<(), Failure> {
     let member = required(options.member.as_ref(), "member")?.to_owned();
-    change(&options.whom()?, Change::Remove { member }, out)
+    let target = PeerTarget::new(options.peer, options.key, options.timeout, CHANGE_TIMEOUT)?;
+    change(&target, Change::Remove { member }, out)
 }
 
 /// `aurora-log replace-member`.
-pub(super) fn replace(options: &args::ReplaceMember, out: &mut dyn Write) -> Result<(), Failure> {
+pub(super) fn replace(options: args::ReplaceMember, out: &mut dyn Write) -> Result<(), Failure> {
     let member = required(options.member.as_ref(), "member")?.to_owned();
     let address = required(options.with.as_ref(), "with")?.to_owned();
-    change(&options.whom()?, Change::Replace { member, address }, out)
+    let target = PeerTarget::new(options.peer, options.key, options.timeout, CHANGE_TIMEOUT)?;
+    change(&target, Change::Replace { member, address }, out)
 }
 
 /// `aurora-log set-quorum`.
-pub(super) fn set_quorum(options: &args::SetQuorum, out: &mut dyn Write) -> Result<(), Failure> {
+pub(super) fn set_quorum(options: args::SetQuorum, out: &mut dyn Write) -> Result<(), Failure> {
     let size = options
         .size
         .ok_or_else(|| Failure("Missing required option --size".to_owned()))?;
-    change(&options.whom()?, Change::Quorum { size }, out)
+    let target = PeerTarget::new(options.peer, options.key, options.timeout, CHANGE_TIMEOUT)?;
+    change(&target, Change::Quorum { size }, out)
 }
 
 /// `aurora-log raise-level`.
-pub(super) fn raise_level(options: &args::RaiseLevel, out: &mut dyn Write) -> Result<(), Failure> {
+pub(super) fn raise_level(options: args::RaiseLevel, out: &mut dyn Write) -> Result<(), Failure> {
     let level = version::feature_level();
-    let raised = change(
-        &options.whom()?,
-        Change::FeatureLevel { level },
-        &mut std::io::sink(),
-    );
+    let peer = Some(options.peer);
+    let target = PeerTarget::new(peer, options.key, options.timeout, STATUS_TIMEOUT)?;
+    let raised = change(&target, Change::FeatureLevel { level }, &mut io::sink());
     raised.map_err(|Failure(why)| {
         Failure(format!(
             "cannot raise the feature level to {level}: {why}. Check that every scheduler is running \
@@ -158,10 +187,13 @@ pub(super) fn raise_level(options: &args::RaiseLevel, out: &mut dyn Write) -> Re
 }
 
 /// `aurora-log status --peer`.
-pub(super) fn status(options: &args::Status, out: &mut dyn Write) -> Result<(), Failure> {
-    let whom = options.whom()?;
-    let key = load(&whom)?;
-    let report = match rt::block_on(ask_until(&whom, &key, &Request::Status))? {
+pub(super) fn status(options: args::Status, out: &mut dyn Write) -> Result<(), Failure> {
+    let target = PeerTarget {
+        key: args::key(options.key.as_ref(), options.path.as_ref()),
+        ..PeerTarget::new(options.peer, None, options.timeout, STATUS_TIMEOUT)?
+    };
+    let key = load(&target)?;
+    let report = match rt::block_on(ask_until(&target, &key, &Request::Status))? {
         Response::Status(report) => report,
         Response::Done { text } | Response::Failed { text } | Response::Later { text } => {
             return Err(Failure(text));
@@ -241,11 +273,7 @@ fn table(report: &StatusReport) -> String {
             asked,
         ]);
     }
-    text + &format::table(&rows).join(
-        "
-",
-    ) + "
-"
+    text + &format::table(&rows).join("\n") + "\n"
 }
 
 /// Formats the report as one JSON object. Written by hand, since no text in it needs more than

@@ -13,12 +13,12 @@ const HAND_OVER_PAUSE: Duration = Duration::from_millis(200);
 /// Runs until the disk fails or the other replicas refuse this one. A signal ends the process,
 /// which a replica survives like any other crash.
 pub(super) fn run(options: args::Replica) -> Result<(), Failure> {
-    let path = options.path()?;
+    let path = args::path(options.path.as_ref())?;
     refuse_zookeeper(options.servers.as_ref(), options.znode.as_ref())?;
     required(options.peers.as_ref(), "peers")?;
     let place = ReplicaSetup {
         path,
-        key: options.key(),
+        key: args::key(options.key.as_ref(), options.path.as_ref()),
         peers: options.peers,
         address: options.address,
         port: options.port,

@@ -10,7 +10,7 @@ use std::io::Write;
 /// Prints the state of the replica in a path. A running one is left alone: its numbers are at
 /// `/vars`.
 pub(super) fn run(options: &args::Status, out: &mut dyn Write) -> Result<(), Failure> {
-    let path = options.path()?;
+    let path = args::path(options.path.as_ref())?;
     let shown = path.display();
     match layout::inspect(&path) {
         Ok(PathContent::Empty) => {

@@ -12,7 +12,7 @@ use std::path::Path;
 
 /// Reads everything that the replica has, as a start would, and prints the result.
 pub(super) fn run(options: &args::Verify, out: &mut dyn Write) -> Result<(), Failure> {
-    let path = options.path()?;
+    let path = args::path(options.path.as_ref())?;
     let (_disk, recovered) = stopped_replica(&path)?;
     writeln!(
         out,
@@ -24,31 +24,21 @@ pub(super) fn run(options: &args::Verify, out: &mut dyn Write) -> Result<(), Fai
 
 /// Opens a replica that no scheduler has open.
 pub(super) fn stopped_replica(path: &Path) -> Result<(Disk, Recovered), Failure> {
-    match layout::inspect(path) {
-        Ok(PathContent::Replica) => open_disk(path).map_err(|error| match error {
-            OpenError::InUse { .. } => Failure(format!(
-                "Failed to recover the log: {error}; stop the scheduler first"
-            )),
-            error => Failure(format!("Failed to recover the log: {}", explain(&error))),
-        }),
-        Ok(PathContent::Empty) => Err(Failure(format!(
-            "Failed to recover the log: {path} holds no replica; to make one, run: \
-             aurora-log initialize --path={path}",
-            path = path.display()
-        ))),
-        Ok(PathContent::Foreign(found)) => Err(Failure(format!(
-            "Failed to recover the log: {} holds '{found}' and no replica",
-            path.display()
-        ))),
-        Ok(PathContent::NotADirectory) => Err(Failure(format!(
-            "Failed to recover the log: {} is not a directory",
-            path.display()
-        ))),
-        Err(error) => Err(Failure(format!(
-            "Failed to recover the log: {}: {error}",
-            path.display()
-        ))),
-    }
+    let shown = path.display();
+    let why = match layout::inspect(path) {
+        Ok(PathContent::Replica) => match open_disk(path) {
+            Ok(opened) => return Ok(opened),
+            Err(error @ OpenError::InUse { .. }) => format!("{error}; stop the scheduler first"),
+            Err(error) => explain(&error),
+        },
+        Ok(PathContent::Empty) => format!(
+            "{shown} holds no replica; to make one, run: aurora-log initialize --path={shown}"
+        ),
+        Ok(PathContent::Foreign(found)) => format!("{shown} holds '{found}' and no replica"),
+        Ok(PathContent::NotADirectory) => format!("{shown} is not a directory"),
+        Err(error) => format!("{shown}: {error}"),
+    };
+    Err(Failure(format!("Failed to recover the log: {why}")))
 }
 
 /// Formats an error. A damaged ensemble member needs another remedy than a lone replica.
