@@ -218,13 +218,8 @@ impl Session {
     }
 
     async fn next(&self, connection: &mut Connection) -> Input {
-        let command = async {
-            match self.orders.recv().await {
-                Ok(command) => Input::Command(command),
-                // The term is over.
-                Err(_) => pending().await,
-            }
-        };
+        // The channel closes when the term is over.
+        let command = async { Input::Command(rt::next(&self.orders).await) };
         let events = async { Input::Events(connection.events().await) };
         let due = async {
             rt::sleep_until(self.cluster.deadline()).await;

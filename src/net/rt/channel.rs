@@ -61,6 +61,17 @@ impl<T> QueueSender<T> {
     }
 }
 
+/// Receives the next item. Never completes if the channel is closed or absent, so that the other branches of an
+/// `or` decide.
+pub async fn next<'a, T: 'a>(channel: impl Into<Option<&'a Receiver<T>>>) -> T {
+    if let Some(channel) = channel.into()
+        && let Ok(item) = channel.recv().await
+    {
+        return item;
+    }
+    std::future::pending().await
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -17,7 +17,7 @@ mod worker;
 
 pub use alarm::Alarm;
 pub use allocator::trim_heap;
-pub use channel::{QueueSender, queue};
+pub use channel::{QueueSender, next, queue};
 pub use notify::{Notified, Notify};
 pub use reactor::Watched;
 pub use shutdown::{Shutdown, ShutdownTrigger};

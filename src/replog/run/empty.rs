@@ -133,15 +133,8 @@ impl Empty {
             rt::sleep(self.interval).await;
             Input::Due
         };
-        let news = async {
-            match &self.inlets.transport {
-                Some(transport) => match transport.news.recv().await {
-                    Ok(news) => Input::News(news),
-                    Err(_) => std::future::pending().await,
-                },
-                None => std::future::pending().await,
-            }
-        };
+        let news = self.inlets.transport.as_ref().map(|it| &it.news);
+        let news = async { Input::News(rt::next(news).await) };
         command.or(news).or(due).await
     }
 

@@ -188,30 +188,13 @@ impl Runner {
                 None => std::future::pending().await,
             }
         };
-        let news = async {
-            match &self.transport {
-                Some(transport) => match transport.news.recv().await {
-                    Ok(news) => Input::News(news),
-                    Err(_) => std::future::pending().await,
-                },
-                None => std::future::pending().await,
-            }
-        };
-        let entries = async {
-            match &self.transport {
-                Some(transport) if self.takes_entries() => match transport.entries.recv().await {
-                    Ok(message) => Input::Entries(message),
-                    Err(_) => std::future::pending().await,
-                },
-                Some(_) | None => std::future::pending().await,
-            }
-        };
-        let read = async {
-            match self.reads.1.recv().await {
-                Ok(done) => Input::Read(done),
-                Err(_) => std::future::pending().await,
-            }
-        };
+        let transport = self.transport.as_ref();
+        let news = async { Input::News(rt::next(transport.map(|it| &it.news)).await) };
+        let entries = transport
+            .filter(|_| self.takes_entries())
+            .map(|it| &it.entries);
+        let entries = async { Input::Entries(rt::next(entries).await) };
+        let read = async { Input::Read(rt::next(&self.reads.1).await) };
         let inputs = done.or(news).or(entries).or(command).or(taken).or(read);
         let due = self.core.deadline().min(self.members.due());
         let timeout = async {

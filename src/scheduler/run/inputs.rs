@@ -6,7 +6,7 @@ use crate::handle::{Reader, Submission};
 use async_channel::Receiver;
 use aurora_base::clock::Instant;
 use aurora_engine::command::SlaReply;
-use aurora_net::rt::{Alarm, Shutdown};
+use aurora_net::rt::{self, Alarm, Shutdown};
 use aurora_protocol::driver::DriverEvent;
 use aurora_replog::LogEvent;
 use futures_lite::FutureExt;
@@ -42,15 +42,6 @@ pub(super) enum Input {
     Unread(u64),
 }
 
-/// The next item of a queue. If the queue is closed, the loop is about to end, and this waits for
-/// ever.
-async fn next<T>(queue: &Receiver<T>) -> T {
-    match queue.recv().await {
-        Ok(item) => item,
-        Err(_) => pending().await,
-    }
-}
-
 impl Inputs {
     /// Waits for the next input, but not beyond `deadline`. While the engine is full, commands and
     /// agents' events stay in their queues.
@@ -77,18 +68,13 @@ impl Inputs {
             if full {
                 pending::<()>().await;
             }
-            Ok(Input::Command(next(&self.commands).await))
+            Ok(Input::Command(rt::next(&self.commands).await))
         };
-        let answered = async {
-            match &self.answered {
-                Some(answered) => Ok(Input::SlaReply(next(answered).await)),
-                None => pending().await,
-            }
-        };
-        let refused = async { Ok(Input::Refused(next(&self.refused).await)) };
-        let unread = async { Ok(Input::Unread(next(&self.unread).await)) };
-        let handed_over = async { Ok(Input::HandedOver(next(&self.handed_over).await)) };
-        let read = async { Ok(Input::Read(next(&self.reads).await)) };
+        let answered = async { Ok(Input::SlaReply(rt::next(self.answered.as_ref()).await)) };
+        let refused = async { Ok(Input::Refused(rt::next(&self.refused).await)) };
+        let unread = async { Ok(Input::Unread(rt::next(&self.unread).await)) };
+        let handed_over = async { Ok(Input::HandedOver(rt::next(&self.handed_over).await)) };
+        let read = async { Ok(Input::Read(rt::next(&self.reads).await)) };
         self.log()
             .or(shutdown)
             .or(refused)
