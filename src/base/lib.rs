@@ -17,6 +17,7 @@ pub mod durable;
 pub mod format;
 pub mod frame;
 pub mod injected_bug;
+pub mod missing;
 pub mod percent;
 pub mod proc_stat;
 pub mod record_io;

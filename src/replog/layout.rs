@@ -15,6 +15,7 @@ use super::error::InitializeError;
 use super::keyspace::FjallStore;
 use aurora_base::advice;
 use aurora_base::clock::{self, Timestamp};
+use aurora_base::missing::MissingOk;
 use aurora_base::rng::Rng;
 use aurora_logstore::disk::{Disk, InitialState};
 use aurora_logstore::evidence::{EvidenceFile, EvidenceOpenError};
@@ -191,11 +192,7 @@ pub(crate) fn set_aside(path: &Path, me: Option<Member>) -> io::Result<PathBuf> 
     let owner = fs::metadata(path)?;
     let directory = File::open(path)?;
     let aside = path.join(ASIDE);
-    match fs::remove_dir_all(&aside) {
-        Ok(()) => {}
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        Err(error) => return Err(error),
-    }
+    fs::remove_dir_all(&aside).missing_ok()?;
     fs::rename(path.join(REPLICA), &aside)?;
     directory.sync_all()?;
     if let Some(me) = me {
@@ -288,11 +285,7 @@ fn make_directory(directory: &Path, owner: &fs::Metadata) -> io::Result<()> {
     draft.push(name);
     draft.push(format!(".{}.new", std::process::id()));
     let draft = directory.with_file_name(draft);
-    match fs::remove_dir(&draft) {
-        Ok(()) => {}
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        Err(error) => return Err(error),
-    }
+    fs::remove_dir(&draft).missing_ok()?;
     fs::create_dir(&draft)?;
     let made = give(&draft, owner).and_then(|()| publish(&draft, directory));
     if made.is_err() {
@@ -335,11 +328,7 @@ pub(crate) fn first_ballot(now: Timestamp) -> Ballot {
 }
 
 fn make_replica(directory: &Path, owner: &fs::Metadata, fresh: InitialState) -> io::Result<()> {
-    match fs::remove_dir_all(directory) {
-        Ok(()) => {}
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        Err(error) => return Err(error),
-    }
+    fs::remove_dir_all(directory).missing_ok()?;
     DirBuilder::new().mode(0o750).create(directory)?;
     let failed = |error: aurora_logstore::store::StoreError| io::Error::other(error.to_string());
     let store = FjallStore::open(&directory.join(STORE)).map_err(failed)?;

@@ -3,6 +3,7 @@
 use super::{AuditTarget, Entry, RecentEntries};
 use aurora_base::advice;
 use aurora_base::clock::{self, Instant};
+use aurora_base::missing::MissingOk;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufRead, BufReader, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
@@ -180,10 +181,7 @@ fn open_for_append(path: &Path) -> io::Result<File> {
 fn rotate(path: &Path, kept: u32) -> io::Result<()> {
     let numbered = |number: u32| PathBuf::from(format!("{}.{number}", path.display()));
     for number in (1..kept).rev() {
-        match fs::rename(numbered(number), numbered(number + 1)) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
+        fs::rename(numbered(number), numbered(number + 1)).missing_ok()?;
     }
     fs::rename(path, numbered(1))
 }

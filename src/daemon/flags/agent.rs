@@ -11,6 +11,7 @@ use aurora_agent::host::HostConfig;
 use aurora_agent::limits::LimitConfig;
 use aurora_agent::resources;
 use aurora_agent::session::{Drain, Timing};
+use aurora_base::missing::MissingOk;
 use aurora_model::{Attribute, Resources};
 use aurora_net::keys::{self, KeyKind};
 use log::LevelFilter;
@@ -285,10 +286,7 @@ fn executor(flags: &Values, work_dir: &Path) -> Result<PathBuf, Failure> {
     let link = bin.join(EXECUTOR);
     let made = fs::create_dir_all(&bin).and_then(|()| {
         // An old link may point to a program that is gone.
-        match fs::remove_file(&link) {
-            Err(e) if e.kind() != std::io::ErrorKind::NotFound => return Err(e),
-            Ok(()) | Err(_) => {}
-        }
+        fs::remove_file(&link).missing_ok()?;
         std::os::unix::fs::symlink(&program, &link)
     });
     made.map_err(|e| Failure::new(format!("cannot make {}: {e}", link.display())))?;

@@ -1,6 +1,8 @@
 //! The directory of backups. Everything here blocks.
 
 use aurora_base::clock::Timestamp;
+use aurora_base::durable;
+use aurora_base::missing::MissingOk;
 use aurora_base::{advice, frame};
 use aurora_storage::Tables;
 use aurora_storage::backup::{Backup, BackupError, BackupSummary, Decoder, Encoder, Header};
@@ -152,7 +154,7 @@ impl BackupFolder {
                 self.correct_times(taken);
                 fs::rename(&draft, &path).map_err(io_error("rename", &draft))
             })
-            .and_then(|()| sync_dir(&self.dir));
+            .and_then(|()| durable::sync_directory(&self.dir).map_err(io_error("sync", &self.dir)));
         match saved {
             Ok(()) => {
                 self.prune(&name);
@@ -242,12 +244,8 @@ impl BackupFolder {
     }
 
     fn all_names(&self) -> io::Result<Vec<String>> {
-        let entries = match fs::read_dir(&self.dir) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-            entries => entries?,
-        };
         let mut names = Vec::new();
-        for entry in entries {
+        for entry in fs::read_dir(&self.dir).missing_ok()?.into_iter().flatten() {
             let entry = entry?;
             if entry.file_type()?.is_file() {
                 names.extend(entry.file_name().into_string());
@@ -299,23 +297,15 @@ impl BackupFolder {
 /// See [`LoadError`].
 fn load(path: &Path) -> Result<Backup, LoadError> {
     let mut decoder = Decoder::new();
-    let damaged = |cause| LoadError::Damaged {
-        path: path.to_path_buf(),
-        cause,
-    };
     feed(path, |bytes| decoder.take(bytes))?;
-    decoder.finish().map_err(damaged)
+    decoder.finish().map_err(damaged(path))
 }
 
 /// Checks that a file is an intact backup.
 fn look(path: &Path) -> Result<BackupSummary, LoadError> {
     let mut decoder = Decoder::that_looks();
-    let damaged = |cause| LoadError::Damaged {
-        path: path.to_path_buf(),
-        cause,
-    };
     feed(path, |bytes| decoder.take(bytes))?;
-    decoder.finish_look().map_err(damaged)
+    decoder.finish_look().map_err(damaged(path))
 }
 
 fn feed(
@@ -340,11 +330,7 @@ fn feed(
             Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
             Err(error) => return Err(io(error)),
         };
-        let taken = take(portion.get(..count).unwrap_or_default());
-        taken.map_err(|cause| LoadError::Damaged {
-            path: path.to_path_buf(),
-            cause,
-        })?;
+        take(portion.get(..count).unwrap_or_default()).map_err(damaged(path))?;
     }
 }
 
@@ -407,18 +393,15 @@ fn prove(path: &Path, written: &Written) -> Result<(), SaveError> {
     }
 }
 
-fn sync_dir(dir: &Path) -> Result<(), SaveError> {
-    let synced = File::open(dir).and_then(|dir| dir.sync_all());
-    synced.map_err(io_error("sync", dir))
+fn damaged(path: &Path) -> impl FnOnce(BackupError) -> LoadError {
+    let path = path.to_path_buf();
+    move |cause| LoadError::Damaged { path, cause }
 }
 
 /// Removes a useless file. If that fails it does no harm, and the next backup tries again.
 fn forget(path: &Path) {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            log::warn!("{} was not removed: {error}", path.display());
-        }
-        _ => {}
+    if let Err(error) = fs::remove_file(path).missing_ok() {
+        log::warn!("{} was not removed: {error}", path.display());
     }
 }
 
