@@ -6,7 +6,6 @@ use async_channel::{Receiver, Sender, TrySendError, bounded};
 use aurora_base::clock::{self, Instant};
 use aurora_base::stats::{self, Sliding};
 use aurora_base::sync::Mutex;
-use aurora_engine::TaskChange;
 use aurora_engine::command::{Command, SubmitError};
 use aurora_engine::view::View;
 use aurora_storage::{Reply, Tables};
@@ -165,16 +164,8 @@ impl Handle {
         self.shared.followers.follow()
     }
 
-    pub(super) fn tell_changes(&self, changes: Vec<TaskChange>) {
-        self.shared.followers.tell(changes);
-    }
-
-    pub(super) fn wake_followers(&self) {
-        self.shared.followers.wake();
-    }
-
-    pub(super) fn cut_followers(&self) {
-        self.shared.followers.cut();
+    pub(super) fn subscribers(&self) -> &Subscribers {
+        &self.shared.followers
     }
 
     /// The time of the loop's last turn. It turns at least once a second unless it is stuck.

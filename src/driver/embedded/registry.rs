@@ -9,7 +9,6 @@ use aurora_net::rt::QueueSender;
 use aurora_protocol::agent::{Hello, Order, SchedulerMessage, TASKS_PER_RECONCILE};
 use aurora_protocol::driver::{AgentOffer, DriverCommand, DriverEvent};
 use std::collections::BTreeMap;
-use std::sync::MutexGuard;
 use std::time::Duration;
 
 /// A period of leadership, as a connection that began in it sees it.
@@ -118,12 +117,8 @@ impl Registry {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
-    }
-
     pub(super) fn set_leader(&self, leader: Option<String>) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if state.leader != leader {
             state.leader = leader;
             state.tell();
@@ -132,16 +127,16 @@ impl Registry {
 
     /// Ends, without a value, when another scheduler leads than now, or none.
     pub(super) fn news(&self) -> Receiver<()> {
-        self.lock().news.1.clone()
+        self.state.lock().news.1.clone()
     }
 
     pub(super) fn connected(&self) -> usize {
-        let state = self.lock();
+        let state = self.state.lock();
         state.agents.values().filter(|a| a.link.is_some()).count()
     }
 
     pub(super) fn lead(&self, number: u64, orders: usize) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         self.end_term(&mut state);
         let (running, over) = async_channel::bounded(1);
         state.terms += 1;
@@ -156,7 +151,7 @@ impl Registry {
     }
 
     pub(super) fn stand_down(&self) {
-        self.end_term(&mut self.lock());
+        self.end_term(&mut self.state.lock());
     }
 
     fn end_term(&self, state: &mut State) {
@@ -174,7 +169,7 @@ impl Registry {
 
     /// Whether an agent may come in, and in which term.
     pub(super) fn admit(&self, hello: &Hello, silence: Duration) -> Result<Term, Refusal> {
-        let state = self.lock();
+        let state = self.state.lock();
         let refuse = |reason: String, alarming| {
             Err(Refusal {
                 reason,
@@ -223,7 +218,7 @@ impl Registry {
         link: &Link,
         tasks: &[TaskReport],
     ) -> Result<u64, SendError> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if !state.leads(term) {
             return Err(SendError::Over);
         }
@@ -263,7 +258,7 @@ impl Registry {
         number: u64,
         event: Option<DriverEvent>,
     ) -> Result<(), SendError> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let entry = state.entry(term, agent, number).ok_or(SendError::Over)?;
         entry.heard = clock::now();
         event.map_or(Ok(()), |event| self.send(event))
@@ -271,7 +266,7 @@ impl Registry {
 
     /// Notes that a connection has ended. Returns when the agent was last heard, unless the connection was replaced.
     pub(super) fn handle_lost(&self, term: &Term, agent: &AgentId, number: u64) -> Option<Instant> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let entry = state.entry(term, agent, number)?;
         entry.link = None;
         Some(entry.heard)
@@ -284,7 +279,7 @@ impl Registry {
         agent: &AgentId,
         number: u64,
     ) -> Result<(), SendError> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let entry = state.entry(term, agent, number).ok_or(SendError::Over)?;
         let session = entry.session;
         self.send(DriverEvent::AgentDown {
@@ -296,7 +291,7 @@ impl Registry {
     }
 
     pub(super) fn command(&self, command: DriverCommand) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let Some(term) = state.term.as_ref().map(|(term, _)| term.number) else {
             log::debug!("an order was dropped: this scheduler does not lead");
             return;

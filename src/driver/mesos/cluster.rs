@@ -74,14 +74,6 @@ struct Agent {
     announced: Option<AgentOffer>,
 }
 
-/// A task that holds resources of a machine.
-#[derive(Debug)]
-struct ActiveTask {
-    agent: AgentId,
-    needs: [Resources; 2],
-    ports: Vec<u16>,
-}
-
 /// What has to be done, in this order: calls to the master, and events for the scheduler.
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
@@ -100,7 +92,7 @@ pub(super) struct Cluster {
     agents: BTreeMap<AgentId, Agent>,
     /// The agent of each offer.
     offers: BTreeMap<String, AgentId>,
-    tasks: BTreeMap<TaskId, ActiveTask>,
+    tasks: BTreeMap<TaskId, KnownTask>,
     /// Updates that wait for the scheduler to store them.
     unacknowledged: BTreeMap<(TaskId, u64), String>,
     sequence: u64,
@@ -157,26 +149,14 @@ impl Cluster {
     }
 
     fn hold(&mut self, task: KnownTask) {
-        let KnownTask {
-            agent,
-            task,
-            needs,
-            ports,
-        } = task;
-        if self.tasks.contains_key(&task) {
+        if self.tasks.contains_key(&task.task) {
             return;
         }
-        let at = self.agents.entry(agent.clone()).or_default();
+        let at = self.agents.entry(task.agent.clone()).or_default();
+        let needs = task.needs;
         at.held = [at.held[0].plus(needs[0]), at.held[1].plus(needs[1])];
-        at.ports.extend(&ports);
-        self.tasks.insert(
-            task,
-            ActiveTask {
-                agent,
-                needs,
-                ports,
-            },
-        );
+        at.ports.extend(&task.ports);
+        self.tasks.insert(task.task.clone(), task);
     }
 
     /// Notes that a task holds nothing any more. The scheduler hears of the smaller total before it hears of the
@@ -591,14 +571,8 @@ impl Cluster {
             }
         }
         for (launch, why) in wrong {
-            self.report(
-                id,
-                &launch.order.task,
-                TaskState::Failed,
-                Some(why),
-                None,
-                None,
-            );
+            let task = &launch.order.task;
+            self.report(id, task, TaskState::Failed, Some(why), None, None);
         }
         if infos.is_empty() {
             return;

@@ -11,7 +11,7 @@ use aurora_storage::backup::Header;
 use aurora_storage::{Op, Tables, TaskQuery};
 use std::fmt;
 use std::path::PathBuf;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 use thiserror::Error;
 
@@ -116,7 +116,7 @@ impl Backups {
     pub fn offer(&self, tables: Arc<Tables>) {
         let now = clock::now();
         {
-            let mut shared = self.lock();
+            let mut shared = self.shared.lock();
             if now.since(shared.last) < self.options.interval {
                 return;
             }
@@ -134,7 +134,7 @@ impl Backups {
     ///
     /// The reason, as text.
     pub async fn save(&self, tables: Arc<Tables>) -> Result<PathBuf, String> {
-        self.lock().last = clock::now();
+        self.shared.lock().last = clock::now();
         let (done, saved) = bounded(1);
         let done = Some(done);
         let sent = self.work.send(Work::Save { tables, done }).await;
@@ -160,7 +160,7 @@ impl Backups {
     ///
     /// It cannot be used, or one is staged already.
     pub async fn stage(&self, id: &str) -> Result<Arc<Tables>, RecoveryError> {
-        if self.lock().staged.is_some() {
+        if self.shared.lock().staged.is_some() {
             return Err(RecoveryError::AlreadyStaged);
         }
         let (done, loaded) = bounded(1);
@@ -188,7 +188,7 @@ impl Backups {
     /// A backup is staged already.
     pub fn stage_tables(&self, id: &str, tables: Tables) -> Result<Arc<Tables>, RecoveryError> {
         let tables = Arc::new(tables);
-        let mut shared = self.lock();
+        let mut shared = self.shared.lock();
         // Another backup may have been staged in the meantime.
         if shared.staged.is_some() {
             return Err(RecoveryError::AlreadyStaged);
@@ -219,7 +219,7 @@ impl Backups {
     ///
     /// Nothing is staged.
     pub fn delete_staged(&self, query: &TaskQuery) -> Result<(), RecoveryError> {
-        let mut shared = self.lock();
+        let mut shared = self.shared.lock();
         let staged = shared.staged.as_mut().ok_or(RecoveryError::NotStaged)?;
         let found = query.run(&staged.tables);
         let ids: Vec<TaskId> = found.iter().map(|task| task.id.clone()).collect();
@@ -237,18 +237,14 @@ impl Backups {
     ///
     /// Nothing is staged.
     pub fn staged(&self) -> Result<Arc<Tables>, RecoveryError> {
-        let shared = self.lock();
+        let shared = self.shared.lock();
         let staged = shared.staged.as_ref().ok_or(RecoveryError::NotStaged)?;
         Ok(Arc::clone(&staged.tables))
     }
 
     /// Drops the staged backup and returns its name, if there is one.
     pub fn unload(&self) -> Option<String> {
-        self.lock().staged.take().map(|staged| staged.name)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Shared> {
-        self.shared.lock()
+        self.shared.lock().staged.take().map(|staged| staged.name)
     }
 }
 

@@ -76,7 +76,7 @@ impl<L: LogPort> Loop<L> {
         );
         self.publish_tables(Arc::clone(tables));
         self.handle.set_ready(true);
-        self.handle.wake_followers();
+        self.handle.subscribers().wake();
         Ok(())
     }
 
@@ -89,7 +89,7 @@ impl<L: LogPort> Loop<L> {
         self.latency.give_up();
         self.driver.stand_down();
         self.reads.fail_all();
-        self.handle.cut_followers();
+        self.handle.subscribers().cut();
         self.enter(Lifecycle::StoragePrepared);
     }
 

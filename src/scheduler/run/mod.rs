@@ -286,7 +286,7 @@ impl<L: LogPort> Loop<L> {
         self.reads.fail_all();
         self.refuse_the_rest();
         self.enter(Lifecycle::Dead);
-        self.handle.cut_followers();
+        self.handle.subscribers().cut();
         self.publish();
         result
     }
@@ -518,7 +518,9 @@ impl<L: LogPort> Loop<L> {
         while let Some(effect) = self.engine.poll_effect() {
             self.carry_out(effect)?;
         }
-        self.handle.tell_changes(std::mem::take(&mut self.changes));
+        self.handle
+            .subscribers()
+            .tell(std::mem::take(&mut self.changes));
         self.limit_term(now.mono);
         self.check_registration(now.mono)?;
         self.look_for_leader();
