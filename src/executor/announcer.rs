@@ -4,21 +4,19 @@
 //! be made in time fails, since nobody would find it. Once the entry was there, nothing that happens to ZooKeeper ends
 //! the task.
 
+use super::capture::Capture;
 use super::definition::Definition;
 use super::flags::AnnouncerFlags;
 use super::journal;
 use super::os::Spawned;
-use super::probe::read_output;
 use aurora_base::clock::Instant;
 use aurora_base::config_file;
 use aurora_model::job_data::Announcement;
 use aurora_protocol::order::Order;
 use aurora_zookeeper::member::{Endpoint, Member};
 use aurora_zookeeper::{Access, Registration, RegistrationEvent, ensemble};
-use nix::fcntl::{FcntlArg, OFlag, fcntl};
-use std::fs::File;
 use std::net::{IpAddr, SocketAddr};
-use std::os::fd::{AsFd, BorrowedFd};
+use std::os::fd::BorrowedFd;
 use std::time::Duration;
 
 /// How long a session lasts without a connection; upstream's client asks for the same.
@@ -30,20 +28,12 @@ const LEAVE: Duration = Duration::from_secs(2);
 /// Upstream's directory for announced tasks.
 const ROOT: &str = "/aurora";
 
-/// A look-up of names under way: this program has no name service of its own.
-#[derive(Debug)]
-struct LookUp {
-    pid: i32,
-    pipe: File,
-    output: Vec<u8>,
-    is_drained: bool,
-}
-
 /// The entry of the task.
 #[derive(Debug)]
 pub(super) struct Announcer {
     registration: Registration,
-    look_up: Option<LookUp>,
+    /// A name lookup in progress: this program has no resolver of its own.
+    look_up: Option<Capture>,
     /// When the first entry must be there, until it is.
     due: Option<Duration>,
     due_at: Instant,
@@ -100,7 +90,7 @@ impl Announcer {
             self.due_at = now + limit;
         }
         if let Some(look_up) = &mut self.look_up {
-            look_up.is_drained |= read_output(&mut look_up.pipe, &mut look_up.output);
+            look_up.read();
         }
         while let Some(notice) = self.registration.poll(now) {
             match notice {
@@ -139,18 +129,7 @@ impl Announcer {
 
     /// The look-up was started, or could not be.
     pub(super) fn began_look_up(&mut self, now: Instant, spawned: std::io::Result<Spawned>) {
-        let begun = spawned.and_then(|spawned| {
-            let pipe = spawned.pipes.into_iter().next();
-            let pipe = pipe.ok_or_else(|| std::io::Error::other("no pipe"))?;
-            fcntl(&pipe, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
-            Ok(LookUp {
-                pid: spawned.pid,
-                pipe: File::from(pipe),
-                output: Vec::new(),
-                is_drained: false,
-            })
-        });
-        match begun {
+        match spawned.and_then(Capture::new) {
             Ok(look_up) => self.look_up = Some(look_up),
             Err(error) => {
                 self.trouble = format!("its name cannot be looked up: {error}");
@@ -164,8 +143,7 @@ impl Announcer {
         let Some(mut look_up) = self.look_up.take_if(|look_up| look_up.pid == pid) else {
             return false;
         };
-        read_output(&mut look_up.pipe, &mut look_up.output);
-        let addresses = addresses(&String::from_utf8_lossy(&look_up.output));
+        let addresses = addresses(&look_up.finish());
         if addresses.is_empty() {
             self.trouble = "its name is not known".to_owned();
         }
@@ -180,8 +158,8 @@ impl Announcer {
 
     /// The sockets to wait for, and whether each waits to write.
     pub(super) fn fds(&mut self) -> Vec<(BorrowedFd<'_>, bool)> {
-        let pipe = self.look_up.as_ref().filter(|it| !it.is_drained);
-        let pipe = pipe.map(|look_up| (look_up.pipe.as_fd(), false));
+        let pipe = self.look_up.as_ref().and_then(Capture::fd);
+        let pipe = pipe.map(|fd| (fd, false));
         self.registration.fd().into_iter().chain(pipe).collect()
     }
 

@@ -4,6 +4,8 @@
 //! early; the agent carries out some of them, the executor the rest.
 
 use super::logger::{Destination, Logger};
+use FlagSupport::{Idle, Refused, Works};
+use aurora_base::argv::Arity::{Switch, Value};
 use aurora_base::argv::{Arg, ArgvError, Arity, Flag, Table};
 use aurora_model::job_data::LogMode;
 use aurora_zookeeper::Ensemble;
@@ -22,57 +24,33 @@ enum FlagSupport {
     Refused,
 }
 
-const JOURNAL: FlagSupport = FlagSupport::Idle("the executor's own log is executor.log");
-const CONTAINER: FlagSupport = FlagSupport::Idle("containers are made by the agent");
+const JOURNAL: FlagSupport = Idle("the executor's own log is executor.log");
+const CONTAINER: FlagSupport = Idle("containers are made by the agent");
 
 /// Every flag that is known.
 const FLAGS: &[(&str, Arity, FlagSupport)] = &[
-    (
-        "announcer-allow-custom-serverset-path",
-        Arity::Switch,
-        FlagSupport::Works,
-    ),
-    ("announcer-ensemble", Arity::Value, FlagSupport::Works),
-    ("announcer-hostname", Arity::Value, FlagSupport::Works),
-    ("announcer-serverset-path", Arity::Value, FlagSupport::Works),
-    (
-        "announcer-zookeeper-auth-config",
-        Arity::Value,
-        FlagSupport::Works,
-    ),
-    ("execute-as-user", Arity::Value, FlagSupport::Works),
-    ("log_dir", Arity::Value, JOURNAL),
-    ("log_simple", Arity::Switch, JOURNAL),
-    ("log_to_disk", Arity::Value, JOURNAL),
-    ("log_to_stderr", Arity::Value, JOURNAL),
-    ("mesos-containerizer-path", Arity::Value, CONTAINER),
-    ("no-create-user", Arity::Switch, CONTAINER),
-    ("nosetuid", Arity::Switch, FlagSupport::Works),
-    (
-        "nosetuid-health-checks",
-        Arity::Switch,
-        FlagSupport::Refused,
-    ),
-    ("preserve_env", Arity::Switch, FlagSupport::Works),
-    (
-        "runner-logger-destination",
-        Arity::Value,
-        FlagSupport::Works,
-    ),
-    ("runner-logger-mode", Arity::Value, FlagSupport::Works),
-    (
-        "runner-rotate-log-backups",
-        Arity::Value,
-        FlagSupport::Works,
-    ),
-    (
-        "runner-rotate-log-size-mb",
-        Arity::Value,
-        FlagSupport::Works,
-    ),
-    ("sandbox-mount-point", Arity::Value, CONTAINER),
-    ("stop_timeout_in_secs", Arity::Value, FlagSupport::Works),
-    ("task-dir", Arity::Value, FlagSupport::Works),
+    ("announcer-allow-custom-serverset-path", Switch, Works),
+    ("announcer-ensemble", Value, Works),
+    ("announcer-hostname", Value, Works),
+    ("announcer-serverset-path", Value, Works),
+    ("announcer-zookeeper-auth-config", Value, Works),
+    ("execute-as-user", Value, Works),
+    ("log_dir", Value, JOURNAL),
+    ("log_simple", Switch, JOURNAL),
+    ("log_to_disk", Value, JOURNAL),
+    ("log_to_stderr", Value, JOURNAL),
+    ("mesos-containerizer-path", Value, CONTAINER),
+    ("no-create-user", Switch, CONTAINER),
+    ("nosetuid", Switch, Works),
+    ("nosetuid-health-checks", Switch, Refused),
+    ("preserve_env", Switch, Works),
+    ("runner-logger-destination", Value, Works),
+    ("runner-logger-mode", Value, Works),
+    ("runner-rotate-log-backups", Value, Works),
+    ("runner-rotate-log-size-mb", Value, Works),
+    ("sandbox-mount-point", Value, CONTAINER),
+    ("stop_timeout_in_secs", Value, Works),
+    ("task-dir", Value, Works),
 ];
 
 /// The flags about the task's entry in ZooKeeper.
@@ -208,13 +186,13 @@ impl ExecutorFlags {
     fn set(&mut self, index: usize, value: String) -> Result<(), FlagsError> {
         let (name, _, support) = FLAGS[index];
         match support {
-            FlagSupport::Works => {}
-            FlagSupport::Idle(why) => {
+            Works => {}
+            Idle(why) => {
                 self.idle.push((name.to_owned(), why));
                 return Ok(());
             }
-            FlagSupport::Refused if value == "false" => return Ok(()),
-            FlagSupport::Refused => return Err(FlagsError::Refused(name)),
+            Refused if value == "false" => return Ok(()),
+            Refused => return Err(FlagsError::Refused(name)),
         }
         let number = |max: u64| match value.parse() {
             Ok(number) if (1..=max).contains(&number) => Ok(number),

@@ -14,6 +14,7 @@
 //! So a task is never started twice, however often somebody tries.
 
 mod announcer;
+mod capture;
 pub mod checkpoint;
 pub mod confined;
 pub mod confinement;

@@ -1,6 +1,7 @@
 //! The executor's end of the control socket.
 
 use super::control::{COMMAND_BYTES_MAX, Command, NUDGE};
+use aurora_base::missing::MissingOk;
 use std::fs;
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd};
@@ -28,11 +29,7 @@ impl Listener {
     ///
     /// The path is relative to the task's directory, so that its length does not matter.
     pub(super) fn bind(path: &Path) -> io::Result<Self> {
-        match fs::remove_file(path) {
-            Ok(()) => {}
-            Err(error) if error.kind() == ErrorKind::NotFound => {}
-            Err(error) => return Err(error),
-        }
+        fs::remove_file(path).missing_ok()?;
         let socket = UnixListener::bind(path)?;
         socket.set_nonblocking(true)?;
         Ok(Self {

@@ -1,14 +1,14 @@
 //! The kernel's memory counters of a task's control group. Their files stay open, so that they can still be read
 //! under another root directory or user.
 
-use crate::supervise::limits::{Exceeded, MemoryCounters, counter};
+use crate::supervise::limits::{MemoryCounters, counter};
 use nix::sys::eventfd::{EfdFlags, EventFd};
-use std::cell::Cell;
 use std::fs::File;
 use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The most bytes that are read of a file.
 const TEXT_BYTES_MAX: usize = 4 << 10;
@@ -40,29 +40,36 @@ pub enum MemoryGroup {
     },
 }
 
-/// Counts how often a group of version 1 ran out of memory, as the kernel signals it.
+/// Counts how often a cgroup of version 1 ran out of memory.
+///
+/// The files of such a group also count kills for a shortage of the whole machine, and hits of the limit by page
+/// cache. Only an event descriptor that was registered beforehand counts the group's own shortages.
 #[derive(Debug)]
 pub struct OomCounter {
     event: EventFd,
-    count: Cell<u64>,
+    count: AtomicU64,
 }
 
 impl OomCounter {
-    fn listen(directory: &Path, oom_control: &File) -> io::Result<Self> {
+    /// Starts to count.
+    ///
+    /// # Errors
+    ///
+    /// The group does not exist, or is of version 2, whose files have the number.
+    pub fn listen(group: &Path) -> io::Result<Self> {
         let event = EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK)?;
-        let line = format!("{} {}", event.as_raw_fd(), oom_control.as_raw_fd());
-        std::fs::write(directory.join("cgroup.event_control"), line)?;
-        Ok(Self {
-            event,
-            count: Cell::new(0),
-        })
+        let control = File::open(group.join("memory.oom_control"))?;
+        let line = format!("{} {}", event.as_raw_fd(), control.as_raw_fd());
+        std::fs::write(group.join("cgroup.event_control"), line)?;
+        let count = AtomicU64::new(0);
+        Ok(Self { event, count })
     }
 
-    fn count(&self) -> u64 {
-        // Nothing to read is nothing new.
+    /// The number of shortages so far.
+    pub fn count(&self) -> u64 {
+        // The read fails if there is no new event.
         let new = self.event.read().unwrap_or(0);
-        self.count.set(self.count.get().saturating_add(new));
-        self.count.get()
+        self.count.fetch_add(new, Ordering::Relaxed) + new
     }
 }
 
@@ -75,12 +82,9 @@ impl MemoryGroup {
     /// They are not there.
     pub(crate) fn open_first(directory: &Path) -> io::Result<Self> {
         let mut new = Self::open(directory)?;
-        if let Self::V1 {
-            kills, shortages, ..
-        } = &mut new
-        {
+        if let Self::V1 { shortages, .. } = &mut new {
             // Without that, the files have to be enough.
-            *shortages = OomCounter::listen(directory, kills).ok();
+            *shortages = OomCounter::listen(directory).ok();
         }
         Ok(new)
     }
@@ -156,16 +160,6 @@ impl MemoryGroup {
         let read = |name: &str| std::fs::read_to_string(directory.join(name));
         let text = read("memory.events").or_else(|_| read("memory.oom_control"))?;
         Ok(counter(&text, "oom_kill").unwrap_or(0) > 0)
-    }
-
-    /// The limit that was exceeded, if it cost a process its life.
-    pub fn exceeded(&self) -> Option<Exceeded> {
-        self.read().ok()?.exceeded()
-    }
-
-    /// The message for a task that has lost a process because the whole machine was out of memory.
-    pub fn machine_shortage(&self) -> Option<String> {
-        Some(self.read().ok()?.machine_shortage()?.to_string())
     }
 }
 

@@ -1,19 +1,13 @@
 //! One health check under way.
 
+use super::capture::Capture;
 use super::definition::HttpProbe;
 use super::http::{Call, Method, Response};
-use super::os::{Spawned, signal_group};
+use super::os::signal_group;
 use aurora_base::clock::Instant;
-use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::sys::signal::Signal;
-use std::fs::File;
-use std::io::Read;
-use std::os::fd::{AsFd, BorrowedFd};
+use std::os::fd::BorrowedFd;
 
-/// The most bytes of a command's output that are kept.
-const OUTPUT_BYTES_MAX: usize = 4 << 10;
-/// The most reads in a row: a command that writes without end must not hold the loop up.
-const READS_MAX: usize = 64;
 /// How many characters of the expected and the actual answer a message compares.
 const COMPARED_CHARS_MAX: usize = 10;
 /// How many characters of an answer a message quotes.
@@ -30,11 +24,7 @@ pub(super) enum Probe {
     },
     Shell {
         command: String,
-        pid: i32,
-        pipe: File,
-        output: Vec<u8>,
-        /// Everything that held the pipe has closed it.
-        is_drained: bool,
+        shell: Capture,
         deadline: Instant,
     },
 }
@@ -73,24 +63,6 @@ impl Probe {
         }
     }
 
-    pub(super) fn of_shell(
-        command: &str,
-        spawned: Spawned,
-        deadline: Instant,
-    ) -> Result<Self, String> {
-        let pipe = spawned.pipes.into_iter().next();
-        let pipe = pipe.ok_or("no pipe to the health check")?;
-        fcntl(&pipe, FcntlArg::F_SETFL(OFlag::O_NONBLOCK)).map_err(|it| it.to_string())?;
-        Ok(Self::Shell {
-            command: command.to_owned(),
-            pid: spawned.pid,
-            pipe: File::from(pipe),
-            output: Vec::new(),
-            is_drained: false,
-            deadline,
-        })
-    }
-
     pub(super) fn deadline(&self) -> Instant {
         match self {
             Self::Http { call, .. } => call.deadline(),
@@ -98,34 +70,17 @@ impl Probe {
         }
     }
 
-    pub(super) fn fd(&self) -> BorrowedFd<'_> {
+    /// The descriptor to wait for, if any, and whether it waits to write.
+    pub(super) fn fd(&self) -> Option<(BorrowedFd<'_>, bool)> {
         match self {
-            Self::Http { call, .. } => call.fd(),
-            Self::Shell { pipe, .. } => pipe.as_fd(),
+            Self::Http { call, .. } => Some((call.fd(), call.wants_write())),
+            Self::Shell { shell, .. } => Some((shell.fd()?, false)),
         }
-    }
-
-    pub(super) fn wants_write(&self) -> bool {
-        match self {
-            Self::Http { call, .. } => call.wants_write(),
-            Self::Shell { .. } => false,
-        }
-    }
-
-    /// Whether nothing more can be read: only the exit of the shell is awaited.
-    pub(super) fn is_drained(&self) -> bool {
-        matches!(
-            self,
-            Self::Shell {
-                is_drained: true,
-                ..
-            }
-        )
     }
 
     /// Whether `pid` is the shell of this check.
     pub(super) fn is_child(&self, pid: i32) -> bool {
-        matches!(self, Self::Shell { pid: own, .. } if *own == pid)
+        matches!(self, Self::Shell { shell, .. } if shell.pid == pid)
     }
 
     /// Makes progress. Some when the check is over; a shell's is over when it exits or is late.
@@ -172,13 +127,8 @@ impl Probe {
                     format!("Health check timed out. Command '{command}' was still running.");
                 Some(Some(text))
             }
-            Self::Shell {
-                pipe,
-                output,
-                is_drained,
-                ..
-            } => {
-                *is_drained |= read_output(pipe, output);
+            Self::Shell { shell, .. } => {
+                shell.read();
                 None
             }
         }
@@ -186,49 +136,25 @@ impl Probe {
 
     /// The shell ended with this status; a signal counts as its negative number.
     pub(super) fn handle_exit(&mut self, code: i32) -> Outcome {
-        let Self::Shell {
-            command,
-            pipe,
-            output,
-            ..
-        } = self
-        else {
+        let Self::Shell { command, shell, .. } = self else {
             return None;
         };
         if code == 0 {
             return None;
         }
-        read_output(pipe, output);
-        let output = String::from_utf8_lossy(output);
+
         Some(format!(
             "Command '{command}' returned non-zero exit status {code} with output '{}'",
-            output.trim_end()
+            shell.finish().trim_end()
         ))
     }
 
     /// Ends what is left of a check whose result is not wanted any more.
     pub(super) fn drop_now(self) {
-        if let Self::Shell { pid, .. } = self {
-            signal_group(pid, Signal::SIGKILL);
+        if let Self::Shell { shell, .. } = self {
+            signal_group(shell.pid, Signal::SIGKILL);
         }
     }
-}
-
-/// Reads all that is there, so that the command need not wait, and keeps the beginning. Returns whether the pipe is
-/// at its end.
-pub(super) fn read_output(pipe: &mut File, output: &mut Vec<u8>) -> bool {
-    let mut buffer = [0; 4096];
-    for _ in 0..READS_MAX {
-        match pipe.read(&mut buffer) {
-            Ok(0) => return true,
-            Ok(read) => {
-                let room = OUTPUT_BYTES_MAX.saturating_sub(output.len());
-                output.extend_from_slice(&buffer[..read.min(room)]);
-            }
-            Err(_) => return false,
-        }
-    }
-    false
 }
 
 impl Expected {

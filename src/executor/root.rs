@@ -9,6 +9,7 @@
 use super::confined::{Root, as_user};
 use super::os::{Isolation, Tree};
 use super::paths;
+use aurora_base::missing::MissingOk;
 use aurora_protocol::order::Identity;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::prctl::set_no_new_privs;
@@ -78,11 +79,8 @@ impl RootSpec {
     /// Reads the file in the task's directory, which is the current one; none if the task lives in the machine's file
     /// system.
     pub(super) fn read() -> io::Result<Option<Self>> {
-        match fs::read(paths::ROOT) {
-            Ok(bytes) => Ok(Some(serde_json::from_slice(&bytes)?)),
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(error),
-        }
+        let bytes = fs::read(paths::ROOT).missing_ok()?;
+        Ok(bytes.map(|it| serde_json::from_slice(&it)).transpose()?)
     }
 
     pub(super) fn spaces(&self) -> Isolation {

@@ -1,6 +1,7 @@
 //! The executor's loop: tells the supervisor what has happened and carries out its decisions.
 
 use super::announcer::Announcer;
+use super::capture::Capture;
 use super::checkpoint::{self, ProcessEvent, ProcessRecord, Record, TaskRecord, Writer};
 use super::confined::exists_for;
 use super::control::Command;
@@ -14,6 +15,7 @@ use super::logs::Logs;
 use super::memory::MemoryGroup;
 use super::mesos::{AgentLink, AgentOrder};
 use super::os::{Children, Output, Program, Spawn, peek, proc, reap, signal_group};
+use super::os::{interest, wait_ready};
 use super::paths::LOGS;
 use super::probe::Probe;
 use super::states;
@@ -22,8 +24,7 @@ use crate::supervise::{CheckId, Effect, Endpoint, Exit, KillReason, Run, Supervi
 use aurora_base::clock::{self, Instant};
 use aurora_model::TaskState;
 use aurora_protocol::order::Order;
-use nix::errno::Errno;
-use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::poll::{PollFd, PollFlags};
 use nix::sys::signal::Signal;
 use nix::sys::signalfd::SignalFd;
 use std::collections::BTreeMap;
@@ -226,46 +227,21 @@ impl Runner {
             self.logs.deadline(),
             self.start.link.as_ref().and_then(AgentLink::deadline),
         ];
-        let timeout = match deadlines.into_iter().flatten().min() {
-            None => PollTimeout::NONE,
-            Some(due) => {
-                // Rounded up, so that the deadline has passed when the wait is over.
-                let wait = due.since(clock::now()) + Duration::from_millis(1);
-                PollTimeout::try_from(wait).unwrap_or(PollTimeout::MAX)
-            }
-        };
         let mut fds = vec![PollFd::new(self.start.signals.as_fd(), PollFlags::POLLIN)];
         let control = self.start.listener.fds();
         let read = control.chain(self.logs.fds());
         fds.extend(read.map(|fd| PollFd::new(fd, PollFlags::POLLIN)));
-        let flags = |wants_write| {
-            if wants_write {
-                PollFlags::POLLOUT
-            } else {
-                PollFlags::POLLIN
-            }
-        };
         let link = self.start.link.iter().flat_map(AgentLink::fds);
-        fds.extend(link.map(|(fd, wants_write)| PollFd::new(fd, flags(wants_write))));
-        if let Some(call) = &self.call {
-            fds.push(PollFd::new(call.fd(), flags(call.wants_write())));
-        }
-        for probe in self.probes.values().filter(|it| !it.is_drained()) {
-            fds.push(PollFd::new(probe.fd(), flags(probe.wants_write())));
-        }
+        let call = self.call.iter().map(|call| (call.fd(), call.wants_write()));
+        let probes = self.probes.values().filter_map(Probe::fd);
+        fds.extend(link.chain(call).chain(probes).map(interest));
         let announced = self.start.announcer.as_mut().map(Announcer::fds);
         for (fd, wants_write) in announced.into_iter().flatten() {
-            let write = if wants_write {
-                PollFlags::POLLOUT
-            } else {
-                PollFlags::empty()
-            };
-            fds.push(PollFd::new(fd, PollFlags::POLLIN | write));
+            let mut flags = PollFlags::POLLIN;
+            flags.set(PollFlags::POLLOUT, wants_write);
+            fds.push(PollFd::new(fd, flags));
         }
-        match poll(&mut fds, timeout) {
-            Ok(_) | Err(Errno::EINTR) => {}
-            Err(error) => panic!("poll on descriptors that are open: {error}"),
-        }
+        wait_ready(&mut fds, deadlines.into_iter().flatten().min());
     }
 
     fn handle_signals(&mut self) {
@@ -532,8 +508,12 @@ impl Runner {
         let begun = match &definition.probe {
             HealthProbe::Shell(command) => {
                 let spawned = self.spawn(command, Output::Pipe).start();
-                let spawned = spawned.map_err(|error| error.to_string());
-                spawned.and_then(|it| Probe::of_shell(command, it, deadline))
+                let shell = spawned.and_then(Capture::new).map_err(|it| it.to_string());
+                shell.map(|shell| Probe::Shell {
+                    command: command.clone(),
+                    shell,
+                    deadline,
+                })
             }
             HealthProbe::Http(probe) => Probe::of_http(probe, &self.start.order.hostname, deadline),
         };

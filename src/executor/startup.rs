@@ -111,9 +111,7 @@ fn take() -> Result<ExitCode, StartupError> {
     if is_first {
         journal::open().map_err(file_error(paths::JOURNAL))?;
     }
-    let lock = private()
-        .open(paths::LOCK)
-        .map_err(file_error(paths::LOCK))?;
+    let lock = open_private(paths::LOCK)?;
     // Held until the last copy of the descriptor is closed: the starter's end must not release it.
     lock.try_lock().map_err(|_| StartupError::Locked)?;
     // ORDER: with the lock, under which the agent writes it.
@@ -121,9 +119,7 @@ fn take() -> Result<ExitCode, StartupError> {
         return Err(StartupError::GivenUp);
     }
     let order = Order::decode(&fs::read(paths::ORDER).map_err(file_error(paths::ORDER))?)?;
-    let checkpoint = private()
-        .open(paths::CHECKPOINT)
-        .map_err(file_error(paths::CHECKPOINT))?;
+    let checkpoint = open_private(paths::CHECKPOINT)?;
     let old = Tail::default()
         .poll(&checkpoint)
         .map_err(file_error(paths::CHECKPOINT))?;
@@ -196,14 +192,10 @@ fn serve_mesos(flags: &ExecutorFlags) -> Result<ExitCode, StartupError> {
     let Some(order) = order else {
         return Ok(ExitCode::SUCCESS);
     };
-    let lock = private()
-        .open(paths::LOCK)
-        .map_err(file_error(paths::LOCK))?;
+    let lock = open_private(paths::LOCK)?;
     // For observers: it shows that the executor lives.
     lock.try_lock().map_err(|_| StartupError::Locked)?;
-    let checkpoint = private()
-        .open(paths::CHECKPOINT)
-        .map_err(file_error(paths::CHECKPOINT))?;
+    let checkpoint = open_private(paths::CHECKPOINT)?;
     let place = RunContext {
         memory: memory_group(),
         access: read_access(&flags.announcer),
@@ -237,11 +229,11 @@ fn public_directory() -> std::io::Result<PathBuf> {
     public.map_or_else(std::env::current_dir, |path| Ok(path.into()))
 }
 
-fn private() -> OpenOptions {
+/// Opens a file of the task's directory that only the executor's user may access.
+fn open_private(name: &'static str) -> Result<File, StartupError> {
     let mut options = OpenOptions::new();
     options.read(true).write(true).create(true).truncate(false);
-    options.mode(0o600);
-    options
+    options.mode(0o600).open(name).map_err(file_error(name))
 }
 
 /// Closes the files that were open in the starter.
@@ -305,11 +297,8 @@ fn prepare(
         .and_then(|it| {
             let supervisor = Supervisor::new(it.task.clone(), clock::now());
             let announcer = Announcer::prepare(&flags.announcer, place.access, &order, &it)?;
-            Ok((
-                it,
-                supervisor.map_err(|error| error.to_string())?,
-                announcer,
-            ))
+            let supervisor = supervisor.map_err(|error| error.to_string())?;
+            Ok((it, supervisor, announcer))
         });
     match supervisor {
         Ok((definition, supervisor, announcer)) => Ok(Ok(Start {

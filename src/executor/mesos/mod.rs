@@ -14,39 +14,22 @@ mod users;
 pub(super) use agent_link::{AgentLink, AgentOrder, EnvironmentError};
 
 use super::flags::ExecutorFlags;
+use super::os::{interest, wait_ready};
 use super::paths;
 use aurora_base::clock;
 use aurora_model::TaskState;
 use aurora_protocol::order::Order;
-use nix::errno::Errno;
-use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use std::fs;
 use std::io;
 use std::path::Path;
-use std::time::Duration;
 
 /// The variable that a Mesos agent sets for its executors.
 pub(super) const VARIABLE: &str = "MESOS_AGENT_ENDPOINT";
 
 /// Waits for one of the link's sockets.
 fn wait(link: &AgentLink) {
-    let mut fds: Vec<PollFd<'_>> = Vec::new();
-    for (fd, wants_write) in link.fds() {
-        let flags = if wants_write {
-            PollFlags::POLLOUT
-        } else {
-            PollFlags::POLLIN
-        };
-        fds.push(PollFd::new(fd, flags));
-    }
-    let timeout = link.deadline().map_or(PollTimeout::NONE, |due| {
-        let wait = due.since(clock::now()) + Duration::from_millis(1);
-        PollTimeout::try_from(wait).unwrap_or(PollTimeout::MAX)
-    });
-    match poll(&mut fds, timeout) {
-        Ok(_) | Err(Errno::EINTR) => {}
-        Err(error) => panic!("poll on descriptors that are open: {error}"),
-    }
+    let mut fds: Vec<_> = link.fds().map(interest).collect();
+    wait_ready(&mut fds, link.deadline());
 }
 
 /// Subscribes and waits for the task. `None` if there will be none, or it cannot be run and the agent knows why.

@@ -7,6 +7,7 @@
 mod detach;
 mod exec;
 mod mounts;
+mod poll;
 pub mod proc;
 mod signals;
 mod spawn;
@@ -15,6 +16,7 @@ mod wait;
 pub(super) use detach::{Detached, Isolation, Ready, detach};
 pub(super) use exec::{ExecContext, Namespaces, become_visitor, take_streams};
 pub(super) use mounts::Tree;
+pub(super) use poll::{interest, wait_ready};
 pub(super) use signals::{hear_of_children, signal_group};
 pub(super) use spawn::{Output, Program, Spawn, Spawned};
 pub(super) use wait::{Children, peek, reap};

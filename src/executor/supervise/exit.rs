@@ -1,5 +1,6 @@
 //! The end of a process, and its meaning in words.
 
+use nix::sys::signal::Signal;
 use std::fmt;
 
 /// End of a run.
@@ -11,47 +12,11 @@ pub enum Exit {
     Signal(i32),
 }
 
-/// The names of signals from 1, as Linux numbers them.
-const SIGNALS: [&str; 31] = [
-    "SIGHUP",
-    "SIGINT",
-    "SIGQUIT",
-    "SIGILL",
-    "SIGTRAP",
-    "SIGABRT",
-    "SIGBUS",
-    "SIGFPE",
-    "SIGKILL",
-    "SIGUSR1",
-    "SIGSEGV",
-    "SIGUSR2",
-    "SIGPIPE",
-    "SIGALRM",
-    "SIGTERM",
-    "SIGSTKFLT",
-    "SIGCHLD",
-    "SIGCONT",
-    "SIGSTOP",
-    "SIGTSTP",
-    "SIGTTIN",
-    "SIGTTOU",
-    "SIGURG",
-    "SIGXCPU",
-    "SIGXFSZ",
-    "SIGVTALRM",
-    "SIGPROF",
-    "SIGWINCH",
-    "SIGIO",
-    "SIGPWR",
-    "SIGSYS",
-];
-const KILL: i32 = 9;
 /// Number that a shell adds to that of the signal that ended its command.
 const SHELL_SIGNAL: i32 = 128;
 
 fn name(signal: i32) -> Option<&'static str> {
-    let at = usize::try_from(signal).ok()?.checked_sub(1)?;
-    SIGNALS.get(at).copied()
+    Signal::try_from(signal).ok().map(Signal::as_str)
 }
 
 /// The text follows the name of a process.
@@ -70,7 +35,7 @@ impl fmt::Display for Exit {
             Self::Signal(signal) => {
                 write!(f, "was ended by signal {signal}")?;
                 match name(signal) {
-                    Some(name) if signal == KILL => write!(
+                    Some(name) if signal == Signal::SIGKILL as i32 => write!(
                         f,
                         " ({name}, sent by somebody or by the kernel for want of memory)"
                     ),
