@@ -30,22 +30,10 @@ pub fn sync_directory(directory: &Path) -> io::Result<()> {
     File::open(directory)?.sync_all()
 }
 
-/// Reads a file; returns `None` if it does not exist.
-///
-/// # Errors
-///
-/// It is there and cannot be read.
-pub fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
-    match fs::read(path) {
-        Ok(bytes) => Ok(Some(bytes)),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(error),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::missing::MissingOk;
     use std::os::unix::fs::symlink;
 
     #[test]
@@ -57,13 +45,14 @@ mod tests {
             let temporary = scratch.path().join("it.new");
             symlink(device, &temporary).unwrap();
             assert!(write(scratch.path(), "it", b"new").is_err(), "{device}");
-            let there = read(&scratch.path().join("it")).unwrap();
+            let there = fs::read(scratch.path().join("it")).missing_ok().unwrap();
             assert_eq!(there.as_deref(), Some(&b"old"[..]), "{device}");
             fs::remove_file(temporary).unwrap();
         }
         write(scratch.path(), "it", b"new").unwrap();
-        let there = read(&scratch.path().join("it")).unwrap();
+        let there = fs::read(scratch.path().join("it")).missing_ok().unwrap();
         assert_eq!(there.as_deref(), Some(&b"new"[..]));
-        assert_eq!(read(&scratch.path().join("it.new")).unwrap(), None);
+        let temporary = fs::read(scratch.path().join("it.new"));
+        assert_eq!(temporary.missing_ok().unwrap(), None);
     }
 }

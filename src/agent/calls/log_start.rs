@@ -2,10 +2,11 @@
 
 use super::logs::{Log, Segment};
 use super::timestamp;
+use crate::observe::sandbox;
 use aurora_protocol::task_calls::LogStart;
 use jiff::tz::TimeZone;
 use std::io;
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::MetadataExt;
 
 /// How much is read at once.
 const BLOCK_BYTES: u64 = 64 << 10;
@@ -101,17 +102,7 @@ impl LineCounter {
 
 impl Segment {
     fn block(&self, start: u64, length: u64) -> io::Result<Vec<u8>> {
-        let length = length.min(BLOCK_BYTES) as usize;
-        let mut block = vec![0; length];
-        let mut read = 0;
-        while read < length {
-            match self.file.read_at(&mut block[read..], start + read as u64)? {
-                0 => break,
-                count => read += count,
-            }
-        }
-        block.truncate(read);
-        Ok(block)
+        sandbox::read_part(&self.file, start, Some(length.min(BLOCK_BYTES)))
     }
 
     /// The first line of a time since then; `length` if all lines are older, 0 if they have no times.

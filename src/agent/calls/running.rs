@@ -19,7 +19,7 @@ use smol::Async;
 use std::collections::VecDeque;
 use std::io;
 use std::os::unix::process::ExitStatusExt;
-use std::process::{Child, ExitStatus};
+use std::process::ExitStatus;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -85,9 +85,9 @@ impl RunningCommand {
                 command.args(words).stdin(input).stdout(output);
                 command.stderr(errors).envs(name.map(|it| ("TERM", it)));
                 // The agent's copies of the command's side go with it: the end shows only when all are closed.
-                let child = rt::unblock(move || command.spawn()).await?;
+                let mut child = rt::unblock(move || command.spawn()).await?;
                 let pid = Pid::from_raw(i32::try_from(child.id()).map_err(io::Error::other)?);
-                let end = async { status(rt::unblock(move || own_end(child)).await) };
+                let end = async { status(rt::unblock(move || child.wait()).await) };
                 Self::carry(pid, streams, asked, end)
             }
             ExecMethod::Container(beside) => {
@@ -362,10 +362,6 @@ impl RunningCommand {
             killpg(self.pid, signal).unwrap_or_default();
         }
     }
-}
-
-fn own_end(mut child: Child) -> io::Result<ExitStatus> {
-    child.wait()
 }
 
 /// The exit status as shells number it.

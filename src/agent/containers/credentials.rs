@@ -1,10 +1,11 @@
 //! The files in which agents find the logins of registries.
 
 use aurora_base::config_file::{self, Json};
+use aurora_base::missing::MissingOk;
 use aurora_registry::{Credentials, Reference};
 use nix::libc;
 use std::fs::{File, OpenOptions};
-use std::io::{self, ErrorKind, Read};
+use std::io::{self, Read};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
@@ -51,10 +52,8 @@ fn open(path: &Path) -> io::Result<File> {
 
 /// Reads a small plain file; none if there is none.
 fn read(opened: io::Result<File>) -> io::Result<Option<String>> {
-    let file = match opened {
-        Ok(file) => file,
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(error),
+    let Some(file) = opened.missing_ok()? else {
+        return Ok(None);
     };
     if !file.metadata()?.is_file() {
         return Err(io::Error::other("it is not a file"));

@@ -10,13 +10,13 @@
 //! A container's name follows from its task. So one that an earlier agent was about to start is found again.
 
 use super::engine::{Engine, EngineError};
-use super::parameters::Request;
+use super::parameters::{Request, append};
 use super::{ContainerConfig, credentials, holds_socket, linkage};
 use crate::cgroup::mount_points;
 use crate::limits::LimitConfig;
 use aurora_base::percent;
 use aurora_base::rng::Rng;
-use aurora_executor::confinement::{self, ProcessLimits};
+use aurora_executor::confinement;
 use aurora_executor::paths;
 use aurora_model::{Container, DockerParameter, VolumeMode};
 use aurora_net::http1::Method;
@@ -108,6 +108,15 @@ impl Docker {
         }
     }
 
+    async fn post(&self, target: &str, body: &Value) -> Result<Value, EngineError> {
+        self.engine.call(Method::Post, target, Some(body)).await
+    }
+
+    async fn inspect(&self, container: &str) -> Result<Value, EngineError> {
+        let target = format!("/containers/{}/json", percent::encode(container));
+        self.engine.call(Method::Get, &target, None).await
+    }
+
     async fn look_at(&self, image: &str) -> Result<Option<Value>, DockerError> {
         let target = format!("/images/{}/json", percent::encode(image));
         match self.engine.call(Method::Get, &target, None).await {
@@ -157,19 +166,13 @@ impl Docker {
         let request = self.request(start, image, parameters, command)?;
         let name = name_of(&start.order.task);
         let create = format!("/containers/create?name={}", percent::encode(&name));
-        let mut made = self
-            .engine
-            .call(Method::Post, &create, Some(&request))
-            .await;
+        let mut made = self.post(&create, &request).await;
         if made.as_ref().is_err_and(EngineError::is_conflict) {
             if self.is_running(&name).await? {
                 return Ok(());
             }
             self.remove(&name).await?;
-            made = self
-                .engine
-                .call(Method::Post, &create, Some(&request))
-                .await;
+            made = self.post(&create, &request).await;
         }
         made?;
         let target = format!("/containers/{}/start", percent::encode(&name));
@@ -179,16 +182,14 @@ impl Docker {
 
     /// Where the engine keeps what the container changes in its image, if it says so.
     pub(crate) async fn layer_of(&self, name: &str) -> Option<PathBuf> {
-        let target = format!("/containers/{}/json", percent::encode(name));
-        let found = self.engine.call(Method::Get, &target, None).await.ok()?;
+        let found = self.inspect(name).await.ok()?;
         let layer = found.pointer("/GraphDriver/Data/UpperDir")?.as_str()?;
         Some(PathBuf::from(layer)).filter(|it| it.is_absolute())
     }
 
     /// Whether the container is there and runs.
     pub(crate) async fn is_running(&self, name: &str) -> Result<bool, EngineError> {
-        let target = format!("/containers/{}/json", percent::encode(name));
-        match self.engine.call(Method::Get, &target, None).await {
+        match self.inspect(name).await {
             Ok(found) => Ok(found.pointer("/State/Running") == Some(&Value::Bool(true))),
             Err(error) if error.is_missing() => Ok(false),
             Err(error) => Err(error),
@@ -202,19 +203,14 @@ impl Docker {
         words: &[String],
         environment: &[String],
     ) -> Result<String, EngineError> {
-        let target = format!("/containers/{}/json", percent::encode(name));
-        let container = self.engine.call(Method::Get, &target, None).await?;
+        let container = self.inspect(name).await?;
         let command = [&[executor_in(&container)], words].concat();
         let request = json!({"Cmd": command, "Env": environment});
         let target = format!("/containers/{}/exec", percent::encode(name));
-        let made = self.engine.call(Method::Post, &target, Some(&request));
-        let made = made.await?;
+        let made = self.post(&target, &request).await?;
         let id = made.get("Id").and_then(Value::as_str).unwrap_or_default();
         let target = format!("/exec/{}/start", percent::encode(id));
-        let alone = json!({"Detach": true});
-        self.engine
-            .call(Method::Post, &target, Some(&alone))
-            .await?;
+        self.post(&target, &json!({"Detach": true})).await?;
         Ok(id.to_owned())
     }
 
@@ -270,14 +266,14 @@ impl Docker {
             mut host,
         } = request;
         if host.contains_key("CapDrop") {
-            add(&mut host, "CapAdd", &CAPABILITIES);
+            append(&mut host, "CapAdd", CAPABILITIES);
         }
         if host.get("Privileged") != Some(&Value::Bool(true)) {
-            add(&mut host, "SecurityOpt", &["no-new-privileges"]);
+            append(&mut host, "SecurityOpt", ["no-new-privileges"]);
         }
         if Path::new(SELINUX).exists() {
             // It would keep the container from the task's directory, which the agent and its pages use too.
-            add(&mut host, "SecurityOpt", &["label=disable"]);
+            append(&mut host, "SecurityOpt", ["label=disable"]);
         }
         let private = PathBuf::from(format!("{PRIVATE_PREFIX}{}", Rng::from_os().uuid()));
         host.insert("Mounts".to_owned(), mounts(start, &private));
@@ -300,8 +296,7 @@ impl Docker {
             let named = |name: &str| format!("{name}={}", place.display());
             environment.extend(["HOME", "MESOS_DIRECTORY", "MESOS_SANDBOX"].map(named));
         }
-        let environment: Vec<&str> = environment.iter().map(String::as_str).collect();
-        add(&mut container, "Env", &environment);
+        append(&mut container, "Env", environment);
         let mut words = start.words.to_vec();
         words.push(format!("--task-dir={directory}"));
         let own = [
@@ -338,13 +333,6 @@ impl Docker {
             }
         }
         Ok(())
-    }
-}
-
-fn add(map: &mut Map<String, Value>, name: &str, texts: &[&str]) {
-    let list = map.entry(name).or_insert_with(|| json!([]));
-    if let Some(list) = list.as_array_mut() {
-        list.extend(texts.iter().map(|text| json!(text)));
     }
 }
 
@@ -438,13 +426,7 @@ fn mounts(start: &StartOptions<'_>, private: &Path) -> Value {
 
 /// The limits that the executor sets itself: an engine may not raise its own.
 fn limits(start: &StartOptions<'_>) -> Option<String> {
-    let limit = |number: u64| (number > 0).then_some(number);
-    let limits = ProcessLimits {
-        open_files: limit(start.limits.open_files),
-        processes_of_user: limit(start.limits.processes_of_user),
-        is_core_dumped: start.limits.is_core_dumped,
-        is_first_to_go: false,
-    };
+    let limits = start.limits.process_limits();
     let variables = confinement::to_environment(&[], &limits);
     let (name, value) = variables
         .into_iter()

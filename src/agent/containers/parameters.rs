@@ -11,10 +11,15 @@ pub(super) struct Request {
     pub(super) host: Map<String, Value>,
 }
 
-fn push(map: &mut Map<String, Value>, name: &str, value: Value) {
+/// Appends to a list member of a request, which is created if it is missing.
+pub(super) fn append(
+    map: &mut Map<String, Value>,
+    name: &str,
+    values: impl IntoIterator<Item: Into<Value>>,
+) {
     let list = map.entry(name).or_insert_with(|| json!([]));
     if let Some(list) = list.as_array_mut() {
-        list.push(value);
+        list.extend(values.into_iter().map(Into::into));
     }
 }
 
@@ -99,14 +104,14 @@ impl Request {
             return Some(());
         }
         if let Some((_, field)) = LISTS.iter().find(|it| it.0 == name) {
-            push(host, field, json!(value));
+            append(host, field, [value]);
             return Some(());
         }
         match name {
             "cpu-shares" => set("CpuShares", json!(value.parse::<i64>().ok()?)),
             "cpus" => set("NanoCpus", json!(cores(value)?)),
-            "device" => push(host, "Devices", device(value)),
-            "env" => push(&mut self.container, "Env", json!(value)),
+            "device" => append(host, "Devices", [device(value)]),
+            "env" => append(&mut self.container, "Env", [value]),
             "hostname" => drop(self.container.insert("Hostname".to_owned(), json!(value))),
             "init" => set("Init", json!(flag()?)),
             "label" => insert_pair(&mut self.container, "Labels", value),
@@ -122,7 +127,7 @@ impl Request {
                 let (path, options) = value.split_once(':').unwrap_or((value, ""));
                 insert_pair(host, "Tmpfs", &format!("{path}={options}"));
             }
-            "ulimit" => push(host, "Ulimits", limit(value)?),
+            "ulimit" => append(host, "Ulimits", [limit(value)?]),
             // The executor changes to this user by itself: see `user_of`.
             "user" => {}
             "workdir" => drop(self.container.insert("WorkingDir".to_owned(), json!(value))),

@@ -14,6 +14,7 @@
 use super::zstd::ZstdReader;
 use super::{credentials, layer};
 use aurora_base::clock;
+use aurora_base::missing::MissingOk;
 use aurora_base::rng::Rng;
 use aurora_base::sync::Mutex;
 use aurora_executor::confined::remove_tree;
@@ -27,7 +28,7 @@ use serde_json::Value;
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, BufRead, BufReader, ErrorKind, Read};
+use std::io::{self, BufRead, BufReader, Read};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -345,11 +346,8 @@ impl ImageStore {
 }
 
 fn read_directory(path: &Path) -> io::Result<Vec<fs::DirEntry>> {
-    match fs::read_dir(path) {
-        Ok(entries) => entries.collect(),
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
-        Err(error) => Err(error),
-    }
+    let entries = fs::read_dir(path).missing_ok()?;
+    entries.into_iter().flatten().collect()
 }
 
 /// The environment that an image's configuration names.

@@ -10,6 +10,7 @@
 
 use super::error::Cause;
 use super::extract::Guard;
+use aurora_base::missing::MissingOk;
 use aurora_base::sync::Mutex;
 use aurora_executor::confined::remove_tree;
 use aurora_protocol::order::Identity;
@@ -18,7 +19,7 @@ use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::{Condvar, MutexGuard, PoisonError};
+use std::sync::{Condvar, PoisonError};
 use std::time::Duration;
 
 /// Interval between checks whether a waiting task still wants its file.
@@ -117,17 +118,13 @@ impl Cache {
         })
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
-    }
-
     /// Looks up a file. Blocks while another task fetches it.
     ///
     /// # Errors
     ///
     /// The guard ends the wait.
     pub(super) fn find(&self, key: &Key, guard: &mut dyn Guard) -> Result<Lookup<'_>, Cause> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         loop {
             state.count += 1;
             let now = state.count;
@@ -189,7 +186,7 @@ impl Cache {
 
     /// Removes all unused files, for a disk that is too full. Returns how many bytes that were.
     pub(crate) fn remove_unused(&self) -> u64 {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let before = state.bytes;
         while state.remove_oldest() {}
         before - state.bytes
@@ -212,11 +209,8 @@ impl State {
             return;
         };
         self.bytes -= entry.bytes;
-        match fs::remove_file(&entry.path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                log::warn!("cannot remove {}: {error}", entry.path.display());
-            }
-            Ok(()) | Err(_) => {}
+        if let Err(error) = fs::remove_file(&entry.path).missing_ok() {
+            log::warn!("cannot remove {}: {error}", entry.path.display());
         }
     }
 
@@ -251,7 +245,7 @@ impl<'a> PendingEntry<'a> {
         let Some(more) = bytes.checked_sub(self.reserved).filter(|more| *more > 0) else {
             return Ok(());
         };
-        let mut state = self.cache.lock();
+        let mut state = self.cache.state.lock();
         // A file that can never fit must not push out others.
         if bytes > self.cache.bytes_max {
             return Err(CacheFull);
@@ -292,7 +286,7 @@ impl<'a> PendingEntry<'a> {
     /// The file cannot be opened again. It is removed.
     pub(super) fn finish(mut self) -> io::Result<Lease<'a>> {
         let cache = self.cache;
-        let mut state = cache.lock();
+        let mut state = cache.state.lock();
         // A file that differs from its announced length is not finished, so all reserved space is used.
         debug_assert_eq!(self.reserved, self.written, "all of the room is used");
         let entry = state.entries.get_mut(&self.key);
@@ -314,7 +308,7 @@ impl<'a> PendingEntry<'a> {
 impl Drop for PendingEntry<'_> {
     fn drop(&mut self) {
         if !self.is_finished {
-            self.cache.lock().remove(&self.key);
+            self.cache.state.lock().remove(&self.key);
             self.cache.changed.notify_all();
         }
     }
@@ -330,7 +324,7 @@ pub(super) struct Lease<'a> {
 
 impl Drop for Lease<'_> {
     fn drop(&mut self) {
-        if let Some(entry) = self.cache.lock().entries.get_mut(&self.key) {
+        if let Some(entry) = self.cache.state.lock().entries.get_mut(&self.key) {
             entry.readers -= 1;
         }
     }

@@ -2,6 +2,7 @@
 
 use aurora_base::clock::{self, Timestamp};
 use aurora_base::durable;
+use aurora_base::missing::MissingOk;
 use aurora_executor::checkpoint::{self, Header, ProcessEvent, Record, Tail, TaskRecord};
 use aurora_executor::confined::{Root, remove_tree};
 use aurora_executor::os::proc;
@@ -181,10 +182,8 @@ impl TaskDirectory {
     pub(crate) fn open_file(&self, name: &str) -> io::Result<Option<File>> {
         // The directory itself is trusted, and may be named by a symlink.
         let root = Root::beneath(&self.path.join("."));
-        match root.and_then(|root| root.open_file(Path::new(name))) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            opened => opened.map(Some),
-        }
+        let opened = root.and_then(|root| root.open_file(Path::new(name)));
+        opened.missing_ok()
     }
 
     /// Reads one of the executor's files; a missing one is empty.
@@ -269,10 +268,8 @@ impl TaskDirectory {
 
     /// Reads the new records, and returns the new states of the task in order.
     pub(super) fn read_history(&self, history: &mut History) -> io::Result<Vec<TaskRecord>> {
-        let file = match File::open(self.path.join(paths::CHECKPOINT)) {
-            Ok(file) => file,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-            Err(error) => return Err(error),
+        let Some(file) = File::open(self.path.join(paths::CHECKPOINT)).missing_ok()? else {
+            return Ok(Vec::new());
         };
         let records = history.tail.poll(&file)?;
         Ok(records
@@ -283,10 +280,8 @@ impl TaskDirectory {
 
     /// Whether an executor holds the lock. Must not be called while one is being started.
     pub(super) fn is_executor_alive(&self) -> io::Result<bool> {
-        let lock = match File::open(self.path.join(paths::LOCK)) {
-            Ok(lock) => lock,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
-            Err(error) => return Err(error),
+        let Some(lock) = File::open(self.path.join(paths::LOCK)).missing_ok()? else {
+            return Ok(false);
         };
         match lock.try_lock() {
             Ok(()) => {

@@ -6,6 +6,7 @@
 use async_channel::{Receiver, Sender};
 use aurora_base::durable;
 use aurora_base::sync::Mutex;
+use aurora_net::rt;
 use nix::sys::statvfs::statvfs;
 use std::fs;
 use std::io;
@@ -54,9 +55,7 @@ impl DiskSpaceMonitor {
     /// Waits until the shortage differs from `told`. Only one caller may wait.
     pub(crate) async fn differs_from(&self, told: &Option<String>) {
         while self.shortage() == *told {
-            if self.0.woken.recv().await.is_err() {
-                std::future::pending::<()>().await;
-            }
+            rt::next(&self.0.woken).await;
         }
     }
 

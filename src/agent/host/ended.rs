@@ -3,10 +3,11 @@
 use aurora_base::clock::Timestamp;
 use aurora_base::durable;
 use aurora_base::frame;
+use aurora_base::missing::MissingOk;
 use aurora_model::TaskId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::fs::{File, OpenOptions};
+use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
@@ -55,7 +56,7 @@ impl EndedLog {
     /// The file cannot be read or written.
     pub(super) fn open(directory: &Path) -> io::Result<Self> {
         let path = directory.join(FILE);
-        let bytes = durable::read(&path)?.unwrap_or_default();
+        let bytes = fs::read(&path).missing_ok()?.unwrap_or_default();
         let mut ids = BTreeMap::new();
         let mut offset = 0;
         while let Ok(Some((payload, next))) = frame::decode(&bytes, offset, RECORD_BYTES_MAX) {

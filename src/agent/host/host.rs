@@ -3,36 +3,28 @@
 use super::config::HostConfig;
 use super::directory::{History, TaskDirectory, to_report};
 use super::disk_space::DiskSpaceMonitor;
-use super::ended::EndedLog;
 use super::error::{HostError, LaunchError, UnknownTask};
 use super::identity::{self, file_error};
-use super::layout::create_directory;
 use super::local_task::LocalTask;
 use super::sandboxes;
-use super::shared::{RetainedSandboxes, Shared, WorkDirState};
+use super::shared::{RetainedSandboxes, Shared};
 use super::watch::Watch;
-use super::{access_check, container, launch, limits};
+use super::{container, launch, limits};
 use async_channel::{Receiver, Sender};
 use aurora_base::clock::{self, Timestamp};
-use aurora_base::durable;
 use aurora_base::sync::Mutex;
 use aurora_executor::checkpoint::TaskRecord;
 use aurora_model::{AgentId, LaunchOrder, TaskId, TaskReport, TaskState};
 use aurora_net::rt::{self, Fiber};
 use std::collections::BTreeMap;
-use std::fs::{self, File, OpenOptions, TryLockError};
+use std::fs;
 use std::io;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 /// Most reports that wait for the session.
 const REPORTS_MAX: usize = 1_024;
-/// Attempts to lock the work directory, and the pause between them: a child that a killed agent was about to start
-/// may hold the lock a moment longer.
-const LOCK_TRIES: u32 = 20;
-const LOCK_PAUSE: Duration = Duration::from_millis(100);
 
 /// Starts, adopts, watches and ends executors. Cheap to clone; all clones are one host.
 #[derive(Clone, Debug)]
@@ -40,20 +32,6 @@ pub struct TaskHost {
     pub(super) shared: Arc<Shared>,
     /// Not in `shared`, which the fibers hold: they must end with the last clone of the host.
     fibers: Arc<Mutex<BTreeMap<TaskId, Fiber<()>>>>,
-}
-
-fn open_lock(path: &Path) -> Result<File, HostError> {
-    let mut options = OpenOptions::new();
-    options.read(true).write(true).create(true).truncate(false);
-    let file = options.mode(0o600).open(path).map_err(file_error(path))?;
-    for _ in 0..LOCK_TRIES {
-        match file.try_lock() {
-            Ok(()) => return Ok(file),
-            Err(TryLockError::WouldBlock) => std::thread::sleep(LOCK_PAUSE),
-            Err(TryLockError::Error(error)) => return Err(file_error(path)(error)),
-        }
-    }
-    Err(HostError::InUse(path.to_owned()))
 }
 
 impl TaskHost {
@@ -66,30 +44,9 @@ impl TaskHost {
     ///
     /// A work directory that cannot be used, or is used by another agent.
     pub fn open(config: HostConfig) -> Result<(Self, Receiver<TaskReport>), HostError> {
-        create_directory(&config.work_dir, 0o755)?;
-        let work_dir = fs::canonicalize(&config.work_dir).map_err(file_error(&config.work_dir))?;
-        let lock = open_lock(&work_dir.join("lock"))?;
-        let tasks_dir = work_dir.join("tasks");
-        create_directory(&tasks_dir, 0o711)?;
-        durable::sync_directory(&work_dir).map_err(file_error(&work_dir))?;
-        let opened = WorkDirState {
-            agent_id: identity::open_agent_id(&work_dir)?,
-            ended: EndedLog::open(&work_dir).map_err(file_error(&work_dir))?,
-            term: identity::read_fence(&work_dir)?,
-            config: HostConfig { work_dir, ..config },
-            tasks_dir,
-            lock,
-        };
-        let is_root = nix::unistd::Uid::effective().is_root();
-        if !is_root {
-            log::info!("the agent is not root: all tasks run as its own user, whatever their role");
-        }
-        for warning in access_check::warnings(&opened.tasks_dir, is_root) {
-            log::warn!("{warning}");
-        }
         let (sender, reports) = async_channel::bounded(REPORTS_MAX);
         let (sweep, swept) = async_channel::bounded(1);
-        let shared = Arc::new(Shared::new(opened, sender, sweep));
+        let shared = Arc::new(Shared::open(config, sender, sweep)?);
         let fibers = Arc::new(Mutex::new(BTreeMap::new()));
         let host = Self { shared, fibers };
         host.shared.room.look(&host.shared.config.work_dir);
@@ -278,13 +235,9 @@ impl TaskHost {
             drop(done.send(taken).await);
         })
         .detach();
-        match result.recv().await {
-            Ok(taken) => taken.map_err(|source| LaunchError::Storage { task, source }),
-            Err(_) => Err(LaunchError::Storage {
-                task,
-                source: io::Error::from(io::ErrorKind::Interrupted),
-            }),
-        }
+        let interrupted = || Err(io::ErrorKind::Interrupted.into());
+        let taken = result.recv().await.unwrap_or_else(|_| interrupted());
+        taken.map_err(|source| LaunchError::Storage { task, source })
     }
 
     async fn take(

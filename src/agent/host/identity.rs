@@ -3,9 +3,11 @@
 use super::error::HostError;
 use aurora_base::durable;
 use aurora_base::frame;
+use aurora_base::missing::MissingOk;
 use aurora_base::rng::Rng;
 use aurora_model::AgentId;
 use serde::{Deserialize, Serialize};
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -29,7 +31,7 @@ pub(super) fn file_error(path: &Path) -> impl Fn(io::Error) -> HostError + '_ {
 /// Reads the agent's id. Creates it the first time.
 pub(super) fn open_agent_id(work_dir: &Path) -> Result<AgentId, HostError> {
     let path = work_dir.join(AGENT_ID);
-    if let Some(bytes) = durable::read(&path).map_err(file_error(&path))? {
+    if let Some(bytes) = fs::read(&path).missing_ok().map_err(file_error(&path))? {
         let text = String::from_utf8(bytes).unwrap_or_default();
         let text = text.trim();
         if text.is_empty() || text.len() > 255 || text.contains(char::is_whitespace) {
@@ -47,7 +49,7 @@ pub(super) fn open_agent_id(work_dir: &Path) -> Result<AgentId, HostError> {
 /// The highest term that was stored; zero if none was.
 pub(super) fn read_fence(work_dir: &Path) -> Result<u64, HostError> {
     let path = work_dir.join(FENCE);
-    let Some(bytes) = durable::read(&path).map_err(file_error(&path))? else {
+    let Some(bytes) = fs::read(&path).missing_ok().map_err(file_error(&path))? else {
         return Ok(0);
     };
     let decoded = match frame::decode(&bytes, 0, FENCE_BYTES_MAX) {

@@ -1,25 +1,35 @@
 //! The state that all parts of a host share: the table of tasks, and the channels for changes.
 
+use super::access_check;
 use super::config::HostConfig;
 use super::directory::TaskDirectory;
 use super::disk_space::DiskSpaceMonitor;
 use super::ended::EndedLog;
-use super::layout::Layout;
+use super::error::HostError;
+use super::identity::{self, file_error};
+use super::layout::{Layout, create_directory};
 use crate::containers::{Docker, ImageStore};
 use crate::fetch::Cache;
 use crate::limits::Limiter;
 use async_channel::{Receiver, Sender};
 use aurora_base::clock::{Instant, Timestamp};
+use aurora_base::durable;
 use aurora_base::sync::Mutex;
 use aurora_model::{AgentId, TaskId, TaskReport, TaskState};
 use smol::lock::Semaphore;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
-use std::path::PathBuf;
+use std::fs::{self, File, OpenOptions, TryLockError};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Tasks that may fetch at the same time; far fewer than there are threads for blocking work.
 const FETCHES_MAX: usize = 128;
+/// Attempts to lock the work directory, and the pause between them: a child that a killed agent was about to start
+/// may hold the lock a moment longer.
+const LOCK_TRIES: u32 = 20;
+const LOCK_PAUSE: Duration = Duration::from_millis(100);
 
 /// Directories of ended tasks, with the time of their end.
 pub(super) type RetainedSandboxes = BTreeSet<(Timestamp, PathBuf)>;
@@ -68,14 +78,18 @@ pub(super) struct Shared {
     _lock: File,
 }
 
-/// What a work directory holds besides tasks, and the settings.
-pub(super) struct WorkDirState {
-    pub(super) config: HostConfig,
-    pub(super) agent_id: AgentId,
-    pub(super) tasks_dir: PathBuf,
-    pub(super) ended: EndedLog,
-    pub(super) term: u64,
-    pub(super) lock: File,
+fn open_lock(path: &Path) -> Result<File, HostError> {
+    let mut options = OpenOptions::new();
+    options.read(true).write(true).create(true).truncate(false);
+    let file = options.mode(0o600).open(path).map_err(file_error(path))?;
+    for _ in 0..LOCK_TRIES {
+        match file.try_lock() {
+            Ok(()) => return Ok(file),
+            Err(TryLockError::WouldBlock) => std::thread::sleep(LOCK_PAUSE),
+            Err(TryLockError::Error(error)) => return Err(file_error(path)(error)),
+        }
+    }
+    Err(HostError::InUse(path.to_owned()))
 }
 
 /// Opens the cache of fetched files. Without it everything works, only slower.
@@ -99,31 +113,48 @@ fn open_cache(config: &HostConfig, agent: &AgentId) -> Option<Arc<Cache>> {
 }
 
 impl Shared {
-    pub(super) fn new(
-        opened: WorkDirState,
+    /// Locks the work directory and reads what it holds besides tasks.
+    pub(super) fn open(
+        config: HostConfig,
         reports: Sender<TaskReport>,
         sweep: Sender<()>,
-    ) -> Self {
-        let limiter = Limiter::open(opened.config.limits.clone(), opened.agent_id.as_str());
-        Self {
-            layout: Layout::open(&opened.config.work_dir, &opened.agent_id),
-            room: DiskSpaceMonitor::default(),
-            limiter,
-            fetches: Arc::new(Semaphore::new(FETCHES_MAX)),
-            cache: open_cache(&opened.config, &opened.agent_id),
-            docker: Docker::new(&opened.config.containers),
-            images: ImageStore::new(&opened.config.containers, &opened.config.work_dir),
-            config: opened.config,
-            agent_id: opened.agent_id,
-            tasks_dir: opened.tasks_dir,
-            tasks: Mutex::new(BTreeMap::new()),
-            ended: Mutex::new(opened.ended),
-            term: Mutex::new(opened.term),
-            reports,
-            forgotten: Mutex::new(RetainedSandboxes::new()),
-            sweep,
-            _lock: opened.lock,
+    ) -> Result<Self, HostError> {
+        create_directory(&config.work_dir, 0o755)?;
+        let work_dir = fs::canonicalize(&config.work_dir).map_err(file_error(&config.work_dir))?;
+        let lock = open_lock(&work_dir.join("lock"))?;
+        let tasks_dir = work_dir.join("tasks");
+        create_directory(&tasks_dir, 0o711)?;
+        durable::sync_directory(&work_dir).map_err(file_error(&work_dir))?;
+        let agent_id = identity::open_agent_id(&work_dir)?;
+        let ended = EndedLog::open(&work_dir).map_err(file_error(&work_dir))?;
+        let term = identity::read_fence(&work_dir)?;
+        let is_root = nix::unistd::Uid::effective().is_root();
+        if !is_root {
+            log::info!("the agent is not root: all tasks run as its own user, whatever their role");
         }
+        for warning in access_check::warnings(&tasks_dir, is_root) {
+            log::warn!("{warning}");
+        }
+        let config = HostConfig { work_dir, ..config };
+        Ok(Self {
+            limiter: Limiter::open(config.limits.clone(), agent_id.as_str()),
+            layout: Layout::open(&config.work_dir, &agent_id),
+            room: DiskSpaceMonitor::default(),
+            fetches: Arc::new(Semaphore::new(FETCHES_MAX)),
+            cache: open_cache(&config, &agent_id),
+            docker: Docker::new(&config.containers),
+            images: ImageStore::new(&config.containers, &config.work_dir),
+            config,
+            agent_id,
+            tasks_dir,
+            tasks: Mutex::default(),
+            ended: Mutex::new(ended),
+            term: Mutex::new(term),
+            reports,
+            forgotten: Mutex::default(),
+            sweep,
+            _lock: lock,
+        })
     }
 
     /// Adds a task to the table. Returns the channel that wakes its fiber, or `None` if the task is already there.

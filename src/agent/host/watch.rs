@@ -57,8 +57,8 @@ enum Event {
 
 /// Why an executor has not started.
 enum StartError {
-    /// It never will.
-    Final(String),
+    /// It never will: the task ends in this state.
+    Final(TaskState, String),
     /// It may the next time.
     Trouble(io::Error),
 }
@@ -106,38 +106,14 @@ impl Watch {
                         rt::sleep(LOOK_AGAIN).await;
                         continue;
                     }
-                    match prepare(&self.task).await {
-                        Ok(Prepared::Ready(order)) => {
-                            starts += 1;
-                            match self.start(&order).await {
-                                Ok(()) => {}
-                                Err(StartError::Final(message)) => {
-                                    if self.end_unstarted(TaskState::Failed, &message).await {
-                                        return;
-                                    }
-                                }
-                                Err(StartError::Trouble(error)) => {
-                                    let id = &self.task.id;
-                                    log::warn!("task {id}: cannot start executor: {error}");
-                                    trouble = error.to_string();
-                                    self.task.wait_or_woken(TRY_AGAIN).await;
-                                }
-                            }
-                        }
-                        Ok(Prepared::Killed) => {}
-                        Ok(Prepared::Lost(message)) => {
-                            if self.end_unstarted(TaskState::Lost, &message).await {
+                    match self.try_start(&mut starts).await {
+                        Ok(()) => {}
+                        Err(StartError::Final(state, message)) => {
+                            if self.end_unstarted(state, &message).await {
                                 return;
                             }
                         }
-                        Ok(Prepared::Failed(message)) => {
-                            if self.end_unstarted(TaskState::Failed, &message).await {
-                                return;
-                            }
-                        }
-                        Err(error) => {
-                            starts += 1;
-                            log::warn!("task {}: cannot prepare: {error}", self.task.id);
+                        Err(StartError::Trouble(error)) => {
                             trouble = error.to_string();
                             self.task.wait_or_woken(TRY_AGAIN).await;
                         }
@@ -155,6 +131,22 @@ impl Watch {
         }
     }
 
+    /// Prepares the task and starts its executor. Counts the attempt in `starts`.
+    async fn try_start(&mut self, starts: &mut u32) -> Result<(), StartError> {
+        let (stage, result) = match prepare(&self.task).await {
+            Ok(Prepared::Ready(order)) => ("start executor", self.start(&order).await),
+            Ok(Prepared::Killed) => return Ok(()),
+            Ok(Prepared::Lost(why)) => return Err(StartError::Final(TaskState::Lost, why)),
+            Ok(Prepared::Failed(why)) => return Err(StartError::Final(TaskState::Failed, why)),
+            Err(error) => ("prepare", Err(error.into())),
+        };
+        *starts += 1;
+        if let Err(StartError::Trouble(error)) = &result {
+            log::warn!("task {}: cannot {stage}: {error}", self.task.id);
+        }
+        result
+    }
+
     /// Follows a living executor, then sleeps for `pause`: it is about to release its lock, or about to listen. Returns
     /// the next pause.
     async fn follow_and_pause(&mut self, pause: Duration) -> Duration {
@@ -168,12 +160,14 @@ impl Watch {
         Backoff::new(LOOK_SOON, LOOK_AGAIN).double(pause)
     }
 
+    async fn publish(&self, record: &TaskRecord) {
+        let report = to_report(&self.task.id, record);
+        self.task.shared.publish(report).await;
+    }
+
     async fn look(&mut self) -> io::Result<ExecutorState> {
         if let Some(verdict) = self.task.directory.read_verdict()? {
-            self.task
-                .shared
-                .publish(to_report(&self.task.id, &verdict))
-                .await;
+            self.publish(&verdict).await;
             return Ok(ExecutorState::Ended);
         }
         // ORDER: the lock first. An executor that ends in between has written everything before it releases the
@@ -196,7 +190,7 @@ impl Watch {
             let started = container::start(&mut self.task, order, &words).await;
             return started.map_err(|error| match error {
                 DockerError::Away(why) => StartError::Trouble(io::Error::other(why)),
-                DockerError::Bad(why) => StartError::Final(why),
+                DockerError::Bad(why) => StartError::Final(TaskState::Failed, why),
             });
         }
         if let Some(wrapper) = &order.wrapper {
@@ -247,10 +241,8 @@ impl Watch {
             let mut buffer = [0; 64];
             let read = async { Event::Read(stream.read(&mut buffer).await) };
             let woken = async {
-                match self.task.woken.recv().await {
-                    Ok(()) => Event::Woken,
-                    Err(_) => std::future::pending().await,
-                }
+                rt::next(&self.task.woken).await;
+                Event::Woken
             };
             let timer = async {
                 rt::sleep_until(late).await;
@@ -362,10 +354,7 @@ impl Watch {
                         self.task.id
                     );
                 }
-                self.task
-                    .shared
-                    .publish(to_report(&self.task.id, &record))
-                    .await;
+                self.publish(&record).await;
                 true
             }
             Ok(None) => false,
@@ -382,13 +371,7 @@ impl Watch {
         loop {
             let last: Option<&TaskRecord> = self.task.history.last.as_ref();
             match self.task.directory.store_verdict(last, state, message) {
-                Ok(record) => {
-                    return self
-                        .task
-                        .shared
-                        .publish(to_report(&self.task.id, &record))
-                        .await;
-                }
+                Ok(record) => return self.publish(&record).await,
                 Err(error) => {
                     log::warn!("task {}: cannot store its end: {error}", self.task.id);
                     rt::sleep(TRY_AGAIN * 4).await;

@@ -5,9 +5,10 @@
 //! sandbox in it. The executor takes the lock itself, whoever starts it, so nothing else depends on the wrapper.
 
 use super::local_task::LocalTask;
-use super::starter::{inherited, with_program};
+use super::starter::{starter, with_program};
 use crate::os::OrphanProcesses;
 use aurora_base::clock;
+use aurora_base::missing::MissingOk;
 use aurora_executor::paths;
 use aurora_net::rt;
 use aurora_protocol::order::Order;
@@ -20,7 +21,7 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt, symlink};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command};
 use std::time::Duration;
 
 /// Time for a wrapper to start the executor, as upstream's has.
@@ -101,24 +102,17 @@ fn command(task: &LocalTask, wrapper: &Path, words: Vec<String>) -> io::Result<C
     let path = task.directory.path();
     let place = path.join(paths::WRAPPER);
     let name = wrapper.file_name().unwrap_or_default();
-    let journal = task.directory.open_journal()?;
-    let mut command = Command::new(place.join(name));
+    let mut command = starter(&place.join(name), &task.directory, words)?;
     command
-        .args(words)
-        .arg(format!("--task-dir={}", path.display()))
         .current_dir(&place)
-        .env_clear()
         .env(paths::TASK_DIR_VARIABLE, path)
         // Also identifies its processes: see `kill`.
         .env("HOME", &place)
         .env("MESOS_DIRECTORY", &place)
         .env("MESOS_EXECUTOR_ID", format!("thermos-{}", task.id))
         .env("MESOS_SANDBOX", &place)
-        .stdin(Stdio::null())
-        .stdout(journal.try_clone()?)
-        .stderr(journal)
+        .stdout(task.directory.open_journal()?)
         .process_group(0);
-    command.envs(inherited());
     Ok(command)
 }
 
@@ -134,10 +128,8 @@ pub(super) fn kill(place: &Path) -> io::Result<usize> {
 
 /// Copies the wrapper and its files into `place`. The error is the message for the task.
 pub(super) fn stage(place: &Path, order: &Order) -> Result<(), String> {
-    let made = match fs::remove_dir_all(place) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        Ok(()) | Err(_) => DirBuilder::new().mode(0o755).create(place),
-    };
+    let removed = fs::remove_dir_all(place).missing_ok();
+    let made = removed.and_then(|_| DirBuilder::new().mode(0o755).create(place));
     let made =
         made.and_then(|()| symlink(Path::new("..").join(paths::SANDBOX), place.join("sandbox")));
     made.map_err(|error| format!("Failed to prepare the executor's directory: {error}"))?;

@@ -1,5 +1,6 @@
 //! Settings of the limits on tasks.
 
+use aurora_executor::confinement::ProcessLimits;
 use aurora_executor::supervise::limits::MB;
 use std::time::Duration;
 
@@ -24,6 +25,19 @@ pub struct LimitConfig {
     pub disk_interval: Duration,
     /// Interval between checks of the memory of tasks.
     pub memory_interval: Duration,
+}
+
+impl LimitConfig {
+    /// The limits of each process of a task.
+    pub(crate) fn process_limits(&self) -> ProcessLimits {
+        let limit = |number: u64| (number > 0).then_some(number);
+        ProcessLimits {
+            open_files: limit(self.open_files),
+            processes_of_user: limit(self.processes_of_user),
+            is_core_dumped: self.is_core_dumped,
+            is_first_to_go: false,
+        }
+    }
 }
 
 impl Default for LimitConfig {

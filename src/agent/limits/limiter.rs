@@ -2,12 +2,10 @@
 
 use super::config::LimitConfig;
 use super::confinement::Confinement;
-use super::oom::OomCounter;
 use super::{disk, memory};
 use crate::cgroup::{CgroupLimits, Cgroups, TaskGroup};
 use aurora_base::sync::Mutex;
-use aurora_executor::confinement::ProcessLimits;
-use aurora_executor::memory::MemoryGroup;
+use aurora_executor::memory::{MemoryGroup, OomCounter};
 use aurora_executor::os::proc;
 use aurora_executor::paths;
 use aurora_executor::supervise::limits::{Exceeded, MB, MemoryCounters, check_disk, check_memory};
@@ -17,7 +15,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Rounds of SIGKILL, which take about a minute and a half; a process that survives them hangs in the kernel.
@@ -164,11 +162,6 @@ impl Limiter {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<TaskId, LimitedTask>> {
-        // A poisoned lock is only left by a fiber that panicked, and that ends the program.
-        self.tasks.lock()
-    }
-
     /// Adds a new task.
     pub(crate) fn begin(&self, task: &TaskId, order: &Order, sandbox: &Path) {
         let ram_mb = u64::try_from(order.ram_mb).unwrap_or(0);
@@ -189,20 +182,20 @@ impl Limiter {
             machine_kills: 0,
             executor: None,
         };
-        self.lock().insert(task.clone(), limited);
+        self.tasks.lock().insert(task.clone(), limited);
     }
 
     /// Adds a task that an earlier agent has started.
     pub(crate) fn resume(&self, task: &TaskId, order: &Order, sandbox: &Path) {
         self.begin(task, order, sandbox);
-        if let Some(limited) = self.lock().get_mut(task) {
+        if let Some(limited) = self.tasks.lock().get_mut(task) {
             limited.resume();
         }
     }
 
     /// Notes the executor of a task.
     pub(crate) fn note_executor(&self, task: &TaskId, pid: i32, start_ticks: u64) {
-        if let Some(limited) = self.lock().get_mut(task) {
+        if let Some(limited) = self.tasks.lock().get_mut(task) {
             limited.executor = Some((pid, start_ticks));
         }
     }
@@ -213,12 +206,12 @@ impl Limiter {
     ///
     /// The group cannot be created with its limits.
     pub(crate) fn confine(&self, task: &TaskId) -> io::Result<Confinement> {
-        let limited = self.lock().get(task).cloned();
+        let limited = self.tasks.lock().get(task).cloned();
         let mut confinement = Confinement {
             cgroup_files: Vec::new(),
             spawn_cgroup: None,
             memory: None,
-            limits: self.process_limits(),
+            limits: self.config.process_limits(),
         };
         let Some(limited) = limited else {
             return Ok(confinement);
@@ -245,30 +238,20 @@ impl Limiter {
 
     /// Returns the confinement for one more process of a task that runs.
     pub(crate) fn join(&self, task: &TaskId) -> Confinement {
-        let group = self.lock().get(task).and_then(|it| it.group.clone());
+        let group = self.tasks.lock().get(task).and_then(|it| it.group.clone());
         let group = group.filter(TaskGroup::exists);
         Confinement {
             cgroup_files: group.map(|it| it.cgroup_files()).unwrap_or_default(),
             spawn_cgroup: None,
             memory: None,
-            limits: self.process_limits(),
-        }
-    }
-
-    fn process_limits(&self) -> ProcessLimits {
-        let limit = |number: u64| (number > 0).then_some(number);
-        ProcessLimits {
-            open_files: limit(self.config.open_files),
-            processes_of_user: limit(self.config.processes_of_user),
-            is_core_dumped: self.config.is_core_dumped,
-            is_first_to_go: false,
+            limits: self.config.process_limits(),
         }
     }
 
     /// Starts to count shortages. Must be called before anything runs in the group.
     fn listen(&self, task: &TaskId, group: &TaskGroup) {
         let shortages = group.memory().and_then(|it| OomCounter::listen(it).ok());
-        if let Some(limited) = self.lock().get_mut(task)
+        if let Some(limited) = self.tasks.lock().get_mut(task)
             && limited.shortages.is_none()
         {
             limited.shortages = shortages.map(Arc::new);
@@ -276,13 +259,13 @@ impl Limiter {
     }
 
     fn counters(&self, task: &TaskId) -> Option<MemoryCounters> {
-        let limited = self.lock().get(task).cloned()?;
+        let limited = self.tasks.lock().get(task).cloned()?;
         limited.counters()
     }
 
     /// The memory limit, if a process of the task was killed for it.
     pub(crate) fn memory_exceeded(&self, task: &TaskId) -> Option<Exceeded> {
-        let limited = self.lock().get(task).cloned()?;
+        let limited = self.tasks.lock().get(task).cloned()?;
         limited.memory_exceeded()
     }
 
@@ -294,7 +277,7 @@ impl Limiter {
     /// Kills all processes in the group of a task and removes the group. With `may_leave`, the executor gets a
     /// moment to end by itself first. Blocks.
     pub(crate) fn empty(&self, task: &TaskId, may_leave: bool) {
-        let group = self.lock().get(task).and_then(|it| it.group.clone());
+        let group = self.tasks.lock().get(task).and_then(|it| it.group.clone());
         let Some(group) = group.filter(TaskGroup::exists) else {
             return;
         };
@@ -316,7 +299,7 @@ impl Limiter {
 
     /// Removes a task that has ended.
     pub(crate) fn end(&self, task: &TaskId) {
-        self.lock().remove(task);
+        self.tasks.lock().remove(task);
     }
 
     /// All control groups without a task.
@@ -324,7 +307,7 @@ impl Limiter {
         let Some(groups) = &self.groups else {
             return Vec::new();
         };
-        let tasks = self.lock();
+        let tasks = self.tasks.lock();
         let known = |group: &TaskGroup| {
             let mut all = tasks.values().filter_map(|it| it.group.as_ref());
             all.any(|it| it.name() == group.name())
@@ -335,7 +318,7 @@ impl Limiter {
 
     /// All tasks with their limits.
     pub(crate) fn tasks(&self) -> BTreeMap<TaskId, LimitedTask> {
-        self.lock().clone()
+        self.tasks.lock().clone()
     }
 
     /// Notes that all kills so far were due to a shortage of the whole machine.
@@ -344,7 +327,7 @@ impl Limiter {
         let kills = counters.map_or(0, |it| it.kills);
         if kills > limited.machine_kills {
             limited.note_machine_kills(kills);
-            if let Some(limited) = self.lock().get_mut(task) {
+            if let Some(limited) = self.tasks.lock().get_mut(task) {
                 limited.machine_kills = kills;
             }
         }
@@ -410,7 +393,8 @@ fn sample(tasks: &[((i32, u64), &TaskId, u64)]) -> Vec<(TaskId, Exceeded)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use aurora_testkit::temp_dir;
+    use aurora_testkit::{skip, temp_dir};
+    use std::process::{Command, Stdio};
 
     #[test]
     fn the_next_agent_does_not_take_an_old_shortage_of_the_machine_for_the_tasks_own() {
@@ -443,7 +427,7 @@ mod tests {
         let resume = || {
             let mut limited = open();
             limited.resume();
-            limiter.lock().insert(task.clone(), limited);
+            limiter.tasks.lock().insert(task.clone(), limited);
             limiter.check_memory().len()
         };
         write("memory.oom_control", "oom_kill 0\n");
@@ -456,5 +440,52 @@ mod tests {
         // While no agent was there, all that is known is how full it was.
         write("memory.oom_control", "oom_kill 3\n");
         assert_eq!(resume(), 1);
+    }
+
+    #[test]
+    fn page_cache_at_the_limit_is_no_shortage_and_a_hog_is() {
+        let id = aurora_base::rng::Rng::from_os().next_u64();
+        let groups = match Cgroups::open("aurora-test", &format!("{id:x}")) {
+            Ok(groups) => groups,
+            Err(why) => return skip(why),
+        };
+        let group = groups.task("hog");
+        let limits = CgroupLimits {
+            cpus_milli: 1_000,
+            is_revocable: false,
+            is_cpu_capped: false,
+            memory: 24 * MB,
+            pids: 0,
+        };
+        group.create(&limits).unwrap();
+        let memory = group.memory().unwrap().to_owned();
+        let Ok(shortages) = OomCounter::listen(&memory) else {
+            // cgroup v2 needs no listener: it has a counter.
+            assert!(memory.join("memory.events").exists());
+            group.remove().unwrap();
+            return groups.remove_if_empty();
+        };
+        let temp = temp_dir("cache");
+        let file = temp.path().join("file");
+        let run = |script: &str| {
+            let enter = format!("echo $$ > {}/cgroup.procs && {script}", memory.display());
+            let mut command = Command::new("sh");
+            command.args(["-c", &enter]).stderr(Stdio::null());
+            command.status().unwrap()
+        };
+        let write = format!(
+            "dd if=/dev/zero of={} bs=1M count=64 conv=fsync",
+            file.display()
+        );
+        assert!(run(&write).success());
+        fs::remove_file(&file).unwrap();
+        let peak = fs::read_to_string(memory.join("memory.max_usage_in_bytes")).unwrap();
+        assert!(peak.trim().parse::<u64>().unwrap() > 23 * MB, "{peak}");
+        assert_eq!(shortages.count(), 0);
+        // What `tail` looks for the end of a line in, it holds.
+        assert!(!run("exec tail /dev/zero").success());
+        assert!(shortages.count() > 0);
+        group.kill(100).unwrap();
+        groups.remove_if_empty();
     }
 }

@@ -9,7 +9,6 @@ mod confinement;
 mod disk;
 mod limiter;
 mod memory;
-mod oom;
 
 pub use config::LimitConfig;
 pub(crate) use disk::usage as disk_usage;

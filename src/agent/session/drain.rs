@@ -1,7 +1,9 @@
 //! Draining: an operator stops new tasks from coming to this machine. The choice is stored in the work directory.
 
 use async_channel::{Receiver, Sender};
+use aurora_base::missing::MissingOk;
 use aurora_base::sync::Mutex;
+use aurora_net::rt;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -77,19 +79,14 @@ impl Drain {
         match file.as_ref() {
             None => Ok(()),
             Some(file) if on => fs::write(file, ""),
-            Some(file) => match fs::remove_file(file) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-                Ok(()) | Err(_) => Ok(()),
-            },
+            Some(file) => fs::remove_file(file).missing_ok().map(drop),
         }
     }
 
     /// Waits until the state differs from `told`.
     pub(super) async fn differs_from(&self, told: bool) {
         while self.is_on() == told {
-            if self.0.woken.recv().await.is_err() {
-                std::future::pending::<()>().await;
-            }
+            rt::next(&self.0.woken).await;
         }
     }
 }
@@ -98,7 +95,6 @@ impl Drain {
 mod tests {
     use super::*;
 
-    use aurora_net::rt;
     use aurora_testkit::temp_dir;
 
     #[test]
