@@ -167,9 +167,7 @@ fn jobs_run_end_and_are_killed_under_a_mesos_agent() {
     let exit_status = |task: &ScheduledTask| task.task_events.last().unwrap().exit_status;
     assert_eq!(exit_status(bad), Some(3));
     // No message implies this status, so it came in the label.
-    let finished = tasks
-        .iter()
-        .find(|task| job::status_of(task) == S::Finished);
+    let finished = tasks.iter().find(|task| status_of(task) == S::Finished);
     assert_eq!(exit_status(finished.unwrap()), Some(0));
 
     ask(&world, &kill("web"));
