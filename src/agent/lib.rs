@@ -1,8 +1,8 @@
 //! The agent: offers one host to the scheduler and runs tasks on it.
 //!
-//! [`session`] is the connection to the leader. [`host`] starts, adopts and stops executors, and keeps its durable state
-//! in the work directory. `fetch` and [`containers`] prepare a task, [`cgroup`] and [`limits`] enforce its resources,
-//! and `calls` serves logs, exec and cp. Only `os` has unsafe code.
+//! [`session`] is the connection to the leader. [`host`] starts, adopts and stops executors, and keeps its durable
+//! state in the work directory. `fetch` and [`containers`] prepare a task, [`cgroup`] and [`limits`] enforce its
+//! resources, and `calls` serves logs, exec and cp. Only `os` has unsafe code.
 
 mod calls;
 pub mod cgroup;
