@@ -6,6 +6,7 @@ use super::{Effect, Engine};
 use crate::command::SubmitError;
 use aurora_model::{LaunchOrder, ScheduleStatus, ScheduledTask, TaskId};
 use aurora_protocol::driver::DriverCommand;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 impl Engine {
@@ -98,5 +99,8 @@ fn order(task: &ScheduledTask, context: &StepContext) -> LaunchOrder {
         container: config.container.clone(),
         setup: options.executor.clone(),
         uris: config.fetcher_uris.iter().cloned().collect(),
+        runtime: config.runtime.clone(),
+        secret_values: BTreeMap::new(),
+        existing_data: BTreeSet::new(),
     }
 }

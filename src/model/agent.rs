@@ -11,6 +11,8 @@ pub enum Capability {
     Docker = 0,
     /// Runs images and mounts volumes without an engine.
     Images = 1,
+    /// Implements [`RuntimeConfig`](crate::RuntimeConfig).
+    Runtime = 2,
 }
 
 impl Capability {
@@ -22,6 +24,9 @@ impl Capability {
             }
             Self::Images => {
                 "Agent cannot run images or mount volumes: run the agent as root or upgrade it"
+            }
+            Self::Runtime => {
+                "Agent does not support env, files, data, expose, stop_signal or timeout_secs: upgrade it"
             }
         }
     }
@@ -36,6 +41,17 @@ impl Capabilities {
     pub const CONTAINERS: Self =
         Self(1 << Capability::Docker as u8 | 1 << Capability::Images as u8);
 
+    /// This set and one more capability.
+    #[must_use]
+    pub const fn with(self, capability: Capability) -> Self {
+        Self(self.0 | 1 << capability as u8)
+    }
+
+    /// Whether the set has this capability.
+    pub const fn has(self, capability: Capability) -> bool {
+        self.0 & 1 << capability as u8 != 0
+    }
+
     /// The first capability that a task needs and this set lacks.
     pub fn lacking(self, config: &TaskConfig) -> Option<Capability> {
         let container = &config.container;
@@ -45,16 +61,16 @@ impl Capabilities {
                 Capability::Images,
                 !container.is_docker() && !container.is_plain(),
             ),
+            (Capability::Runtime, !config.runtime.is_empty()),
         ];
-        let is_lacking =
-            |(it, is_needed): &(Capability, bool)| *is_needed && self.0 & 1 << *it as u8 == 0;
+        let is_lacking = |(it, is_needed): &(Capability, bool)| *is_needed && !self.has(*it);
         needs.into_iter().find(is_lacking).map(|(it, _)| it)
     }
 }
 
 impl FromIterator<Capability> for Capabilities {
     fn from_iter<I: IntoIterator<Item = Capability>>(all: I) -> Self {
-        Self(all.into_iter().fold(0, |bits, it| bits | 1 << it as u8))
+        all.into_iter().fold(Self::default(), Self::with)
     }
 }
 

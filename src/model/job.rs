@@ -103,11 +103,14 @@ pub struct JobConfiguration {
     pub task: Arc<TaskConfig>,
     /// How many instances.
     pub instance_count: u32,
+    /// The time zone of the schedule, instead of the cluster's.
+    pub cron_timezone: Option<String>,
 }
 
 tagged_struct! {
     JobConfiguration {
         0 key, 1 owner, 2 cron_schedule, 3 cron_collision_policy, 4 task, 5 instance_count,
+        6 cron_timezone since 3,
     }
 }
 tagged_enum!(CronCollisionPolicy { 0 KillExisting, 1 CancelNew, 2 RunOverlap });

@@ -4,9 +4,11 @@ use super::container::{Container, Volume};
 use super::event::Exit;
 use super::job::JobKey;
 use super::resources::{NamedPorts, Resources};
+use super::runtime::{RuntimeConfig, SecretValue};
 use super::task::{FetcherUri, InstanceId, TaskId};
 use aurora_base::clock::Timestamp;
 use aurora_base::{tagged_enum, tagged_struct};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// An order to run a task, with all that the agent needs for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,6 +39,12 @@ pub struct LaunchOrder {
     pub is_revocable: bool,
     /// The cluster's feature level. The agent stores nothing about the task that a rollback could not read.
     pub feature_level: u32,
+    /// Its environment, files, data directories and exposed ports.
+    pub runtime: RuntimeConfig,
+    /// The values of `runtime.secrets`, by variable. They are added just before the order is sent, and never stored.
+    pub secret_values: BTreeMap<String, SecretValue>,
+    /// The data directories that an earlier task created. The agent must not create them again.
+    pub existing_data: BTreeSet<String>,
 }
 
 /// The way to start executors, the same for all tasks of a cluster. The default is the agent's own
@@ -93,14 +101,17 @@ pub struct TaskReport {
     pub at: Timestamp,
     /// How the process that decided the outcome exited.
     pub exit: Option<Exit>,
+    /// Whether a running task is failing its health or readiness check, and should get no traffic.
+    pub is_unready: bool,
 }
 
 tagged_struct! {
     LaunchOrder {
         0 task, 1 job, 2 instance, 3 executor, 4 data, 5 resources, 6 ports, 7 metadata, 8 container,
-        9 setup, 10 uris, 11 is_revocable, 12 feature_level,
+        9 setup, 10 uris, 11 is_revocable, 12 feature_level, 13 runtime, 14 secret_values,
+        15 existing_data,
     }
     ExecutorSetup { 0 flags, 1 path, 2 resources, 3 mounts }
-    TaskReport { 0 task, 1 sequence, 2 state, 3 message, 4 at, 5 exit }
+    TaskReport { 0 task, 1 sequence, 2 state, 3 message, 4 at, 5 exit, 6 is_unready }
 }
 tagged_enum!(TaskState { 0 Failed, 1 Finished, 2 Killed, 3 Lost, 4 Running, 5 Starting });

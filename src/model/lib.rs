@@ -16,6 +16,7 @@ pub mod job_data;
 mod launch;
 mod quota;
 mod resources;
+mod runtime;
 mod status;
 mod task;
 pub mod tier;
@@ -35,6 +36,7 @@ pub use job::{CronCollisionPolicy, JobConfiguration, JobKey};
 pub use launch::{ExecutorSetup, LaunchOrder, TaskReport, TaskState};
 pub use quota::Quota;
 pub use resources::{MilliCpus, NamedPorts, PortRange, Ports, Resources};
+pub use runtime::{Bundle, DataDirectory, ExposedPort, RuntimeConfig, SecretRef, SecretValue};
 pub use status::ScheduleStatus;
 pub use task::{
     ExecutorConfig, FetcherUri, InstanceId, InstanceKey, Metadata, PartitionPolicy, ScheduledTask,

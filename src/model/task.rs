@@ -6,6 +6,7 @@ use super::event::TaskEvent;
 use super::host::AgentId;
 use super::job::JobKey;
 use super::resources::{NamedPorts, Resources};
+use super::runtime::RuntimeConfig;
 use super::status::ScheduleStatus;
 use arcstr::ArcStr;
 use aurora_base::clock::Timestamp;
@@ -191,6 +192,8 @@ pub struct TaskConfig {
     pub sla_policy: Option<SlaPolicy>,
     /// Its container.
     pub container: Container,
+    /// Its environment, files, data directories and exposed ports.
+    pub runtime: RuntimeConfig,
 }
 
 impl TaskConfig {
@@ -222,6 +225,7 @@ impl TaskConfig {
             partition_policy: None,
             sla_policy: None,
             container: Container::default(),
+            runtime: RuntimeConfig::default(),
         }
     }
 }
@@ -274,6 +278,7 @@ tagged_struct! {
         0 job, 1 owner, 2 is_service, 3 priority, 4 max_task_failures, 5 production, 6 tier, 7 resources,
         8 port_names, 9 names_gpus, 10 constraints, 11 fetcher_uris, 12 task_links, 13 contact_email,
         14 executor, 15 metadata, 16 partition_policy, 17 sla_policy, 18 container,
+        19 runtime since 3,
     }
     ScheduledTask {
         0 id, 1 config, 2 instance, 3 status, 4 failure_count, 5 times_partitioned, 6 ancestor, 7 agent,

@@ -5,4 +5,5 @@ pub mod agent;
 pub mod driver;
 mod metadata_v1;
 pub mod order;
+pub mod routes;
 pub mod task_calls;

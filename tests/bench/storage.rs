@@ -70,6 +70,7 @@ async fn create(live: &Live, name: &str, instances: u64) {
         cron_collision_policy: Default::default(),
         task: Arc::new(config),
         instance_count: u32::try_from(instances).unwrap(),
+        cron_timezone: None,
     };
     let args = CreateJob {
         description: Some(job_configuration_to_wire(&job)),

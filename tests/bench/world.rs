@@ -185,6 +185,7 @@ pub(crate) fn create(config: TaskConfig, instances: u64) -> Command {
             cron_collision_policy: Default::default(),
             task: Arc::new(config),
             instance_count: u32::try_from(instances).unwrap(),
+            cron_timezone: None,
         },
         user: "bench".into(),
     }

@@ -45,5 +45,8 @@ pub fn launch_order() -> LaunchOrder {
         uris: Vec::new(),
         is_revocable: false,
         feature_level: aurora_base::version::feature_level(),
+        existing_data: Default::default(),
+        runtime: Default::default(),
+        secret_values: Default::default(),
     }
 }

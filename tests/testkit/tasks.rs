@@ -46,6 +46,7 @@ pub fn report(task: TaskId, sequence: u64, state: TaskState, at: Timestamp) -> T
         message: None,
         at,
         exit: None,
+        is_unready: false,
     }
 }
 

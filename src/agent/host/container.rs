@@ -45,6 +45,7 @@ async fn report(task: &LocalTask, order: &Order, message: String) {
             message: Some(message),
             at: clock::wall(),
             exit: None,
+            is_unready: false,
         };
         task.shared.publish(report).await;
     }

@@ -98,6 +98,7 @@ pub(super) fn to_report(task: &TaskId, record: &TaskRecord) -> TaskReport {
         message: record.message.clone(),
         at: Timestamp(record.at_ms),
         exit: record.exit,
+        is_unready: false,
     }
 }
 

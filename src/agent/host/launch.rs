@@ -134,6 +134,8 @@ pub(super) fn to_stored(order: &LaunchOrder, identity: Identity, config: &HostCo
         } else {
             order.feature_level
         },
+        runtime: order.runtime.clone(),
+        data_paths: Vec::new(),
     }
 }
 

@@ -176,6 +176,7 @@ impl Shared {
             message: None,
             exit: None,
             at,
+            is_unready: false,
         };
         let entry = Entry {
             directory: directory.clone(),

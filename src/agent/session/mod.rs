@@ -29,8 +29,8 @@ use aurora_base::backoff::Backoff;
 use aurora_base::rng::Rng;
 use aurora_base::sync::Mutex;
 use aurora_model::{
-    AgentProfile, AgentSession, AgentState, Attribute, Capability, ObserverPort, Ports, Resources,
-    TaskReport,
+    AgentProfile, AgentSession, AgentState, Attribute, Capabilities, Capability, ObserverPort,
+    Ports, Resources, TaskReport,
 };
 use aurora_net::keys::SecretKey;
 use aurora_net::rt::{self, Notified, Notify, Shutdown};
@@ -286,7 +286,8 @@ pub fn hello<R: TaskRunner>(runner: &R, config: &SessionConfig, offering: &Offer
         attributes: config.attributes.clone(),
         highest_term: runner.highest_term(),
         profile: AgentProfile {
-            capabilities: docker.into_iter().chain(images).collect(),
+            capabilities: Capabilities::from_iter(docker.into_iter().chain(images))
+                .with(Capability::Runtime),
             state,
             revocable: config.revocable,
             observer: config.observer,

@@ -121,6 +121,7 @@ impl<R: TaskRunner> OrderHandler<'_, R> {
             message: Some(why.to_owned()),
             at: clock::wall(),
             exit: None,
+            is_unready: false,
         })
         .await
     }

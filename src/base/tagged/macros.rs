@@ -2,12 +2,13 @@
 
 /// Numbers the fields of structs: `Job { 0 name, 1 owner, 2 timeout since 3 }`.
 ///
-/// `Job shared { .. }` sets [`Tagged::IS_SHARED`](crate::tagged::Tagged::IS_SHARED).
+/// `Job shared { .. }` sets [`Tagged::IS_SHARED`](crate::tagged::Tagged::IS_SHARED). `Job optional { .. }` makes
+/// the default its [empty value](crate::tagged::Tagged::empty).
 #[macro_export]
 macro_rules! tagged_struct {
-    ($($name:ident $($shared:ident)? { $($number:literal $field:ident $(since $since:literal)?),+ $(,)? })+) => { $(
+    ($($name:ident $($marker:ident)? { $($number:literal $field:ident $(since $since:literal)?),+ $(,)? })+) => { $(
         impl $crate::tagged::Tagged for $name {
-            $(const IS_SHARED: bool = $crate::tagged_struct!(@$shared);)?
+            $($crate::tagged_struct!(@$marker);)?
 
             fn encode(&self, out: &mut $crate::tagged::Encoder) {
                 let Self { $($field),+ } = self;
@@ -21,7 +22,16 @@ macro_rules! tagged_struct {
             }
         }
     )+ };
-    (@shared) => { true };
+    (@shared) => { const IS_SHARED: bool = true; };
+    (@optional) => {
+        fn empty() -> Option<Self> {
+            Some(Self::default())
+        }
+
+        fn is_empty_value(&self) -> bool {
+            *self == Self::default()
+        }
+    };
     (@encode $out:ident, $($number:literal $field:ident $($since:literal)?),+) => {{
         let mut mask = 0_u64;
         $(if !$crate::tagged::Tagged::is_empty_value($field) $(&& $out.admit($since))? {

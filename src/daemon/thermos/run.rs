@@ -250,6 +250,9 @@ fn order(job: &LoadedJob, options: &RunOptions) -> Result<LaunchOrder, String> {
         uris: Vec::new(),
         is_revocable: false,
         feature_level: aurora_base::version::feature_level(),
+        existing_data: Default::default(),
+        runtime: Default::default(),
+        secret_values: Default::default(),
     })
 }
 

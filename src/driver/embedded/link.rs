@@ -433,6 +433,7 @@ impl Registration<'_> {
             message: Some(format!("its description is over {MESSAGE_BYTES_MAX} bytes")),
             at: clock::wall(),
             exit: None,
+            is_unready: false,
         };
         self.emit(Some(DriverEvent::Status {
             agent: self.agent.clone(),

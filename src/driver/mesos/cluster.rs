@@ -13,8 +13,8 @@ use aurora_base::backoff::Backoff;
 use aurora_base::clock::{self, Instant, Timestamp};
 use aurora_base::rng::Rng;
 use aurora_model::{
-    AgentId, AgentProfile, AgentSession, AgentState, Attribute, Capabilities, Exit, MilliCpus,
-    ObserverPort, PortRange, Ports, Resources, TaskId, TaskReport, TaskState,
+    AgentId, AgentProfile, AgentSession, AgentState, Attribute, Capabilities, Capability, Exit,
+    MilliCpus, ObserverPort, PortRange, Ports, Resources, TaskId, TaskReport, TaskState,
 };
 use aurora_protocol::driver::{AgentOffer, DriverCommand, DriverEvent, KnownTask, KnownWork};
 use serde_json::{Value, json};
@@ -306,6 +306,7 @@ impl Cluster {
             message,
             at: ms.map_or_else(clock::wall, Timestamp),
             exit,
+            is_unready: false,
         };
         let agent = agent.clone();
         self.outbox
@@ -658,7 +659,7 @@ impl Agent {
             attributes: self.attributes.clone(),
             profile: AgentProfile {
                 // Mesos does not advertise containerizers; it fails a task that its agent cannot run.
-                capabilities: Capabilities::CONTAINERS,
+                capabilities: Capabilities::CONTAINERS.with(Capability::Runtime),
                 state: AgentState::Ready,
                 revocable: free.sum(true).plus(self.held[1]),
                 observer: observer(&self.attributes),

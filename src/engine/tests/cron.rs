@@ -30,6 +30,7 @@ pub(super) fn schedule(config: TaskConfig, text: &str, policy: Policy, count: u3
             cron_collision_policy: policy,
             task: Arc::new(config),
             instance_count: count,
+            cron_timezone: None,
         },
         replace: false,
         user: "u".into(),

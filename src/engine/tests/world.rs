@@ -388,6 +388,7 @@ pub(super) fn create(config: TaskConfig, instances: u32) -> Command {
             cron_collision_policy: Default::default(),
             task: Arc::new(config),
             instance_count: instances,
+            cron_timezone: None,
         },
         user: "UNSECURE".into(),
     }

@@ -35,6 +35,8 @@ pub(super) fn order(info: &Value, hostname: &str, flags: &ExecutorFlags) -> Resu
     let assigned =
         assigned.map_err(|error| format!("The task's description is damaged: {error}"))?;
     let config = assigned.task.ok_or("The task has no configuration")?;
+    let runtime = aurora_thrift::convert::runtime_config(config.runtime.as_ref());
+    let runtime = runtime.map_err(|error| format!("Invalid task configuration: {error}"))?;
     let job = config.job.ok_or("The task names no job")?;
     let executor = config.executor_config.unwrap_or_default();
     let role = job.role.unwrap_or_default();
@@ -74,6 +76,7 @@ pub(super) fn order(info: &Value, hostname: &str, flags: &ExecutorFlags) -> Resu
         is_revocable: is_revocable(info),
         // Mesos does not pass on the cluster's level, and an older observer may read this file.
         feature_level: 1,
+        runtime,
         ..Order::default()
     })
 }

@@ -25,6 +25,7 @@ fn report() -> TaskReport {
         message: Some("exit status 1".to_owned()),
         at: Timestamp(1_700_000_000_000),
         exit: None,
+        is_unready: false,
     }
 }
 
@@ -84,6 +85,9 @@ fn scheduler_messages() -> Vec<SchedulerMessage> {
             cache: None,
             output_file: Some("g".to_owned()),
         }],
+        existing_data: Default::default(),
+        runtime: Default::default(),
+        secret_values: Default::default(),
     };
     vec![
         SchedulerMessage::Welcome { term: 300 },

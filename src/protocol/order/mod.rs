@@ -7,7 +7,7 @@ mod v1;
 
 use aurora_base::tagged::{Decoder, Encoder};
 use aurora_base::{frame, tagged_struct};
-use aurora_model::{Container, Volume};
+use aurora_model::{Container, RuntimeConfig, Volume};
 use thiserror::Error;
 
 /// The most bytes an order may have.
@@ -101,6 +101,10 @@ pub struct Order {
     pub reserved_sequence: u64,
     /// The feature level that this file and the checkpoint may use. Below 2 they are written in version 1.
     pub feature_level: u32,
+    /// Its environment, files, data directories and exposed ports. Secrets are only named.
+    pub runtime: RuntimeConfig,
+    /// The path of each data directory as the task sees it, by name.
+    pub data_paths: Vec<(String, String)>,
 }
 
 tagged_struct! {
@@ -110,7 +114,8 @@ tagged_struct! {
         0 task, 1 role, 2 environment, 3 job, 4 instance, 5 executor, 6 data, 7 cpus_milli, 8 ram_mb,
         9 disk_mb, 10 gpus, 11 ports, 12 metadata, 13 hostname, 14 identity, 15 kill_wait_ms,
         16 taken_at_ms, 17 flags, 18 wrapper, 19 wrapper_files, 20 uris, 21 container, 22 mounts,
-        23 is_revocable, 24 reserved_sequence, 25 feature_level,
+        23 is_revocable, 24 reserved_sequence, 25 feature_level, 26 runtime,
+        27 data_paths,
     }
 }
 
@@ -131,7 +136,7 @@ pub enum OrderError {
 impl Order {
     /// The bytes of the order file.
     pub fn encode(&self) -> Vec<u8> {
-        let payload = if self.feature_level < 2 {
+        let payload = if self.feature_level < 2 && self.runtime.is_empty() {
             v1::encode(self.clone())
         } else {
             Encoder::message(vec![V2]).finish(self)

@@ -243,6 +243,7 @@ fn cron_job(key: &JobKey) -> CronJob {
             cron_collision_policy: CronCollisionPolicy::CancelNew,
             task: config(3),
             instance_count: 3,
+            cron_timezone: None,
         }),
         zone: "Europe/Berlin".into(),
         version: 7,

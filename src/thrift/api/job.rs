@@ -17,6 +17,7 @@ thrift_struct! {
         5 cron_collision_policy "cronCollisionPolicy": opt CronCollisionPolicy,
         6 task_config "taskConfig": opt TaskConfig,
         8 instance_count "instanceCount": plain i32,
+        100 cron_timezone "cronTimezone": opt String,
     }
 
     /// The number of a job's tasks by state.

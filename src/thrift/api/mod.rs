@@ -5,11 +5,13 @@
 mod enums;
 mod job;
 mod response;
+mod runtime;
 mod task;
 mod update;
 
 pub use enums::*;
 pub use job::*;
 pub use response::*;
+pub use runtime::*;
 pub use task::*;
 pub use update::*;

@@ -228,6 +228,7 @@ thrift_struct! {
         34 partition_policy "partitionPolicy": opt PartitionPolicy,
         35 sla_policy "slaPolicy": opt SlaPolicy,
         29 container "container": opt Container = Some(Container::Mesos(MesosContainer::default())),
+        100 runtime "runtime": opt RuntimeConfig,
     }
 
     /// A change of a task's state.

@@ -15,6 +15,9 @@ pub enum ConvertError {
     /// A range of instances that ends before it begins, or begins below zero.
     #[error("Instances {0} to {1} are no range.")]
     Range(i32, i32),
+    /// A number that its field cannot hold.
+    #[error("{0} is out of range: {1}")]
+    OutOfRange(&'static str, i64),
     /// An update strategy of a newer client, unknown to this program.
     #[error("Update strategy provided is unknown.")]
     Strategy,
@@ -23,9 +26,9 @@ pub enum ConvertError {
     Unset(&'static str),
 }
 
-type Converted<T> = Result<T, ConvertError>;
+pub(super) type Converted<T> = Result<T, ConvertError>;
 
-fn set<T>(value: Option<T>, what: &'static str) -> Converted<T> {
+pub(super) fn set<T>(value: Option<T>, what: &'static str) -> Converted<T> {
     value.ok_or(ConvertError::Unset(what))
 }
 
@@ -86,6 +89,7 @@ pub fn job_configuration(job: &api::JobConfiguration) -> Converted<model::JobCon
         },
         task: Arc::new(task_config(set(job.task_config.as_ref(), "taskConfig")?)?),
         instance_count: u32::try_from(job.instance_count).unwrap_or(0),
+        cron_timezone: job.cron_timezone.clone(),
     })
 }
 
@@ -132,6 +136,7 @@ pub fn task_config(config: &api::TaskConfig) -> Converted<model::TaskConfig> {
             Some(given) => container(given)?,
             None => model::Container::default(),
         },
+        runtime: super::runtime_config(config.runtime.as_ref())?,
     })
 }
 

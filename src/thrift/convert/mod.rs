@@ -4,6 +4,7 @@
 //! resources are summed up: a caller that minds repeats has to look before.
 
 mod from_wire;
+mod runtime;
 mod to_wire;
 mod update;
 
@@ -11,6 +12,7 @@ pub use from_wire::{
     ConvertError, instance_ids, job_configuration, job_key, resource_amounts, schedule_status,
     sla_policy, task_config,
 };
+pub use runtime::{runtime_config, runtime_config_to_wire};
 pub use to_wire::{
     job_configuration_to_wire, job_key_to_wire, quota_to_wire, scheduled_task_to_wire,
     status_to_wire, task_config_to_wire,

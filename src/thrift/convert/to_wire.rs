@@ -33,6 +33,7 @@ pub fn job_configuration_to_wire(job: &aurora_model::JobConfiguration) -> api::J
         }),
         task_config: Some(task_config_to_wire(&job.task)),
         instance_count: i32::try_from(job.instance_count).unwrap_or(i32::MAX),
+        cron_timezone: job.cron_timezone.clone(),
     }
 }
 
@@ -122,6 +123,7 @@ pub fn task_config_to_wire(config: &aurora_model::TaskConfig) -> api::TaskConfig
         }),
         sla_policy: config.sla_policy.as_ref().map(sla_policy),
         container: Some(container(&config.container)),
+        runtime: super::runtime_config_to_wire(&config.runtime),
     }
 }
 

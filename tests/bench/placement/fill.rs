@@ -172,6 +172,7 @@ async fn create_live(live: &Live, mut config: aurora_model::TaskConfig) {
         cron_collision_policy: Default::default(),
         task: Arc::new(config),
         instance_count: u32::try_from(TASKS).unwrap(),
+        cron_timezone: None,
     };
     let args = CreateJob {
         description: Some(job_configuration_to_wire(&job)),

@@ -76,6 +76,7 @@ fn job(task: TaskConfig, instances: u32, schedule: Option<&str>) -> JobConfigura
         cron_collision_policy: CronCollisionPolicy::KillExisting,
         task: Arc::new(task),
         instance_count: instances,
+        cron_timezone: None,
     }
 }
 

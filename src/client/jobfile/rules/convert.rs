@@ -100,6 +100,7 @@ pub(super) fn config(
             }),
             ..TaskConfig::default()
         }),
+        cron_timezone: None,
     })
 }
 

@@ -153,6 +153,7 @@ impl From<v1::Report> for TaskReport {
             },
             message: report.message,
             at: Timestamp(report.at_ms),
+            is_unready: false,
         }
     }
 }
@@ -307,6 +308,9 @@ impl TryFrom<v1::LaunchOrder> for LaunchOrder {
                 mounts: embedded.mounts,
             },
             uris: order.uris.into_iter().map(Into::into).collect(),
+            existing_data: Default::default(),
+            runtime: Default::default(),
+            secret_values: Default::default(),
         })
     }
 }

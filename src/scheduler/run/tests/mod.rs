@@ -254,6 +254,7 @@ fn job(name: &str) -> Command {
             cron_collision_policy: Default::default(),
             task: Arc::new(config),
             instance_count: 1,
+            cron_timezone: None,
         },
         user: "u".into(),
     }

@@ -88,6 +88,7 @@ impl CronJobV1 {
             },
             task: reader.config(self.config)?,
             instance_count: self.instances,
+            cron_timezone: None,
         };
         Ok(CronJob {
             job: Arc::new(job),

@@ -1,0 +1,106 @@
+//! What a task gets besides its processes: environment, secrets, files, data directories and exposed ports.
+
+use aurora_base::{tagged_newtype, tagged_struct};
+use std::collections::BTreeMap;
+use std::fmt;
+
+/// The job fields that Apache Aurora does not have. Empty for a job that uses none of them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct RuntimeConfig {
+    /// Environment variables. Values may contain the same references as a command line.
+    pub env: BTreeMap<String, String>,
+    /// Environment variables whose values are secrets.
+    pub secrets: BTreeMap<String, SecretRef>,
+    /// Archives that are unpacked into the sandbox, in order.
+    pub files: Vec<Bundle>,
+    /// Persistent directories of each instance.
+    pub data: Vec<DataDirectory>,
+    /// Ports that every host forwards to ready instances.
+    pub expose: Vec<ExposedPort>,
+    /// The task fails if it runs longer; 0 is no limit.
+    pub timeout_secs: u32,
+    /// Whether a process in the executor data has a `stop_signal`, which older executors would ignore.
+    pub has_stop_signal: bool,
+}
+
+impl RuntimeConfig {
+    /// The feature level that introduced it.
+    pub const LEVEL: u32 = 3;
+
+    /// Whether the job uses none of these fields.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// One version of a secret in the job's role and environment.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct SecretRef {
+    /// The secret's name.
+    pub name: String,
+    /// From 1. The scheduler sets it to the current version whenever a job is submitted.
+    pub version: u64,
+}
+
+/// The plain value of a secret. `Debug` does not show it.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct SecretValue(pub Vec<u8>);
+
+impl fmt::Debug for SecretValue {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(aurora_base::secret::HIDDEN)
+    }
+}
+
+/// The content of one `Files(...)`: a tar archive whose entries are relative to the sandbox.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Bundle {
+    /// The file or directory that it creates in the sandbox.
+    pub path: String,
+    /// SHA-256 of the archive, as 64 lowercase hexadecimal digits.
+    pub digest: String,
+    /// Size of the archive in bytes.
+    pub size: u64,
+}
+
+impl Bundle {
+    /// Whether the text is a valid digest, and therefore safe as a file name.
+    pub fn is_digest(text: &str) -> bool {
+        text.len() == 64 && text.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'))
+    }
+}
+
+/// A directory that outlives the tasks of an instance.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct DataDirectory {
+    /// Unique in the job; `{{data[NAME]}}` is its path.
+    pub name: String,
+    /// Its mount point in a container.
+    pub path: Option<String>,
+}
+
+/// A fixed TCP port that every host forwards to a named port of the job's ready instances.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct ExposedPort {
+    /// The task's named port.
+    pub name: String,
+    /// The port that hosts listen on.
+    pub port: u16,
+    /// Whether hosts listen on all addresses instead of loopback.
+    pub is_public: bool,
+    /// An HTTP path that returns 2xx when the instance is ready. Without it, the port only has to accept.
+    pub check: Option<String>,
+    /// Whether connections to instances begin with a PROXY protocol header.
+    pub uses_proxy_protocol: bool,
+    /// How long a stopping instance may keep its connections before it gets the stop signal.
+    pub drain_secs: u32,
+}
+
+tagged_newtype!(SecretValue);
+tagged_struct! {
+    RuntimeConfig optional { 0 env, 1 secrets, 2 files, 3 data, 4 expose, 5 timeout_secs, 6 has_stop_signal }
+    SecretRef { 0 name, 1 version }
+    Bundle { 0 path, 1 digest, 2 size }
+    DataDirectory { 0 name, 1 path }
+    ExposedPort { 0 name, 1 port, 2 is_public, 3 check, 4 uses_proxy_protocol, 5 drain_secs }
+}

@@ -1,0 +1,46 @@
+//! This project's additions to a task's configuration.
+
+use crate::describe::thrift_struct;
+
+thrift_struct! {
+    /// The job fields that Apache Aurora does not have.
+    RuntimeConfig {
+        1 env "env": map String,
+        2 secrets "secrets": list SecretVariable,
+        3 files "files": list Bundle,
+        4 data "data": list DataDirectory,
+        5 expose "expose": list ExposedPort,
+        6 timeout_secs "timeoutSecs": plain i32,
+        7 has_stop_signal "hasStopSignal": plain bool,
+    }
+
+    /// An environment variable whose value is a secret.
+    SecretVariable {
+        1 variable "variable": opt String,
+        2 name "name": opt String,
+        3 version "version": plain i64,
+    }
+
+    /// An uploaded archive that is unpacked into the sandbox.
+    Bundle {
+        1 path "path": opt String,
+        2 digest "digest": opt String,
+        3 size "size": plain i64,
+    }
+
+    /// A persistent directory of each instance.
+    DataDirectory {
+        1 name "name": opt String,
+        2 path "path": opt String,
+    }
+
+    /// A port that every host forwards to ready instances.
+    ExposedPort {
+        1 name "name": opt String,
+        2 port "port": plain i32,
+        3 is_public "isPublic": plain bool,
+        4 check "check": opt String,
+        5 uses_proxy_protocol "usesProxyProtocol": plain bool,
+        6 drain_secs "drainSecs": plain i32,
+    }
+}

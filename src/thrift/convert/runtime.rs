@@ -1,0 +1,99 @@
+//! [`model::RuntimeConfig`] in both directions.
+
+use super::from_wire::{ConvertError, Converted, set};
+use crate::api;
+use aurora_model as model;
+
+/// The runtime configuration of a task.
+///
+/// # Errors
+///
+/// A missing field, or a number out of range.
+pub fn runtime_config(wire: Option<&api::RuntimeConfig>) -> Converted<model::RuntimeConfig> {
+    let Some(wire) = wire else {
+        return Ok(model::RuntimeConfig::default());
+    };
+    let secrets = wire.secrets.iter().map(|it| {
+        let secret = model::SecretRef {
+            name: set(it.name.clone(), "secret name")?,
+            version: number(it.version, "secret version")?,
+        };
+        Ok((set(it.variable.clone(), "secret variable")?, secret))
+    });
+    let files = wire.files.iter().map(|it| {
+        Ok(model::Bundle {
+            path: set(it.path.clone(), "Files path")?,
+            digest: set(it.digest.clone(), "Files digest")?,
+            size: number(it.size, "Files size")?,
+        })
+    });
+    let data = wire.data.iter().map(|it| {
+        Ok(model::DataDirectory {
+            name: set(it.name.clone(), "Data name")?,
+            path: it.path.clone(),
+        })
+    });
+    let expose = wire.expose.iter().map(|it| {
+        Ok(model::ExposedPort {
+            name: set(it.name.clone(), "Expose name")?,
+            port: number(it.port, "Expose port")?,
+            is_public: it.is_public,
+            check: it.check.clone(),
+            uses_proxy_protocol: it.uses_proxy_protocol,
+            drain_secs: number(it.drain_secs, "Expose drain_secs")?,
+        })
+    });
+    Ok(model::RuntimeConfig {
+        env: wire.env.clone(),
+        secrets: secrets.collect::<Converted<_>>()?,
+        files: files.collect::<Converted<_>>()?,
+        data: data.collect::<Converted<_>>()?,
+        expose: expose.collect::<Converted<_>>()?,
+        timeout_secs: number(wire.timeout_secs, "timeout_secs")?,
+        has_stop_signal: wire.has_stop_signal,
+    })
+}
+
+fn number<W: Into<i64>, M: TryFrom<i64>>(value: W, what: &'static str) -> Converted<M> {
+    let value = value.into();
+    M::try_from(value).map_err(|_| ConvertError::OutOfRange(what, value))
+}
+
+/// `None` if it is empty, so that other jobs look exactly as they do upstream.
+pub fn runtime_config_to_wire(config: &model::RuntimeConfig) -> Option<api::RuntimeConfig> {
+    if config.is_empty() {
+        return None;
+    }
+    let secrets = config.secrets.iter();
+    let secrets = secrets.map(|(variable, it)| api::SecretVariable {
+        variable: Some(variable.clone()),
+        name: Some(it.name.clone()),
+        version: it.version.cast_signed(),
+    });
+    let files = config.files.iter().map(|it| api::Bundle {
+        path: Some(it.path.clone()),
+        digest: Some(it.digest.clone()),
+        size: it.size.cast_signed(),
+    });
+    let data = config.data.iter().map(|it| api::DataDirectory {
+        name: Some(it.name.clone()),
+        path: it.path.clone(),
+    });
+    let expose = config.expose.iter().map(|it| api::ExposedPort {
+        name: Some(it.name.clone()),
+        port: it.port.into(),
+        is_public: it.is_public,
+        check: it.check.clone(),
+        uses_proxy_protocol: it.uses_proxy_protocol,
+        drain_secs: it.drain_secs.cast_signed(),
+    });
+    Some(api::RuntimeConfig {
+        env: config.env.clone(),
+        secrets: secrets.collect(),
+        files: files.collect(),
+        data: data.collect(),
+        expose: expose.collect(),
+        timeout_secs: config.timeout_secs.cast_signed(),
+        has_stop_signal: config.has_stop_signal,
+    })
+}
