@@ -335,6 +335,7 @@ mod tests {
             min_duration: seconds(5),
             is_final: false,
             logger: None,
+            stop_signal: None,
         };
         let expected = TaskDefinition {
             processes: vec![

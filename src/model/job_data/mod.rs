@@ -61,6 +61,8 @@ objects! {
         is_final as "final": bool = false,
         /// Replaces the cluster's log settings as a whole.
         logger: Option<LogSettings>,
+        /// The signal that replaces SIGTERM, without the `SIG` prefix.
+        stop_signal: Option<String>,
     }
 
     /// A chain of processes.
@@ -99,6 +101,8 @@ objects! {
         min_consecutive_successes: u32 = 1,
         /// Timeout of one check.
         timeout_secs: Duration = Duration::from_secs(1),
+        /// Time for exposed ports to become ready.
+        ready_timeout_secs: Option<Duration>,
         /// The kind of check.
         health_checker: HealthChecker,
     }

@@ -12,6 +12,7 @@ pub(super) fn process(name: &str) -> Process {
         min_duration: Duration::from_secs(5),
         is_final: false,
         logger: None,
+        stop_signal: None,
     }
 }
 
