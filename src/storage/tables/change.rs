@@ -285,6 +285,8 @@ impl Tables {
         if task.status.is_terminal() {
             let at = task.last_event_at().unwrap_or_default();
             self.ended.insert((at, task.id.clone()));
+        } else if !task.config.runtime.expose.is_empty() {
+            self.exposed.insert(task.id.clone());
         }
         let find = |other: &TaskId| self.tasks.get(other.as_str()).map(|other| &**other);
         let (key, fresh) = (task.job().sort_key(), || JobTasks::new(task.job()));
@@ -293,6 +295,9 @@ impl Tables {
 
     fn leave_job(&mut self, task: &ScheduledTask) {
         let id = &task.id;
+        if !task.config.runtime.expose.is_empty() {
+            self.exposed.remove(id);
+        }
         let Some(job) = self.jobs.get_mut(task.job().sort_key()).map(Arc::make_mut) else {
             return;
         };

@@ -50,6 +50,8 @@ pub struct Tables {
     by_host: OrdMap<ArcStr, OrdSet<AgentId>>,
     /// Tasks that ended, oldest last event first.
     ended: OrdSet<(Timestamp, TaskId)>,
+    /// Active tasks with exposed ports.
+    exposed: OrdSet<TaskId>,
     counts: [i64; 19],
     quotas: OrdMap<String, Quota>,
     cron_jobs: OrdMap<JobKey, Arc<CronJob>>,
@@ -272,6 +274,11 @@ impl Tables {
     /// The tasks after this id, ordered by id; all of them without one.
     pub fn tasks_after(&self, id: Option<&TaskId>) -> impl Iterator<Item = &Arc<ScheduledTask>> {
         self.tasks.iter_after(id.map(TaskId::as_str))
+    }
+
+    /// The active tasks that expose a port.
+    pub fn exposed_tasks(&self) -> impl Iterator<Item = &Arc<ScheduledTask>> {
+        self.exposed.iter().filter_map(|id| self.task(id))
     }
 
     /// Returns whether no job of any kind is stored, not even one that ended.
