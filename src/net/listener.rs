@@ -194,6 +194,11 @@ impl Incoming {
         self.peer
     }
 
+    /// Returns the address at which the peer reached this host.
+    pub fn local(&self) -> Option<SocketAddr> {
+        self.stream.local_addr().ok()
+    }
+
     /// Runs the handshake. The connection refuses frames over `limit` bytes.
     ///
     /// Keep the slot as long as the connection: it counts the connection.
