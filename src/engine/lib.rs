@@ -59,8 +59,9 @@ use aurora_base::clock::{Instant, Now, Timestamp};
 use aurora_base::rng::Rng;
 use aurora_base::version;
 use aurora_domain::placement::MachineIndex;
-use aurora_model::{JobKey, ScheduledTask};
+use aurora_model::{AgentId, JobKey, ScheduledTask};
 use aurora_protocol::driver::{DriverCommand, DriverEvent};
+use aurora_protocol::routes::BlockedPort;
 use aurora_storage::stored::{self, Record};
 use aurora_storage::{CachedReply, Leader, Op, Replay, ReplayError, Snapshot, Tables};
 use aurora_storage::{Reply, ReplyCode};
@@ -206,6 +207,8 @@ pub struct Engine {
     coordination: Coordination,
     /// When machines will be taken out of service, as their operators have announced.
     unavailable: BTreeMap<String, Timestamp>,
+    /// Exposed ports that agents cannot serve. Agents report them again to each leader.
+    blocked_ports: BTreeMap<AgentId, Vec<BlockedPort>>,
     /// Whether the driver hears of the machines.
     hears_machines: bool,
     preemption: Preemption,
@@ -257,6 +260,7 @@ impl Engine {
             restoring: None,
             coordination: Coordination::default(),
             unavailable: BTreeMap::new(),
+            blocked_ports: BTreeMap::new(),
             hears_machines: true,
             preemption: Preemption::default(),
             affinity: Affinity::default(),
@@ -496,6 +500,10 @@ impl Engine {
             DriverEvent::AgentDown { agent, session } => self.agent_down(now, &agent, session),
             DriverEvent::AgentOffers(offer) => self.agent_offers(now, offer),
             DriverEvent::AgentUp { offer, tasks } => self.agent_up(now, offer, &tasks),
+            DriverEvent::BlockedPorts { agent, ports } => {
+                self.blocked_ports.insert(agent, ports);
+                self.blocked_ports.retain(|_, ports| !ports.is_empty());
+            }
             DriverEvent::Status { agent, report } => self.status(now, &agent, &report),
             DriverEvent::TaskUnreachable {
                 agent,

@@ -4,6 +4,7 @@
 //! machines. A driver does not decide: it carries orders out, at least once where it can, and reports.
 //! Nothing is assumed sent: after a restart the scheduler asks again by [`DriverCommand::Reconcile`].
 
+use crate::routes::BlockedPort;
 use aurora_base::clock::Timestamp;
 use aurora_model::{
     AgentId, AgentProfile, AgentSession, Attribute, HostAttributes, LaunchOrder, Ports, Resources,
@@ -97,6 +98,13 @@ pub enum DriverEvent {
         offer: AgentOffer,
         /// The latest report of each task it has.
         tasks: Vec<TaskReport>,
+    },
+    /// All exposed ports that an agent cannot serve.
+    BlockedPorts {
+        /// The agent.
+        agent: AgentId,
+        /// Replaces its previous list.
+        ports: Vec<BlockedPort>,
     },
     /// The driver cannot go on, for this reason: the scheduler has to end.
     Failed(String),

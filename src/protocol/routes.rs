@@ -40,7 +40,17 @@ pub struct Backend {
     pub uses_proxy_protocol: bool,
 }
 
+/// An exposed port that a host cannot serve.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BlockedPort {
+    /// The exposed port.
+    pub port: u16,
+    /// The error, such as that another program listens there.
+    pub reason: String,
+}
+
 tagged_struct! {
+    BlockedPort { 0 port, 1 reason }
     RouteTable { 0 routes }
     Route { 0 job, 1 exposed, 2 backends }
     Backend { 0 task, 1 agent, 2 host, 3 address, 4 port, 5 is_fallback, 6 uses_proxy_protocol }

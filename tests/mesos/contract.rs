@@ -51,6 +51,7 @@ impl DriverUnderTest<'_> {
             }
             DriverEvent::Status { report, .. } => self.reports.push_back(report),
             DriverEvent::AgentDown { .. }
+            | DriverEvent::BlockedPorts { .. }
             | DriverEvent::FrameworkNeeded { .. }
             | DriverEvent::Registered
             | DriverEvent::TaskUnreachable { .. }

@@ -5,7 +5,7 @@ use super::ledger::SharedLedger;
 use super::order_handler::{self, OrderHandler};
 use super::report_forwarder::ReportForwarder;
 use super::wire::{LinkError, flush_in_time, receive};
-use super::{SessionConfig, Timing};
+use super::{Routing, SessionConfig, Timing};
 use crate::runner::TaskRunner;
 use async_channel::Receiver;
 use aurora_base::clock;
@@ -15,6 +15,7 @@ use aurora_net::rt;
 use aurora_protocol::agent::{AgentMessage, REPORTS_PER_MESSAGE, SchedulerMessage, Version};
 use futures_lite::{FutureExt, future};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 /// Most messages that wait to be sent. The channel keeps all its places, so the messages are in boxes.
@@ -48,6 +49,7 @@ pub(super) async fn serve<R: TaskRunner>(
     runner: &R,
     forwarder: &ReportForwarder,
     config: &SessionConfig,
+    routing: &Routing,
     welcomed: LeaderConnection,
     change: impl Future<Output = Change>,
 ) -> CloseReason {
@@ -84,6 +86,8 @@ pub(super) async fn serve<R: TaskRunner>(
         session: config.session,
         outbox: outbox.clone(),
         ledger,
+        routing,
+        has_routes: AtomicBool::new(false),
     };
     let mut left = None;
     let leaving = async {
@@ -98,7 +102,11 @@ pub(super) async fn serve<R: TaskRunner>(
         hangup.hang_up();
         future::pending().await
     };
-    let why = listen(reader, &handler, config.timing).or(leaving).await;
+    let listening = listen(reader, &handler, config.timing);
+    let why = listening
+        .or(leaving)
+        .or(handler.report_blocked_ports())
+        .await;
     hangup.hang_up();
     forwarder.disconnect();
     let why = speaking.cancel().await.unwrap_or(why);

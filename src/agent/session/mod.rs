@@ -10,6 +10,7 @@
 //! - `wire` sends and receives single messages.
 //! - `order_handler` carries out orders, except those of a deposed leader.
 //! - `report_forwarder` passes every report of the host to the connection, if there is one.
+//! - `routing` passes route tables to the forwarder's supervisor, and blocked ports back.
 //! - `ledger` knows which reports the scheduler has not acknowledged.
 //! - `drain` is the switch with which the machine stops offering itself.
 
@@ -19,6 +20,7 @@ mod ledger;
 mod link;
 mod order_handler;
 mod report_forwarder;
+mod routing;
 mod search;
 mod wire;
 
@@ -41,6 +43,7 @@ use futures_lite::FutureExt;
 use link::{Change, CloseReason};
 use nix::unistd::Uid;
 use report_forwarder::ReportForwarder;
+pub(crate) use routing::Routing;
 use search::Search;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -115,6 +118,7 @@ pub struct SessionStatus {
     drain: Drain,
     room: DiskSpaceMonitor,
     docker_socket: Option<PathBuf>,
+    pub(crate) routing: Routing,
 }
 
 /// The part of the agent's profile that changes at run time.
@@ -244,7 +248,8 @@ async fn serve_for_ever<R: TaskRunner>(
             Change::Offer
         };
         let leader = async { Change::Leader(Box::new(search.next(Some(term)).await)) };
-        let end = link::serve(runner, forwarder, config, welcomed, other.or(leader)).await;
+        let change = other.or(leader);
+        let end = link::serve(runner, forwarder, config, &status.routing, welcomed, change).await;
         status.set(None);
         let mut pause = Duration::ZERO;
         match end {

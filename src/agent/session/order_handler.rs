@@ -1,6 +1,8 @@
 //! Carries out orders, one after the other, unless they come from a deposed leader.
 
+use super::Routing;
 use super::ledger::SharedLedger;
+use super::wire::LinkError;
 use crate::host::{HostError, LaunchError};
 use crate::runner::TaskRunner;
 use async_channel::Sender;
@@ -8,6 +10,7 @@ use aurora_base::clock;
 use aurora_model::{AgentSession, LaunchOrder, TaskId, TaskReport, TaskState};
 use aurora_protocol::agent::{AgentMessage, Order, UNKNOWN_TASK_SEQUENCE};
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use thiserror::Error;
 
 /// Failure of an order that ends its connection.
@@ -40,6 +43,9 @@ pub(super) struct OrderHandler<'a, R> {
     pub(super) session: AgentSession,
     pub(super) outbox: Sender<Box<AgentMessage>>,
     pub(super) ledger: SharedLedger,
+    pub(super) routing: &'a Routing,
+    /// Whether this connection has delivered a route table.
+    pub(super) has_routes: AtomicBool,
 }
 
 impl<R: TaskRunner> OrderHandler<'_, R> {
@@ -61,6 +67,27 @@ impl<R: TaskRunner> OrderHandler<'_, R> {
             },
             Order::Launch { order, session } => self.launch(*order, session).await,
             Order::Reconcile { tasks } => self.reconcile(&tasks).await,
+            Order::Routes(table) => {
+                self.has_routes.store(true, Ordering::Relaxed);
+                self.routing.set_table(table);
+                Ok(())
+            }
+        }
+    }
+
+    /// Reports the blocked ports after the first route table, and whenever they change. Never returns.
+    pub(super) async fn report_blocked_ports(&self) -> LinkError {
+        let mut reported = None;
+        loop {
+            let change = self.routing.change();
+            let ports = self.routing.blocked_ports();
+            if self.has_routes.load(Ordering::Relaxed) && reported.as_ref() != Some(&ports) {
+                reported = Some(ports.clone());
+                // If the connection is closing, the next one repeats the report.
+                let message = Box::new(AgentMessage::BlockedPorts(ports));
+                self.outbox.send(message).await.unwrap_or_default();
+            }
+            change.await;
         }
     }
 

@@ -286,7 +286,7 @@ async fn register(
                 }
             }
             AgentMessage::Heartbeat => {}
-            AgentMessage::Hello(_) | AgentMessage::Report(_) => {
+            _ => {
                 return Err(LinkError::Unexpected("something before its tasks"));
             }
         }
@@ -351,6 +351,10 @@ impl Registration<'_> {
             };
             let message = AgentMessage::decode(&heard.or(late).await?)?;
             let event = match message {
+                AgentMessage::BlockedPorts(ports) => Some(DriverEvent::BlockedPorts {
+                    agent: self.agent.clone(),
+                    ports,
+                }),
                 AgentMessage::Heartbeat => None,
                 AgentMessage::Report(report) => Some(DriverEvent::Status {
                     agent: self.agent.clone(),

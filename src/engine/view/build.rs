@@ -26,6 +26,7 @@ impl Engine {
         View {
             pending: pending.collect(),
             agents: self.agent_views(),
+            blocked_ports: self.blocked_ports.clone(),
             unknown_tasks: self.context.unknown_tasks.clone(),
             counters: self.counters(),
             ..View::default()

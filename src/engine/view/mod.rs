@@ -10,6 +10,7 @@ use aurora_model::{
     AgentId, AgentProfile, AgentSession, Attribute, JobKey, MaintenanceMode, Ports, Resources,
     ScheduledTask, TaskConfig, TaskId,
 };
+use aurora_protocol::routes::BlockedPort;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
@@ -129,6 +130,8 @@ pub struct View {
     pub pending: Vec<PendingGroup>,
     /// All machines that this leader has seen.
     pub agents: AgentViews,
+    /// Exposed ports that agents cannot serve, as they last reported.
+    pub blocked_ports: BTreeMap<AgentId, Vec<BlockedPort>>,
     /// Running tasks, with their agents, that a log without any job does not know.
     pub unknown_tasks: BTreeMap<TaskId, AgentId>,
     /// Counters and gauges by upstream's names.

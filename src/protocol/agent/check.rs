@@ -73,6 +73,10 @@ fn hello(hello: &mut Hello) -> Checked {
 /// Validates a message, and derives the port count of a hello from its ranges.
 pub(super) fn agent_message(message: &mut AgentMessage) -> Checked {
     match message {
+        AgentMessage::BlockedPorts(ports) => {
+            let is_valid = ports.iter().all(|it| it.reason.len() <= TEXT_BYTES_MAX);
+            check(is_valid, "length of a reason")
+        }
         AgentMessage::Heartbeat => Ok(()),
         AgentMessage::Hello(it) => hello(it),
         AgentMessage::Report(it) => report(it),
@@ -103,6 +107,10 @@ pub(super) fn scheduler_message(message: &SchedulerMessage) -> Checked {
                 check(tasks.len() <= TASKS_PER_RECONCILE, "number of tasks")?;
                 tasks.iter().try_for_each(task_id)
             }
+            Order::Routes(table) => {
+                let mut backends = table.routes.iter().flat_map(|route| &route.backends);
+                backends.try_for_each(|backend| name(&backend.host, "host name"))
+            }
         },
     }
 }
@@ -126,7 +134,7 @@ impl AgentMessage {
         let reports = match &mut message {
             Self::Report(report) => std::slice::from_mut(report),
             Self::Tasks { reports, .. } => reports,
-            Self::Heartbeat | Self::Hello(_) => &mut [],
+            _ => &mut [],
         };
         let texts = reports.iter_mut().filter_map(|it| it.message.as_mut());
         texts.for_each(truncate);

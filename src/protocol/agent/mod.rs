@@ -20,6 +20,7 @@
 mod check;
 mod v1;
 
+use crate::routes::{BlockedPort, RouteTable};
 use aurora_base::tagged::{DecodeError, Decoder, Encoder};
 use aurora_base::{tagged_enum, tagged_struct};
 use aurora_model::{
@@ -95,6 +96,9 @@ pub struct Hello {
 /// Message from an agent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AgentMessage {
+    /// All exposed ports that the host cannot serve. Sent only after [`Order::Routes`] on the same connection,
+    /// because older schedulers reject it.
+    BlockedPorts(Vec<BlockedPort>),
     /// I am still here.
     Heartbeat,
     /// The first words.
@@ -163,6 +167,8 @@ pub enum Order {
         /// The tasks.
         tasks: Vec<TaskId>,
     },
+    /// Replace the route table. Only for agents with [`Capability::Runtime`](aurora_model::Capability::Runtime).
+    Routes(RouteTable),
 }
 
 tagged_struct! {
@@ -172,7 +178,13 @@ tagged_struct! {
     }
 }
 tagged_enum! {
-    AgentMessage { 0 Heartbeat, 1 Hello(hello), 2 Report(report), 3 Tasks { 0 last, 1 reports } }
+    AgentMessage {
+        0 Heartbeat,
+        1 Hello(hello),
+        2 Report(report),
+        3 Tasks { 0 last, 1 reports },
+        8 BlockedPorts(ports),
+    }
     SchedulerMessage {
         0 Heartbeat,
         1 Order { 0 term, 1 order },
@@ -184,6 +196,7 @@ tagged_enum! {
         1 Kill { 0 task },
         2 Launch { 0 order, 1 session },
         3 Reconcile { 0 tasks },
+        4 Routes(table),
     }
 }
 

@@ -409,7 +409,9 @@ impl<L: LogPort> Loop<L> {
             Input::SlaReply(answered) => self.engine.handle_answered(now, &answered),
             Input::Driver(event) => {
                 let kind = match &event {
-                    DriverEvent::AgentDown { .. } => Kind::Change,
+                    DriverEvent::AgentDown { .. } | DriverEvent::BlockedPorts { .. } => {
+                        Kind::Change
+                    }
                     DriverEvent::AgentOffers(_) | DriverEvent::AgentUp { .. } => Kind::Offer,
                     DriverEvent::Status { report, .. } => {
                         self.metrics.delivered(now.wall, report.at);

@@ -12,6 +12,8 @@ use aurora_model::{
 impl From<&AgentMessage> for v1::AgentMessage {
     fn from(message: &AgentMessage) -> Self {
         match message {
+            // Version 1 has no routes, so its schedulers never get this message.
+            AgentMessage::BlockedPorts(_) => Self::Heartbeat,
             AgentMessage::Heartbeat => Self::Heartbeat,
             AgentMessage::Hello(hello) => {
                 Self::Hello((&profile::embed(Hello::clone(hello))).into())
@@ -192,6 +194,8 @@ fn order_to_wire(ballot: u64, order: &Order) -> v1::SchedulerMessage {
             ballot,
             tasks: tasks.iter().map(|t| t.as_str().to_owned()).collect(),
         },
+        // Version 1 agents lack the capability.
+        Order::Routes(_) => v1::SchedulerMessage::Heartbeat,
     }
 }
 

@@ -1,0 +1,34 @@
+//! The state that the session shares with the forwarder's supervisor.
+
+use aurora_base::sync::Mutex;
+use aurora_net::rt::{Notified, Notify};
+use aurora_protocol::routes::{BlockedPort, RouteTable};
+use std::sync::Arc;
+
+/// The leader's latest route table, and the ports that this host cannot serve. All clones share one state.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Routing(Arc<Shared>);
+
+#[derive(Debug, Default)]
+struct Shared {
+    table: Mutex<Option<RouteTable>>,
+    blocked_ports: Mutex<Vec<BlockedPort>>,
+    change: Notify,
+}
+
+impl Routing {
+    /// Replaces any table that the supervisor has not taken yet.
+    pub(super) fn set_table(&self, table: RouteTable) {
+        *self.0.table.lock() = Some(table);
+        self.0.change.ring();
+    }
+
+    pub(super) fn blocked_ports(&self) -> Vec<BlockedPort> {
+        self.0.blocked_ports.lock().clone()
+    }
+
+    /// Completes when the table or the blocked ports are set.
+    pub(super) fn change(&self) -> Notified {
+        self.0.change.listen()
+    }
+}
