@@ -112,6 +112,7 @@ impl Snapshot {
             ended: _,
             counts: _,
             answer_ages: _,
+            exposed: _,
         } = &*self.tables;
         match next {
             Next::Leader => {
