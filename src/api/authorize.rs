@@ -70,6 +70,9 @@ pub(super) fn job_key(request: &Request) -> Option<&JobKey> {
         Request::StartCronJob(args) => args.job.as_ref(),
         Request::KillTasks(args) => args.job.as_ref(),
         Request::RestartShards(args) => args.job.as_ref(),
+        Request::RevertJob(args) => args.job.as_ref(),
+        Request::ScaleJob(args) => args.job.as_ref(),
+        Request::StopJob(args) | Request::StartJob(args) => args.job.as_ref(),
         Request::AddInstances(args) => args.key.as_ref()?.job_key.as_ref(),
         Request::StartJobUpdate(args) => {
             let config = args.request.as_ref()?.task_config.as_ref()?;
@@ -108,6 +111,7 @@ mod tests {
             "descheduleCronJob" | "startCronJob" | "killTasks" | "restartShards" => {
                 format!(r#"{{"job":{key}}}"#)
             }
+            "revertJob" | "scaleJob" | "stopJob" | "startJob" => format!(r#"{{"job":{key}}}"#),
             _ => "{}".to_owned(),
         }
     }

@@ -34,6 +34,8 @@ fn subject(request: &Request) -> Option<String> {
             let key = args.key.as_ref()?.job_key.as_ref()?;
             Some(format!("{} +{}", job(key), args.count))
         }
+        Request::RevertJob(args) => Some(to(args.job.as_ref()?, args.version)),
+        Request::ScaleJob(args) => Some(to(args.job.as_ref()?, args.instance_count)),
         Request::PauseJobUpdate(args) => args.key.as_ref().map(update),
         Request::ResumeJobUpdate(args) => args.key.as_ref().map(update),
         Request::AbortJobUpdate(args) => args.key.as_ref().map(update),
@@ -69,6 +71,10 @@ fn some_of<'i>(key: &JobKey, instances: impl IntoIterator<Item = &'i i32>) -> St
     } else {
         format!("{} [{}]", job(key), numbers.join(", "))
     }
+}
+
+fn to(key: &JobKey, target: Option<i32>) -> String {
+    target.map_or_else(|| job(key), |target| format!("{} to {target}", job(key)))
 }
 
 fn update(key: &JobUpdateKey) -> String {

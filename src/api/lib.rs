@@ -10,16 +10,19 @@ mod call_metrics;
 mod change;
 mod cron;
 mod entry;
+pub mod health;
 mod media;
 mod query;
 mod read;
 mod recovery;
 mod respond;
+mod status;
 mod summary;
 mod update_changes;
 mod update_reads;
 mod upstream_backup;
 mod validate;
+mod versions;
 
 pub use entry::ApiReply;
 pub use media::BINARY;
@@ -32,8 +35,8 @@ pub use query::{fetch_host, fetch_hosts};
 use aurora_access::{Access, AccessError, Caller, Entry};
 use aurora_base::clock;
 use aurora_domain::validate::Rules;
-use aurora_engine::command::UpdateChange;
 use aurora_engine::command::request_of;
+use aurora_engine::command::{JobAction, UpdateChange};
 use aurora_scheduler::{Backups, Handle};
 use aurora_thrift::api::ResponseResult;
 use aurora_thrift::api::{Response, ResponseCode, ServerInfo};
@@ -237,6 +240,12 @@ impl Api {
                 self.change_update(by, rollback, it.key, it.message).await?
             }
             R::PulseJobUpdate(args) => self.pulse_job_update(by, *args).await?,
+            R::GetJobVersions(args) => self.get_job_versions(&args).await?.into(),
+            R::GetJobStatuses(args) => self.get_job_statuses(&args).await?.into(),
+            R::RevertJob(args) => self.revert_job(by, *args).await?,
+            R::ScaleJob(args) => self.scale_job(by, *args).await?,
+            R::StopJob(args) => self.control_job(by, args.job, JobAction::Stop).await?,
+            R::StartJob(args) => self.control_job(by, args.job, JobAction::Start).await?,
             R::SetQuota(args) => self.set_quota(by, *args).await?,
             R::ForceTaskState(args) => self.force_task_state(by, *args).await?,
             R::PerformBackup(_) => self.perform_backup().await?.into(),

@@ -7,7 +7,7 @@ use super::{Engine, FULL_BATCH};
 use crate::TaskChange;
 use aurora_base::clock::Now;
 use aurora_model::{InstanceConfig, ScheduleStatus, ScheduledTask};
-use aurora_storage::{Op, UpdateOp};
+use aurora_storage::{Op, UpdateOp, VersionOp};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -154,6 +154,7 @@ fn weight(op: &Op) -> usize {
         }
         Op::SetCronJob(cron) => 1_000 + cron.job.task.executor_data_len() + 100 * cron.runs.len(),
         Op::Update(op) => updates_weight(op),
+        Op::Version(VersionOp::Put(version)) => 1_000 + version.job.task.executor_data_len(),
         _ => 400,
     }
 }

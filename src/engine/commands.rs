@@ -5,6 +5,7 @@ use super::cron_runs;
 use super::step::{Reason, Step};
 use super::strays;
 use super::updates;
+use super::versions;
 use crate::command::Command;
 use aurora_domain::lifecycle::Outcome;
 use aurora_domain::quota;
@@ -18,6 +19,7 @@ use std::sync::Arc;
 /// Carries a command out. Unless the reply is [`ReplyCode::Ok`], the changes of the step must be
 /// dropped.
 pub(super) fn run(step: &mut Step<'_>, command: &Command) -> Reply {
+    versions::prepare(step, command);
     let done = match command {
         Command::Admin(command) => admin::run(step, command),
         Command::AddInstances {
@@ -35,6 +37,7 @@ pub(super) fn run(step: &mut Step<'_>, command: &Command) -> Reply {
             user,
         } => kill_tasks(step, job, instances, message.as_deref(), user),
         Command::RestartShards { job, shards, user } => restart_shards(step, job, shards, user),
+        Command::Job(command) => versions::run(step, command),
         Command::Update(command) => updates::run(step, command),
         Command::ScheduleCronJob {
             job,
@@ -43,6 +46,9 @@ pub(super) fn run(step: &mut Step<'_>, command: &Command) -> Reply {
         } => cron_runs::schedule(step, job, *replace),
         Command::StartCronJob { job, user } => cron_runs::start_now(step, job, user),
     };
+    if let Ok(reply) = &done {
+        versions::record(step, command, reply);
+    }
     done.unwrap_or_else(|refusal| refusal)
 }
 

@@ -48,6 +48,7 @@ mod tests;
 mod timers;
 mod unavailable;
 mod updates;
+mod versions;
 pub mod view;
 
 pub use options::{EngineOptions, RevocableRules};

@@ -4,6 +4,7 @@ use super::job_counters::JobCounters;
 use super::maintenance;
 use super::options::EngineOptions;
 use super::updates::Pulses;
+use super::versions;
 use crate::TaskChange;
 use crate::command::SlaRequest;
 use crate::command::SubmitError;
@@ -189,7 +190,8 @@ impl<'a> Step<'a> {
         }
     }
 
-    pub(super) fn done(self) -> Done {
+    pub(super) fn done(mut self) -> Done {
+        versions::follow_batch_tasks(&mut self);
         Done {
             tables: self.tables,
             ops: self.ops,

@@ -14,6 +14,7 @@ pub mod stored;
 mod tables;
 mod updates;
 mod usage;
+mod versions;
 
 pub use op::{ApplyError, Leader, Op};
 pub use query::TaskQuery;
@@ -21,3 +22,4 @@ pub use replay::{Replay, ReplayError};
 pub use reply::{CachedReply, Reply, ReplyCode, ReplyResult};
 pub use tables::{AgentLoad, JobTasks, Snapshot, Tables};
 pub use updates::{UpdateOp, UpdateRecord, Updates};
+pub use versions::{JobKind, JobRecord, JobState, JobVersion, VersionOp, VersionOutcome};

@@ -2,6 +2,7 @@
 
 use super::reply::CachedReply;
 use super::updates::UpdateOp;
+use super::versions::VersionOp;
 use arcstr::ArcStr;
 use aurora_base::clock::Timestamp;
 use aurora_base::{tagged_enum, tagged_struct};
@@ -112,6 +113,8 @@ pub enum Op {
     SetMaintenance(Arc<MaintenanceRequest>),
     /// Changes job updates.
     Update(UpdateOp),
+    /// Changes the versions or the state of a job.
+    Version(VersionOp),
     /// Stores the fingerprint of the agents' key. Replaces the framework id: a cluster has one or the other.
     SetAgentKey(String),
     /// Removes the record of a host. Needs feature level [`Op::REMOVE_HOST_LEVEL`].
@@ -143,6 +146,9 @@ pub enum ApplyError {
     /// There is no such cron job.
     #[error("cron job {0} does not exist")]
     UnknownCronJob(JobKey),
+    /// The job has no stored versions.
+    #[error("job {0} has no versions")]
+    UnknownJob(JobKey),
     /// A task of this id is there already.
     #[error("task {0} exists already")]
     TaskExists(TaskId),
@@ -179,6 +185,7 @@ tagged_enum! {
         17 Update(op),
         18 SetAgentKey(fingerprint),
         19 RemoveHost { 0 host } since 2,
+        24 Version(op) since 3,
     }
 }
 tagged_struct!(Leader { 0 term, 1 http, 2 agents });

@@ -50,6 +50,11 @@ macro_rules! files {
     };
 }
 
+/// The methods of Apache Aurora. This project's own follow them in the table.
+fn upstream_methods() -> BTreeSet<&'static str> {
+    Request::METHODS[..45].iter().copied().collect()
+}
+
 fn tree(bytes: &[u8]) -> Value {
     serde_json::from_slice(bytes).unwrap()
 }
@@ -58,8 +63,7 @@ fn tree(bytes: &[u8]) -> Value {
 fn every_call_of_apaches_library_is_read_and_written_whole() {
     let [(_, json), others @ ..] = files!("calls");
     let named: BTreeSet<&str> = json.iter().map(|(name, _)| *name).collect();
-    let methods: BTreeSet<&str> = Request::METHODS.iter().copied().collect();
-    assert_eq!(named, methods);
+    assert_eq!(named, upstream_methods());
     let mut read = Vec::new();
     for (name, bytes) in &json {
         let call = decode_call(Protocol::Json, bytes).unwrap_or_else(|e| panic!("{name}: {e}"));
@@ -125,7 +129,7 @@ fn check_length(protocol: Protocol, name: &str, ours: &[u8], theirs: &[u8]) {
 fn every_method_has_golden_answers() {
     let answers = include_str!("../../tests/fixtures/thrift/answers.txt");
     let unready = include_str!("../../tests/fixtures/thrift/unready.txt");
-    let methods: BTreeSet<&str> = Request::METHODS.iter().copied().collect();
+    let methods: BTreeSet<&str> = upstream_methods();
     let named = |text: &'static str, code: &str| -> BTreeSet<&'static str> {
         let lines: Vec<&str> = text.lines().collect();
         let pairs = lines.windows(2).filter_map(|pair| {

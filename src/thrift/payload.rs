@@ -24,9 +24,10 @@ macro_rules! payloads {
 }
 
 payloads! {
-    ConfigSummaryResult DrainHostsResult EndMaintenanceResult GetJobUpdateDetailsResult
-    GetJobUpdateDiffResult GetJobUpdateSummariesResult GetJobsResult GetPendingReasonResult
-    GetQuotaResult GetTierConfigResult JobSummaryResult ListBackupsResult MaintenanceStatusResult
-    PopulateJobResult PulseJobUpdateResult QueryRecoveryResult RoleSummaryResult
-    ScheduleStatusResult StartJobUpdateResult StartMaintenanceResult
+    ConfigSummaryResult DrainHostsResult EndMaintenanceResult GetJobStatusesResult
+    GetJobUpdateDetailsResult GetJobUpdateDiffResult GetJobUpdateSummariesResult
+    GetJobVersionsResult GetJobsResult GetPendingReasonResult GetQuotaResult GetTierConfigResult
+    JobSummaryResult ListBackupsResult MaintenanceStatusResult PopulateJobResult
+    PulseJobUpdateResult QueryRecoveryResult RoleSummaryResult ScheduleStatusResult
+    StartJobUpdateResult StartMaintenanceResult
 }

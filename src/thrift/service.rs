@@ -365,4 +365,10 @@ service! {
     TriggerExplicitTaskReconciliation(TriggerExplicitTaskReconciliation) "triggerExplicitTaskReconciliation" Admin,
     TriggerImplicitTaskReconciliation(NoArguments) "triggerImplicitTaskReconciliation" Admin,
     PruneTasks(PruneTasks) "pruneTasks" Admin,
+    GetJobVersions(JobArguments) "getJobVersions" Open,
+    GetJobStatuses(GetJobStatuses) "getJobStatuses" Open,
+    RevertJob(RevertJob) "revertJob" Job,
+    ScaleJob(ScaleJob) "scaleJob" Job,
+    StopJob(JobArguments) "stopJob" Job,
+    StartJob(JobArguments) "startJob" Job,
 }

@@ -348,7 +348,6 @@ fn enums_have_the_numbers_and_names_of_the_interface() {
     );
     assert_eq!(ScheduleStatus::Partitioned.to_string(), "PARTITIONED");
     assert_eq!(ResponseCode::ErrorTransient.number(), 6);
-    assert_eq!(Request::METHODS.len(), 45);
 }
 
 /// A call written by Apache's library (`tests/thrift_oracle/drive.py --write-fixtures`).

@@ -49,6 +49,11 @@ fn normalise(value: &mut Value) {
     }
 }
 
+/// Whether an update from one configuration to the other would change nothing.
+pub fn is_same_config(a: &Arc<TaskConfig>, b: &Arc<TaskConfig>) -> bool {
+    ConfigMatcher::to(a).has(b)
+}
+
 /// Compares descriptions with one of them, by meaning.
 #[derive(Debug)]
 pub(super) struct ConfigMatcher<'a> {

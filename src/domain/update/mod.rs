@@ -25,7 +25,7 @@ mod strategy;
 mod tests;
 mod updater;
 
-pub use config_match::by_description;
+pub use config_match::{by_description, is_same_config};
 pub use diff::{Diff, diff, group};
 pub use instance::NextStep;
 #[cfg(test)]

@@ -1,9 +1,11 @@
 //! Requests that change the cluster.
 
 mod admin;
+mod job;
 mod update;
 
 pub use admin::{AdminCommand, Restored, SlaDecision, SlaReply, SlaRequest};
+pub use job::{JobAction, JobCommand};
 pub use update::{UpdateChange, UpdateCommand, UpdateRequest};
 
 use aurora_base::frame;
@@ -61,6 +63,8 @@ pub enum Command {
     },
     /// A command of an operator.
     Admin(AdminCommand),
+    /// Reverts, scales, stops or starts a job.
+    Job(JobCommand),
     /// Starts or changes a job update.
     Update(UpdateCommand),
     /// Creates or replaces a cron job.

@@ -24,4 +24,5 @@ mod strays;
 mod stress;
 mod update_stress;
 mod updates;
+mod versions;
 mod world;

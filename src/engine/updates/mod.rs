@@ -16,6 +16,7 @@ mod waits;
 pub(super) use active::ActiveUpdates;
 
 use super::step::Step;
+use super::versions;
 use crate::command::UpdateCommand;
 use aurora_base::clock::{Instant, Now};
 use aurora_model::{JobUpdate, UpdateAction, UpdateEvent, UpdateKey, UpdateStatus};
@@ -88,9 +89,12 @@ fn set_status(
         user: user.map(Into::into),
         message: message.map(Into::into),
     };
-    let key = key.clone();
     step.context.count(transition_counter(status), 1);
-    step.apply(Op::Update(UpdateOp::Event { key, event }));
+    step.apply(Op::Update(UpdateOp::Event {
+        key: key.clone(),
+        event,
+    }));
+    versions::follow_update(step, key, status);
 }
 
 /// The counter of updates that took a state.

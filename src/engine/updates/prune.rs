@@ -11,8 +11,9 @@ const AT_ONCE: usize = 1_000;
 
 impl Engine {
     /// Removes updates that have ended: old ones, those of jobs without any task, and the oldest of
-    /// a job that has too many. Returns whether there are more.
+    /// a job that has too many. Also prunes job versions. Returns whether there are more.
     pub(crate) fn prune_updates(&mut self, now: Now) -> bool {
+        let has_more_versions = self.prune_versions(now);
         let options = Arc::clone(&self.context.options);
         let tables = &self.head;
         let ended = tables
@@ -37,10 +38,10 @@ impl Engine {
             }
         }
         drop(ended);
-        let has_more = gone.len() > AT_ONCE;
+        let has_more = gone.len() > AT_ONCE || has_more_versions;
         gone.truncate(AT_ONCE);
         if gone.is_empty() {
-            return false;
+            return has_more;
         }
         self.context.count("job_updates_pruned", gone.len() as u64);
         self.run_step(now, |step| {

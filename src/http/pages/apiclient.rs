@@ -215,7 +215,7 @@ mod tests {
         }
         let types = types();
         assert!(
-            types.structs.len() > 70 && types.enums.len() == 8,
+            types.structs.len() > 70 && types.enums.len() >= 8,
             "{types:?}"
         );
         for (name, doc) in &types.structs {

@@ -125,6 +125,18 @@ fn carried_out(tables: &Tables, key: &JobKey) -> Vec<Change> {
     changes
 }
 
+/// Whether a call of `method` leaves the same events in the tables as a call of `recorded`.
+fn causes(method: &str, recorded: &str) -> bool {
+    method == recorded
+        || matches!(
+            (method, recorded),
+            ("revertJob", "startJobUpdate")
+                | ("scaleJob", "addInstances" | "killTasks")
+                | ("startJob", "createJob")
+                | ("stopJob", "killTasks")
+        )
+}
+
 /// Takes away the changes that the audit log has too. Each of its entries stands for one.
 fn unnoted(mut changes: Vec<Change>, noted: &[Arc<Entry>]) -> Vec<Change> {
     let mut done: Vec<&Entry> = noted.iter().map(|it| &**it).collect();
@@ -134,7 +146,7 @@ fn unnoted(mut changes: Vec<Change>, noted: &[Arc<Entry>]) -> Vec<Change> {
     changes.retain(|change| {
         let is_it = |entry: &&Entry| {
             let later = entry.at().0 - change.at.0;
-            let is_alike = entry.method == change.method && entry.user == change.user;
+            let is_alike = causes(&entry.method, change.method) && entry.user == change.user;
             is_alike && (0..=ANSWERED_MS).contains(&later)
         };
         match done.iter().position(is_it) {

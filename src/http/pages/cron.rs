@@ -86,7 +86,7 @@ fn outputs(context: &Context, run: &CronRun, tasks: &[Arc<ScheduledTask>]) -> Ma
     };
     let mut all: Vec<_> = tasks.iter().filter(of_run).collect();
     // Those that failed are why people look.
-    all.sort_by_key(|task| !super::health::is_failure(task));
+    all.sort_by_key(|task| !aurora_api::health::is_failure(task));
     html! {
         @for task in all.iter().take(LINKED) {
             @if let Some(host) = &task.host {

@@ -1,10 +1,10 @@
 //! The tasks of a job that have ended. Those that ended alike are one row, so that last night is found behind a job
 //! that crashes every second.
 
-use super::health::is_failure;
 use super::layout::Context;
 use super::links::job_path;
 use super::{tasks, text};
+use aurora_api::health::is_failure;
 use aurora_base::clock::Timestamp;
 use aurora_model::{InstanceId, JobKey, ScheduleStatus, ScheduledTask};
 use maud::{Markup, html};

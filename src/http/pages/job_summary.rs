@@ -1,7 +1,7 @@
 //! Figures for lists of jobs, computed from the tables without a look at every task.
 
-use super::health::{self, UnhealthyJob};
 use super::layout::Context;
+use aurora_api::health::{self, UnhealthyJob};
 use aurora_domain::quota::Consumption;
 use aurora_model::{CronRun, JobKey, Resources, ScheduleStatus};
 use aurora_storage::Tables;

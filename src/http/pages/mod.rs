@@ -11,7 +11,6 @@ mod config;
 mod cron;
 mod dump;
 mod grid;
-mod health;
 mod help;
 mod history;
 mod job;

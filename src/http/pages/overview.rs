@@ -3,11 +3,11 @@
 use super::super::path;
 use super::super::state::Shared;
 use super::super::state::is_serving;
-use super::health::UnhealthyJob;
 use super::job_summary::{Jobs, RoleRow, roles};
 use super::layout::{Context, Page, render};
 use super::links::{job_path, role_path, update_path};
 use super::{machines, pending, text, update_list};
+use aurora_api::health::UnhealthyJob;
 use aurora_model::{JobKey, ScheduleStatus};
 use maud::{Markup, html};
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,11 +1,11 @@
 //! Tables of tasks.
 
-use super::health::is_failure;
 use super::job_summary::Severity;
 use super::layout::Context;
 use super::links::job_path;
 use super::parts::{chip, task_chip};
 use super::{pending, text};
+use aurora_api::health::is_failure;
 use aurora_model::{ScheduleStatus, ScheduledTask, TaskEvent};
 use maud::{Markup, html};
 use std::sync::Arc;

@@ -4,7 +4,6 @@ use super::super::path::parameter;
 use super::super::state::Shared;
 use super::config::changes;
 use super::grid::{GridCell, grid};
-use super::health::is_failure;
 use super::job_summary::Severity;
 use super::layout::{Context, Page, missing, render};
 use super::links::crumbs;
@@ -12,6 +11,7 @@ use super::links::job_of;
 use super::links::job_path;
 use super::update_list::{Progress, chip, status_severity};
 use super::{actions, text};
+use aurora_api::health::is_failure;
 use aurora_model::{
     InstanceId, InstanceRange, ScheduledTask, UpdateAction, UpdateKey, UpdateStrategy,
 };

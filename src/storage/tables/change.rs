@@ -108,6 +108,7 @@ impl Tables {
                 self.maintenance.insert(request.host.clone(), request);
             }
             Op::Update(op) => self.updates.apply(op)?,
+            Op::Version(op) => self.apply_version_op(op)?,
         }
         Ok(())
     }

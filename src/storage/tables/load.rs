@@ -8,6 +8,7 @@
 
 use super::{AgentLoad, Tables};
 use crate::op::{ApplyError, Op};
+use crate::versions::VersionOp;
 use aurora_model::{AgentId, JobKey, ScheduledTask, TaskConfig};
 use foldhash::HashMap;
 use std::collections::BTreeMap;
@@ -40,6 +41,11 @@ impl Loader {
             Op::RestoreTask(task) => self.restore(task),
             Op::Assign { task, .. } | Op::RemoveTask { task } | Op::SetStatus { task, .. } => {
                 Err(ApplyError::UnknownTask(task))
+            }
+            Op::Version(VersionOp::Put(mut version)) => {
+                let job = &mut Arc::make_mut(&mut version).job;
+                job.task = self.shared(&job.task);
+                self.tables.apply_version_op(&VersionOp::Put(version))
             }
             op => self.tables.apply(&op),
         }

@@ -15,6 +15,7 @@ mod snapshot;
 mod task;
 mod task_set;
 mod trie;
+mod versions;
 
 pub(super) use load::Loader;
 pub use snapshot::Snapshot;
@@ -22,6 +23,7 @@ pub use snapshot::Snapshot;
 use super::op::Leader;
 use super::reply::CachedReply;
 use super::updates::Updates;
+use super::versions::JobRecord;
 use arcstr::ArcStr;
 use aurora_base::clock::Timestamp;
 use aurora_domain::quota::Consumption;
@@ -63,6 +65,7 @@ pub struct Tables {
     leader: Option<Arc<Leader>>,
     maintenance: OrdMap<String, Arc<MaintenanceRequest>>,
     updates: Updates,
+    records: Trie<JobRecord>,
 }
 
 impl Keyed for ScheduledTask {
@@ -283,7 +286,10 @@ impl Tables {
 
     /// Returns whether no job of any kind is stored, not even one that ended.
     pub fn is_blank(&self) -> bool {
-        self.tasks.is_empty() && self.cron_jobs.is_empty() && self.updates.count() == 0
+        self.tasks.is_empty()
+            && self.cron_jobs.is_empty()
+            && self.updates.count() == 0
+            && self.records.is_empty()
     }
 
     /// Returns the number of tasks.

@@ -8,7 +8,8 @@ use super::trie::Trie;
 use crate::op::Op;
 use crate::stored::Chunk;
 use crate::updates::{Cursor, Updates};
-use aurora_model::{ScheduledTask, TaskConfig, TaskId};
+use crate::versions::JobRecord;
+use aurora_model::{JobKey, ScheduledTask, TaskConfig, TaskId};
 use std::mem::discriminant;
 use std::ops::Bound;
 use std::sync::Arc;
@@ -33,6 +34,8 @@ enum Next {
     Answers(Option<String>),
     /// Orders to drain.
     Orders,
+    /// The job records after this one.
+    Records(Option<JobKey>),
     /// The tasks after this one.
     Tasks(Option<TaskId>),
     Updates(Cursor),
@@ -102,6 +105,7 @@ impl Snapshot {
             maintenance,
             tasks,
             updates,
+            records,
             // In the header of every record.
             version: _,
             level: _,
@@ -147,8 +151,9 @@ impl Snapshot {
             }
             Next::Orders => {
                 ops.extend(maintenance.values().cloned().map(Op::SetMaintenance));
-                Next::Tasks(None)
+                Next::Records(None)
             }
+            Next::Records(after) => take_records(records, after.as_ref(), ops),
             Next::Tasks(after) => match take_tasks(tasks, after.as_ref(), ops) {
                 Some(last) => Next::Tasks(Some(last)),
                 None if updates.count() == 0 => Next::Nothing,
@@ -192,6 +197,21 @@ fn take_tasks(
         }
     }
     None
+}
+
+fn take_records(records: &Trie<JobRecord>, after: Option<&JobKey>, ops: &mut Vec<Op>) -> Next {
+    let mut bytes = 0;
+    for record in records.iter_after(after.map(JobKey::sort_key)) {
+        let versions = record.versions().iter();
+        bytes += versions
+            .map(|it| it.job.task.executor_data_len())
+            .sum::<usize>();
+        ops.extend(record.ops().map(Op::Version));
+        if ops.len() >= PER_CHUNK || bytes >= CONFIG_BYTES_PER_CHUNK {
+            return Next::Records(Some(record.key().clone()));
+        }
+    }
+    Next::Tasks(None)
 }
 
 fn take_updates(updates: &Updates, mut cursor: Cursor, ops: &mut Vec<Op>) -> Next {

@@ -8,6 +8,7 @@ mod response;
 mod runtime;
 mod task;
 mod update;
+mod versions;
 
 pub use enums::*;
 pub use job::*;
@@ -15,3 +16,4 @@ pub use response::*;
 pub use runtime::*;
 pub use task::*;
 pub use update::*;
+pub use versions::*;

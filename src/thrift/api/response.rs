@@ -139,6 +139,8 @@ thrift_union! {
         25 PulseJobUpdateResult "pulseJobUpdateResult": PulseJobUpdateResult,
         26 GetJobUpdateDiffResult "getJobUpdateDiffResult": GetJobUpdateDiffResult,
         27 GetTierConfigResult "getTierConfigResult": GetTierConfigResult,
+        105 GetJobVersionsResult "getJobVersionsResult": GetJobVersionsResult,
+        106 GetJobStatusesResult "getJobStatusesResult": GetJobStatusesResult,
     }
 }
 

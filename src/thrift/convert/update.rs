@@ -141,7 +141,7 @@ pub fn update_instructions_to_wire(update: &model::JobUpdate) -> api::JobUpdateI
     api::JobUpdateInstructions {
         initial_state: update.initial.iter().map(group).collect(),
         desired_state: update.desired.as_ref().map(group),
-        settings: Some(settings_to_wire(&update.settings)),
+        settings: Some(update_settings_to_wire(&update.settings)),
     }
 }
 
@@ -175,7 +175,8 @@ pub fn ranges_to_wire(ranges: &[model::InstanceRange]) -> Vec<api::Range> {
     ranges.iter().map(range).collect()
 }
 
-fn settings_to_wire(settings: &model::UpdateSettings) -> api::JobUpdateSettings {
+/// The settings of an update.
+pub fn update_settings_to_wire(settings: &model::UpdateSettings) -> api::JobUpdateSettings {
     let strategy = match &settings.strategy {
         model::UpdateStrategy::Batch {
             group_size,
@@ -228,7 +229,7 @@ mod tests {
             queue.strategy,
             model::UpdateStrategy::Queue { group_size: 3 }
         );
-        let again = update_settings(&settings_to_wire(&queue));
+        let again = update_settings(&update_settings_to_wire(&queue));
         assert_eq!(again.as_ref(), Ok(&queue));
         settings.wait_for_batch_completion = true;
         let batch = update_settings(&settings).unwrap();

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 const SECOND_MS: i64 = 1_000;
 /// Failures of this long ago are counted.
-pub(super) const LATELY_MS: i64 = 3_600 * SECOND_MS;
+pub const LATELY_MS: i64 = 3_600 * SECOND_MS;
 /// A job that has ended badly is shown for this long.
 const LAST_NIGHT_MS: i64 = 24 * 3_600 * SECOND_MS;
 /// An instance that has been up for this long is well again, unless it has failed often.
@@ -25,19 +25,19 @@ const LOOKED_AT_OF_JOB: usize = 10_000;
 
 /// A job that needs somebody.
 #[derive(Clone, Debug, Default)]
-pub(super) struct UnhealthyJob {
+pub struct UnhealthyJob {
     /// Instances that fail, or ended in failure.
-    pub(super) instances: BTreeSet<InstanceId>,
+    pub instances: BTreeSet<InstanceId>,
     /// Failures within the last hour.
-    pub(super) failures: usize,
+    pub failures: usize,
     /// The latest failure, if it is still known.
-    pub(super) last: Option<Arc<ScheduledTask>>,
+    pub last: Option<Arc<ScheduledTask>>,
     /// The time of the latest failure.
-    pub(super) at: Timestamp,
+    pub at: Timestamp,
 }
 
 /// Whether a task ended as it should not: a service does not end by itself.
-pub(super) fn is_failure(task: &ScheduledTask) -> bool {
+pub fn is_failure(task: &ScheduledTask) -> bool {
     match task.status {
         ScheduleStatus::Failed | ScheduleStatus::Lost => true,
         ScheduleStatus::Finished => task.config.is_service,
@@ -57,7 +57,7 @@ struct Instance {
 }
 
 /// All jobs that need somebody.
-pub(super) fn broken(tables: &Tables, now: Timestamp) -> BTreeMap<JobKey, UnhealthyJob> {
+pub fn broken(tables: &Tables, now: Timestamp) -> BTreeMap<JobKey, UnhealthyJob> {
     let lately = tables.ended_after(Timestamp(now.as_ms() - LATELY_MS));
     let ended = lately.rev().take(LOOKED_AT);
     let ended = ended.filter_map(|(_, id)| tables.task(id).map(|task| task.job()));
@@ -71,7 +71,7 @@ pub(super) fn broken(tables: &Tables, now: Timestamp) -> BTreeMap<JobKey, Unheal
 }
 
 /// What is wrong with a job; `None` if nothing is.
-pub(super) fn of_job(tables: &Tables, key: &JobKey, now: Timestamp) -> Option<UnhealthyJob> {
+pub fn of_job(tables: &Tables, key: &JobKey, now: Timestamp) -> Option<UnhealthyJob> {
     let run = tables.cron_job(key).and_then(|cron| {
         let ended = cron.runs.iter().rev().find(|run| !run.outcome.is_open());
         ended.map(|run| run.outcome.clone())
@@ -157,14 +157,33 @@ fn fails_still(instance: &Instance, active: Option<&ScheduledTask>, now: Timesta
 
 #[cfg(test)]
 mod tests {
-    use super::super::super::fixture::{self, web};
     use super::*;
     use aurora_base::clock;
+    use aurora_storage::Op;
+    use aurora_testkit::tasks;
+
+    fn web() -> JobKey {
+        JobKey::new("www", "prod", "web").unwrap()
+    }
+
+    /// Instance 0 failed a minute ago and has been running since.
+    fn restarted() -> Tables {
+        let mut tables = Tables::default();
+        let at = clock::wall().as_ms() - 60 * SECOND_MS;
+        for (id, status) in [
+            ("old-0", ScheduleStatus::Failed),
+            ("new-0", ScheduleStatus::Running),
+        ] {
+            let mut task = tasks::task(0, status, at, |config| config.job = web());
+            Arc::make_mut(&mut task).id = aurora_model::TaskId::new(id);
+            tables.apply(&Op::RestoreTask(task)).unwrap();
+        }
+        tables
+    }
 
     #[test]
     fn an_instance_that_fails_is_broken_until_it_has_stayed_up() {
-        // Instance 0 failed a minute ago and runs again since.
-        let tables = fixture::cluster().tables;
+        let tables = restarted();
         let now = clock::wall();
         let found = broken(&tables, now);
         let job = &found[&web()];
@@ -180,7 +199,7 @@ mod tests {
     #[test]
     fn what_fails_often_is_broken_however_long_it_is_up_between() {
         let up = |failures, is_lost| {
-            let tables = fixture::cluster().tables;
+            let tables = restarted();
             let active = tables.active_instance(&web(), 0).cloned().unwrap();
             let instance = Instance {
                 failures,

@@ -1,0 +1,323 @@
+//! Job versions, and the commands that revert, scale, stop and start a job.
+
+use super::cron::{cron_config, minutes, schedule};
+use super::updates::{settings, start, version, with_job};
+use super::world::{World, create, key, kill};
+use crate::command::{Command, JobAction, JobCommand};
+use aurora_base::clock::Timestamp;
+use aurora_model::{AgentId, CronCollisionPolicy, MilliCpus, TaskState, UpdateStatus};
+use aurora_storage::backup::{Decoder, Encoder, Header};
+use aurora_storage::{JobRecord, JobState, Reply, ReplyCode, VersionOutcome as Outcome};
+use std::sync::Arc;
+use std::time::Duration;
+
+const WEEK: Duration = Duration::from_secs(7 * 86_400);
+
+fn request(world: &mut World, action: JobAction) -> Reply {
+    let (job, user) = (key("j"), "jane".to_owned());
+    world.ask(&Command::Job(JobCommand { job, action, user }))
+}
+
+fn control(world: &mut World, action: JobAction) -> String {
+    let reply = request(world, action);
+    assert_eq!(reply.code, ReplyCode::Ok, "{reply:?}");
+    settle(world);
+    reply.messages.concat()
+}
+
+/// Runs until no update is active. Tasks of a configuration from 100 on fail.
+fn settle(world: &mut World) {
+    loop {
+        world.calm();
+        for task in world.tables().active_tasks_of_job(&key("j")) {
+            if task.config.resources.cpus >= MilliCpus(200) && task.config.is_service {
+                world.report(&AgentId::new("a"), &task.id, TaskState::Failed);
+            }
+        }
+        world.run_all();
+        if world.tables().updates().active_of(&key("j")).is_none() {
+            return;
+        }
+        world.pass(Duration::from_secs(50));
+    }
+}
+
+fn deploy(world: &mut World, config: i64, count: u32) {
+    world.started(&start(version("j", config), count, settings(3)));
+    settle(world);
+}
+
+fn record(world: &World) -> Arc<JobRecord> {
+    world.tables().job_record(&key("j")).unwrap()
+}
+
+fn numbers(world: &World) -> Vec<u32> {
+    record(world)
+        .versions()
+        .iter()
+        .map(|it| it.number)
+        .collect()
+}
+
+/// The active instances, each with the argument of [`version`] that it runs.
+fn running(world: &World) -> Vec<(u32, i64)> {
+    let tables = world.tables();
+    let job = key("j");
+    let tasks = tables.active_tasks_of_job(&job);
+    tasks
+        .map(|it| (it.instance, it.config.resources.cpus.0 - 100))
+        .collect()
+}
+
+/// Lets all history expire.
+fn prune(world: &mut World) {
+    for _ in 0..3 {
+        world.pass(WEEK);
+        world.calm();
+    }
+}
+
+fn run_batch(world: &mut World, count: u32) {
+    world.ask(&create(cron_config("j", |_| {}), count));
+    world.run_all();
+}
+
+fn end_instance(world: &mut World, instance: u32, state: TaskState) {
+    let tables = world.tables();
+    let task = tables.active_instance(&key("j"), instance).unwrap();
+    world.report(&AgentId::new("a"), &task.id, state);
+    world.calm();
+}
+
+#[test]
+fn failed_deploys_keep_the_good_versions() {
+    let mut world = with_job(1);
+    deploy(&mut world, 1, 1);
+    for bad in 100..112 {
+        deploy(&mut world, bad, 1);
+    }
+    world.crash(0);
+    let expected: Vec<u32> = [1, 2].into_iter().chain(5..=14).collect();
+    assert_eq!(numbers(&world), expected);
+    let record = record(&world);
+    assert_eq!(
+        (record.current().number, running(&world)),
+        (2, vec![(0, 1)])
+    );
+    assert_eq!(record.current().outcome, Outcome::Deployed);
+    assert_eq!(record.current().settings, Some(settings(3)));
+    assert_eq!(record.newest().outcome, Outcome::RolledBack);
+    let tables = world.tables();
+    assert!(
+        tables
+            .referenced_configs()
+            .any(|it| **it == version("j", 0))
+    );
+    assert!(
+        !tables
+            .referenced_configs()
+            .any(|it| **it == version("j", 100))
+    );
+}
+
+#[test]
+fn revert_keeps_the_instances_and_is_idempotent() {
+    let mut world = with_job(1);
+    deploy(&mut world, 1, 3);
+    let mut kill = kill("j");
+    if let Command::KillTasks { instances, .. } = &mut kill {
+        instances.insert(1);
+    }
+    world.ask(&kill);
+    world.calm();
+    let first = request(&mut world, JobAction::Revert(None));
+    assert!(first.result.is_some());
+    assert_eq!(
+        request(&mut world, JobAction::Revert(None)).result,
+        first.result
+    );
+    settle(&mut world);
+    assert!(control(&mut world, JobAction::Revert(None)).contains("already reverted"));
+    assert!(control(&mut world, JobAction::Revert(Some(1))).contains("already has"));
+    assert_eq!(running(&world), [(0, 0), (2, 0)]);
+    assert_eq!(
+        (numbers(&world), record(&world).current().reverts_to),
+        (vec![1, 2, 3], 1)
+    );
+    control(&mut world, JobAction::Revert(Some(2)));
+    assert_eq!(running(&world), [(0, 1), (2, 1)]);
+    let missing = request(&mut world, JobAction::Revert(Some(9)));
+    assert!(
+        missing.messages[0].ends_with("are 1, 2, 3, 4."),
+        "{missing:?}"
+    );
+}
+
+#[test]
+fn scale_stop_and_start_add_no_version_and_survive_pruning() {
+    let mut world = with_job(2);
+    for (action, count) in [
+        (JobAction::Scale(4), 4),
+        (JobAction::Scale(0), 0),
+        (JobAction::Scale(3), 3),
+        (JobAction::Stop, 0),
+        (JobAction::Start, 3),
+        (JobAction::Stop, 0),
+        (JobAction::Scale(1), 0),
+        (JobAction::Start, 1),
+    ] {
+        for _ in 0..2 {
+            control(&mut world, action);
+            prune(&mut world);
+            assert_eq!(running(&world).len(), count, "{action:?}");
+        }
+    }
+    deploy(&mut world, 0, 2);
+    assert_eq!(numbers(&world), [1]);
+    world.ask(&kill("j"));
+    prune(&mut world);
+    assert!(world.tables().is_blank());
+}
+
+#[test]
+fn stop_aborts_an_update_and_start_runs_the_version_before_it() {
+    let mut world = with_job(2);
+    let update = world.started(&start(version("j", 1), 3, settings(1)));
+    world.run_all();
+    assert_eq!(
+        request(&mut world, JobAction::Scale(1)).code,
+        ReplyCode::JobUpdatingError
+    );
+    control(&mut world, JobAction::Stop);
+    assert_eq!(
+        (world.state(&update), running(&world)),
+        (UpdateStatus::Aborted, vec![])
+    );
+    deploy(&mut world, 100, 1);
+    assert!(
+        world.tables().is_stopped(&record(&world)),
+        "a rollback returns to stopped"
+    );
+    control(&mut world, JobAction::Start);
+    assert_eq!(running(&world), [(0, 0), (1, 0)]);
+}
+
+#[test]
+fn cron_job_is_suspended_reverted_and_resumed() {
+    let mut world = World::new(1);
+    world.agent_up("a");
+    for text in ["* * * * *", "0 3 * * *"] {
+        let policy = CronCollisionPolicy::KillExisting;
+        world.ask(&schedule(cron_config("j", |_| {}), text, policy, 1));
+    }
+    control(&mut world, JobAction::Scale(2));
+    control(&mut world, JobAction::Revert(None));
+    minutes(&mut world, 1);
+    assert_eq!((running(&world).len(), numbers(&world)), (2, vec![1, 2, 3]));
+    control(&mut world, JobAction::Stop);
+    prune(&mut world);
+    assert_eq!(world.tables().task_count(), 0);
+    control(&mut world, JobAction::Start);
+    let runs = |world: &World| world.tables().cron_job(&key("j")).unwrap().runs.len();
+    assert_eq!(
+        runs(&world),
+        1,
+        "runs that were due while it was stopped are skipped"
+    );
+    minutes(&mut world, 1);
+    assert_eq!((running(&world).len(), runs(&world)), (2, 2));
+    control(&mut world, JobAction::Stop);
+    let (job, user) = (key("j"), "jane".to_owned());
+    world.ask(&Command::DescheduleCronJob { job, user });
+    prune(&mut world);
+    assert!(world.tables().is_blank());
+}
+
+#[test]
+fn batch_outcome_survives_pruning() {
+    for (first, outcome) in [
+        (TaskState::Finished, Outcome::Succeeded),
+        (TaskState::Failed, Outcome::Failed),
+    ] {
+        let mut world = World::new(1);
+        world.agent_up("a");
+        run_batch(&mut world, 2);
+        end_instance(&mut world, 0, first);
+        prune(&mut world);
+        end_instance(&mut world, 1, TaskState::Finished);
+        assert_eq!(record(&world).current().outcome, outcome);
+        prune(&mut world);
+        let kept = world.tables().job_record(&key("j"));
+        assert_eq!(kept.is_some(), outcome == Outcome::Succeeded);
+    }
+}
+
+#[test]
+fn stopped_batch_job_resumes_its_unfinished_instances() {
+    let mut world = World::new(1);
+    world.agent_up("a");
+    run_batch(&mut world, 2);
+    end_instance(&mut world, 0, TaskState::Finished);
+    control(&mut world, JobAction::Stop);
+    control(&mut world, JobAction::Start);
+    assert_eq!(running(&world).len(), 1);
+    end_instance(&mut world, 1, TaskState::Finished);
+    assert!(control(&mut world, JobAction::Start).contains("already succeeded"));
+}
+
+#[test]
+fn jobs_from_below_level_3_have_implied_versions() {
+    let mut world = World::new(1);
+    world.engine.set_level(2);
+    world.agent_up("a");
+    world.ask(&create(version("j", 0), 1));
+    deploy(&mut world, 1, 1);
+    control(&mut world, JobAction::Scale(2));
+    control(&mut world, JobAction::Revert(None));
+    assert_eq!(running(&world), [(0, 0), (1, 0)]);
+    for action in [JobAction::Stop, JobAction::Scale(0)] {
+        assert!(request(&mut world, action).messages[0].contains("raise-level"));
+    }
+    assert_eq!(
+        (
+            world.tables().stored_records().count(),
+            running(&world).len()
+        ),
+        (0, 2)
+    );
+    world.engine.set_level(3);
+    deploy(&mut world, 2, 2);
+    assert_eq!(numbers(&world), [1, 2, 3]);
+    control(&mut world, JobAction::Revert(None));
+    assert_eq!(running(&world), [(0, 0), (1, 0)]);
+}
+
+#[test]
+fn batch_success_from_below_level_3_is_stored_before_pruning() {
+    let mut world = World::new(1);
+    world.engine.set_level(2);
+    world.agent_up("a");
+    run_batch(&mut world, 1);
+    end_instance(&mut world, 0, TaskState::Finished);
+    world.engine.set_level(3);
+    world.pass(Duration::from_secs(3_600));
+    world.calm();
+    prune(&mut world);
+    assert_eq!(world.tables().task_count(), 0);
+    assert_eq!(record(&world).current().outcome, Outcome::Succeeded);
+}
+
+#[test]
+fn backup_holds_versions_and_state() {
+    let mut world = with_job(2);
+    deploy(&mut world, 100, 2);
+    control(&mut world, JobAction::Stop);
+    assert!(matches!(record(&world).state(), JobState::Stopped { .. }));
+    let header = Header::of(&world.tables(), "test", Timestamp(0));
+    let mut decoder = Decoder::new();
+    for bytes in Encoder::new(header, world.tables()) {
+        decoder.take(&bytes).unwrap();
+    }
+    let restored = decoder.finish().unwrap().tables;
+    assert_eq!(restored.job_record(&key("j")), Some(record(&world)));
+}

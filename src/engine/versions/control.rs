@@ -1,0 +1,436 @@
+//! The commands that revert, scale, stop and start a job.
+
+use super::{adopt, apply, record_cron, record_update, set_outcome, set_state, submit};
+use crate::command::{JobAction, JobCommand, UpdateChange, UpdateCommand, UpdateRequest};
+use crate::commands::{check_quota, check_size};
+use crate::step::{Reason, Step};
+use crate::{cron_runs, updates};
+use aurora_model::{
+    Cause, CronJob, CronOutcome, InstanceId, InstanceRange, JobConfiguration, JobKey,
+    ScheduleStatus, TaskConfig, UpdateSettings, UpdateStrategy,
+};
+use aurora_storage::{
+    JobKind, JobRecord, JobState, JobVersion, Op, Reply, ReplyCode, ReplyResult, VersionOp,
+    VersionOutcome,
+};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// Runs a command on an existing job.
+pub(crate) fn run(step: &mut Step<'_>, command: &JobCommand) -> Result<Reply, Reply> {
+    let JobCommand { job, action, user } = command;
+    let Some(record) = adopt(step, job) else {
+        return Err(Reply::invalid(format!("Job {job} does not exist.")));
+    };
+    match *action {
+        JobAction::Revert(number) => revert(step, &record, number, user),
+        JobAction::Scale(count) => scale(step, &record, count, user),
+        JobAction::Stop => stop(step, &record, user),
+        JobAction::Start => start(step, &record, user),
+    }
+}
+
+fn ok(message: String) -> Result<Reply, Reply> {
+    Ok(Reply::with(ReplyCode::Ok, message))
+}
+
+fn check_level(step: &Step<'_>, subject: &str) -> Result<(), Reply> {
+    let refusal = step.context.refuse_above_level(subject, JobRecord::LEVEL);
+    refusal.map_or(Ok(()), Err)
+}
+
+fn check_not_updating(step: &Step<'_>, job: &JobKey) -> Result<(), Reply> {
+    if step.tables.updates().active_of(job).is_none() {
+        return Ok(());
+    }
+    let message = format!(
+        "Job {job} is being updated. Wait for the update, or end it with 'aurora update rollback' \
+         or 'aurora update abort'."
+    );
+    Err(Reply::with(ReplyCode::JobUpdatingError, message))
+}
+
+/// Whether a job has neither a schedule nor an instance that is meant to run.
+fn is_idle(step: &Step<'_>, job: &JobKey) -> bool {
+    step.tables.cron_job(job).is_none() && step.tables.active_instances(job).is_empty()
+}
+
+/// A stored configuration, made ready to be deployed again.
+fn refreshed(_step: &Step<'_>, job: &JobConfiguration) -> Result<JobConfiguration, Reply> {
+    Ok(job.clone())
+}
+
+fn revert(
+    step: &mut Step<'_>,
+    record: &JobRecord,
+    number: Option<u32>,
+    user: &str,
+) -> Result<Reply, Reply> {
+    let (key, current) = (record.key(), record.current());
+    if current.kind() == JobKind::Batch {
+        return Err(Reply::invalid(format!(
+            "Job {key} is a batch job. Only services and cron jobs can be reverted."
+        )));
+    }
+    let is_repeat = current.reverts_to != 0 && number.is_none_or(|it| it == current.reverts_to);
+    if let Some(update) = step.tables.updates().active_of(key)
+        && is_repeat
+        && current.update.as_ref() == Some(&update.key().id)
+    {
+        let message = format!("Already reverting {key} to version {}.", current.reverts_to);
+        return ok(message).map(|it| it.telling(ReplyResult::Update(update.key().clone())));
+    }
+    check_not_updating(step, key)?;
+    if is_repeat && number.is_none() && current.is_good {
+        return ok(format!(
+            "Job {key} was already reverted to version {}. To change it again, name a version.",
+            current.reverts_to
+        ));
+    }
+    let target = revert_target(record, number)?;
+    let job = JobConfiguration {
+        instance_count: current.job.instance_count,
+        ..refreshed(step, &target.job)?
+    };
+    let number = target.number;
+    let unchanged = if current.matches(&target.job) {
+        format!("Job {key} already has the configuration of version {number}.")
+    } else {
+        format!("Version {number} of {key} differs only in secret values, which a revert keeps.")
+    };
+    if current.kind() == JobKind::Service && !is_idle(step, key) {
+        let settings = target.settings.as_ref().or(current.settings.as_ref());
+        return match roll_to(step, &job.task, settings, number, user)? {
+            Some(started) => Ok(started),
+            None => ok(unchanged),
+        };
+    }
+    if current.matches(&job) {
+        return ok(unchanged);
+    }
+    if step.tables.cron_job(key).is_some() {
+        cron_runs::schedule(step, &job, true)?;
+        record_cron(step, key, user, number);
+        return ok(format!("Reverted {key} to version {number}."));
+    }
+    check_level(step, "Reverting a job that is not running")?;
+    let version = JobVersion {
+        settings: target.settings.clone(),
+        reverts_to: number,
+        ..JobVersion::new(job, user, step.now.wall, VersionOutcome::Deployed)
+    };
+    submit(step, version);
+    ok(format!(
+        "Reverted {key} to version {number}. The job is not running and stays that way."
+    ))
+}
+
+fn revert_target(record: &JobRecord, number: Option<u32>) -> Result<&JobVersion, Reply> {
+    let (key, current) = (record.key(), record.current());
+    let Some(number) = number else {
+        let mut versions = record.versions().iter().rev();
+        let previous = versions.find(|it| {
+            let is_older = it.number < current.number && it.kind() == current.kind();
+            is_older && it.is_good && !it.matches(&current.job)
+        });
+        let message = format!(
+            "Job {key} has no good version before version {}.",
+            current.number
+        );
+        return previous
+            .map(Arc::as_ref)
+            .ok_or_else(|| Reply::invalid(message));
+    };
+    match record.version(number) {
+        Some(version) if version.kind() == current.kind() => Ok(version),
+        Some(_) => Err(Reply::invalid(format!(
+            "Version {number} of {key} is another kind of job. Deploy it from its job file."
+        ))),
+        None => {
+            let kept = record.versions().iter().map(|it| it.number.to_string());
+            let kept = kept.collect::<Vec<_>>().join(", ");
+            Err(Reply::invalid(format!(
+                "Job {key} has no version {number}. Its versions are {kept}."
+            )))
+        }
+    }
+}
+
+/// Starts an update of the existing instances to version `number`; `None` if they run it already.
+fn roll_to(
+    step: &mut Step<'_>,
+    config: &Arc<TaskConfig>,
+    settings: Option<&UpdateSettings>,
+    number: u32,
+    user: &str,
+) -> Result<Option<Reply>, Reply> {
+    let instances = step.tables.active_instances(&config.job);
+    let (count, end) = (
+        instances.len() as u32,
+        instances.last().map_or(0, |it| it + 1),
+    );
+    let mut settings = settings.map_or_else(|| default_settings(config), Clone::clone);
+    settings.only = InstanceRange::of(instances.into_iter().filter(|_| count != end));
+    // Whatever sent pulses to the original update does not know this one.
+    settings.block_if_no_pulses_after_ms = 0;
+    settings.sla_aware &= config.sla_policy.is_some();
+    let command = UpdateCommand::Start {
+        request: Box::new(UpdateRequest {
+            config: Arc::clone(config),
+            instance_count: end,
+            settings,
+            metadata: BTreeSet::new(),
+        }),
+        message: Some(format!("Revert to version {number}")),
+        user: user.to_owned(),
+    };
+    let reply = updates::run(step, &command)?;
+    let Some(ReplyResult::Update(key)) = reply.result else {
+        return Ok(None);
+    };
+    record_update(step, &key, count, number);
+    let message = format!("Reverting {} to version {number}.", key.job);
+    ok(message).map(|it| Some(it.telling(ReplyResult::Update(key))))
+}
+
+/// The defaults of a job file, for a service that was only ever created.
+fn default_settings(config: &TaskConfig) -> UpdateSettings {
+    let is_exposed = !config.runtime.expose.is_empty();
+    UpdateSettings {
+        strategy: UpdateStrategy::Queue { group_size: 1 },
+        max_per_instance_failures: 0,
+        max_failed_instances: 0,
+        min_wait_in_running_ms: if is_exposed { 3_000 } else { 45_000 },
+        rollback_on_failure: true,
+        only: Vec::new(),
+        block_if_no_pulses_after_ms: 0,
+        sla_aware: false,
+        group_size: 1,
+        wait_for_batch_completion: false,
+    }
+}
+
+fn scale(step: &mut Step<'_>, record: &JobRecord, count: u32, user: &str) -> Result<Reply, Reply> {
+    let (key, current) = (record.key(), record.current());
+    let refusal = match (current.kind(), count) {
+        (JobKind::Batch, _) => "is a batch job. Only services and cron jobs can be scaled",
+        (JobKind::Cron, 0) => "is a cron job and needs an instance. 'aurora job stop' suspends it",
+        (JobKind::Cron | JobKind::Service, _) => "",
+    };
+    if !refusal.is_empty() {
+        return Err(Reply::invalid(format!("Job {key} {refusal}.")));
+    }
+    check_not_updating(step, key)?;
+    if count > 0 {
+        check_size(step, 0, count)?;
+        let mut version = JobVersion::clone(current);
+        version.job.instance_count = count;
+        if version != **current {
+            apply(step, VersionOp::Put(Arc::new(version)));
+        }
+    }
+    if let JobState::Stopped { instances, cron } = record.state()
+        && count > 0
+    {
+        let instances = instances.iter().flat_map(|range| range.instances());
+        let instances = InstanceRange::of(resized(&instances.collect(), count));
+        let cron = cron.clone();
+        set_state(step, key, JobState::Stopped { instances, cron });
+        return ok(format!(
+            "Job {key} is stopped. Its instance count is now {count}."
+        ));
+    }
+    if let Some(cron) = step.tables.cron_job(key).cloned() {
+        let job = JobConfiguration {
+            instance_count: count,
+            ..JobConfiguration::clone(&cron.job)
+        };
+        cron_runs::schedule(step, &job, true)?;
+    } else if current.kind() == JobKind::Service {
+        scale_service(step, current, count, user)?;
+    }
+    ok(format!("The instance count of {key} is now {count}."))
+}
+
+fn scale_service(
+    step: &mut Step<'_>,
+    current: &JobVersion,
+    count: u32,
+    user: &str,
+) -> Result<(), Reply> {
+    let key = &current.job.key;
+    let have = step.tables.active_instances(key);
+    let want = resized(&have, count);
+    let reason = |cause| Reason::new(cause, format!("Scaled to {count} by {user}")).by(user);
+    let surplus = have.difference(&want).copied();
+    kill(step, key, surplus, &reason(Cause::Kill));
+    if count == 0 {
+        check_level(step, "Scaling to zero")?;
+        set_state(step, key, JobState::ScaledToZero);
+        return Ok(());
+    }
+    let config = if have.is_empty() {
+        redeploy(step, current)?.task
+    } else {
+        Arc::clone(&current.job.task)
+    };
+    add(step, &config, &(&want - &have), reason(Cause::AddInstances))?;
+    set_state(step, key, JobState::Active);
+    Ok(())
+}
+
+/// Drops the highest instances, or adds the lowest free ones, until there are `count`.
+fn resized(instances: &BTreeSet<InstanceId>, count: u32) -> BTreeSet<InstanceId> {
+    let free = (0..).filter(|instance| !instances.contains(instance));
+    let candidates = instances.iter().copied().chain(free);
+    candidates.take(count as usize).collect()
+}
+
+fn kill(
+    step: &mut Step<'_>,
+    job: &JobKey,
+    instances: impl Iterator<Item = InstanceId>,
+    reason: &Reason,
+) {
+    for instance in instances {
+        if let Some(task) = step.tables.active_instance(job, instance).cloned() {
+            step.transition(&task.id, ScheduleStatus::Killing, reason.clone());
+        }
+    }
+}
+
+fn add(
+    step: &mut Step<'_>,
+    config: &Arc<TaskConfig>,
+    instances: &BTreeSet<InstanceId>,
+    reason: Reason,
+) -> Result<(), Reply> {
+    let job = &config.job;
+    let is_taken = |instance: &&InstanceId| step.tables.active_instance(job, **instance).is_some();
+    if let Some(instance) = instances.iter().find(is_taken) {
+        return Err(Reply::invalid(format!(
+            "Instance {instance} of {job} is still stopping. Retry when it has exited."
+        )));
+    }
+    if !instances.is_empty() {
+        check_quota(step, config, instances.len() as u32)?;
+        step.add_tasks(config, instances.iter().copied(), reason);
+    }
+    Ok(())
+}
+
+/// The configuration with which a job that does not run starts again. It keeps its version number.
+fn redeploy(step: &mut Step<'_>, current: &JobVersion) -> Result<JobConfiguration, Reply> {
+    let job = refreshed(step, &current.job)?;
+    let stored = step.tables.stored_record(&job.key).map(|it| it.current());
+    if let Some(stored) = stored.filter(|stored| stored.job.task != job.task) {
+        let mut version = JobVersion::clone(stored);
+        version.job.task = Arc::clone(&job.task);
+        apply(step, VersionOp::Put(Arc::new(version)));
+    }
+    Ok(job)
+}
+
+fn stop(step: &mut Step<'_>, record: &JobRecord, user: &str) -> Result<Reply, Reply> {
+    let key = record.key();
+    let update = step.tables.updates().active_of(key).cloned();
+    if update.is_none() && is_idle(step, key) {
+        let is_stopped = step.tables.is_stopped(record);
+        let state = if is_stopped {
+            "already stopped"
+        } else {
+            "not running"
+        };
+        return ok(format!("Job {key} is {state}."));
+    }
+    check_level(step, "Stopping a job")?;
+    // An unfinished update is discarded, so that the job starts again as it last worked.
+    let mut instances = step.tables.instances_after_update(key, false);
+    if instances.is_empty() {
+        instances = step.tables.instances_after_update(key, true);
+    }
+    let mut message = format!("Stopped {key}.");
+    if let Some(update) = update {
+        let current = record.current();
+        let abort = UpdateCommand::Change {
+            key: update.key().clone(),
+            change: UpdateChange::Abort,
+            message: Some("The job was stopped.".to_owned()),
+            user: user.to_owned(),
+        };
+        updates::run(step, &abort)?;
+        let is_deploying = current.update.as_ref() == Some(&update.key().id);
+        if is_deploying && record.version(current.replaces).is_some() {
+            super::set_current(step, key, current.replaces);
+        }
+        message = format!("Aborted the active update and stopped {key}.");
+    }
+    let cron = suspend_cron_entry(step, key);
+    let instances = InstanceRange::of(instances);
+    set_state(step, key, JobState::Stopped { instances, cron });
+    let reason = Reason::new(Cause::Kill, format!("Stopped by {user}")).by(user);
+    let active = step.tables.active_instances(key);
+    kill(step, key, active.into_iter(), &reason);
+    ok(message)
+}
+
+/// Removes the job's cron entry and returns it, with its open runs cancelled.
+fn suspend_cron_entry(step: &mut Step<'_>, job: &JobKey) -> Option<Arc<CronJob>> {
+    let mut cron = CronJob::clone(step.tables.cron_job(job)?);
+    for run in cron.runs.iter_mut().filter(|run| run.outcome.is_open()) {
+        run.outcome = CronOutcome::Cancelled;
+    }
+    step.apply(Op::RemoveCronJob { job: job.clone() });
+    Some(Arc::new(cron))
+}
+
+/// Puts back the cron entry of a stopped job. Runs that were due in the meantime are skipped.
+pub(super) fn restore_cron_entry(step: &mut Step<'_>, record: &JobRecord) {
+    if let JobState::Stopped {
+        cron: Some(cron), ..
+    } = record.state()
+    {
+        step.apply(Op::SetCronJob(Arc::new(CronJob {
+            cursor: step.now.wall,
+            version: (step.tables.version() + 1).max(cron.version + 1),
+            ..CronJob::clone(cron)
+        })));
+    }
+}
+
+fn start(step: &mut Step<'_>, record: &JobRecord, user: &str) -> Result<Reply, Reply> {
+    let (key, current) = (record.key(), record.current());
+    if !is_idle(step, key) || step.tables.updates().active_of(key).is_some() {
+        return ok(format!("Job {key} is already started."));
+    }
+    let instances = match record.state() {
+        JobState::ScaledToZero => {
+            return Err(Reply::invalid(format!(
+                "Job {key} is scaled to zero. Set its instance count with 'aurora job scale'."
+            )));
+        }
+        JobState::Stopped { instances, .. } => {
+            let instances = instances.iter().flat_map(|range| range.instances());
+            instances.collect()
+        }
+        JobState::Active | JobState::Killed if current.outcome == VersionOutcome::Succeeded => {
+            return ok(format!("Job {key} has already succeeded."));
+        }
+        JobState::Active | JobState::Killed => {
+            if current.kind() == JobKind::Batch {
+                set_outcome(step, current, VersionOutcome::InProgress);
+            }
+            (0..current.job.instance_count).collect()
+        }
+    };
+    let job = redeploy(step, current)?;
+    if current.kind() == JobKind::Cron {
+        restore_cron_entry(step, record);
+        cron_runs::schedule(step, &job, false)?;
+    } else {
+        let reason = Reason::new(Cause::CreateJob, format!("Started by {user}")).by(user);
+        add(step, &job.task, &instances, reason)?;
+    }
+    set_state(step, key, JobState::Active);
+    ok(format!("Started version {} of {key}.", current.number))
+}

@@ -1,0 +1,312 @@
+//! Records job versions and their outcomes, in the step that causes them.
+//!
+//! Below feature level 3 nothing is stored, and readers get a record that the other tables imply. The
+//! first change of such a job at level 3 stores that record.
+
+mod control;
+mod prune;
+
+pub(super) use control::run;
+
+use super::step::Step;
+use crate::command::{Command, UpdateCommand};
+use aurora_domain::update::is_same_config;
+use aurora_model::{JobConfiguration, JobKey, ScheduleStatus, UpdateKey, UpdateStatus};
+use aurora_storage::{
+    JobKind, JobRecord, JobState, JobVersion, Op, Reply, ReplyResult, VersionOp, VersionOutcome,
+};
+use std::sync::Arc;
+
+/// The number of newest versions that are kept, whatever their outcome.
+const NEWEST_KEPT: usize = 10;
+
+/// The number of newest good versions that are kept, so that a revert has a target after any
+/// number of failed deploys.
+const GOOD_KEPT: usize = 3;
+
+fn is_enabled(step: &Step<'_>) -> bool {
+    step.context.level >= JobRecord::LEVEL
+}
+
+fn apply(step: &mut Step<'_>, op: VersionOp) {
+    if is_enabled(step) {
+        step.apply(Op::Version(op));
+    }
+}
+
+/// Returns the record of a job, and stores it if it was only implied.
+fn adopt(step: &mut Step<'_>, job: &JobKey) -> Option<Arc<JobRecord>> {
+    let record = step.tables.job_record(job)?;
+    if step.tables.stored_record(job).is_none() {
+        record.ops().for_each(|op| apply(step, op));
+    }
+    Some(record)
+}
+
+fn set_state(step: &mut Step<'_>, job: &JobKey, state: JobState) {
+    let record = step.tables.stored_record(job);
+    if record.is_some_and(|record| *record.state() != state) {
+        let job = job.clone();
+        apply(step, VersionOp::SetState { job, state });
+    }
+}
+
+fn set_outcome(step: &mut Step<'_>, version: &JobVersion, outcome: VersionOutcome) {
+    if version.outcome != outcome {
+        let (job, number) = (version.job.key.clone(), version.number);
+        let op = VersionOp::SetOutcome {
+            job,
+            number,
+            outcome,
+        };
+        apply(step, op);
+    }
+}
+
+fn set_current(step: &mut Step<'_>, job: &JobKey, number: u32) {
+    let job = job.clone();
+    apply(step, VersionOp::SetCurrent { job, number });
+}
+
+/// Runs before a command, while the tables still hold the configuration that it replaces.
+pub(super) fn prepare(step: &mut Step<'_>, command: &Command) {
+    if !is_enabled(step) {
+        return;
+    }
+    match command {
+        Command::CreateJob { job, .. } => drop(adopt(step, &job.key)),
+        Command::ScheduleCronJob { job, .. } => {
+            if let Some(record) = adopt(step, &job.key) {
+                control::restore_cron_entry(step, &record);
+            }
+        }
+        Command::Update(UpdateCommand::Start { request, .. }) => {
+            adopt(step, &request.config.job);
+        }
+        Command::DescheduleCronJob { job, .. } => {
+            if let Some(record) = adopt(step, job) {
+                control::restore_cron_entry(step, &record);
+            }
+        }
+        _ => {}
+    }
+}
+
+/// Runs after a command that succeeded. Configurations are read from the tables, because the
+/// command may have completed them.
+pub(super) fn record(step: &mut Step<'_>, command: &Command, reply: &Reply) {
+    if !is_enabled(step) {
+        return;
+    }
+    match (command, &reply.result) {
+        (Command::CreateJob { job, user }, _) => record_created(step, job, user),
+        (Command::ScheduleCronJob { job, user, .. }, _) => record_cron(step, &job.key, user, 0),
+        (Command::Update(UpdateCommand::Start { request, .. }), Some(ReplyResult::Update(key))) => {
+            record_update(step, key, request.instance_count, 0);
+        }
+        (Command::DescheduleCronJob { job, .. }, _) if kind(step, job) == Some(JobKind::Cron) => {
+            set_state(step, job, JobState::Killed);
+        }
+        (Command::KillTasks { job, instances, .. }, _)
+            if instances.is_empty() || !step.changes.is_empty() =>
+        {
+            record_kill(step, job);
+        }
+        _ => {}
+    }
+}
+
+fn kind(step: &Step<'_>, job: &JobKey) -> Option<JobKind> {
+    Some(step.tables.stored_record(job)?.current().kind())
+}
+
+/// Marks a job as killed once no instance is left. A cron job keeps its schedule.
+fn record_kill(step: &mut Step<'_>, job: &JobKey) {
+    let tasks = || step.tables.active_tasks_of_job(job);
+    if kind(step, job) == Some(JobKind::Cron)
+        || tasks().any(|it| it.status != ScheduleStatus::Killing)
+    {
+        return;
+    }
+    set_state(step, job, JobState::Killed);
+    if let Some(version) = running_batch(step, job) {
+        set_outcome(step, &version, VersionOutcome::Aborted);
+    }
+}
+
+fn record_created(step: &mut Step<'_>, job: &JobConfiguration, user: &str) {
+    let Some(task) = step.tables.active_tasks_of_job(&job.key).next() else {
+        return;
+    };
+    let outcome = if task.config.is_service {
+        VersionOutcome::Deployed
+    } else {
+        VersionOutcome::InProgress
+    };
+    let job = JobConfiguration {
+        task: Arc::clone(&task.config),
+        ..job.clone()
+    };
+    let key = job.key.clone();
+    submit(step, JobVersion::new(job, user, step.now.wall, outcome));
+    set_state(step, &key, JobState::Active);
+}
+
+fn record_cron(step: &mut Step<'_>, key: &JobKey, user: &str, reverts_to: u32) {
+    let Some(cron) = step.tables.cron_job(key) else {
+        return;
+    };
+    let job = JobConfiguration::clone(&cron.job);
+    let version = JobVersion {
+        reverts_to,
+        ..JobVersion::new(job, user, step.now.wall, VersionOutcome::Deployed)
+    };
+    submit(step, version);
+    set_state(step, key, JobState::Active);
+}
+
+fn record_update(step: &mut Step<'_>, key: &UpdateKey, count: u32, reverts_to: u32) {
+    let Some(update) = step.tables.updates().get(key).map(|it| it.update()) else {
+        return;
+    };
+    // An update that only removes instances deploys nothing.
+    let Some(desired) = &update.desired else {
+        return;
+    };
+    let job = JobVersion::configuration(&desired.config, count);
+    let version = JobVersion {
+        settings: Some(update.settings.clone()),
+        update: Some(Arc::clone(&key.id)),
+        reverts_to,
+        ..JobVersion::new(job, &update.user, step.now.wall, VersionOutcome::InProgress)
+    };
+    submit(step, version);
+}
+
+/// Makes a configuration the current version. It gets a new number unless it is current already.
+fn submit(step: &mut Step<'_>, mut new: JobVersion) {
+    let key = new.job.key.clone();
+    let Some(record) = step.tables.stored_record(&key).cloned() else {
+        new.number = 1;
+        return apply(step, VersionOp::Put(Arc::new(new)));
+    };
+    let current = record.current();
+    if current.matches(&new.job) {
+        let mut merged = JobVersion::clone(current);
+        // A failed scale-up says nothing about a version that was deployed.
+        if new.update.is_none() || !current.is_good {
+            (merged.outcome, merged.update) = (new.outcome, new.update);
+        }
+        merged.is_good |= new.is_good;
+        merged.settings = new.settings.or(merged.settings);
+        merged.job = new.job;
+        if merged != **current {
+            apply(step, VersionOp::Put(Arc::new(merged)));
+        }
+        return;
+    }
+    if current.outcome == VersionOutcome::InProgress {
+        set_outcome(step, current, VersionOutcome::Aborted);
+    }
+    let number = record.newest().number.saturating_add(1);
+    (new.number, new.replaces) = (number, current.number);
+    apply(step, VersionOp::Put(Arc::new(new)));
+    set_current(step, &key, number);
+    evict(step, &record);
+}
+
+/// Removes old versions after one was added to `record`. Its current version stays, for a rollback.
+fn evict(step: &mut Step<'_>, record: &JobRecord) {
+    let mut good = 0;
+    for (newer, version) in (1..).zip(record.versions().iter().rev()) {
+        good += usize::from(version.is_good);
+        let is_kept = newer < NEWEST_KEPT
+            || version.is_good && good <= GOOD_KEPT
+            || version.number == record.current().number;
+        if !is_kept {
+            let (job, number) = (record.key().clone(), version.number);
+            apply(step, VersionOp::Evict { job, number });
+        }
+    }
+}
+
+/// Follows an update to a new status.
+pub(super) fn follow_update(step: &mut Step<'_>, key: &UpdateKey, status: UpdateStatus) {
+    let job = &key.job;
+    let Some(record) = step.tables.stored_record(job).cloned() else {
+        return;
+    };
+    let has_tasks = || !step.tables.active_instances(job).is_empty();
+    if !status.is_active() && has_tasks() {
+        set_state(step, job, JobState::Active);
+    }
+    let mut versions = record.versions().iter();
+    let Some(version) = versions.find(|it| it.update.as_ref() == Some(&key.id)) else {
+        return;
+    };
+    let outcome = VersionOutcome::of_update(status);
+    set_outcome(step, version, outcome);
+    let is_undone = match outcome {
+        VersionOutcome::RolledBack => true,
+        VersionOutcome::Aborted | VersionOutcome::Failed => {
+            let instances = step.tables.active_tasks_of_job(job);
+            let mut kept = instances.filter(|task| task.status != ScheduleStatus::Killing);
+            !kept.any(|task| is_same_config(&version.job.task, &task.config))
+        }
+        VersionOutcome::InProgress | VersionOutcome::Deployed | VersionOutcome::Succeeded => false,
+    };
+    if is_undone
+        && record.current().number == version.number
+        && record.version(version.replaces).is_some()
+    {
+        set_current(step, job, version.replaces);
+    }
+}
+
+/// Updates the outcome of batch jobs whose tasks ended in this step.
+///
+/// A failure is stored at once, because the failed task may be pruned before the last one ends.
+pub(super) fn follow_batch_tasks(step: &mut Step<'_>) {
+    let mut finished: Vec<Arc<JobVersion>> = Vec::new();
+    for index in 0..step.changes.len() {
+        let change = &step.changes[index];
+        let Some(before) = change.before.as_ref().filter(|it| !it.config.is_service) else {
+            continue;
+        };
+        let status = change.after.as_ref().map(|task| task.status);
+        if !before.status.is_active() || status.is_some_and(ScheduleStatus::is_active) {
+            continue;
+        }
+        let job = before.job();
+        let Some(version) = running_batch(step, job) else {
+            continue;
+        };
+        let outcome = match (before.status, status) {
+            _ if step.tables.active_instance(job, before.instance).is_some() => continue,
+            (ScheduleStatus::Killing, _) | (_, None) => VersionOutcome::Aborted,
+            (_, Some(ScheduleStatus::Finished)) => {
+                if step.tables.job(job).is_none_or(|it| it.active_count() == 0) {
+                    finished.push(version);
+                }
+                continue;
+            }
+            _ => VersionOutcome::Failed,
+        };
+        set_outcome(step, &version, outcome);
+    }
+    for version in finished {
+        if let Some(version) = running_batch(step, &version.job.key) {
+            set_outcome(step, &version, VersionOutcome::Succeeded);
+        }
+    }
+}
+
+/// The current version of a batch job whose outcome is open and that is not stopped.
+fn running_batch(step: &Step<'_>, job: &JobKey) -> Option<Arc<JobVersion>> {
+    let record = step.tables.stored_record(job)?;
+    let version = record.current();
+    let is_running = version.outcome == VersionOutcome::InProgress
+        && version.kind() == JobKind::Batch
+        && !matches!(record.state(), JobState::Stopped { .. });
+    is_running.then(|| Arc::clone(version))
+}

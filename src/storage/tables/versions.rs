@@ -1,0 +1,109 @@
+//! The table of job records, and the queries that combine it with tasks and updates.
+
+use super::Tables;
+use super::trie::Keyed;
+use crate::op::ApplyError;
+use crate::versions::{JobKind, JobRecord, JobState, VersionOp, VersionOutcome};
+use aurora_model::{InstanceId, InstanceRange, JobKey, ScheduleStatus, TaskConfig};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+impl Keyed for JobRecord {
+    fn key(&self) -> &str {
+        JobRecord::key(self).sort_key()
+    }
+}
+
+impl Tables {
+    /// The stored record of a job.
+    pub fn stored_record(&self, job: &JobKey) -> Option<&Arc<JobRecord>> {
+        self.records.get(job.sort_key())
+    }
+
+    /// All stored records, in the order of their keys.
+    pub fn stored_records(&self) -> impl Iterator<Item = &Arc<JobRecord>> {
+        self.records.iter()
+    }
+
+    /// The record of a job. It is derived from the other tables for a job from before feature level 3.
+    pub fn job_record(&self, job: &JobKey) -> Option<Arc<JobRecord>> {
+        let stored = self.stored_record(job).cloned();
+        stored.or_else(|| JobRecord::implied(self, job).map(Arc::new))
+    }
+
+    /// The instances that have an active task that is not being killed.
+    pub fn active_instances(&self, job: &JobKey) -> BTreeSet<InstanceId> {
+        let tasks = self.active_tasks_of_job(job);
+        let kept = tasks.filter(|task| task.status != ScheduleStatus::Killing);
+        kept.map(|task| task.instance).collect()
+    }
+
+    /// The instances that a service has once its active update, if any, completes in this direction.
+    pub fn instances_after_update(&self, job: &JobKey, is_forward: bool) -> BTreeSet<InstanceId> {
+        let mut instances = self.active_instances(job);
+        if let Some(update) = self.updates.active_of(job).map(|it| it.update()) {
+            instances.retain(|instance| !update.names(*instance));
+            if is_forward {
+                instances.extend(update.desired.iter().flat_map(|it| it.instances()));
+            } else {
+                instances.extend(update.initial.iter().flat_map(|it| it.instances()));
+            }
+        }
+        instances
+    }
+
+    /// Whether a job is stopped. It keeps that state during an update, in case of a rollback.
+    pub fn is_stopped(&self, record: &JobRecord) -> bool {
+        matches!(record.state(), JobState::Stopped { .. })
+            && self.updates.active_of(record.key()).is_none()
+    }
+
+    /// The number of instances that a job should have; for a stopped job, once it is started.
+    pub fn desired_count(&self, record: &JobRecord) -> u32 {
+        let (job, current) = (record.key(), record.current());
+        let update = self.updates.active_of(job);
+        match (current.kind(), record.state()) {
+            (JobKind::Batch | JobKind::Cron, _) => current.job.instance_count,
+            (JobKind::Service, JobState::Stopped { instances, .. }) if update.is_none() => {
+                instances.iter().map(InstanceRange::count).sum::<u64>() as u32
+            }
+            (JobKind::Service, _) => {
+                let outcome = update.map(|it| VersionOutcome::of_update(it.status()));
+                let is_forward = outcome != Some(VersionOutcome::RolledBack);
+                self.instances_after_update(job, is_forward).len() as u32
+            }
+        }
+    }
+
+    /// Every configuration that runs or may still start: those of active tasks, active updates in
+    /// both directions, cron jobs and kept versions. A configuration may occur more than once.
+    pub fn referenced_configs(&self) -> impl Iterator<Item = &Arc<TaskConfig>> {
+        let ids = self.jobs.iter();
+        let ids = ids.flat_map(|job| job.active.values().chain(&job.displaced));
+        let mut last = None;
+        let tasks = ids
+            .filter_map(|id| self.task(id).map(|task| &task.config))
+            .filter(move |config| last.replace(Arc::as_ptr(config)) != Some(Arc::as_ptr(config)));
+        let updates = self.updates.active().map(|record| record.update());
+        let updates = updates.flat_map(|update| update.initial.iter().chain(&update.desired));
+        let versions = self.records.iter().flat_map(|record| record.versions());
+        tasks
+            .chain(updates.map(|group| &group.config))
+            .chain(self.cron_jobs.values().map(|cron| &cron.job.task))
+            .chain(versions.map(|version| &version.job.task))
+    }
+
+    pub(super) fn apply_version_op(&mut self, op: &VersionOp) -> Result<(), ApplyError> {
+        let key = op.job().sort_key();
+        match (op, self.records.get_mut(key)) {
+            (VersionOp::Remove { .. }, _) => drop(self.records.remove(key)),
+            (_, Some(record)) => Arc::make_mut(record).apply(op),
+            (VersionOp::Put(version), None) => {
+                let record = JobRecord::new(Arc::clone(version));
+                self.records.insert(Arc::new(record));
+            }
+            (_, None) => return Err(ApplyError::UnknownJob(op.job().clone())),
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,315 @@
+//! Job versions: the configurations that a job has had, and whether it is stopped.
+
+mod implied;
+
+use aurora_base::clock::Timestamp;
+use aurora_base::{tagged_enum, tagged_struct};
+use aurora_domain::update::is_same_config;
+use aurora_model::{
+    CronJob, InstanceRange, JobConfiguration, JobKey, UpdateSettings, UpdateStatus,
+};
+use std::sync::Arc;
+
+/// One configuration of a job.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct JobVersion {
+    /// Its number within the job, from 1.
+    pub number: u32,
+    /// When it was submitted.
+    pub created: Timestamp,
+    /// Who submitted it.
+    pub user: String,
+    /// The configuration, with the instance count that it last had.
+    pub job: JobConfiguration,
+    /// The settings of the last update to it.
+    pub settings: Option<UpdateSettings>,
+    /// The id of the update that determines its outcome.
+    pub update: Option<Arc<str>>,
+    /// The version that a rollback of that update returns to; 0 if there is none.
+    pub replaces: u32,
+    /// The version that a revert copied; 0 if it is not a revert.
+    pub reverts_to: u32,
+    /// The outcome of its latest deployment or run.
+    pub outcome: VersionOutcome,
+    /// Whether it was ever deployed or run successfully.
+    pub is_good: bool,
+}
+
+impl JobVersion {
+    /// A version without a number, which is assigned when it is recorded.
+    pub fn new(
+        job: JobConfiguration,
+        user: &str,
+        created: Timestamp,
+        outcome: VersionOutcome,
+    ) -> Self {
+        Self {
+            number: 0,
+            created,
+            user: user.to_owned(),
+            job,
+            settings: None,
+            update: None,
+            replaces: 0,
+            reverts_to: 0,
+            outcome,
+            is_good: outcome.is_good(),
+        }
+    }
+
+    /// Whether `job` differs from it in nothing but the instance count and the submitter.
+    pub fn matches(&self, job: &JobConfiguration) -> bool {
+        let own = &self.job;
+        let same_schedule = own.cron_schedule == job.cron_schedule
+            && (own.cron_schedule.is_none()
+                || own.cron_timezone == job.cron_timezone
+                    && own.cron_collision_policy == job.cron_collision_policy);
+        same_schedule && is_same_config(&own.task, &job.task)
+    }
+
+    /// The kind of job that it describes.
+    pub fn kind(&self) -> JobKind {
+        match (&self.job.cron_schedule, self.job.task.is_service) {
+            (Some(_), _) => JobKind::Cron,
+            (None, true) => JobKind::Service,
+            (None, false) => JobKind::Batch,
+        }
+    }
+}
+
+/// How the tasks of a job are started.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum JobKind {
+    /// Restarted whenever they exit.
+    Service,
+    /// Run once.
+    Batch,
+    /// Run on a schedule.
+    Cron,
+}
+
+/// The outcome of deploying or running a version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum VersionOutcome {
+    /// Its update is active, or its batch run has instances left.
+    InProgress,
+    /// The service was created or updated, or the cron job was scheduled.
+    Deployed,
+    /// All instances of the batch job finished.
+    Succeeded,
+    /// Its update was rolled back, or is rolling back.
+    RolledBack,
+    /// Its update failed without a rollback, or an instance of the batch job failed.
+    Failed,
+    /// A user aborted its update or killed its batch run.
+    Aborted,
+}
+
+impl VersionOutcome {
+    /// The outcome of a version whose update has this status.
+    pub fn of_update(status: UpdateStatus) -> Self {
+        use UpdateStatus as S;
+        match status {
+            S::RollingForward | S::RollForwardPaused | S::RollForwardAwaitingPulse => {
+                Self::InProgress
+            }
+            S::RollingBack | S::RollBackPaused | S::RollBackAwaitingPulse | S::RolledBack => {
+                Self::RolledBack
+            }
+            S::RolledForward => Self::Deployed,
+            S::Aborted => Self::Aborted,
+            S::Error | S::Failed => Self::Failed,
+        }
+    }
+
+    /// Whether it is a success.
+    pub fn is_good(self) -> bool {
+        matches!(self, Self::Deployed | Self::Succeeded)
+    }
+}
+
+/// What users last asked of a job as a whole.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum JobState {
+    /// Its tasks and its cron entry determine what runs.
+    #[default]
+    Active,
+    /// A service that was scaled to zero instances.
+    ScaledToZero,
+    /// Stopped until it is started again.
+    Stopped {
+        /// The instances to start. Their ids matter, because data directories belong to them.
+        instances: Vec<InstanceRange>,
+        /// The suspended entry of a cron job, with its time zone and its runs.
+        cron: Option<Arc<CronJob>>,
+    },
+    /// Killed or descheduled. The record is removed after the job's last task.
+    Killed,
+}
+
+/// The versions and the state of one job.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct JobRecord {
+    /// Oldest first; never empty.
+    versions: Vec<Arc<JobVersion>>,
+    current: u32,
+    state: JobState,
+}
+
+impl JobRecord {
+    /// The feature level that introduced job records.
+    pub const LEVEL: u32 = 3;
+
+    pub(crate) fn new(version: Arc<JobVersion>) -> Self {
+        Self {
+            current: version.number,
+            versions: vec![version],
+            state: JobState::Active,
+        }
+    }
+
+    /// The job's key.
+    pub fn key(&self) -> &JobKey {
+        &self.newest().job.key
+    }
+
+    /// The kept versions, oldest first.
+    pub fn versions(&self) -> &[Arc<JobVersion>] {
+        &self.versions
+    }
+
+    /// The version with this number, if it is kept.
+    pub fn version(&self, number: u32) -> Option<&Arc<JobVersion>> {
+        self.versions.iter().find(|it| it.number == number)
+    }
+
+    /// The version with the highest number.
+    pub fn newest(&self) -> &Arc<JobVersion> {
+        self.versions.last().expect("a record has a version")
+    }
+
+    /// The version that runs, is being deployed, or would be started.
+    pub fn current(&self) -> &Arc<JobVersion> {
+        self.version(self.current).unwrap_or(self.newest())
+    }
+
+    /// The job's state.
+    pub fn state(&self) -> &JobState {
+        &self.state
+    }
+
+    /// The operations that create this record.
+    pub fn ops(&self) -> impl Iterator<Item = VersionOp> {
+        let job = || self.key().clone();
+        let (number, state) = (self.current, &self.state);
+        let current =
+            (self.versions.len() > 1).then(|| VersionOp::SetCurrent { job: job(), number });
+        let state = (*state != JobState::Active).then(|| VersionOp::SetState {
+            job: job(),
+            state: state.clone(),
+        });
+        let versions = self.versions.iter().cloned().map(VersionOp::Put);
+        versions.chain(current).chain(state)
+    }
+
+    pub(crate) fn apply(&mut self, op: &VersionOp) {
+        let versions = &mut self.versions;
+        let index = |number: u32| versions.binary_search_by_key(&number, |it| it.number);
+        match op {
+            VersionOp::Put(version) => match index(version.number) {
+                Ok(index) => versions[index] = Arc::clone(version),
+                Err(index) => versions.insert(index, Arc::clone(version)),
+            },
+            VersionOp::SetOutcome {
+                number, outcome, ..
+            } => {
+                if let Ok(index) = index(*number) {
+                    let version = Arc::make_mut(&mut versions[index]);
+                    version.outcome = *outcome;
+                    version.is_good |= outcome.is_good();
+                }
+            }
+            VersionOp::SetCurrent { number, .. } => self.current = *number,
+            VersionOp::SetState { state, .. } => self.state = state.clone(),
+            VersionOp::Evict { number, .. } if versions.len() > 1 => {
+                versions.retain(|it| it.number != *number);
+            }
+            VersionOp::Evict { .. } | VersionOp::Remove { .. } => {}
+        }
+    }
+}
+
+/// One change of a job's record.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum VersionOp {
+    /// Adds or replaces a version. The first one creates the record and is current.
+    Put(Arc<JobVersion>),
+    /// Sets the outcome of a version.
+    SetOutcome {
+        /// The job.
+        job: JobKey,
+        /// The version.
+        number: u32,
+        /// Its outcome.
+        outcome: VersionOutcome,
+    },
+    /// Selects the current version.
+    SetCurrent {
+        /// The job.
+        job: JobKey,
+        /// The version.
+        number: u32,
+    },
+    /// Sets the job's state.
+    SetState {
+        /// The job.
+        job: JobKey,
+        /// Its state.
+        state: JobState,
+    },
+    /// Removes a version, unless it is the only one.
+    Evict {
+        /// The job.
+        job: JobKey,
+        /// The version.
+        number: u32,
+    },
+    /// Removes the record.
+    Remove {
+        /// The job.
+        job: JobKey,
+    },
+}
+
+impl VersionOp {
+    /// The job whose record it changes.
+    pub fn job(&self) -> &JobKey {
+        match self {
+            Self::Put(version) => &version.job.key,
+            Self::SetOutcome { job, .. }
+            | Self::SetCurrent { job, .. }
+            | Self::SetState { job, .. }
+            | Self::Evict { job, .. }
+            | Self::Remove { job } => job,
+        }
+    }
+}
+
+tagged_struct! {
+    JobVersion {
+        0 number, 1 created, 2 user, 3 job, 4 settings, 5 update, 6 replaces, 7 reverts_to,
+        8 outcome, 9 is_good,
+    }
+}
+tagged_enum! {
+    VersionOutcome { 0 InProgress, 1 Deployed, 2 Succeeded, 3 RolledBack, 4 Failed, 5 Aborted }
+    JobState { 0 Active, 1 ScaledToZero, 2 Stopped { 0 instances, 1 cron }, 3 Killed }
+    VersionOp {
+        0 Put(version),
+        1 SetOutcome { 0 job, 1 number, 2 outcome },
+        2 SetCurrent { 0 job, 1 number },
+        3 SetState { 0 job, 1 state },
+        4 Evict { 0 job, 1 number },
+        5 Remove { 0 job },
+    }
+}

@@ -1,0 +1,116 @@
+//! Job versions and the status summary of jobs.
+
+use super::*;
+use crate::describe::{thrift_enum, thrift_struct};
+
+thrift_enum! {
+    /// The outcome of deploying or running a version.
+    VersionOutcome {
+        InProgress "IN_PROGRESS" = 0,
+        Deployed "DEPLOYED" = 1,
+        Succeeded "SUCCEEDED" = 2,
+        RolledBack "ROLLED_BACK" = 3,
+        Failed "FAILED" = 4,
+        Aborted "ABORTED" = 5,
+    }
+
+    /// How the tasks of a job are started.
+    JobKind {
+        Service "SERVICE" = 0,
+        Batch "BATCH" = 1,
+        Cron "CRON" = 2,
+    }
+
+    /// The state of a job as a whole.
+    JobState {
+        Active "ACTIVE" = 0,
+        Stopped "STOPPED" = 1,
+        Succeeded "SUCCEEDED" = 2,
+        Failed "FAILED" = 3,
+        Killed "KILLED" = 4,
+    }
+
+    /// The reason why a job needs attention.
+    JobProblemKind {
+        Pending "PENDING" = 0,
+        CrashLoop "CRASH_LOOP" = 1,
+        RunFailed "RUN_FAILED" = 2,
+        UpdateFailed "UPDATE_FAILED" = 3,
+        Unready "UNREADY" = 4,
+        Updating "UPDATING" = 5,
+        Unreachable "UNREACHABLE" = 6,
+    }
+}
+
+thrift_struct! {
+    /// One configuration of a job. `hasSucceeded` stays true once it was deployed or run successfully.
+    JobVersion {
+        1 number "number": plain i32,
+        2 created_timestamp_ms "createdTimestampMs": plain i64,
+        3 user "user": opt String,
+        4 configuration "configuration": opt JobConfiguration,
+        5 settings "settings": opt JobUpdateSettings,
+        6 outcome "outcome": opt VersionOutcome,
+        7 has_succeeded "hasSucceeded": plain bool,
+        8 reverts_to "revertsTo": opt i32,
+        9 update_id "updateId": opt String,
+    }
+
+    /// The kept versions of a job, newest first. Empty if the job does not exist.
+    GetJobVersionsResult {
+        1 versions "versions": list JobVersion,
+        2 current_version "currentVersion": plain i32,
+        3 instance_count "instanceCount": plain i32,
+        4 is_stopped "isStopped": plain bool,
+    }
+
+    /// A reason why a job needs attention, with a description for display.
+    JobProblem {
+        1 kind "kind": opt JobProblemKind,
+        2 message "message": opt String,
+    }
+
+    /// The status of a job. `active` includes tasks that are pending or being killed.
+    JobStatus {
+        1 key "key": opt JobKey,
+        2 kind "kind": opt JobKind,
+        3 state "state": opt JobState,
+        4 running "running": plain i32,
+        5 active "active": plain i32,
+        6 desired "desired": plain i32,
+        7 version "version": plain i32,
+        8 restarts "restarts": plain i32,
+        9 exposed_ports "exposedPorts": list i32,
+        10 next_cron_run_ms "nextCronRunMs": opt i64,
+        11 problems "problems": list JobProblem,
+    }
+
+    /// The status of jobs, ordered by key.
+    GetJobStatusesResult {
+        1 statuses "statuses": list JobStatus,
+    }
+
+    /// The arguments of the methods that only name a job.
+    JobArguments {
+        1 job "job": opt JobKey,
+    }
+
+    /// The arguments of `getJobStatuses`. Unset parts match every job.
+    GetJobStatuses {
+        1 role "role": opt String,
+        2 environment "environment": opt String,
+        3 name "name": opt String,
+    }
+
+    /// The arguments of `revertJob`. The default is the previous good version.
+    RevertJob {
+        1 job "job": opt JobKey,
+        2 version "version": opt i32,
+    }
+
+    /// The arguments of `scaleJob`.
+    ScaleJob {
+        1 job "job": opt JobKey,
+        2 instance_count "instanceCount": opt i32,
+    }
+}
