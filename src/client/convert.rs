@@ -13,6 +13,12 @@ pub(crate) fn job_key(key: &ModelKey) -> JobKey {
     }
 }
 
+/// Converts a job key of the API. Returns `None` if it is incomplete or invalid.
+pub(crate) fn model_key(key: &JobKey) -> Option<ModelKey> {
+    let (role, environment) = (key.role.as_ref()?, key.environment.as_ref()?);
+    ModelKey::new(role, environment, key.name.as_ref()?).ok()
+}
+
 /// Limits an update to `instances`, if any are given.
 pub(crate) fn update_settings(
     settings: &JobUpdateSettings,

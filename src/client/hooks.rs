@@ -197,7 +197,8 @@ impl Hooks {
         let question = json!({
             "do": "begin",
             "noun": path.first(),
-            "verb": path.get(1),
+            // A command without a verb, such as `deploy`, is its own verb.
+            "verb": path.last(),
             "options": given,
             "args": args,
             "skipped": self.skipped,

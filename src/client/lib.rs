@@ -21,6 +21,7 @@ mod images;
 pub mod jobfile;
 mod key;
 mod local;
+mod names;
 mod netrc;
 mod pending;
 mod plans;

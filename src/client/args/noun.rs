@@ -25,7 +25,7 @@ pub(crate) struct Aurora {
     pub noun: Option<Noun>,
 }
 
-/// What a command is about.
+/// A noun with its verbs, or a command that has no verb: a variant whose struct has no subcommand.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand)]
 pub(crate) enum Noun {

@@ -22,7 +22,7 @@ pub(crate) enum Invocation {
         skip_hooks: Option<String>,
         /// Whether the output is for programs.
         json: bool,
-        /// The noun and the verb.
+        /// The noun and the verb, or only the name of a command without a verb, such as `deploy`.
         path: Vec<String>,
         /// The options and arguments as typed, by name.
         given: Map<String, Value>,
@@ -197,7 +197,8 @@ fn help(path: &[&str]) -> Result<Invocation, CommandError> {
     match Aurora::from_args(&["aurora"], &args) {
         Err(exit) => {
             let mut text = exit.output.trim_end().to_owned();
-            if path.len() == 2
+            // Only commands take the shared options; nouns list their verbs instead.
+            if !text.contains("\nCommands:\n")
                 && let Some(at) = text.find("\n  --help")
             {
                 text.insert_str(at, SHARED_HELP);

@@ -1,14 +1,13 @@
 //! `aurora job list`, `status` and `open`: jobs by patterns.
 
 use crate::args::{List, Open, Status};
+use crate::convert::model_key;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::key::{ClusterJob, PartialKey};
 use crate::pending;
 use crate::render::status::{self, JobTasks};
 use crate::session::Session;
-use aurora_model::JobKey;
 use aurora_thrift::api::GetJobsResult;
-use aurora_thrift::api::JobKey as ApiKey;
 use aurora_thrift::service::{GetJobs, Request};
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -109,13 +108,4 @@ fn matching(
         );
     }
     Ok(found.into_iter().collect())
-}
-
-fn model_key(key: &ApiKey) -> Option<JobKey> {
-    JobKey::new(
-        key.role.as_ref()?,
-        key.environment.as_ref()?,
-        key.name.as_ref()?,
-    )
-    .ok()
 }

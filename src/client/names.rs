@@ -1,0 +1,227 @@
+//! Short names on the command line: the default cluster, and jobs without their full key.
+
+use super::convert;
+use super::exit::{CommandError, Exit};
+use super::key::{ClusterJob, KeyError};
+use super::session::Session;
+use aurora_base::argv;
+use aurora_model::JobKey;
+use aurora_thrift::api::JobSummaryResult;
+use aurora_thrift::service::{GetJobSummary, Request};
+use std::collections::BTreeSet;
+use std::fmt;
+use std::str::FromStr;
+
+/// Most jobs that an error lists.
+const LISTED_MAX: usize = 20;
+
+/// A job as the user names it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum JobName {
+    /// `NAME`
+    Name(String),
+    /// `ROLE/ENV/NAME`
+    Key(JobKey),
+    /// `CLUSTER/ROLE/ENV/NAME`
+    Full(ClusterJob),
+}
+
+impl JobName {
+    /// Returns the job. Only a bare name is looked up, among the jobs of the default cluster.
+    ///
+    /// # Errors
+    ///
+    /// As [`default_cluster`] and [`JobName::select`].
+    pub(crate) fn resolve(
+        &self,
+        session: &mut Session<'_, '_>,
+    ) -> Result<ClusterJob, CommandError> {
+        self.resolve_among(session, jobs)
+    }
+
+    /// Like [`JobName::resolve`], with a function that lists the candidates in a cluster.
+    pub(crate) fn resolve_among(
+        &self,
+        session: &mut Session<'_, '_>,
+        candidates: impl FnOnce(&mut Session<'_, '_>, &str) -> Result<Vec<JobKey>, CommandError>,
+    ) -> Result<ClusterJob, CommandError> {
+        if let Self::Full(key) = self {
+            session.cluster(&key.cluster)?;
+            return Ok(key.clone());
+        }
+        let cluster = default_cluster(session)?;
+        let in_cluster = |job| ClusterJob {
+            cluster: cluster.clone(),
+            job,
+        };
+        if let Self::Key(job) = self {
+            return Ok(in_cluster(job.clone()));
+        }
+        let found = candidates(session, &cluster)?;
+        let found: Vec<ClusterJob> = found.into_iter().map(in_cluster).collect();
+        self.select(&found, &format!("cluster {cluster}")).cloned()
+    }
+
+    /// Returns the only candidate with this name. `place` tells the user where the candidates come from.
+    ///
+    /// # Errors
+    ///
+    /// None or several match: status 6. The message lists the candidates.
+    pub(crate) fn select<'k>(
+        &self,
+        candidates: &'k [ClusterJob],
+        place: &str,
+    ) -> Result<&'k ClusterJob, CommandError> {
+        let matching: BTreeSet<_> = candidates.iter().filter(|key| self.matches(key)).collect();
+        let message = match matching.first() {
+            Some(key) if matching.len() == 1 => return Ok(key),
+            Some(_) => format!(
+                "'{self}' is ambiguous in {place}; use one of:{}",
+                listed(&matching)
+            ),
+            None if candidates.is_empty() => format!("No job '{self}': {place} has no jobs"),
+            None => {
+                let names = candidates.iter().map(|key| key.job.name());
+                match argv::nearest(self.name(), names).filter(|near| *near != self.name()) {
+                    Some(near) => format!("No job '{self}' in {place}; did you mean '{near}'?"),
+                    None => {
+                        let all = listed(&candidates.iter().collect());
+                        format!("No job '{self}' in {place}. Its jobs are:{all}")
+                    }
+                }
+            }
+        };
+        Err(CommandError::parameter(message))
+    }
+
+    /// Whether this can be a name of the job.
+    pub(crate) fn matches(&self, key: &ClusterJob) -> bool {
+        match self {
+            Self::Name(name) => key.job.name() == name,
+            Self::Key(job) => key.job == *job,
+            Self::Full(full) => key == full,
+        }
+    }
+
+    fn name(&self) -> &str {
+        match self {
+            Self::Name(name) => name,
+            Self::Key(job) => job.name(),
+            Self::Full(key) => key.job.name(),
+        }
+    }
+}
+
+impl FromStr for JobName {
+    type Err = KeyError;
+
+    fn from_str(text: &str) -> Result<Self, KeyError> {
+        match text.split('/').collect::<Vec<_>>().as_slice() {
+            [name] if !name.is_empty() => Ok(Self::Name(text.to_owned())),
+            [role, environment, name] => JobKey::new(role, environment, name)
+                .map(Self::Key)
+                .map_err(|error| KeyError::Part {
+                    text: text.to_owned(),
+                    reason: error.to_string(),
+                }),
+            [_, _, _, _] => text.parse().map(Self::Full),
+            _ => Err(KeyError::Shape {
+                text: text.to_owned(),
+                wanted: "of the form NAME, ROLE/ENV/NAME or CLUSTER/ROLE/ENV/NAME",
+            }),
+        }
+    }
+}
+
+impl fmt::Display for JobName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Name(name) => f.write_str(name),
+            Self::Key(job) => write!(f, "{job}"),
+            Self::Full(key) => write!(f, "{key}"),
+        }
+    }
+}
+
+/// Returns the name of the only configured cluster.
+///
+/// # Errors
+///
+/// There is none (status 3), or there are several (status 6).
+pub(crate) fn default_cluster(session: &Session<'_, '_>) -> Result<String, CommandError> {
+    match session.cluster_names().as_slice() {
+        [only] => Ok(only.clone()),
+        [] => {
+            let files = &session.world.settings.cluster_files;
+            let files: Vec<_> = files.iter().map(|it| it.display().to_string()).collect();
+            let message = format!("No cluster is configured in {}", files.join(" or "));
+            Err(CommandError::new(Exit::InvalidConfiguration, message))
+        }
+        several => Err(CommandError::parameter(format!(
+            "Several clusters are configured ({}): begin the key with one of them",
+            several.join(", ")
+        ))),
+    }
+}
+
+/// Returns the keys of a cluster's jobs, including cron jobs and jobs whose tasks have all ended.
+///
+/// # Errors
+///
+/// The scheduler does not respond.
+pub(crate) fn jobs(
+    session: &mut Session<'_, '_>,
+    cluster: &str,
+) -> Result<Vec<JobKey>, CommandError> {
+    let request = Request::GetJobSummary(Box::new(GetJobSummary { role: None }));
+    let found: JobSummaryResult = session.query(cluster, &request)?.unwrap_or_default();
+    let keys = found.summaries.into_iter().filter_map(|it| it.job?.key);
+    Ok(keys.filter_map(|key| convert::model_key(&key)).collect())
+}
+
+fn listed(keys: &BTreeSet<&ClusterJob>) -> String {
+    let lines = keys.iter().take(LISTED_MAX).map(|key| format!("\n  {key}"));
+    let mut text: String = lines.collect();
+    if keys.len() > LISTED_MAX {
+        text.push_str(&format!("\n  and {} more", keys.len() - LISTED_MAX));
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn select(name: &str) -> Result<String, String> {
+        let keys = ["a/shop/prod/web", "a/shop/test/web", "a/shop/prod/worker"];
+        let keys = keys.map(|key| key.parse::<ClusterJob>().unwrap());
+        let found = name.parse::<JobName>().unwrap().select(&keys, "cluster a");
+        found.map(ToString::to_string).map_err(|it| it.message)
+    }
+
+    #[test]
+    fn unambiguous_names_select_a_job() {
+        assert_eq!(select("worker").unwrap(), "a/shop/prod/worker");
+        assert_eq!(select("shop/test/web").unwrap(), "a/shop/test/web");
+        assert_eq!(select("a/shop/prod/web").unwrap(), "a/shop/prod/web");
+    }
+
+    #[test]
+    fn errors_list_the_candidates() {
+        assert_eq!(
+            select("web").unwrap_err(),
+            "'web' is ambiguous in cluster a; use one of:\n  a/shop/prod/web\n  a/shop/test/web"
+        );
+        let typo = select("workr").unwrap_err();
+        assert!(typo.ends_with("did you mean 'worker'?"), "{typo}");
+        let other = select("b/shop/prod/web").unwrap_err();
+        assert!(other.contains("\n  a/shop/prod/worker"), "{other}");
+    }
+
+    #[test]
+    fn malformed_names_are_rejected() {
+        for text in ["", "prod/web", "a/b/c/d/0", "shop//web", "/shop/prod/web"] {
+            assert!(text.parse::<JobName>().is_err(), "{text}");
+        }
+    }
+}
