@@ -3,15 +3,25 @@
 use super::logger::Logger;
 use super::mustache::{ReferenceError, Values};
 use super::paths;
-use crate::supervise::{HealthPolicy, Lifecycle, StatusCheck, TaskDefinition};
+use super::readiness::drain_time;
+use crate::supervise::{
+    ExposedPorts, HealthPolicy, Lifecycle, PortPolicy, StatusCheck, TaskDefinition,
+};
+use aurora_model::ExposedPort;
 use aurora_model::job_data::{
     Announcement, FieldError, HealthCheck, HealthChecker, JobData, Process,
 };
 use aurora_protocol::order::Order;
+use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use thiserror::Error;
+
+/// Time for exposed ports to become ready, unless the job sets one or has a longer `initial_interval_secs`.
+const READY_TIMEOUT: Duration = Duration::from_secs(120);
+/// Timeout of a readiness probe, unless the health check's is longer. Probes queue behind requests on a busy server.
+const PORT_PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Why an order cannot be run.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -28,6 +38,12 @@ pub(crate) enum OrderDataError {
     /// Its data ask for something that its order does not.
     #[error("the executor's data ask for {0}, and the task itself does not")]
     Unsupported(&'static str),
+    /// An exposed port has no number.
+    #[error("the exposed port '{0}' is not a port of the task")]
+    UnknownPort(String),
+    /// A `stop_signal` is invalid.
+    #[error("stop_signal '{0}' is not a signal; use a name such as INT or QUIT")]
+    UnknownSignal(String),
     /// It names something that this machine does not have.
     #[error(transparent)]
     Reference(#[from] ReferenceError),
@@ -37,7 +53,16 @@ pub(crate) enum OrderDataError {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum HealthProbe {
     Http(HttpProbe),
+    Port(PortProbe),
     Shell(String),
+}
+
+/// The readiness probe of an exposed port.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct PortProbe {
+    pub(super) number: u16,
+    /// A path that must return 2xx. Without it, the port only has to accept.
+    pub(super) check: Option<String>,
 }
 
 /// A request to the task and the answer that it expects.
@@ -75,7 +100,11 @@ pub(super) struct Definition {
     pub(super) task: TaskDefinition,
     /// How each process logs.
     pub(super) loggers: Vec<Logger>,
-    /// How each of the task's status checks is made.
+    /// The `stop_signal` of each process.
+    pub(super) stop_signals: Vec<Option<Signal>>,
+    /// The ports that expect a PROXY protocol header, also from health checks and shutdown requests.
+    pub(super) proxied_ports: Vec<u16>,
+    /// How each of the task's status checks is made, then each check of an exposed port.
     pub(super) probes: Vec<ProbeDefinition>,
     pub(super) endpoints: Option<ShutdownEndpoints>,
     /// The command of the image, which runs in the place of a command line.
@@ -112,7 +141,7 @@ impl Definition {
         let (job, errors) = JobData::from_value(&job);
         let health = job.health_check_config;
         let policy = health_policy(&health);
-        let probe = health_probe(health.health_checker, &ports);
+        let probe = health_probe(health.health_checker.clone(), &ports);
         let shutdown = job
             .lifecycle
             .http
@@ -132,8 +161,10 @@ impl Definition {
         let logger = |process: &Process| process.logger.as_ref().map_or(logger, Logger::from);
         let announce_timeout =
             health.initial_interval_secs + policy.interval * policy.max_consecutive_failures;
-        Ok(Self {
+        let mut definition = Self {
             loggers: job.task.processes.iter().map(logger).collect(),
+            stop_signals: stop_signals(&job.task.processes)?,
+            proxied_ports: Vec::new(),
             task: TaskDefinition {
                 orders: job.task.orders(),
                 processes: job.task.processes,
@@ -149,6 +180,10 @@ impl Definition {
                     failure: "Failed health check! ",
                     policy,
                 })),
+                exposed: ExposedPorts::default(),
+                is_announced: job.announce.is_some(),
+                timeout: (order.runtime.timeout_secs > 0)
+                    .then(|| seconds(order.runtime.timeout_secs)),
             },
             probes: Vec::from_iter(probe.map(|probe| ProbeDefinition {
                 probe,
@@ -163,8 +198,48 @@ impl Definition {
             own_command,
             ports,
             announcement: job.announce.map(|it| (it, announce_timeout)),
-        })
+        };
+        definition.expose(&order.runtime.expose, &health)?;
+        Ok(definition)
     }
+
+    /// Adds the exposed ports and their probes.
+    fn expose(&mut self, all: &[ExposedPort], health: &HealthCheck) -> Result<(), OrderDataError> {
+        for exposed in all {
+            let unknown = || OrderDataError::UnknownPort(exposed.name.clone());
+            let number = *self.ports.get(&exposed.name).ok_or_else(unknown)?;
+            let default = READY_TIMEOUT.max(health.initial_interval_secs);
+            self.task.exposed.ready_timeout = health.ready_timeout_secs.unwrap_or(default);
+            self.task.exposed.ports.push(PortPolicy {
+                name: exposed.name.clone(),
+                number,
+                drain: drain_time(exposed),
+            });
+            let check = exposed.check.clone();
+            self.probes.push(ProbeDefinition {
+                probe: HealthProbe::Port(PortProbe { number, check }),
+                timeout: PORT_PROBE_TIMEOUT.max(health.timeout_secs),
+                can_snooze: false,
+            });
+            if exposed.uses_proxy_protocol {
+                self.proxied_ports.push(number);
+            }
+        }
+        Ok(())
+    }
+}
+
+fn seconds(count: u32) -> Duration {
+    Duration::from_secs(count.into())
+}
+
+fn stop_signals(processes: &[Process]) -> Result<Vec<Option<Signal>>, OrderDataError> {
+    let parse = |name: &String| {
+        let signal = format!("SIG{name}").parse();
+        signal.map_err(|_| OrderDataError::UnknownSignal(name.clone()))
+    };
+    let signal = |process: &Process| process.stop_signal.as_ref().map(parse).transpose();
+    processes.iter().map(signal).collect()
 }
 
 /// Parses the executor data. The command of an image becomes a job with one process.
@@ -369,6 +444,9 @@ mod tests {
                     min_consecutive_successes: 5,
                 },
             }],
+            exposed: ExposedPorts::default(),
+            is_announced: false,
+            timeout: None,
         };
         assert_eq!(definition.task, expected);
         let probe = ProbeDefinition {

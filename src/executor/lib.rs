@@ -36,6 +36,7 @@ mod mustache;
 pub mod os;
 pub mod paths;
 mod probe;
+pub mod readiness;
 pub mod root;
 mod runner;
 mod startup;

@@ -4,6 +4,8 @@
 pub const ORDER: &str = "order";
 /// The checkpoint, written by the executor.
 pub const CHECKPOINT: &str = "checkpoint";
+/// Whether the running task should get traffic, written by the executor.
+pub const READINESS: &str = "readiness";
 /// Locked by the executor as long as it lives.
 pub const LOCK: &str = "lock";
 /// Where the executor listens.

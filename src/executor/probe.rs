@@ -1,7 +1,7 @@
 //! One health check under way.
 
 use super::capture::Capture;
-use super::definition::HttpProbe;
+use super::definition::{HttpProbe, PortProbe};
 use super::http::{Call, Method, Response};
 use super::os::signal_group;
 use aurora_base::clock::Instant;
@@ -22,6 +22,8 @@ pub(super) enum Probe {
         /// This machine's name.
         hostname: String,
     },
+    /// The readiness of an exposed port.
+    Port { call: Call, port: PortProbe },
     Shell {
         command: String,
         shell: Capture,
@@ -45,9 +47,16 @@ impl Probe {
     pub(super) fn of_http(
         probe: &HttpProbe,
         hostname: &str,
+        uses_proxy_protocol: bool,
         deadline: Instant,
     ) -> Result<Self, String> {
-        match Call::begin(Method::Get, probe.port, &probe.path, deadline) {
+        match Call::begin(
+            Method::Get,
+            probe.port,
+            &probe.path,
+            uses_proxy_protocol,
+            deadline,
+        ) {
             Ok(call) => Ok(Self::Http {
                 call,
                 expected: Expected {
@@ -63,9 +72,25 @@ impl Probe {
         }
     }
 
+    pub(super) fn of_port(
+        port: &PortProbe,
+        uses_proxy_protocol: bool,
+        deadline: Instant,
+    ) -> Result<Self, String> {
+        let (method, path) = match &port.check {
+            Some(path) => (Method::Get, path.as_str()),
+            None => (Method::Connect, ""),
+        };
+        let call = Call::begin(method, port.number, path, uses_proxy_protocol, deadline);
+        Ok(Self::Port {
+            call: call.map_err(|why| port_error(port, &why))?,
+            port: port.clone(),
+        })
+    }
+
     pub(super) fn deadline(&self) -> Instant {
         match self {
-            Self::Http { call, .. } => call.deadline(),
+            Self::Http { call, .. } | Self::Port { call, .. } => call.deadline(),
             Self::Shell { deadline, .. } => *deadline,
         }
     }
@@ -73,7 +98,9 @@ impl Probe {
     /// The descriptor to wait for, if any, and whether it waits to write.
     pub(super) fn fd(&self) -> Option<(BorrowedFd<'_>, bool)> {
         match self {
-            Self::Http { call, .. } => Some((call.fd(), call.wants_write())),
+            Self::Http { call, .. } | Self::Port { call, .. } => {
+                Some((call.fd(), call.wants_write()))
+            }
             Self::Shell { shell, .. } => Some((shell.fd()?, false)),
         }
     }
@@ -120,6 +147,13 @@ impl Probe {
                     ))),
                 }
             }
+            Self::Port { call, port } => Some(match call.poll(now)? {
+                Err(why) => Some(port_error(port, &why)),
+                Ok(response) if port.check.is_none() || (200..300).contains(&response.status) => {
+                    None
+                }
+                Ok(response) => Some(describe(&call.url(), &response)),
+            }),
             Self::Shell {
                 command, deadline, ..
             } if *deadline <= now => {
@@ -179,6 +213,13 @@ impl Expected {
             ));
         }
         None
+    }
+}
+
+fn port_error(port: &PortProbe, why: &str) -> String {
+    match &port.check {
+        Some(path) => format!("GET {path} on localhost:{} failed: {why}", port.number),
+        None => format!("cannot connect to localhost:{}: {why}", port.number),
     }
 }
 

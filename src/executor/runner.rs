@@ -15,9 +15,10 @@ use super::logs::Logs;
 use super::memory::MemoryGroup;
 use super::mesos::{AgentLink, AgentOrder};
 use super::os::{Children, Output, Program, Spawn, peek, proc, reap, signal_group};
-use super::os::{interest, wait_ready};
+use super::os::{has_connections, interest, wait_ready};
 use super::paths::LOGS;
 use super::probe::Probe;
+use super::readiness::{ReadinessRecord, ReadinessWriter};
 use super::states;
 use super::terminate::{Terminator, has_last_words};
 use crate::supervise::{CheckId, Effect, Endpoint, Exit, KillReason, Run, Supervisor};
@@ -49,6 +50,8 @@ const CHILD_KILLED: i32 = 137;
 const FIRST_TO_GO: i32 = 900;
 /// A file in the sandbox: while it exists, health checks count as passed.
 const SNOOZE_FILE: &str = ".healthchecksnooze";
+/// Changes of readiness that are logged, so that a flapping task cannot fill the disk.
+const READINESS_NOTES_MAX: u64 = 100;
 
 /// All that a runner needs to begin a task.
 pub(super) struct Start {
@@ -82,6 +85,8 @@ pub(super) struct Runner {
     call: Option<Call>,
     /// The checks under way.
     probes: BTreeMap<CheckId, Probe>,
+    /// Present if the task can become unready and an agent of ours follows it.
+    readiness: Option<ReadinessWriter>,
     notice: Terminator,
     /// How many processes the kernel had killed for lack of memory when a process last failed.
     kernel_kills: u64,
@@ -98,7 +103,11 @@ impl Runner {
     pub(super) fn begin(start: Start) -> std::io::Result<Self> {
         let shared = Logger::shared_rotation(&start.definition.loggers, start.order.disk_mb);
         let directory = start.sandbox.join(LOGS);
+        let definition = &start.definition;
+        let has_readiness = definition.task.is_announced || !definition.probes.is_empty();
+        let readiness = (has_readiness && start.link.is_none()).then(ReadinessWriter::create);
         let mut new = Self {
+            readiness: readiness.transpose()?,
             logs: Logs::new(directory, &start.order.identity, shared),
             sequence: start.order.reserved_sequence,
             start,
@@ -381,9 +390,23 @@ impl Runner {
             }
             match effect {
                 Effect::Check(check) => self.begin_check(check),
+                Effect::CheckConnections(ports) => {
+                    let is_open = has_connections(&ports);
+                    self.start
+                        .supervisor
+                        .handle_connections(clock::now(), is_open);
+                }
                 Effect::End => self.is_over = true,
                 Effect::KillAll => self.notice.kill_all(),
+                Effect::Leave => self.record_readiness(true),
                 Effect::Post(endpoint) => self.post(endpoint),
+                Effect::Readiness(failure) => {
+                    self.record_readiness(failure.is_some());
+                    if self.sequence - self.start.order.reserved_sequence <= READINESS_NOTES_MAX {
+                        let note = failure.as_deref().unwrap_or("the task is ready again");
+                        journal::note(format_args!("{note}"));
+                    }
+                }
                 Effect::Report { state, message } => self.record_task(state, message),
                 Effect::Start(run) => self.start_run(run),
                 Effect::StopChecks => {
@@ -396,7 +419,12 @@ impl Runner {
                         signal_group(*pid, Signal::SIGKILL);
                     }
                 }
-                Effect::Terminate => self.notice.tell_children(),
+                Effect::Terminate => {
+                    let signals = &self.start.definition.stop_signals;
+                    let runs = self.runs.iter();
+                    let custom = runs.filter_map(|(pid, run)| Some((*pid, signals[run.process]?)));
+                    self.notice.tell_children(&custom.collect());
+                }
                 Effect::TerminateAll => self.notice.tell_all(),
             }
         }
@@ -420,6 +448,19 @@ impl Runner {
         };
         let level = self.start.order.feature_level;
         self.start.writer.push_state(record, level);
+    }
+
+    fn record_readiness(&mut self, is_unready: bool) {
+        self.sequence += 1;
+        let record = ReadinessRecord {
+            sequence: self.sequence,
+            is_unready,
+        };
+        match self.readiness.as_ref().map(|file| file.write(record)) {
+            Some(Ok(())) => self.start.listener.nudge(),
+            Some(Err(error)) => journal::note(format_args!("cannot record readiness: {error}")),
+            None => {}
+        }
     }
 
     fn record_process(&mut self, run: Run, event: ProcessEvent) {
@@ -505,6 +546,7 @@ impl Runner {
             return supervisor.handle_checked(now, check, None);
         }
         let deadline = now + definition.timeout;
+        let is_proxied = |port| self.start.definition.proxied_ports.contains(&port);
         let begun = match &definition.probe {
             HealthProbe::Shell(command) => {
                 let spawned = self.spawn(command, Output::Pipe).start();
@@ -515,7 +557,11 @@ impl Runner {
                     deadline,
                 })
             }
-            HealthProbe::Http(probe) => Probe::of_http(probe, &self.start.order.hostname, deadline),
+            HealthProbe::Http(probe) => {
+                let hostname = &self.start.order.hostname;
+                Probe::of_http(probe, hostname, is_proxied(probe.port), deadline)
+            }
+            HealthProbe::Port(port) => Probe::of_port(port, is_proxied(port.number), deadline),
         };
         match begun {
             Ok(probe) => drop(self.probes.insert(check, probe)),
@@ -530,7 +576,9 @@ impl Runner {
                 Endpoint::Abort => &endpoints.abort,
                 Endpoint::Quit => &endpoints.quit,
             };
-            Call::begin(Method::Post, endpoints.port, path, now + ENDPOINT_TIMEOUT)
+            let port = endpoints.port;
+            let is_proxied = self.start.definition.proxied_ports.contains(&port);
+            Call::begin(Method::Post, port, path, is_proxied, now + ENDPOINT_TIMEOUT)
         });
         match call {
             Some(Ok(call)) => self.call = Some(call),
@@ -543,11 +591,17 @@ fn ends_task(effect: &Effect) -> bool {
     match effect {
         Effect::End
         | Effect::KillAll
+        | Effect::Leave
         | Effect::Post(_)
         | Effect::StopChecks
         | Effect::Terminate
         | Effect::TerminateAll => true,
-        Effect::Check(_) | Effect::Report { .. } | Effect::Start(_) | Effect::Sweep(_) => false,
+        Effect::Check(_)
+        | Effect::CheckConnections(_)
+        | Effect::Readiness(_)
+        | Effect::Report { .. }
+        | Effect::Start(_)
+        | Effect::Sweep(_) => false,
     }
 }
 

@@ -1,4 +1,4 @@
-//! Ends the processes of a task: sends each SIGTERM, once, and kills those that stay.
+//! Ends the processes of a task: sends each its stop signal, once, and kills those that stay.
 
 use super::journal;
 use super::os::proc::{self, ProcessStat};
@@ -9,6 +9,8 @@ use std::path::PathBuf;
 
 /// How many processes a message names.
 const NAMED_MAX: usize = 5;
+/// Programs that wait for their commands without forwarding signals to them.
+const SHELLS: [&str; 6] = ["ash", "bash", "dash", "ksh", "sh", "zsh"];
 
 /// The processes that were told to end.
 #[derive(Debug, Default)]
@@ -23,15 +25,33 @@ pub(super) struct Terminator {
 impl Terminator {
     /// Tells the children of this process to end. As it is the subreaper, orphans are among them. A child that reads
     /// the output of another is told once that one has ended, unless it ends with its pipe.
-    pub(super) fn tell_children(&mut self) {
+    ///
+    /// `stop_signals` replaces SIGTERM for the given sessions, whose IDs are those of their leaders. It applies to the
+    /// first call only: later ones find leftovers.
+    pub(super) fn tell_children(&mut self, stop_signals: &BTreeMap<i32, Signal>) {
         let own = nix::unistd::getpid().as_raw();
+        let is_first = self.first.is_none();
         self.first
             .get_or_insert_with(|| proc::descendants_of(own).unwrap_or_default());
-        let mut children = proc::children_of(own).unwrap_or_default();
-        children.retain(|process| !process.is_zombie);
-        let listeners = listeners(&children);
-        for process in children.iter().filter(|it| !listeners.contains(&it.pid)) {
-            self.tell(process);
+        for process in children_to_stop(own) {
+            match stop_signals.get(&process.session).filter(|_| is_first) {
+                Some(signal) => self.send_stop_signal(&process, *signal),
+                None => self.tell(&process, Signal::SIGTERM),
+            }
+        }
+    }
+
+    /// Signals a process and, if it is a shell, its commands. SIGTERM kills a shell and so leaves its commands to the
+    /// next round, but a waiting shell survives SIGINT and SIGQUIT. The children of other programs are not signalled:
+    /// a server stops its own workers.
+    fn send_stop_signal(&mut self, process: &ProcessStat, signal: Signal) {
+        let commands = is_shell(process.pid).then(|| children_to_stop(process.pid));
+        // A shell starts background commands with SIGINT and SIGQUIT ignored.
+        let is_leader = process.pid == process.session;
+        let is_immune = !is_leader && commands.is_none() && ignores(process.pid, signal);
+        self.tell(process, if is_immune { Signal::SIGTERM } else { signal });
+        for command in commands.into_iter().flatten() {
+            self.send_stop_signal(&command, signal);
         }
     }
 
@@ -39,14 +59,14 @@ impl Terminator {
     pub(super) fn tell_all(&mut self) {
         let rest = self.first.as_mut().map(std::mem::take);
         for process in rest.unwrap_or_default() {
-            self.tell(&process);
+            self.tell(&process, Signal::SIGTERM);
         }
     }
 
-    fn tell(&mut self, process: &ProcessStat) {
+    fn tell(&mut self, process: &ProcessStat, signal: Signal) {
         let id = (process.pid, process.start_ticks);
         if !process.is_zombie && self.told.insert(id) {
-            proc::signal(process, Signal::SIGTERM);
+            proc::signal(process, signal);
             // A stopped process could not act on it.
             proc::signal(process, Signal::SIGCONT);
         }
@@ -68,6 +88,30 @@ impl Terminator {
             proc::signal(process, Signal::SIGKILL);
         }
     }
+}
+
+/// The live children of a process, except those that read the output of another one.
+fn children_to_stop(parent: i32) -> Vec<ProcessStat> {
+    let mut children = proc::children_of(parent).unwrap_or_default();
+    children.retain(|process| !process.is_zombie);
+    let listeners = listeners(&children);
+    children.retain(|process| !listeners.contains(&process.pid));
+    children
+}
+
+/// Goes by the first argument, which names the interpreter of a script and is readable without privileges.
+fn is_shell(pid: i32) -> bool {
+    let arguments = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+    let program = arguments.split(|byte| *byte == 0).next();
+    let name = program.and_then(|path| path.rsplit(|byte| *byte == b'/').next());
+    SHELLS.iter().any(|shell| Some(shell.as_bytes()) == name)
+}
+
+fn ignores(pid: i32, signal: Signal) -> bool {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
+    mask.is_some_and(|mask| mask & (1 << (signal as i32 - 1)) != 0)
 }
 
 /// Whether a process in `session` still reads the last output of its ended leader: from a pipe that nobody else

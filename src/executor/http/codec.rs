@@ -25,7 +25,7 @@ pub(crate) fn encode_request(
 }
 
 /// A response, with as much of its body as has arrived.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Response {
     pub(crate) status: u16,
     pub(crate) location: Option<String>,

@@ -53,6 +53,32 @@ impl Exchange {
         }
     }
 
+    /// Sends a version 1 PROXY protocol header before the request.
+    pub(super) fn prepend_proxy_header(&mut self, server: SocketAddr) -> io::Result<()> {
+        let client = self.stream.local_addr()?;
+        let family = if server.is_ipv4() { "TCP4" } else { "TCP6" };
+        let (ip, from, to) = (server.ip(), client.port(), server.port());
+        let header = format!("PROXY {family} {ip} {ip} {from} {to}\r\n");
+        self.unsent.splice(..0, header.into_bytes());
+        Ok(())
+    }
+
+    /// Like [`Exchange::poll`], but ends once the connection is established and the request is sent.
+    pub(super) fn poll_connected(&mut self, now: Instant) -> Option<io::Result<()>> {
+        if let Ok(Some(error)) | Err(error) = self.stream.take_error() {
+            return Some(Err(error));
+        }
+        match self.stream.peer_addr() {
+            // Without a listener, a socket whose own port happens to be the target connects to itself.
+            Ok(peer) if self.stream.local_addr().is_ok_and(|own| own == peer) => {
+                Some(Err(ErrorKind::ConnectionRefused.into()))
+            }
+            Ok(_) => Some(self.send()),
+            Err(_) if now < self.deadline => None,
+            Err(_) => Some(Err(io::Error::other("timed out connecting"))),
+        }
+    }
+
     pub(crate) fn fd(&self) -> BorrowedFd<'_> {
         self.stream.as_fd()
     }

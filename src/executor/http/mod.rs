@@ -28,6 +28,8 @@ pub(super) enum Method {
     Get,
     /// Without a body.
     Post,
+    /// No request: the call succeeds once it is connected.
+    Connect,
 }
 
 /// A request to a port of this machine.
@@ -39,6 +41,7 @@ pub(super) struct Call {
     /// Addresses to try if the connection is refused.
     fallbacks: &'static [IpAddr],
     redirects: u32,
+    uses_proxy_protocol: bool,
 }
 
 impl Call {
@@ -47,16 +50,19 @@ impl Call {
         method: Method,
         port: u16,
         path: &str,
+        uses_proxy_protocol: bool,
         deadline: Instant,
     ) -> Result<Self, String> {
         let slash = if path.starts_with('/') { "" } else { "/" };
         let path = format!("{slash}{path}");
-        Self::start(method, HttpTarget { port, path }, deadline, 0)
+        let place = HttpTarget { port, path };
+        Self::start(method, place, uses_proxy_protocol, deadline, 0)
     }
 
     fn start(
         method: Method,
         place: HttpTarget,
+        uses_proxy_protocol: bool,
         deadline: Instant,
         redirects: u32,
     ) -> Result<Self, String> {
@@ -64,13 +70,21 @@ impl Call {
             return Err("its path has spaces or control characters".to_owned());
         }
         let mut fallbacks = LOOPBACK;
-        let exchange = connect(method, &place, deadline, &mut fallbacks, None)?;
+        let exchange = connect(
+            method,
+            &place,
+            uses_proxy_protocol,
+            deadline,
+            &mut fallbacks,
+            None,
+        )?;
         Ok(Self {
             method,
             place,
             exchange,
             fallbacks,
             redirects,
+            uses_proxy_protocol,
         })
     }
 
@@ -95,7 +109,15 @@ impl Call {
             return Some(Err(RedirectError::TooMany));
         }
         Some(self.place.follow(location, hostname).and_then(|place| {
-            let next = Self::start(method, place, self.deadline(), self.redirects + 1);
+            // Another port need not expect the header.
+            let has_header = self.uses_proxy_protocol && place.port == self.place.port;
+            let next = Self::start(
+                method,
+                place,
+                has_header,
+                self.deadline(),
+                self.redirects + 1,
+            );
             next.map_err(|_| RedirectError::Malformed)
         }))
     }
@@ -109,19 +131,27 @@ impl Call {
     }
 
     pub(super) fn wants_write(&self) -> bool {
-        self.exchange.wants_write()
+        self.method == Method::Connect || self.exchange.wants_write()
     }
 
     /// Makes as much progress as the socket allows. Returns the result once the call has ended.
     pub(super) fn poll(&mut self, now: Instant) -> Option<Result<Response, String>> {
         loop {
-            let refused = match self.exchange.poll(now)? {
+            let result = match self.method {
+                Method::Connect => self
+                    .exchange
+                    .poll_connected(now)?
+                    .map(|()| Response::default()),
+                Method::Get | Method::Post => self.exchange.poll(now)?,
+            };
+            let refused = match result {
                 Err(error) if error.kind() == ErrorKind::ConnectionRefused => Some(error),
                 result => return Some(result.map_err(|error| error.to_string())),
             };
             match connect(
                 self.method,
                 &self.place,
+                self.uses_proxy_protocol,
                 self.deadline(),
                 &mut self.fallbacks,
                 refused,
@@ -137,6 +167,7 @@ impl Call {
 fn connect(
     method: Method,
     place: &HttpTarget,
+    uses_proxy_protocol: bool,
     deadline: Instant,
     addresses: &mut &[IpAddr],
     mut first_error: Option<io::Error>,
@@ -144,8 +175,18 @@ fn connect(
     let host = format!("localhost:{}", place.port);
     let body = (method == Method::Post).then_some("");
     while let Some(address) = addresses.split_off_first() {
-        let request = encode_request(&host, &place.path, HEADERS, body);
-        match Exchange::start((*address, place.port).into(), request, deadline) {
+        let request = match method {
+            Method::Connect => Vec::new(),
+            Method::Get | Method::Post => encode_request(&host, &place.path, HEADERS, body),
+        };
+        let server = (*address, place.port).into();
+        let started = Exchange::start(server, request, deadline).and_then(|mut exchange| {
+            if uses_proxy_protocol {
+                exchange.prepend_proxy_header(server)?;
+            }
+            Ok(exchange)
+        });
+        match started {
             Ok(exchange) => return Ok(exchange),
             Err(error) => first_error = first_error.or(Some(error)),
         }

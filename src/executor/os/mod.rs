@@ -4,6 +4,7 @@
     reason = "forking and waiting have no safe interface that does all that is needed"
 )]
 
+mod connections;
 mod detach;
 mod exec;
 mod mounts;
@@ -13,6 +14,7 @@ mod signals;
 mod spawn;
 mod wait;
 
+pub(super) use connections::has_connections;
 pub(super) use detach::{Detached, Isolation, Ready, detach};
 pub(super) use exec::{ExecContext, Namespaces, become_visitor, take_streams};
 pub(super) use mounts::Tree;

@@ -30,8 +30,6 @@ struct Check {
 /// Consequence of the checks for the task.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum CheckEvent {
-    /// All checks are good, for the first time.
-    AllGood,
     /// A round of this check begins.
     Begin(CheckId),
     /// A check ends the task, with this message.
@@ -53,8 +51,15 @@ impl Checks {
         Self(checks.iter().map(check).collect())
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+    /// Whether every check has been good at some time.
+    pub(super) fn have_passed(&self) -> bool {
+        self.0.iter().all(|check| check.is_good)
+    }
+
+    /// Describes the first check that is currently failing.
+    pub(super) fn failure(&self) -> Option<String> {
+        let describe = |it: &Check| Some(format!("{}{}", it.failure, it.health.failure()?));
+        self.0.iter().find_map(describe)
     }
 
     /// Starts the checks that have not begun, once a process has started.
@@ -106,8 +111,7 @@ impl Checks {
             }
             Verdict::Healthy => {
                 check.is_good = true;
-                let all = self.0.iter().all(|check| check.is_good);
-                all.then_some(CheckEvent::AllGood)
+                None
             }
         }
     }

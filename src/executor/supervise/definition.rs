@@ -36,6 +36,26 @@ pub(crate) struct StatusCheck {
     pub policy: HealthPolicy,
 }
 
+/// An exposed port.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct PortPolicy {
+    /// Its name in the job.
+    pub name: String,
+    /// The number that was assigned to the task.
+    pub number: u16,
+    /// How long its open connections may delay a stop.
+    pub drain: Duration,
+}
+
+/// The ports that must be ready before a task is running. Their checks are numbered after the status checks.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ExposedPorts {
+    /// The ports.
+    pub ports: Vec<PortPolicy>,
+    /// The task fails if they are not ready this long after its first process started.
+    pub ready_timeout: Duration,
+}
+
 /// A task: its processes, their order and their limits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TaskDefinition {
@@ -56,4 +76,10 @@ pub(crate) struct TaskDefinition {
     /// Status checks. The task is running when all of them are good, and fails when one is bad. Without any, it is
     /// running once a process has started.
     pub checks: Vec<StatusCheck>,
+    /// Exposed ports. Status checks start once they are ready.
+    pub exposed: ExposedPorts,
+    /// Whether the task is listed for service discovery.
+    pub is_announced: bool,
+    /// The task fails if it is still active after this time.
+    pub timeout: Option<Duration>,
 }

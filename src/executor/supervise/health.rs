@@ -43,6 +43,12 @@ impl Health {
         self.policy
     }
 
+    /// The last failure, until enough checks in a row have passed again.
+    pub(super) fn failure(&self) -> Option<&str> {
+        let is_failing = self.successes < self.policy.min_consecutive_successes;
+        self.last_failure.as_deref().filter(|_| is_failing)
+    }
+
     fn attempts_max(&self) -> u32 {
         self.policy
             .grace_checks

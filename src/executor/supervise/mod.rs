@@ -8,6 +8,9 @@
 //!    \--kill or failed health--> Asking (by HTTP, if any) -----^            (budget spent) ----^
 //! ```
 //!
+//! A running task that is announced or exposes ports passes through *Leaving* when it leaves Active: it is withdrawn
+//! from service discovery and routes, and its connections get time to finish.
+//!
 //! *Active* runs the regular plan. *Asking* calls the task's own shutdown endpoints. *Cleaning* sends SIGTERM once
 //! to each process and waits until none is left: first to those that lead others, then to the processes that they
 //! leave behind, and after half of the time to all, whatever their group or session. *Finalizing* runs the final
@@ -24,11 +27,13 @@ mod exit;
 mod health;
 pub mod limits;
 mod plan;
+mod ports;
 mod supervisor;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use checks::CheckId;
+pub(crate) use definition::{ExposedPorts, PortPolicy};
 pub(crate) use definition::{HealthPolicy, Lifecycle, StatusCheck, TaskDefinition};
 pub use exit::Exit;
 pub(crate) use supervisor::{Effect, Endpoint, KillReason, Run, Supervisor};

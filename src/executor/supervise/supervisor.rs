@@ -4,6 +4,7 @@ use super::checks::{CheckEvent, CheckId, Checks};
 use super::definition::TaskDefinition;
 use super::exit::Exit;
 use super::plan::{Phase, Plan, RunEnd};
+use super::ports::PortChecks;
 use aurora_base::clock::Instant;
 use aurora_model::TaskState;
 use aurora_model::job_data::PlanError;
@@ -16,6 +17,13 @@ const ROUND: Duration = Duration::from_millis(100);
 const LEADERS_PART: u32 = 2;
 /// Time after which a process that survives SIGKILL hangs in the kernel. The task ends without it.
 const KILL_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time for external load balancers to follow `/endpoints` before a task is stopped.
+const ENDPOINTS_DELAY: Duration = Duration::from_secs(1);
+/// Time for a new route table to reach the forwarders.
+const ROUTES_DELAY: Duration = Duration::from_millis(300);
+/// Bounds of the interval between checks for open connections. It grows, because a check lists all sockets.
+const DRAIN_POLL_MIN: Duration = Duration::from_millis(50);
+const DRAIN_POLL_MAX: Duration = Duration::from_millis(500);
 
 /// One run of one process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -58,12 +66,18 @@ impl KillReason {
 pub(crate) enum Effect {
     /// Make a status check; answered by [`Supervisor::handle_checked`].
     Check(CheckId),
+    /// Check for open connections to these ports; answered by [`Supervisor::handle_connections`].
+    CheckConnections(Vec<u16>),
     /// The task is over; nothing follows.
     End,
     /// SIGKILL to every descendant.
     KillAll,
+    /// Withdraw the task from service discovery and routes for good.
+    Leave,
     /// Call an endpoint; answered by [`Supervisor::handle_posted`].
     Post(Endpoint),
+    /// Report that the running task fails a check for this reason or, without one, that it has recovered.
+    Readiness(Option<String>),
     /// Record and report a state of the task.
     Report {
         /// The state.
@@ -77,7 +91,7 @@ pub(crate) enum Effect {
     StopChecks,
     /// SIGKILL to the process group of a run whose leader just ended.
     Sweep(Run),
-    /// SIGTERM to every child that has not had it: the leaders of runs, and processes that have lost their parent.
+    /// The stop signal to every child that has not had it: the leaders of runs, and processes that have lost their parent.
     Terminate,
     /// SIGTERM to every descendant that was there at the first [`Effect::Terminate`] and has not had it.
     TerminateAll,
@@ -86,6 +100,11 @@ pub(crate) enum Effect {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     Active,
+    /// `next_check` is `None` while connections are being checked.
+    Leaving {
+        since: Instant,
+        next_check: Option<Instant>,
+    },
     /// `until` is `None` until the endpoint has answered.
     Asking {
         endpoint: Endpoint,
@@ -114,7 +133,11 @@ pub(crate) struct Supervisor {
     stage: Stage,
     effects: VecDeque<Effect>,
     checks: Checks,
+    ports: PortChecks,
+    /// When the task exceeds its timeout.
+    expires: Option<Instant>,
     is_running: bool,
+    is_unready: bool,
     /// Whether no child of any kind is left, as far as is known.
     is_childless: bool,
     /// The state and message with which the task has to end, if it does not end by itself.
@@ -131,11 +154,14 @@ impl Supervisor {
     pub(crate) fn new(definition: TaskDefinition, now: Instant) -> Result<Self, PlanError> {
         let checks = Checks::new(&definition.checks);
         let mut new = Self {
+            ports: PortChecks::new(&definition.exposed),
+            expires: definition.timeout.map(|timeout| now + timeout),
             plan: Plan::new(definition)?,
             stage: Stage::Active,
             effects: VecDeque::new(),
             checks,
             is_running: false,
+            is_unready: false,
             is_childless: true,
             forced: None,
             exit: None,
@@ -158,7 +184,13 @@ impl Supervisor {
     /// The time for the next call of [`Supervisor::handle_timeout`], if one is needed.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let stage = match self.stage {
-            Stage::Active => self.plan.next_start(Phase::Regular),
+            Stage::Active => {
+                let next_start = self.plan.next_start(Phase::Regular);
+                let (ready_by, next_probe) = (self.ready_by(), self.ports.deadline());
+                let all = [next_start, self.expires, ready_by, next_probe];
+                all.into_iter().flatten().min()
+            }
+            Stage::Leaving { next_check, .. } => next_check,
             Stage::Asking { until, .. } => until,
             Stage::Cleaning {
                 until, next_round, ..
@@ -183,11 +215,8 @@ impl Supervisor {
     pub(crate) fn handle_started(&mut self, now: Instant, run: Run) {
         debug_assert_eq!(self.plan.active_run(run.process), Some(run.number));
         if !self.is_running && self.stage == Stage::Active {
-            if self.checks.is_empty() {
-                let why = "No health-check defined, task is assumed healthy.";
-                self.run_healthy(why);
-            }
-            self.checks.begin(now);
+            self.ports.begin(now);
+            self.update_readiness(now);
         }
         self.step(now);
     }
@@ -212,7 +241,7 @@ impl Supervisor {
                 self.plan.end_run(now, run.process, RunEnd::Exit(exit));
             }
             // It was told to end, or is about to be, so its end is no failure.
-            Stage::Asking { .. } | Stage::Ending { .. } | Stage::Ended => {
+            Stage::Leaving { .. } | Stage::Asking { .. } | Stage::Ending { .. } | Stage::Ended => {
                 self.plan.stop_run(now, run.process);
             }
             Stage::Cleaning { .. } => {
@@ -263,8 +292,33 @@ impl Supervisor {
         if self.stage != Stage::Active {
             return;
         }
-        let news = self.checks.handle_checked(now, check, failure);
-        self.handle_news(now, news);
+        match check.0.checked_sub(self.definition().checks.len()) {
+            Some(port) => self.ports.handle_probed(now, port, failure),
+            None => {
+                let news = self.checks.handle_checked(now, check, failure);
+                self.handle_news(now, news);
+            }
+        }
+        if self.stage == Stage::Active {
+            self.update_readiness(now);
+        }
+        self.step(now);
+    }
+
+    /// Handles the answer to [`Effect::CheckConnections`].
+    pub(crate) fn handle_connections(&mut self, now: Instant, has_connections: bool) {
+        let Stage::Leaving { since, .. } = self.stage else {
+            return;
+        };
+        if has_connections {
+            let pause = (now.since(since) / 10).clamp(DRAIN_POLL_MIN, DRAIN_POLL_MAX);
+            let ports = self.definition().exposed.ports.iter();
+            let ends = ports.map(|port| since + port.drain);
+            let next_check = ends.max().map(|end| end.min(now + pause));
+            self.stage = Stage::Leaving { since, next_check };
+        } else {
+            self.stop_processes(now);
+        }
         self.step(now);
     }
 
@@ -273,6 +327,7 @@ impl Supervisor {
         let end = || (TaskState::Killed, reason.message().to_owned());
         match self.stage {
             Stage::Active => self.shut_down(now, end()),
+            Stage::Leaving { .. } => drop(self.forced.get_or_insert_with(end)),
             Stage::Cleaning {
                 until,
                 next_round,
@@ -318,22 +373,61 @@ impl Supervisor {
         self.effects.push_back(Effect::Report { state, message });
     }
 
-    fn run_healthy(&mut self, message: &str) {
+    /// Reports RUNNING once all checks have passed, and changes of readiness afterwards.
+    fn update_readiness(&mut self, now: Instant) {
+        let port_failure = self.ports.failure();
+        if !self.is_running && port_failure.is_none() {
+            // Not earlier: a health check that fails on a closed port would delay the task by a whole interval.
+            self.checks.begin(now);
+            if self.checks.have_passed() {
+                self.report_running();
+            }
+        }
+        let failure = port_failure.or_else(|| self.checks.failure());
+        if self.is_running && failure.is_some() != self.is_unready {
+            self.is_unready = failure.is_some();
+            self.effects.push_back(Effect::Readiness(failure));
+        }
+    }
+
+    fn report_running(&mut self) {
+        let definition = self.definition();
+        let message = if !definition.checks.is_empty() {
+            "Task is healthy."
+        } else if !definition.exposed.ports.is_empty() {
+            "Task is ready."
+        } else {
+            "No health-check defined, task is assumed healthy."
+        };
         self.is_running = true;
         self.report(TaskState::Running, Some(message.to_owned()));
+    }
+
+    /// When the task fails unless its ports become ready. Readiness never ends a running task.
+    fn ready_by(&self) -> Option<Instant> {
+        self.ports.startup_deadline().filter(|_| !self.is_running)
+    }
+
+    /// The message of an active task that has exceeded a timeout.
+    fn timeout_message(&self, now: Instant) -> Option<String> {
+        let is_due = |deadline: Option<Instant>| deadline.is_some_and(|it| it <= now);
+        if is_due(self.ready_by()) {
+            return Some(self.ports.timeout_message());
+        }
+        let timeout = self.definition().timeout.filter(|_| is_due(self.expires))?;
+        Some(format!("Task timed out after {timeout:?} (timeout_secs)."))
     }
 
     fn handle_news(&mut self, now: Instant, news: Option<CheckEvent>) {
         match news {
             None => {}
-            Some(CheckEvent::AllGood) => self.run_healthy("Task is healthy."),
             Some(CheckEvent::Bad(message)) => self.shut_down(now, (TaskState::Failed, message)),
             Some(CheckEvent::Begin(check)) => self.effects.push_back(Effect::Check(check)),
         }
     }
 
     fn stop_checks(&mut self) {
-        if self.checks.stop() {
+        if self.checks.stop() | self.ports.stop() {
             self.effects.push_back(Effect::StopChecks);
         }
     }
@@ -341,9 +435,46 @@ impl Supervisor {
     /// Starts to end an active task.
     fn shut_down(&mut self, now: Instant, end: (TaskState, String)) {
         self.forced.get_or_insert(end);
+        self.leave(now);
+    }
+
+    /// Ends the active stage. A task that clients can find first stops getting traffic.
+    fn leave(&mut self, now: Instant) {
         self.stop_checks();
         self.withdraw_starts(now);
-        if self.definition().lifecycle.is_some() {
+        let definition = self.definition();
+        let is_exposed = !definition.exposed.ports.is_empty();
+        let announced = definition.is_announced.then_some(ENDPOINTS_DELAY);
+        let delay = announced.max(is_exposed.then_some(ROUTES_DELAY));
+        let Some(delay) = delay.filter(|_| self.is_running) else {
+            return self.stop_processes(now);
+        };
+        self.effects.push_back(Effect::Leave);
+        self.stage = Stage::Leaving {
+            since: now,
+            next_check: Some(now + delay),
+        };
+    }
+
+    /// Checks the ports whose drain time is not over.
+    fn check_connections(&mut self, now: Instant, since: Instant) {
+        let ports = self.definition().exposed.ports.iter();
+        let draining = ports.filter(|port| now < since + port.drain);
+        let draining: Vec<u16> = draining.map(|port| port.number).collect();
+        if draining.is_empty() {
+            return self.stop_processes(now);
+        }
+        self.effects.push_back(Effect::CheckConnections(draining));
+        self.stage = Stage::Leaving {
+            since,
+            next_check: None,
+        };
+    }
+
+    fn stop_processes(&mut self, now: Instant) {
+        if self.forced.is_none() {
+            self.enter_cleaning(now, self.definition().finalization_wait);
+        } else if self.definition().lifecycle.is_some() {
             self.ask(Endpoint::Quit);
         } else {
             self.enter_cleaning(now, self.definition().kill_wait);
@@ -371,8 +502,6 @@ impl Supervisor {
     }
 
     fn enter_cleaning(&mut self, now: Instant, budget: Duration) {
-        self.stop_checks();
-        self.withdraw_starts(now);
         if !self.is_childless {
             self.effects.push_back(Effect::Terminate);
         }
@@ -435,17 +564,31 @@ impl Supervisor {
         while let Some(news) = self.checks.poll(now) {
             self.handle_news(now, Some(news));
         }
+        while let Some(port) = self.ports.poll(now) {
+            let check = CheckId(self.definition().checks.len() + port);
+            self.effects.push_back(Effect::Check(check));
+        }
         self.check_invariants();
+    }
+
+    fn advance_active(&mut self, now: Instant) {
+        if self.plan.is_complete(Phase::Regular) || !self.plan.is_healthy() {
+            self.leave(now);
+        } else if let Some(message) = self.timeout_message(now) {
+            self.shut_down(now, (TaskState::Failed, message));
+        } else {
+            self.start_runnable(now, Phase::Regular);
+        }
     }
 
     fn advance(&mut self, now: Instant) {
         let nothing_runs = self.plan.active().next().is_none();
         match self.stage {
-            Stage::Active => {
-                if self.plan.is_complete(Phase::Regular) || !self.plan.is_healthy() {
-                    self.enter_cleaning(now, self.definition().finalization_wait);
-                } else {
-                    self.start_runnable(now, Phase::Regular);
+            Stage::Active => self.advance_active(now),
+            Stage::Leaving { .. } if nothing_runs => self.stop_processes(now),
+            Stage::Leaving { since, next_check } => {
+                if next_check.is_some_and(|due| due <= now) {
+                    self.check_connections(now, since);
                 }
             }
             Stage::Asking { endpoint, until } => {

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 mod random;
+mod readiness;
 mod world;
 
 use world::{World, check, names, process, task};

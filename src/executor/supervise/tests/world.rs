@@ -26,6 +26,9 @@ pub(super) fn task(processes: Vec<Process>) -> TaskDefinition {
         kill_wait: Duration::from_secs(60),
         lifecycle: None,
         checks: Vec::new(),
+        exposed: ExposedPorts::default(),
+        is_announced: false,
+        timeout: None,
     }
 }
 
@@ -81,6 +84,11 @@ pub(super) struct World {
     pub(super) unstartable: BTreeSet<usize>,
     pub(super) trace: Vec<(Instant, Event)>,
     pub(super) is_over: bool,
+    /// Every reported change of readiness: the reason, or `None` for a recovery.
+    pub(super) readiness: Vec<Option<String>>,
+    pub(super) has_left: bool,
+    /// Ports with an open connection.
+    pub(super) connected: BTreeSet<u16>,
 }
 
 impl World {
@@ -111,6 +119,9 @@ impl World {
             unstartable: unstartable.into(),
             trace: Vec::new(),
             is_over: false,
+            readiness: Vec::new(),
+            has_left: false,
+            connected: BTreeSet::new(),
         };
         world.settle();
         world
@@ -142,7 +153,13 @@ impl World {
                     self.checks += 1;
                     assert!(self.open.insert(check), "{check:?} is under way");
                 }
+                Effect::CheckConnections(ports) => {
+                    let is_open = ports.iter().any(|port| self.connected.contains(port));
+                    self.supervisor.handle_connections(self.now, is_open);
+                }
                 Effect::End => self.is_over = true,
+                Effect::Leave => self.has_left = true,
+                Effect::Readiness(failure) => self.readiness.push(failure),
                 Effect::KillAll => {
                     self.kill_rounds += 1;
                     if !self.is_hanging {

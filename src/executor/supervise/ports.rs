@@ -1,0 +1,117 @@
+//! Readiness of a task's exposed ports: when each is probed, and what the results mean.
+
+use super::definition::ExposedPorts;
+use aurora_base::clock::Instant;
+use std::time::Duration;
+
+/// Interval between probes until a port is ready for the first time. A deployment waits for that.
+const STARTUP_INTERVAL: Duration = Duration::from_millis(100);
+/// Interval between probes afterwards.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// Consecutive failures that leave a port ready, because a busy server may answer one probe late.
+const FAILURES_TOLERATED: u32 = 1;
+
+#[derive(Clone, Debug, Default)]
+struct Port {
+    name: String,
+    /// `None` before the first process starts and during a probe.
+    due: Option<Instant>,
+    was_ready: bool,
+    failures: u32,
+    last_error: Option<String>,
+}
+
+impl Port {
+    fn is_ready(&self) -> bool {
+        self.was_ready && self.failures <= FAILURES_TOLERATED
+    }
+}
+
+/// The probe schedule and results of all exposed ports.
+#[derive(Clone, Debug)]
+pub(super) struct PortChecks {
+    ports: Vec<Port>,
+    timeout: Duration,
+    started: Option<Instant>,
+}
+
+impl PortChecks {
+    pub(super) fn new(exposed: &ExposedPorts) -> Self {
+        let ports = exposed.ports.iter().map(|port| Port {
+            name: port.name.clone(),
+            ..Port::default()
+        });
+        Self {
+            ports: ports.collect(),
+            timeout: exposed.ready_timeout,
+            started: None,
+        }
+    }
+
+    /// Starts probing. Later calls have no effect.
+    pub(super) fn begin(&mut self, now: Instant) {
+        if self.started.is_none() {
+            self.started = Some(now);
+            self.ports.iter_mut().for_each(|port| port.due = Some(now));
+        }
+    }
+
+    /// The time of the next probe.
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.ports.iter().filter_map(|port| port.due).min()
+    }
+
+    /// Returns the index of a port whose probe starts now.
+    pub(super) fn poll(&mut self, now: Instant) -> Option<usize> {
+        let is_due = |port: &Port| port.due.is_some_and(|due| due <= now);
+        let index = self.ports.iter().position(is_due)?;
+        self.ports[index].due = None;
+        Some(index)
+    }
+
+    /// Records the result of a probe.
+    pub(super) fn handle_probed(&mut self, now: Instant, index: usize, failure: Option<String>) {
+        let Some(port) = self.ports.get_mut(index) else {
+            return;
+        };
+        if failure.is_some() {
+            port.failures = port.failures.saturating_add(1);
+            port.last_error = failure;
+        } else {
+            (port.was_ready, port.failures) = (true, 0);
+        }
+        let interval = if port.was_ready {
+            INTERVAL
+        } else {
+            STARTUP_INTERVAL
+        };
+        port.due = Some(now + interval);
+    }
+
+    /// Describes the first port that is not ready.
+    pub(super) fn failure(&self) -> Option<String> {
+        let port = self.ports.iter().find(|port| !port.is_ready())?;
+        let error = port.last_error.as_deref().unwrap_or("no response yet");
+        Some(format!("Port '{}' is not ready: {error}", port.name))
+    }
+
+    /// The time at which a starting task fails, while a port is not ready.
+    pub(super) fn startup_deadline(&self) -> Option<Instant> {
+        let is_waiting = !self.ports.iter().all(Port::is_ready);
+        Some(self.started.filter(|_| is_waiting)? + self.timeout)
+    }
+
+    /// The message of a task that missed [`PortChecks::startup_deadline`].
+    pub(super) fn timeout_message(&self) -> String {
+        format!(
+            "Task did not become ready within {:?} (ready_timeout_secs). {}",
+            self.timeout,
+            self.failure().unwrap_or_default()
+        )
+    }
+
+    /// Stops probing. Returns whether there were any ports.
+    pub(super) fn stop(&mut self) -> bool {
+        !std::mem::take(&mut self.ports).is_empty()
+    }
+}
