@@ -1,6 +1,7 @@
 """Runs job files: their namespace, include(), and the places of their errors."""
 
 import ast
+import builtins
 import codecs
 import errno
 import functools
@@ -140,6 +141,8 @@ class Runner(object):
 
     def __init__(self):
         self.names = namespace()
+        # As builtins, they cannot replace a file's own definitions by `import *`, and are not in globals().
+        vars(builtins).update(schema.extension_types())
         self.names["include"] = self.include
         self.names[quotient.NAME] = quotient.divider(lambda text: log("warn", "%s", text))
         self._stack = []
@@ -257,12 +260,21 @@ def _narrowed(data, file):
 def _compiled(source, file):
     try:
         tree = compile(source, file, "exec", ast.PyCF_ONLY_AST, dont_inherit=True)
+        _hide_probed_types(tree)
         return compile(quotient.marked(tree), file, "exec", dont_inherit=True)
     except SyntaxError:
         raise
     except ValueError as error:
         # Python 3.6 raises this for a NUL.
         raise SyntaxError(str(error), (file, None, None, None))
+
+
+def _hide_probed_types(tree: ast.AST) -> None:
+    """Lets `try: Secret` raise NameError, as it does upstream: such a file then defines its own."""
+    for node in ast.walk(tree):
+        if isinstance(node, ast.Expr) and isinstance(node.value, ast.Name):
+            if node.value.id in schema.extension_types():
+                vars(builtins).pop(node.value.id, None)
 
 
 def _users_lines(trace):

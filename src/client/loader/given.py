@@ -60,7 +60,7 @@ class AuroraConfig:
     @classmethod
     def of_json(cls, data: Any) -> "AuroraConfig":
         """The job of a JSON file, as the client has read it."""
-        return cls(Job._coerce(Job._known_part(data)))
+        return cls(Job._coerce(data))
 
     def raw(self) -> Any:
         return self._job

@@ -8,9 +8,13 @@ from . import place, refs
 from .containers import ChoiceBase, ListBase
 from .errors import EndlessReplacement, FieldError, InvalidReference, LoadError
 from .schema import MB, Job, Resources, Task
+from .structs import Struct
 from .values import Empty, Environment, Run, String
 
 _STANDARD = {"mesos.role": "{{role}}", "mesos.cluster": "{{cluster}}", "thermos.user": "{{role}}"}
+
+_DEFAULT_DEPENDS_ON_JOB = ("lifecycle", "watch_secs")
+"""Attributes that are omitted unless the file sets them: the client chooses their defaults."""
 
 
 def jobs_of(names, file, bindings):
@@ -101,12 +105,18 @@ class _Handover(object):
 
     def _struct(self, value, kind, inner, path):
         if issubclass(kind, ChoiceBase):
-            kind = next(one for one in kind._alternatives if one._is_type_of(value))
+            structs = [one for one in kind._alternatives if issubclass(one, Struct)]
+            kind = next(one for one in structs if one._is_type_of(value))
         if value._place:
             self._places[path + "."] = value._place
         data = {}
         # A file's own kind of Process may have attributes that only the file knows.
         for name, field in kind._fields.items():
+            is_inherited = type(value)._fields.get(name) is field
+            if field.is_extension and not is_inherited:
+                continue
+            if name in _DEFAULT_DEPENDS_ON_JOB and is_inherited and name not in value._places:
+                continue
             given = "%s.%s" % (path, name)
             where = place.narrowed(value._places.get(name), name)
             if where:

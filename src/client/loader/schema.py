@@ -3,14 +3,19 @@
 There each struct has its attributes: "Type", "required Type" or ["Type", DEFAULT]. A type is a simple
 one, or one that stands further up; "[Type]" is a list, "{Type}" a map from text, "One | Other" a choice.
 A list in place of a struct is an Enum.
+
+The prefix "extension" marks an attribute that Apache Aurora does not have. Older files use the same names for their
+own bindings and attributes, so references never resolve to an extension. A struct that has only extensions takes
+positional arguments.
 """
 
 import json
 import os
+from typing import Dict
 
 from .containers import Choice, List, Map
-from .structs import Default, Field, Required, Struct, StructMeta
-from .values import Boolean, Enum, Float, Integer, String
+from .structs import Default, ExtensionStruct, Field, Required, Struct, StructMeta
+from .values import Boolean, Empty, Enum, Float, Integer, String
 
 BYTES = 1
 KB = 1024 * BYTES
@@ -41,18 +46,18 @@ def _made(table):
         return made[words]
 
     def field(declared):
-        if isinstance(declared, list):
-            return Default(kind(declared[0]), declared[1])
-        if declared.startswith("required "):
-            return Required(kind(declared.split(" ", 1)[1]))
-        return Field(kind(declared))
+        text, default = declared if isinstance(declared, list) else (declared, Empty)
+        words = text.split(" ")
+        name = " ".join(word for word in words if word not in ("extension", "required"))
+        return Field(kind(name), "required" in words, default, "extension" in words)
 
     for name, members in table.items():
         if isinstance(members, list):
             made[name] = Enum(name, members)
         else:
             fields = {key: field(declared) for key, declared in members.items()}
-            made[name] = StructMeta(name, (Struct,), fields)
+            is_extension = all(one.is_extension for one in fields.values())
+            made[name] = StructMeta(name, (ExtensionStruct if is_extension else Struct,), fields)
     return made
 
 
@@ -88,8 +93,13 @@ class MesosTaskInstance(Struct):
     lifecycle = LifecycleConfig
 
 
+def extension_types() -> Dict[str, type]:
+    """The types that Apache Aurora does not have."""
+    return {name: kind for name, kind in _TYPES.items() if issubclass(kind, ExtensionStruct)}
+
+
 def names():
-    """The names of the schema in the namespace of a job file."""
+    """The names of the schema in the namespace of a job file, without `extension_types`."""
     found = {
         "AURORA_EXECUTOR_NAME": AURORA_EXECUTOR_NAME,
         "BYTES": BYTES,
@@ -107,5 +117,5 @@ def names():
         "ThermosContext": ThermosContext,
         "VolumeMode": _TYPES["Mode"],
     }
-    found.update(_TYPES)
+    found.update(item for item in _TYPES.items() if not issubclass(item[1], ExtensionStruct))
     return found

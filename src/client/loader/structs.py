@@ -1,6 +1,8 @@
 """Struct: values with named attributes. Users declare their own the way the schema does."""
 
 import difflib
+import sys
+from typing import Any, Dict, List, Sequence, Tuple
 
 from . import place, refs
 from .errors import FieldError, UnknownAttribute
@@ -10,13 +12,14 @@ from .values import Empty, Object, described
 class Field(object):
     """Declaration of an attribute."""
 
-    __slots__ = ("type", "required", "default")
+    __slots__ = ("type", "required", "default", "is_extension")
 
-    def __init__(self, kind, required=False, default=Empty):
+    def __init__(self, kind, required=False, default=Empty, is_extension: bool = False):
         if not (isinstance(kind, type) and issubclass(kind, Object)):
             raise ValueError("%s is not a type of the schema" % described(kind))
         self.type = kind
         self.required = required
+        self.is_extension = is_extension
         self.default = default if default is Empty else kind._coerce(default)
 
 
@@ -42,6 +45,9 @@ class StructMeta(type):
             if isinstance(value, type) and issubclass(value, Object) and not key.startswith("__"):
                 value = Field(value)
             if isinstance(value, Field):
+                if key in fields and fields[key].is_extension:
+                    # The class's own attribute keeps its position in json_dumps().
+                    del fields[key]
                 fields[key] = value
             else:
                 kept[key] = value
@@ -77,6 +83,8 @@ class Struct(Object, metaclass=StructMeta):
             field = cls._fields.get(name)
             if field is None:
                 raise UnknownAttribute(cls._unknown(name), (".%s" % name,), cls.__name__)
+            if value is None and field.is_extension:
+                value = field.default
             if value is not Empty:
                 try:
                     value = field.type._coerce(value)
@@ -113,20 +121,28 @@ class Struct(Object, metaclass=StructMeta):
         other = type(value)
         if not isinstance(value, Struct) or other.__name__ != cls.__name__:
             return False
-        return list(other._fields) == list(cls._fields) and all(
-            other._fields[name].type.__name__ == field.type.__name__
-            for name, field in cls._fields.items()
-        )
+        return other._signature() == cls._signature()
+
+    @classmethod
+    def _signature(cls) -> List[Tuple[str, str]]:
+        """Omits extensions, so that a file's own copy of an upstream type still matches."""
+        fields = cls._fields.items()
+        return [(name, field.type.__name__) for name, field in fields if not field.is_extension]
 
     @classmethod
     def _known_part(cls, data):
         if not isinstance(data, dict):
             return data
-        return {
-            key: cls._fields[key].type._known_part(value)
-            for key, value in data.items()
-            if key in cls._fields
-        }
+        known = {}
+        for key, value in data.items():
+            field = cls._fields.get(key)
+            if field is not None and field.is_extension:
+                # Older files rely on such a key being dropped as unknown.
+                text = " WARN] %s.json_load ignores %r; pass strict=True to read it\n"
+                sys.stderr.write(text % (cls.__name__, key))
+            elif field is not None:
+                known[key] = field.type._known_part(value)
+        return known
 
     def __call__(self, *args, **kw):
         twin = self._clone()
@@ -176,7 +192,7 @@ class Struct(Object, metaclass=StructMeta):
 
     def _step(self, kind, name, chain, run):
         value = self._values.get(name, Empty) if kind == "." else Empty
-        return None if value is Empty else value
+        return None if value is Empty or type(self)._fields[name].is_extension else value
 
     def get(self):
         return {name: value.get() for name, value in self._values.items() if value is not Empty}
@@ -197,3 +213,25 @@ class Struct(Object, metaclass=StructMeta):
             type(self).__name__,
             ", ".join("%s=%r" % item for item in self._values.items() if item[1] is not Empty),
         )
+
+
+class ExtensionStruct(Struct):
+    """A struct that also takes its attributes by position."""
+
+    def _set(self, args: Sequence[Any], kw: Dict[str, Any]) -> None:
+        if not args or isinstance(args[0], (dict, Struct)):
+            super()._set(args, kw)
+            return
+        cls = type(self)
+        if len(args) > len(cls._fields):
+            reason = "got %d positional arguments; the attributes are: %s"
+            raise FieldError(reason % (len(args), ", ".join(cls._fields)), (), cls.__name__)
+        given = dict(zip(cls._fields, args))
+        for name in given:
+            if name in kw:
+                raise FieldError("is given both by position and by name", ("." + name,), cls.__name__)
+        super()._set((given,), kw)
+
+    @classmethod
+    def _known_part(cls, data: Any) -> Any:
+        return data

@@ -1,21 +1,23 @@
 //! Converts a rendered job for the API.
 
 use super::node::ValidationError;
-use super::pyjson;
+use super::{pyjson, schema};
 use crate::jobfile::{AURORA_EXECUTOR, LoadedKey};
 use crate::key::MAX_INSTANCES;
+use aurora_model::RuntimeConfig;
 use aurora_thrift::api::{
     AppcImage, Constraint, Container, CoordinatorSlaPolicy, CountSlaPolicy, CronCollisionPolicy,
     DockerContainer, DockerImage, DockerParameter, ExecutorConfig, Identity, Image,
     JobConfiguration, JobKey, LimitConstraint, MesosContainer, Metadata, Mode, PartitionPolicy,
     PercentageSlaPolicy, Resource, SlaPolicy, TaskConfig, TaskConstraint, ValueConstraint, Volume,
 };
+use aurora_thrift::convert::runtime_config_to_wire;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
 const MIB: i64 = 1024 * 1024;
 
-fn text(value: &Value) -> Option<String> {
+pub(super) fn text(value: &Value) -> Option<String> {
     value.as_str().map(str::to_owned)
 }
 
@@ -23,7 +25,7 @@ fn whole(value: &Value) -> i64 {
     value.as_i64().unwrap_or_default()
 }
 
-fn items(value: &Value) -> impl Iterator<Item = &Value> {
+pub(super) fn items(value: &Value) -> impl Iterator<Item = &Value> {
     value.as_array().into_iter().flatten()
 }
 
@@ -60,6 +62,7 @@ pub(super) fn config(
     key: &LoadedKey,
     user: &str,
     ports: &[String],
+    runtime: &RuntimeConfig,
     executor_data: &str,
 ) -> Result<JobConfiguration, ValidationError> {
     let key = Some(JobKey {
@@ -98,9 +101,10 @@ pub(super) fn config(
                 name: text(&job["executor_config"]["name"]),
                 data: Some(executor_data.to_owned()),
             }),
+            runtime: runtime_config_to_wire(runtime),
             ..TaskConfig::default()
         }),
-        cron_timezone: None,
+        cron_timezone: text(&job["cron_timezone"]),
     })
 }
 
@@ -242,7 +246,8 @@ fn volume(volume: &Value) -> Volume {
     }
 }
 
-/// Returns the data for the job's executor. Ours gets the job as JSON, without `instances` and `update_config`.
+/// Returns the data for the job's executor. Ours gets the job as JSON, without `instances`, `update_config` and the
+/// extensions, which have fields in the API.
 pub(super) fn executor_data(job: &Value) -> String {
     if job["executor_config"]["name"] != AURORA_EXECUTOR {
         return text(&job["executor_config"]["data"]).unwrap_or_default();
@@ -250,6 +255,7 @@ pub(super) fn executor_data(job: &Value) -> String {
     let mut inner = job.clone();
     if let Some(members) = inner.as_object_mut() {
         members.retain(|name, _| name != "instances" && name != "update_config");
+        members.retain(|name, _| !schema::job().is_extension(name));
     }
     pyjson::dumps(&inner)
 }

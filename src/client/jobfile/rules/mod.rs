@@ -10,6 +10,7 @@ mod ports;
 mod pyjson;
 mod refs;
 mod render;
+mod runtime;
 mod schema;
 mod sizes;
 mod update;
@@ -26,7 +27,7 @@ use aurora_model::job_data::{JobData, predecessors};
 use node::Node;
 use render::{Renderer, UnboundRef};
 use serde_json::Value;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// A job as written in its file.
 #[derive(Debug)]
@@ -77,7 +78,8 @@ impl JobFile {
             hooks: Vec::new(),
             emptiness: "`jobs` is empty",
         };
-        for (at, given) in given.into_iter().enumerate() {
+        for (at, mut given) in given.into_iter().enumerate() {
+            runtime::apply_exposed_defaults(&mut given.value);
             let mut job = Job {
                 at,
                 root: given.root,
@@ -213,24 +215,23 @@ impl JobFile {
             return Err(wrong(problem.clone()));
         }
         let mut renderer = Renderer::new(&self.bindings);
-        let whole = renderer.render(&job.node, &Vec::new(), "").map_err(wrong)?;
+        let mut whole = renderer.render(&job.node, &Vec::new(), "").map_err(wrong)?;
+        runtime::check_references(&whole, &renderer.open)
+            .map_err(|error| self.load_error(FileErrorKind::Unbound, job, error))?;
         self.refuse_open(job, &renderer.open)?;
         checks::check_identifiers(&whole).map_err(wrong)?;
+        runtime::normalize_stop_signals(&mut whole).map_err(wrong)?;
         let task = JobData::from_value(&whole).0.task;
         predecessors(&task.processes, &task.orders()).map_err(|error| {
             wrong(ValidationError::new(error.field, error.message).inside(".task"))
         })?;
-        let referenced: BTreeSet<String> = renderer
-            .open
-            .iter()
-            .filter(|open| open.field.starts_with(".task.processes["))
-            .filter_map(|open| open.reference.port().map(str::to_owned))
-            .collect();
+        let referenced = ports::referenced(&whole, &renderer.open);
         let ends = ports::resolved(&whole["announce"]["portmap"])
             .map_err(|message| wrong(ValidationError::new(".announce.portmap", message)))?;
         let ports = ports::requested(&referenced, &ends);
         let (key, data) = (self.key_of(job), convert::executor_data(&whole));
-        let config = convert::config(&whole, &key, user, &ports, &data).map_err(wrong)?;
+        let runtime = runtime::config(&whole, &ends).map_err(wrong)?;
+        let config = convert::config(&whole, &key, user, &ports, &runtime, &data).map_err(wrong)?;
         sizes::check(&whole, &data).map_err(wrong)?;
         checks::check_announce(&whole, &referenced, &ends, warnings).map_err(wrong)?;
         let update = update::settings(&whole["update_config"])

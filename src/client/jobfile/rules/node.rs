@@ -69,10 +69,10 @@ impl Node {
                     .map(Self::List),
                 _ => Err(unexpected(kind, value)),
             },
-            Kind::Map => match value {
+            Kind::Map(item) => match value {
                 Value::Object(members) => members
                     .iter()
-                    .map(|(key, value)| match leaf(value, Kind::Text) {
+                    .map(|(key, value)| match Self::shape(value, *item) {
                         Ok(node) => Ok((key.clone(), node)),
                         Err(error) => Err(error.inside(&format!("[{key}]"))),
                     })
@@ -81,6 +81,8 @@ impl Node {
                 _ => Err(unexpected(kind, value)),
             },
             Kind::Struct(schema) => Self::shape_struct(value, schema),
+            Kind::TextOr(schema) if value.is_object() => Self::shape_struct(value, schema),
+            Kind::TextOr(_) => leaf(value, Kind::Text),
             Kind::Choice(alternatives) => choose(value, alternatives),
         }
     }
@@ -112,7 +114,9 @@ impl Node {
     pub(super) fn part(&self, component: &super::refs::Component) -> Option<&Self> {
         use super::refs::Component;
         match (self, component) {
-            (Self::Struct(_, members), Component::Name(name)) => members.get(name.as_str()),
+            (Self::Struct(schema, members), Component::Name(name)) => members
+                .get(name.as_str())
+                .filter(|_| !schema.is_extension(name)),
             (Self::Map(members), Component::Index(name)) => members
                 .iter()
                 .find(|(key, _)| key == name)
@@ -190,13 +194,13 @@ fn choose(value: &Value, alternatives: &[&'static Schema]) -> Result<Node, Valid
 /// Names a kind in messages.
 fn wanted(kind: Kind) -> String {
     match kind {
-        Kind::Text => "text".to_owned(),
+        Kind::Text | Kind::TextOr(_) => "text".to_owned(),
         Kind::Whole => "a whole number".to_owned(),
         Kind::Number => "a number".to_owned(),
         Kind::Flag => "True or False".to_owned(),
         Kind::Word(words) => format!("one of {}", words.join(", ")),
         Kind::List(_) => "a list".to_owned(),
-        Kind::Map | Kind::Choice(_) => "an object".to_owned(),
+        Kind::Map(_) | Kind::Choice(_) => "an object".to_owned(),
         Kind::Struct(schema) => format!("a {}", schema.name),
     }
 }

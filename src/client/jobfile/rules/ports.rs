@@ -1,5 +1,7 @@
 //! The ports that a job requests.
 
+use super::convert::{items, text};
+use super::render::UnboundRef;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,6 +12,16 @@ pub(super) enum PortTarget {
     Name(String),
     /// A fixed number.
     Number,
+}
+
+/// Returns the port names that a job's processes, `env` and `expose` use.
+pub(super) fn referenced(job: &Value, open: &[UnboundRef]) -> BTreeSet<String> {
+    let requests =
+        |field: &str| field.starts_with(".task.processes[") || field.starts_with(".env[");
+    let open = open.iter().filter(|open| requests(&open.field));
+    let named = open.filter_map(|open| open.reference.port().map(str::to_owned));
+    let exposed = items(&job["expose"]).filter_map(|it| text(&it["name"]));
+    named.chain(exposed).collect()
 }
 
 /// Follows the chains of a port map to their ends. A circle is an error.

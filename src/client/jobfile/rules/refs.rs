@@ -95,6 +95,14 @@ impl Ref {
         }
     }
 
+    /// Returns `NAME` of `data[NAME]`.
+    pub(super) fn data(&self) -> Option<&str> {
+        match self.0.as_slice() {
+            [Component::Name(first), Component::Index(name)] if first == "data" => Some(name),
+            _ => None,
+        }
+    }
+
     /// Returns `NAME` and `TAG` of `docker.image[NAME][TAG]`.
     pub(super) fn image(&self) -> Option<(&str, &str)> {
         match self.0.as_slice() {
@@ -111,6 +119,7 @@ impl Ref {
     /// Whether it gets its value where the task runs.
     pub(super) fn is_runtime(&self) -> bool {
         self.port().is_some()
+            || self.data().is_some()
             || self.is(&["thermos", "task_id"])
             || self.is(&["mesos", "instance"])
             || self.is(&["mesos", "hostname"])

@@ -272,9 +272,12 @@ fn typed(kind: Kind, raw: &Value) -> Option<Value> {
             .as_str()
             .filter(|text| words.iter().any(|word| word == text))
             .map(Value::from),
-        Kind::Text | Kind::List(_) | Kind::Map | Kind::Struct(_) | Kind::Choice(_) => {
-            Some(Value::from(pyjson::text(raw)))
-        }
+        Kind::Text
+        | Kind::TextOr(_)
+        | Kind::List(_)
+        | Kind::Map(_)
+        | Kind::Struct(_)
+        | Kind::Choice(_) => Some(Value::from(pyjson::text(raw))),
     }
 }
 

@@ -19,8 +19,10 @@ pub(super) enum Kind {
     Word(&'static [String]),
     /// A list of one kind.
     List(&'static Kind),
-    /// Names with text.
-    Map,
+    /// Names with values of one kind.
+    Map(&'static Kind),
+    /// Text, or this struct.
+    TextOr(&'static Schema),
     /// A struct.
     Struct(&'static Schema),
     /// The first of these structs that fits.
@@ -45,6 +47,8 @@ pub(super) struct Field {
     pub kind: Kind,
     /// Whether it is required.
     pub required: bool,
+    /// Whether Apache Aurora lacks it. References never resolve to such an attribute.
+    pub is_extension: bool,
     /// Its default.
     pub default: Option<Value>,
 }
@@ -53,6 +57,12 @@ impl Schema {
     /// Whether there is such an attribute.
     pub(super) fn has(&self, name: &str) -> bool {
         self.fields.iter().any(|field| field.name == name)
+    }
+
+    /// Whether there is such an attribute, and it is an extension.
+    pub(super) fn is_extension(&self, name: &str) -> bool {
+        let mut fields = self.fields.iter();
+        fields.any(|field| field.is_extension && field.name == name)
     }
 }
 
@@ -100,11 +110,14 @@ fn field(name: &str, declared: &Value, known: &KindsByName<'_>) -> Option<Field>
         Value::Array(pair) => (pair.first()?.as_str()?, Some(pair.get(1)?.clone())),
         _ => (declared.as_str()?, None),
     };
+    let extension = words.strip_prefix("extension ");
+    let words = extension.unwrap_or(words);
     let required = words.strip_prefix("required ");
     Some(Field {
         name: name.to_owned(),
         kind: kind(required.unwrap_or(words), known)?,
         required: required.is_some(),
+        is_extension: extension.is_some(),
         default,
     })
 }
@@ -113,8 +126,11 @@ fn kind(words: &str, known: &KindsByName<'_>) -> Option<Kind> {
     if let Some(item) = words.strip_prefix('[') {
         return Some(Kind::List(forever(kind(item.strip_suffix(']')?, known)?)));
     }
-    if words == "{String}" {
-        return Some(Kind::Map);
+    if let Some(item) = words.strip_prefix('{') {
+        return Some(Kind::Map(forever(kind(item.strip_suffix('}')?, known)?)));
+    }
+    if let Some(name) = words.strip_prefix("String | ") {
+        return Some(Kind::TextOr(structure(known.get(name)?)?));
     }
     if words.contains(" | ") {
         let names = words.split(" | ");

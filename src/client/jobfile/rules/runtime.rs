@@ -1,0 +1,152 @@
+//! The job fields that become a [`RuntimeConfig`]. The scheduler checks their limits.
+
+use super::convert::{items, text};
+use super::node::ValidationError;
+use super::ports::PortTarget;
+use super::render::UnboundRef;
+use aurora_model::{DataDirectory, ExposedPort, RuntimeConfig, SecretRef};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+/// An update already waits until an exposed instance is ready, so a long watch adds little.
+const EXPOSED_WATCH_SECS: u32 = 2;
+
+const STOP_SIGNALS: [&str; 8] = [
+    "HUP", "INT", "QUIT", "KILL", "USR1", "USR2", "TERM", "WINCH",
+];
+
+/// Fields in which the executor resolves no references.
+const STATIC_FIELDS: [&str; 4] = [".files[", ".data[", ".expose[", ".cron_timezone"];
+
+/// Gives an exposed job a short watch and no HTTP lifecycle, unless its file sets them.
+pub(super) fn apply_exposed_defaults(job: &mut Value) {
+    let is_exposed = items(&job["expose"]).next().is_some();
+    let Some(job) = job.as_object_mut().filter(|_| is_exposed) else {
+        return;
+    };
+    job.entry("lifecycle").or_insert(json!({}));
+    if let Value::Object(update) = job.entry("update_config").or_insert(json!({})) {
+        update
+            .entry("watch_secs")
+            .or_insert(EXPOSED_WATCH_SECS.into());
+    }
+}
+
+/// Rejects `{{data[NAME]}}` without its `Data`, and the executor's references where it does not resolve them.
+pub(super) fn check_references(job: &Value, open: &[UnboundRef]) -> Result<(), ValidationError> {
+    for UnboundRef {
+        reference, field, ..
+    } in open
+    {
+        let is_static = STATIC_FIELDS.iter().any(|it| field.starts_with(it));
+        let is_declared = |name: &&str| items(&job["data"]).any(|it| it["name"] == *name);
+        let problem = if let Some(name) = reference.data().filter(|name| !is_declared(name)) {
+            format!("has no value; add Data('{name}') to the job's `data`, or bind it")
+        } else if is_static && reference.is_runtime() {
+            "cannot be used here: it has a value only when the task starts".to_owned()
+        } else {
+            continue;
+        };
+        return Err(ValidationError::new(
+            field,
+            format!("{{{{{reference}}}}} {problem}"),
+        ));
+    }
+    Ok(())
+}
+
+/// Rewrites `sigint` and the like to `INT`.
+pub(super) fn normalize_stop_signals(job: &mut Value) -> Result<(), ValidationError> {
+    let processes = job["task"]["processes"].as_array_mut();
+    for (at, process) in processes.into_iter().flatten().enumerate() {
+        let Some(Value::String(given)) = process.get_mut("stop_signal") else {
+            continue;
+        };
+        let upper = given.to_ascii_uppercase();
+        let name = upper.strip_prefix("SIG").unwrap_or(&upper);
+        if !STOP_SIGNALS.contains(&name) {
+            return Err(ValidationError::new(
+                format!(".task.processes[{at}].stop_signal"),
+                format!("expected one of {}, got '{given}'", STOP_SIGNALS.join(", ")),
+            ));
+        }
+        name.clone_into(given);
+    }
+    Ok(())
+}
+
+/// Converts a rendered job, except for its `files`, which have yet to be packed. `aliases` is its resolved port map.
+pub(super) fn config(
+    job: &Value,
+    aliases: &BTreeMap<String, PortTarget>,
+) -> Result<RuntimeConfig, ValidationError> {
+    let mut config = RuntimeConfig::default();
+    for (variable, value) in job["env"].as_object().into_iter().flatten() {
+        if let Some(value) = text(value) {
+            config.env.insert(variable.clone(), value);
+        } else {
+            let secret = SecretRef {
+                name: name(value),
+                version: 0,
+            };
+            config.secrets.insert(variable.clone(), secret);
+        }
+    }
+    let data = items(&job["data"]).map(|it| DataDirectory {
+        name: name(it),
+        path: text(&it["path"]),
+    });
+    config.data = data.collect();
+    for (at, given) in items(&job["expose"]).enumerate() {
+        let port = exposed_port(given, aliases);
+        config
+            .expose
+            .push(port.map_err(|error| error.inside(&format!(".expose[{at}]")))?);
+    }
+    if job.get("timeout_secs").is_some() {
+        config.timeout_secs = number(job, "timeout_secs", 0, i32::MAX.cast_unsigned())?;
+    }
+    let mut processes = items(&job["task"]["processes"]);
+    config.has_stop_signal = processes.any(|it| it.get("stop_signal").is_some());
+    Ok(config)
+}
+
+fn exposed_port(
+    given: &Value,
+    aliases: &BTreeMap<String, PortTarget>,
+) -> Result<ExposedPort, ValidationError> {
+    let name = match aliases.get(&name(given)) {
+        None => name(given),
+        Some(PortTarget::Name(target)) => target.clone(),
+        Some(PortTarget::Number) => {
+            let message = "is a fixed port in announce.portmap; only assigned ports can be exposed";
+            return Err(ValidationError::new(".name", message));
+        }
+    };
+    Ok(ExposedPort {
+        name,
+        port: number(given, "port", 1, u16::MAX)?,
+        is_public: given["public"] == true,
+        check: text(&given["check"]),
+        uses_proxy_protocol: given["proxy_protocol"] == true,
+        drain_secs: number(given, "drain_secs", 0, i32::MAX.cast_unsigned())?,
+    })
+}
+
+fn name(value: &Value) -> String {
+    text(&value["name"]).unwrap_or_default()
+}
+
+fn number<T>(parent: &Value, field: &str, min: T, max: T) -> Result<T, ValidationError>
+where
+    T: TryFrom<i64> + PartialOrd + std::fmt::Display,
+{
+    let given = &parent[field];
+    let number = given.as_i64().and_then(|it| T::try_from(it).ok());
+    number
+        .filter(|it| (&min..=&max).contains(&it))
+        .ok_or_else(|| {
+            let message = format!("{given} is out of range: expected {min} to {max}");
+            ValidationError::new(format!(".{field}"), message)
+        })
+}
