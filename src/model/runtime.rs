@@ -1,6 +1,6 @@
 //! What a task gets besides its processes: environment, secrets, files, data directories and exposed ports.
 
-use aurora_base::{tagged_newtype, tagged_struct};
+use aurora_base::{format, tagged_newtype, tagged_struct};
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -27,9 +27,57 @@ impl RuntimeConfig {
     /// The feature level that introduced it.
     pub const LEVEL: u32 = 3;
 
+    /// The valid values of a process's `stop_signal`.
+    pub const STOP_SIGNALS: [&str; 10] = [
+        "TERM", "INT", "QUIT", "HUP", "USR1", "USR2", "WINCH", "ABRT", "PWR", "KILL",
+    ];
+
     /// Whether the job uses none of these fields.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
+    }
+
+    /// Describes each setting for people, under a name such as `env[HOME]`.
+    pub fn describe(&self) -> Vec<(String, String)> {
+        let mut all = Vec::new();
+        let mut add = |field: &str, name: &str, text| all.push((format!("{field}[{name}]"), text));
+        for (variable, value) in &self.env {
+            add("env", variable, value.clone());
+        }
+        for (variable, SecretRef { name, version }) in &self.secrets {
+            let text = match version {
+                0 => format!("secret {name}"),
+                _ => format!("secret {name}, version {version}"),
+            };
+            add("env", variable, text);
+        }
+        for Bundle { path, digest, size } in &self.files {
+            add(
+                "files",
+                path,
+                format!("{digest:.12} ({})", format::bytes(*size)),
+            );
+        }
+        for DataDirectory { name, path } in &self.data {
+            let mount = path.as_ref().map(|path| format!(" at {path}"));
+            add(
+                "data",
+                name,
+                format!("persistent{}", mount.unwrap_or_default()),
+            );
+        }
+        for it in &self.expose {
+            let mut parts = vec![format!("port {}", it.port)];
+            parts.push(if it.is_public { "public" } else { "loopback" }.to_owned());
+            parts.extend(it.check.as_ref().map(|path| format!("check {path}")));
+            parts.extend(it.uses_proxy_protocol.then(|| "PROXY protocol".to_owned()));
+            parts.push(format!("drain {}s", it.drain_secs));
+            add("expose", &it.name, parts.join(", "));
+        }
+        if self.timeout_secs > 0 {
+            all.push(("timeout_secs".to_owned(), self.timeout_secs.to_string()));
+        }
+        all
     }
 }
 

@@ -11,10 +11,6 @@ use std::collections::BTreeMap;
 /// An update already waits until an exposed instance is ready, so a long watch adds little.
 const EXPOSED_WATCH_SECS: u32 = 2;
 
-const STOP_SIGNALS: [&str; 8] = [
-    "HUP", "INT", "QUIT", "KILL", "USR1", "USR2", "TERM", "WINCH",
-];
-
 /// Fields in which the executor resolves no references.
 const STATIC_FIELDS: [&str; 4] = [".files[", ".data[", ".expose[", ".cron_timezone"];
 
@@ -64,10 +60,11 @@ pub(super) fn normalize_stop_signals(job: &mut Value) -> Result<(), ValidationEr
         };
         let upper = given.to_ascii_uppercase();
         let name = upper.strip_prefix("SIG").unwrap_or(&upper);
-        if !STOP_SIGNALS.contains(&name) {
+        if !RuntimeConfig::STOP_SIGNALS.contains(&name) {
+            let known = RuntimeConfig::STOP_SIGNALS.join(", ");
             return Err(ValidationError::new(
                 format!(".task.processes[{at}].stop_signal"),
-                format!("expected one of {}, got '{given}'", STOP_SIGNALS.join(", ")),
+                format!("expected one of {known}, got '{given}'"),
             ));
         }
         name.clone_into(given);
