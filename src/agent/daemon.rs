@@ -1,6 +1,7 @@
 //! The agent as a whole: host, session and pages, until it is told to stop.
 
 use super::calls;
+use super::forwarder::Supervisor;
 use super::host::{HostConfig, HostError, TaskHost};
 use super::observe::{self, Observer};
 use super::resources::{self, ResourceSpec};
@@ -97,7 +98,9 @@ pub async fn run(
     let hostname = options.host.hostname.clone();
     let kill_limit = options.host.kill_wait + options.host.stop_timeout + KILL_SLACK;
     let docker_socket = Some(options.host.containers.docker_socket.clone());
+    let executor = options.host.executor_path.clone();
     let (host, reports) = TaskHost::open(options.host)?;
+    let mut forwarder = Supervisor::new(&work_dir, executor, host.agent_id());
     let (total, ports) = resources::detect(&options.resources, &work_dir);
     let session = AgentSession(Rng::from_os().next_u64());
     log::info!(
@@ -146,13 +149,18 @@ pub async fn run(
     let answering = rt::spawn("task calls", answering);
     let running = host.reports().len();
     ready(&format!("Taking orders; {running} tasks found"));
+    let routing = status.routing.clone();
     let session = session::run(host.clone(), reports.clone(), config, status, shutdown);
     let stopping = stop::before_exit(exit, &options.drain, &host, kill_limit, trigger);
-    future::zip(session, stopping).await;
+    let forwarding = async { match forwarder.run(&routing).await {} };
+    future::zip(session, stopping).or(forwarding).await;
     answering.join().await;
     if options.kill_tasks_on_exit {
         let discard = async { while reports.recv().await.is_ok() {} };
         stop::kill_all(&host, kill_limit).or(discard).await;
+    }
+    if options.kill_tasks_on_exit || options.drain.is_host_shutting_down() {
+        forwarder.stop().await;
     }
     if let Some(pages) = pages {
         pages.join().await;

@@ -2,13 +2,15 @@
 //!
 //! [`session`] is the connection to the leader. [`host`] starts, adopts and stops executors, and keeps its durable
 //! state in the work directory. `fetch` and [`containers`] prepare a task, [`cgroup`] and [`limits`] enforce its
-//! resources, and `calls` serves logs, exec and cp. Only `os` has unsafe code.
+//! resources, and `calls` serves logs, exec and cp. `forwarder` supervises the process that forwards exposed ports.
+//! Only `os` has unsafe code.
 
 mod calls;
 pub mod cgroup;
 pub mod containers;
 mod daemon;
 mod fetch;
+mod forwarder;
 pub mod host;
 mod init;
 pub mod limits;

@@ -29,7 +29,7 @@ use nix::sys::statfs::{CGROUP_SUPER_MAGIC, CGROUP2_SUPER_MAGIC, fstatfs};
 use rustix::fs::OFlags;
 use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions};
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsFd, AsRawFd};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -54,6 +54,8 @@ enum StartupError {
         name: &'static str,
         source: std::io::Error,
     },
+    #[error("forwarder: {0}")]
+    Forwarder(std::io::Error),
     #[error("another executor has the task")]
     Locked,
     #[error("the agent has given the task up")]
@@ -89,6 +91,9 @@ fn take() -> Result<ExitCode, StartupError> {
     match arguments.split_first() {
         Some((first, rest)) if first == ENTER => return Ok(enter(rest)),
         Some((first, rest)) if first == ENTER_CONTAINER => return Ok(enter_container(rest)),
+        Some((first, [])) if first == aurora_forwarder::MODE => {
+            return forward().map_err(StartupError::Forwarder);
+        }
         Some(_) | None => {}
     }
     let flags = ExecutorFlags::parse(&arguments)?;
@@ -141,6 +146,21 @@ fn take() -> Result<ExitCode, StartupError> {
         Detached::Executor(ready) => {
             run(order, checkpoint, &flags, root, started_in, ready)?;
             Ok(ExitCode::SUCCESS)
+        }
+    }
+}
+
+/// Runs the host's forwarder instead of a task. The agent passes the control socket as standard input.
+fn forward() -> std::io::Result<ExitCode> {
+    close_inherited();
+    let control = std::io::stdin().as_fd().try_clone_to_owned()?;
+    match detach(None, Isolation::None)? {
+        Detached::Starter(code) => Ok(code),
+        Detached::Executor(ready) => {
+            aurora_forwarder::drop_privileges()?;
+            let forwarder = aurora_forwarder::Forwarder::new(control)?;
+            ready.tell()?;
+            forwarder.run().map(|()| ExitCode::SUCCESS)
         }
     }
 }

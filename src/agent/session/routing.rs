@@ -23,12 +23,21 @@ impl Routing {
         self.0.change.ring();
     }
 
+    pub(crate) fn take_table(&self) -> Option<RouteTable> {
+        self.0.table.lock().take()
+    }
+
+    pub(crate) fn set_blocked_ports(&self, ports: &[BlockedPort]) {
+        *self.0.blocked_ports.lock() = ports.to_vec();
+        self.0.change.ring();
+    }
+
     pub(super) fn blocked_ports(&self) -> Vec<BlockedPort> {
         self.0.blocked_ports.lock().clone()
     }
 
     /// Completes when the table or the blocked ports are set.
-    pub(super) fn change(&self) -> Notified {
+    pub(crate) fn change(&self) -> Notified {
         self.0.change.listen()
     }
 }

@@ -1,0 +1,197 @@
+//! The agent's connection to one forwarder process.
+
+use super::listeners::Listeners;
+use crate::os;
+use aurora_forwarder::control::{
+    self, BACKENDS_PER_MESSAGE, LISTENERS_PER_MESSAGE, Message, Route,
+};
+use aurora_net::rt;
+use futures_lite::future;
+use smol::Async;
+use std::fs::{self, DirBuilder, File};
+use std::io;
+use std::io::ErrorKind::{ConnectionRefused, ConnectionReset, UnexpectedEof};
+use std::net::{SocketAddr, TcpListener};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+const SOCKET_SUFFIX: &str = ".sock";
+const STDERR_FILE: &str = "stderr";
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A running forwarder. Dropping this leaves it running.
+pub(super) struct Process {
+    socket: Async<OwnedFd>,
+    /// The configuration that it was last sent.
+    sent: Option<(Vec<Route>, Vec<SocketAddr>)>,
+}
+
+impl Process {
+    /// Starts a forwarder, which detaches itself.
+    pub(super) async fn start(executable: &Path, directory: &Path, name: &str) -> io::Result<Self> {
+        DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(directory)?;
+        let listener = with_short_path(directory, name, control::bind)?;
+        let socket = with_short_path(directory, name, control::connect)?;
+        let mut command = Command::new(std::path::absolute(executable)?);
+        command
+            .arg(aurora_forwarder::MODE)
+            .current_dir(directory)
+            .env_clear()
+            .stdin(listener)
+            .stdout(Stdio::null())
+            .stderr(File::create(directory.join(STDERR_FILE))?);
+        os::confine(&mut command, Vec::new(), Vec::new());
+        let status = rt::unblock(move || command.status()).await?;
+        if !status.success() {
+            return Err(io::Error::other(format!("{status}: {}", stderr(directory))));
+        }
+        Ok(Self::read_greeting(socket).await?.0)
+    }
+
+    /// Connects to a forwarder and returns its listeners. If it has exited, removes its socket.
+    pub(super) async fn adopt(
+        directory: &Path,
+        name: &str,
+    ) -> io::Result<Option<(Self, Vec<TcpListener>)>> {
+        let adopted = async {
+            Self::read_greeting(with_short_path(directory, name, control::connect)?).await
+        };
+        match adopted.await {
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    ConnectionRefused | ConnectionReset | UnexpectedEof
+                ) =>
+            {
+                fs::remove_file(directory.join(name)).map(|()| None)
+            }
+            adopted => adopted.map(Some),
+        }
+    }
+
+    async fn read_greeting(socket: OwnedFd) -> io::Result<(Self, Vec<TcpListener>)> {
+        let (socket, mut listeners) = (Async::new(socket)?, Vec::new());
+        while with_timeout(socket.read_with(|it| control::receive(it, &mut listeners))).await?
+            != Message::Commit
+        {}
+        Ok((Self { socket, sent: None }, listeners))
+    }
+
+    pub(super) fn has_listeners(&self) -> bool {
+        self.sent
+            .as_ref()
+            .is_some_and(|(_, addresses)| !addresses.is_empty())
+    }
+
+    /// Replaces its routes and listeners.
+    pub(super) async fn configure(
+        &mut self,
+        routes: &[Route],
+        listeners: Option<&Listeners>,
+    ) -> io::Result<()> {
+        let (addresses, sockets): (Vec<_>, Vec<_>) = listeners
+            .into_iter()
+            .flat_map(Listeners::iter)
+            .map(|(address, socket)| (*address, socket.as_fd()))
+            .unzip();
+        let configuration = Some((routes.to_vec(), addresses));
+        if configuration == self.sent {
+            return Ok(());
+        }
+        for route in routes {
+            for start in (0..route.backends.len().max(1)).step_by(BACKENDS_PER_MESSAGE) {
+                let end = route.backends.len().min(start + BACKENDS_PER_MESSAGE);
+                let backends = route.backends[start..end].to_vec();
+                self.send(&Message::Route(Route { backends, ..*route }), &[])
+                    .await?;
+            }
+        }
+        for part in sockets.chunks(LISTENERS_PER_MESSAGE) {
+            self.send(&Message::Listeners, part).await?;
+        }
+        self.send(&Message::Commit, &[]).await?;
+        self.sent = configuration;
+        Ok(())
+    }
+
+    async fn send(&self, message: &Message, listeners: &[BorrowedFd<'_>]) -> io::Result<()> {
+        with_timeout(
+            self.socket
+                .write_with(|it| control::send(it, message, listeners)),
+        )
+        .await
+    }
+
+    /// Logs its warnings. Ready when it has exited.
+    pub(super) fn poll_exit(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        loop {
+            match control::receive(&self.socket, &mut Vec::new()) {
+                Ok(Message::Warning(text)) => log::warn!("forwarder: {}", text.escape_debug()),
+                Ok(_) => {}
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    ready!(self.socket.poll_readable(context))?;
+                }
+                Err(_) => return Poll::Ready(Ok(())),
+            }
+        }
+    }
+
+    /// Terminates it and waits until it has exited.
+    pub(super) async fn stop(self) {
+        if self.send(&Message::Exit, &[]).await.is_ok()
+            && let Err(error) = with_timeout(future::poll_fn(|it| self.poll_exit(it))).await
+        {
+            log::warn!("the forwarder did not exit: {error}");
+        }
+    }
+}
+
+async fn with_timeout<T>(operation: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    rt::timeout(RESPONSE_TIMEOUT, operation)
+        .await
+        .map_err(io::Error::other)?
+}
+
+/// The path of a Unix socket is limited to 107 bytes.
+fn with_short_path(
+    directory: &Path,
+    name: &str,
+    open: fn(&Path) -> io::Result<OwnedFd>,
+) -> io::Result<OwnedFd> {
+    let anchor = File::open(directory)?;
+    open(Path::new(&format!(
+        "/proc/self/fd/{}/{name}",
+        anchor.as_raw_fd()
+    )))
+}
+
+/// The name of the control socket for this executable. It changes when the file is replaced.
+pub(super) fn socket_name(executable: &Path) -> io::Result<String> {
+    let file = fs::metadata(executable)?;
+    Ok(format!(
+        "{:x}-{:x}{SOCKET_SUFFIX}",
+        file.ino(),
+        file.mtime()
+    ))
+}
+
+/// The names of all control sockets.
+pub(super) fn sockets(directory: &Path) -> Vec<String> {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
+    names.filter(|name| name.ends_with(SOCKET_SUFFIX)).collect()
+}
+
+/// The start of the last forwarder's standard error, as one line.
+pub(super) fn stderr(directory: &Path) -> String {
+    let text = fs::read_to_string(directory.join(STDERR_FILE)).unwrap_or_default();
+    let printable = |it: char| if it.is_control() { ' ' } else { it };
+    text.trim().chars().take(500).map(printable).collect()
+}

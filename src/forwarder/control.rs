@@ -1,0 +1,161 @@
+//! The protocol between the agent and a forwarder: tagged messages on a Unix `SOCK_SEQPACKET` socket.
+//!
+//! A forwarder greets each agent with its [`Message::Listeners`] and a [`Message::Commit`], so a restarted agent
+//! regains the sockets. The agent configures it with routes, listeners and a commit.
+//!
+//! Either side may be the newer one. Both skip unknown fields and messages, so numbers are never changed or reused.
+
+use aurora_base::tagged::{DecodeError, Decoder, Encoder, Tagged};
+use aurora_base::{tagged_enum, tagged_struct};
+use rustix::net::{
+    AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
+    SendAncillaryMessage, SendFlags, SocketAddrUnix, SocketFlags, SocketType,
+};
+use std::io::{self, IoSlice, IoSliceMut};
+use std::mem::MaybeUninit;
+use std::net::{SocketAddr, TcpListener};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::path::Path;
+
+/// Most descriptors in one message. The kernel allows 253.
+pub const LISTENERS_PER_MESSAGE: usize = 250;
+/// Most backends in one message.
+pub const BACKENDS_PER_MESSAGE: usize = 128;
+const MESSAGE_BYTES_MAX: usize = 16 << 10;
+const ANCILLARY_BYTES: usize = rustix::cmsg_space!(ScmRights(LISTENERS_PER_MESSAGE));
+
+/// One packet on the control socket.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Message {
+    /// Replaces the previous listeners and routes with those sent since the last commit.
+    Commit,
+    /// Exits at once, closing all connections.
+    Exit,
+    /// Carries listening sockets as ancillary data.
+    Listeners,
+    /// A route. Further messages for the same port append backends.
+    Route(Route),
+    /// A line for the agent's log.
+    Warning(String),
+}
+
+/// The backends of one exposed port.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Route {
+    /// The exposed port.
+    pub port: u16,
+    /// Whether clients are expected to send HTTP/1.
+    pub is_http: bool,
+    /// Where new connections may go.
+    pub backends: Vec<Backend>,
+}
+
+/// A task that accepts connections.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Backend {
+    /// Its resolved address.
+    pub address: Address,
+    /// Whether it is used only when no other backend accepts.
+    pub is_fallback: bool,
+    /// Whether its connections begin with a PROXY protocol header.
+    pub uses_proxy_protocol: bool,
+}
+
+/// A socket address with a tagged encoding.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Address(pub SocketAddr);
+
+impl Tagged for Address {
+    fn encode(&self, out: &mut Encoder) {
+        out.scalar(&self.0);
+    }
+
+    fn decode(input: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+        input.scalar().map(Self)
+    }
+}
+
+tagged_enum!(Message { 0 Commit, 1 Listeners, 2 Route(route), 3 Warning(text), 4 Exit });
+tagged_struct! {
+    Route { 0 port, 1 is_http, 2 backends }
+    Backend { 0 address, 1 is_fallback, 2 uses_proxy_protocol }
+}
+
+fn socket() -> io::Result<OwnedFd> {
+    let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
+    let socket = rustix::net::socket_with(AddressFamily::UNIX, SocketType::SEQPACKET, flags, None);
+    Ok(socket?)
+}
+
+/// Creates the non-blocking socket on which a forwarder accepts agents.
+///
+/// # Errors
+///
+/// The path exists or cannot be created.
+pub fn bind(path: &Path) -> io::Result<OwnedFd> {
+    let socket = socket()?;
+    rustix::net::bind(&socket, &SocketAddrUnix::new(path)?)?;
+    rustix::net::listen(&socket, 8)?;
+    Ok(socket)
+}
+
+/// Returns a non-blocking connection to a forwarder.
+///
+/// # Errors
+///
+/// [`io::ErrorKind::ConnectionRefused`] if the forwarder has exited.
+pub fn connect(path: &Path) -> io::Result<OwnedFd> {
+    let socket = socket()?;
+    rustix::net::connect(&socket, &SocketAddrUnix::new(path)?)?;
+    Ok(socket)
+}
+
+/// Sends a message with at most [`LISTENERS_PER_MESSAGE`] descriptors.
+///
+/// # Errors
+///
+/// The socket is full or closed. Nothing was sent.
+pub fn send(socket: impl AsFd, message: &Message, listeners: &[BorrowedFd<'_>]) -> io::Result<()> {
+    let bytes = Encoder::message(Vec::new()).finish(message);
+    let mut space = [MaybeUninit::uninit(); ANCILLARY_BYTES];
+    let mut ancillary = SendAncillaryBuffer::new(&mut space);
+    if !listeners.is_empty() && !ancillary.push(SendAncillaryMessage::ScmRights(listeners)) {
+        return Err(io::ErrorKind::InvalidInput.into());
+    }
+    let data = [IoSlice::new(&bytes)];
+    rustix::net::sendmsg(socket, &data, &mut ancillary, SendFlags::NOSIGNAL)?;
+    Ok(())
+}
+
+/// Receives the next known message, and appends its descriptors to `listeners`.
+///
+/// # Errors
+///
+/// [`io::ErrorKind::WouldBlock`] if there is none yet; any other error ends the connection.
+pub fn receive(socket: impl AsFd, listeners: &mut Vec<TcpListener>) -> io::Result<Message> {
+    let mut bytes = [0; MESSAGE_BYTES_MAX];
+    let mut space = [MaybeUninit::uninit(); ANCILLARY_BYTES];
+    loop {
+        let mut ancillary = RecvAncillaryBuffer::new(&mut space);
+        let mut data = [IoSliceMut::new(&mut bytes)];
+        let flags = RecvFlags::CMSG_CLOEXEC;
+        let received = rustix::net::recvmsg(&socket, &mut data, &mut ancillary, flags)?;
+        if received.bytes == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        let truncated = rustix::net::ReturnFlags::TRUNC | rustix::net::ReturnFlags::CTRUNC;
+        if received.flags.intersects(truncated) {
+            return Err(io::Error::other("truncated control message"));
+        }
+        let message = match Decoder::message(&bytes[..received.bytes]).finish() {
+            Err(DecodeError::Unknown(_)) => continue,
+            decoded => decoded.map_err(io::Error::other)?,
+        };
+        for item in ancillary.drain() {
+            if let RecvAncillaryMessage::ScmRights(descriptors) = item {
+                listeners.extend(descriptors.map(TcpListener::from));
+            }
+        }
+        return Ok(message);
+    }
+}

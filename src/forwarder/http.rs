@@ -1,0 +1,365 @@
+//! Tracks HTTP/1 message boundaries in both directions of one connection (RFC 9112, section 6.3).
+//!
+//! It only observes. Whenever the framing is in doubt it returns [`Opaque`], and the connection is forwarded as plain
+//! TCP from then on.
+
+use httparse::{Header, Status};
+use std::collections::VecDeque;
+use std::mem::MaybeUninit;
+
+const HEAD_BYTES_MAX: usize = 32 << 10;
+const HEADERS_MAX: usize = 128;
+const PIPELINE_MAX: usize = 1_024;
+/// Largest request that is kept for a retry.
+const REPLAY_BYTES_MAX: usize = 16 << 10;
+/// A request that crashes its backend must not crash all of them.
+const RETRIES_MAX: u8 = 2;
+const IDEMPOTENT: [&str; 6] = ["GET", "HEAD", "OPTIONS", "TRACE", "PUT", "DELETE"];
+
+/// The connection has no further boundaries: it is not HTTP/1, was upgraded, or ends with this message.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Opaque;
+
+/// The state of both directions.
+#[derive(Debug, Default)]
+pub(crate) struct Tracker {
+    requests: Framing,
+    responses: Framing,
+    unanswered: VecDeque<Request>,
+    /// All request bytes since the connection was idle, while it is safe to send them again.
+    replay: Option<Vec<u8>>,
+    retries: u8,
+}
+
+/// The properties of a request that affect its response.
+#[derive(Clone, Copy, Debug)]
+struct Request {
+    is_head: bool,
+    is_last: bool,
+}
+
+impl Tracker {
+    /// Whether every request is complete and answered.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.is_between_requests() && self.responses.is_at_boundary() && self.unanswered.is_empty()
+    }
+
+    pub(crate) fn is_between_requests(&self) -> bool {
+        self.requests.is_at_boundary()
+    }
+
+    /// Returns the bytes for another backend, if this one has not answered and the requests are idempotent.
+    pub(crate) fn retry(&mut self) -> Option<&[u8]> {
+        self.retries = self.retries.saturating_add(1);
+        self.replay
+            .as_deref()
+            .filter(|_| self.retries <= RETRIES_MAX)
+    }
+
+    /// Observes bytes from the client.
+    pub(crate) fn observe_request(&mut self, bytes: &[u8]) -> Result<(), Opaque> {
+        if self.is_idle() {
+            (self.replay, self.retries) = (Some(Vec::new()), 0);
+        }
+        self.requests.observe(bytes, |bytes| {
+            let mut headers = [const { MaybeUninit::uninit() }; HEADERS_MAX];
+            let mut head = httparse::Request::new(&mut []);
+            let Some(length) = complete(head.parse_with_uninit_headers(bytes, &mut headers))?
+            else {
+                return Ok(None);
+            };
+            let method = head.method.unwrap_or_default();
+            if method == "CONNECT" || self.unanswered.len() >= PIPELINE_MAX {
+                return Err(Opaque);
+            }
+            self.replay.take_if(|_| !IDEMPOTENT.contains(&method));
+            self.unanswered.push_back(Request {
+                is_head: method == "HEAD",
+                is_last: !is_persistent(head.version, head.headers),
+            });
+            Ok(Some((length, body(head.headers)?.unwrap_or(Part::Head))))
+        })?;
+        self.replay
+            .take_if(|it| it.len() + bytes.len() > REPLAY_BYTES_MAX);
+        if let Some(replay) = &mut self.replay {
+            replay.extend_from_slice(bytes);
+        }
+        Ok(())
+    }
+
+    /// Observes bytes from the backend.
+    pub(crate) fn observe_response(&mut self, bytes: &[u8]) -> Result<(), Opaque> {
+        self.replay = None;
+        self.responses.observe(bytes, |bytes| {
+            let mut headers = [const { MaybeUninit::uninit() }; HEADERS_MAX];
+            let mut head = httparse::Response::new(&mut []);
+            let config = httparse::ParserConfig::default();
+            let parsed = config.parse_response_with_uninit_headers(&mut head, bytes, &mut headers);
+            let Some(length) = complete(parsed)? else {
+                return Ok(None);
+            };
+            let code = match head.code.unwrap_or_default() {
+                101 => return Err(Opaque),
+                100..=199 => return Ok(Some((length, Part::Head))),
+                code => code,
+            };
+            let request = self.unanswered.pop_front().ok_or(Opaque)?;
+            if request.is_last || !is_persistent(head.version, head.headers) {
+                return Err(Opaque);
+            }
+            if request.is_head || code == 204 || code == 304 {
+                return Ok(Some((length, Part::Head)));
+            }
+            // A response without a length ends with the connection.
+            Ok(Some((length, body(head.headers)?.ok_or(Opaque)?)))
+        })
+    }
+}
+
+fn complete<T, E>(parsed: Result<Status<T>, E>) -> Result<Option<T>, Opaque> {
+    match parsed {
+        Ok(Status::Complete(value)) => Ok(Some(value)),
+        Ok(Status::Partial) => Ok(None),
+        Err(_) => Err(Opaque),
+    }
+}
+
+/// The comma-separated values of all headers with this name.
+fn values<'a>(headers: &'a [Header<'a>], name: &'a str) -> impl Iterator<Item = &'a [u8]> {
+    let named = headers
+        .iter()
+        .filter(move |it| it.name.eq_ignore_ascii_case(name));
+    named.flat_map(|it| it.value.split(|byte| *byte == b',').map(<[u8]>::trim_ascii))
+}
+
+fn is_persistent(minor_version: Option<u8>, headers: &[Header<'_>]) -> bool {
+    let has =
+        |option: &[u8]| values(headers, "connection").any(|it| it.eq_ignore_ascii_case(option));
+    !has(b"close") && (minor_version == Some(1) || has(b"keep-alive"))
+}
+
+/// What follows the head, if the headers specify it.
+fn body(headers: &[Header<'_>]) -> Result<Option<Part>, Opaque> {
+    let mut lengths = values(headers, "content-length");
+    match (values(headers, "transfer-encoding").last(), lengths.next()) {
+        (None, None) => Ok(None),
+        (Some(coding), None) if coding.eq_ignore_ascii_case(b"chunked") => {
+            Ok(Some(Part::ChunkSize))
+        }
+        (None, Some(length)) if lengths.all(|other| other == length) => {
+            let digits = str::from_utf8(length)
+                .ok()
+                .filter(|it| !it.starts_with('+'));
+            match digits.and_then(|it| it.parse().ok()).ok_or(Opaque)? {
+                0 => Ok(Some(Part::Head)),
+                length => Ok(Some(Part::Body(length))),
+            }
+        }
+        _ => Err(Opaque),
+    }
+}
+
+/// The part of a message that the next byte belongs to. Numbers are remaining bytes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Part {
+    #[default]
+    Head,
+    Body(u64),
+    ChunkSize,
+    Chunk(u64),
+    ChunkEnd,
+    Trailer,
+}
+
+/// The length of a complete head or line and the part after it, or `None` if more bytes are needed.
+type Parsed = Result<Option<(usize, Part)>, Opaque>;
+
+/// The position in one direction's stream of messages.
+#[derive(Debug, Default)]
+struct Framing {
+    part: Part,
+    /// An incomplete head or line.
+    partial: Vec<u8>,
+}
+
+impl Framing {
+    fn is_at_boundary(&self) -> bool {
+        self.part == Part::Head && self.partial.is_empty()
+    }
+
+    fn observe(
+        &mut self,
+        mut bytes: &[u8],
+        mut parse_head: impl FnMut(&[u8]) -> Parsed,
+    ) -> Result<(), Opaque> {
+        while let [first, ..] = bytes {
+            let used = match self.part {
+                // Some clients send an empty line after a body.
+                Part::Head if self.partial.is_empty() && b"\r\n".contains(first) => 1,
+                Part::Head => self.parse(bytes, &mut parse_head)?,
+                Part::Body(left) => self.skip(bytes, left, Part::Body, Part::Head),
+                Part::ChunkSize => self.parse(bytes, chunk_size)?,
+                Part::Chunk(left) => self.skip(bytes, left, Part::Chunk, Part::ChunkEnd),
+                Part::ChunkEnd => self.parse(bytes, |it| line(it, Part::ChunkSize, None))?,
+                Part::Trailer => {
+                    self.parse(bytes, |it| line(it, Part::Head, Some(Part::Trailer)))?
+                }
+            };
+            bytes = &bytes[used..];
+        }
+        Ok(())
+    }
+
+    fn skip(&mut self, bytes: &[u8], left: u64, same: fn(u64) -> Part, next: Part) -> usize {
+        let used = left.min(bytes.len() as u64);
+        self.part = if used == left {
+            next
+        } else {
+            same(left - used)
+        };
+        used as usize
+    }
+
+    /// Parses a head or line, which may have begun in an earlier read. Returns how many of `bytes` it took.
+    fn parse(
+        &mut self,
+        bytes: &[u8],
+        parser: impl FnOnce(&[u8]) -> Parsed,
+    ) -> Result<usize, Opaque> {
+        let earlier = self.partial.len();
+        let bytes = &bytes[..bytes.len().min(HEAD_BYTES_MAX - earlier)];
+        let parsed = if earlier == 0 {
+            parser(bytes)?
+        } else {
+            self.partial.extend_from_slice(bytes);
+            // Only a line feed completes anything. Parsing after every byte would take quadratic time.
+            if bytes.contains(&b'\n') {
+                parser(&self.partial)?
+            } else {
+                None
+            }
+        };
+        match parsed {
+            Some((length, part)) => {
+                (self.part, self.partial) = (part, Vec::new());
+                return length.checked_sub(earlier).ok_or(Opaque);
+            }
+            None if earlier + bytes.len() == HEAD_BYTES_MAX => return Err(Opaque),
+            None if earlier == 0 => self.partial = bytes.to_vec(),
+            None => {}
+        }
+        Ok(bytes.len())
+    }
+}
+
+fn chunk_size(bytes: &[u8]) -> Parsed {
+    let parsed = complete(httparse::parse_chunk_size(bytes))?;
+    Ok(parsed.map(|(length, size)| match size {
+        0 => (length, Part::Trailer),
+        size => (length, Part::Chunk(size)),
+    }))
+}
+
+/// Parses a line. Text is an error unless `after_text` allows it.
+fn line(bytes: &[u8], after_empty: Part, after_text: Option<Part>) -> Parsed {
+    match bytes.iter().position(|byte| *byte == b'\n') {
+        None => Ok(None),
+        Some(1) if bytes[0] == b'\r' => Ok(Some((2, after_empty))),
+        Some(0) => Err(Opaque),
+        Some(end) => Ok(Some((end + 1, after_text.ok_or(Opaque)?))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const GET: &str = "GET / HTTP/1.1\r\nHost: a\r\n\r\n";
+    const OK: &str = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
+    const CHUNKED: &str =
+        "Transfer-Encoding: gzip, Chunked\r\n\r\n5;x=y\r\n0\r\n\r\n\r\n0\r\nA: b\r\n\r\n";
+
+    /// Whether the tracker is idle after, and only after, the last piece.
+    fn exchange(request: &str, response: &str, piece: usize) -> Result<bool, Opaque> {
+        let mut tracker = Tracker::default();
+        for bytes in request.as_bytes().chunks(piece) {
+            tracker.observe_request(bytes)?;
+        }
+        for bytes in response.as_bytes().chunks(piece) {
+            assert!(!tracker.is_idle(), "{request:?} {response:?} {piece}");
+            tracker.observe_response(bytes)?;
+        }
+        Ok(tracker.is_idle())
+    }
+
+    #[test]
+    fn finds_the_boundary_for_every_read_size() {
+        let with_length = |status| format!("HTTP/1.1 {status} X\r\nContent-Length: 9\r\n\r\n");
+        let post = "POST / HTTP/1.1\r\nContent-Length: 3\r\n\r\nGET\r\n";
+        let cases: [(&str, &str); 10] = [
+            (GET, OK),
+            (&GET.repeat(3), &OK.repeat(3)),
+            (post, &format!("HTTP/1.1 100 Continue\r\n\r\n{OK}")),
+            (&format!("PUT / HTTP/1.1\r\n{CHUNKED}"), OK),
+            (GET, &format!("HTTP/1.1 200 OK\r\n{CHUNKED}")),
+            ("HEAD / HTTP/1.1\r\n\r\n", &with_length(200)),
+            (GET, &with_length(304)),
+            (GET, "HTTP/1.1 204 No Content\r\n\r\n"),
+            ("GET / HTTP/1.0\r\nConnection: Keep-Alive\r\n\r\n", OK),
+            ("GET / HTTP/1.1\r\nUpgrade: h2c\r\n\r\n", OK),
+        ];
+        for (request, response) in cases {
+            for piece in 1..200 {
+                assert_eq!(exchange(request, response, piece), Ok(true), "{response:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn doubtful_framing_is_opaque() {
+        let post = |headers: &str| format!("POST / HTTP/1.1\r\n{headers}\r\n\r\n");
+        let cases: [(&str, &str); 14] = [
+            ("\x16\x03\x01", ""),
+            ("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", ""),
+            ("CONNECT a:443 HTTP/1.1\r\n\r\n", ""),
+            (&post("Content-Length: 1\r\nContent-Length: 2"), ""),
+            (&post("Content-Length: +1"), ""),
+            (&post("Content-Length: 1\r\nTransfer-Encoding: chunked"), ""),
+            (&post("Transfer-Encoding: chunked\r\n\r\n1\r\ntoo long"), ""),
+            (&post(&format!("A: {}", "b".repeat(HEAD_BYTES_MAX))), ""),
+            (&GET.repeat(PIPELINE_MAX + 1), ""),
+            ("GET / HTTP/1.0\r\n\r\n", OK),
+            (GET, "HTTP/1.1 101 Switching Protocols\r\n\r\n"),
+            (GET, "HTTP/1.1 200 OK\r\n\r\n"),
+            (GET, "HTTP/1.1 204 X\r\nConnection: close\r\n\r\n"),
+            (GET, "HTTP/1.0 204 X\r\n\r\n"),
+        ];
+        for (request, response) in cases {
+            for piece in [1, 7, usize::MAX] {
+                assert_eq!(
+                    exchange(request, response, piece),
+                    Err(Opaque),
+                    "{request:.80}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn retries_only_small_unanswered_idempotent_requests() {
+        let retries = |request: &str, response: &str| {
+            let mut tracker = Tracker::default();
+            tracker.observe_request(request.as_bytes()).unwrap();
+            if !response.is_empty() {
+                tracker.observe_response(response.as_bytes()).unwrap();
+            }
+            (0..9)
+                .filter(|_| tracker.retry() == Some(request.as_bytes()))
+                .count()
+        };
+        assert_eq!(retries(GET, ""), 2);
+        assert_eq!(retries(GET, "H"), 0);
+        assert_eq!(retries(&format!("{GET}POST / HTTP/1.1\r\n\r\n"), ""), 0);
+        assert_eq!(retries(&GET.repeat(1_000), ""), 0);
+    }
+}

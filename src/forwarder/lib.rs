@@ -1,0 +1,26 @@
+//! Forwards the exposed ports of one host to ready tasks.
+//!
+//! The forwarder is a mode of `aurora-executor`: one thread, one epoll loop, no privileges and no name service. The
+//! agent binds the listeners, resolves host names, and passes both over the [`control`] socket. Without an agent the
+//! forwarder keeps its last routes. It exits when it has neither listeners nor connections.
+//!
+//! It never changes a byte. On HTTP ports it tracks message boundaries (`http`), because a busy keep-alive connection
+//! never ends by itself, and can move to another backend only between two requests.
+#![forbid(unsafe_code)]
+
+mod connection;
+pub mod control;
+mod http;
+mod pool;
+mod privileges;
+mod server;
+mod socket;
+#[cfg(test)]
+mod tests;
+
+pub use privileges::drop_privileges;
+pub use server::Forwarder;
+pub use socket::listen;
+
+/// The first argument that selects this mode of `aurora-executor`.
+pub const MODE: &str = "forward";

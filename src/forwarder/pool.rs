@@ -1,0 +1,111 @@
+//! Chooses among the backends of one port.
+
+use crate::control::{Address, Backend, Route};
+use aurora_base::clock::Instant;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// How long a backend is avoided after a failed connection attempt.
+const AVOID_FOR: Duration = Duration::from_secs(5);
+/// Interval between attempts on a failing backend when there is no other.
+pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The backends of one port, used in turn.
+#[derive(Debug, Default)]
+pub(crate) struct Pool {
+    pub(crate) is_http: bool,
+    backends: Vec<Backend>,
+    /// The last failure or attempt of each failing backend.
+    failing: BTreeMap<Address, Instant>,
+    next: usize,
+}
+
+impl Pool {
+    /// Takes a new route. Returns whether it adds a preferred backend, which should get its share of the load.
+    pub(crate) fn update(&mut self, mut route: Route) -> bool {
+        route.backends.sort_by_key(|it| it.address);
+        let is_new = |it: &Backend| !it.is_fallback && self.find(it.address) != Some(it);
+        let has_grown = route.backends.iter().any(is_new);
+        (self.is_http, self.backends) = (route.is_http, route.backends);
+        let mut failing = std::mem::take(&mut self.failing);
+        failing.retain(|address, _| self.find(*address).is_some());
+        self.failing = failing;
+        has_grown
+    }
+
+    pub(crate) fn find(&self, address: Address) -> Option<&Backend> {
+        let found = self
+            .backends
+            .binary_search_by_key(&address, |it| it.address);
+        self.backends.get(found.ok()?)
+    }
+
+    /// Returns the backend for a connection attempt, or `None` if the connection has to wait.
+    pub(crate) fn pick(&mut self, now: Instant) -> Option<Backend> {
+        let rest = |it: &Backend| self.failing.get(&it.address).map(|at| now.since(*at));
+        let first = |is_fallback: bool| {
+            let count = self.backends.len();
+            let mut indexes = (0..count).map(|offset| (self.next + offset) % count);
+            indexes.find(|index| {
+                let it = &self.backends[*index];
+                it.is_fallback == is_fallback && rest(it).is_none_or(|rest| rest >= AVOID_FOR)
+            })
+        };
+        let longest_rested = || {
+            let rests = self.backends.iter().map(rest).zip(0..);
+            let (rest, index) = rests.max()?;
+            (rest? >= RETRY_INTERVAL).then_some(index)
+        };
+        let index = first(false)
+            .or_else(|| first(true))
+            .or_else(longest_rested)?;
+        self.next = index + 1;
+        let backend = self.backends[index];
+        // One connection probes a failing backend, so that the others do not wait for its timeout.
+        if let Some(at) = self.failing.get_mut(&backend.address) {
+            *at = now;
+        }
+        Some(backend)
+    }
+
+    /// Returns whether the backend was working until now.
+    pub(crate) fn note_failure(&mut self, address: Address, now: Instant) -> bool {
+        self.find(address).is_some() && self.failing.insert(address, now).is_none()
+    }
+
+    pub(crate) fn note_success(&mut self, address: Address) {
+        self.failing.remove(&address);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::{backend, route};
+
+    fn picks(pool: &mut Pool, now: Instant, count: usize) -> Vec<u16> {
+        let picked = (0..count).filter_map(|_| pool.pick(now));
+        picked.map(|it| it.address.0.port()).collect()
+    }
+
+    #[test]
+    fn prefers_working_backends_then_fallbacks_then_probes() {
+        let (mut pool, now) = (Pool::default(), Instant::ZERO);
+        let fallback = Backend {
+            is_fallback: true,
+            ..backend(3)
+        };
+        assert!(pool.update(route(80, false, vec![backend(1), backend(2), fallback])));
+        assert_eq!(picks(&mut pool, now, 4), [1, 2, 1, 2]);
+        assert!(pool.note_failure(backend(1).address, now));
+        assert_eq!(picks(&mut pool, now, 2), [2, 2]);
+        pool.note_failure(backend(2).address, now);
+        assert_eq!(picks(&mut pool, now, 2), [3, 3]);
+        pool.note_failure(fallback.address, now);
+        assert_eq!(pool.pick(now), None);
+        assert_eq!(picks(&mut pool, now + RETRY_INTERVAL, 9).len(), 3);
+        pool.note_success(backend(2).address);
+        assert_eq!(picks(&mut pool, now + 2 * AVOID_FOR, 4), [2, 1, 2, 2]);
+        assert!(!pool.update(route(80, false, vec![backend(2)])));
+    }
+}

@@ -1,0 +1,420 @@
+//! The event loop: listeners, connections, timers and the control socket.
+
+use crate::connection::{Connection, Context, Progress};
+use crate::control::{self, LISTENERS_PER_MESSAGE, Message, Route};
+use crate::pool::Pool;
+use crate::socket::Socket;
+use aurora_base::clock::{self, Instant};
+use rustix::buffer::spare_capacity;
+use rustix::event::Timespec;
+use rustix::event::epoll::{self, CreateFlags, EventData, EventFlags};
+use rustix::io::Errno;
+use rustix::net::SocketFlags;
+use rustix::process::{Resource, getrlimit};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::{SocketAddr, TcpListener};
+use std::ops::ControlFlow;
+use std::os::fd::{AsFd, OwnedFd};
+use std::time::Duration;
+
+const BUFFER_BYTES: usize = 64 << 10;
+const EVENTS_PER_WAIT: usize = 256;
+const ACCEPTS_PER_TURN: usize = 32;
+/// Most connections of one port that wait for a backend.
+const HELD_MAX: usize = 4_096;
+/// Descriptors that connections leave for the control socket and new listeners.
+const RESERVED_DESCRIPTORS: usize = 64;
+/// Pause after running out of descriptors. Clients wait in the backlog meanwhile.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+// An epoll token is an index, shifted left by two bits, and one of these kinds.
+const CLIENT: u64 = 0;
+const BACKEND: u64 = 1;
+const LISTENER: u64 = 2;
+const CONTROL: u64 = 3;
+
+fn token(kind: u64, index: usize) -> u64 {
+    (index as u64) << 2 | kind
+}
+
+#[derive(Debug)]
+struct Listener {
+    socket: TcpListener,
+    address: SocketAddr,
+}
+
+/// The agent's connection, with the configuration that it has not committed yet.
+#[derive(Debug)]
+struct Agent {
+    socket: OwnedFd,
+    listeners: Vec<TcpListener>,
+    routes: BTreeMap<u16, Route>,
+}
+
+#[derive(Debug)]
+struct Slot {
+    connection: Connection,
+    /// The entry in [`Forwarder::timers`].
+    timer: Option<Instant>,
+    is_held: bool,
+    is_queued: bool,
+}
+
+/// A forwarder's state.
+#[derive(Debug)]
+pub struct Forwarder {
+    epoll: OwnedFd,
+    control: OwnedFd,
+    agent: Option<Agent>,
+    /// False until the first agent has committed or disconnected.
+    may_exit: bool,
+    listeners: Vec<Listener>,
+    pools: BTreeMap<u16, Pool>,
+    /// The number of connections of each port that wait for a backend.
+    held: BTreeMap<u16, usize>,
+    slots: Vec<Option<Box<Slot>>>,
+    free: Vec<usize>,
+    /// Slots to advance in this turn.
+    queue: Vec<usize>,
+    timers: BTreeSet<(Instant, usize)>,
+    pub(crate) descriptors_max: usize,
+    paused_until: Option<Instant>,
+    next_overload_warning: Instant,
+    warnings: Vec<String>,
+    buffer: Vec<u8>,
+    now: Instant,
+}
+
+impl Forwarder {
+    /// Creates a forwarder that accepts agents on `control`, a socket from [`control::bind`].
+    ///
+    /// # Errors
+    ///
+    /// The socket cannot be polled.
+    pub fn new(control: OwnedFd) -> io::Result<Self> {
+        let limit = getrlimit(Resource::Nofile).current;
+        let forwarder = Self {
+            epoll: epoll::create(CreateFlags::CLOEXEC)?,
+            control,
+            agent: None,
+            may_exit: false,
+            listeners: Vec::new(),
+            pools: BTreeMap::new(),
+            held: BTreeMap::new(),
+            slots: Vec::new(),
+            free: Vec::new(),
+            queue: Vec::new(),
+            timers: BTreeSet::new(),
+            descriptors_max: limit
+                .and_then(|it| it.try_into().ok())
+                .unwrap_or(usize::MAX),
+            paused_until: None,
+            next_overload_warning: Instant::ZERO,
+            warnings: Vec::new(),
+            buffer: vec![0; BUFFER_BYTES],
+            now: clock::now(),
+        };
+        forwarder.watch(&forwarder.control, token(CONTROL, 0))?;
+        Ok(forwarder)
+    }
+
+    /// Forwards until there are neither listeners nor connections.
+    ///
+    /// # Errors
+    ///
+    /// epoll has failed.
+    pub fn run(mut self) -> io::Result<()> {
+        let mut events = Vec::with_capacity(EVENTS_PER_WAIT);
+        let mut acceptable = Vec::new();
+        while !(self.may_exit && self.listeners.is_empty() && self.connection_count() == 0) {
+            match epoll::wait(
+                &self.epoll,
+                spare_capacity(&mut events),
+                self.timeout().as_ref(),
+            ) {
+                Ok(_) | Err(Errno::INTR) => {}
+                Err(error) => return Err(error.into()),
+            }
+            self.now = clock::now();
+            let mut has_control_event = false;
+            // ORDER: no socket is opened or closed in this loop, so no token is stale.
+            for event in events.drain(..) {
+                let (kind, index) = (event.data.u64() & 3, (event.data.u64() >> 2) as usize);
+                match kind {
+                    LISTENER => acceptable.push(index),
+                    CONTROL => has_control_event = true,
+                    _ => {
+                        if let Some(slot) = self.enqueue(index) {
+                            slot.connection.note_event(kind == BACKEND, event.flags);
+                        }
+                    }
+                }
+            }
+            for index in acceptable.drain(..) {
+                self.accept(index, ACCEPTS_PER_TURN)?;
+            }
+            if has_control_event && self.serve_control()?.is_break() {
+                break;
+            }
+            self.expire_timers()?;
+            self.advance_queued();
+            self.send_warnings();
+        }
+        Ok(())
+    }
+
+    fn connection_count(&self) -> usize {
+        self.slots.len() - self.free.len()
+    }
+
+    fn timeout(&self) -> Option<Timespec> {
+        if !self.queue.is_empty() {
+            return Some(Timespec::default());
+        }
+        let timer = self.timers.first().map(|(at, _)| *at);
+        let next = timer.into_iter().chain(self.paused_until).min()?;
+        next.since(self.now).try_into().ok()
+    }
+
+    fn watch(&self, socket: impl AsFd, token: u64) -> io::Result<()> {
+        let data = EventData::new_u64(token);
+        Ok(epoll::add(&self.epoll, socket, data, EventFlags::IN)?)
+    }
+
+    fn enqueue(&mut self, index: usize) -> Option<&mut Slot> {
+        let slot = self.slots.get_mut(index)?.as_deref_mut()?;
+        if !std::mem::replace(&mut slot.is_queued, true) {
+            self.queue.push(index);
+        }
+        Some(slot)
+    }
+
+    fn expire_timers(&mut self) -> io::Result<()> {
+        while let Some(&(at, index)) = self.timers.first().filter(|(at, _)| *at <= self.now) {
+            self.timers.remove(&(at, index));
+            if let Some(slot) = self.enqueue(index) {
+                slot.timer = None;
+            }
+        }
+        if self.paused_until.is_some_and(|at| at <= self.now) {
+            self.resume_accepting()?;
+        }
+        Ok(())
+    }
+
+    fn advance_queued(&mut self) {
+        let count = self.queue.len();
+        for position in 0..count {
+            self.advance(self.queue[position]);
+        }
+        self.queue.drain(..count);
+        if self.connection_count() == 0 && self.slots.len() > EVENTS_PER_WAIT {
+            (self.slots, self.free, self.queue) = Default::default();
+        }
+    }
+
+    fn advance(&mut self, index: usize) {
+        let Some(mut slot) = self.slots[index].take() else {
+            return;
+        };
+        let port = slot.connection.port;
+        let mut progress = slot.connection.advance(&mut Context {
+            now: self.now,
+            epoll: self.epoll.as_fd(),
+            backend_token: token(BACKEND, index),
+            buffer: &mut self.buffer,
+            pool: self.pools.get_mut(&port),
+            warnings: &mut self.warnings,
+        });
+        let is_held = progress != Progress::Closed && slot.connection.is_held();
+        if is_held != slot.is_held {
+            let held = self.held.entry(port).or_default();
+            if is_held && *held >= HELD_MAX {
+                progress = Progress::Closed;
+                self.warn_of_overload(format!(
+                    "port {port}: {HELD_MAX} connections wait for an instance; closing further ones"
+                ));
+            } else {
+                *held = if is_held { *held + 1 } else { *held - 1 };
+                slot.is_held = is_held;
+            }
+        }
+        let timer = slot
+            .connection
+            .deadline
+            .filter(|_| progress != Progress::Closed);
+        if timer != slot.timer {
+            if let Some(at) = std::mem::replace(&mut slot.timer, timer) {
+                self.timers.remove(&(at, index));
+            }
+            self.timers.extend(timer.map(|at| (at, index)));
+        }
+        slot.is_queued = progress == Progress::Yielded;
+        match progress {
+            Progress::Closed => return self.free.push(index),
+            Progress::Yielded => self.queue.push(index),
+            Progress::Blocked => {}
+        }
+        self.slots[index] = Some(slot);
+    }
+
+    fn accept(&mut self, listener: usize, count_max: usize) -> io::Result<()> {
+        for _ in 0..count_max {
+            // Each connection may need a backend socket, and each commit duplicates the listeners.
+            let needed = 2 * (self.connection_count() + 1 + self.listeners.len());
+            if needed + RESERVED_DESCRIPTORS > self.descriptors_max {
+                return self.pause_accepting(Errno::MFILE);
+            }
+            let Listener { socket, address } = &self.listeners[listener];
+            match Socket::accept(socket) {
+                Ok(client) => self.add(address.port(), client),
+                Err(Errno::AGAIN) => break,
+                Err(error @ (Errno::MFILE | Errno::NFILE | Errno::NOBUFS | Errno::NOMEM)) => {
+                    return self.pause_accepting(error);
+                }
+                // Other errors concern only that client.
+                Err(_) => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, port: u16, client: Socket) {
+        let index = self.free.last().copied().unwrap_or(self.slots.len());
+        if let Err(error) = client.register(&self.epoll, token(CLIENT, index)) {
+            return self
+                .warn_of_overload(format!("port {port}: cannot poll a connection: {error}"));
+        }
+        if self.free.pop().is_none() {
+            self.slots.push(None);
+        }
+        let is_http = self.pools.get(&port).is_some_and(|it| it.is_http);
+        self.slots[index] = Some(Box::new(Slot {
+            connection: Connection::new(port, client, is_http, self.now),
+            timer: None,
+            is_held: false,
+            is_queued: false,
+        }));
+        self.enqueue(index);
+    }
+
+    fn pause_accepting(&mut self, error: Errno) -> io::Result<()> {
+        let count = self.connection_count();
+        self.warn_of_overload(format!("not accepting at {count} connections: {error}"));
+        self.unwatch_listeners()
+    }
+
+    /// Closing a listener would not remove it from epoll, because the agent holds it too.
+    fn unwatch_listeners(&mut self) -> io::Result<()> {
+        if self.paused_until.replace(self.now + ACCEPT_PAUSE).is_none() {
+            for listener in &self.listeners {
+                epoll::delete(&self.epoll, &listener.socket)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn resume_accepting(&mut self) -> io::Result<()> {
+        self.paused_until = None;
+        let mut listeners = self.listeners.iter().enumerate();
+        listeners.try_for_each(|(index, it)| self.watch(&it.socket, token(LISTENER, index)))
+    }
+
+    fn warn_of_overload(&mut self, warning: String) {
+        if self.now >= self.next_overload_warning {
+            self.next_overload_warning = self.now + WARNING_INTERVAL;
+            self.warnings.push(warning);
+        }
+    }
+
+    fn send_warnings(&mut self) {
+        for warning in self.warnings.drain(..) {
+            if let Some(agent) = &self.agent {
+                // Traffic must not wait for the agent.
+                control::send(&agent.socket, &Message::Warning(warning), &[]).unwrap_or_default();
+            }
+        }
+    }
+
+    fn serve_control(&mut self) -> io::Result<ControlFlow<()>> {
+        let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
+        if let Ok(socket) = rustix::net::accept_with(&self.control, flags) {
+            self.watch(&socket, token(CONTROL, 0))?;
+            // If that fails, the agent has disconnected, or times out and connects again.
+            self.greet(&socket).unwrap_or_default();
+            self.agent = Some(Agent {
+                socket,
+                listeners: Vec::new(),
+                routes: BTreeMap::new(),
+            });
+        }
+        while let Some(agent) = &mut self.agent {
+            match control::receive(&agent.socket, &mut agent.listeners) {
+                Ok(Message::Commit) => {
+                    let listeners = std::mem::take(&mut agent.listeners);
+                    let routes = std::mem::take(&mut agent.routes);
+                    self.set_listeners(listeners)?;
+                    self.set_routes(routes);
+                    self.may_exit = true;
+                }
+                Ok(Message::Route(route)) => match agent.routes.get_mut(&route.port) {
+                    Some(known) => known.backends.extend(route.backends),
+                    None => drop(agent.routes.insert(route.port, route)),
+                },
+                Ok(Message::Exit) => return Ok(ControlFlow::Break(())),
+                Ok(Message::Listeners | Message::Warning(_)) => {}
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
+                Err(_) => (self.agent, self.may_exit) = (None, true),
+            }
+        }
+        Ok(ControlFlow::Continue(()))
+    }
+
+    fn greet(&self, agent: &OwnedFd) -> io::Result<()> {
+        let listeners: Vec<_> = self.listeners.iter().map(|it| it.socket.as_fd()).collect();
+        for part in listeners.chunks(LISTENERS_PER_MESSAGE) {
+            control::send(agent, &Message::Listeners, part)?;
+        }
+        control::send(agent, &Message::Commit, &[])
+    }
+
+    fn set_listeners(&mut self, sockets: Vec<TcpListener>) -> io::Result<()> {
+        let mut listeners = Vec::new();
+        for socket in sockets {
+            let address = socket.local_addr()?;
+            listeners.push(Listener { socket, address });
+        }
+        let kept: BTreeSet<_> = listeners.iter().map(|it| it.address).collect();
+        for index in 0..self.listeners.len() {
+            // Closing a listener resets the connections in its backlog.
+            if !kept.contains(&self.listeners[index].address) {
+                self.accept(index, HELD_MAX)?;
+            }
+        }
+        self.unwatch_listeners()?;
+        self.listeners = listeners;
+        self.resume_accepting()
+    }
+
+    fn set_routes(&mut self, routes: BTreeMap<u16, Route>) {
+        self.pools.retain(|port, _| routes.contains_key(port));
+        let mut grown = BTreeSet::new();
+        for (port, route) in routes {
+            if self.pools.entry(port).or_default().update(route) {
+                grown.insert(port);
+            }
+        }
+        for index in 0..self.slots.len() {
+            if let Some(slot) = &mut self.slots[index] {
+                let port = slot.connection.port;
+                // Without rebalancing, the last instance of a rolling update would get no keep-alive clients.
+                let pool = self.pools.get(&port).filter(|_| !grown.contains(&port));
+                slot.connection
+                    .drain_unless(|it| pool.is_some_and(|pool| pool.find(it).is_some()));
+                self.enqueue(index);
+            }
+        }
+    }
+}

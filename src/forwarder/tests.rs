@@ -1,0 +1,324 @@
+//! A forwarder in a thread, between real sockets. The test plays the agent, the clients and the backends.
+
+use crate::control::{self, Address, Backend, Message, Route};
+use crate::{Forwarder, listen};
+use aurora_testkit::{TempDir, temp_dir};
+use std::io::{self, Read, Write};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::os::fd::{AsFd, OwnedFd};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+const GET: &str = "GET / HTTP/1.1\r\n\r\n";
+const POST: &str = "POST / HTTP/1.1\r\nContent-Length: 1\r\n\r\nx";
+const OK: &str = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
+const TIMEOUT: Duration = Duration::from_secs(20);
+
+fn loopback(port: u16) -> SocketAddr {
+    SocketAddr::from(([127, 0, 0, 1], port))
+}
+
+pub(crate) fn backend(port: u16) -> Backend {
+    Backend {
+        address: Address(loopback(port)),
+        is_fallback: false,
+        uses_proxy_protocol: false,
+    }
+}
+
+pub(crate) fn route(port: u16, is_http: bool, backends: Vec<Backend>) -> Route {
+    Route {
+        port,
+        is_http,
+        backends,
+    }
+}
+
+struct Server(TcpListener);
+
+impl Server {
+    fn new() -> Self {
+        let listener = TcpListener::bind(loopback(0)).unwrap();
+        rustix::net::sockopt::set_socket_timeout(
+            &listener,
+            rustix::net::sockopt::Timeout::Recv,
+            Some(TIMEOUT),
+        )
+        .unwrap();
+        Self(listener)
+    }
+
+    fn backend(&self) -> Backend {
+        backend(self.0.local_addr().unwrap().port())
+    }
+
+    fn accept(&self) -> TcpStream {
+        self.0.accept().unwrap().0
+    }
+}
+
+struct Fixture {
+    directory: TempDir,
+    agent: OwnedFd,
+    listeners: Vec<TcpListener>,
+    port: u16,
+    is_http: bool,
+    thread: JoinHandle<io::Result<()>>,
+}
+
+impl Fixture {
+    fn new(is_http: bool, backends: &[Backend]) -> Self {
+        Self::with_descriptors(is_http, backends, 1_000)
+    }
+
+    fn with_descriptors(is_http: bool, backends: &[Backend], descriptors_max: usize) -> Self {
+        let directory = temp_dir("forwarder");
+        let path = directory.path().join("control");
+        let mut forwarder = Forwarder::new(control::bind(&path).unwrap()).unwrap();
+        forwarder.descriptors_max = descriptors_max;
+        let listener = listen(loopback(0), &[]).unwrap();
+        let mut fixture = Self {
+            directory,
+            agent: control::connect(&path).unwrap(),
+            port: listener.local_addr().unwrap().port(),
+            listeners: vec![listener],
+            is_http,
+            thread: thread::spawn(|| forwarder.run()),
+        };
+        fixture.read_greeting();
+        fixture.set(backends);
+        fixture
+    }
+
+    fn receive(&self, listeners: &mut Vec<TcpListener>) -> Message {
+        rustix::io::ioctl_fionbio(&self.agent, false).unwrap();
+        control::receive(&self.agent, listeners).unwrap()
+    }
+
+    fn read_greeting(&self) -> Vec<TcpListener> {
+        let mut listeners = Vec::new();
+        while self.receive(&mut listeners) != Message::Commit {}
+        listeners
+    }
+
+    fn commit(&self, backends: &[Backend]) {
+        let route = route(self.port, self.is_http, backends.to_vec());
+        let listeners: Vec<_> = self.listeners.iter().map(AsFd::as_fd).collect();
+        control::send(&self.agent, &Message::Route(route), &[]).unwrap();
+        control::send(&self.agent, &Message::Listeners, &listeners).unwrap();
+        control::send(&self.agent, &Message::Commit, &[]).unwrap();
+    }
+
+    /// Commits a route, waits until it is applied, and continues as a restarted agent.
+    fn set(&mut self, backends: &[Backend]) {
+        self.commit(backends);
+        rustix::net::shutdown(&self.agent, rustix::net::Shutdown::Write).unwrap();
+        while control::receive(&self.agent, &mut Vec::new()).is_ok() {}
+        self.agent = control::connect(&self.directory.path().join("control")).unwrap();
+        self.listeners = self.read_greeting();
+    }
+
+    fn connect(&self) -> TcpStream {
+        let stream = TcpStream::connect(loopback(self.port)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+        stream
+    }
+}
+
+fn send(mut stream: &TcpStream, text: &str) {
+    stream.write_all(text.as_bytes()).unwrap();
+}
+
+#[track_caller]
+fn expect(mut stream: &TcpStream, text: &str) {
+    let mut bytes = vec![0; text.len()];
+    stream.read_exact(&mut bytes).unwrap();
+    assert_eq!(String::from_utf8_lossy(&bytes), text);
+}
+
+#[track_caller]
+fn expect_eof(mut stream: &TcpStream) {
+    assert_eq!(stream.read(&mut [0]).unwrap(), 0);
+}
+
+#[track_caller]
+fn pass(from: &TcpStream, to: &TcpStream, text: &str) {
+    send(from, text);
+    expect(to, text);
+}
+
+#[test]
+fn server_may_send_first_and_either_side_may_half_close() {
+    let server = Server::new();
+    let forwarder = Fixture::new(false, &[server.backend()]);
+    for client_closes_first in [true, false] {
+        let (client, task) = (forwarder.connect(), server.accept());
+        pass(&task, &client, "banner");
+        let (first, second) = if client_closes_first {
+            (client, task)
+        } else {
+            (task, client)
+        };
+        first.shutdown(Shutdown::Write).unwrap();
+        expect_eof(&second);
+        pass(&second, &first, "still open");
+        drop(second);
+        expect_eof(&first);
+    }
+}
+
+#[test]
+fn slow_reader_stops_the_sender_and_loses_nothing() {
+    let server = Server::new();
+    let forwarder = Fixture::new(false, &[server.backend()]);
+    let (mut client, mut task) = (forwarder.connect(), server.accept());
+    let data: Vec<u8> = (0..=250).cycle().take(251 * 1_024).collect();
+    client
+        .set_write_timeout(Some(Duration::from_millis(200)))
+        .unwrap();
+    let mut sent = 0;
+    while let Ok(count) = client.write(&data[sent % data.len()..]) {
+        sent += count;
+        assert!(sent < 1 << 28, "no backpressure");
+    }
+    drop(client);
+    let mut received = Vec::new();
+    task.read_to_end(&mut received).unwrap();
+    assert_eq!(received.len(), sent);
+    assert!(received.chunks(data.len()).all(|it| data.starts_with(it)));
+}
+
+#[test]
+fn refused_connection_goes_to_the_fallback_with_a_proxy_header() {
+    // Bound without listening, so that it refuses and no other test gets the port.
+    let closed = rustix::net::socket(
+        rustix::net::AddressFamily::INET,
+        rustix::net::SocketType::STREAM,
+        None,
+    )
+    .unwrap();
+    rustix::net::bind(&closed, &loopback(0)).unwrap();
+    let (closed, server) = (Server(closed.into()), Server::new());
+    let fallback = Backend {
+        is_fallback: true,
+        uses_proxy_protocol: true,
+        ..server.backend()
+    };
+    let forwarder = Fixture::new(false, &[closed.backend(), fallback]);
+    let client = forwarder.connect();
+    send(&client, "data");
+    let (from, to) = (client.local_addr().unwrap().port(), forwarder.port);
+    expect(
+        &server.accept(),
+        &format!("PROXY TCP4 127.0.0.1 127.0.0.1 {from} {to}\r\ndata"),
+    );
+    let warning = forwarder.receive(&mut Vec::new());
+    assert!(format!("{warning:?}").contains("refused"), "{warning:?}");
+}
+
+#[test]
+fn unresponsive_backend_times_out() {
+    let (silent, server) = (Server::new(), Server::new());
+    // A full backlog drops SYNs, like a dead host.
+    rustix::net::listen(&silent.0, 0).unwrap();
+    let _filler = TcpStream::connect(silent.backend().address.0).unwrap();
+    let fallback = Backend {
+        is_fallback: true,
+        ..server.backend()
+    };
+    let forwarder = Fixture::new(false, &[silent.backend(), fallback]);
+    pass(&forwarder.connect(), &server.accept(), "data");
+}
+
+#[test]
+fn connection_is_held_until_a_backend_appears() {
+    let (server, mut forwarder) = (Server::new(), Fixture::new(true, &[]));
+    let client = forwarder.connect();
+    send(&client, POST);
+    forwarder.set(&[]);
+    forwarder.set(&[server.backend()]);
+    expect(&server.accept(), POST);
+}
+
+#[test]
+fn keep_alive_connection_moves_between_two_requests() {
+    let (old, new) = (Server::new(), Server::new());
+    let mut forwarder = Fixture::new(true, &[old.backend()]);
+    let client = forwarder.connect();
+    send(&client, GET);
+    let first = old.accept();
+    expect(&first, GET);
+    pass(&first, &client, &OK[..OK.len() - 1]);
+    forwarder.set(&[new.backend()]);
+    send(&client, POST);
+    pass(&first, &client, "k");
+    expect_eof(&first);
+    let second = new.accept();
+    expect(&second, POST);
+    pass(&second, &client, OK);
+    // An idle connection leaves at once.
+    forwarder.set(&[]);
+    expect_eof(&second);
+}
+
+#[test]
+fn upgraded_connection_stays_with_its_backend() {
+    let server = Server::new();
+    let mut forwarder = Fixture::new(true, &[server.backend()]);
+    let client = forwarder.connect();
+    send(&client, GET);
+    let task = server.accept();
+    expect(&task, GET);
+    pass(&task, &client, "HTTP/1.1 101 Switching Protocols\r\n\r\n");
+    forwarder.set(&[]);
+    pass(&client, &task, GET);
+    pass(&task, &client, OK);
+    pass(&client, &task, GET);
+    drop(task);
+    expect_eof(&client);
+}
+
+#[test]
+fn unanswered_request_is_retried_only_if_idempotent() {
+    let server = Server::new();
+    let forwarder = Fixture::new(true, &[server.backend()]);
+    let client = forwarder.connect();
+    send(&client, GET);
+    expect(&server.accept(), GET);
+    let task = server.accept();
+    expect(&task, GET);
+    pass(&task, &client, OK);
+    // The backend's keep-alive timeout does not reach the client.
+    task.shutdown(Shutdown::Write).unwrap();
+    expect_eof(&task);
+    send(&client, POST);
+    expect(&server.accept(), POST);
+    expect_eof(&client);
+}
+
+#[test]
+fn clients_wait_in_the_backlog_at_the_descriptor_limit() {
+    let server = Server::new();
+    let forwarder = Fixture::with_descriptors(false, &[server.backend()], 68);
+    let first = (forwarder.connect(), server.accept());
+    let second = forwarder.connect();
+    let warning = forwarder.receive(&mut Vec::new());
+    assert!(
+        format!("{warning:?}").contains("not accepting"),
+        "{warning:?}"
+    );
+    drop(first);
+    pass(&second, &server.accept(), "data");
+}
+
+#[test]
+fn exits_after_its_last_listener_and_connection() {
+    let server = Server::new();
+    let mut forwarder = Fixture::new(false, &[server.backend()]);
+    let (client, task) = (forwarder.connect(), server.accept());
+    forwarder.listeners.clear();
+    forwarder.set(&[]);
+    pass(&client, &task, "data");
+    drop((client, task));
+    forwarder.thread.join().unwrap().unwrap();
+}
