@@ -39,6 +39,8 @@ thrift_enum! {
         Unready "UNREADY" = 4,
         Updating "UPDATING" = 5,
         Unreachable "UNREACHABLE" = 6,
+        PortBlocked "PORT_BLOCKED" = 7,
+        PortUnavailable "PORT_UNAVAILABLE" = 8,
     }
 }
 
