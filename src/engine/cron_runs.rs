@@ -3,7 +3,9 @@
 use super::commands::{check_not_updating, check_quota, check_size};
 use super::step::{Reason, Step};
 use aurora_base::clock::Timestamp;
-use aurora_domain::cron::{CATCH_UP_KEY, Missed, Schedule, Verdict, catch_up_window, collide};
+use aurora_domain::cron::{
+    CATCH_UP_KEY, Missed, Schedule, Verdict, Zone, catch_up_window, collide,
+};
 use aurora_model::{
     Cause, CronCollisionPolicy, CronJob, CronOutcome, CronRun, CronTrigger, InstanceId,
     JobConfiguration, JobKey, ScheduleStatus, ScheduledTask,
@@ -171,7 +173,8 @@ pub(super) fn schedule(
     if let Err(error) = catch_up_window(&job.task, default) {
         return Err(Reply::invalid(format!("Metadata {CATCH_UP_KEY}: {error}")));
     }
-    let new = successor(step, old.as_deref(), job, &schedule);
+    let zone = zone_of(step, old.as_deref(), job)?;
+    let new = successor(step, old.as_deref(), job, &schedule, zone);
     step.apply(Op::SetCronJob(Arc::new(new)));
     // The stored template already counts as used.
     check_quota(step, &job.task, 0)?;
@@ -180,15 +183,31 @@ pub(super) fn schedule(
     Ok(Reply::ok())
 }
 
+/// The job's own time zone, or else the cluster's. A job keeps the cluster's zone until it is descheduled.
+fn zone_of(
+    step: &Step<'_>,
+    old: Option<&CronJob>,
+    job: &JobConfiguration,
+) -> Result<Arc<str>, Reply> {
+    if let Some(name) = &job.cron_timezone {
+        let zone = Zone::named(name);
+        let zone = zone.map_err(|error| Reply::invalid(format!("cron_timezone: {error}")))?;
+        return Ok(zone.name().into());
+    }
+    let kept = old.filter(|old| old.job.cron_timezone.is_none());
+    let zone = kept.map_or(&step.context.options.cron_zone, |old| &old.zone);
+    Ok(Arc::clone(zone))
+}
+
 /// The new stored form of a job.
 ///
-/// As long as the schedule means the same, its cursor stays. A new schedule counts from now on. A
-/// job keeps its time zone until it is descheduled.
+/// As long as the schedule means the same, its cursor stays. A new schedule or time zone counts from now on.
 fn successor(
     step: &Step<'_>,
     old: Option<&CronJob>,
     job: &JobConfiguration,
     schedule: &Schedule,
+    zone: Arc<str>,
 ) -> CronJob {
     let job = Arc::new(job.clone());
     // Rises with the log, so that a job that was removed and comes back gets a new version.
@@ -196,14 +215,14 @@ fn successor(
     let Some(old) = old else {
         return CronJob {
             job,
-            zone: Arc::clone(&step.context.options.cron_zone),
+            zone,
             version,
             cursor: step.now.wall,
             runs: Vec::new(),
         };
     };
     let before = old.job.cron_schedule.as_deref().unwrap_or_default();
-    let same = Schedule::parse(before).as_ref() == Ok(schedule);
+    let same = Schedule::parse(before).as_ref() == Ok(schedule) && old.zone == zone;
     let (version, cursor) = if same {
         (old.version, old.cursor)
     } else {
@@ -211,9 +230,10 @@ fn successor(
     };
     CronJob {
         job,
+        zone,
         version,
         cursor,
-        ..old.clone()
+        runs: old.runs.clone(),
     }
 }
 

@@ -364,3 +364,33 @@ fn what_upstream_refuses_of_cron_jobs_is_refused() {
     let reply = said(&mut world, &create(config("j", |_| ()), 1));
     assert_eq!(reply, Reply::invalid("Job role/prod/j already exists"));
 }
+
+#[test]
+fn a_jobs_own_time_zone_applies_until_it_is_removed() {
+    let nightly = |zone: Option<&str>| {
+        let mut command = schedule(
+            cron_config("j", |_| {}),
+            "15 23 * * *",
+            Policy::KillExisting,
+            1,
+        );
+        if let Command::ScheduleCronJob { job, .. } = &mut command {
+            job.cron_timezone = zone.map(str::to_owned);
+        }
+        command
+    };
+    let mut world = World::new(1);
+    ok(&mut world, &nightly(None));
+    ok(&mut world, &nightly(Some("europe/berlin")));
+    assert_eq!(&*cron(&world).zone, "Europe/Berlin");
+    // 22:15 GMT.
+    minutes(&mut world, 2);
+    assert_eq!(outcomes(&world), ["STARTED"]);
+    let reply = said(&mut world, &nightly(Some("Mars/Olympus")));
+    assert!(
+        reply.messages[0].starts_with("cron_timezone: 'Mars/Olympus'"),
+        "{reply:?}"
+    );
+    ok(&mut world, &nightly(None));
+    assert_eq!(cron(&world).zone, world.options.cron_zone);
+}
