@@ -2,7 +2,14 @@
 
 use super::age::Age;
 use super::sla::{Permit, SlaRules, may_kill};
-use aurora_model::{MaintenanceRequest, ScheduledTask};
+use aurora_model::{MaintenanceRequest, ScheduleStatus, ScheduledTask};
+use std::time::Duration;
+
+/// A task that is pending for this long fits no host, so the job's other instances cannot move either.
+const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The longest wait for a replacement to run. A job that cannot start must not block maintenance.
+const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Returns how many milliseconds are left until tasks are moved away despite all promises: zero or less once that is
 /// so.
@@ -14,7 +21,7 @@ pub fn remaining_ms(request: &MaintenanceRequest, age: Age<'_>) -> i64 {
 
 /// Whether `task` may be moved away from a machine that is drained by `request`.
 ///
-/// The task's own promise comes before the request's. A request without a timeout waits for nobody.
+/// The task's own promise comes before the request's. A request without a timeout ignores both.
 /// `active` are the active tasks of the task's job.
 pub fn may_drain<'a>(
     rules: &SlaRules,
@@ -31,11 +38,44 @@ pub fn may_drain<'a>(
     may_kill(rules, policy, task, active, age)
 }
 
+/// Whether `task` leaves only when the other instances of its job are running: see [`awaits_replacement`].
+///
+/// A job's own SLA policy sets the pace instead, and nothing waits once the request's timeout has passed.
+pub fn is_paced(request: &MaintenanceRequest, task: &ScheduledTask, age: Age<'_>) -> bool {
+    let is_undecided = || task.config.sla_policy.is_none() && remaining_ms(request, age) > 0;
+    task.status == ScheduleStatus::Running && (request.timeout_secs <= 0 || is_undecided())
+}
+
+/// Whether `task` must stay because another instance of its job is stopping or starting.
+///
+/// `tasks` are all tasks of the job, ended ones included: they show when the last instance was drained.
+pub fn awaits_replacement<'a>(
+    request: &MaintenanceRequest,
+    task: &ScheduledTask,
+    tasks: impl Iterator<Item = &'a ScheduledTask>,
+    age: Age<'_>,
+) -> bool {
+    use ScheduleStatus::{Draining, Partitioned, Pending, Running};
+    let mut waited = age(request.created);
+    let mut is_any_down = false;
+    for other in tasks {
+        let drains = other.events.iter().filter(|it| it.status == Draining);
+        waited = drains.map(|it| age(it.at)).fold(waited, Duration::min);
+        let is_stuck = || other.last_event_at().map(age) >= Some(PLACEMENT_TIMEOUT);
+        match other.status {
+            Pending if is_stuck() && other.config == task.config => return false,
+            Running | Partitioned => {}
+            status => is_any_down |= status.is_active(),
+        }
+    }
+    is_any_down && waited < REPLACEMENT_TIMEOUT
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use aurora_base::clock::Timestamp;
-    use aurora_model::{ScheduleStatus, SlaPolicy};
+    use aurora_model::SlaPolicy;
     use aurora_testkit::tasks;
 
     #[test]

@@ -112,6 +112,7 @@ impl Engine {
             Timer::Task { task, why } => self.expire_task(now, &task, why),
             Timer::Drain { host } => self.drain_one(now, &host),
             Timer::Unavailable { host } => self.drain_unavailable(now, &host),
+            Timer::DrainPace => self.pace_drains(now),
             Timer::Maintenance => self.poll_maintenance(now),
             Timer::Preemption => self.search_slots(now),
             Timer::ReconcileImplicitly => {

@@ -2,7 +2,8 @@
 //!
 //! A request to drain stays in the tables exactly as long as its machine is DRAINING: the step in
 //! which the last task leaves the machine makes it DRAINED. A task that its SLA policy keeps there
-//! is tried again at each poll, until the request's timeout.
+//! is tried again at each poll, until the request's timeout. A job without a policy moves one
+//! instance at a time: the next leaves when the replacement runs.
 //!
 //! SLA coordinators are asked through the engine's effects, one question at a time for each URL, so
 //! that a coordinator sees the result of its last answer before it gives the next.
@@ -15,17 +16,21 @@ use crate::command::{SlaDecision, SlaReply, SlaRequest};
 use aurora_base::clock::Now;
 use aurora_base::rng::Rng;
 use aurora_base::stats::clean_name;
-use aurora_domain::maintenance::{may_drain, remaining_ms};
+use aurora_domain::maintenance::{awaits_replacement, is_paced, may_drain, remaining_ms};
 use aurora_domain::sla::Permit;
 use aurora_model::{
-    Cause, HostAttributes, MaintenanceMode, MaintenanceRequest, ScheduleStatus, ScheduledTask,
-    SlaPolicy, TaskId,
+    Cause, HostAttributes, JobKey, MaintenanceMode, MaintenanceRequest, ScheduleStatus,
+    ScheduledTask, SlaPolicy, TaskId,
 };
 use aurora_storage::{Op, Tables};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 const WHY: &str = "Draining machine for maintenance.";
+
+/// Interval between checks while a drain waits for a replacement.
+const PACE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Questions that coordinators have not answered yet.
 #[derive(Debug, Default)]
@@ -39,6 +44,8 @@ pub(super) struct Coordination {
     /// Tasks that had to wait since the last poll. They are tried again whenever a coordinator has
     /// answered, but each counts once.
     waits: BTreeSet<TaskId>,
+    /// Whether [`Timer::DrainPace`] is set.
+    is_pacing: bool,
 }
 
 impl Coordination {
@@ -107,7 +114,7 @@ pub(super) fn end(step: &mut Step<'_>, hosts: &BTreeSet<String>) {
     }
 }
 
-/// Drains machines: at once without a timeout, and otherwise as soon as the step is kept.
+/// Drains machines: starting at once without a timeout, and otherwise as soon as the step is kept.
 pub(super) fn drain(
     step: &mut Step<'_>,
     hosts: &BTreeSet<String>,
@@ -134,7 +141,7 @@ pub(super) fn drain(
         };
         step.apply(Op::SetMaintenance(Arc::new(request)));
         if timeout_secs <= 0 {
-            let asks = drain_host(step, &host.host);
+            let asks = drain_host(step, &host.host).questions;
             debug_assert!(asks.is_empty(), "without a timeout nobody is asked");
         }
     }
@@ -156,12 +163,21 @@ pub(super) fn left(step: &mut Step<'_>, host: &str) {
     }
 }
 
-/// Drains the tasks that may leave a machine now, and returns the questions for coordinators.
-fn drain_host(step: &mut Step<'_>, host: &str) -> Vec<SlaRequest> {
+/// What keeps tasks on a draining machine, apart from SLA policies that deny.
+#[derive(Default)]
+struct Remaining {
+    /// Questions for coordinators.
+    questions: Vec<SlaRequest>,
+    /// Jobs that wait for a replacement.
+    waiting: BTreeSet<JobKey>,
+}
+
+/// Drains the tasks that may leave a machine now.
+fn drain_host(step: &mut Step<'_>, host: &str) -> Remaining {
     use ScheduleStatus::{Assigned, Partitioned, Running, Starting};
     let Some(request) = step.tables.maintenance(host).cloned() else {
         step.context.count("missing_maintenance_request", 1);
-        return Vec::new();
+        return Remaining::default();
     };
     let stays = |task: &&Arc<ScheduledTask>| {
         matches!(task.status, Assigned | Partitioned | Running | Starting)
@@ -169,13 +185,21 @@ fn drain_host(step: &mut Step<'_>, host: &str) -> Vec<SlaRequest> {
     let tasks = step.tables.tasks_on_host(host).filter(stays);
     let mut ids: Vec<TaskId> = tasks.map(|task| task.id.clone()).collect();
     shuffle(&mut ids, &mut step.context.rng);
-    let mut questions = Vec::new();
+    let mut remaining = Remaining::default();
     let rules = step.context.options.sla;
     for id in ids {
         let Some(task) = step.tables.task(&id).filter(stays).cloned() else {
             continue;
         };
-        let active = step.tables.active_tasks_of_job(task.job());
+        let (job, age) = (task.job(), |at| step.age(at));
+        let all = || step.tables.tasks_of_job(job).map(|task| &**task);
+        if is_paced(&request, &task, &age)
+            && (remaining.waiting.contains(job) || awaits_replacement(&request, &task, all(), &age))
+        {
+            remaining.waiting.insert(job.clone());
+            continue;
+        }
+        let active = step.tables.active_tasks_of_job(job);
         let active = active.map(|task| &**task);
         match may_drain(&rules, &request, &task, active, &|at| step.age(at)) {
             Permit::Denied => {}
@@ -183,7 +207,7 @@ fn drain_host(step: &mut Step<'_>, host: &str) -> Vec<SlaRequest> {
                 let why = Reason::new(Cause::Drain, WHY);
                 step.transition(&id, ScheduleStatus::Draining, why);
             }
-            Permit::Ask { url, status_key } => questions.push(SlaRequest {
+            Permit::Ask { url, status_key } => remaining.questions.push(SlaRequest {
                 countdown_ms: Some(remaining_ms(&request, &|at| step.age(at))),
                 task,
                 url,
@@ -191,7 +215,7 @@ fn drain_host(step: &mut Step<'_>, host: &str) -> Vec<SlaRequest> {
             }),
         }
     }
-    questions
+    remaining
 }
 
 fn shuffle<T>(all: &mut [T], rng: &mut Rng) {
@@ -210,6 +234,12 @@ impl Engine {
         self.drain_all(now);
     }
 
+    /// Continues drains that wait for a replacement.
+    pub(super) fn pace_drains(&mut self, now: Now) {
+        self.coordination.is_pacing = false;
+        self.drain_all(now);
+    }
+
     fn drain_all(&mut self, now: Now) {
         let requests = self.head.maintenance_requests();
         let hosts: Vec<String> = requests.map(|request| request.host.clone()).collect();
@@ -223,7 +253,12 @@ impl Engine {
         let mut step = Step::new(now, &mut self.context, &self.head);
         left(&mut step, host);
         if step.tables.maintenance(host).is_some() {
-            for question in drain_host(&mut step, host) {
+            let remaining = drain_host(&mut step, host);
+            if !remaining.waiting.is_empty() && !self.coordination.is_pacing {
+                self.coordination.is_pacing = true;
+                self.timers.set(now.mono + PACE_INTERVAL, Timer::DrainPace);
+            }
+            for question in remaining.questions {
                 if self.coordination.admit(&question, step.context) {
                     step.outbox.push(Outgoing::Ask(Box::new(question)));
                 }

@@ -15,6 +15,9 @@ use aurora_storage::{Replay, Tables};
 use std::sync::Arc;
 use std::time::Duration;
 
+/// Time for agents to connect to a new leader before drains continue.
+const DRAIN_RESUME_DELAY: Duration = Duration::from_secs(5);
+
 impl Engine {
     /// Leading begins: what is not stored is made again from the tables.
     pub(super) fn begin(&mut self, now: Now) {
@@ -39,6 +42,9 @@ impl Engine {
         self.updates.begin(now, &self.head, pulses);
         self.timers
             .set(at(options.maintenance_interval), Timer::Maintenance);
+        if self.head.maintenance_requests().next().is_some() {
+            self.timers.set(at(DRAIN_RESUME_DELAY), Timer::DrainPace);
+        }
         self.timers.set(
             at(options.reconcile_implicitly.0),
             Timer::ReconcileImplicitly,

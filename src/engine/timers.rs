@@ -34,6 +34,8 @@ pub(super) enum Timer {
     Task { task: TaskId, why: TaskTimer },
     /// A machine is to be drained.
     Drain { host: String },
+    /// Drains that wait for a replacement are checked again.
+    DrainPace,
     /// A machine will soon be taken out of service by those who operate it.
     Unavailable { host: String },
     /// Draining machines are checked again.

@@ -172,7 +172,7 @@ fn answer(stream: impl Read + Write, allows: &AtomicBool, asked: &Mutex<Vec<(Str
 }
 
 /// Drains host `one` while there is room on `two`, then puts it back into service.
-fn drain_one_at_once(world: &World) {
+fn drain_without_sla(world: &World) {
     let said = admin(world, "host_drain local --hosts one,nobody");
     assert!(said.contains("unknown hosts: nobody"), "{said}");
     wait("the job to run elsewhere", || {
@@ -201,7 +201,7 @@ fn check_question(coordinator: &Coordinator) {
 }
 
 #[test]
-fn hosts_are_drained_at_once_or_as_a_coordinator_allows() {
+fn hosts_are_drained_one_instance_at_a_time_or_as_a_coordinator_allows() {
     let world = World::new("maintenance");
     let flags = ["-host_maintenance_polling_interval=1secs"];
     let _scheduler = scheduler(
@@ -215,7 +215,7 @@ fn hosts_are_drained_at_once_or_as_a_coordinator_allows() {
     wait("the second agent", || {
         world.get("/offers").unwrap().1.contains("\"two\"")
     });
-    drain_one_at_once(&world);
+    drain_without_sla(&world);
 
     // Now two is to be drained, but a coordinator has its say about each task of another job there.
     let coordinator = Coordinator::start();

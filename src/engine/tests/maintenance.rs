@@ -67,20 +67,20 @@ pub(super) fn run_all(world: &mut World) {
 fn a_drained_machine_is_emptied_its_tasks_run_elsewhere_and_it_comes_back() {
     let mut world = world(3, |_| {});
     world.command(None, &drain(&["a", "unknown"], 0));
-    assert!(
-        world
-            .engine
-            .head
-            .tasks()
-            .all(|task| task.status == S::Draining)
-    );
     world.learn();
     assert_eq!(mode(&world, "a"), MaintenanceMode::Draining);
-    run_all(&mut world);
-    assert_eq!((on(&world, "a"), on(&world, "b")), (0, 3));
+    for moved in 1..=3 {
+        // The replacement does not run yet, so the next instance stays.
+        world.pass(Duration::from_secs(20));
+        world.calm();
+        assert_eq!((on(&world, "a"), on(&world, "b")), (3 - moved, moved));
+        world.all_go(TaskState::Starting, TaskState::Running);
+    }
+    world.calm();
     assert_eq!(mode(&world, "a"), MaintenanceMode::Drained);
     assert!(world.tables().maintenance("a").is_none());
     assert!(world.tables().host("unknown").is_none());
+    // There is nowhere to move.
     world.command(None, &drain(&["b"], 0));
     run_all(&mut world);
     let waiting = world.tables().count(S::Pending);
@@ -91,6 +91,30 @@ fn a_drained_machine_is_emptied_its_tasks_run_elsewhere_and_it_comes_back() {
         (mode(&world, "a"), on(&world, "a")),
         (MaintenanceMode::None, 3)
     );
+}
+
+#[test]
+fn a_replacement_that_never_runs_delays_a_drain_for_a_limited_time() {
+    let mut world = world(3, |_| {});
+    world.command(None, &drain(&["a"], 300));
+    for (secs, left) in [(0, 2), (170, 2), (10, 1), (100, 1), (10, 0)] {
+        world.pass(Duration::from_secs(secs));
+        world.calm();
+        assert_eq!(on(&world, "a"), left, "after {secs} more seconds");
+    }
+}
+
+#[test]
+fn the_next_leader_keeps_the_pace_of_a_drain() {
+    let mut world = world(3, |_| {});
+    world.command(None, &drain(&["a"], 0));
+    world.calm();
+    world.crash(usize::MAX);
+    world.agent_up("a");
+    world.agent_up("b");
+    world.calm();
+    run_all(&mut world);
+    assert_eq!((on(&world, "a"), on(&world, "b")), (1, 2));
 }
 
 #[test]
