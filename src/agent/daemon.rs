@@ -128,7 +128,8 @@ pub async fn run(
     if options.drain.is_on() {
         log::warn!("this machine drains: it offers nothing until it is told otherwise by SIGUSR2");
     }
-    let status = SessionStatus::new(options.drain.clone(), host.room(), docker_socket);
+    let status = SessionStatus::new(options.drain.clone(), host.room(), docker_socket)
+        .with_missing_users(host.missing_users());
     let (trigger, shutdown) = Shutdown::new();
     let pages = options.observer.map(|address| {
         let observer = Observer::new(work_dir.clone(), hostname.clone(), status.clone());

@@ -85,6 +85,7 @@ fn an_invalid_key_is_an_error_except_in_a_description() {
         })),
         Request::PopulateJobConfig(Box::new(PopulateJobConfig {
             description: description(),
+            ..PopulateJobConfig::default()
         })),
     ] {
         refused(request, ResponseCode::InvalidRequest);

@@ -9,6 +9,7 @@ mod authorize;
 mod call_metrics;
 mod change;
 mod cron;
+mod dry_run;
 mod entry;
 pub mod health;
 mod media;
@@ -209,6 +210,9 @@ impl Api {
             R::GetConfigSummary(args) => self.get_config_summary(&args).await?.into(),
             R::GetJobs(args) => self.get_jobs(&args).await?.into(),
             R::GetQuota(args) => self.get_quota(&args).await?.into(),
+            R::PopulateJobConfig(args) if args.dry_run == Some(true) => {
+                self.dry_run(&args).await?.into()
+            }
             R::PopulateJobConfig(args) => self.populate_job_config(&args)?.into(),
             R::GetJobUpdateSummaries(args) => self.get_job_update_summaries(&args).await?.into(),
             R::GetJobUpdateDetails(args) => self.get_job_update_details(&args).await?,

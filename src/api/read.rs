@@ -47,16 +47,24 @@ impl Api {
         let view = self.scheduler.view();
         // Tasks of one configuration share a reason, and there may be very many of them.
         let waiting = view.pending_reasons();
+        let forecast = view
+            .forecast
+            .as_ref()
+            .filter(|_| args.forecast == Some(true));
         let mut reasons = BTreeMap::new();
         let with_reason = |task: &Arc<ScheduledTask>| {
             let entry = reasons.entry(Arc::as_ptr(&task.config));
-            let reason = entry.or_insert_with(|| Arc::<str>::from(waiting.of(task)));
-            (task.id.clone(), Arc::clone(reason))
+            let (reason, is_temporary) = entry.or_insert_with(|| {
+                let is_temporary = forecast.map(|it| it.will_place(task));
+                (Arc::<str>::from(waiting.of(task)), is_temporary)
+            });
+            (task.id.clone(), Arc::clone(reason), *is_temporary)
         };
         let found: Vec<_> = found.iter().map(with_reason).collect();
-        let rows = Rows::new(found, |(id, reason)| PendingReason {
+        let rows = Rows::new(found, |(id, reason, is_temporary)| PendingReason {
             task_id: Some(id.as_str().to_owned()),
             reason: Some(reason.to_string()),
+            is_temporary: *is_temporary,
         });
         let empty = GetPendingReasonResult::default();
         Ok((ResponseResult::GetPendingReasonResult(empty), rows))

@@ -19,7 +19,10 @@ pub(crate) fn reasons(
     key: &ClusterJob,
 ) -> Result<BTreeMap<String, String>, CommandError> {
     let query = task_query(&key.job, &[], None);
-    let request = Request::GetPendingReason(Box::new(GetPendingReason { query: Some(query) }));
+    let request = Request::GetPendingReason(Box::new(GetPendingReason {
+        query: Some(query),
+        forecast: None,
+    }));
     let response = session.call(&key.cluster, &request, Retry::Always)?;
     let Some(ResponseResult::GetPendingReasonResult(result)) = response.result else {
         return Ok(BTreeMap::new());

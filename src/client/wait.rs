@@ -6,6 +6,7 @@ use super::pending::reasons;
 use super::progress::Progress;
 use super::session::{Session, instance_of};
 use aurora_base::backoff::Backoff;
+use aurora_model::Cause;
 use aurora_thrift::api::{LIVE_STATES, ScheduleStatus, ScheduledTask, TERMINAL_STATES};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -102,8 +103,12 @@ pub(crate) fn first_launch_failure(
         let is_launching = newest_states(&tasks)
             .values()
             .any(|status| matches!(status, ScheduleStatus::Pending | ScheduleStatus::Assigned));
-        if failure.is_some() || !is_launching || time.now().since(start) >= LAUNCH_TIMEOUT {
+        if failure.is_some() || !is_launching {
             return Ok(failure.map(str::to_owned));
+        }
+        if time.now().since(start) >= LAUNCH_TIMEOUT {
+            // Only now, because another host may have the user.
+            return Ok(missing_user(&tasks).map(str::to_owned));
         }
         time.sleep(POLL_INTERVAL);
     }
@@ -130,6 +135,18 @@ fn launch_failure(tasks: &[ScheduledTask]) -> Option<&str> {
         };
         failures.get(attempt?).copied()
     })
+}
+
+/// Returns the scheduler's message if an instance is pending after a host without the role's user was skipped.
+fn missing_user(tasks: &[ScheduledTask]) -> Option<&str> {
+    let mut pending = tasks
+        .iter()
+        .filter(|it| it.status == Some(ScheduleStatus::Pending));
+    let ancestor = pending.find_map(|task| task.ancestor_id.as_ref())?;
+    let skipped = tasks.iter().find(|task| id_of(task) == Some(ancestor))?;
+    let event = skipped.task_events.last()?;
+    let is_missing = event.cause.as_deref() == Some(Cause::MissingUser.name());
+    event.message.as_deref().filter(|_| is_missing)
 }
 
 fn id_of(task: &ScheduledTask) -> Option<&String> {

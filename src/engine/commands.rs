@@ -7,14 +7,27 @@ use super::strays;
 use super::updates;
 use super::versions;
 use crate::command::Command;
+use aurora_base::version;
 use aurora_domain::lifecycle::Outcome;
 use aurora_domain::quota;
 use aurora_model::{
     Cause, InstanceId, JobConfiguration, JobKey, ScheduleStatus, ScheduledTask, TaskConfig,
 };
+use aurora_storage::stored;
 use aurora_storage::{Reply, ReplyCode};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+
+/// Like [`run`], but rejects a command whose changes need a higher feature level than the log has.
+pub(super) fn run_at_level(step: &mut Step<'_>, command: &Command) -> Reply {
+    let reply = run(step, command);
+    if step.context.level >= version::feature_level() {
+        return reply;
+    }
+    let needed = stored::required_level(&step.ops);
+    let refusal = step.context.refuse_above_level("This request", needed);
+    refusal.unwrap_or(reply)
+}
 
 /// Carries a command out. Unless the reply is [`ReplyCode::Ok`], the changes of the step must be
 /// dropped.

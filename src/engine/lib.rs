@@ -199,6 +199,8 @@ pub struct Engine {
     resuming: Option<ResumeTasks>,
     /// When pending groups were last told to try again soon.
     last_retry_soon: Instant,
+    /// When the term began, or an agent last disconnected.
+    disconnected_at: Instant,
     timers: Timers,
     updates: ActiveUpdates,
     snapshot: Option<(Snapshot, u64)>,
@@ -254,6 +256,7 @@ impl Engine {
             cron: CronQueue::default(),
             resuming: None,
             last_retry_soon: Instant::ZERO,
+            disconnected_at: Instant::ZERO,
             timers: Timers::default(),
             updates: ActiveUpdates::default(),
             snapshot: None,
@@ -313,6 +316,7 @@ impl Engine {
         self.committed = Arc::new(self.head.clone());
         self.effects
             .push_back(Effect::Publish(Arc::clone(&self.committed)));
+        self.disconnected_at = now.mono;
         self.begin(now);
         Ok(())
     }
@@ -463,14 +467,7 @@ impl Engine {
             return;
         }
         let mut step = Step::new(now, &mut self.context, &self.head);
-        let mut reply = commands::run(&mut step, command);
-        if step.context.level < version::feature_level() {
-            let needed = stored::required_level(&step.ops);
-            reply = step
-                .context
-                .refuse_above_level("This request", needed)
-                .unwrap_or(reply);
-        }
+        let reply = commands::run_at_level(&mut step, command);
         if reply.code != ReplyCode::Ok {
             // The savepoint: nothing of a step that failed is kept, except its answer.
             step = Step::new(now, &mut self.context, &self.head);

@@ -14,10 +14,10 @@ use super::step::{Done, Outgoing, Reason, Step};
 use super::strays::{self, AgentStrays};
 use super::timers::Timer;
 use aurora_base::clock::Now;
-use aurora_domain::placement::Machine;
+use aurora_domain::placement::{Machine, missing_user_reason};
 use aurora_model::{
-    AgentId, AgentSession, AgentState, Cause, HostAttributes, Resources, ScheduleStatus,
-    ScheduledTask, TaskId, TaskReport, TaskState,
+    AgentId, AgentProfile, AgentSession, AgentState, Cause, HostAttributes, Resources,
+    ScheduleStatus, ScheduledTask, TaskId, TaskReport, TaskState,
 };
 use aurora_protocol::driver::{AgentOffer, KnownTask, KnownWork};
 use aurora_storage::{AgentLoad, Op, Tables};
@@ -122,6 +122,7 @@ impl Engine {
         {
             self.context.count("offers_rescinded", 1);
             self.machines.disconnect(agent);
+            self.disconnected_at = now.mono;
             if let Some(index) = self.preemption.index() {
                 index.disconnect(agent);
             }
@@ -286,6 +287,15 @@ fn take_strays(
 /// Decides about a task that its agent does not know. Returns whether it is to be launched again; otherwise
 /// it is LOST.
 fn recover(step: &mut Step<'_>, machine: &Machine, task: &ScheduledTask, has_room: bool) -> bool {
+    let role = task.job().role();
+    if task.status == ScheduleStatus::Assigned
+        && machine.profile.missing_users.contains(role)
+        && step.context.level >= AgentProfile::MISSING_USERS_LEVEL
+    {
+        let why = Reason::new(Cause::MissingUser, missing_user_reason(role, &machine.host));
+        step.transition(&task.id, ScheduleStatus::Lost, why);
+        return false;
+    }
     let mut ports = task.ports.values();
     let why = if task.status != ScheduleStatus::Assigned {
         "Its agent does not know the task."

@@ -3,6 +3,7 @@
 use super::resources::Resources;
 use super::task::TaskConfig;
 use aurora_base::{tagged_enum, tagged_newtype, tagged_struct};
+use std::collections::BTreeSet;
 
 /// Something that a task may need and an agent may lack. The number is its bit in [`Capabilities`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -109,6 +110,15 @@ pub struct AgentProfile {
     pub revocable: Resources,
     /// Where its observer listens.
     pub observer: ObserverPort,
+    /// Roles whose user does not exist on its host. The agent finds them when it is ordered to launch their tasks.
+    pub missing_users: BTreeSet<String>,
+}
+
+impl AgentProfile {
+    /// The feature level from which schedulers use `missing_users`. Below it, an agent fails the task instead.
+    pub const MISSING_USERS_LEVEL: u32 = 3;
+    /// Most entries of `missing_users`.
+    pub const MISSING_USERS_MAX: usize = 256;
 }
 
 tagged_newtype!(Capabilities);
@@ -116,4 +126,4 @@ tagged_enum! {
     AgentState { 0 Ready, 1 Draining, 2 DiskPressure(reason) }
     ObserverPort { 0 Default, 1 At(port), 2 Disabled }
 }
-tagged_struct!(AgentProfile { 0 capabilities, 1 state, 2 revocable, 3 observer });
+tagged_struct!(AgentProfile { 0 capabilities, 1 state, 2 revocable, 3 observer, 4 missing_users });

@@ -65,6 +65,8 @@ pub enum Cause {
     Forced,
     /// A user killed the task.
     Kill,
+    /// The host does not have the role's user, so the task never started.
+    MissingUser,
     /// Its resources are needed elsewhere.
     Preemption,
     /// The task replaces one that terminated.
@@ -91,6 +93,7 @@ impl Cause {
             Self::Drain => "DRAIN",
             Self::Forced => "FORCED",
             Self::Kill => "KILL",
+            Self::MissingUser => "MISSING_USER",
             Self::Preemption => "PREEMPTION",
             Self::Reschedule => "RESCHEDULE",
             Self::Restart => "RESTART",
@@ -132,7 +135,7 @@ tagged_enum! {
     Cause {
         0 AddInstances, 1 AgentLost, 2 AgentReconnected, 3 AgentReport, 4 CreateJob, 5 CronCollision,
         6 CronRun, 7 Drain, 8 Forced, 9 Kill, 10 Preemption, 11 Reschedule, 12 Restart, 13 Timeout,
-        14 Update,
+        14 Update, 15 MissingUser since 3,
     }
     Exit { 0 Status(status), 1 Signal(signal) }
 }

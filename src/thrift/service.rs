@@ -132,6 +132,7 @@ thrift_struct! {
     /// The arguments of `getPendingReason`.
     GetPendingReason {
         1 query "query": opt TaskQuery,
+        100 forecast "forecast": opt bool,
     }
 
     /// The arguments of `getConfigSummary`.
@@ -152,6 +153,9 @@ thrift_struct! {
     /// The arguments of `populateJobConfig`.
     PopulateJobConfig {
         1 description "description": opt JobConfiguration,
+        // Also runs the checks of submitting the job; a service is checked as an update with these settings.
+        100 dry_run "dryRun": opt bool,
+        101 update_settings "updateSettings": opt JobUpdateSettings,
     }
 
     /// The arguments of `getJobUpdateSummaries`.

@@ -376,6 +376,12 @@ fn roles_that_may_not_run_here_fail_with_the_reason() {
     ] {
         let mut order = order(task, &data("true"));
         order.job = JobKey::new(role, "test", "job").unwrap();
+        if task == "b" {
+            let refused = rt::block_on(agent.host.launch(order.clone()));
+            assert!(matches!(refused, Err(LaunchError::MissingUser(_))));
+            // An older scheduler cannot skip the host, so the task fails.
+            order.feature_level = 2;
+        }
         rt::block_on(agent.host.launch(order)).unwrap();
         let end = agent.wait(task, TaskState::Failed);
         assert!(end.message.as_deref().unwrap().contains(message), "{end:?}");

@@ -429,6 +429,7 @@ impl State {
         let reason = |task: &ScheduledTask| PendingReason {
             task_id: task.assigned_task.clone().unwrap().task_id,
             reason: Some("Insufficient: cpu".to_owned()),
+            is_temporary: None,
         };
         let reasons = self.tasks.iter().filter(waits).map(reason).collect();
         ResponseResult::GetPendingReasonResult(GetPendingReasonResult { reasons })

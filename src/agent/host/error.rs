@@ -36,6 +36,9 @@ pub enum LaunchError {
     /// The task ran here before.
     #[error("task {0} has ended here before")]
     Ended(TaskId),
+    /// The role's user does not exist here. The scheduler learns that from the agent's profile, not from a report.
+    #[error("user '{0}' does not exist on this host")]
+    MissingUser(String),
     /// The id cannot name a directory.
     #[error("task id '{0}' cannot name a directory")]
     UnsafeId(TaskId),

@@ -6,6 +6,7 @@ use super::disk_space::DiskSpaceMonitor;
 use super::error::{HostError, LaunchError, UnknownTask};
 use super::identity::{self, file_error};
 use super::local_task::LocalTask;
+use super::missing_users::MissingUsers;
 use super::sandboxes;
 use super::shared::{RetainedSandboxes, Shared};
 use super::watch::Watch;
@@ -198,6 +199,11 @@ impl TaskHost {
         self.shared.room.clone()
     }
 
+    /// The roles whose user does not exist here.
+    pub(crate) fn missing_users(&self) -> MissingUsers {
+        self.shared.missing_users.clone()
+    }
+
     /// The name of this agent, made once and kept in the work directory.
     pub fn agent_id(&self) -> AgentId {
         self.shared.agent_id.clone()
@@ -222,6 +228,10 @@ impl TaskHost {
         }
         if self.shared.ended.lock().ended_at(&task).is_some() {
             return Err(LaunchError::Ended(task));
+        }
+        let role = order.job.role();
+        if launch::lacks_user(&order).await && self.shared.missing_users.add(role) {
+            return Err(LaunchError::MissingUser(role.to_owned()));
         }
         let directory = TaskDirectory::of(&self.shared.tasks_dir, &task);
         let Some(woken) = self.shared.enter(&task, &directory, clock::wall()) else {

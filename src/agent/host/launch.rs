@@ -5,11 +5,12 @@ use super::config::HostConfig;
 use super::directory::TaskDirectory;
 use super::shared::Shared;
 use crate::containers;
-use crate::os::identity_of;
+use crate::os::{identity_of, is_missing};
 use aurora_base::clock;
 use aurora_executor::checkpoint::TaskRecord;
 use aurora_executor::flags::ExecutorFlags;
-use aurora_model::{FetcherUri, LaunchOrder, TaskState};
+use aurora_model::{AgentProfile, FetcherUri, LaunchOrder, TaskState};
+use aurora_net::rt;
 use aurora_protocol::order::{Identity, Order, Uri};
 use std::io;
 use std::time::Duration;
@@ -83,6 +84,17 @@ fn identity(shared: &Shared, order: &LaunchOrder) -> Result<Identity, String> {
         }),
         (None, false) => of(order.job.role()),
     }
+}
+
+/// Whether the task would run as its role's user, that user does not exist, and the scheduler can skip this host.
+pub(super) async fn lacks_user(order: &LaunchOrder) -> bool {
+    let flags = ExecutorFlags::of_text(&order.setup.flags);
+    let runs_as_role = flags.is_ok_and(|it| it.execute_as_user.is_none() && !it.nosetuid);
+    if !runs_as_role || order.feature_level < AgentProfile::MISSING_USERS_LEVEL {
+        return false;
+    }
+    let role = order.job.role().to_owned();
+    rt::unblock(move || is_missing(&role)).await
 }
 
 /// The time limit for killing the task, if the executor's flags set one.

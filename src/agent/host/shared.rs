@@ -8,6 +8,7 @@ use super::ended::EndedLog;
 use super::error::HostError;
 use super::identity::{self, file_error};
 use super::layout::{Layout, create_directory};
+use super::missing_users::MissingUsers;
 use crate::containers::{Docker, ImageStore};
 use crate::fetch::Cache;
 use crate::limits::Limiter;
@@ -57,6 +58,7 @@ pub(super) struct Shared {
     pub(super) tasks_dir: PathBuf,
     pub(super) layout: Layout,
     pub(super) room: DiskSpaceMonitor,
+    pub(super) missing_users: MissingUsers,
     pub(super) limiter: Limiter,
     /// Limits how many tasks fetch at the same time, as each takes a thread.
     pub(super) fetches: Arc<Semaphore>,
@@ -140,6 +142,7 @@ impl Shared {
             limiter: Limiter::open(config.limits.clone(), agent_id.as_str()),
             layout: Layout::open(&config.work_dir, &agent_id),
             room: DiskSpaceMonitor::default(),
+            missing_users: MissingUsers::default(),
             fetches: Arc::new(Semaphore::new(FETCHES_MAX)),
             cache: open_cache(&config, &agent_id),
             docker: Docker::new(&config.containers),

@@ -12,4 +12,4 @@ mod users;
 pub(super) use confine::confine;
 pub(super) use orphans::OrphanProcesses;
 pub(super) use terminal::Terminal;
-pub(super) use users::identity_of;
+pub(super) use users::{identity_of, is_missing};

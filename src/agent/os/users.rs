@@ -67,6 +67,11 @@ pub(crate) fn identity_of(role: &str, is_root_allowed: bool) -> Result<Identity,
     })
 }
 
+/// Whether tasks of `role` cannot run here because no such user exists. A failed lookup does not count.
+pub(crate) fn is_missing(role: &str) -> bool {
+    Uid::effective().is_root() && matches!(User::from_name(role), Ok(None))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

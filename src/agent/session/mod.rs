@@ -24,7 +24,7 @@ mod routing;
 mod search;
 mod wire;
 
-use super::host::DiskSpaceMonitor;
+use super::host::{DiskSpaceMonitor, MissingUsers};
 use super::runner::TaskRunner;
 use async_channel::Receiver;
 use aurora_base::backoff::Backoff;
@@ -45,6 +45,7 @@ use nix::unistd::Uid;
 use report_forwarder::ReportForwarder;
 pub(crate) use routing::Routing;
 use search::Search;
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -117,6 +118,7 @@ pub struct SessionStatus {
     change: Arc<Notify>,
     drain: Drain,
     room: DiskSpaceMonitor,
+    missing_users: MissingUsers,
     docker_socket: Option<PathBuf>,
     pub(crate) routing: Routing,
 }
@@ -127,6 +129,7 @@ pub struct OfferState {
     drains: bool,
     shortage: Option<String>,
     has_engine: bool,
+    missing_users: BTreeSet<String>,
 }
 
 impl SessionStatus {
@@ -141,6 +144,15 @@ impl SessionStatus {
         }
     }
 
+    /// Reports these roles to the scheduler, so that it places their tasks elsewhere.
+    #[must_use]
+    pub fn with_missing_users(self, missing_users: MissingUsers) -> Self {
+        Self {
+            missing_users,
+            ..self
+        }
+    }
+
     /// Why no task can be stored here, if that is so.
     pub(crate) fn shortage(&self) -> Option<String> {
         self.room.shortage()
@@ -151,6 +163,7 @@ impl SessionStatus {
             drains: self.is_draining(),
             shortage: self.shortage(),
             has_engine: self.has_engine(),
+            missing_users: self.missing_users.roles(),
         }
     }
 
@@ -167,7 +180,8 @@ impl SessionStatus {
             }
         };
         let room = self.room.differs_from(&told.shortage);
-        drain.or(room).or(engine).await;
+        let users = self.missing_users.differs_from(&told.missing_users);
+        drain.or(room).or(engine).or(users).await;
     }
 
     /// Whether the machine drains: it offers nothing.
@@ -296,6 +310,7 @@ pub fn hello<R: TaskRunner>(runner: &R, config: &SessionConfig, offering: &Offer
             state,
             revocable: config.revocable,
             observer: config.observer,
+            missing_users: offering.missing_users.clone(),
         },
         waits_for_leader: true,
     }

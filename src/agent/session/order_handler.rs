@@ -107,6 +107,11 @@ impl<R: TaskRunner> OrderHandler<'_, R> {
         }
         match self.runner.launch(order).await {
             Ok(()) => Ok(()),
+            // A report would count as a failure of the task; see `MissingUsers`.
+            Err(error @ LaunchError::MissingUser(_)) => {
+                log::warn!("task {task} is left to other hosts: {error}");
+                Ok(())
+            }
             Err(error) => {
                 log::warn!("task {task} was not taken: {}", describe(&error));
                 self.report_lost(&task, &describe(&error)).await

@@ -232,6 +232,7 @@ fn populating_says_what_createjob_would_and_allows_cron() {
         change(&mut job);
         let args = PopulateJobConfig {
             description: Some(job),
+            ..PopulateJobConfig::default()
         };
         answer(
             Tables::default(),

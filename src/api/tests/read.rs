@@ -165,6 +165,7 @@ fn pending_tasks_say_why() {
     let ask_for = |change: fn(&mut TaskQuery)| {
         let args = GetPendingReason {
             query: query(change),
+            forecast: None,
         };
         ask(&api, Request::GetPendingReason(Box::new(args)))
     };

@@ -69,6 +69,7 @@ impl Machine {
             attributes: &self.attributes,
             mode: self.mode,
             capabilities: self.profile.capabilities,
+            missing_users: &self.profile.missing_users,
         }
     }
 }
@@ -89,6 +90,8 @@ pub struct MachineIndex {
     changes: u64,
     /// The agents of each machine by its name.
     by_host: BTreeMap<ArcStr, BTreeSet<AgentId>>,
+    /// The agents that report missing users.
+    with_missing_users: BTreeSet<AgentId>,
     /// The machines with each value of each attribute.
     by_attribute: BTreeMap<String, BTreeMap<String, BTreeSet<AgentId>>>,
 }
@@ -169,6 +172,11 @@ impl MachineIndex {
             self.index_attributes(&agent, &old, false);
             self.index_attributes(&agent, &machine.attributes, true);
         }
+        if machine.profile.missing_users.is_empty() {
+            self.with_missing_users.remove(&agent);
+        } else {
+            self.with_missing_users.insert(agent.clone());
+        }
         let host = machine.host.clone();
         let machine = Arc::new(machine);
         self.by_agent.insert(agent.clone(), Arc::clone(&machine));
@@ -198,6 +206,12 @@ impl MachineIndex {
         self.places
             .get(agent)
             .map(|place| &*self.machines[*place].1)
+    }
+
+    /// The connected machines on which the user of `role` does not exist.
+    pub fn without_user(&self, role: &str) -> impl Iterator<Item = &Machine> {
+        let machines = self.with_missing_users.iter().filter_map(|it| self.get(it));
+        machines.filter(move |it| it.connected && it.profile.missing_users.contains(role))
     }
 
     /// All machines by agent.

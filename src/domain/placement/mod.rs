@@ -11,7 +11,7 @@ pub use machine_index::{Machine, MachineIndex, Refusals, Scan, Search};
 pub use order::{OfferOrder, Ranked};
 pub use veto::{
     Demand, Host, Limits, NearestFit, PendingReason, Refusal, ResourceKind, Veto, VetoKind,
-    evaluate, mismatch, needs,
+    evaluate, mismatch, missing_user_reason, needs,
 };
 
 use aurora_base::rng::Rng;

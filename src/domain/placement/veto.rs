@@ -34,6 +34,8 @@ pub struct Host<'a> {
     pub mode: MaintenanceMode,
     /// What its agent can run.
     pub capabilities: Capabilities,
+    /// Roles whose user does not exist there.
+    pub missing_users: &'a BTreeSet<String>,
 }
 
 impl Host<'_> {
@@ -161,6 +163,13 @@ impl fmt::Display for PendingReason {
     }
 }
 
+/// Explains that the user of a role does not exist on `hosts`, with the command that creates it.
+pub fn missing_user_reason(role: &str, hosts: &str) -> String {
+    format!(
+        "User {role} does not exist on {hosts}: run \"sudo useradd --create-home {role}\" there"
+    )
+}
+
 /// One reason why a machine is not suitable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Veto {
@@ -189,6 +198,8 @@ pub enum Refusal<'a> {
     Limit(&'a str),
     /// The constraint on this attribute does not hold.
     Mismatch(&'a str),
+    /// The role's user does not exist there.
+    MissingUser,
     /// Too little of some resource.
     Short {
         /// What the task needs.
@@ -207,7 +218,7 @@ impl Refusal<'_> {
             Self::Dedicated => VetoKind::DedicatedMismatch,
             Self::Drained | Self::Draining => VetoKind::Maintenance,
             Self::Limit(_) => VetoKind::LimitNotSatisfied,
-            Self::Incapable(_) | Self::Mismatch(_) | Self::Unsupported(_) => {
+            Self::Incapable(_) | Self::Mismatch(_) | Self::MissingUser | Self::Unsupported(_) => {
                 VetoKind::ConstraintMismatch
             }
             Self::Short { .. } => VetoKind::InsufficientResources,
@@ -226,6 +237,7 @@ impl Refusal<'_> {
     fn score(&self) -> i64 {
         match self {
             Self::Dedicated | Self::Unsupported(_) => 1_000_000,
+            Self::MissingUser => 500_000,
             Self::Drained | Self::Draining => 100_000,
             Self::Incapable(_) => 50_000,
             Self::Limit(_) | Self::Mismatch(_) => 10_000,
@@ -249,6 +261,8 @@ impl Refusal<'_> {
             Self::Draining => one("Host draining for maintenance".to_owned()),
             Self::Incapable(lacking) => one(lacking.missing_reason().to_owned()),
             Self::Limit(name) => one(format!("Limit not satisfied: {name}")),
+            // The engine names all such hosts in one reason, which the nearest fit cannot.
+            Self::MissingUser => Vec::new(),
             Self::Unsupported(what) => one(format!("{what} are not supported by aurora")),
             Self::Mismatch(name) => one(format!("Constraint not satisfied: {name}")),
             Self::Short { need, free } => missing(need, free)
@@ -320,6 +334,9 @@ pub fn mismatch<'a>(
     }
     if let Some(lacking) = host.capabilities.lacking(demand.config) {
         return Some(Refusal::Incapable(lacking));
+    }
+    if host.missing_users.contains(demand.config.job.role()) {
+        return Some(Refusal::MissingUser);
     }
     for constraint in constraints {
         if let ConstraintKind::Value { negated, values } = &constraint.kind
@@ -425,6 +442,7 @@ mod tests {
         };
         let host = Host {
             capabilities: Capabilities::default(),
+            missing_users: &BTreeSet::new(),
             attributes,
             mode: MaintenanceMode::None,
         };

@@ -4,8 +4,8 @@ use super::instance::{NextStep, need};
 use super::strategy::next_group;
 use crate::age::Age;
 use aurora_model::{
-    InstanceConfig, InstanceId, JobUpdate, ScheduleStatus, ScheduledTask, TaskConfig, UpdateAction,
-    UpdateStrategy,
+    Cause, InstanceConfig, InstanceId, JobUpdate, ScheduleStatus, ScheduledTask, TaskConfig,
+    UpdateAction, UpdateStrategy,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -202,7 +202,12 @@ impl Updater {
         let same = |target: &Arc<TaskConfig>| {
             Arc::ptr_eq(target, &task.config) || **target == *task.config
         };
-        if !asked && self.target(task.instance).is_some_and(same) {
+        // Stored only from feature level 3, so all replicas agree on this cause.
+        let is_skipped = task
+            .events
+            .last()
+            .is_some_and(|it| it.cause == Some(Cause::MissingUser));
+        if !asked && !is_skipped && self.target(task.instance).is_some_and(same) {
             let count = self.failures.entry(task.instance).or_default();
             *count = count.saturating_add(1);
         }

@@ -663,6 +663,7 @@ impl Agent {
                 state: AgentState::Ready,
                 revocable: free.sum(true).plus(self.held[1]),
                 observer: observer(&self.attributes),
+                ..AgentProfile::default()
             },
         }
     }

@@ -135,6 +135,9 @@ fn carry_out(
         if matches!(turn.outcome, TurnOutcome::Failed(_)) {
             continue;
         }
+        if act.event == Some(rolling.updater.direction().begun()) {
+            skip_penalty(step, rolling, act.instance);
+        }
         let notes = ActionOutputs {
             events: &mut events,
             after,
@@ -166,6 +169,18 @@ fn carry_out(
         }
     };
     set_status(step, &rolling.key, to, None, message.as_deref());
+}
+
+/// Ends the flapping penalty of an instance whose turn begins and that already has its target configuration.
+/// Otherwise a rollback would wait minutes for a penalty from before the update.
+fn skip_penalty(step: &mut Step<'_>, rolling: &Rolling, instance: InstanceId) {
+    let task = step.tables.active_instance(&rolling.key.job, instance);
+    let task = task.filter(|task| task.status == ScheduleStatus::Throttled);
+    if let Some(task) = task.cloned()
+        && rolling.updater.target(instance) == Some(&task.config)
+    {
+        step.transition(&task.id, ScheduleStatus::Pending, Cause::Update.into());
+    }
 }
 
 pub(super) fn event(

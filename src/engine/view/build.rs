@@ -6,13 +6,15 @@ use crate::updates;
 use crate::view::AgentViews;
 use crate::view::{AgentView, PendingGroup, View};
 use aurora_base::clock::Now;
-use aurora_domain::placement::PendingReason;
+use aurora_domain::placement::{PendingReason, missing_user_reason};
 use aurora_model::ScheduleStatus;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// How many machines a reason names.
 const NAMED: usize = 3;
+/// The same for hosts without a role's user, each of which needs an operator's action.
+const NAMED_WITHOUT_USER: usize = 10;
 
 impl Engine {
     /// Pending groups, machines and counters; the rest is left to the loop.
@@ -26,6 +28,7 @@ impl Engine {
         View {
             pending: pending.collect(),
             agents: self.agent_views(),
+            forecast: Some(self.forecast()),
             blocked_ports: self.blocked_ports.clone(),
             unknown_tasks: self.context.unknown_tasks.clone(),
             counters: self.counters(),
@@ -72,10 +75,28 @@ impl Engine {
         let hosts = blocked.filter_map(|agent| self.machines.get(agent));
         let hosts = hosts.filter(|machine| machine.connected).take(NAMED);
         let stopping = hosts.map(|it| format!("Host {} is still stopping a lost task", it.host));
-        let reasons = group.nearest.reasons().into_iter();
+        let missing_user = self.missing_user(group.config.job.role());
+        let reasons = group.nearest.reasons().into_iter().chain(missing_user);
         reasons
             .chain(paused.chain(stopping).map(PendingReason::Text))
             .collect()
+    }
+
+    /// Names the hosts that do not have the user of a role.
+    fn missing_user(&self, role: &str) -> Option<PendingReason> {
+        let mut hosts: Vec<&str> = self
+            .machines
+            .without_user(role)
+            .map(|it| &*it.host)
+            .collect();
+        hosts.sort_unstable();
+        let others = hosts.len().saturating_sub(NAMED_WITHOUT_USER);
+        hosts.truncate(NAMED_WITHOUT_USER);
+        let mut named = hosts.join(", ");
+        if others > 0 {
+            named.push_str(&format!(" and {others} more hosts"));
+        }
+        (!hosts.is_empty()).then(|| PendingReason::Text(missing_user_reason(role, &named)))
     }
 
     fn counters(&self) -> BTreeMap<String, i64> {

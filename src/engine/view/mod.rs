@@ -2,8 +2,10 @@
 
 mod agents;
 mod build;
+mod forecast;
 
 pub use agents::AgentViews;
+pub use forecast::Forecast;
 
 use aurora_domain::placement::PendingReason;
 use aurora_model::{
@@ -132,6 +134,8 @@ pub struct View {
     pub agents: AgentViews,
     /// Exposed ports that agents cannot serve, as they last reported.
     pub blocked_ports: BTreeMap<AgentId, Vec<BlockedPort>>,
+    /// Predicts placements and the replies to commands; `None` before the first view of the engine.
+    pub forecast: Option<Forecast>,
     /// Running tasks, with their agents, that a log without any job does not know.
     pub unknown_tasks: BTreeMap<TaskId, AgentId>,
     /// Counters and gauges by upstream's names.

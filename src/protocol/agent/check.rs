@@ -4,7 +4,7 @@ use super::{
     AgentMessage, Hello, Order, ProtoError, REPORTS_PER_MESSAGE, SchedulerMessage,
     TASKS_PER_RECONCILE, TEXT_BYTES_MAX,
 };
-use aurora_model::{AgentState, Resources, TaskId, TaskReport};
+use aurora_model::{AgentProfile, AgentState, Resources, TaskId, TaskReport};
 use std::borrow::Cow;
 
 /// Longest name of a task, an agent, a host, an attribute or a value of one.
@@ -59,6 +59,12 @@ fn hello(hello: &mut Hello) -> Checked {
     if let AgentState::DiskPressure(reason) = &hello.profile.state {
         check(reason.len() <= TEXT_BYTES_MAX, "length of a reason")?;
     }
+    let missing = &hello.profile.missing_users;
+    check(
+        missing.len() <= AgentProfile::MISSING_USERS_MAX,
+        "number of missing users",
+    )?;
+    missing.iter().try_for_each(|role| name(role, "role"))?;
     check(hello.attributes.len() <= ITEMS_MAX, "number of attributes")?;
     for attribute in &hello.attributes {
         name(&attribute.name, "attribute")?;

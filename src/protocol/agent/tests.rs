@@ -175,6 +175,7 @@ fn profile_survives_both_versions() {
                 ..Resources::default()
             },
             observer,
+            ..AgentProfile::default()
         };
         for version in VERSIONS {
             let frames = sent.clone().greeting(version).unwrap();

@@ -89,6 +89,8 @@ thrift_struct! {
     PendingReason {
         1 task_id "taskId": opt String,
         2 reason "reason": opt String,
+        // Whether the reason ends without anybody's action. Set only if the request has `forecast`.
+        100 is_temporary "isTemporary": opt bool,
     }
 
     /// A host that is drained while its jobs keep to their SLA policies.

@@ -1,0 +1,98 @@
+//! Roles whose user does not exist on this host.
+//!
+//! A user database cannot always be listed (LDAP, for example), so a role is looked up when its first task arrives.
+//! If the user is missing, the agent does not accept the task and reconnects with the role in its profile. The
+//! scheduler then finds that the task is not here, and places it on another host.
+
+use aurora_base::clock::{self, Instant};
+use aurora_base::sync::Mutex;
+use aurora_model::AgentProfile;
+use aurora_net::rt::{self, Notify};
+use futures_lite::FutureExt;
+use nix::unistd::User;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Interval between lookups of the missing users, so that a new user is noticed without a restart.
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
+/// A role is forgotten after this long, which ends its lookups. Its next task adds it again.
+const RETENTION: Duration = Duration::from_secs(600);
+
+/// The missing users. All clones share one state.
+#[derive(Clone, Debug, Default)]
+pub struct MissingUsers {
+    /// Each role with the time when it was added.
+    roles: Arc<Mutex<BTreeMap<String, Instant>>>,
+    added: Arc<Notify>,
+}
+
+impl MissingUsers {
+    /// Adds a role. Returns false if there are too many.
+    pub(super) fn add(&self, role: &str) -> bool {
+        let mut roles = self.roles.lock();
+        if roles.len() >= AgentProfile::MISSING_USERS_MAX && !roles.contains_key(role) {
+            return false;
+        }
+        roles.insert(role.to_owned(), clock::now());
+        drop(roles);
+        self.added.ring();
+        true
+    }
+
+    pub(crate) fn roles(&self) -> BTreeSet<String> {
+        self.roles.lock().keys().cloned().collect()
+    }
+
+    /// Waits until the roles differ from `reported`. Looks the users up again meanwhile.
+    pub(crate) async fn differs_from(&self, reported: &BTreeSet<String>) {
+        loop {
+            let added = self.added.listen();
+            if self.roles() != *reported {
+                return;
+            }
+            if reported.is_empty() {
+                added.await;
+                continue;
+            }
+            let users = self.clone();
+            let lookup = async {
+                rt::sleep(LOOKUP_INTERVAL).await;
+                rt::unblock(move || users.refresh()).await;
+            };
+            lookup.or(added).await;
+        }
+    }
+
+    /// Removes the roles that have a user now, or have expired. Blocks.
+    fn refresh(&self) {
+        let exists = |role: &String| matches!(User::from_name(role), Ok(Some(_)));
+        let created: BTreeSet<String> = self.roles().into_iter().filter(exists).collect();
+        let now = clock::now();
+        let mut roles = self.roles.lock();
+        roles.retain(|role, added| !created.contains(role) && now.since(*added) < RETENTION);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_role_is_removed_once_its_user_exists() {
+        let users = MissingUsers::default();
+        assert!(users.add("root") && users.add("no-such-user-here"));
+        users.refresh();
+        assert_eq!(
+            users.roles(),
+            BTreeSet::from(["no-such-user-here".to_owned()])
+        );
+    }
+
+    #[test]
+    fn the_number_of_roles_is_limited() {
+        let users = MissingUsers::default();
+        assert!((0..AgentProfile::MISSING_USERS_MAX).all(|n| users.add(&format!("role{n}"))));
+        assert!(!users.add("another") && users.add("role0"));
+    }
+}

@@ -1,0 +1,67 @@
+//! `populateJobConfig` with `dryRun`: the checks of submitting a job, without submitting it.
+
+use super::respond::{self, ReadResult};
+use super::{Api, validate};
+use aurora_base::clock;
+use aurora_domain::cron::Schedule;
+use aurora_engine::command::{Command, UpdateCommand};
+use aurora_model::UNSECURE;
+use aurora_storage::ReplyCode;
+use aurora_thrift::api::{JobConfiguration, JobUpdateRequest};
+use aurora_thrift::service::PopulateJobConfig;
+
+impl Api {
+    pub(super) async fn dry_run(&self, args: &PopulateJobConfig) -> ReadResult {
+        let description = respond::required(args.description.as_ref(), "description")?;
+        let command = self.submission(without_files(description), args)?;
+        let tables = self.scheduler.read().await?;
+        let view = self.scheduler.view();
+        let Some(forecast) = &view.forecast else {
+            return Err(respond::transient("The scheduler is starting."));
+        };
+        let reply = forecast.dry_run(clock::both(), &tables, &command);
+        Ok(match reply.code {
+            ReplyCode::Ok => respond::replied(aurora_storage::Reply::ok()),
+            _ => respond::replied(reply),
+        })
+    }
+
+    /// Returns the command that would submit the job.
+    fn submission(
+        &self,
+        description: JobConfiguration,
+        args: &PopulateJobConfig,
+    ) -> Result<Command, respond::Refusal> {
+        let job = validate::job(&self.config.rules, &description)?;
+        let user = UNSECURE.to_owned();
+        if let Some(schedule) = &job.cron_schedule {
+            Schedule::parse_new(schedule).map_err(|error| respond::invalid(error.explained()))?;
+            let replace = false;
+            return Ok(Command::ScheduleCronJob { job, replace, user });
+        }
+        let Some(settings) = &args.update_settings else {
+            return Ok(Command::CreateJob { job, user });
+        };
+        let request = JobUpdateRequest {
+            task_config: description.task_config,
+            instance_count: description.instance_count,
+            settings: Some(settings.clone()),
+            metadata: Vec::new(),
+        };
+        Ok(Command::Update(UpdateCommand::Start {
+            request: Box::new(self.update_request(Some(&request), true)?),
+            message: None,
+            user,
+        }))
+    }
+}
+
+/// Files are uploaded after planning, so their absence must not fail the check.
+fn without_files(description: &JobConfiguration) -> JobConfiguration {
+    let mut description = description.clone();
+    let task = description.task_config.as_mut();
+    if let Some(runtime) = task.and_then(|task| task.runtime.as_mut()) {
+        runtime.files.clear();
+    }
+    description
+}

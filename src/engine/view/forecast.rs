@@ -1,0 +1,117 @@
+//! Predictions for clients that deploy: whether a pending task will be placed, and whether a command would succeed.
+//!
+//! They are computed on a reader's thread from a copy of the engine's state, so the engine's loop does not pay.
+
+use crate::capacity::{is_revocable, needs};
+use crate::command::Command;
+use crate::revocable::Revocable;
+use crate::step::Step;
+use crate::{Engine, EngineOptions, commands};
+use aurora_base::clock::Now;
+use aurora_base::rng::Rng;
+use aurora_domain::placement::{Demand, Limits, Machine, evaluate};
+use aurora_domain::preemption::VictimFilter;
+use aurora_model::{AgentId, Resources, ScheduleStatus, ScheduledTask, TaskConfig};
+use aurora_storage::{Reply, Tables};
+use imbl::OrdMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long an agent is expected back after its connection ended or this scheduler began to lead.
+const RECONNECT_GRACE: Duration = Duration::from_secs(30);
+
+/// The engine's state at one moment. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Forecast {
+    options: Arc<EngineOptions>,
+    machines: OrdMap<AgentId, Arc<Machine>>,
+    revocable: Revocable,
+    tables: Tables,
+    /// Whether an agent may be about to reconnect.
+    expects_agents: bool,
+}
+
+impl Engine {
+    pub(super) fn forecast(&self) -> Forecast {
+        Forecast {
+            options: Arc::clone(&self.context.options),
+            machines: self.machines.frozen(),
+            revocable: self.revocable.clone(),
+            tables: self.head.clone(),
+            expects_agents: self.seen_at.mono.since(self.disconnected_at) < RECONNECT_GRACE,
+        }
+    }
+}
+
+impl Forecast {
+    /// Whether a pending task can be placed without anybody's action: after a failover or an agent's restart, once
+    /// other tasks have stopped, or by preemption.
+    pub fn will_place(&self, task: &ScheduledTask) -> bool {
+        let config = &*task.config;
+        let demand = Demand {
+            config,
+            need: needs(config, self.options.executor_overhead),
+        };
+        let limits = self.lasting_limits(config);
+        let fits = |machine: &Machine| {
+            let room = || self.eventual_room(machine, config);
+            evaluate(&demand, &machine.candidate(), limits.as_ref(), room).is_none()
+        };
+        let machines = self.machines.values();
+        let mut candidates = machines.filter(|it| it.connected || self.expects_agents);
+        candidates.any(|machine| fits(machine)) || self.expects_agents && self.has_unseen_hosts()
+    }
+
+    /// Runs a command on a copy of `tables` and returns its reply. Nothing is stored.
+    pub fn dry_run(&self, now: Now, tables: &Tables, command: &Command) -> Reply {
+        let mut engine = Engine::new(EngineOptions::clone(&self.options), Rng::from_seed(0));
+        engine.set_level(tables.level());
+        let mut step = Step::new(now, &mut engine.context, tables);
+        commands::run_at_level(&mut step, command)
+    }
+
+    /// Whether a host has not connected to this leader yet, so that nothing is known about its resources.
+    fn has_unseen_hosts(&self) -> bool {
+        let mut hosts = self.tables.hosts();
+        self.machines.is_empty() || hosts.any(|host| !self.machines.contains_key(&host.agent))
+    }
+
+    /// Counts the job's limits without its stopping tasks.
+    fn lasting_limits(&self, config: &TaskConfig) -> Option<Limits> {
+        let mut limits = Limits::of(config)?;
+        let tasks = self.tables.active_tasks_of_job(&config.job);
+        let staying = tasks.filter(|task| task.status.is_assigned() && !is_stopping(task));
+        for host in staying.filter_map(|task| self.tables.host(task.host.as_ref()?)) {
+            limits.add(&host.attributes);
+        }
+        Some(limits)
+    }
+
+    /// What a machine has left for a task once stopping tasks and possible victims are gone.
+    fn eventual_room(&self, machine: &Machine, config: &TaskConfig) -> Resources {
+        let options = &*self.options;
+        let is_revocable = is_revocable(config, options);
+        let victims = VictimFilter {
+            waiting: config,
+            tiers: &options.tiers,
+        };
+        let preempts = options.preemption_initial_delay.is_some();
+        let tasks = self.tables.tasks_on_agent(&machine.agent);
+        let leaving = tasks.filter(|it| is_stopping(it) || preempts && victims.takes(&it.config));
+        let left = self.revocable.left(&self.tables, machine, options);
+        leaving.fold(
+            left.seen_by(is_revocable, options.revocable),
+            |room, task| {
+                room.plus(
+                    self.revocable
+                        .freed(&machine.agent, &task.config, is_revocable, options),
+                )
+            },
+        )
+    }
+}
+
+fn is_stopping(task: &ScheduledTask) -> bool {
+    use ScheduleStatus::{Draining, Killing, Preempting, Restarting};
+    matches!(task.status, Draining | Killing | Preempting | Restarting)
+}
