@@ -166,6 +166,11 @@ impl<'a> Context<'a> {
     /// Asks a question. Returns the trimmed answer, or `None` at the end of input.
     pub fn ask(&mut self, question: &str) -> Option<String> {
         self.print(question);
+        self.read_answer()
+    }
+
+    /// Reads one line. Returns it trimmed, or `None` at the end of input.
+    pub(crate) fn read_answer(&mut self) -> Option<String> {
         let mut line = String::new();
         let read = match &mut self.input {
             Some(input) => input.read_line(&mut line),

@@ -6,7 +6,7 @@ use super::convert;
 use super::exit::{CommandError, Exit};
 use super::hooks::Hooks;
 use super::images;
-use super::jobfile::{self, LoadError, LoadRequest, LoadResponse, LoadedJob, LoadedKey};
+use super::jobfile::{self, JobFile, LoadError, LoadRequest, LoadResponse, LoadedJob, LoadedKey};
 use super::key::{Binding, ClusterJob};
 use super::scheduler::{self, COMMAND_FAILURE, Retry, Scheduler, Transport};
 use aurora_base::rng::Rng;
@@ -323,9 +323,22 @@ impl<'w, 'a> Session<'w, 'a> {
     ///
     /// As [`Session::read_job`].
     pub fn load(&mut self, request: &LoadRequest) -> Result<LoadResponse, CommandError> {
-        let file = jobfile::read(request, &mut self.hooks.loader);
-        let mut file = file.map_err(|error| loading(&error))?;
-        let select = request.select.as_ref();
+        let mut file = self.read_file(request)?;
+        self.load_from(&mut file, request.select.as_ref(), &request.user)
+    }
+
+    /// Evaluates a job file: the first half of [`Session::load`].
+    pub(crate) fn read_file(&mut self, request: &LoadRequest) -> Result<JobFile, CommandError> {
+        jobfile::read(request, &mut self.hooks.loader).map_err(|error| loading(&error))
+    }
+
+    /// Loads one job of an evaluated file, or all: the second half of [`Session::load`].
+    pub(crate) fn load_from(
+        &mut self,
+        file: &mut JobFile,
+        select: Option<&LoadedKey>,
+        user: &str,
+    ) -> Result<LoadResponse, CommandError> {
         let images = file.images(select);
         for (image, cluster) in images.map_err(|error| loading(&error))? {
             let registry = self.cluster(&cluster)?.text("docker_registry");
@@ -333,7 +346,7 @@ impl<'w, 'a> Session<'w, 'a> {
             let found = images::resolve(registry, &image);
             file.bind_image(&image, &found.map_err(|why| broken_configuration(&why))?);
         }
-        let answer = file.load(select, &request.user);
+        let answer = file.load(select, user);
         answer.map_err(|error| loading(&error))
     }
 
@@ -352,7 +365,8 @@ impl<'w, 'a> Session<'w, 'a> {
         self.with_tiers(key, job)
     }
 
-    fn with_tiers(
+    /// Fills in the tier of a job.
+    pub(crate) fn with_tiers(
         &mut self,
         key: &ClusterJob,
         mut job: LoadedJob,

@@ -1,6 +1,7 @@
 //! The command line: nouns, verbs, their options, in every spelling.
 
 mod cron;
+mod deploy;
 mod job;
 mod noun;
 mod sla;
@@ -10,6 +11,7 @@ mod task;
 mod update;
 
 pub(crate) use cron::{CronDeschedule, CronHistory, CronSchedule, CronShow, CronStart, CronVerb};
+pub(crate) use deploy::Deploy;
 pub(crate) use job::{
     Add, Create, Diff, Inspect, JobHistory, JobPlan, JobVerb, Kill, KillAll, List, Open, Restart,
     Status, WaitUntil,

@@ -1,6 +1,7 @@
 //! The nouns, and the verbs of the small ones.
 
 use super::cron::Cron;
+use super::deploy::Deploy;
 use super::job::Job;
 use super::sla::Sla;
 use super::task::Task;
@@ -29,6 +30,7 @@ pub(crate) struct Aurora {
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand)]
 pub(crate) enum Noun {
+    Deploy(Deploy),
     Job(Job),
     Config(Config),
     Quota(Quota),

@@ -5,6 +5,7 @@ mod config;
 mod copy;
 mod create;
 mod cron;
+mod deploy;
 mod diff;
 mod exec;
 mod history;
@@ -15,6 +16,7 @@ mod logs;
 mod plan;
 mod quota;
 mod restart;
+mod rollout;
 mod sla;
 mod ssh;
 mod update;
@@ -39,6 +41,7 @@ impl From<KeyError> for CommandError {
 /// The command failed.
 pub(crate) fn run(session: &mut Session<'_, '_>, noun: &Noun) -> Outcome {
     match noun {
+        Noun::Deploy(args) => deploy::deploy(session, args),
         Noun::Job(job) => match &job.verb {
             JobVerb::Create(args) => create::create(session, args),
             JobVerb::Status(args) => listing::status(session, args),

@@ -13,7 +13,7 @@ use aurora_base::rng::Rng;
 use aurora_thrift::api::PopulateJobResult;
 use aurora_thrift::api::{
     ConfigGroup, GetJobUpdateDiffResult, JobConfiguration, JobUpdateInstructions, JobUpdateRequest,
-    Metadata, Range, TaskConfig,
+    JobUpdateSettings, Metadata, Range, TaskConfig,
 };
 use aurora_thrift::service::{GetJobUpdateDiff, PopulateJobConfig, Request};
 use serde_json::{Value, json};
@@ -44,6 +44,23 @@ pub(crate) struct Update {
     pub request: JobUpdateRequest,
     /// What identifies the update.
     pub mark: Metadata,
+}
+
+impl Update {
+    /// Makes an update to the task configuration and instance count of `job`.
+    pub(crate) fn new(job: &JobConfiguration, settings: JobUpdateSettings) -> Self {
+        let mark = Metadata {
+            key: Some(MARK.to_owned()),
+            value: Some(Rng::from_os().uuid()),
+        };
+        let request = JobUpdateRequest {
+            task_config: job.task_config.clone(),
+            instance_count: job.instance_count,
+            settings: Some(settings),
+            metadata: vec![mark.clone()],
+        };
+        Self { request, mark }
+    }
 }
 
 fn usage(problem: &str) -> CommandError {
@@ -118,18 +135,7 @@ impl UpdateIntent {
             CommandError::new(Exit::InvalidConfiguration, message)
         })?;
         let settings = convert::update_settings(settings, self.spec.instances.as_ref());
-        let configuration = job.config.clone();
-        let mark = Metadata {
-            key: Some(MARK.to_owned()),
-            value: Some(Rng::from_os().uuid()),
-        };
-        let request = JobUpdateRequest {
-            task_config: configuration.task_config.clone(),
-            instance_count: configuration.instance_count,
-            settings: Some(settings),
-            metadata: vec![mark.clone()],
-        };
-        Ok((configuration, Update { request, mark }))
+        Ok((job.config.clone(), Update::new(&job.config, settings)))
     }
 
     /// Makes a plan of an update and of what the scheduler says about it.
@@ -256,6 +262,7 @@ pub(crate) fn populated(
 ) -> Result<TaskConfig, CommandError> {
     let request = Request::PopulateJobConfig(Box::new(PopulateJobConfig {
         description: Some(configuration),
+        ..PopulateJobConfig::default()
     }));
     let result: Option<PopulateJobResult> = session.query(cluster, &request)?;
     let config = result.and_then(|result| result.task_config);
@@ -267,7 +274,8 @@ pub(crate) fn instances(groups: &[ConfigGroup]) -> BTreeSet<u32> {
     numbers(groups.iter().flat_map(|group| &group.instances))
 }
 
-fn numbers<'r>(ranges: impl IntoIterator<Item = &'r Range>) -> BTreeSet<u32> {
+/// Returns the instances of some ranges.
+pub(crate) fn numbers<'r>(ranges: impl IntoIterator<Item = &'r Range>) -> BTreeSet<u32> {
     /// Replies are bounded by what a scheduler can hold.
     const MOST: usize = 1_000_000;
     let one = |n: i32| u32::try_from(n).unwrap_or(0);

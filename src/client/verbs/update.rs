@@ -1,6 +1,6 @@
 //! `aurora update`.
 
-use super::plan::{MARK, UpdateIntent, instances, is_as_checked, update_diff};
+use super::plan::{MARK, Update, UpdateIntent, instances, is_as_checked, update_diff};
 use crate::args::{UpdateInfo, UpdateList, UpdateRollback, UpdateStart, UpdateWait};
 use crate::convert;
 use crate::exit::{CommandError, Exit, Outcome};
@@ -40,24 +40,9 @@ pub(crate) fn start(session: &mut Session<'_, '_>, args: &UpdateStart) -> Outcom
     session
         .world
         .info(&format!("Starting update for: {}", key.job.name()));
-    let request = Request::StartJobUpdate(Box::new(StartJobUpdate {
-        request: Some(update.request),
-        message: args.message.clone(),
-    }));
-    let hooked = HookedCall {
-        method: "start_job_update",
-        values: json!({
-            "message": args.message,
-            "instances": intent.spec.instances,
-            "metadata": {MARK: update.mark.value},
-        }),
-    };
-    let response = session.hooked(&hooked, |session| {
-        session.call(&key.cluster, &request, Retry::Always)
-    })?;
-    let said = details(&response);
     session.world.report("job", key.to_string());
-    let started = started(session, response, &update.mark)?;
+    let (message, only) = (args.message.as_deref(), intent.spec.instances.as_ref());
+    let (started, said) = submit(session, key, update, message, only)?;
     if let Some(plan) = &intent.plan {
         plan.remove(&session.world.settings);
     }
@@ -81,6 +66,34 @@ pub(crate) fn start(session: &mut Session<'_, '_>, args: &UpdateStart) -> Outcom
     } else {
         Ok(Exit::Ok)
     }
+}
+
+/// Starts an update between its hooks. Returns its key, or `None` if there is nothing to change, and the scheduler's
+/// message.
+pub(super) fn submit(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    update: Update,
+    message: Option<&str>,
+    instances: Option<&BTreeSet<u32>>,
+) -> Result<(Option<JobUpdateKey>, String), CommandError> {
+    let request = Request::StartJobUpdate(Box::new(StartJobUpdate {
+        request: Some(update.request),
+        message: message.map(str::to_owned),
+    }));
+    let hooked = HookedCall {
+        method: "start_job_update",
+        values: json!({
+            "message": message,
+            "instances": instances,
+            "metadata": {MARK: update.mark.value},
+        }),
+    };
+    let response = session.hooked(&hooked, |session| {
+        session.call(&key.cluster, &request, Retry::Always)
+    })?;
+    let said = details(&response);
+    Ok((started(session, response, &update.mark)?, said))
 }
 
 /// Takes an update back if the job has changed after the last look at it. The scheduler has no way to say what the job
@@ -365,7 +378,7 @@ pub(crate) fn info(session: &mut Session<'_, '_>, args: &UpdateInfo) -> Outcome 
     Ok(Exit::Ok)
 }
 
-fn update_details(
+pub(super) fn update_details(
     session: &mut Session<'_, '_>,
     cluster: &str,
     update: JobUpdateKey,
@@ -394,7 +407,7 @@ fn ambiguous() -> CommandError {
 }
 
 /// Returns the active update of a job.
-fn active(
+pub(super) fn active(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
 ) -> Result<Option<JobUpdateKey>, CommandError> {

@@ -1,0 +1,156 @@
+//! `aurora deploy`: plans all jobs of a file, then applies them in list order.
+//!
+//! The client keeps no state. Each plan is derived from the cluster, so a deploy can be interrupted and repeated.
+
+mod load;
+mod plan;
+mod render;
+
+use super::rollout::{DEFAULT_TIMEOUT, batch, service};
+use crate::args::Deploy;
+use crate::exit::{CommandError, Exit, Outcome};
+use crate::scheduler::Retry;
+use crate::session::Session;
+use aurora_base::format;
+use aurora_thrift::service::{Request, ScheduleCronJob};
+use plan::{Action, Kind, Step};
+use std::io::IsTerminal;
+use std::time::Duration;
+
+/// Deploys the jobs of a file.
+pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
+    let timeout = args
+        .timeout
+        .map_or(DEFAULT_TIMEOUT, |it| Duration::from_secs(it.0));
+    if timeout.is_zero() {
+        return Err(CommandError::parameter("--timeout must be at least 1s"));
+    }
+    let steps = plan_all(session, args, timeout)?;
+    session.world.report("jobs", render::json(&steps, &[]));
+    let plan = render::plan(&steps);
+    session.world.print(&plan);
+    let has_changes = steps.iter().any(|step| step.action.is_change());
+    if args.dry_run {
+        return Ok(Exit::Ok);
+    }
+    if has_changes && !args.yes {
+        confirm(session, &plan)?;
+    }
+    let time = session.world.time();
+    let mut results = Vec::new();
+    for (at, step) in steps.iter().enumerate() {
+        let start = time.now();
+        let applied = apply(session, args, step, timeout);
+        let result = applied.as_ref().map_or("failed", |()| render::result(step));
+        results.push(result);
+        session.world.report("jobs", render::json(&steps, &results));
+        applied.map_err(|error| with_skipped(error, &steps[at + 1..]))?;
+        let took = time.now().since(start);
+        let took = match took.as_secs() {
+            0 => String::new(),
+            _ => format!(" ({})", format::duration(took)),
+        };
+        session
+            .world
+            .print(&format!("{}: {result}{took}", step.key));
+    }
+    if let Some(ports) = render::ports(&steps) {
+        session.world.print(&ports);
+    }
+    Ok(Exit::Ok)
+}
+
+/// Plans every job. Reports the problems of all jobs at once, so that one round of fixes is enough.
+fn plan_all(
+    session: &mut Session<'_, '_>,
+    args: &Deploy,
+    timeout: Duration,
+) -> Result<Vec<Step>, CommandError> {
+    let (mut steps, mut problems) = (Vec::new(), Vec::new());
+    for (key, job) in load::jobs(session, args)? {
+        match Step::plan(session, key, job, timeout) {
+            Ok(step) => steps.push(step),
+            Err(error) if matches!(error.exit, Exit::Api | Exit::CommandFailure) => {
+                problems.push(error)
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    let Some(first) = problems.first() else {
+        return Ok(steps);
+    };
+    let messages: Vec<&str> = problems.iter().map(|it| it.message.as_str()).collect();
+    let message = format!("{}\nNothing was changed.", messages.join("\n"));
+    Err(CommandError::new(first.exit, message))
+}
+
+/// Asks whether to apply the plan, if there is a terminal to ask on.
+fn confirm(session: &mut Session<'_, '_>, plan: &str) -> Result<(), CommandError> {
+    let world = &mut *session.world;
+    if !world.settings.interactive || !std::io::stdin().is_terminal() {
+        return Ok(());
+    }
+    if !std::io::stdout().is_terminal() || world.json {
+        world.complain(plan);
+    }
+    world.write_error(b"Apply this plan? [y/N] ");
+    match world
+        .read_answer()
+        .map(|it| it.to_ascii_lowercase())
+        .as_deref()
+    {
+        Some("y" | "yes") => Ok(()),
+        _ => Err(CommandError::failure("Cancelled. Nothing was changed.")),
+    }
+}
+
+fn apply(
+    session: &mut Session<'_, '_>,
+    args: &Deploy,
+    step: &Step,
+    timeout: Duration,
+) -> Result<(), CommandError> {
+    let (key, config) = (&step.key, &step.job.config);
+    session.hooks.set_job(&step.job, args.read_json);
+    if let Some(update) = &step.rollback {
+        // That update's failure belongs to an earlier deploy.
+        service::follow(session, key, update, timeout)?;
+    }
+    match &step.action {
+        Action::Create | Action::Start | Action::Update | Action::Scale => {
+            let message = args.message.as_deref();
+            service::update(session, key, step.update()?, message, timeout).map(|_| ())
+        }
+        Action::AwaitUpdate(update) => {
+            service::await_update(session, key, update, timeout)?;
+            service::await_running(session, key, timeout)
+        }
+        Action::Unchanged if step.kind == Kind::Service => {
+            service::await_running(session, key, timeout)
+        }
+        Action::Unchanged => Ok(()),
+        Action::Run => batch::run(session, key, config, timeout),
+        Action::AwaitRun(tasks) => batch::attach(session, key, step.count(), tasks, timeout),
+        Action::Schedule => {
+            let request = Request::ScheduleCronJob(Box::new(ScheduleCronJob {
+                description: Some(config.clone()),
+            }));
+            let heading = format!("{key} cannot be scheduled:");
+            let scheduled =
+                session.demand(&key.cluster, &request, Retry::ById, (Exit::Api, &heading));
+            scheduled.map(|_| ())
+        }
+    }
+}
+
+/// Adds the jobs whose changes were not applied to an error.
+fn with_skipped(mut error: CommandError, rest: &[Step]) -> CommandError {
+    let skipped = rest.iter().filter(|step| step.action.is_change());
+    let names: Vec<&str> = skipped.map(|step| step.key.job.name()).collect();
+    if !names.is_empty() {
+        error
+            .message
+            .push_str(&format!("\nNot deployed: {}", names.join(", ")));
+    }
+    error
+}

@@ -1,0 +1,503 @@
+//! Decides what a deploy does with each job. Changes nothing.
+
+use crate::convert;
+use crate::exit::{CommandError, Exit};
+use crate::jobfile::LoadedJob;
+use crate::key::ClusterJob;
+use crate::progress::Progress;
+use crate::render::fields::{Difference, differences};
+use crate::scheduler::{COMMAND_FAILURE, Retry};
+use crate::session::{Session, instance_of, task_query};
+use crate::verbs::plan::{Update, instances, numbers, populated, update_diff};
+use crate::verbs::rollout::service::{paused, status_of};
+use crate::verbs::rollout::{config_of, is_active};
+use crate::verbs::update::{active, update_details};
+use aurora_thrift::api::{
+    GetJobUpdateDiffResult, GetJobVersionsResult, GetJobsResult, JobArguments, JobConfiguration,
+    JobUpdateDetails, JobUpdateKey, JobUpdateSettings, JobUpdateStatus, ScheduleStatus,
+    ScheduleStatusResult, ScheduledTask, TaskConfig,
+};
+use aurora_thrift::service::{GetJobs, GetTasksStatus, PopulateJobConfig, Request};
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// Interval between polls for tasks that are being killed.
+const KILL_POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The kinds of jobs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Service,
+    Batch,
+    Cron,
+}
+
+impl Kind {
+    fn of(config: &JobConfiguration) -> Self {
+        if config.cron_schedule.is_some() {
+            Self::Cron
+        } else if config.task_config.as_ref().is_some_and(|it| it.is_service) {
+            Self::Service
+        } else {
+            Self::Batch
+        }
+    }
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Service => "service",
+            Self::Batch => "batch",
+            Self::Cron => "cron",
+        }
+    }
+}
+
+/// What happens to a job.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Action {
+    /// A service without instances gets some.
+    Create,
+    /// A stopped service gets its instances back.
+    Start,
+    /// Instances of a service are replaced.
+    Update,
+    /// Instances of a service are only added or removed.
+    Scale,
+    /// A batch job runs.
+    Run,
+    /// A cron job is created or replaced.
+    Schedule,
+    /// An active update to the same configuration is awaited.
+    AwaitUpdate(JobUpdateKey),
+    /// An active run of the same configuration is awaited. Holds the job's tasks when it was planned.
+    AwaitRun(Vec<ScheduledTask>),
+    /// Nothing, but a service must be running.
+    Unchanged,
+}
+
+impl Action {
+    pub(super) fn name(&self) -> &'static str {
+        match self {
+            Self::Create => "create",
+            Self::Start => "start",
+            Self::Update => "update",
+            Self::Scale => "scale",
+            Self::Run => "run",
+            Self::Schedule => "schedule",
+            Self::AwaitUpdate(_) | Self::AwaitRun(_) => "wait",
+            Self::Unchanged => "unchanged",
+        }
+    }
+
+    /// Whether it submits anything.
+    pub(super) fn is_change(&self) -> bool {
+        !matches!(
+            self,
+            Self::AwaitUpdate(_) | Self::AwaitRun(_) | Self::Unchanged
+        )
+    }
+}
+
+/// The plan for one job.
+pub(super) struct Step {
+    pub key: ClusterJob,
+    pub job: LoadedJob,
+    pub kind: Kind,
+    pub action: Action,
+    /// The number of instances before the deploy.
+    pub current_count: usize,
+    pub fields: Vec<Difference>,
+    /// A remark on the action, such as the reason why nothing is done.
+    pub note: Option<String>,
+    /// An update that must finish its rollback first.
+    pub rollback: Option<JobUpdateKey>,
+}
+
+impl Step {
+    /// Validates a job and compares it with the cluster.
+    ///
+    /// # Errors
+    ///
+    /// The scheduler rejects the job, or the job's present state does not allow a deploy.
+    pub(super) fn plan(
+        session: &mut Session<'_, '_>,
+        key: ClusterJob,
+        job: LoadedJob,
+        timeout: Duration,
+    ) -> Result<Self, CommandError> {
+        let wanted = populated(session, &key.cluster, job.config.clone());
+        let wanted = wanted.map_err(|error| rejected(&key, &error))?;
+        let mut step = Self {
+            kind: Kind::of(&job.config),
+            action: Action::Unchanged,
+            current_count: 0,
+            fields: Vec::new(),
+            note: None,
+            rollback: None,
+            key,
+            job,
+        };
+        let update = active(session, &step.key)?;
+        if update.is_none() && step.kind != Kind::Cron {
+            await_kills(session, &step.key, timeout)?;
+        }
+        let current = current_job(session, &step.key)?;
+        let updating = update.as_ref().map(|_| Kind::Service);
+        step.check_kind(current.as_ref().map(Kind::of).or(updating))?;
+        let versions = versions(session, &step.key)?;
+        match step.kind {
+            Kind::Service => step.plan_service(session, &wanted, update)?,
+            Kind::Batch => step.plan_batch(session, &wanted, versions.as_ref())?,
+            Kind::Cron => step.plan_cron(current, &wanted),
+        }
+        if let Some(versions) = versions.filter(|it| it.is_stopped) {
+            step.note_stopped(&versions, &wanted);
+        }
+        // During a rollback the scheduler would reject the dry run, as it would any update.
+        if step.action.is_change() && step.rollback.is_none() {
+            step.dry_run(session)?;
+        }
+        Ok(step)
+    }
+
+    pub(super) fn count(&self) -> u32 {
+        u32::try_from(self.job.config.instance_count).unwrap_or(0)
+    }
+
+    /// Returns the request that updates a service.
+    pub(super) fn update(&self) -> Result<Update, CommandError> {
+        Ok(Update::new(&self.job.config, self.update_settings()?))
+    }
+
+    fn update_settings(&self) -> Result<JobUpdateSettings, CommandError> {
+        self.job.update.clone().map_err(|reason| {
+            let message = format!("Error loading configuration: {reason}");
+            CommandError::new(Exit::InvalidConfiguration, message)
+        })
+    }
+
+    fn check_kind(&self, current: Option<Kind>) -> Result<(), CommandError> {
+        let Some(current) = current.filter(|kind| *kind != self.kind) else {
+            return Ok(());
+        };
+        let key = &self.key;
+        let remedy = match current {
+            Kind::Cron => "cron deschedule",
+            Kind::Service | Kind::Batch => "job killall",
+        };
+        Err(CommandError::failure(format!(
+            "{key} is a {} job in the cluster, but a {} job in the file. A deploy never removes a job: \
+             run \"aurora {remedy} {key}\" first, or give the job another name.",
+            current.name(),
+            self.kind.name(),
+        )))
+    }
+
+    /// Shows that a stopped job starts again, and how it differs from when it was stopped.
+    fn note_stopped(&mut self, versions: &GetJobVersionsResult, wanted: &TaskConfig) {
+        if self.action == Action::Create {
+            self.action = Action::Start;
+        } else if self.action != Action::Schedule {
+            return;
+        }
+        self.note = Some("the job is stopped now".to_owned());
+        let mut all = versions.versions.iter();
+        let current = all.find(|it| it.number == versions.current_version);
+        let old = current.and_then(|it| it.configuration.as_ref()?.task_config.as_ref());
+        self.fields = old.map(|it| changes(it, wanted)).unwrap_or_default();
+    }
+
+    fn plan_service(
+        &mut self,
+        session: &mut Session<'_, '_>,
+        wanted: &TaskConfig,
+        update: Option<JobUpdateKey>,
+    ) -> Result<(), CommandError> {
+        let key = &self.key;
+        let diff = update_diff(session, &key.cluster, &self.update()?);
+        let diff = diff.map_err(|error| rejected(key, &error))?;
+        let existing = [&diff.update, &diff.remove, &diff.unchanged];
+        self.current_count = existing.iter().map(|it| instances(it).len()).sum();
+        for old in diff.update.iter().filter_map(|group| group.config.as_ref()) {
+            let mut found = changes(old, wanted);
+            found.retain(|it| !self.fields.contains(it));
+            self.fields.append(&mut found);
+        }
+        self.action = if self.current_count == 0 {
+            Action::Create
+        } else if !diff.update.is_empty() {
+            Action::Update
+        } else if diff.add.is_empty() && diff.remove.is_empty() {
+            Action::Unchanged
+        } else {
+            Action::Scale
+        };
+        match update {
+            Some(update) => self.plan_with_update(session, wanted, &diff, update),
+            None => Ok(()),
+        }
+    }
+
+    fn plan_with_update(
+        &mut self,
+        session: &mut Session<'_, '_>,
+        wanted: &TaskConfig,
+        diff: &GetJobUpdateDiffResult,
+        update: JobUpdateKey,
+    ) -> Result<(), CommandError> {
+        use JobUpdateStatus as S;
+        let key = &self.key;
+        let details = update_details(session, &key.cluster, update.clone())?.unwrap_or_default();
+        match status_of(&details) {
+            Some(S::RollForwardPaused | S::RollBackPaused) => return Err(paused(key)),
+            Some(S::RollForwardAwaitingPulse | S::RollingForward | S::RolledForward) => {
+                if !leads_to(&details, diff, wanted, self.count()) {
+                    return Err(CommandError::failure(format!(
+                        "{key} is being updated to another configuration. Wait with \"aurora update wait {key}\" \
+                         or undo it with \"aurora update rollback {key}\", then deploy again."
+                    )));
+                }
+                self.action = Action::AwaitUpdate(update);
+                self.note = Some("an update to this configuration is in progress".to_owned());
+            }
+            _ => {
+                // The rollback may still remove instances that match the file now.
+                if self.action == Action::Unchanged {
+                    self.action = Action::Update;
+                }
+                self.rollback = Some(update);
+                self.note = Some("after the rollback that is in progress".to_owned());
+            }
+        }
+        Ok(())
+    }
+
+    fn plan_batch(
+        &mut self,
+        session: &mut Session<'_, '_>,
+        wanted: &TaskConfig,
+        versions: Option<&GetJobVersionsResult>,
+    ) -> Result<(), CommandError> {
+        let key = &self.key;
+        let query = Some(task_query(&key.job, &[], None));
+        let request = Request::GetTasksStatus(Box::new(GetTasksStatus { query }));
+        let found: ScheduleStatusResult =
+            session.query(&key.cluster, &request)?.unwrap_or_default();
+        let (tasks, count) = (found.tasks, self.count());
+        let is_same =
+            |task: &ScheduledTask| config_of(task).is_some_and(|it| is_equivalent(it, wanted));
+        let is_finished = |task: &ScheduledTask| task.status == Some(ScheduleStatus::Finished);
+        let covers_all = |filter: &dyn Fn(&ScheduledTask) -> bool| {
+            let matching = tasks.iter().filter(|it| filter(it) && is_same(it));
+            let found: BTreeSet<u32> = matching.filter_map(instance_of).collect();
+            (0..count).all(|instance| found.contains(&instance))
+        };
+        let running: Vec<_> = tasks.iter().filter(|it| is_active(it)).collect();
+        self.current_count = running.len();
+        if !running.is_empty() {
+            // Later jobs must not be deployed while a run that they may depend on is active.
+            if !running.into_iter().all(is_same)
+                || !covers_all(&|it| is_active(it) || is_finished(it))
+            {
+                return Err(CommandError::failure(format!(
+                    "{key} is still running with another configuration or instance count. Wait until it has \
+                     ended, or run \"aurora job killall {key}\", then deploy again."
+                )));
+            }
+            self.note = Some("a run of this configuration is in progress".to_owned());
+            self.action = Action::AwaitRun(tasks);
+        } else if let Some(number) = versions.and_then(|it| self.succeeded_version(it, wanted)) {
+            self.note = Some(format!("already succeeded as version {number}"));
+        } else if versions.is_none() && covers_all(&is_finished) {
+            self.note = Some("already succeeded".to_owned());
+        } else {
+            let created_at =
+                |task: &&ScheduledTask| task.task_events.first().map(|it| it.timestamp);
+            let last = tasks.iter().max_by_key(created_at).and_then(config_of);
+            self.fields = last.map(|it| changes(it, wanted)).unwrap_or_default();
+            self.action = Action::Run;
+        }
+        Ok(())
+    }
+
+    /// Any kept version counts, not only the last: after going back from B to A, A's migration must not run again.
+    fn succeeded_version(
+        &self,
+        versions: &GetJobVersionsResult,
+        wanted: &TaskConfig,
+    ) -> Option<i32> {
+        let is_same = |old: &JobConfiguration| {
+            Kind::of(old) == Kind::Batch
+                && old.instance_count == self.job.config.instance_count
+                && old
+                    .task_config
+                    .as_ref()
+                    .is_some_and(|it| is_equivalent(it, wanted))
+        };
+        let mut succeeded = versions.versions.iter().filter(|it| it.has_succeeded);
+        let found = succeeded.find(|it| it.configuration.as_ref().is_some_and(is_same));
+        found.map(|version| version.number)
+    }
+
+    fn plan_cron(&mut self, current: Option<JobConfiguration>, wanted: &TaskConfig) {
+        self.action = Action::Schedule;
+        let Some(current) = current else {
+            return;
+        };
+        self.current_count = usize::try_from(current.instance_count).unwrap_or(0);
+        let old = current.task_config.as_ref();
+        self.fields = old.map(|it| changes(it, wanted)).unwrap_or_default();
+        for ((field, old), (_, new)) in cron_fields(&current)
+            .into_iter()
+            .zip(cron_fields(&self.job.config))
+        {
+            if old != new && !self.fields.iter().any(|it| it.field == field) {
+                let field = field.to_owned();
+                self.fields.push(Difference { field, old, new });
+            }
+        }
+        if self.fields.is_empty() {
+            self.action = Action::Unchanged;
+        }
+    }
+
+    /// Runs the checks that only a submission has: quota, limits, update settings, cron schedule.
+    fn dry_run(&self, session: &mut Session<'_, '_>) -> Result<(), CommandError> {
+        let settings = (self.kind == Kind::Service).then(|| self.update_settings());
+        let request = Request::PopulateJobConfig(Box::new(PopulateJobConfig {
+            description: Some(self.job.config.clone()),
+            dry_run: Some(true),
+            update_settings: settings.transpose()?,
+        }));
+        let heading = (Exit::Api, COMMAND_FAILURE);
+        let result = session.demand(&self.key.cluster, &request, Retry::Always, heading);
+        result.map(|_| ()).map_err(|it| rejected(&self.key, &it))
+    }
+}
+
+/// Names the job in the scheduler's rejection of it.
+fn rejected(key: &ClusterJob, error: &CommandError) -> CommandError {
+    match error.message.strip_prefix(COMMAND_FAILURE) {
+        Some(reason) => {
+            CommandError::new(error.exit, format!("The scheduler rejects {key}:{reason}"))
+        }
+        None => error.clone(),
+    }
+}
+
+/// Waits for tasks that are being killed. They count as active, so a job that was just stopped would look unchanged.
+fn await_kills(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    timeout: Duration,
+) -> Result<(), CommandError> {
+    let time = session.world.time();
+    let start = time.now();
+    let mut progress = None;
+    while !session
+        .tasks(key, &[ScheduleStatus::Killing], None, Exit::Api)?
+        .is_empty()
+    {
+        if time.now().since(start) >= timeout {
+            let message = format!(
+                "{key} has tasks that are still being killed; see \"aurora job status {key}\""
+            );
+            return Err(CommandError::new(Exit::Timeout, message));
+        }
+        let text = format!("{}: waiting for killed tasks to exit", key.job.name());
+        let progress = progress.get_or_insert_with(|| Progress::new(session.world, true));
+        progress.show(session.world, &text);
+        time.sleep(KILL_POLL_INTERVAL);
+    }
+    Ok(())
+}
+
+/// Returns the job if it has active tasks or a cron schedule.
+fn current_job(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+) -> Result<Option<JobConfiguration>, CommandError> {
+    let owner_role = Some(key.job.role().to_owned());
+    let request = Request::GetJobs(Box::new(GetJobs { owner_role }));
+    let jobs: GetJobsResult = session.query(&key.cluster, &request)?.unwrap_or_default();
+    let wanted = Some(convert::job_key(&key.job));
+    Ok(jobs.configs.into_iter().find(|job| job.key == wanted))
+}
+
+/// Returns the kept versions of a job, or `None` from a scheduler before 0.3.0.
+fn versions(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+) -> Result<Option<GetJobVersionsResult>, CommandError> {
+    let job = Some(convert::job_key(&key.job));
+    let request = Request::GetJobVersions(Box::new(JobArguments { job }));
+    match session.query(&key.cluster, &request) {
+        // An unknown method is not answered with a response of the API.
+        Err(error) if error.exit == Exit::Unknown => Ok(None),
+        result => result,
+    }
+}
+
+/// The fields of a cron job that are not part of its task configuration.
+fn cron_fields(job: &JobConfiguration) -> [(&'static str, Option<Value>); 4] {
+    let policy = job.cron_collision_policy.map(|it| it.name());
+    [
+        ("cron_schedule", job.cron_schedule.clone().map(Value::from)),
+        ("cron_timezone", job.cron_timezone.clone().map(Value::from)),
+        ("cron_collision_policy", policy.map(Value::from)),
+        ("instances", Some(json!(job.instance_count))),
+    ]
+}
+
+/// Returns the differences that matter to tasks. Who submitted the job does not.
+fn changes(old: &TaskConfig, new: &TaskConfig) -> Vec<Difference> {
+    let old = TaskConfig {
+        owner: new.owner.clone(),
+        ..old.clone()
+    };
+    let mut found = differences(&old, new);
+    // Other clients order the executor's JSON differently.
+    let parsed =
+        |value: &Option<Value>| serde_json::from_str::<Value>(value.as_ref()?.as_str()?).ok();
+    found.retain(|it| {
+        it.field != "executorConfig.data"
+            || parsed(&it.old).is_none_or(|old| Some(old) != parsed(&it.new))
+    });
+    found
+}
+
+fn is_equivalent(old: &TaskConfig, new: &TaskConfig) -> bool {
+    changes(old, new).is_empty()
+}
+
+/// Whether an active update ends with `count` instances of `wanted`. `diff` is what differs from that now.
+fn leads_to(
+    details: &JobUpdateDetails,
+    diff: &GetJobUpdateDiffResult,
+    wanted: &TaskConfig,
+    count: u32,
+) -> bool {
+    let Some(instructions) = details
+        .update
+        .as_ref()
+        .and_then(|it| it.instructions.as_ref())
+    else {
+        return false;
+    };
+    let desired = instructions.desired_state.as_ref();
+    let config = desired.and_then(|group| group.task.as_ref());
+    let kept = numbers(desired.iter().flat_map(|group| &group.instances));
+    let initial = numbers(
+        instructions
+            .initial_state
+            .iter()
+            .flat_map(|it| &it.instances),
+    );
+    let outstanding = [&diff.add, &diff.update, &diff.remove];
+    let mut outstanding = outstanding.into_iter().flat_map(|groups| instances(groups));
+    config.is_none_or(|config| is_equivalent(config, wanted))
+        && kept.iter().all(|instance| *instance < count)
+        && initial.difference(&kept).all(|instance| *instance >= count)
+        && outstanding.all(|instance| kept.contains(&instance) || initial.contains(&instance))
+}

@@ -1,0 +1,98 @@
+//! Formats the plan and the result of a deploy.
+
+use super::load::exposed_ports;
+use super::plan::{Action, Kind, Step};
+use crate::render::fields;
+use aurora_base::format;
+use aurora_thrift::api::ExposedPort;
+use serde_json::{Value, json};
+
+/// Formats the plan: one line per job, followed by its changed fields.
+pub(super) fn plan(steps: &[Step]) -> String {
+    let row = |step: &Step| {
+        [
+            step.action.name().to_owned(),
+            step.key.to_string(),
+            summary(step),
+        ]
+    };
+    let rows: Vec<_> = steps.iter().map(row).collect();
+    let mut lines = vec!["Plan:".to_owned()];
+    for (step, line) in steps.iter().zip(format::table(&rows)) {
+        lines.push(format!("  {line}"));
+        if step.action.is_change() && !step.fields.is_empty() {
+            let changed = fields::text(&step.fields);
+            lines.extend(changed.iter().map(|line| format!("      {line}")));
+        }
+    }
+    lines.join("\n")
+}
+
+fn summary(step: &Step) -> String {
+    let (config, count) = (&step.job.config, step.count());
+    let instances = if count == 1 { "instance" } else { "instances" };
+    let is_resized = matches!(step.action, Action::Scale | Action::Update)
+        && step.current_count != count as usize;
+    let what = match &config.cron_schedule {
+        Some(schedule) => {
+            let zone = config.cron_timezone.as_deref();
+            format!(
+                "{schedule} ({})",
+                zone.unwrap_or("the scheduler's time zone")
+            )
+        }
+        None if is_resized => format!("{} -> {count} {instances}", step.current_count),
+        None => format!("{count} {instances}"),
+    };
+    match &step.note {
+        Some(note) => format!("{what}; {note}"),
+        None => what,
+    }
+}
+
+/// Describes a job whose step is done.
+pub(super) fn result(step: &Step) -> &'static str {
+    match (step.kind, &step.action) {
+        (Kind::Service, _) => "running",
+        (Kind::Batch, Action::Unchanged) => "already succeeded",
+        (Kind::Batch, _) => "succeeded",
+        (Kind::Cron, _) => "scheduled",
+    }
+}
+
+/// Formats where the exposed ports are reachable. Returns `None` if there are none.
+pub(super) fn ports(steps: &[Step]) -> Option<String> {
+    let row = |step: &Step, exposed: &ExposedPort| {
+        let (port, name) = (exposed.port, exposed.name.clone().unwrap_or_default());
+        let address = if exposed.is_public {
+            format!("port {port} of every host, on all addresses")
+        } else {
+            format!("localhost:{port} on every host")
+        };
+        [step.key.to_string(), name, address]
+    };
+    let rows = steps
+        .iter()
+        .flat_map(|step| exposed_ports(&step.job).iter().map(move |it| row(step, it)));
+    let lines = format::table(&rows.collect::<Vec<_>>());
+    (!lines.is_empty()).then(|| format!("Exposed ports:\n  {}", lines.join("\n  ")))
+}
+
+/// Formats the plan for programs. `results` are those of the first steps.
+pub(super) fn json(steps: &[Step], results: &[&str]) -> Value {
+    let port = |it: &ExposedPort| json!({"name": it.name, "port": it.port, "public": it.is_public});
+    let job = |(at, step): (usize, &Step)| {
+        json!({
+            "job": step.key.to_string(),
+            "kind": step.kind.name(),
+            "action": step.action.name(),
+            "instances": {"from": step.current_count, "to": step.count()},
+            "fields": fields::json(&step.fields),
+            "cron_schedule": step.job.config.cron_schedule,
+            "cron_timezone": step.job.config.cron_timezone,
+            "expose": exposed_ports(&step.job).iter().map(port).collect::<Value>(),
+            "result": results.get(at),
+        })
+    };
+    steps.iter().enumerate().map(job).collect()
+}

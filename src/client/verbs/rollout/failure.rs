@@ -1,0 +1,193 @@
+//! Explains a failure: what happened to the task, and the end of its output.
+
+use super::tasks::{host_of, id_of, label, message_of};
+use super::watch::Obstacle;
+use crate::exit::{CommandError, Exit};
+use crate::key::ClusterJob;
+use crate::session::{Session, instance_of};
+use aurora_base::format;
+use aurora_protocol::task_calls::{
+    LOG_BYTES_MAX, LogQuery, LogStart, LogState, Output, TaskCall, TaskPosition, TaskResponse,
+};
+use aurora_thrift::api::{ScheduleStatus, ScheduledTask};
+use std::collections::BTreeMap;
+
+/// Lines that are shown of each process.
+const TAIL_LINES: u32 = 15;
+/// Characters that are shown of each line.
+const LINE_CHARS_MAX: usize = 500;
+/// Most calls for one tail. Each returns a part of one run of each process.
+const READS_MAX: usize = 32;
+
+/// The cause of a failed rollout.
+pub(super) struct Failure {
+    exit: Exit,
+    /// One sentence.
+    pub(super) cause: String,
+    /// The end of the task's output, with a line break before each line.
+    output: String,
+}
+
+impl Failure {
+    pub(super) fn new(cause: String) -> Self {
+        Self {
+            exit: Exit::CommandFailure,
+            cause,
+            output: String::new(),
+        }
+    }
+
+    /// Describes a task that has ended.
+    pub(super) fn of_task(
+        session: &mut Session<'_, '_>,
+        key: &ClusterJob,
+        task: &ScheduledTask,
+    ) -> Self {
+        let what = match task.status {
+            Some(ScheduleStatus::Finished) => "exited, but a service must keep running",
+            Some(ScheduleStatus::Killed) => "was killed",
+            Some(ScheduleStatus::Lost) => "was lost",
+            _ => "failed",
+        };
+        let detail = message_of(task).map(|it| format!(": {it}"));
+        Self {
+            output: output(session, key, task),
+            ..Self::new(format!(
+                "{} {what}{}",
+                label(task),
+                detail.unwrap_or_default()
+            ))
+        }
+    }
+
+    /// Describes a task that will not start.
+    pub(super) fn of_obstacle(
+        session: &mut Session<'_, '_>,
+        key: &ClusterJob,
+        obstacle: &Obstacle,
+    ) -> Self {
+        match obstacle {
+            Obstacle::Unplaceable(task, reason) => {
+                Self::new(format!("{} fits no host: {reason}", label(task)))
+            }
+            Obstacle::TimedOut(task, timeout, reason) => {
+                let status = task.status.map_or("", ScheduleStatus::name);
+                let detail = reason.as_deref().or(message_of(task));
+                let detail = detail.map(|it| format!(": {it}")).unwrap_or_default();
+                let (task_name, timeout) = (label(task), format::duration(*timeout));
+                Self {
+                    exit: Exit::Timeout,
+                    cause: format!(
+                        "{task_name} is not ready after {timeout}; it is {status}{detail}"
+                    ),
+                    output: output(session, key, task),
+                }
+            }
+        }
+    }
+
+    /// Makes the error. `state` tells the user in what state the job was left.
+    pub(super) fn into_error(self, key: &ClusterJob, state: &str) -> CommandError {
+        let message = format!("{key}: {}{}\n{state}", self.cause, self.output);
+        CommandError::new(self.exit, message.trim_end())
+    }
+}
+
+/// Formats the end of each process's stderr, or of its stdout if no process wrote to stderr.
+fn output(session: &mut Session<'_, '_>, key: &ClusterJob, task: &ScheduledTask) -> String {
+    if host_of(task).is_none() {
+        return String::new();
+    }
+    for (stream, name) in [(Output::Stderr, "stderr"), (Output::Stdout, "stdout")] {
+        let tails = match read_tails(session, key, task, stream) {
+            Ok(tails) if tails.is_empty() => continue,
+            Ok(tails) => tails,
+            Err(reason) => return format!("\nIts logs are not available: {reason}"),
+        };
+        let mut text = String::new();
+        for (process, bytes) in tails {
+            text.push_str(&format!("\nLast lines of {name} of process {process}:"));
+            text.push_str(&quoted(&bytes));
+        }
+        let instance = instance_of(task).unwrap_or_default();
+        return format!("{text}\nFull logs: aurora task logs --history {key}/{instance}");
+    }
+    String::new()
+}
+
+/// Reads the end of one output of each process that wrote to it.
+fn read_tails(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    task: &ScheduledTask,
+    stream: Output,
+) -> Result<BTreeMap<String, Vec<u8>>, String> {
+    let mut tails: BTreeMap<String, Vec<u8>> = BTreeMap::new();
+    let mut from = TaskPosition {
+        task: id_of(task).to_owned(),
+        positions: Vec::new(),
+        begin: LogStart {
+            last_lines: Some(TAIL_LINES),
+            since_ms: None,
+        },
+    };
+    for _ in 0..READS_MAX {
+        let call = TaskCall::Logs(LogQuery {
+            tasks: vec![from.clone()],
+            process: None,
+            output: Some(stream),
+            one_by_one: true,
+            wait_ms: 0,
+            bytes_max: LOG_BYTES_MAX,
+        });
+        let log = match session.ask_tasks(&key.cluster, &call) {
+            Ok(TaskResponse::Logs(mut logs)) => logs.pop(),
+            Ok(TaskResponse::Away(reason) | TaskResponse::Refused(reason)) => return Err(reason),
+            Ok(TaskResponse::Command(_)) => None,
+            Err(error) => return Err(error.message),
+        };
+        let Some(log) = log else { break };
+        if let LogState::Away(reason) | LogState::Missing(reason) = log.state {
+            return Err(reason);
+        }
+        let has_bytes = log.parts.iter().any(|part| !part.bytes.is_empty());
+        for part in log.parts {
+            let tail = tails.entry(part.end.process.clone()).or_default();
+            tail.extend(part.bytes);
+            from.positions.retain(|it| it.process != part.end.process);
+            from.positions.push(part.end);
+        }
+        if !has_bytes || log.state == LogState::Ended {
+            break;
+        }
+    }
+    tails.retain(|_, bytes| !bytes.is_empty());
+    Ok(tails)
+}
+
+/// Marks the last lines as quoted, so that a job cannot imitate the client's messages. Control characters are
+/// escaped when the error is printed.
+fn quoted(bytes: &[u8]) -> String {
+    let text = String::from_utf8_lossy(bytes);
+    let lines: Vec<&str> = text.lines().collect();
+    let first = lines.len().saturating_sub(TAIL_LINES as usize);
+    let quote = |line: &&str| match line.char_indices().nth(LINE_CHARS_MAX) {
+        Some((end, _)) => format!("\n  | {}...", &line[..end]),
+        None => format!("\n  | {line}"),
+    };
+    lines[first..].iter().map(quote).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn output_is_limited_in_lines_and_width() {
+        let lines = (0..40).map(|n| format!("line {n}\n")).collect::<String>();
+        let text = quoted(format!("{lines}{}", "é".repeat(2_000)).as_bytes());
+        let shown: Vec<&str> = text.lines().skip(1).collect();
+        assert_eq!((shown.len(), shown[0]), (15, "  | line 26"));
+        assert_eq!(shown[14], format!("  | {}...", "é".repeat(LINE_CHARS_MAX)));
+    }
+}

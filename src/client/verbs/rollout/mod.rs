@@ -1,0 +1,17 @@
+//! Submits a change to a job and waits for its result, with live progress and the cause of a failure.
+//!
+//! Everything is derived from what the scheduler reports in each poll, so a wait survives a failover, and a
+//! second client can attach to a change that the first one started.
+
+pub(crate) mod batch;
+mod failure;
+pub(crate) mod service;
+mod tasks;
+mod watch;
+
+pub(crate) use tasks::{config_of, is_active};
+
+use std::time::Duration;
+
+/// How long a task may take to be placed or to become ready, unless the user sets another limit.
+pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(300);

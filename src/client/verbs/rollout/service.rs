@@ -1,0 +1,341 @@
+//! Updates a service and waits until it runs.
+
+use super::failure::Failure;
+use super::tasks::{changed_at, ended_ids, has_exited, id_of, is_active, newest};
+use super::watch::Watch;
+use crate::convert;
+use crate::exit::{CommandError, Exit};
+use crate::key::ClusterJob;
+use crate::scheduler::{Retry, expect_ok};
+use crate::session::{Session, instance_of, wire_instances};
+use crate::verbs::plan::{Update, numbers};
+use crate::verbs::update::{submit, update_details};
+use aurora_thrift::api::{
+    JobUpdateAction, JobUpdateDetails, JobUpdateKey, JobUpdateStatus, ResponseCode, ScheduleStatus,
+    ScheduledTask,
+};
+use aurora_thrift::service::{AbortJobUpdate, Request, RestartShards, RollbackJobUpdate};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// How long a restarted task must stay up before it counts as running: a crash loop passes through RUNNING too.
+const STABLE_AFTER: Duration = Duration::from_secs(3);
+/// An instance has failed when this many of its tasks were lost. A single loss is the host's fault.
+const LOSSES_MAX: usize = 3;
+/// Characters of a cause that are stored in the update's history. The scheduler accepts 1,024.
+const MESSAGE_CHARS_MAX: usize = 900;
+
+/// Starts an update, waits for it, and waits until all instances run. Returns its key, or `None` if the job
+/// needed no change.
+///
+/// # Errors
+///
+/// As [`await_update`] and [`await_running`], or the scheduler rejects the update.
+pub(crate) fn update(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    update: Update,
+    message: Option<&str>,
+    timeout: Duration,
+) -> Result<Option<JobUpdateKey>, CommandError> {
+    let (started, _) = submit(session, key, update, message, None)?;
+    if let Some(started) = &started {
+        await_update(session, key, started, timeout)?;
+    }
+    await_running(session, key, timeout)?;
+    Ok(started)
+}
+
+/// Waits until an update has ended, including its rollback. An update whose task fits no host, or makes no progress
+/// within `timeout`, is rolled back.
+///
+/// # Errors
+///
+/// The update did not roll forward, or is paused. The message has the cause and the task's last output.
+pub(crate) fn await_update(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    update: &JobUpdateKey,
+    timeout: Duration,
+) -> Result<(), CommandError> {
+    match follow(session, key, update, timeout)? {
+        None => Ok(()),
+        Some(error) => Err(error),
+    }
+}
+
+/// Like [`await_update`], but the failure of an update that has ended is returned as a value.
+pub(crate) fn follow(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    update: &JobUpdateKey,
+    timeout: Duration,
+) -> Result<Option<CommandError>, CommandError> {
+    use JobUpdateStatus as S;
+    let mut watch = Watch::new(session, key, timeout);
+    // Why this client stopped the update, and why it stopped the rollback.
+    let (mut failure, mut rollback_failure) = (None, None);
+    let mut pulsed_at = session.world.time().now();
+    loop {
+        let details = update_details(session, &key.cluster, update.clone())?;
+        let details = details.ok_or_else(|| CommandError::parameter("Job update not found."))?;
+        let tasks = watch.poll(session)?;
+        let status = status_of(&details).ok_or_else(|| CommandError::missing("state"))?;
+        let now = session.world.time().now();
+        match status {
+            S::RolledForward => return Ok(None),
+            S::RolledBack | S::Aborted | S::Error | S::Failed => {
+                let failure = failure.unwrap_or_else(|| cause(session, key, &details, &tasks));
+                let state = final_state(&details, &tasks, rollback_failure);
+                return Ok(Some(failure.into_error(key, &state)));
+            }
+            S::RollForwardPaused | S::RollBackPaused => return Err(paused(key)),
+            S::RollForwardAwaitingPulse | S::RollBackAwaitingPulse => {
+                if now.since(pulsed_at) >= timeout {
+                    return Err(without_pulse(key));
+                }
+                watch.check(session, "waiting for a pulse", &[])?;
+            }
+            S::RollingForward | S::RollingBack => {
+                pulsed_at = now;
+                let is_forward = status == S::RollingForward;
+                let (heading, working) = progress(&details, is_forward);
+                let mut awaited = newest(&tasks);
+                awaited.retain(|instance, task| working.contains(instance) && is_active(task));
+                let awaited: Vec<_> = awaited.into_values().collect();
+                if let Some(obstacle) = watch.check(session, &heading, &awaited)? {
+                    let found = Failure::of_obstacle(session, key, &obstacle);
+                    let rolls_back = is_forward && allows_rollback(&details);
+                    stop(session, key, update, rolls_back, &found.cause)?;
+                    if is_forward {
+                        failure = Some(found);
+                    } else {
+                        rollback_failure = Some(found.cause);
+                    }
+                }
+            }
+        }
+        watch.pause(session);
+    }
+}
+
+/// Waits until every active instance of a service runs. Instances that are penalized for flapping start at once.
+///
+/// # Errors
+///
+/// A task exits, fits no host, or makes no progress within `timeout`. The job is left as it is.
+pub(crate) fn await_running(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    timeout: Duration,
+) -> Result<(), CommandError> {
+    let state = "The job is unchanged, and the scheduler keeps trying to run it.";
+    let mut watch = Watch::new(session, key, timeout);
+    let mut tasks = watch.poll(session)?;
+    let earlier = ended_ids(&tasks);
+    skip_penalties(session, key, &tasks)?;
+    loop {
+        if let Some(task) = crashed(&tasks, &earlier) {
+            return Err(Failure::of_task(session, key, task).into_error(key, state));
+        }
+        let time = session.world.time();
+        let is_stable = |task: &ScheduledTask| {
+            let up_ms = u64::try_from(time.wall().as_ms() - changed_at(task)).unwrap_or(0);
+            // The local observation bounds the wait if the clocks differ.
+            let up = Duration::from_millis(up_ms).max(watch.age(time.now(), task));
+            task.ancestor_id.is_none() || up >= STABLE_AFTER
+        };
+        let is_up =
+            |task: &&ScheduledTask| task.status == Some(ScheduleStatus::Running) && is_stable(task);
+        let active = tasks.iter().filter(|task| is_active(task));
+        let (up, awaited): (Vec<_>, Vec<_>) = active.partition(is_up);
+        if awaited.is_empty() {
+            return Ok(());
+        }
+        let heading = format!("{}/{} running", up.len(), up.len() + awaited.len());
+        if let Some(obstacle) = watch.check(session, &heading, &awaited)? {
+            return Err(Failure::of_obstacle(session, key, &obstacle).into_error(key, state));
+        }
+        watch.pause(session);
+        tasks = watch.poll(session)?;
+    }
+}
+
+pub(crate) fn status_of(details: &JobUpdateDetails) -> Option<JobUpdateStatus> {
+    let summary = details.update.as_ref()?.summary.as_ref()?;
+    summary.state.as_ref()?.status
+}
+
+/// The error for a job whose update is paused.
+pub(crate) fn paused(key: &ClusterJob) -> CommandError {
+    CommandError::failure(format!(
+        "{key}: its update is paused. Run \"aurora update resume {key}\", \"aurora update rollback {key}\" \
+         or \"aurora update abort {key}\", then repeat this command."
+    ))
+}
+
+fn without_pulse(key: &ClusterJob) -> CommandError {
+    let message = format!(
+        "{key}: its update is still waiting for a pulse, which pulse_interval_secs requires. \
+         Send one, or run \"aurora update abort {key}\"."
+    );
+    CommandError::new(Exit::Timeout, message)
+}
+
+fn allows_rollback(details: &JobUpdateDetails) -> bool {
+    let instructions = details
+        .update
+        .as_ref()
+        .and_then(|it| it.instructions.as_ref());
+    let settings = instructions.and_then(|it| it.settings.as_ref());
+    settings.is_none_or(|it| it.rollback_on_failure)
+}
+
+/// Returns a summary of the update's progress, and the instances that it is working on.
+fn progress(details: &JobUpdateDetails, is_forward: bool) -> (String, BTreeSet<u32>) {
+    let events = details.instance_events.iter();
+    let last: BTreeMap<u32, JobUpdateAction> = events
+        .filter_map(|it| Some((u32::try_from(it.instance_id).ok()?, it.action?)))
+        .collect();
+    let with = |wanted| -> BTreeSet<u32> {
+        let found = last.iter().filter(|(_, action)| **action == wanted);
+        found.map(|(instance, _)| *instance).collect()
+    };
+    if !is_forward {
+        let working = with(JobUpdateAction::InstanceRollingBack);
+        return ("rolling back".to_owned(), working);
+    }
+    let instructions = details
+        .update
+        .iter()
+        .filter_map(|it| it.instructions.as_ref());
+    let groups = instructions.flat_map(|it| it.initial_state.iter().chain(&it.desired_state));
+    let total = numbers(groups.flat_map(|group| &group.instances)).len();
+    let done = with(JobUpdateAction::InstanceUpdated).len();
+    let working = with(JobUpdateAction::InstanceUpdating);
+    (format!("{done}/{total} done"), working)
+}
+
+/// Rolls back or aborts an update.
+fn stop(
+    session: &mut Session<'_, '_>,
+    job: &ClusterJob,
+    update: &JobUpdateKey,
+    rolls_back: bool,
+    cause: &str,
+) -> Result<(), CommandError> {
+    let key = Some(update.clone());
+    let message = Some(cause.chars().take(MESSAGE_CHARS_MAX).collect());
+    let request = if rolls_back {
+        Request::RollbackJobUpdate(Box::new(RollbackJobUpdate { key, message }))
+    } else {
+        Request::AbortJobUpdate(Box::new(AbortJobUpdate { key, message }))
+    };
+    let response = session.call(&job.cluster, &request, Retry::Always)?;
+    // The update has ended in the meantime, which the next poll shows.
+    if response.response_code == Some(ResponseCode::InvalidRequest) {
+        return Ok(());
+    }
+    let heading = format!("{job}: {cause}\nThe update cannot be stopped:");
+    expect_ok(session.world, response, Exit::Api, &heading).map(|_| ())
+}
+
+/// Finds out why an update ended that this client did not stop.
+fn cause(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    details: &JobUpdateDetails,
+    tasks: &[ScheduledTask],
+) -> Failure {
+    use JobUpdateStatus::{Aborted, Error, Failed, RollingBack};
+    let mut events = details.update_events.iter();
+    let end = events.find(|it| matches!(it.status, Some(Aborted | Error | Failed | RollingBack)));
+    let (user, message) = end.map_or((None, None), |it| (it.user.as_ref(), it.message.as_ref()));
+    if user.is_none()
+        && let Some(task) = failed_task(details, tasks, JobUpdateAction::InstanceUpdateFailed)
+    {
+        return Failure::of_task(session, key, task);
+    }
+    let user = user.map(|it| format!(" by {it}")).unwrap_or_default();
+    let message = message.map(|it| format!(": {it}")).unwrap_or_default();
+    Failure::new(format!("the update was stopped{user}{message}"))
+}
+
+/// Returns the task whose exit led to the last instance event with this action.
+fn failed_task<'t>(
+    details: &JobUpdateDetails,
+    tasks: &'t [ScheduledTask],
+    action: JobUpdateAction,
+) -> Option<&'t ScheduledTask> {
+    let mut events = details.instance_events.iter();
+    let event = events.rfind(|event| event.action == Some(action))?;
+    let is_candidate = |task: &&ScheduledTask| {
+        instance_of(task) == u32::try_from(event.instance_id).ok()
+            && has_exited(task)
+            && changed_at(task) <= event.timestamp_ms
+    };
+    tasks
+        .iter()
+        .filter(is_candidate)
+        .max_by_key(|it| changed_at(it))
+}
+
+/// Describes the state in which a failed update left the job.
+fn final_state(
+    details: &JobUpdateDetails,
+    tasks: &[ScheduledTask],
+    rollback_failure: Option<String>,
+) -> String {
+    let crashed = failed_task(details, tasks, JobUpdateAction::InstanceRollbackFailed);
+    let crashed = crashed.map(|task| format!("{} exited", super::tasks::label(task)));
+    let is_rolled_back = status_of(details) == Some(JobUpdateStatus::RolledBack);
+    match rollback_failure.or(crashed) {
+        _ if is_rolled_back && !tasks.iter().any(is_active) => {
+            "The update was rolled back: the job has no instances, as before.".to_owned()
+        }
+        _ if is_rolled_back => "The update was rolled back.".to_owned(),
+        Some(cause) => format!("The rollback failed too: {cause}"),
+        None => {
+            "The update was not rolled back: instances may have either configuration.".to_owned()
+        }
+    }
+}
+
+/// Returns a task that shows that the service does not stay up. `earlier` are the tasks to ignore.
+fn crashed<'t>(
+    tasks: &'t [ScheduledTask],
+    earlier: &BTreeSet<String>,
+) -> Option<&'t ScheduledTask> {
+    let mut losses: BTreeMap<Option<u32>, usize> = BTreeMap::new();
+    let mut exited = tasks
+        .iter()
+        .filter(|it| has_exited(it) && !earlier.contains(id_of(it)));
+    exited.find(|task| {
+        let count = losses.entry(instance_of(task)).or_default();
+        *count += 1;
+        task.status != Some(ScheduleStatus::Lost) || *count >= LOSSES_MAX
+    })
+}
+
+/// Restarts throttled instances: their cause may have been fixed, and a penalty lasts up to minutes.
+fn skip_penalties(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    tasks: &[ScheduledTask],
+) -> Result<(), CommandError> {
+    let throttled = tasks
+        .iter()
+        .filter(|it| it.status == Some(ScheduleStatus::Throttled));
+    let instances: BTreeSet<u32> = throttled.filter_map(instance_of).collect();
+    if instances.is_empty() {
+        return Ok(());
+    }
+    let request = Request::RestartShards(Box::new(RestartShards {
+        job: Some(convert::job_key(&key.job)),
+        shard_ids: wire_instances(&instances),
+    }));
+    // If the scheduler rejects it, the wait only takes longer.
+    session
+        .call(&key.cluster, &request, Retry::ById)
+        .map(|_| ())
+}

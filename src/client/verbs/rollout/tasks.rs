@@ -1,0 +1,84 @@
+//! Facts about the tasks in a scheduler's response.
+
+use crate::session::instance_of;
+use aurora_model::Cause;
+use aurora_thrift::api::{ACTIVE_STATES, ScheduleStatus, ScheduledTask, TaskConfig, TaskEvent};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// States of a task that was asked to stop.
+const STOPPING: [ScheduleStatus; 4] = [
+    ScheduleStatus::Draining,
+    ScheduleStatus::Killing,
+    ScheduleStatus::Preempting,
+    ScheduleStatus::Restarting,
+];
+
+pub(super) fn id_of(task: &ScheduledTask) -> &str {
+    let assigned = task.assigned_task.as_ref();
+    assigned.and_then(|it| it.task_id.as_deref()).unwrap_or("")
+}
+
+pub(super) fn host_of(task: &ScheduledTask) -> Option<&str> {
+    let host = task.assigned_task.as_ref()?.slave_host.as_deref();
+    host.filter(|host| !host.is_empty())
+}
+
+pub(crate) fn config_of(task: &ScheduledTask) -> Option<&TaskConfig> {
+    task.assigned_task.as_ref()?.task.as_ref()
+}
+
+pub(crate) fn is_active(task: &ScheduledTask) -> bool {
+    task.status.is_some_and(|it| ACTIVE_STATES.contains(&it))
+}
+
+/// Time of the last event, in milliseconds by the scheduler's clock.
+pub(super) fn changed_at(task: &ScheduledTask) -> i64 {
+    task.task_events.last().map_or(0, |event| event.timestamp)
+}
+
+pub(super) fn message_of(task: &ScheduledTask) -> Option<&str> {
+    let message = task.task_events.last()?.message.as_deref();
+    message.filter(|message| !message.is_empty())
+}
+
+/// Whether the task was moved because its host does not have the role's user.
+pub(super) fn was_skipped(task: &ScheduledTask) -> bool {
+    let cause = task.task_events.last().and_then(|it| it.cause.as_deref());
+    cause == Some(Cause::MissingUser.name())
+}
+
+/// Whether the task ended although nobody asked it to.
+pub(super) fn has_exited(task: &ScheduledTask) -> bool {
+    let is_request = |event: &TaskEvent| event.status.is_some_and(|it| STOPPING.contains(&it));
+    !is_active(task) && !was_skipped(task) && !task.task_events.iter().any(is_request)
+}
+
+/// Returns the newest task of each instance.
+pub(super) fn newest<'t>(
+    tasks: impl IntoIterator<Item = &'t ScheduledTask> + Clone,
+) -> BTreeMap<u32, &'t ScheduledTask> {
+    // Timestamps alone are not enough: a task and its replacement can end in the same millisecond.
+    let ancestors = tasks.clone().into_iter();
+    let replaced: BTreeSet<&str> = ancestors
+        .filter_map(|it| it.ancestor_id.as_deref())
+        .collect();
+    let mut tasks: Vec<_> = tasks.into_iter().collect();
+    tasks.sort_by_key(|it| (is_active(it), !replaced.contains(id_of(it)), changed_at(it)));
+    let with_instance = |task| Some((instance_of(task)?, task));
+    tasks.into_iter().filter_map(with_instance).collect()
+}
+
+/// Returns the ids of the tasks that have ended.
+pub(super) fn ended_ids(tasks: &[ScheduledTask]) -> BTreeSet<String> {
+    let ended = tasks.iter().filter(|task| !is_active(task));
+    ended.map(|task| id_of(task).to_owned()).collect()
+}
+
+/// Names a task for the user: `instance 0 on host1`.
+pub(super) fn label(task: &ScheduledTask) -> String {
+    let instance = instance_of(task).unwrap_or_default();
+    match host_of(task) {
+        Some(host) => format!("instance {instance} on {host}"),
+        None => format!("instance {instance}"),
+    }
+}
