@@ -169,7 +169,6 @@ fn view(config: &Arc<TaskConfig>) -> View {
         gpus: 0,
     };
     View {
-        unknown_tasks: Default::default(),
         lifecycle: Lifecycle::Active,
         replica: "VOTING",
         obstacle: None,
@@ -206,6 +205,7 @@ fn view(config: &Arc<TaskConfig>) -> View {
         }]
         .into(),
         counters: BTreeMap::from([("scheduler_resource_offers".to_owned(), 12)]),
+        ..View::default()
     }
 }
 
