@@ -39,6 +39,9 @@ pub(super) fn job(
         ));
     }
     let is_cron = job.cron_schedule.as_ref().is_some_and(|it| !it.is_empty());
+    if !is_cron && job.cron_timezone.is_some() {
+        return refuse("cron_timezone requires a cron_schedule.");
+    }
     if is_cron && task.is_service {
         return refuse(format!(
             "A service task may not be run on a cron schedule: {key}"

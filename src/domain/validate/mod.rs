@@ -6,6 +6,7 @@
 mod bounds;
 mod environment;
 mod runnable;
+mod runtime;
 mod sla;
 mod task;
 
@@ -42,6 +43,8 @@ pub struct Rules {
     pub tiers: Tiers,
     /// The executors that a job may name.
     pub executors: BTreeSet<String>,
+    /// Whether tasks run on Mesos instead of our own agents.
+    pub is_mesos: bool,
     /// The containers that a job may ask for (`-allowed_container_types`).
     pub container_types: BTreeSet<ContainerType>,
     /// `-allow_docker_parameters`
@@ -75,6 +78,7 @@ impl Default for Rules {
             environments: EnvironmentRule::default(),
             tiers: Tiers::default(),
             executors: BTreeSet::from(["AuroraExecutor".to_owned()]),
+            is_mesos: false,
             container_types: BTreeSet::from([ContainerType::Mesos]),
             allow_docker_parameters: false,
             default_docker_parameters: Vec::new(),

@@ -87,6 +87,7 @@ impl Rules {
         }
         self.check_volumes(config)?;
         self.check_sla(config, instances)?;
+        self.populate_runtime(config)?;
         populate_links(config);
         Ok(())
     }

@@ -1,0 +1,434 @@
+//! Validates a task's [`RuntimeConfig`] and the stop signals of its processes.
+
+use super::{Invalid, Rules, refuse};
+use aurora_model::job_data::JobData;
+use aurora_model::{Bundle, Container, RuntimeConfig, TaskConfig, is_identifier};
+use std::collections::BTreeSet;
+
+/// The only executor that implements a [`RuntimeConfig`].
+const EXECUTOR: &str = "AuroraExecutor";
+
+const VARIABLES_MAX: usize = 1_000;
+const VARIABLE_NAME_MAX: usize = 255;
+/// Half of the Linux limit for one variable, which leaves room for references to expand.
+const VALUE_BYTES_MAX: usize = 64 << 10;
+const ENV_BYTES_MAX: usize = 256 << 10;
+/// Applies to each of `files`, `data` and `expose`.
+const ITEMS_MAX: usize = 64;
+const DATA_NAME_MAX: usize = 64;
+const PATH_BYTES_MAX: usize = 1_024;
+const DRAIN_SECS_MAX: u32 = 3_600;
+
+impl Rules {
+    /// Derives `has_stop_signal` and validates the rest.
+    pub(super) fn populate_runtime(&self, config: &mut TaskConfig) -> Result<(), Invalid> {
+        let executor = config.executor.as_ref();
+        let executor = executor.filter(|it| it.name.as_deref() == Some(EXECUTOR));
+        let Some(executor) = executor else {
+            if config.runtime.is_empty() {
+                return Ok(());
+            }
+            return refuse(format!(
+                "env, files, data, expose, timeout_secs and stop_signal require {EXECUTOR}; other executors ignore them."
+            ));
+        };
+        config.runtime.has_stop_signal =
+            check_stop_signals(executor.data.as_deref().unwrap_or_default())?;
+        if config.is_service && config.runtime.timeout_secs > 0 {
+            return refuse(
+                "timeout_secs applies to batch and cron jobs; remove it from this service.",
+            );
+        }
+        if self.is_mesos {
+            check_for_mesos(&config.runtime)?;
+        }
+        check_env(&config.runtime)?;
+        check_files(&config.runtime.files)?;
+        check_data(config)?;
+        check_expose(config)
+    }
+}
+
+/// Returns whether any process has a stop signal.
+fn check_stop_signals(data: &str) -> Result<bool, Invalid> {
+    if !data.contains("\"stop_signal\"") {
+        return Ok(false);
+    }
+    let processes = JobData::parse(data).into_processes();
+    let signals: Vec<_> = processes.filter_map(|it| it.stop_signal).collect();
+    let known = RuntimeConfig::STOP_SIGNALS;
+    match signals.iter().find(|it| !known.contains(&it.as_str())) {
+        None => Ok(!signals.is_empty()),
+        Some(signal) => refuse(format!(
+            "stop_signal {} must be one of {}.",
+            quoted(signal),
+            known.join(", ")
+        )),
+    }
+}
+
+fn check_for_mesos(runtime: &RuntimeConfig) -> Result<(), Invalid> {
+    let (what, reason) = if !runtime.secrets.is_empty() {
+        (
+            "Secret",
+            "its master and agents would store and show the value",
+        )
+    } else if !runtime.files.is_empty() {
+        (
+            "Files",
+            "its agents cannot download files from the scheduler",
+        )
+    } else if !runtime.data.is_empty() {
+        ("Data", "its agents do not keep data directories")
+    } else if !runtime.expose.is_empty() {
+        ("Expose", "its agents do not run the forwarder")
+    } else {
+        return Ok(());
+    };
+    refuse(format!(
+        "{what} is not supported on Mesos: {reason}. Remove it, or use a cluster with Aurora's own agents."
+    ))
+}
+
+fn check_env(runtime: &RuntimeConfig) -> Result<(), Invalid> {
+    let names = || runtime.env.keys().chain(runtime.secrets.keys());
+    check_count("variables in env", names().count(), VARIABLES_MAX)?;
+    check_unique("env variable", names())?;
+    if let Some(name) = names().find(|name| !is_variable_name(name)) {
+        return refuse(format!(
+            "env variable {} must have 1 to {VARIABLE_NAME_MAX} ASCII letters, digits or '_', and not start with a digit.",
+            quoted(name)
+        ));
+    }
+    for (name, value) in &runtime.env {
+        if value.contains('\0') {
+            return refuse(format!(
+                "The value of env variable {name} must not contain NUL."
+            ));
+        }
+        check_count(
+            &format!("bytes in env variable {name}"),
+            value.len(),
+            VALUE_BYTES_MAX,
+        )?;
+    }
+    let size = runtime
+        .env
+        .iter()
+        .map(|(name, value)| name.len() + value.len());
+    check_count("bytes in env", size.sum(), ENV_BYTES_MAX)?;
+    match runtime.secrets.values().find(|it| !is_identifier(&it.name)) {
+        None => Ok(()),
+        Some(secret) => refuse(format!(
+            "Secret name {} must have 1 to 255 ASCII letters, digits, '_', '-' or '.'.",
+            quoted(&secret.name)
+        )),
+    }
+}
+
+fn is_variable_name(name: &str) -> bool {
+    name.len() <= VARIABLE_NAME_MAX
+        && name.starts_with(|c: char| !c.is_ascii_digit())
+        && name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_')
+}
+
+fn check_files(files: &[Bundle]) -> Result<(), Invalid> {
+    check_count("Files", files.len(), ITEMS_MAX)?;
+    for Bundle { path, digest, .. } in files {
+        if path != "." && !is_relative_path(path) {
+            return refuse(format!(
+                "Files path {} must be relative to the sandbox, with at most {PATH_BYTES_MAX} bytes and no '..' or control characters.",
+                quoted(path)
+            ));
+        }
+        if !Bundle::is_digest(digest) {
+            return refuse(format!(
+                "The digest of Files {} must be 64 lowercase hexadecimal digits.",
+                quoted(path)
+            ));
+        }
+    }
+    check_unique("Files path", files.iter().map(|it| &it.path))
+}
+
+fn is_relative_path(path: &str) -> bool {
+    path.len() <= PATH_BYTES_MAX
+        && !path.contains(char::is_control)
+        && path.split('/').all(|part| !matches!(part, "" | "." | ".."))
+}
+
+fn check_data(config: &TaskConfig) -> Result<(), Invalid> {
+    let data = &config.runtime.data;
+    check_count("Data directories", data.len(), ITEMS_MAX)?;
+    for directory in data {
+        let name = &directory.name;
+        if !is_identifier(name) || name.len() > DATA_NAME_MAX || name.starts_with(['.', '-']) {
+            return refuse(format!(
+                "Data name {} must have 1 to {DATA_NAME_MAX} ASCII letters, digits, '_', '-' or '.', and not start with '-' or '.'.",
+                quoted(name)
+            ));
+        }
+        let Some(path) = &directory.path else {
+            continue;
+        };
+        if matches!(config.container, Container::Mesos { image: None, .. }) {
+            return refuse(format!(
+                "Data '{name}' has a path, which requires a container image. Without one, use {{{{data[{name}]}}}}."
+            ));
+        }
+        // Docker separates the parts of a mount with colons.
+        if !path.strip_prefix('/').is_some_and(is_relative_path) || path.contains(':') {
+            return refuse(format!(
+                "Data path {} must be an absolute path below '/', with at most {PATH_BYTES_MAX} bytes and no '..', ':' or control characters.",
+                quoted(path)
+            ));
+        }
+    }
+    check_unique("Data name", data.iter().map(|it| &it.name))?;
+    check_unique("Data path", data.iter().filter_map(|it| it.path.as_ref()))
+}
+
+fn check_expose(config: &TaskConfig) -> Result<(), Invalid> {
+    let expose = &config.runtime.expose;
+    check_count("exposed ports", expose.len(), ITEMS_MAX)?;
+    for exposed in expose {
+        let name = quoted(&exposed.name);
+        if !config.port_names.contains(&exposed.name) {
+            return refuse(format!("Expose {name} must name one of the task's ports."));
+        }
+        if exposed.port == 0 {
+            return refuse(format!("The port of Expose {name} must be 1 to 65535."));
+        }
+        if exposed.drain_secs > DRAIN_SECS_MAX {
+            return refuse(format!(
+                "drain_secs of Expose {name} must be at most {DRAIN_SECS_MAX}."
+            ));
+        }
+        if exposed
+            .check
+            .as_deref()
+            .is_some_and(|it| !is_request_path(it))
+        {
+            return refuse(format!(
+                "The check of Expose {name} must be a URL path that starts with '/', with at most {PATH_BYTES_MAX} ASCII characters and no spaces or control characters."
+            ));
+        }
+    }
+    check_unique("Expose name", expose.iter().map(|it| &it.name))?;
+    check_unique("Expose port", expose.iter().map(|it| it.port))
+}
+
+fn is_request_path(path: &str) -> bool {
+    path.starts_with('/')
+        && path.len() <= PATH_BYTES_MAX
+        && path.bytes().all(|b| b.is_ascii_graphic())
+}
+
+fn check_count(what: &str, count: usize, limit: usize) -> Result<(), Invalid> {
+    if count > limit {
+        return refuse(format!("There are {count} {what}; the limit is {limit}."));
+    }
+    Ok(())
+}
+
+fn check_unique(what: &str, items: impl Iterator<Item = impl ToString>) -> Result<(), Invalid> {
+    let mut seen = BTreeSet::new();
+    match items
+        .map(|it| it.to_string())
+        .find(|it| !seen.insert(it.clone()))
+    {
+        None => Ok(()),
+        Some(item) => refuse(format!("{what} {} occurs more than once.", quoted(&item))),
+    }
+}
+
+/// Shortens and escapes user text for a message.
+fn quoted(text: &str) -> String {
+    let shown: String = text.chars().take(80).collect();
+    format!("'{}'", shown.escape_debug())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use aurora_model::{DataDirectory, ExecutorConfig, ExposedPort, JobKey, SecretRef};
+
+    type Change = fn(&mut RuntimeConfig);
+
+    fn executor(name: &str, signal: &str) -> Option<ExecutorConfig> {
+        let process = format!(r#"{{"name": "a", "cmdline": "b", "stop_signal": {signal}}}"#);
+        Some(ExecutorConfig {
+            name: Some(name.to_owned()),
+            data: Some(format!(r#"{{"task": {{"processes": [{process}]}}}}"#)),
+        })
+    }
+
+    /// A valid task that uses every field.
+    fn task() -> TaskConfig {
+        let secret = SecretRef {
+            name: "db".into(),
+            version: 0,
+        };
+        let runtime = RuntimeConfig {
+            env: [("_A1".into(), "line\n\u{e9}".into())].into(),
+            secrets: [("PASSWORD".into(), secret)].into(),
+            files: vec![Bundle {
+                path: "conf/a b".into(),
+                digest: "a".repeat(64),
+                size: 1,
+            }],
+            data: vec![DataDirectory {
+                name: "pg".into(),
+                path: Some("/var/pg".into()),
+            }],
+            expose: vec![ExposedPort {
+                name: "http".into(),
+                port: 80,
+                is_public: true,
+                check: Some("/up?deep=1".into()),
+                uses_proxy_protocol: false,
+                drain_secs: DRAIN_SECS_MAX,
+            }],
+            timeout_secs: 1,
+            has_stop_signal: false,
+        };
+        TaskConfig {
+            runtime,
+            is_service: false,
+            port_names: ["http".into(), "admin".into()].into(),
+            container: Container::Docker {
+                image: "a".into(),
+                parameters: Vec::new(),
+            },
+            executor: executor(EXECUTOR, "\"INT\""),
+            ..aurora_testkit::tasks::minimal_config(JobKey::new("www", "prod", "web").unwrap())
+        }
+    }
+
+    fn validate(
+        is_mesos: bool,
+        change: impl FnOnce(&mut TaskConfig),
+    ) -> Result<RuntimeConfig, String> {
+        let mut task = task();
+        change(&mut task);
+        let rules = Rules {
+            is_mesos,
+            ..Rules::default()
+        };
+        rules.populate_runtime(&mut task).map_err(|error| error.0)?;
+        Ok(task.runtime)
+    }
+
+    #[track_caller]
+    fn assert_rejected(expected: &str, change: impl FnOnce(&mut TaskConfig)) {
+        let message = validate(false, change).expect_err(expected);
+        assert!(message.contains(expected), "{expected}: {message}");
+        assert!(!message.contains(char::is_control), "{message}");
+    }
+
+    #[test]
+    fn has_stop_signal_follows_the_executor_data() {
+        assert!(validate(false, |_| {}).unwrap().has_stop_signal);
+        let without = validate(false, |it| {
+            it.runtime.has_stop_signal = true;
+            it.executor = executor(EXECUTOR, "null");
+        });
+        assert!(!without.unwrap().has_stop_signal);
+        assert_rejected("'STOP' must be one of", |it| {
+            it.executor = executor(EXECUTOR, "\"STOP\"")
+        });
+    }
+
+    #[test]
+    fn invalid_names_and_paths_are_rejected() {
+        for name in ["", "1A", "A=B", "A\n", "\u{e9}", &"A".repeat(256)] {
+            assert_rejected("env variable '", |it| {
+                it.runtime.env = [(name.into(), String::new())].into()
+            });
+        }
+        for path in ["", "/a", "..", "a/../b", "a//b", "a\0", &"a".repeat(1025)] {
+            assert_rejected("Files path", |it| it.runtime.files[0].path = path.into());
+        }
+        for name in ["", "..", "a/b", "-a", &"a".repeat(65)] {
+            assert_rejected("Data name", |it| it.runtime.data[0].name = name.into());
+        }
+        for path in ["/", "a", "/a/..", "/a:ro"] {
+            assert_rejected("Data path", |it| {
+                it.runtime.data[0].path = Some(path.into())
+            });
+        }
+        for path in ["", "up", "/a b", "/a\r\nHost: b"] {
+            assert_rejected("URL path", |it| {
+                it.runtime.expose[0].check = Some(path.into())
+            });
+        }
+    }
+
+    #[test]
+    fn limits_and_duplicates_are_rejected() {
+        fn variables(count: usize, size: usize) -> std::collections::BTreeMap<String, String> {
+            (0..count)
+                .map(|it| (format!("V{it}"), "x".repeat(size)))
+                .collect()
+        }
+        let cases: &[(&str, Change)] = &[
+            ("1001 variables", |it| it.env = variables(1000, 0)),
+            ("65537 bytes in env variable V0", |it| {
+                it.env = variables(1, 65_537)
+            }),
+            ("bytes in env;", |it| it.env = variables(4, 65_536)),
+            ("NUL", |it| it.env = [("A".into(), "\0".into())].into()),
+            ("'PASSWORD' occurs", |it| {
+                it.env = [("PASSWORD".into(), String::new())].into()
+            }),
+            ("Secret name", |it| {
+                it.secrets.get_mut("PASSWORD").unwrap().name = "a/b".into()
+            }),
+            ("digest", |it| it.files[0].digest = "../a".into()),
+            ("65 Files", |it| it.files = vec![it.files[0].clone(); 65]),
+            ("'conf/a b' occurs", |it| it.files.push(it.files[0].clone())),
+            ("'pg' occurs", |it| it.data.push(it.data[0].clone())),
+            ("'http' occurs", |it| it.expose.push(it.expose[0].clone())),
+            ("'80' occurs", |it| {
+                it.expose.push(it.expose[0].clone());
+                it.expose[1].name = "admin".into();
+            }),
+            ("task's ports", |it| it.expose[0].name = "other".into()),
+            ("1 to 65535", |it| it.expose[0].port = 0),
+            ("drain_secs", |it| it.expose[0].drain_secs += 1),
+        ];
+        for (expected, change) in cases {
+            assert_rejected(expected, |it| change(&mut it.runtime));
+        }
+    }
+
+    #[test]
+    fn fields_must_fit_the_task() {
+        assert_rejected("timeout_secs applies", |it| it.is_service = true);
+        assert_rejected("use {{data[pg]}}", |it| it.container = Container::default());
+        assert_rejected("require AuroraExecutor", |it| {
+            it.executor = executor("other", "null")
+        });
+        assert_rejected("require AuroraExecutor", |it| it.executor = None);
+    }
+
+    #[test]
+    fn mesos_accepts_only_env_timeout_and_stop_signal() {
+        let removals: [(&str, Change); 4] = [
+            ("Secret", |it| it.secrets.clear()),
+            ("Files", |it| it.files.clear()),
+            ("Data", |it| it.data.clear()),
+            ("Expose", |it| it.expose.clear()),
+        ];
+        let mut runtime = task().runtime;
+        for (name, remove) in removals {
+            let message = validate(true, |it| it.runtime = runtime.clone()).unwrap_err();
+            assert!(
+                message.starts_with(&format!("{name} is not supported on Mesos: ")),
+                "{message}"
+            );
+            remove(&mut runtime);
+        }
+        validate(true, |it| it.runtime = runtime).unwrap();
+    }
+}
