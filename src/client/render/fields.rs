@@ -40,7 +40,7 @@ pub(crate) struct Difference {
 
 /// Returns the differences between what runs and what is wanted, sorted by field.
 pub(crate) fn differences(old: &TaskConfig, new: &TaskConfig) -> Vec<Difference> {
-    let (mut old_api, mut new_api) = (to_json(old), to_json(new));
+    let (mut old_api, mut new_api) = (api_fields(old), api_fields(new));
     let (old_job, new_job) = (job_data(&old_api), job_data(&new_api));
     if let (Some(old_job), Some(new_job)) = (old_job, new_job) {
         let found = compare(&old_job, &new_job);
@@ -54,6 +54,26 @@ pub(crate) fn differences(old: &TaskConfig, new: &TaskConfig) -> Vec<Difference>
         }
     }
     compare(&old_api, &new_api)
+}
+
+/// Returns a configuration as JSON, with one line of text for each setting of its runtime configuration.
+fn api_fields(config: &TaskConfig) -> Value {
+    let mut json = to_json(config);
+    if let Value::Object(fields) = &mut json {
+        fields.remove("runtime");
+        fields.extend(
+            runtime_fields(config)
+                .into_iter()
+                .map(|(name, text)| (name, text.into())),
+        );
+    }
+    json
+}
+
+/// Describes the runtime configuration of a task.
+pub(crate) fn runtime_fields(config: &TaskConfig) -> Vec<(String, String)> {
+    let runtime = aurora_thrift::convert::runtime_config(config.runtime.as_ref());
+    runtime.unwrap_or_default().describe()
 }
 
 /// Returns the job as its file describes it, which our executor gets as JSON.
@@ -169,7 +189,7 @@ fn changed_lines(old: &str, new: &str) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use aurora_thrift::api::{ExecutorConfig, Resource};
+    use aurora_thrift::api::{Bundle, ExecutorConfig, Resource, RuntimeConfig, SecretVariable};
 
     fn config(data: &Value, ram: i64) -> TaskConfig {
         TaskConfig {
@@ -203,6 +223,31 @@ mod tests {
         ];
         assert_eq!(text(&found), expected);
         assert_eq!(differences(&old, &old), []);
+    }
+
+    #[test]
+    fn runtime_settings_are_one_line_each() {
+        let with = |version, digit: &str| TaskConfig {
+            runtime: Some(RuntimeConfig {
+                secrets: vec![SecretVariable {
+                    variable: Some("KEY".into()),
+                    name: Some("db".into()),
+                    version,
+                }],
+                files: vec![Bundle {
+                    path: Some("app".into()),
+                    digest: Some(digit.repeat(64)),
+                    size: 2048,
+                }],
+                ..RuntimeConfig::default()
+            }),
+            ..config(&job(1, "a"), 1)
+        };
+        let expected = [
+            "env[KEY]: secret db, version 1 -> secret db, version 2",
+            "files[app]: aaaaaaaaaaaa (2.0 KB) -> bbbbbbbbbbbb (2.0 KB)",
+        ];
+        assert_eq!(text(&differences(&with(1, "a"), &with(2, "b"))), expected);
     }
 
     #[test]

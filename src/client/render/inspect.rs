@@ -2,10 +2,16 @@
 
 use serde_json::Value;
 
-/// Formats a job, given as JSON.
-pub(crate) fn text(job: &Value) -> String {
+/// Formats a job, given as JSON and as the description of its runtime configuration.
+pub(crate) fn text(job: &Value, runtime: &[(String, String)]) -> String {
     let mut out = Vec::new();
     job_level(&mut out, job);
+    out.extend(
+        runtime
+            .iter()
+            .map(|(name, text)| format!("  {name}: {}", text.replace('\n', "\n    "))),
+    );
+    out.push(String::new());
     task_level(&mut out, &job["task"]);
     for process in list(&job["task"]["processes"]) {
         self::process(&mut out, process);
@@ -30,6 +36,9 @@ fn job_level(out: &mut Vec<String>, job: &Value) {
             "    policy:   {}",
             quoted(&job["cron_collision_policy"])
         ));
+        if is_set(&job["cron_timezone"]) {
+            line(format!("    timezone: {}", quoted(&job["cron_timezone"])));
+        }
     }
     if let Some(constraints) = job["constraints"].as_object().filter(|c| !c.is_empty()) {
         line("  constraints:".to_owned());
@@ -45,7 +54,6 @@ fn job_level(out: &mut Vec<String>, job: &Value) {
     }
     line(format!("  service:    {}", truth(&job["service"])));
     line(format!("  production: {}", truth(&job["production"])));
-    line(String::new());
 }
 
 fn task_level(out: &mut Vec<String>, task: &Value) {
@@ -70,6 +78,12 @@ fn process(out: &mut Vec<String>, process: &Value) {
         if process[property] == Value::Bool(true) {
             line(format!("  {property}"));
         }
+    }
+    if is_set(&process["stop_signal"]) {
+        line(format!(
+            "  stop_signal: {}",
+            quoted(&process["stop_signal"])
+        ));
     }
     line("  cmdline:".to_owned());
     for cmdline in plain(&process["cmdline"]).split('\n') {
@@ -161,6 +175,6 @@ Process 'b':
   cmdline:
     three
 ";
-        assert_eq!(text(&job), expected);
+        assert_eq!(text(&job, &[]), expected);
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::args::Inspect;
 use crate::exit::{Exit, Outcome};
+use crate::render::fields::runtime_fields;
 use crate::render::inspect as render;
 use crate::session::{JobSource, Session};
 
@@ -17,7 +18,8 @@ pub(crate) fn inspect(session: &mut Session<'_, '_>, args: &Inspect) -> Outcome 
         session.world.answer(&job.job.to_string());
         return Ok(Exit::Ok);
     } else {
-        render::text(&job.job)
+        let runtime = job.config.task_config.as_ref().map(runtime_fields);
+        render::text(&job.job, &runtime.unwrap_or_default())
     };
     session.world.print(&text);
     Ok(Exit::Ok)

@@ -88,6 +88,7 @@ fn fields(config: &TaskConfig) -> BTreeMap<String, String> {
     for uri in &config.fetcher_uris {
         put(&format!("File {}", hide(&uri.value)), "fetched".to_owned());
     }
+    fields.extend(config.runtime.describe());
     let executor = config.executor.as_ref();
     let data = executor.and_then(|executor| executor.data.as_deref());
     if let Some(data) = data {
@@ -175,6 +176,7 @@ pub(super) fn facts(config: &TaskConfig) -> Markup {
                 @if need.gpus > 0 { ", " (need.gpus) " GPUs" }
             }
             @if let Some(owner) = &config.owner { dt { "Owner" } dd { (text::cut(owner, CHARS)) } }
+            @for (name, value) in config.runtime.describe() { dt { (name) } dd { (text::cut(&value, CHARS)) } }
             @for process in JobData::parse(data.unwrap_or_default()).into_processes() {
                 dt { "Process " (process.name) }
                 dd { pre.mono { (text::cut(&process.cmdline, CHARS)) } }
@@ -245,6 +247,24 @@ pub(super) fn changes(before: &TaskConfig, after: &TaskConfig) -> Markup {
 mod tests {
     use super::super::super::fixture::{cluster, web};
     use super::*;
+
+    #[test]
+    fn runtime_settings_are_shown_as_text() {
+        let tables = cluster().tables;
+        let before = &tables.active_instance(&web(), 0).unwrap().config;
+        let mut after = (**before).clone();
+        let secret = aurora_model::SecretRef {
+            name: "db".into(),
+            version: 3,
+        };
+        after.runtime.secrets.insert("KEY".into(), secret);
+        after.runtime.env.insert("TAG".into(), "<b>".into());
+        for page in [facts(&after), changes(before, &after)].map(Markup::into_string) {
+            for text in ["env[KEY]", "secret db, version 3", "&lt;b&gt;"] {
+                assert!(page.contains(text), "{text}: {page}");
+            }
+        }
+    }
 
     #[test]
     fn only_what_differs_is_told() {
