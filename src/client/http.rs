@@ -3,14 +3,14 @@
 use super::auth::Authentication;
 use super::context::Settings;
 use super::local;
-use super::scheduler::{Reply, Transport, TransportError};
+use super::scheduler::{BundleStatus, Reply, Transport, TransportError, Upload};
 use aurora_base::address::UrlParts;
 use aurora_base::secret::hide;
 use aurora_net::web::{self, Web};
 use aurora_thrift::api::{Response, ResponseCode};
 use aurora_thrift::message::{self, Protocol};
 use aurora_thrift::service::Request;
-use std::io::{self, Read};
+use std::io::{self, Read, Seek};
 use std::path::Path;
 use std::time::Duration;
 use ureq::config::ConfigBuilder;
@@ -21,13 +21,15 @@ use ureq::typestate::AgentScope;
 const BINARY: &str = "application/vnd.apache.thrift.binary";
 /// The media type of what scripts read.
 const JSON: &str = "application/json";
-/// The media type of calls into tasks.
+/// The media type of calls into tasks, and of bundles.
 const OCTETS: &str = "application/octet-stream";
 /// The header that identifies a change. The scheduler carries out a change once, however often its
 /// id arrives.
 pub(crate) const REQUEST_ID: &str = "X-Aurora-Request-Id";
 /// The response header that is `false` until the scheduler's log is initialized.
 const LOG_INITIALIZED: &str = "X-Aurora-Log-Initialized";
+/// The response header with the size limit of a bundle, in bytes.
+const BUNDLE_LIMIT: &str = "X-Aurora-Bundle-Limit";
 /// Largest accepted reply: enough for a million tasks.
 const MAX_REPLY: u64 = 1 << 31;
 /// Most of an error's text that is shown.
@@ -35,6 +37,7 @@ const MAX_REASON: u64 = 500;
 const MAX_REDIRECTS: usize = 5;
 const CONNECT: Duration = Duration::from_secs(10);
 const REPLY: Duration = Duration::from_secs(120);
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// A connection to the schedulers of one cluster. It follows redirects to the leader.
 pub struct HttpTransport {
@@ -143,15 +146,34 @@ impl HttpTransport {
         if let Some(login) = login.header() {
             request = request.header(header::AUTHORIZATION, login);
         }
-        let Some(body) = message.body else {
-            return agent.run(request.body(())?);
-        };
-        let request = request.method(http::Method::POST);
-        agent.run(
-            request
-                .header(header::CONTENT_TYPE, message.media)
-                .body(body)?,
-        )
+        match message.method {
+            Method::Get => agent.run(request.body(())?),
+            Method::Head => agent.run(request.method(http::Method::HEAD).body(())?),
+            Method::Post(body) => {
+                let request = request.method(http::Method::POST);
+                agent.run(
+                    request
+                        .header(header::CONTENT_TYPE, message.media)
+                        .body(body)?,
+                )
+            }
+            Method::Put(upload) => {
+                let mut file = upload.file;
+                file.rewind()?;
+                upload.progress.reset();
+                let mut body = upload.progress.wrap_read(file);
+                let request = request
+                    .method(http::Method::PUT)
+                    .header(header::CONTENT_TYPE, message.media)
+                    .header(header::CONTENT_LENGTH, upload.size)
+                    // Otherwise a redirect or an error would arrive as a connection reset.
+                    .header(header::EXPECT, "100-continue")
+                    .body(ureq::SendBody::from_reader(&mut body))?;
+                let request = agent.configure_request(request);
+                let request = request.timeout_await_100(Some(CONNECT));
+                agent.run(request.timeout_send_body(Some(UPLOAD_TIMEOUT)).build())
+            }
+        }
     }
 
     /// Passes a success on. The texts of errors are for people.
@@ -182,7 +204,7 @@ impl HttpTransport {
             // Nothing was done: there is no leader, or it is overloaded.
             503 => TransportError::Unavailable(said),
             404 => TransportError::NotFound(said),
-            400..=499 | 501 => TransportError::Refused(said),
+            400..=499 | 501 | 507 => TransportError::Refused(said),
             _ => TransportError::Broken(said),
         })
     }
@@ -217,7 +239,7 @@ impl Transport for HttpTransport {
             path: "api",
             media: BINARY,
             id,
-            body: Some(&body),
+            method: Method::Post(&body),
             is_repeatable: false,
         })?;
         Ok(Reply {
@@ -232,7 +254,7 @@ impl Transport for HttpTransport {
             path: "tasks",
             media: OCTETS,
             id: None,
-            body: Some(call),
+            method: Method::Post(call),
             is_repeatable: true,
         };
         if self.lasting.is_none() {
@@ -257,10 +279,24 @@ impl Transport for HttpTransport {
             path,
             media: JSON,
             id: None,
-            body: None,
+            method: Method::Get,
             is_repeatable: true,
         };
         Ok(self.send(&message)?.body)
+    }
+
+    fn bundle_status(&mut self, path: &str) -> Result<BundleStatus, TransportError> {
+        let response = self.send(&HttpRequest::for_bundle(path, Method::Head))?;
+        let limit = response.headers.get(BUNDLE_LIMIT);
+        Ok(BundleStatus {
+            is_stored: response.status.is_success(),
+            limit: limit.and_then(|it| it.to_str().ok()?.parse().ok()),
+        })
+    }
+
+    fn put_bundle(&mut self, path: &str, upload: &Upload<'_>) -> Result<(), TransportError> {
+        self.send(&HttpRequest::for_bundle(path, Method::Put(upload)))
+            .map(drop)
     }
 }
 
@@ -270,10 +306,31 @@ struct HttpRequest<'a> {
     path: &'a str,
     media: &'static str,
     id: Option<&'a str>,
-    /// What is posted; without it, a page is read.
-    body: Option<&'a [u8]>,
+    method: Method<'a>,
     /// Whether it does no harm to send it twice.
     is_repeatable: bool,
+}
+
+impl<'a> HttpRequest<'a> {
+    fn for_bundle(path: &'a str, method: Method<'a>) -> Self {
+        Self {
+            path,
+            media: OCTETS,
+            id: None,
+            method,
+            is_repeatable: true,
+        }
+    }
+}
+
+/// An HTTP method with its body.
+#[derive(Clone, Copy)]
+enum Method<'a> {
+    Get,
+    /// Status 404 is a result, not an error.
+    Head,
+    Post(&'a [u8]),
+    Put(&'a Upload<'a>),
 }
 
 /// The way to the scheduler, and why it cannot be used if that is so.
@@ -297,6 +354,7 @@ fn config() -> ConfigBuilder<AgentScope> {
 
 /// What a scheduler answers.
 struct HttpResponse {
+    status: StatusCode,
     body: Vec<u8>,
     headers: http::HeaderMap,
 }
@@ -361,7 +419,12 @@ impl HttpTransport {
                 url = redirect(&url, response.headers().get(header::LOCATION))?;
                 continue;
             }
-            self.check(&mut response, &login, &host)?;
+            if !matches!(
+                (message.method, status),
+                (Method::Head, StatusCode::NOT_FOUND)
+            ) {
+                self.check(&mut response, &login, &host)?;
+            }
             let headers = std::mem::take(response.headers_mut());
             let body = response
                 .body_mut()
@@ -369,7 +432,11 @@ impl HttpTransport {
                 .limit(MAX_REPLY)
                 .read_to_vec()
                 .map_err(|error| TransportError::Broken(error.to_string()))?;
-            return Ok(HttpResponse { body, headers });
+            return Ok(HttpResponse {
+                status,
+                body,
+                headers,
+            });
         }
         Err(TransportError::Unavailable(format!(
             "more than {MAX_REDIRECTS} redirections; is a leader being elected?"

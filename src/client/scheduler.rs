@@ -11,6 +11,8 @@ use aurora_base::rng::Rng;
 use aurora_base::secret::hide;
 use aurora_thrift::api::{Response, ResponseCode, ResponseResult};
 use aurora_thrift::service::{Request, Scope};
+use indicatif::ProgressBar;
+use std::fs::File;
 use std::time::Duration;
 use thiserror::Error;
 
@@ -78,6 +80,25 @@ pub struct Reply {
     pub is_initialized: Option<bool>,
 }
 
+/// A scheduler's response to a query for a bundle.
+#[derive(Clone, Copy, Debug)]
+pub struct BundleStatus {
+    /// Whether it is stored and durable.
+    pub is_stored: bool,
+    /// The size limit of a bundle, in bytes.
+    pub limit: Option<u64>,
+}
+
+/// A request body that is streamed from a file.
+pub struct Upload<'a> {
+    /// Each attempt reads it from the start.
+    pub file: &'a File,
+    /// Its size in bytes.
+    pub size: u64,
+    /// Counts the bytes sent.
+    pub progress: ProgressBar,
+}
+
 /// Carries one call to a scheduler and its reply back.
 pub trait Transport {
     /// Sends `request` once.
@@ -104,6 +125,24 @@ pub trait Transport {
     /// There is no answer.
     fn read_page(&mut self, _path: &str) -> Result<Vec<u8>, TransportError> {
         Err(TransportError::Refused("it has no pages".to_owned()))
+    }
+
+    /// Queries the bundle at `path` once.
+    ///
+    /// # Errors
+    ///
+    /// There is no response.
+    fn bundle_status(&mut self, _path: &str) -> Result<BundleStatus, TransportError> {
+        Err(TransportError::Refused("it stores no files".to_owned()))
+    }
+
+    /// Uploads a bundle to `path` once.
+    ///
+    /// # Errors
+    ///
+    /// It was not stored.
+    fn put_bundle(&mut self, _path: &str, _upload: &Upload<'_>) -> Result<(), TransportError> {
+        Err(TransportError::Refused("it stores no files".to_owned()))
     }
 }
 
@@ -212,6 +251,52 @@ impl Scheduler {
             match scheduler.transport.read_page(path) {
                 Ok(page) => Ok(Ok(page)),
                 Err(error) => scheduler.judge(path, Retry::Always, error).map(Err),
+            }
+        })
+    }
+
+    /// The size limit of bundles, if the scheduler reports it on the first attempt.
+    pub(crate) fn bundle_limit(&mut self, path: &str) -> Option<u64> {
+        self.transport.bundle_status(path).ok()?.limit
+    }
+
+    /// Queries the bundle at `path`.
+    pub(crate) fn bundle_status(
+        &mut self,
+        world: &mut Context<'_>,
+        path: &str,
+    ) -> Result<BundleStatus, CommandError> {
+        self.retry_upload(world, |transport| transport.bundle_status(path))
+    }
+
+    /// Uploads a bundle to `path`.
+    pub(crate) fn put_bundle(
+        &mut self,
+        world: &mut Context<'_>,
+        path: &str,
+        upload: &Upload<'_>,
+    ) -> Result<(), CommandError> {
+        self.retry_upload(world, |transport| transport.put_bundle(path, upload))
+    }
+
+    /// Bundles are addressed by content, so every step of an upload is safe to retry.
+    fn retry_upload<T>(
+        &mut self,
+        world: &mut Context<'_>,
+        step: impl Fn(&mut dyn Transport) -> Result<T, TransportError>,
+    ) -> Result<T, CommandError> {
+        const METHOD: &str = "the upload of Files";
+        self.insist(world, METHOD, |scheduler| {
+            match step(&mut *scheduler.transport) {
+                Ok(result) => Ok(Ok(result)),
+                Err(TransportError::Refused(reason) | TransportError::NotFound(reason)) => {
+                    let message = format!(
+                        "The scheduler at {} rejected {METHOD}: {reason}",
+                        scheduler.uri
+                    );
+                    Err(CommandError::new(Exit::Api, message))
+                }
+                Err(error) => scheduler.judge(METHOD, Retry::Always, error).map(Err),
             }
         })
     }

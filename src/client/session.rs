@@ -4,6 +4,7 @@ use super::clusters::{Cluster, ClusterError, Clusters};
 use super::context::{Context, Settings};
 use super::convert;
 use super::exit::{CommandError, Exit};
+use super::files::{self, ArchiveCache};
 use super::hooks::Hooks;
 use super::images;
 use super::jobfile::{self, JobFile, LoadError, LoadRequest, LoadResponse, LoadedJob, LoadedKey};
@@ -37,6 +38,8 @@ pub struct Session<'w, 'a> {
     pub world: &'w mut Context<'a>,
     /// The hooks of the job file, and those of plug-ins.
     pub hooks: Hooks,
+    /// The `Files` that this command has packed.
+    pub(crate) archives: ArchiveCache,
     clusters: Clusters,
     connect: Connect<'w>,
     open: BTreeMap<String, Scheduler>,
@@ -79,6 +82,7 @@ impl<'w, 'a> Session<'w, 'a> {
         Ok(Self {
             world,
             hooks: Hooks::default(),
+            archives: ArchiveCache::default(),
             clusters,
             connect,
             open: BTreeMap::new(),
@@ -156,7 +160,8 @@ impl<'w, 'a> Session<'w, 'a> {
         ))
     }
 
-    fn connect(
+    /// Returns the connection to the scheduler of `cluster`.
+    pub(crate) fn connect(
         &mut self,
         cluster: &str,
     ) -> Result<(&mut Scheduler, &mut Context<'a>), CommandError> {
@@ -303,8 +308,19 @@ impl<'w, 'a> Session<'w, 'a> {
         key: &ClusterJob,
         source: &JobSource<'_>,
     ) -> Result<LoadedJob, CommandError> {
+        let mut job = self.read_unpacked_job(key, source)?;
+        files::pack(self, source.file, &mut job)?;
+        Ok(job)
+    }
+
+    fn read_unpacked_job(
+        &mut self,
+        key: &ClusterJob,
+        source: &JobSource<'_>,
+    ) -> Result<LoadedJob, CommandError> {
         let request = self.load_request(source, Some(key));
-        let answer = self.load(&request)?;
+        let mut file = self.read_file(&request)?;
+        let answer = self.load_unpacked(&mut file, request.select.as_ref(), &request.user)?;
         for warning in &answer.warnings {
             self.world.complain(warning);
         }
@@ -316,8 +332,7 @@ impl<'w, 'a> Session<'w, 'a> {
         Ok(job)
     }
 
-    /// Loads the jobs of a file, and asks their cluster's registry for the images whose tags they
-    /// want to have as digests.
+    /// Loads the jobs of a file, packs their `Files`, and resolves the image tags that they reference.
     ///
     /// # Errors
     ///
@@ -334,6 +349,19 @@ impl<'w, 'a> Session<'w, 'a> {
 
     /// Loads one job of an evaluated file, or all: the second half of [`Session::load`].
     pub(crate) fn load_from(
+        &mut self,
+        file: &mut JobFile,
+        select: Option<&LoadedKey>,
+        user: &str,
+    ) -> Result<LoadResponse, CommandError> {
+        let mut loaded = self.load_unpacked(file, select, user)?;
+        for job in &mut loaded.jobs {
+            files::pack(self, file.path(), job)?;
+        }
+        Ok(loaded)
+    }
+
+    fn load_unpacked(
         &mut self,
         file: &mut JobFile,
         select: Option<&LoadedKey>,
@@ -383,6 +411,7 @@ impl<'w, 'a> Session<'w, 'a> {
             let named: Vec<_> = tiers.tiers.iter().filter_map(named_tier).collect();
             job.apply_tiers(&tiers.default_tier_name.unwrap_or_default(), &named);
         }
+        super::support::check(self, &job)?;
         Ok(job)
     }
 
@@ -400,7 +429,7 @@ impl<'w, 'a> Session<'w, 'a> {
     ) -> Result<(), CommandError> {
         if let Some(file) = file {
             let source = JobSource::new(file, bind, read_json);
-            self.read_job(key, &source)?;
+            self.read_unpacked_job(key, &source)?;
         }
         Ok(())
     }

@@ -2,7 +2,7 @@
 
 use super::context::Settings;
 use super::http::HttpTransport;
-use super::scheduler::{Reply, Transport, TransportError};
+use super::scheduler::{BundleStatus, Reply, Transport, TransportError, Upload};
 use aurora_base::address::HostPort;
 use aurora_thrift::service::Request;
 use aurora_zookeeper::member::{Member, PREFIX};
@@ -93,5 +93,13 @@ impl Transport for ZooKeeperTransport {
 
     fn read_page(&mut self, path: &str) -> Result<Vec<u8>, TransportError> {
         self.ask(|found| found.read_page(path))
+    }
+
+    fn bundle_status(&mut self, path: &str) -> Result<BundleStatus, TransportError> {
+        self.ask(|found| found.bundle_status(path))
+    }
+
+    fn put_bundle(&mut self, path: &str, upload: &Upload<'_>) -> Result<(), TransportError> {
+        self.ask(|found| found.put_bundle(path, upload))
     }
 }

@@ -15,11 +15,13 @@ mod tiers;
 pub use loader::Loader;
 pub use rules::JobFile;
 
+use crate::files::Archive;
 use aurora_model::tier::{Tier, Tiers};
 use aurora_thrift::api::{JobConfiguration, JobUpdateSettings};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::path::PathBuf;
+use std::sync::Arc;
 use thiserror::Error;
 
 const AURORA_EXECUTOR: &str = "AuroraExecutor";
@@ -83,6 +85,8 @@ pub struct LoadedJob {
     pub job: Value,
     /// The configuration for the API.
     pub config: JobConfiguration,
+    /// Its packed `Files`. `Session::load` adds them, here and to `config`.
+    pub(crate) archives: Vec<Arc<Archive>>,
     /// The settings for an update, or why the `update_config` is invalid (exit status 3).
     pub update: Result<JobUpdateSettings, String>,
     /// The names of the file's hooks, if the job enables them.

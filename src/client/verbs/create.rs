@@ -2,6 +2,7 @@
 
 use crate::args::{Create, WaitUntil};
 use crate::exit::{CommandError, Exit, Outcome};
+use crate::files;
 use crate::hooks::HookedCall;
 use crate::key::ClusterJob;
 use crate::scheduler::Retry;
@@ -24,6 +25,7 @@ pub(crate) fn create(session: &mut Session<'_, '_>, args: &Create) -> Outcome {
             "{key} is a cron job: use \"aurora cron schedule\" instead of \"aurora job create\""
         )));
     }
+    files::upload(session, &job)?;
     session
         .world
         .info(&format!("Creating job {}", key.job.name()));

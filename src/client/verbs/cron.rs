@@ -3,6 +3,7 @@
 use crate::args::{CronDeschedule, CronSchedule, CronShow, CronStart};
 use crate::convert;
 use crate::exit::{CommandError, Exit, Outcome};
+use crate::files;
 use crate::hooks::HookedCall;
 use crate::scheduler::Retry;
 use crate::session::{JobSource, Session};
@@ -21,6 +22,7 @@ pub(crate) fn schedule(session: &mut Session<'_, '_>, args: &CronSchedule) -> Ou
                  \"aurora cron schedule\""
         )));
     }
+    files::upload(session, &job)?;
     let request = Request::ScheduleCronJob(Box::new(ScheduleCronJob {
         description: Some(job.config.clone()),
     }));

@@ -3,6 +3,7 @@
 use crate::args::{JobPlan, UpdateStart};
 use crate::convert;
 use crate::exit::{CommandError, Exit, Outcome};
+use crate::jobfile::LoadedJob;
 use crate::key::{Binding, InstanceSpec};
 use crate::plans::{Plan, fingerprint};
 use crate::render::diff::ranges;
@@ -120,7 +121,7 @@ impl UpdateIntent {
     pub(crate) fn prepare(
         &self,
         session: &mut Session<'_, '_>,
-    ) -> Result<(JobConfiguration, Update), CommandError> {
+    ) -> Result<(LoadedJob, Update), CommandError> {
         let key = &self.spec.key;
         let source = JobSource::new(&self.file, &self.bind, self.read_json);
         let job = session.load_job(key, &source)?;
@@ -135,7 +136,8 @@ impl UpdateIntent {
             CommandError::new(Exit::InvalidConfiguration, message)
         })?;
         let settings = convert::update_settings(settings, self.spec.instances.as_ref());
-        Ok((job.config.clone(), Update::new(&job.config, settings)))
+        let update = Update::new(&job.config, settings);
+        Ok((job, update))
     }
 
     /// Makes a plan of an update and of what the scheduler says about it.
@@ -304,10 +306,10 @@ pub(crate) fn plan(session: &mut Session<'_, '_>, args: &JobPlan) -> Outcome {
             read_json: args.read_json,
             plan: None,
         };
-        let (configuration, update) = intent.prepare(session)?;
+        let (job, update) = intent.prepare(session)?;
         let cluster = &intent.spec.key.cluster;
         let diff = update_diff(session, cluster, &update)?;
-        let wanted = populated(session, cluster, configuration)?;
+        let wanted = populated(session, cluster, job.config)?;
         let changes = Changes::new(&diff, &wanted);
         let plan = intent.planned(&update, &diff);
         let id = (changes.any() && plan.save(session.world)).then(|| plan.id());

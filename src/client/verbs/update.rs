@@ -4,6 +4,7 @@ use super::plan::{MARK, Update, UpdateIntent, instances, is_as_checked, update_d
 use crate::args::{UpdateInfo, UpdateList, UpdateRollback, UpdateStart, UpdateWait};
 use crate::convert;
 use crate::exit::{CommandError, Exit, Outcome};
+use crate::files;
 use crate::hooks::HookedCall;
 use crate::key::ClusterJob;
 use crate::pending;
@@ -33,10 +34,11 @@ const POLL: Duration = Duration::from_secs(5);
 pub(crate) fn start(session: &mut Session<'_, '_>, args: &UpdateStart) -> Outcome {
     let intent = UpdateIntent::to_start(session, args)?;
     let key = &intent.spec.key;
-    let (_, update) = intent.prepare(session)?;
+    let (job, update) = intent.prepare(session)?;
     let diff = update_diff(session, &key.cluster, &update)?;
     intent.check(&update, &diff)?;
     show_diff(session, &diff);
+    files::upload(session, &job)?;
     session
         .world
         .info(&format!("Starting update for: {}", key.job.name()));

@@ -17,7 +17,8 @@ const ENV_BYTES_MAX: usize = 256 << 10;
 const ITEMS_MAX: usize = 64;
 const DATA_NAME_MAX: usize = 64;
 const PATH_BYTES_MAX: usize = 1_024;
-const DRAIN_SECS_MAX: u32 = 3_600;
+/// The whole stop sequence must fit into the default `-transient_task_state_timeout`.
+const DRAIN_SECS_MAX: u32 = 120;
 
 impl Rules {
     /// Derives `has_stop_signal` and validates the rest.

@@ -28,6 +28,7 @@ use node::Node;
 use render::{Renderer, UnboundRef};
 use serde_json::Value;
 use std::collections::BTreeMap;
+use std::path::Path;
 
 /// A job as written in its file.
 #[derive(Debug)]
@@ -96,6 +97,11 @@ impl JobFile {
                 .map_err(|error| file.load_error(FileErrorKind::Type, job, error))?;
         }
         Ok(file)
+    }
+
+    /// Returns the path that the file was read from.
+    pub(crate) fn path(&self) -> &Path {
+        Path::new(&self.name)
     }
 
     /// Returns the keys of the jobs.
@@ -248,6 +254,7 @@ impl JobFile {
             at: job.at,
             hooks,
             config,
+            archives: Vec::new(),
             update,
             job: whole,
         })

@@ -9,6 +9,7 @@ mod render;
 use super::rollout::{DEFAULT_TIMEOUT, batch, service};
 use crate::args::Deploy;
 use crate::exit::{CommandError, Exit, Outcome};
+use crate::files;
 use crate::scheduler::Retry;
 use crate::session::Session;
 use aurora_base::format;
@@ -116,6 +117,8 @@ fn apply(
         // That update's failure belongs to an earlier deploy.
         service::follow(session, key, update, timeout)?;
     }
+    // Also for an unchanged job: this replaces content that the schedulers have lost.
+    files::upload(session, &step.job)?;
     match &step.action {
         Action::Create | Action::Start | Action::Update | Action::Scale => {
             let message = args.message.as_deref();

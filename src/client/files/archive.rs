@@ -1,0 +1,184 @@
+//! Packs a [`Tree`] into a tar archive that depends only on names, content and executable bits.
+
+use super::tree::{Entry, Tree};
+use aurora_base::format;
+use sha2::{Digest, Sha256};
+use std::cmp::Reverse;
+use std::fs::{self, File};
+use std::io::{self, BufWriter, Read, Write};
+use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
+use tar::{Builder, EntryType, Header};
+
+/// 2000-01-01. Not 0, because the zip format and tools that write it reject times before 1980.
+const MODIFIED: u64 = 946_684_800;
+const BLOCK: u64 = 512;
+const LARGEST_SHOWN: usize = 5;
+
+/// The size of a tree, found without reading its files.
+#[derive(Debug, Default)]
+pub(super) struct Usage {
+    /// A lower bound of the archive's size.
+    pub size: u64,
+    /// The largest entries directly in the tree, with their content.
+    largest: Vec<(PathBuf, u64)>,
+    /// Sockets, pipes and devices, which are not packed.
+    pub skipped: Vec<PathBuf>,
+}
+
+impl Usage {
+    pub(super) fn measure(tree: &Tree) -> Result<Self, String> {
+        let mut usage = Self::default();
+        let depth = tree.target.iter().count();
+        tree.walk(&mut |entry| {
+            let kind = entry.metadata.file_type();
+            if !kind.is_file() && !kind.is_dir() && !kind.is_symlink() {
+                usage.skipped.push(entry.source.to_owned());
+                return Ok(());
+            }
+            let content = if kind.is_file() {
+                entry.metadata.len()
+            } else {
+                0
+            };
+            let size = BLOCK + content.next_multiple_of(BLOCK);
+            usage.size = usage.size.saturating_add(size);
+            let level = entry.target.iter().count();
+            if level == depth + 1 {
+                usage.keep_largest();
+                usage.largest.push((entry.target.to_owned(), 0));
+            }
+            if let Some((_, total)) = usage.largest.last_mut() {
+                *total = total.saturating_add(size);
+            }
+            Ok(())
+        })?;
+        usage.keep_largest();
+        Ok(usage)
+    }
+
+    fn keep_largest(&mut self) {
+        self.largest.sort_by_key(|(_, size)| Reverse(*size));
+        self.largest.truncate(LARGEST_SHOWN);
+    }
+
+    /// Explains that an archive of `size` bytes exceeds `limit`.
+    pub(super) fn over_limit(&self, size: u64, limit: u64) -> String {
+        let mut lines = vec![format!(
+            "{} exceeds the limit of {}; exclude files in .auroraignore, or raise the scheduler's -max_files_size",
+            format::bytes(size),
+            format::bytes(limit),
+        )];
+        let line = |(path, size): &(PathBuf, u64)| {
+            format!("{:>9}  {}", format::bytes(*size), path.display())
+        };
+        lines.extend(self.largest.iter().map(line));
+        lines.join("\n")
+    }
+}
+
+/// A packed tree. It is a snapshot in an unnamed temporary file, so the upload matches the digest and the plan even if
+/// the files change in between.
+#[derive(Debug)]
+pub(crate) struct Archive {
+    /// The path in the sandbox.
+    pub(super) path: String,
+    pub(super) digest: String,
+    pub(super) size: u64,
+    pub(super) file: File,
+    pub(super) usage: Usage,
+}
+
+impl Archive {
+    pub(super) fn pack(tree: &Tree, usage: Usage) -> Result<Self, String> {
+        let failed = |error| temporary_file_error(&error).to_string();
+        let mut builder = Builder::new(BufWriter::new(HashingWriter {
+            file: tempfile::tempfile().map_err(failed)?,
+            hash: Sha256::new(),
+            size: 0,
+        }));
+        tree.walk(&mut |entry| append(&mut builder, entry))?;
+        let written = builder.into_inner().and_then(|it| Ok(it.into_inner()?));
+        let HashingWriter { file, hash, size } = written.map_err(|error| error.to_string())?;
+        let path = tree.target.to_string_lossy();
+        Ok(Self {
+            path: if path.is_empty() {
+                ".".to_owned()
+            } else {
+                path.into_owned()
+            },
+            digest: format!("{:x}", hash.finalize()),
+            size,
+            file,
+            usage,
+        })
+    }
+}
+
+fn append(builder: &mut Builder<impl Write>, entry: &Entry<'_>) -> io::Result<()> {
+    let header = |kind, mode, size| {
+        let mut header = Header::new_gnu();
+        header.set_entry_type(kind);
+        header.set_mode(mode);
+        header.set_size(size);
+        header.set_uid(0);
+        header.set_gid(0);
+        header.set_mtime(MODIFIED);
+        header
+    };
+    if entry.metadata.is_dir() {
+        let mut header = header(EntryType::Directory, 0o755, 0);
+        builder.append_data(&mut header, entry.target, io::empty())?;
+    } else if entry.metadata.is_symlink() {
+        let mut header = header(EntryType::Symlink, 0o777, 0);
+        builder.append_link(&mut header, entry.target, fs::read_link(entry.source)?)?;
+    } else if entry.metadata.is_file() {
+        let file = File::open(entry.source)?;
+        let before = file.metadata()?;
+        let mode = if before.mode() & 0o100 == 0 {
+            0o644
+        } else {
+            0o755
+        };
+        let mut header = header(EntryType::Regular, mode, before.len());
+        let mut content = (&file).take(before.len());
+        builder.append_data(&mut header, entry.target, &mut content)?;
+        let after = file.metadata()?;
+        if content.limit() > 0
+            || after.len() != before.len()
+            || after.modified()? != before.modified()?
+        {
+            let message = "changed while it was read; retry, or exclude it in .auroraignore";
+            return Err(io::Error::other(message));
+        }
+    }
+    Ok(())
+}
+
+struct HashingWriter {
+    file: File,
+    hash: Sha256,
+    size: u64,
+}
+
+impl Write for HashingWriter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.file
+            .write_all(bytes)
+            .map_err(|error| temporary_file_error(&error))?;
+        self.hash.update(bytes);
+        self.size += bytes.len() as u64;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+fn temporary_file_error(error: &io::Error) -> io::Error {
+    io::Error::other(format!(
+        "cannot write the archive to {}: {error}; set TMPDIR to a directory with free space",
+        std::env::temp_dir().display()
+    ))
+}

@@ -1,0 +1,201 @@
+//! `.auroraignore` files, which have the syntax of `.gitignore`.
+
+use aurora_base::config_file;
+use regex_lite::Regex;
+use std::io::ErrorKind;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+
+/// The name of an ignore file.
+pub(super) const FILE_NAME: &str = ".auroraignore";
+
+/// The patterns of one ignore file.
+pub(super) struct IgnoreFile {
+    /// The path in the archive that its patterns are relative to.
+    base: PathBuf,
+    patterns: Vec<Pattern>,
+}
+
+struct Pattern {
+    regex: Regex,
+    is_negated: bool,
+    is_directory_only: bool,
+}
+
+impl IgnoreFile {
+    /// Reads the ignore file in `directory`. A missing file has no patterns.
+    pub(super) fn load(directory: &Path, base: &Path) -> Result<Self, String> {
+        let path = directory.join(FILE_NAME);
+        let text = match config_file::read(&path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(String::new()),
+            Err(error) if error.kind() == ErrorKind::InvalidData => {
+                std::fs::read(&path).map(|bytes| decode(&bytes).replace("\r\n", "\n"))
+            }
+            text => text,
+        };
+        let text = text.map_err(|error| format!("{}: {error}", path.display()))?;
+        Self::parse(&text, base).map_err(|error| format!("{}, {error}", path.display()))
+    }
+
+    fn parse(text: &str, base: &Path) -> Result<Self, String> {
+        let mut patterns = Vec::new();
+        for (number, line) in (1..).zip(text.split(['\n', '\r'])) {
+            if line.contains('\0') {
+                return Err(format!(
+                    "line {number}: unknown encoding; save the file as UTF-8"
+                ));
+            }
+            let line = trim_end(line);
+            if !line.is_empty() && !line.starts_with('#') {
+                let invalid = || format!("line {number}: invalid pattern '{line}'");
+                patterns.push(Pattern::parse(line).ok_or_else(invalid)?);
+            }
+        }
+        let base = base.to_owned();
+        Ok(Self { base, patterns })
+    }
+
+    /// Whether the last pattern that matches `path` excludes it; `None` if none matches.
+    pub(super) fn excludes(&self, path: &Path, is_directory: bool) -> Option<bool> {
+        let path = decode(path.strip_prefix(&self.base).ok()?.as_os_str().as_bytes());
+        let mut patterns = self.patterns.iter().rev();
+        let found =
+            patterns.find(|it| (is_directory || !it.is_directory_only) && it.regex.is_match(&path));
+        found.map(|it| !it.is_negated)
+    }
+}
+
+/// Decodes UTF-8, or else Latin-1.
+fn decode(bytes: &[u8]) -> String {
+    let latin1 = |_| bytes.iter().copied().map(char::from).collect();
+    std::str::from_utf8(bytes).map_or_else(latin1, str::to_owned)
+}
+
+/// Removes trailing spaces, except for an escaped one.
+fn trim_end(line: &str) -> &str {
+    let trimmed = line.trim_end_matches(' ');
+    let backslashes = trimmed.len() - trimmed.trim_end_matches('\\').len();
+    line.get(..trimmed.len() + backslashes % 2).unwrap_or(line)
+}
+
+impl Pattern {
+    fn parse(line: &str) -> Option<Self> {
+        let negated = line.strip_prefix('!');
+        let glob = negated.unwrap_or(line);
+        let directory = glob.strip_suffix('/');
+        let glob = directory.unwrap_or(glob);
+        let prefix = if glob.contains('/') { "" } else { "(?:.*/)?" };
+        let regex = translate(glob.strip_prefix('/').unwrap_or(glob))?;
+        Some(Self {
+            regex: Regex::new(&format!("(?s)^{prefix}{regex}$")).ok()?,
+            is_negated: negated.is_some(),
+            is_directory_only: directory.is_some(),
+        })
+    }
+}
+
+/// Translates a glob to a regular expression.
+fn translate(glob: &str) -> Option<String> {
+    let mut regex = String::new();
+    let mut rest = glob;
+    while !rest.is_empty() {
+        let starts_name = regex.is_empty() || glob[..glob.len() - rest.len()].ends_with('/');
+        let after_stars = rest.trim_start_matches('*');
+        let is_recursive = starts_name && rest.len() - after_stars.len() > 1;
+        match next(&mut rest)? {
+            '*' if is_recursive && after_stars.is_empty() => return Some(regex + ".+"),
+            '*' if is_recursive && after_stars.starts_with('/') => {
+                regex.push_str("(?:.*/)?");
+                rest = &after_stars[1..];
+            }
+            '*' => regex.push_str("[^/]*"),
+            '?' => regex.push_str("[^/]"),
+            '[' => regex.push_str(&translate_class(&mut rest)?),
+            '\\' => regex.push_str(&literal(next(&mut rest)?)),
+            other => regex.push_str(&literal(other)),
+        }
+    }
+    Some(regex)
+}
+
+/// Consumes a character class after its opening bracket.
+fn translate_class(rest: &mut &str) -> Option<String> {
+    let negated = rest.strip_prefix(['!', '^']);
+    *rest = negated.unwrap_or(rest);
+    let mut members = String::new();
+    loop {
+        match next(rest)? {
+            ']' if !members.is_empty() => break,
+            '[' if rest.starts_with(':') => {
+                let (name, after) = rest.split_once(']')?;
+                members.extend(["[", name, "]"]);
+                *rest = after;
+            }
+            '-' if !members.is_empty() && !rest.starts_with(']') => members.push('-'),
+            '\\' => members.push_str(&literal(next(rest)?)),
+            other => members.push_str(&literal(other)),
+        }
+    }
+    let prefix = if negated.is_some() { "^/" } else { "" };
+    Some(format!("[{prefix}{members}]"))
+}
+
+fn next(rest: &mut &str) -> Option<char> {
+    let mut chars = rest.chars();
+    let first = chars.next();
+    *rest = chars.as_str();
+    first
+}
+
+fn literal(c: char) -> String {
+    regex_lite::escape(c.encode_utf8(&mut [0; 4]))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn patterns_match_as_in_git() {
+        // A trailing slash marks a directory.
+        let cases: &[(&str, &[&str], &[&str])] = &[
+            (
+                "*.pyc",
+                &["a.pyc", "x/y/.pyc", "d.pyc/"],
+                &["a.pyc2", "apyc"],
+            ),
+            ("/build", &["build", "build/"], &["x/build"]),
+            ("cache/", &["cache/", "x/cache/"], &["cache"]),
+            ("a/*.c", &["a/b.c"], &["x/a/b.c", "a/b/c.c"]),
+            ("**/logs", &["logs", "a/b/logs"], &["alogs"]),
+            ("a/**/b", &["a/b", "a/x/y/b"], &["a/xb"]),
+            ("a/**", &["a/b", "a/b/c"], &["a/"]),
+            ("a**b", &["ab", "axb"], &["a/b"]),
+            ("?.[a-c]", &["\u{e9}.b"], &["xx.b", "x.d"]),
+            ("x[!a]y", &["xby"], &["xay", "x/y"]),
+            ("[]-]", &["]", "-"], &["a"]),
+            ("[[:digit:]&]", &["1", "&"], &["d"]),
+            ("*.log\n!keep.log", &["a.log"], &["keep.log"]),
+            ("#a\n\\#b\n\\!c\n\n", &["#b", "!c"], &["#a"]),
+            ("a  \nb\\  ", &["a", "b "], &["a ", "b"]),
+            ("a+(b)", &["a+(b)"], &["aab"]),
+        ];
+        for (text, excluded, kept) in cases {
+            let file = IgnoreFile::parse(text, Path::new("")).unwrap();
+            let excludes = |path: &&str| {
+                let name = Path::new(path.trim_end_matches('/'));
+                file.excludes(name, path.ends_with('/')) == Some(true)
+            };
+            assert!(excluded.iter().all(excludes), "{text}");
+            assert!(!kept.iter().any(excludes), "{text}");
+        }
+    }
+
+    #[test]
+    fn invalid_patterns_are_reported_with_their_line() {
+        for pattern in ["[a", "a\\", "[z-a]", "a\0"] {
+            let error = IgnoreFile::parse(&format!("ok\n{pattern}"), Path::new("")).err();
+            assert!(error.unwrap().starts_with("line 2: "), "{pattern}");
+        }
+    }
+}

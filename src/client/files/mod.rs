@@ -1,0 +1,139 @@
+//! Packs the `Files` of jobs and uploads them.
+
+mod archive;
+mod ignore;
+mod tree;
+
+#[cfg(test)]
+mod tests;
+
+pub(crate) use archive::Archive;
+
+use crate::exit::{CommandError, Exit};
+use crate::jobfile::{LoadedJob, LoadedKey};
+use crate::scheduler::Upload;
+use crate::session::Session;
+use archive::Usage;
+use aurora_base::{format, terminal};
+use aurora_thrift::api::Bundle;
+use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use tree::Tree;
+
+/// The scheduler's default limit. Smaller trees are packed without contacting it.
+const DEFAULT_LIMIT: u64 = 256 << 20;
+
+/// The archives of one command, so that jobs with the same `Files` get the same content.
+#[derive(Default)]
+pub(crate) struct ArchiveCache(BTreeMap<Tree, Arc<Archive>>);
+
+/// Packs the `Files` of a job that was loaded from `job_file`, and adds their digests to its configuration.
+pub(crate) fn pack(
+    session: &mut Session<'_, '_>,
+    job_file: &Path,
+    job: &mut LoadedJob,
+) -> Result<(), CommandError> {
+    let base = job_file.parent().filter(|it| !it.as_os_str().is_empty());
+    let files = job.job["files"].as_array().into_iter().flatten();
+    for given in files.filter_map(|it| it["path"].as_str()) {
+        let tree = Tree::new(base.unwrap_or(Path::new(".")), given);
+        let archive = tree.and_then(|tree| cached_or_packed(session, &job.key, tree));
+        let archive = archive.map_err(|reason| invalid(&job.key, given, &reason))?;
+        let task = job.config.task_config.get_or_insert_default();
+        task.runtime.get_or_insert_default().files.push(Bundle {
+            path: Some(archive.path.clone()),
+            digest: Some(archive.digest.clone()),
+            size: archive.size.cast_signed(),
+        });
+        job.archives.push(archive);
+    }
+    Ok(())
+}
+
+fn cached_or_packed(
+    session: &mut Session<'_, '_>,
+    key: &LoadedKey,
+    tree: Tree,
+) -> Result<Arc<Archive>, String> {
+    if let Some(archive) = session.archives.0.get(&tree) {
+        return Ok(Arc::clone(archive));
+    }
+    let usage = Usage::measure(&tree)?;
+    if usage.size > DEFAULT_LIMIT {
+        let limit = scheduler_limit(session, key).unwrap_or(DEFAULT_LIMIT);
+        if usage.size > limit {
+            return Err(usage.over_limit(usage.size, limit));
+        }
+    }
+    for path in &usage.skipped {
+        let path = path.display();
+        session.world.warn(&format!(
+            "Skipping {path}: not a file, directory or symbolic link"
+        ));
+    }
+    let archive = Arc::new(Archive::pack(&tree, usage)?);
+    session.archives.0.insert(tree, Arc::clone(&archive));
+    Ok(archive)
+}
+
+fn scheduler_limit(session: &mut Session<'_, '_>, key: &LoadedKey) -> Option<u64> {
+    let (scheduler, _) = session.connect(&key.cluster).ok()?;
+    scheduler.bundle_limit(&route(key, &"0".repeat(64)))
+}
+
+/// Uploads the archives of a job that the scheduler does not have yet.
+pub(crate) fn upload(session: &mut Session<'_, '_>, job: &LoadedJob) -> Result<(), CommandError> {
+    for archive in &job.archives {
+        let route = route(&job.key, &archive.digest);
+        let (scheduler, world) = session.connect(&job.key.cluster)?;
+        let status = scheduler.bundle_status(world, &route)?;
+        if status.is_stored {
+            continue;
+        }
+        if let Some(limit) = status.limit.filter(|limit| archive.size > *limit) {
+            let reason = archive.usage.over_limit(archive.size, limit);
+            return Err(invalid(&job.key, &archive.path, &reason));
+        }
+        let is_shown = world.settings.interactive && !world.quiet;
+        let upload = Upload {
+            file: &archive.file,
+            size: archive.size,
+            progress: if is_shown {
+                progress_bar(archive)
+            } else {
+                ProgressBar::hidden()
+            },
+        };
+        scheduler.put_bundle(world, &route, &upload)?;
+        drop(upload);
+        world.info(&format!(
+            "Uploaded {} ({})",
+            archive.path,
+            format::bytes(archive.size)
+        ));
+    }
+    Ok(())
+}
+
+fn progress_bar(archive: &Archive) -> ProgressBar {
+    let style =
+        ProgressStyle::with_template("Uploading {msg} {wide_bar} {bytes}/{total_bytes} ({eta})");
+    ProgressBar::new(archive.size)
+        .with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()))
+        .with_message(terminal::escape(&archive.path).into_owned())
+        .with_finish(ProgressFinish::AndClear)
+}
+
+fn route(key: &LoadedKey, digest: &str) -> String {
+    format!(
+        "bundles/{}/{}/{}/{digest}",
+        key.role, key.environment, key.name
+    )
+}
+
+fn invalid(key: &LoadedKey, path: &str, reason: &str) -> CommandError {
+    let message = format!("Error loading configuration: {key}: Files('{path}'): {reason}");
+    CommandError::new(Exit::InvalidConfiguration, message)
+}

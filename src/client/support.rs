@@ -1,0 +1,66 @@
+//! Detects schedulers that would silently drop the newer fields of a job, as Thrift does with unknown fields.
+
+use super::exit::{CommandError, Exit};
+use super::jobfile::LoadedJob;
+use super::scheduler::Retry;
+use super::session::Session;
+use aurora_thrift::api::{ResponseResult, RuntimeConfig};
+use aurora_thrift::service::{PopulateJobConfig, Request};
+use serde_json::Value;
+
+const FIELDS: [&str; 6] = [
+    "env",
+    "files",
+    "data",
+    "expose",
+    "cron_timezone",
+    "timeout_secs",
+];
+
+/// Fails if the job uses fields that its scheduler does not know.
+pub(crate) fn check(session: &mut Session<'_, '_>, job: &LoadedJob) -> Result<(), CommandError> {
+    let runtime = job
+        .config
+        .task_config
+        .as_ref()
+        .and_then(|it| it.runtime.as_ref());
+    if runtime.is_none() && job.config.cron_timezone.is_none() {
+        return Ok(());
+    }
+    // The response has only the task configuration, so a variable stands in for all the fields.
+    let mut probe = job.config.clone();
+    probe.task_config.get_or_insert_default().runtime = Some(RuntimeConfig {
+        env: [("PROBE".to_owned(), String::new())].into(),
+        ..RuntimeConfig::default()
+    });
+    let request = Request::PopulateJobConfig(Box::new(PopulateJobConfig {
+        description: Some(probe),
+        ..PopulateJobConfig::default()
+    }));
+    let response = session.call(&job.key.cluster, &request, Retry::Always)?;
+    // A job that is rejected here is also rejected when it is submitted, with the reason.
+    let Some(ResponseResult::PopulateJobResult(result)) = response.result else {
+        return Ok(());
+    };
+    if result.task_config.is_some_and(|it| it.runtime.is_some()) {
+        return Ok(());
+    }
+    let is_used = |name: &&str| {
+        job.job
+            .get(name)
+            .is_some_and(|it| *it != Value::Array(Vec::new()))
+    };
+    let mut used: Vec<_> = FIELDS.into_iter().filter(is_used).collect();
+    used.extend(
+        runtime
+            .filter(|it| it.has_stop_signal)
+            .map(|_| "stop_signal"),
+    );
+    let message = format!(
+        "The scheduler of cluster {} is too old for these fields of {}: {}. Upgrade it to 0.3.0 or later, or remove them.",
+        job.key.cluster,
+        job.key,
+        used.join(", ")
+    );
+    Err(CommandError::new(Exit::InvalidConfiguration, message))
+}
