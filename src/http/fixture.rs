@@ -265,6 +265,7 @@ impl TestRoutes {
             headers: Headers::from_parts(text, entries),
             body: body.to_vec(),
             peer: Peer::from(SocketAddr::from(([127, 0, 0, 1], 1))),
+            upload: None,
             disconnect: Default::default(),
         };
         rt::block_on(self.adapter.handle(request))

@@ -117,6 +117,7 @@ fn get_as(observer: &Observer, target: &str, headers: Headers) -> (u16, String) 
         headers,
         body: Vec::new(),
         peer: Peer::default(),
+        upload: None,
         disconnect: Default::default(),
     };
     rt::block_on(async {

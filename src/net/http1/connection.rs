@@ -7,6 +7,7 @@ use super::head::{self, Framing, RequestHead, Scan};
 use super::message::{Body, Handler, HandlerOutcome, Method, Request, Response, Version};
 use super::peer::Peer;
 use super::server::Shared;
+use super::upload::{CONTINUE, UploadSource};
 use super::wire::{Fill, Stop, Wire};
 use crate::rt::Shutdown;
 use aurora_base::clock::{self, Instant};
@@ -14,7 +15,6 @@ use futures_lite::future::yield_now;
 use futures_lite::{AsyncRead, AsyncReadExt, AsyncWrite, FutureExt};
 use std::io;
 
-const CONTINUE: &[u8] = b"HTTP/1.1 100 Continue\r\n\r\n";
 /// Bodies up to this size are sent in one write with their head.
 const JOINED_BYTES_MAX: usize = 16 * 1024;
 const STREAM_CHUNK_BYTES: usize = 16 * 1024;
@@ -210,10 +210,18 @@ where
             is_local: self.peer.uid.is_some(),
             held: 0,
         };
-        let body = match self.read_body(&head, &mut budget).await {
-            Ok(body) => body,
-            Err(halt) => return self.halt(halt, began).await,
+        let is_upload = head.method == Method::Put && self.shared.handler.is_upload(path());
+        let (body, upload) = match head.framing {
+            Framing::Length(length) if is_upload => {
+                let upload = UploadSource::new(length, head.expects_continue);
+                (Vec::new(), Some(upload))
+            }
+            _ => match self.read_body(&head, &mut budget).await {
+                Ok(body) => (body, None),
+                Err(halt) => return self.halt(halt, began).await,
+            },
         };
+        let (upload, mut source) = upload.unzip();
         let (version, is_head, keep_alive) =
             (head.version, head.method == Method::Head, head.keep_alive);
         let request = Request {
@@ -222,18 +230,26 @@ where
             version,
             headers: head.headers,
             body,
+            upload,
             peer: self.peer,
             disconnect: self.disconnect.signal.clone(),
         };
-        let closed = self.wire.closed(self.shared.limits.head_bytes_max);
-        let watching = self.disconnect.watch(closed);
+        let (wire, limits, disconnect) = (&mut self.wire, &self.shared.limits, &self.disconnect);
+        let watching = async {
+            match &mut source {
+                // Boxed, so that the fibers of other connections stay small.
+                Some(source) => Box::pin(source.serve(wire, limits)).await,
+                None => disconnect.watch(wire.closed(limits.head_bytes_max)).await,
+            }
+        };
         let response = match self.shared.handler.handle(request).or(watching).await {
             HandlerOutcome::Reply(response) => response,
             HandlerOutcome::Hangup => return Ok(NextStep::Close),
         };
         let keep_alive =
             keep_alive && !response.close && !self.is_probe_only && !self.shutdown.is_fired();
-        let after = match (keep_alive, bare) {
+        let has_unread = bare || source.is_some_and(|it| !it.is_consumed());
+        let after = match (keep_alive, has_unread) {
             (_, true) => NextStep::Linger,
             (true, false) => NextStep::Next,
             (false, false) => NextStep::Close,

@@ -18,7 +18,7 @@ pub struct Limits {
     /// From a request's first byte to the end of its head; longer gets 408. Also the time that a new
     /// connection may stay silent.
     pub head_timeout: Duration,
-    /// From the end of the head to the end of the body; longer gets 408.
+    /// From the end of the head to the end of the body; longer gets 408. For an upload, the longest silence.
     pub body_timeout: Duration,
     /// Silence between two requests; then the connection is closed.
     pub idle_timeout: Duration,

@@ -165,6 +165,10 @@ impl<H: Handler> Handler for PlainRefusal<H> {
         self.0.is_probe(path)
     }
 
+    fn is_upload(&self, path: &str) -> bool {
+        self.0.is_upload(path)
+    }
+
     fn answered(&self, status: u16, took: Duration) {
         self.0.answered(status, took);
     }

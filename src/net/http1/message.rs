@@ -2,6 +2,7 @@
 
 use super::disconnect::Disconnect;
 use super::peer::Peer;
+use super::upload::Upload;
 use futures_lite::AsyncRead;
 use std::borrow::Cow;
 use std::fmt;
@@ -137,6 +138,8 @@ pub struct Request {
     pub headers: Headers,
     /// The body, without transfer coding.
     pub body: Vec<u8>,
+    /// The unread body of an upload; `body` is empty then.
+    pub upload: Option<Upload>,
     /// Its sender.
     pub peer: Peer,
     /// Lets a long poll end early when its client disconnects.
@@ -252,6 +255,13 @@ pub trait Handler: Send + Sync + 'static {
 
     /// Whether `path` is a health probe, which is served even at the connection limit. It must never wait.
     fn is_probe(&self, path: &str) -> bool {
+        let _ = path;
+        false
+    }
+
+    /// Whether a PUT to `path` with a Content-Length is streamed: the handler runs before the body is read, and
+    /// must limit its size.
+    fn is_upload(&self, path: &str) -> bool {
         let _ = path;
         false
     }

@@ -1,8 +1,8 @@
 //! HTTP/1.0 and HTTP/1.1, server and client, over any async byte stream.
 //!
-//! The server reads whole [`Request`]s, passes them to a [`Handler`] and writes its answers. Every limit is in
-//! [`Limits`]: nothing that a peer sends can make the codec hold more than it allows, and every wait has an
-//! end.
+//! The server reads whole [`Request`]s, except for the body of an [`Upload`], passes them to a [`Handler`] and
+//! writes its answers. Every limit is in [`Limits`]:
+//! nothing that a peer sends can make the codec hold more than it allows, and every wait has an end.
 //!
 //! The parsers ([`head`], [`chunked`]) are plain functions over bytes, without input or output.
 //! [`serve`] runs the accept loop, one fiber for each connection.
@@ -31,6 +31,7 @@ mod peer;
 mod server;
 mod slots;
 mod socket;
+mod upload;
 mod wire;
 
 #[cfg(test)]
@@ -52,3 +53,4 @@ pub use message::{Body, Handler, HandlerOutcome, Headers, Method, Request, Respo
 pub use peer::Peer;
 pub use server::{Drained, serve};
 pub use socket::Socket;
+pub use upload::Upload;
