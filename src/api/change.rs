@@ -10,6 +10,7 @@ use aurora_thrift::service::{AddInstances, CreateJob, KillTasks, RestartShards};
 
 impl Api {
     pub(super) async fn submit(&self, origin: Origin<'_>, command: Command) -> Handled {
+        self.require_bundles(&command).await?;
         let request = origin.request_id.map(str::to_owned);
         match self.scheduler.submit(request, command).await {
             Ok(reply) => Ok(self.response_to(reply).into()),

@@ -6,6 +6,7 @@
 
 mod admin;
 mod authorize;
+mod bundles;
 mod call_metrics;
 mod change;
 mod cron;
@@ -66,6 +67,7 @@ pub struct Api {
     scheduler: Handle,
     config: ApiConfig,
     backups: Option<Backups>,
+    bundles: Option<aurora_scheduler::bundles::Bundles>,
     access: Arc<Access>,
 }
 
@@ -123,6 +125,7 @@ impl Api {
             scheduler,
             config,
             backups: None,
+            bundles: None,
             access: Arc::default(),
         }
     }

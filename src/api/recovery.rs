@@ -126,7 +126,10 @@ impl Api {
             staged => staged?,
         };
         let unknown = unknown(&tables, &self.scheduler.view(), &staged);
-        Ok(respond::with(ResponseCode::Ok, unknown))
+        let notes = unknown
+            .into_iter()
+            .chain(backups.missing_files(&staged).await);
+        Ok(respond::with(ResponseCode::Ok, notes))
     }
 
     pub(super) fn query_recovery(&self, args: &QueryRecovery) -> respond::Listing {
@@ -180,6 +183,7 @@ impl Api {
                 return Ok(respond::replied(known.ok_or(refusal)?.reply.clone()).into());
             }
         };
+        self.backups()?.replicate_staged().await?;
         log::warn!(
             "a recovery is committed: {} tasks of a backup take the place of everything",
             tables.task_count()

@@ -4,6 +4,7 @@ use super::exit::Failure;
 use aurora_replog::OpenError;
 use aurora_scheduler::RunError;
 use aurora_scheduler::backups::{BackupOptions, Backups};
+use aurora_scheduler::bundles::Bundles;
 use std::any::Any;
 use std::path::PathBuf;
 
@@ -23,7 +24,7 @@ impl BackupPlan {
     /// # Errors
     ///
     /// A directory that was named cannot be written.
-    pub(crate) fn start(&self) -> Result<Backups, Failure> {
+    pub(crate) fn start(&self, bundles: &Bundles) -> Result<Backups, Failure> {
         if self.is_named {
             let prepared = self.options.folder.prepare();
             prepared.map_err(|error| {
@@ -33,7 +34,10 @@ impl BackupPlan {
                 ))
             })?;
         }
-        Ok(Backups::start(self.options.clone()))
+        Ok(Backups::start_with(
+            self.options.clone(),
+            Some(bundles.clone()),
+        ))
     }
 
     /// The failure to open the log, with advice.

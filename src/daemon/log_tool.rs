@@ -3,6 +3,7 @@
 use super::{exit, logging};
 use aurora_net::keys::{self, KeyKind};
 use aurora_replog::tool;
+use aurora_scheduler::bundles::Bundles;
 use log::LevelFilter;
 use std::io::Write;
 use std::os::unix::fs::MetadataExt;
@@ -37,7 +38,7 @@ pub(crate) fn run(args: &[String], out: &mut dyn Write, err: &mut dyn Write) -> 
         writeln!(err, "aurora-log: {error}").unwrap_or_default();
         return exit::FAILED;
     }
-    let status = tool::main(args.to_vec(), out, err);
+    let status = tool::main(args.to_vec(), out, err, Bundles::start_on_witness);
     logging::flush();
     if status != exit::OK || args.first().map(String::as_str) != Some("initialize") {
         return status;

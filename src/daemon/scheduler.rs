@@ -26,6 +26,7 @@ use aurora_net::tls::ServerTls;
 use aurora_protocol::driver::{Driver, DriverEvent};
 use aurora_replog::{LogEvent, LogHandle, NetworkSetup};
 use aurora_scheduler::backups::Backups;
+use aurora_scheduler::bundles::Bundles;
 use aurora_scheduler::coordinator;
 use aurora_scheduler::{Handle, RunError};
 use futures_lite::future::Boxed;
@@ -147,6 +148,7 @@ async fn serve(mut plan: SchedulerPlan, signals: Receiver<Signal>) -> Result<(),
     announce(&plan);
     let access = super::flags::open_access(&plan.access)?;
     let local = local_socket::open(plan.local_socket.as_deref())?;
+    let replica_key = plan.replica_key.as_ref().map(|(key, _)| key.clone());
     let reach = plan.replica_key.take().map(|(key, key_file)| NetworkSetup {
         key,
         key_file,
@@ -157,12 +159,15 @@ async fn serve(mut plan: SchedulerPlan, signals: Receiver<Signal>) -> Result<(),
     let reading = format!("Reading and proving the log at {}", plan.log.path.display());
     let opening = open_log(listeners(&http, local.as_ref(), &plan)?, &plan, reach);
     let (log, log_events) = notifier.during(&reading, opening).await?;
-    let backups = plan.backups.start()?;
+    let bundles = Bundles::open(plan.bundles.clone(), log.clone(), replica_key);
+    let backups = plan.backups.start(&bundles)?;
     let (trigger, shutdown) = Shutdown::new();
     // What the loop decides before its end still has to reach the agents.
     let (last_orders, orders_end) = Shutdown::new();
     let (agents, key) = (peers.route(Protocol::Agent), plan.agents_key.0.clone());
     let callers = peers.route(Protocol::Calls);
+    let downloads = (peers.route(Protocol::AgentFiles), key.clone());
+    let copies = peers.route(Protocol::ReplicaFiles);
     let calls = TaskCalls::start(key.clone(), callers, shutdown.clone());
     let own = EmbeddedDriver::start(key, agents, plan.driver, orders_end);
     // With a Mesos master our own agents are told that nobody leads them.
@@ -182,6 +187,10 @@ async fn serve(mut plan: SchedulerPlan, signals: Receiver<Signal>) -> Result<(),
     if let Some((mesos, _)) = &mesos {
         mesos.set_confirm(confirm(&handle));
     }
+    let files = bundles
+        .clone()
+        .run(handle.clone(), downloads, copies, shutdown.clone());
+    rt::spawn("files", files).detach();
     watch(&plan, &handle, &log, notifier, &shutdown);
     let (live, advertising) = be_found(&mut plan, http.local_addr()?.port(), &handle, &shutdown);
     publish(&plan, &handle, &log);
@@ -191,7 +200,14 @@ async fn serve(mut plan: SchedulerPlan, signals: Receiver<Signal>) -> Result<(),
         http.local_addr()?,
         plan.peers
     );
-    let mut state = http_state(&plan, advertised.http, handle, backups, &access, &trigger);
+    let mut state = http_state(
+        &plan,
+        advertised.http,
+        handle,
+        (backups, bundles),
+        &access,
+        &trigger,
+    );
     state.live = live;
     state.tasks = Arc::new(Peers(calls));
     let http = Listeners::tcp(http, plan.tls.clone()).and_unix(local);
@@ -408,12 +424,13 @@ fn http_state(
     plan: &SchedulerPlan,
     advertised: String,
     handle: Handle,
-    backups: Backups,
+    (backups, bundles): (Backups, Bundles),
     access: &Arc<Access>,
     trigger: &ShutdownTrigger,
 ) -> HttpState {
     let api = Api::new(handle.clone(), plan.api.clone())
         .with_backups(backups)
+        .with_bundles(bundles.clone())
         .with_access(Arc::clone(access));
     let mut state = HttpState::new(
         plan.cluster.clone(),
@@ -422,6 +439,7 @@ fn http_state(
         Arc::new(api),
         Arc::new(Stop(trigger.clone())),
     );
+    state.bundles = Some(bundles);
     state.log_levels = Arc::new(Levels);
     state.scheme = ServerTls::scheme(plan.tls.as_ref());
     state.access = Arc::clone(access);

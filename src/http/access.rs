@@ -118,7 +118,7 @@ async fn identify(request: &Request<Shared>) -> Result<Caller, Response> {
     caller.map_err(|refusal| refused(access, &refusal))
 }
 
-fn refused(access: &Access, refusal: &AccessError) -> Response {
+pub(super) fn refused(access: &Access, refusal: &AccessError) -> Response {
     let mut response = super::probe::plain(refusal.status(), format!("{refusal}\n"));
     challenge(access, &mut response);
     if let AccessError::Later(wait) = refusal {

@@ -148,6 +148,18 @@ fn work_inside_of_tasks_asks_those_who_come() {
 }
 
 #[test]
+fn uploads_need_the_permission_for_their_job() {
+    let site = site_with(cluster(), |state| state.access = basic(false));
+    let path = format!("/bundles/other/prod/web/{}", "a".repeat(64));
+    for method in [Method::Head, Method::Put] {
+        assert_eq!(status(&site, method, &path, None), 401);
+        assert_eq!(status(&site, method, &path, Some("steve:password")), 403);
+        // Authorized, but the fixture has no store.
+        assert_eq!(status(&site, method, &path, Some("sally:apple")), 501);
+    }
+}
+
+#[test]
 fn what_changes_something_is_never_open_by_default() {
     let site = site(cluster());
     let mut free = Vec::new();

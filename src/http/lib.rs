@@ -12,6 +12,7 @@
 mod access;
 mod api;
 mod api_service;
+mod bundles;
 mod cron;
 mod endpoints;
 mod extensions;

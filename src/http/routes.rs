@@ -5,17 +5,18 @@ use super::access::{self, RouteGuard};
 use super::probe::redirect;
 use super::state::Shared;
 use super::{
-    api, cron, endpoints, graph, inspect, metrics, operate, pages, probe, tables, tasks, threads,
-    vars,
+    api, bundles, cron, endpoints, graph, inspect, metrics, operate, pages, probe, tables, tasks,
+    threads, vars,
 };
 use std::sync::Arc;
 use tide::http::Method;
 use tide::{Endpoint, Request, Server};
 
 /// Paths that only the leader can answer. Every scheduler answers the others for itself.
-const LEADER_ONLY: [&str; 19] = [
+const LEADER_ONLY: [&str; 20] = [
     "/agents",
     "/api",
+    bundles::PREFIX,
     "/cron",
     "/endpoints",
     "/http_sd",
@@ -42,7 +43,8 @@ pub(super) fn is_leader_only(path: &str) -> bool {
 
 /// Those of [`LEADER_ONLY`] that programs read. They are refused while no leader is known, as the answer would
 /// look like an empty cluster. Pages and the API say it in their own way.
-const TABLES: [&str; 10] = [
+const TABLES: [&str; 11] = [
+    bundles::PREFIX,
     "/cron",
     "/maintenance",
     "/mname",
@@ -265,6 +267,10 @@ fn calling(server: &mut Routes) {
         .get(api::thrift)
         .post(api::thrift);
     server.guarded("/api", Free).options(api::options);
+    server
+        .guarded("/bundles/:role/:environment/:job/:digest", Inside)
+        .on(Method::Head, "HEAD", bundles::head)
+        .put(bundles::put);
     server.at("/apibeta").get(api::to_help);
     server.guarded("/apibeta/:method", Inside).post(api::json);
     server.at("/apiclient").get(pages::to_documentation);

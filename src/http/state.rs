@@ -12,6 +12,7 @@ use aurora_model::AgentId;
 use aurora_model::tier::Tiers;
 use aurora_net::rt::ShutdownTrigger;
 use aurora_scheduler::Handle;
+use aurora_scheduler::bundles::Bundles;
 use aurora_storage::Tables;
 use futures_lite::future::Boxed;
 use std::sync::Arc;
@@ -127,6 +128,8 @@ pub struct HttpState {
     pub operator: Arc<dyn Operator>,
     /// Passes on what is asked of tasks.
     pub tasks: Arc<dyn TaskPeers>,
+    /// Stores uploaded `Files`.
+    pub bundles: Option<Bundles>,
     /// Levels of the log.
     pub log_levels: Arc<dyn LogLevels>,
     /// Counters and gauges.
@@ -161,6 +164,7 @@ impl HttpState {
             access: Arc::default(),
             operator,
             tasks: Arc::new(NoTaskPeers),
+            bundles: None,
             log_levels: Arc::new(NoLogLevels),
             stats: stats::global(),
             cors_origin: None,

@@ -4,7 +4,7 @@ use super::extensions::{CloseConnection, Incoming};
 use super::routes::{self, Routes};
 use super::state::{App, HttpState, Leadership, Shared};
 use super::stream::LazyBody;
-use super::{gzip, probe, series, vars};
+use super::{bundles, gzip, probe, series, vars};
 use aurora_base::address::HostPort;
 use aurora_base::clock::{self, Instant};
 use aurora_base::stats::{Registry, Sliding};
@@ -166,6 +166,10 @@ impl Handler for TideAdapter {
 
     fn is_probe(&self, path: &str) -> bool {
         routes::is_probe(path)
+    }
+
+    fn is_upload(&self, path: &str) -> bool {
+        path.starts_with(bundles::PREFIX)
     }
 
     fn answered(&self, status: u16, took: Duration) {

@@ -10,25 +10,38 @@ pub(crate) const PREAMBLE_BYTES: usize = 16;
 pub enum Protocol {
     /// An agent to a scheduler, with the agents' key.
     Agent,
+    /// An agent that downloads the content of `Files`, with the agents' key.
+    AgentFiles,
     /// An agent to a scheduler that passes calls into tasks on, with the agents' key.
     Calls,
     /// A command line tool to a scheduler's replica, with the replicas' key.
     Control,
     /// A replica of the log to another, with the replicas' key.
     Replica,
+    /// A scheduler that replicates the content of `Files` to another, with the replicas' key.
+    ReplicaFiles,
 }
 
 impl Protocol {
     /// All protocols.
-    pub const ALL: [Self; 4] = [Self::Agent, Self::Calls, Self::Control, Self::Replica];
+    pub const ALL: [Self; 6] = [
+        Self::Agent,
+        Self::AgentFiles,
+        Self::Calls,
+        Self::Control,
+        Self::Replica,
+        Self::ReplicaFiles,
+    ];
 
     /// The bytes that a dialer sends first. They are part of the Noise prologue as well.
     pub(crate) const fn preamble(self) -> &'static [u8; PREAMBLE_BYTES] {
         match self {
             Self::Agent => b"AURORA1 agent  \n",
+            Self::AgentFiles => b"AURORA1 files  \n",
             Self::Calls => b"AURORA1 calls  \n",
             Self::Control => b"AURORA1 control\n",
             Self::Replica => b"AURORA1 replica\n",
+            Self::ReplicaFiles => b"AURORA1 rfiles \n",
         }
     }
 
@@ -40,8 +53,8 @@ impl Protocol {
     /// Returns the kind of key that it needs.
     pub(crate) const fn key_kind(self) -> KeyKind {
         match self {
-            Self::Agent | Self::Calls => KeyKind::Agent,
-            Self::Control | Self::Replica => KeyKind::Replica,
+            Self::Agent | Self::AgentFiles | Self::Calls => KeyKind::Agent,
+            Self::Control | Self::Replica | Self::ReplicaFiles => KeyKind::Replica,
         }
     }
 }

@@ -2,6 +2,7 @@
 #![forbid(unsafe_code)]
 
 pub mod agent;
+pub mod bundles;
 pub mod driver;
 mod metadata_v1;
 pub mod order;

@@ -4,6 +4,7 @@
 //! PATH/replica/evidence    two slots and the lock
 //! PATH/replica/ahead       the write-ahead file
 //! PATH/replica/store/      the database
+//! PATH/files/              not the log's: the scheduler keeps the content of `Files` here
 //! PATH/.initializing/      an initialisation that was cut short: worth nothing
 //! PATH/replica.unproven/   a replica that could not prove what it held: for people to look at
 //! ```
@@ -29,6 +30,8 @@ use std::path::{Path, PathBuf};
 const REPLICA: &str = "replica";
 const UNFINISHED: &str = ".initializing";
 const ASIDE: &str = "replica.unproven";
+/// The directory in the log's path that is left to the scheduler.
+pub const FILES_DIRECTORY: &str = "files";
 /// The evidence file in a replica directory.
 pub(crate) const EVIDENCE: &str = "evidence";
 const AHEAD: &str = "ahead";
@@ -68,7 +71,7 @@ pub(crate) fn inspect(path: &Path) -> io::Result<PathContent> {
         match name.as_str() {
             REPLICA => return Ok(PathContent::Replica),
             // The root of a file system may be given as the path.
-            UNFINISHED | ASIDE | "lost+found" => {}
+            UNFINISHED | ASIDE | FILES_DIRECTORY | "lost+found" => {}
             _ => foreign = Some(name),
         }
     }

@@ -36,7 +36,7 @@ mod writer;
 pub use aurora_paxos::{Ballot, Position};
 pub use error::{AppendError, InitializeError, OpenError};
 pub use handle::{EnsembleStatus, LogEvent, LogHandle, LogStats, ReplicaStatus};
-pub use layout::initialize;
+pub use layout::{FILES_DIRECTORY, initialize};
 pub use open::{LogOptions, NetworkSetup, open};
 pub use peer_list::Peers;
 pub use wire::{MemberStatus, Role};

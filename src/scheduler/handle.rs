@@ -8,6 +8,7 @@ use aurora_base::stats::{self, Sliding};
 use aurora_base::sync::Mutex;
 use aurora_engine::command::{Command, SubmitError};
 use aurora_engine::view::View;
+use aurora_net::rt::{Notified, Notify};
 use aurora_storage::{Reply, Tables};
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -37,6 +38,7 @@ pub(super) struct Submission {
 struct Shared {
     state: Mutex<Published>,
     followers: Subscribers,
+    became_ready: Notify,
     /// The loop's last turn, in nanoseconds of the monotonic clock.
     turned: AtomicU64,
 }
@@ -187,6 +189,7 @@ impl Handle {
                 view: Arc::default(),
             }),
             followers: Subscribers::default(),
+            became_ready: Notify::default(),
             turned: AtomicU64::new(0),
         });
         let handle = Self {
@@ -214,6 +217,19 @@ impl Handle {
 
     pub(super) fn set_ready(&self, ready: bool) {
         self.lock().ready = ready;
+        if ready {
+            self.shared.became_ready.ring();
+        }
+    }
+
+    /// Whether this scheduler leads and takes commands.
+    pub(super) fn is_ready(&self) -> bool {
+        self.lock().ready
+    }
+
+    /// Completes when [`Handle::is_ready`] next becomes true.
+    pub(super) fn on_ready(&self) -> Notified {
+        self.shared.became_ready.listen()
     }
 
     pub(super) fn turned(&self, now: Instant) {

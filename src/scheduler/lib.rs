@@ -1,9 +1,10 @@
-//! The loop that runs the engine against the replicated log and a driver, and the backup service.
+//! The loop that runs the engine against the replicated log and a driver, the backup service and the bundle store.
 //!
 //! It is the only writer of cluster state. Other crates use it through [`Handle`].
 #![forbid(unsafe_code)]
 
 pub mod backups;
+pub mod bundles;
 mod changes;
 pub mod coordinator;
 mod handle;

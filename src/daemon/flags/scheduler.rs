@@ -73,6 +73,8 @@ table! {
         "Ends when the process that started it ends";
     feature_level_delay: Time = "12hrs", works,
         "The time that a leader waits before it writes what only newer programs read; until then, an older one may be installed again";
+    files_grace_period: Time = "1hrs" [> 0], works,
+        "How long uploaded Files are kept while no job references them";
     first_schedule_delay: Time = "1ms" [> 0], works,
         "The delay before a new task is first placed";
     flapping_task_threshold: Time = "5mins", works,
@@ -127,6 +129,8 @@ table! {
         "A Unix socket for people on this machine, who need no login there: the kernel says who they are";
     log_level: Text = "INFO", works,
         "OFF, ERROR, WARN, INFO, DEBUG or TRACE; also at run time by /logconfig";
+    max_files_size: Data = "256MB", works,
+        "Size limit of one Files() of a job, as an uncompressed tar archive";
     max_flapping_task_delay: Time = "5mins", works,
         "The longest delay of a flapping task";
     max_leading_duration: Time = "1days" [> 0], works,

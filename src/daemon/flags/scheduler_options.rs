@@ -28,9 +28,10 @@ use aurora_model::tier::Tiers;
 use aurora_model::{ExecutorSetup, MilliCpus, Resources};
 use aurora_net::keys::SecretKey;
 use aurora_net::tls::ServerTls;
-use aurora_replog::{LogOptions, Peers};
+use aurora_replog::{FILES_DIRECTORY, LogOptions, Peers};
 use aurora_scheduler::AgentsKey;
 use aurora_scheduler::backups::{BackupFolder, BackupOptions};
+use aurora_scheduler::bundles::BundleOptions;
 use log::LevelFilter;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -65,6 +66,7 @@ pub(crate) struct SchedulerPlan {
     pub usage_intervals: (Duration, Duration),
     pub max_leading: Duration,
     pub backups: BackupPlan,
+    pub bundles: BundleOptions,
     /// How to speak to a Mesos master, if a flag names one, and the longest wait until it knows this scheduler.
     pub mesos: Option<(MesosOptions, Duration)>,
     /// Whom to tell about changes of tasks.
@@ -139,6 +141,7 @@ impl SchedulerPlan {
             max_leading: flags.time("max_leading_duration"),
             mesos,
             backups: backup_plan(flags, &path)?,
+            bundles: bundle_options(flags, &path),
             webhook: webhook(flags)?,
             advertisement: zookeeper::advertisement(flags)?,
             log_level: log_level(flags, "log_level")?,
@@ -239,6 +242,15 @@ fn backup_plan(flags: &Values, log: &Path) -> Result<BackupPlan, Failure> {
         is_named: named.is_some(),
         log: log.to_path_buf(),
     })
+}
+
+/// Bundles are inside the log's directory: only that is known to be writable, durable and this scheduler's alone.
+fn bundle_options(flags: &Values, log: &Path) -> BundleOptions {
+    BundleOptions {
+        dir: log.join(FILES_DIRECTORY),
+        bytes_max: flags.size("max_files_size"),
+        grace: flags.time("files_grace_period"),
+    }
 }
 
 /// The tiers of `-tier_config`, or the usual ones.

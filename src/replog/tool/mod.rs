@@ -15,6 +15,8 @@ mod setup;
 mod status;
 mod verify;
 
+pub use setup::WitnessFiles;
+
 use args::{Command, Parsed};
 use aurora_base::advice;
 use aurora_net::keys::{self, KeyError, KeyKind, SecretKey};
@@ -46,10 +48,16 @@ fn load_key(file: &Path, otherwise: &str) -> Result<SecretKey, Failure> {
     })
 }
 
-/// Runs the tool with the arguments after its name, and returns the exit status.
-pub fn main(args: Vec<String>, out: &mut dyn Write, err: &mut dyn Write) -> u8 {
+/// Runs the tool with the arguments after its name, and returns the exit status. A witness calls `store_files`
+/// once its log is open.
+pub fn main(
+    args: Vec<String>,
+    out: &mut dyn Write,
+    err: &mut dyn Write,
+    store_files: fn(WitnessFiles),
+) -> u8 {
     let result = match args::parse(args) {
-        Parsed::Run(command) => run(*command, out),
+        Parsed::Run(command) => run(*command, out, store_files),
         Parsed::Help(text) => return say(err, &text, 0),
         Parsed::Usage(text) => return say(err, &text, 1),
     };
@@ -59,7 +67,11 @@ pub fn main(args: Vec<String>, out: &mut dyn Write, err: &mut dyn Write) -> u8 {
     }
 }
 
-fn run(command: Command, out: &mut dyn Write) -> Result<(), Failure> {
+fn run(
+    command: Command,
+    out: &mut dyn Write,
+    store_files: fn(WitnessFiles),
+) -> Result<(), Failure> {
     match command {
         Command::AddMember(options) => remote::add(options, out),
         Command::Benchmark(options) => benchmark::run(options, out),
@@ -68,7 +80,7 @@ fn run(command: Command, out: &mut dyn Write) -> Result<(), Failure> {
         Command::RaiseLevel(options) => remote::raise_level(options, out),
         Command::Read(options) => read::run(options, out),
         Command::RemoveMember(options) => remote::remove(options, out),
-        Command::Replica(options) => replica::run(options),
+        Command::Replica(options) => replica::run(options, store_files),
         Command::ReplaceMember(options) => remote::replace(options, out),
         Command::SetQuorum(options) => remote::set_quorum(options, out),
         Command::Status(options) if options.peer.is_some() => remote::status(options, out),

@@ -1,7 +1,7 @@
 //! `aurora-log replica`: a replica that votes and leads nothing.
 
 use super::args;
-use super::setup::{ReplicaSetup, refuse_zookeeper};
+use super::setup::{ReplicaSetup, WitnessFiles, refuse_zookeeper};
 use super::{Failure, args::required};
 use crate::LogEvent;
 use aurora_net::rt;
@@ -12,7 +12,7 @@ const HAND_OVER_PAUSE: Duration = Duration::from_millis(200);
 
 /// Runs until the disk fails or the other replicas refuse this one. A signal ends the process,
 /// which a replica survives like any other crash.
-pub(super) fn run(options: args::Replica) -> Result<(), Failure> {
+pub(super) fn run(options: args::Replica, store_files: fn(WitnessFiles)) -> Result<(), Failure> {
     let path = args::path(options.path.as_ref())?;
     refuse_zookeeper(options.servers.as_ref(), options.znode.as_ref())?;
     required(options.peers.as_ref(), "peers")?;
@@ -26,11 +26,14 @@ pub(super) fn run(options: args::Replica) -> Result<(), Failure> {
         quorum: options.quorum,
         initializes: options.initialize && !options.no_initialize,
     };
-    rt::block_on(serve(place))
+    rt::block_on(serve(place, store_files))
 }
 
-async fn serve(place: ReplicaSetup) -> Result<(), Failure> {
+async fn serve(place: ReplicaSetup, store_files: fn(WitnessFiles)) -> Result<(), Failure> {
     let running = place.open().await?;
+    if let Some(files) = running.files {
+        store_files(files);
+    }
     while let Ok(event) = running.events.recv().await {
         match event {
             // It may win an election because it holds entries that nobody else holds. It passes

@@ -7,7 +7,8 @@ use async_channel::Receiver;
 use aurora_base::address::HostPort;
 use aurora_base::rng::Rng;
 use aurora_net::Protocol;
-use aurora_net::listener::{ListenLimits, PeerListener};
+use aurora_net::keys::SecretKey;
+use aurora_net::listener::{Incoming, ListenLimits, PeerListener};
 use aurora_net::rt::{self, Shutdown, ShutdownTrigger};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -33,10 +34,25 @@ pub(super) struct ReplicaSetup {
     pub(super) initializes: bool,
 }
 
+/// What a witness needs to store the content of `Files`, which the log does not know.
+#[derive(Debug)]
+pub struct WitnessFiles {
+    /// The directory for it.
+    pub dir: PathBuf,
+    /// The open log.
+    pub log: LogHandle,
+    /// The replicas' key.
+    pub key: SecretKey,
+    /// Connections of schedulers.
+    pub connections: Receiver<Incoming>,
+}
+
 /// A replica that runs.
 pub(super) struct RunningReplica {
     pub(super) log: LogHandle,
     pub(super) events: Receiver<LogEvent>,
+    /// `None` without peers.
+    pub(super) files: Option<WitnessFiles>,
     /// Ends its listener when dropped.
     pub(super) _trigger: ShutdownTrigger,
 }
@@ -103,6 +119,7 @@ impl ReplicaSetup {
             let made = rt::unblock(move || layout::initialize(&path, &mut Rng::from_os())).await;
             made.map_err(|error| Failure(error.to_string()))?;
         }
+        let dir = path.join(layout::FILES_DIRECTORY);
         let options = LogOptions {
             path,
             quorum_size,
@@ -112,7 +129,9 @@ impl ReplicaSetup {
             address: peers.own,
         };
         let (trigger, shutdown) = Shutdown::new();
+        let mut files = None;
         let reach = reach.map(|(key, mut listener)| {
+            files = Some((key.clone(), listener.route(Protocol::ReplicaFiles)));
             let reach = NetworkSetup {
                 key,
                 key_file: self.key,
@@ -126,6 +145,12 @@ impl ReplicaSetup {
         let (log, events) =
             opened.map_err(|error| Failure(format!("Failed to recover the log: {error}")))?;
         Ok(RunningReplica {
+            files: files.map(|(key, connections)| WitnessFiles {
+                dir,
+                log: log.clone(),
+                key,
+                connections,
+            }),
             log,
             events,
             _trigger: trigger,

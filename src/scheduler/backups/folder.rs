@@ -1,5 +1,8 @@
 //! The directory of backups. Everything here blocks.
 
+use super::content::{self, Archive};
+use crate::bundles::store::Store;
+use crate::bundles::{BundleError, referenced_by};
 use aurora_base::clock::Timestamp;
 use aurora_base::durable;
 use aurora_base::missing::MissingOk;
@@ -32,6 +35,9 @@ const MINUTE: i64 = 60;
 /// The number of bytes that one read takes.
 const PORTION: usize = 1 << 20;
 
+/// Space for repeated bundles. The newest backups that fit into it are complete on their own.
+const DUPLICATE_BYTES_MAX: u64 = 512 << 20;
+
 /// The reason why a backup was not made. Earlier backups are still there.
 #[derive(Debug, Error)]
 pub enum SaveError {
@@ -44,6 +50,14 @@ pub enum SaveError {
         path: PathBuf,
         /// The system's error.
         cause: io::Error,
+    },
+    /// The backup exists, but lacks bundles.
+    #[error("{path} was written, but lacks the content of some Files: {cause}", path = path.display())]
+    Incomplete {
+        /// The file.
+        path: PathBuf,
+        /// Why a bundle was left out.
+        cause: BundleError,
     },
     /// The file that was read back differs from what was written.
     #[error(
@@ -141,6 +155,17 @@ impl BackupFolder {
         cluster: &str,
         taken: Timestamp,
     ) -> Result<PathBuf, SaveError> {
+        self.save_with(tables, cluster, taken, None)
+    }
+
+    /// Like [`BackupFolder::save`], and includes the bundles that the tables reference.
+    pub(super) fn save_with(
+        &self,
+        tables: Arc<Tables>,
+        cluster: &str,
+        taken: Timestamp,
+        store: Option<&Arc<Store>>,
+    ) -> Result<PathBuf, SaveError> {
         self.make_dir()?;
         let name = self.free_name(name_of(taken, &TimeZone::system()), taken);
         let (path, draft) = (
@@ -148,7 +173,17 @@ impl BackupFolder {
             self.dir.join(format!("{UNFINISHED}{name}")),
         );
         let header = Header::of(&tables, cluster, taken);
-        let saved = write(&draft, Encoder::new(header, tables), taken)
+        let mut left_out = None;
+        let created = create(&draft).and_then(|mut file| {
+            if let Some(store) = store {
+                let bundles = referenced_by(&tables);
+                left_out = content::write(&mut file, &self.dir, store, bundles.keys())?;
+            }
+            Ok(file)
+        });
+        let saved = created
+            .map_err(io_error("create", &draft))
+            .and_then(|file| write(file, &draft, Encoder::new(header, tables), taken))
             .and_then(|written| prove(&draft, &written))
             .and_then(|()| {
                 self.correct_times(taken);
@@ -158,13 +193,44 @@ impl BackupFolder {
         match saved {
             Ok(()) => {
                 self.prune(&name);
-                Ok(path)
+                let backups = self.newest_first(&name);
+                if let Err(error) =
+                    content::deduplicate(backups, DUPLICATE_BYTES_MAX, &draft, create)
+                {
+                    log::warn!("cannot remove repeated files from older backups: {error}");
+                    forget(&draft);
+                }
+                match left_out {
+                    Some(cause) => Err(SaveError::Incomplete { path, cause }),
+                    None => Ok(path),
+                }
             }
             Err(error) => {
                 forget(&draft);
                 Err(error)
             }
         }
+    }
+
+    /// The path of `first`, then those of the other backups, newest first.
+    fn newest_first(&self, first: &str) -> impl Iterator<Item = PathBuf> {
+        let backups = self.by_age(self.names().unwrap_or_default());
+        let others = backups.into_iter().rev().map(|(_, name)| name);
+        let others = others.filter(move |name| name != first);
+        let names = std::iter::once(first.to_owned()).chain(others);
+        names.map(|name| self.dir.join(name))
+    }
+
+    /// Copies the bundles of the backup `id`, whose tables these are, into the store. Those that it lacks are taken
+    /// from the other backups, if possible.
+    pub(super) fn import(
+        &self,
+        id: &str,
+        tables: &Tables,
+        store: &Arc<Store>,
+    ) -> Result<(), BundleError> {
+        let wanted = referenced_by(tables).into_keys().collect();
+        content::import(self.newest_first(id), store, wanted)
     }
 
     /// The name, with a number if a backup of another time has it: an hour repeats when summer time
@@ -321,7 +387,8 @@ fn feed(
             cause,
         },
     };
-    let mut file = File::open(path).map_err(io)?;
+    let tables = Archive::open(path).and_then(Archive::into_tables);
+    let mut file = tables.map_err(io)?;
     let mut portion = vec![0; PORTION];
     loop {
         let count = match file.read(&mut portion) {
@@ -346,8 +413,12 @@ fn create(path: &Path) -> io::Result<File> {
     options.mode(FILE_MODE).open(path)
 }
 
-fn write(path: &Path, encoder: Encoder, taken: Timestamp) -> Result<Written, SaveError> {
-    let mut file = create(path).map_err(io_error("create", path))?;
+fn write(
+    mut file: File,
+    path: &Path,
+    encoder: Encoder,
+    taken: Timestamp,
+) -> Result<Written, SaveError> {
     let mut written = Written {
         bytes: 0,
         sum: frame::checksum(&[]),
@@ -386,7 +457,9 @@ fn prove(path: &Path, written: &Written) -> Result<(), SaveError> {
             io_error("read", path)(io::ErrorKind::NotFound.into())
         }
     })?;
-    if (looked.bytes, looked.sum) == (written.bytes, written.sum) {
+    let has_content = Archive::open(path).and_then(|it| it.is_intact());
+    let has_content = has_content.map_err(io_error("read", path))?;
+    if has_content && (looked.bytes, looked.sum) == (written.bytes, written.sum) {
         Ok(())
     } else {
         Err(unproven(BackupError::Sum))

@@ -1,6 +1,7 @@
 //! Backups that are taken at intervals, and the one that is staged for a recovery.
 
 use super::folder::{BackupFolder, LoadError, SaveError};
+use crate::bundles::{BundleError, Bundles};
 use async_channel::{Receiver, Sender, bounded};
 use aurora_base::clock::{self, Instant};
 use aurora_base::stats::{self, Counter};
@@ -9,6 +10,7 @@ use aurora_model::{ScheduledTask, TaskId};
 use aurora_net::rt;
 use aurora_storage::backup::Header;
 use aurora_storage::{Op, Tables, TaskQuery};
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -41,6 +43,9 @@ pub enum RecoveryError {
     /// The backup cannot be used.
     #[error(transparent)]
     Load(#[from] LoadError),
+    /// The backup's bundles cannot be stored.
+    #[error("Failed to restore the content of Files: {0}. Nothing was changed.")]
+    Bundles(#[from] BundleError),
     /// The process ends.
     #[error("the scheduler stops")]
     Stopping,
@@ -78,6 +83,7 @@ pub struct Backups {
     options: Arc<BackupOptions>,
     shared: Arc<Mutex<Shared>>,
     work: Sender<Work>,
+    bundles: Option<Bundles>,
 }
 
 impl fmt::Debug for Backups {
@@ -91,6 +97,11 @@ impl fmt::Debug for Backups {
 impl Backups {
     /// Starts the fiber that does the work. It ends when the last clone is dropped.
     pub fn start(options: BackupOptions) -> Self {
+        Self::start_with(options, None)
+    }
+
+    /// Like [`Backups::start`]; backups include the referenced bundles.
+    pub fn start_with(options: BackupOptions, bundles: Option<Bundles>) -> Self {
         let (work, todo) = bounded(QUEUE);
         let backups = Self {
             options: Arc::new(options),
@@ -99,8 +110,9 @@ impl Backups {
                 last: clock::now(),
             })),
             work,
+            bundles: bundles.clone(),
         };
-        let working = work_on(Arc::clone(&backups.options), todo);
+        let working = work_on(Arc::clone(&backups.options), bundles, todo);
         rt::spawn("backups", working).detach();
         backups
     }
@@ -178,7 +190,58 @@ impl Backups {
             header.cluster,
             header.tasks
         );
-        self.stage_tables(&id, tables)
+        let tables = Arc::new(tables);
+        self.import(&id, &tables).await?;
+        self.stage_tables(&id, Arc::unwrap_or_clone(tables))
+    }
+
+    async fn import(&self, id: &str, tables: &Arc<Tables>) -> Result<(), BundleError> {
+        let Some(bundles) = &self.bundles else {
+            return Ok(());
+        };
+        let (folder, id) = (self.options.folder.clone(), id.to_owned());
+        let (tables, store) = (Arc::clone(tables), Arc::clone(bundles.store()));
+        rt::unblock(move || folder.import(&id, &tables, &store)).await
+    }
+
+    /// Lines for the operator that name the jobs of a staged backup whose files are lost.
+    pub async fn missing_files(&self, staged: &Arc<Tables>) -> Vec<String> {
+        let Some(bundles) = &self.bundles else {
+            return Vec::new();
+        };
+        let mut jobs = BTreeMap::<_, BTreeSet<_>>::new();
+        for (job, path) in bundles.fetch_all(staged).await.into_values().flatten() {
+            let files = format!("Files('{}')", path.escape_debug());
+            jobs.entry(job).or_default().insert(files);
+        }
+        let summary = (!jobs.is_empty()).then(|| {
+            format!(
+                "The backup lacks files of {} job(s), in their current or an earlier version. Copy a newer backup \
+                 into {} as well, or run aurora deploy for these jobs after the restore:",
+                jobs.len(),
+                self.dir().display()
+            )
+        });
+        let line = |(job, files)| format!("{job}: {}", Vec::from_iter(files).join(", "));
+        summary
+            .into_iter()
+            .chain(jobs.into_iter().map(line))
+            .collect()
+    }
+
+    /// Copies the staged backup's bundles to a quorum. Imports them again, as they may have been collected.
+    ///
+    /// # Errors
+    ///
+    /// Nothing is staged, or the bundles cannot be stored on this scheduler.
+    pub async fn replicate_staged(&self) -> Result<(), RecoveryError> {
+        let staged = self.shared.lock().staged.clone();
+        let Staged { name, tables } = staged.ok_or(RecoveryError::NotStaged)?;
+        self.import(&name, &tables).await?;
+        if let Some(bundles) = &self.bundles {
+            bundles.replicate_all(&tables).await;
+        }
+        Ok(())
     }
 
     /// Stages tables that were read elsewhere, under the name of their file.
@@ -249,7 +312,7 @@ impl Backups {
 }
 
 /// Does the work in its order.
-async fn work_on(options: Arc<BackupOptions>, todo: Receiver<Work>) {
+async fn work_on(options: Arc<BackupOptions>, bundles: Option<Bundles>, todo: Receiver<Work>) {
     let success = stats::global().counter("scheduler_backup_success");
     let failed = stats::global().counter("scheduler_backup_failed");
     while let Ok(work) = todo.recv().await {
@@ -264,9 +327,16 @@ async fn work_on(options: Arc<BackupOptions>, todo: Receiver<Work>) {
             }
             Work::Save { tables, done } => {
                 let options = Arc::clone(&options);
+                if let Some(bundles) = &bundles {
+                    // A new leader may still lack some.
+                    bundles.fetch_all(&tables).await;
+                }
+                let store = bundles.as_ref().map(|it| Arc::clone(it.store()));
                 let save = move || {
                     let taken = clock::wall();
-                    options.folder.save(tables, &options.cluster, taken)
+                    options
+                        .folder
+                        .save_with(tables, &options.cluster, taken, store.as_ref())
                 };
                 let saved = rt::unblock(save).await;
                 tell(&saved, &success, &failed);
@@ -285,6 +355,10 @@ fn tell(saved: &Result<PathBuf, SaveError>, success: &Counter, failed: &Counter)
         Ok(path) => {
             success.increment();
             log::info!("wrote and proved backup {}", path.display());
+        }
+        Err(error @ SaveError::Incomplete { .. }) => {
+            failed.increment();
+            log::error!("backup {error}");
         }
         Err(error) => {
             failed.increment();

@@ -1,0 +1,51 @@
+//! The check that a submitted job's `Files` are durable.
+
+use super::Api;
+use super::respond::{self, Refusal};
+use aurora_engine::command::{Command, UpdateCommand};
+use aurora_scheduler::bundles::{BundleError, BundleId, Bundles};
+
+impl Api {
+    /// Checks the `Files` of submitted jobs against `bundles`.
+    #[must_use]
+    pub fn with_bundles(mut self, bundles: Bundles) -> Self {
+        self.bundles = Some(bundles);
+        self
+    }
+
+    /// Rejects a command whose new configuration names a bundle that a quorum does not have.
+    pub(super) async fn require_bundles(&self, command: &Command) -> Result<(), Refusal> {
+        let config = match command {
+            Command::CreateJob { job, .. } | Command::ScheduleCronJob { job, .. } => &job.task,
+            Command::Update(UpdateCommand::Start { request, .. }) => &request.config,
+            _ => return Ok(()),
+        };
+        let (Some(bundles), false) = (&self.bundles, config.runtime.files.is_empty()) else {
+            return Ok(());
+        };
+        // Only the leader knows the current members.
+        self.scheduler.read().await?;
+        for bundle in &config.runtime.files {
+            let found = match BundleId::new(config.job.role(), &bundle.digest) {
+                Some(id) => bundles.ensure_durable(&id).await,
+                None => Err(BundleError::Missing),
+            };
+            let files = format!("Files('{}') of {}", bundle.path.escape_debug(), config.job);
+            return Err(match found {
+                Ok(size) if size == bundle.size => continue,
+                Ok(size) => respond::invalid(format!(
+                    "{files} has {size} bytes, but the job states {}.",
+                    bundle.size
+                )),
+                Err(BundleError::Missing) => respond::invalid(format!(
+                    "{files} is not uploaded. Run aurora deploy with the job file to upload it."
+                )),
+                Err(BundleError::Unavailable(reason)) => {
+                    respond::transient(format!("{files} is not durable yet: {reason}"))
+                }
+                Err(error) => respond::error(format!("{files} is not durable: {error}")),
+            });
+        }
+        Ok(())
+    }
+}

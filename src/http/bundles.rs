@@ -1,0 +1,77 @@
+//! Uploads of `Files`: `HEAD` and `PUT /bundles/ROLE/ENVIRONMENT/NAME/DIGEST`. Clients cannot download.
+
+use super::probe::plain;
+use super::state::Shared;
+use super::{access, extensions, path};
+use aurora_access::{Entry, Requirement};
+use aurora_model::JobKey;
+use aurora_scheduler::bundles::{BundleError, BundleId, Bundles};
+use tide::{Request, Response};
+
+/// The start of the routes' paths.
+pub(super) const PREFIX: &str = "/bundles/";
+/// The method in permissions and in the audit log.
+const METHOD: &str = "uploadFiles";
+
+pub(super) async fn head(request: Request<Shared>) -> tide::Result {
+    Ok(match authorize(&request).await {
+        Ok((bundles, _, id)) if bundles.is_durable(&id).await => Response::new(200),
+        Ok(_) => Response::new(404),
+        Err(refused) => refused,
+    })
+}
+
+pub(super) async fn put(request: Request<Shared>) -> tide::Result {
+    let (bundles, job, id) = match authorize(&request).await {
+        Ok(authorized) => authorized,
+        Err(refused) => return Ok(refused),
+    };
+    let incoming = extensions::incoming(&request);
+    let Some(body) = &incoming.upload else {
+        return Ok(plain(411, "an upload needs a Content-Length\n"));
+    };
+    let (status, code, message) = match bundles.upload(&id, body).await {
+        Ok(()) => (201, "OK", String::new()),
+        Err(error) => (status_of(&error), "ERROR", error.to_string()),
+    };
+    let caller = access::caller(&request);
+    let mut entry = Entry::new(&caller, METHOD, Some(job.to_string()), (code, &message));
+    entry.subject = format!("{} ({} bytes)", id.digest(), body.length());
+    request.state().config.access.audit.record(entry).await;
+    Ok(plain(status, format!("{message}\n")))
+}
+
+fn status_of(error: &BundleError) -> u16 {
+    match error {
+        BundleError::Mismatch | BundleError::Transfer(_) => 400,
+        BundleError::FeatureLevel(_) => 409,
+        BundleError::TooLarge { .. } => 413,
+        BundleError::Disk(..) => 500,
+        BundleError::Missing | BundleError::Unavailable(_) => 503,
+        BundleError::NoSpace { .. } => 507,
+    }
+}
+
+/// Checks the path and the permission. Only a refusal is audited here.
+async fn authorize(request: &Request<Shared>) -> Result<(&Bundles, JobKey, BundleId), Response> {
+    let part = |name| path::parameter(request, name).unwrap_or_default();
+    let job = JobKey::new(&part("role"), &part("environment"), &part("job"));
+    let job = job.map_err(|error| plain(400, format!("{error}\n")))?;
+    let malformed = || plain(400, "the digest must be SHA-256 in lowercase hexadecimal\n");
+    let id = BundleId::new(job.role(), &part("digest")).ok_or_else(malformed)?;
+    let config = &request.state().config;
+    let need = Requirement::Job {
+        method: METHOD,
+        job: &job,
+    };
+    let caller = access::caller(request);
+    if let Err(refusal) = config.access.allow(&caller, need).await {
+        let mut entry = Entry::rejected(&caller, METHOD, &refusal);
+        entry.job = Some(job.to_string());
+        id.digest().clone_into(&mut entry.subject);
+        config.access.audit.record(entry).await;
+        return Err(access::refused(&config.access, &refusal));
+    }
+    let unsupported = || plain(501, "this scheduler does not store files\n");
+    Ok((config.bundles.as_ref().ok_or_else(unsupported)?, job, id))
+}

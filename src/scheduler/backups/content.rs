@@ -1,0 +1,338 @@
+//! Bundles inside backup files. Everything here blocks.
+//!
+//! A backup with bundles is a mark, then a frame with name and size followed by the content for each bundle, then an
+//! empty frame, then an ordinary backup. The tables come last, so that a truncated file is always refused.
+
+use crate::bundles::store::{SYNC_BYTES, Store, check_space};
+use crate::bundles::{BundleError, BundleId};
+use aurora_base::frame;
+use aurora_protocol::bundles::{CHUNK_BYTES, decode, encode};
+use sha2::{Digest, Sha256};
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+const MARK: &[u8] = b"aurora backup with files\n";
+/// More than the frame of the longest name.
+const HEADER_BYTES_MAX: usize = 512;
+
+/// A bundle in a backup.
+#[derive(Debug)]
+struct Entry {
+    id: BundleId,
+    size: u64,
+    offset: u64,
+}
+
+/// An open backup file.
+#[derive(Debug)]
+pub(super) struct Archive {
+    file: File,
+    entries: Vec<Entry>,
+    tables_offset: u64,
+}
+
+impl Archive {
+    /// Reads the list of bundles, which is empty for any other file.
+    pub(super) fn open(path: &Path) -> io::Result<Self> {
+        let mut archive = Self {
+            file: File::open(path)?,
+            entries: Vec::new(),
+            tables_offset: 0,
+        };
+        if archive.read_at(0, MARK.len())? != MARK {
+            return Ok(archive);
+        }
+        let mut at = MARK.len() as u64;
+        loop {
+            let bytes = archive.read_at(at, HEADER_BYTES_MAX)?;
+            let Ok(Some((header, length))) = frame::decode(&bytes, 0, HEADER_BYTES_MAX) else {
+                let message = format!("it is truncated or damaged before or at byte {at}");
+                return Err(io::Error::new(io::ErrorKind::InvalidData, message));
+            };
+            let offset = at + length as u64;
+            if header.is_empty() {
+                archive.tables_offset = offset;
+                return Ok(archive);
+            }
+            let (id, size) = decode(header)?;
+            archive.entries.push(Entry { id, size, offset });
+            at = offset.saturating_add(size);
+        }
+    }
+
+    fn read_at(&self, offset: u64, limit: usize) -> io::Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        (&self.file).seek(SeekFrom::Start(offset))?;
+        (&self.file).take(limit as u64).read_to_end(&mut bytes)?;
+        Ok(bytes)
+    }
+
+    /// The file, positioned at the ordinary backup.
+    pub(super) fn into_tables(mut self) -> io::Result<File> {
+        self.file.seek(SeekFrom::Start(self.tables_offset))?;
+        Ok(self.file)
+    }
+
+    fn for_each_chunk<E: From<io::Error>>(
+        &self,
+        entry: &Entry,
+        mut visit: impl FnMut(&[u8]) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let mut buffer = vec![0; CHUNK_BYTES];
+        for start in (0..entry.size).step_by(CHUNK_BYTES) {
+            let chunk = &mut buffer[..(entry.size - start).min(CHUNK_BYTES as u64) as usize];
+            self.file.read_exact_at(chunk, entry.offset + start)?;
+            visit(chunk)?;
+        }
+        Ok(())
+    }
+
+    /// Whether every bundle matches its digest.
+    pub(super) fn is_intact(&self) -> io::Result<bool> {
+        for entry in &self.entries {
+            let mut hash = Sha256::new();
+            self.for_each_chunk(entry, |chunk| hash.write_all(chunk))?;
+            if hex::encode(hash.finalize()) != entry.id.digest() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    fn import(&self, entry: &Entry, store: &Arc<Store>) -> Result<(), BundleError> {
+        let mut writer = store.write(&entry.id, entry.size)?;
+        self.for_each_chunk(entry, |chunk| writer.append(chunk))?;
+        writer.commit()
+    }
+
+    /// Writes a copy that has only these bundles.
+    fn copy(self, entries: &[Entry], to: &mut File) -> io::Result<()> {
+        let mut section = Section::new(to);
+        for entry in entries {
+            section.begin(&entry.id, entry.size)?;
+            self.for_each_chunk(entry, |chunk| section.append(chunk))?;
+        }
+        section.finish()?;
+        let metadata = self.file.metadata()?;
+        io::copy(&mut self.into_tables()?, to)?;
+        // The age of a backup is the time of its file.
+        to.set_modified(metadata.modified()?)?;
+        to.sync_all()
+    }
+}
+
+/// Writes the bundles at the start of a file; nothing at all if there are none.
+struct Section<'a> {
+    file: &'a mut File,
+    unsynced: u64,
+}
+
+impl<'a> Section<'a> {
+    fn new(file: &'a mut File) -> Self {
+        Self { file, unsynced: 0 }
+    }
+
+    fn begin(&mut self, id: &BundleId, size: u64) -> io::Result<()> {
+        let is_first = self.file.stream_position()? == 0;
+        let mut bytes = if is_first { MARK.to_vec() } else { Vec::new() };
+        frame::encode(&encode(&(id, size)), &mut bytes);
+        self.append(&bytes)
+    }
+
+    fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.file.write_all(bytes)?;
+        self.unsynced += bytes.len() as u64;
+        if self.unsynced >= SYNC_BYTES {
+            self.unsynced = 0;
+            self.file.sync_data()?;
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, dir: &Path, store: &Arc<Store>, id: &BundleId) -> Result<(), BundleError> {
+        let mut reader = store.read(id)?;
+        check_space(dir, reader.size)?;
+        self.begin(id, reader.size)?;
+        while let Some(chunk) = reader.next_chunk()? {
+            self.append(&chunk)?;
+        }
+        Ok(())
+    }
+
+    fn finish(mut self) -> io::Result<()> {
+        if self.file.stream_position()? == 0 {
+            return Ok(());
+        }
+        let mut end = Vec::new();
+        frame::encode(&[], &mut end);
+        self.append(&end)
+    }
+}
+
+/// Writes bundles to a new backup in `dir`. One that fails is left out, because the tables matter more. Returns the
+/// last such failure, except for bundles that were already missing.
+pub(super) fn write<'a>(
+    file: &mut File,
+    dir: &Path,
+    store: &Arc<Store>,
+    ids: impl Iterator<Item = &'a BundleId>,
+) -> io::Result<Option<BundleError>> {
+    let (mut section, mut failure) = (Section::new(file), None);
+    for id in ids {
+        let start = section.file.stream_position()?;
+        if let Err(error) = section.add(dir, store, id) {
+            log::warn!("the backup lacks files {id}: {error}");
+            section.file.set_len(start)?;
+            section.file.seek(SeekFrom::Start(start))?;
+            if !matches!(error, BundleError::Missing) {
+                failure = Some(error);
+            }
+        }
+    }
+    section.finish().map(|()| failure)
+}
+
+/// Copies the wanted bundles into the store, each from the first of these backups that has it intact.
+///
+/// # Errors
+///
+/// The store cannot be written.
+pub(super) fn import(
+    backups: impl Iterator<Item = PathBuf>,
+    store: &Arc<Store>,
+    mut wanted: BTreeSet<BundleId>,
+) -> Result<(), BundleError> {
+    wanted.retain(|id| {
+        store.verify(id);
+        store.touch(id).is_none()
+    });
+    for path in backups {
+        if wanted.is_empty() {
+            break;
+        }
+        let Ok(archive) = Archive::open(&path) else {
+            continue;
+        };
+        for entry in &archive.entries {
+            if !wanted.contains(&entry.id) {
+                continue;
+            }
+            match archive.import(entry, store) {
+                Ok(()) => drop(wanted.remove(&entry.id)),
+                Err(error @ (BundleError::Disk(..) | BundleError::NoSpace { .. })) => {
+                    return Err(error);
+                }
+                Err(error) => log::warn!("files {} in {}: {error}", entry.id, path.display()),
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Removes bundles from older backups that a newer one also has, once such duplicates exceed `budget` bytes.
+/// `backups` is ordered newest first. Old backups are pruned first, so none outlives the content that it needs.
+pub(super) fn deduplicate(
+    backups: impl Iterator<Item = PathBuf>,
+    mut budget: u64,
+    draft: &Path,
+    create: fn(&Path) -> io::Result<File>,
+) -> io::Result<()> {
+    let mut newer = BTreeSet::new();
+    for path in backups {
+        let Ok(mut archive) = Archive::open(&path) else {
+            continue;
+        };
+        let mut entries = std::mem::take(&mut archive.entries);
+        let count = entries.len();
+        let duplicates = entries.iter().filter(|it| newer.contains(&it.id));
+        // All or nothing, so that the budget buys complete backups.
+        match budget.checked_sub(duplicates.map(|it| it.size).sum()) {
+            Some(rest) => budget = rest,
+            None => {
+                budget = 0;
+                entries.retain(|it| !newer.contains(&it.id));
+            }
+        }
+        if entries.len() < count {
+            archive.copy(&entries, &mut create(draft)?)?;
+            fs::rename(draft, &path)?;
+        }
+        newer.extend(entries.into_iter().map(|it| it.id));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::bundles::tests::{get, put};
+    use aurora_testkit::temp_dir;
+
+    fn backup(dir: &Path, name: &str, store: &Arc<Store>, ids: &[&BundleId]) -> PathBuf {
+        let mut file = File::create(dir.join(name)).unwrap();
+        write(&mut file, dir, store, ids.iter().copied()).unwrap();
+        file.write_all(b"tables").unwrap();
+        dir.join(name)
+    }
+
+    fn ids(path: &Path) -> Vec<BundleId> {
+        let mut archive = Archive::open(path).unwrap();
+        assert!(archive.is_intact().unwrap());
+        let entries = std::mem::take(&mut archive.entries);
+        let tables = io::read_to_string(archive.into_tables().unwrap());
+        assert_eq!(tables.unwrap(), "tables");
+        entries.into_iter().map(|it| it.id).collect()
+    }
+
+    #[test]
+    fn backup_without_intact_bundles_keeps_the_old_format() {
+        let temp = temp_dir("plain");
+        let (dir, store) = (temp.path(), Store::open(temp.path().join("store")));
+        let id = put(&store, "shop", &[1; 100_000]);
+        fs::write(dir.join(format!("store/roles/{id}")), [2; 100_000]).unwrap();
+        for ids in [&[][..], &[&id]] {
+            assert_eq!(fs::read(backup(dir, "b", &store, ids)).unwrap(), b"tables");
+        }
+    }
+
+    #[test]
+    fn older_backups_share_content_beyond_the_budget() {
+        let temp = temp_dir("deduplicate");
+        let (dir, store) = (temp.path(), Store::open(temp.path().join("store")));
+        let (same, old) = (put(&store, "a", &[1; 100]), put(&store, "a", &[2; 100]));
+        let paths = [
+            backup(dir, "newest", &store, &[&same]),
+            backup(dir, "within", &store, &[&same]),
+            backup(dir, "beyond", &store, &[&same, &old]),
+            backup(dir, "oldest", &store, &[&same, &old]),
+        ];
+        let modified = || fs::metadata(&paths[2]).unwrap().modified().unwrap();
+        let before = modified();
+        let draft = dir.join("draft");
+        deduplicate(paths.iter().cloned(), 150, &draft, |it| File::create(it)).unwrap();
+        let expected = [
+            vec![same.clone()],
+            vec![same.clone()],
+            vec![old.clone()],
+            vec![],
+        ];
+        assert_eq!(paths.each_ref().map(|it| ids(it)), expected);
+        assert_eq!(modified(), before);
+
+        // A damaged copy is skipped in favor of the next one.
+        let mut bytes = fs::read(&paths[1]).unwrap();
+        let offset = Archive::open(&paths[1]).unwrap().entries[0].offset;
+        bytes[offset as usize] ^= 1;
+        fs::write(&paths[1], bytes).unwrap();
+        assert!(!Archive::open(&paths[1]).unwrap().is_intact().unwrap());
+        let empty = Store::open(dir.join("empty"));
+        let wanted = [same.clone(), old.clone()].into();
+        import(paths.into_iter().rev(), &empty, wanted).unwrap();
+        assert_eq!(get(&empty, &same).unwrap(), [1; 100]);
+        assert_eq!(get(&empty, &old).unwrap(), [2; 100]);
+    }
+}

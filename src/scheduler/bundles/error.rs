@@ -1,0 +1,58 @@
+//! Errors of the bundle store and its replication.
+
+use aurora_base::{advice, format};
+use std::io;
+use std::path::PathBuf;
+use thiserror::Error;
+
+/// The reason why a bundle was not stored or read.
+#[derive(Debug, Error)]
+pub enum BundleError {
+    /// The file system failed.
+    #[error("cannot access {}: {}", .0.display(), advice::explain(.0, .1))]
+    Disk(PathBuf, io::Error),
+    /// The cluster cannot store jobs with `Files` yet.
+    #[error(
+        "Files needs feature level 3, and the cluster is at level {0}: upgrade all schedulers and wait for \
+         -feature_level_delay"
+    )]
+    FeatureLevel(u32),
+    /// The content has another digest or size.
+    #[error("the content does not match its digest")]
+    Mismatch,
+    /// No member has it.
+    #[error("no scheduler has the content")]
+    Missing,
+    /// It would take space that is reserved for the log.
+    #[error(
+        "not enough disk space in {} for {}: {} are free, of which {} are reserved for the log; free some space",
+        path.display(), format::bytes(*size), format::bytes(*free), format::bytes(*reserve)
+    )]
+    NoSpace {
+        /// The directory.
+        path: PathBuf,
+        /// Bytes to write.
+        size: u64,
+        /// Free bytes.
+        free: u64,
+        /// Bytes that must stay free.
+        reserve: u64,
+    },
+    /// It exceeds `-max_files_size`.
+    #[error(
+        "{} exceed the limit of {} for one Files(); exclude files, or raise the scheduler's -max_files_size",
+        format::bytes(*size), format::bytes(*limit)
+    )]
+    TooLarge {
+        /// Its size.
+        size: u64,
+        /// The limit.
+        limit: u64,
+    },
+    /// The connection that carried it failed.
+    #[error("{0}")]
+    Transfer(#[from] io::Error),
+    /// Other schedulers failed. A retry may succeed.
+    #[error("{0}")]
+    Unavailable(String),
+}

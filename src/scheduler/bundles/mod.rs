@@ -1,0 +1,234 @@
+//! Bundles: the content of `Files`, stored on every scheduler's disk beside the log.
+//!
+//! - `store` is the directory; `link` and `serve` transfer bundles to other schedulers and to agents.
+//! - `replicate` copies a bundle to a quorum, and fetches one that is missing here.
+//! - `sync` is the leader's periodic pass that repairs and collects on all schedulers.
+//!
+//! **Durability.** An upload, and again the submission of a job, succeeds only when a quorum of the current members
+//! has the bundle. The sync then brings it to all others, including future members.
+//!
+//! **Collection.** A scheduler removes a bundle only at the end of a sync, and only if nothing has used it for the
+//! grace period. The sync first marks every referenced bundle as used, by tables that a quorum has just confirmed.
+//! A submission marks its bundles on a quorum before it commits, so a concurrent sync cannot remove them.
+
+mod error;
+mod link;
+mod replicate;
+mod serve;
+pub(crate) mod store;
+mod sync;
+#[cfg(test)]
+pub(crate) mod tests;
+
+pub use aurora_protocol::bundles::BundleId;
+pub use error::BundleError;
+
+use crate::Handle;
+use async_channel::Receiver;
+use aurora_base::stats;
+use aurora_base::sync::Mutex;
+use aurora_model::{JobKey, RuntimeConfig};
+use aurora_net::http1::Upload;
+use aurora_net::keys::SecretKey;
+use aurora_net::listener::Incoming;
+use aurora_net::rt::{self, Notify, Shutdown};
+use aurora_replog::LogHandle;
+use aurora_replog::tool::WitnessFiles;
+use aurora_storage::Tables;
+use futures_lite::{FutureExt, future};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use store::Store;
+
+/// How long a request waits for a repair, which then continues in the background.
+const REPAIR_WAIT: Duration = Duration::from_secs(10);
+
+/// Settings of the bundle store.
+#[derive(Clone, Debug)]
+pub struct BundleOptions {
+    /// The directory. Its parent must exist.
+    pub dir: PathBuf,
+    /// Size limit of an upload (`-max_files_size`).
+    pub bytes_max: u64,
+    /// How long an unreferenced bundle is kept (`-files_grace_period`).
+    pub grace: Duration,
+}
+
+#[derive(Debug)]
+struct Shared {
+    options: BundleOptions,
+    store: Arc<Store>,
+    log: LogHandle,
+    replica_key: Option<SecretKey>,
+    transfers: replicate::Transfers,
+    /// Referenced bundles that the background repair has yet to fetch.
+    wanted: Mutex<BTreeSet<BundleId>>,
+    /// Wakes the background repair.
+    repair: Notify,
+    /// Wakes the sync of a cluster that had no bundles.
+    used: Notify,
+}
+
+/// The bundles of the cluster. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Bundles(Arc<Shared>);
+
+impl Bundles {
+    /// Opens the store. `log` must be open, because its lock excludes other processes.
+    pub fn open(options: BundleOptions, log: LogHandle, replica_key: Option<SecretKey>) -> Self {
+        Self(Arc::new(Shared {
+            store: Store::open(options.dir.clone()),
+            options,
+            log,
+            replica_key,
+            transfers: replicate::Transfers::default(),
+            wanted: Mutex::default(),
+            repair: Notify::default(),
+            used: Notify::default(),
+        }))
+    }
+
+    /// Serves agents, with their key, and other schedulers until `shutdown`.
+    pub async fn run(
+        self,
+        scheduler: Handle,
+        (agents, agents_key): (Receiver<Incoming>, SecretKey),
+        replicas: Receiver<Incoming>,
+        shutdown: Shutdown,
+    ) {
+        let agents = self.accept(agents, Some(agents_key));
+        let replicas = self.accept(replicas, self.0.replica_key.clone());
+        let serving = async {
+            future::zip(agents, replicas).await;
+        };
+        let background = self.sync_while_leading(&scheduler).or(self.repair());
+        shutdown.wait().or(serving).or(background).await;
+    }
+
+    /// Starts the store of a witness, which counts towards quorums like a scheduler's.
+    pub fn start_on_witness(witness: WitnessFiles) {
+        // These settings only apply to a leader.
+        let options = BundleOptions {
+            dir: witness.dir,
+            bytes_max: 0,
+            grace: Duration::MAX,
+        };
+        let bundles = Self::open(options, witness.log, Some(witness.key.clone()));
+        rt::spawn("files", async move {
+            let serving = bundles.accept(witness.connections, Some(witness.key));
+            serving.or(bundles.repair()).await;
+        })
+        .detach();
+    }
+
+    pub(crate) fn store(&self) -> &Arc<Store> {
+        &self.0.store
+    }
+
+    /// Runs `work` on a thread that may block.
+    async fn on_disk<T: Send + 'static>(
+        &self,
+        id: &BundleId,
+        work: impl FnOnce(&Arc<Store>, &BundleId) -> T + Send + 'static,
+    ) -> T {
+        let (store, id) = (Arc::clone(&self.0.store), id.clone());
+        rt::unblock(move || work(&store, &id)).await
+    }
+
+    /// Stores an upload on a quorum. Limits are checked before the body is read.
+    ///
+    /// # Errors
+    ///
+    /// The bundle is not durable. Copies that were made are collected later.
+    pub async fn upload(&self, id: &BundleId, body: &Upload) -> Result<(), BundleError> {
+        let (size, limit) = (body.length(), self.0.options.bytes_max);
+        let level = self.0.log.feature_level();
+        if level < RuntimeConfig::LEVEL {
+            return Err(BundleError::FeatureLevel(level));
+        }
+        if size > limit {
+            return Err(BundleError::TooLarge { size, limit });
+        }
+        let mut writer = self.on_disk(id, move |it, id| it.write(id, size)).await?;
+        while writer.remaining > 0 {
+            writer = link::append(writer, body.read().await?).await?;
+        }
+        rt::unblock(move || writer.commit()).await?;
+        stats::global().counter("files_uploaded").increment();
+        self.replicate(id).await.map(drop)
+    }
+
+    /// Makes sure that a quorum has the bundle and keeps it for the grace period. Returns its size.
+    ///
+    /// # Errors
+    ///
+    /// It is missing, or cannot be copied to a quorum now.
+    pub async fn ensure_durable(&self, id: &BundleId) -> Result<u64, BundleError> {
+        let (done, result) = async_channel::bounded(1);
+        let (bundles, id) = (self.clone(), id.clone());
+        let replicating = async move { drop(done.send(bundles.replicate(&id).await).await) };
+        rt::spawn("files replication", replicating).detach();
+        match rt::timeout(REPAIR_WAIT, result.recv()).await {
+            Ok(Ok(result)) => result,
+            Ok(Err(_)) | Err(_) => Err(BundleError::Unavailable(
+                "the content is still being copied between schedulers".to_owned(),
+            )),
+        }
+    }
+
+    /// Whether an upload is unnecessary. Verifies the local copy, so that a deploy replaces a corrupt one.
+    pub async fn is_durable(&self, id: &BundleId) -> bool {
+        self.on_disk(id, |it, id| it.verify(id)).await;
+        self.ensure_durable(id).await.is_ok()
+    }
+
+    /// Copies the bundles of a backup to a quorum. Failures are left to the sync: they must not block a restore.
+    pub(crate) async fn replicate_all(&self, tables: &Arc<Tables>) {
+        for id in references(tables).await.keys() {
+            if let Err(error) = self.replicate(id).await {
+                log::warn!("files {id} are not on a quorum: {error}");
+            }
+        }
+    }
+
+    /// Fetches the referenced bundles that are missing here, and returns those that still are.
+    pub(crate) async fn fetch_all(&self, tables: &Arc<Tables>) -> References {
+        let mut missing = References::new();
+        for (id, users) in references(tables).await {
+            if self.fetch(&id).await.is_err() {
+                missing.insert(id, users);
+            }
+        }
+        missing
+    }
+}
+
+/// Bundles, each with the jobs that use it and its path in their sandboxes.
+pub(crate) type References = BTreeMap<BundleId, BTreeSet<(JobKey, String)>>;
+
+/// The bundles of all configurations that may still start.
+pub(crate) fn referenced_by(tables: &Tables) -> References {
+    let mut references = References::new();
+    let mut previous = None;
+    for config in tables.referenced_configs() {
+        let (job, files) = (&config.job, &config.runtime.files);
+        // The instances of a job repeat one configuration.
+        if files.is_empty() || previous.replace((job, files)) == Some((job, files)) {
+            continue;
+        }
+        for bundle in files {
+            if let Some(id) = BundleId::new(job.role(), &bundle.digest) {
+                let user = (job.clone(), bundle.path.clone());
+                references.entry(id).or_default().insert(user);
+            }
+        }
+    }
+    references
+}
+
+async fn references(tables: &Arc<Tables>) -> References {
+    let tables = Arc::clone(tables);
+    rt::unblock(move || referenced_by(&tables)).await
+}

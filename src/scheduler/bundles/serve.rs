@@ -1,0 +1,106 @@
+//! Requests of agents and other schedulers.
+
+use super::link::Link;
+use super::{BundleError, BundleId, Bundles};
+use async_channel::Receiver;
+use aurora_base::clock;
+use aurora_net::keys::{KeyKind, SecretKey};
+use aurora_net::listener::Incoming;
+use aurora_net::rt;
+use aurora_protocol::bundles::{MESSAGE_BYTES_MAX, Request, Response};
+use std::pin::pin;
+use std::time::Duration;
+
+/// Interval between heartbeats to an agent that waits for a fetch.
+const HEARTBEAT: Duration = Duration::from_secs(5);
+
+impl Bundles {
+    /// Serves the connections that authenticate with `key`. Without a key, all are refused.
+    pub(super) async fn accept(&self, connections: Receiver<Incoming>, key: Option<SecretKey>) {
+        while let Ok(incoming) = connections.recv().await {
+            let (bundles, Some(key)) = (self.clone(), key.clone()) else {
+                continue;
+            };
+            rt::spawn("files connection", async move {
+                let peer = incoming.peer();
+                let (connection, _slot) = match incoming.handshake(&key, MESSAGE_BYTES_MAX).await {
+                    Ok(accepted) => accepted,
+                    Err(error) => return log::debug!("files connection of {peer}: {error}"),
+                };
+                let mut link = Link(connection);
+                let served = match key.kind() {
+                    KeyKind::Agent => bundles.serve_agent(&mut link).await,
+                    KeyKind::Replica => bundles.serve_replica(&mut link).await,
+                };
+                if let Err(error) = served {
+                    log::debug!("files connection of {peer}: {error}");
+                }
+            })
+            .detach();
+        }
+    }
+
+    async fn serve_agent(&self, link: &mut Link) -> Result<(), BundleError> {
+        let Request::Get(id) = link.request().await? else {
+            let refusal = Response::Failed("agents may only download".to_owned());
+            return Ok(link.respond(&refusal).await?);
+        };
+        let mut fetching = pin!(self.fetch(&id));
+        loop {
+            match rt::timeout(HEARTBEAT, &mut fetching).await {
+                Ok(Ok(_)) => return self.send(link, &id).await,
+                Ok(Err(error)) => return Ok(link.respond(&failure(error)).await?),
+                Err(_) => link.respond(&Response::Wait).await?,
+            }
+        }
+    }
+
+    async fn serve_replica(&self, link: &mut Link) -> Result<(), BundleError> {
+        let connected = clock::now();
+        loop {
+            let response = match link.request().await? {
+                Request::Get(id) => {
+                    self.send(link, &id).await?;
+                    continue;
+                }
+                Request::Touch(id) => match self.on_disk(&id, |it, id| it.touch(id)).await {
+                    Some(_) => Response::Stored,
+                    None => Response::Missing,
+                },
+                Request::Put(id, size) => {
+                    let stored = self.receive(link, &id, size).await;
+                    // Last request: after a failure, the rest of the content would be read as requests.
+                    let response = stored.map_or_else(failure, |()| Response::Stored);
+                    return Ok(link.respond(&response).await?);
+                }
+                Request::Retain(ids) => Response::Count(self.retain(ids).await),
+                Request::Collect(grace) => Response::Count(self.collect(connected, grace).await),
+            };
+            link.respond(&response).await?;
+        }
+    }
+
+    /// Corrupt content ends the connection before its last chunk. The receiver's retry gets a repaired copy.
+    async fn send(&self, link: &mut Link, id: &BundleId) -> Result<(), BundleError> {
+        match self.on_disk(id, |it, id| it.read(id)).await {
+            Ok(reader) => {
+                link.respond(&Response::Content(reader.size)).await?;
+                link.send_content(reader).await
+            }
+            Err(error) => Ok(link.respond(&failure(error)).await?),
+        }
+    }
+
+    async fn receive(&self, link: &mut Link, id: &BundleId, size: u64) -> Result<(), BundleError> {
+        let writer = self.on_disk(id, move |it, id| it.write(id, size)).await?;
+        link.respond(&Response::Ready).await?;
+        link.receive_content(writer).await
+    }
+}
+
+fn failure(error: BundleError) -> Response {
+    match error {
+        BundleError::Missing => Response::Missing,
+        other => Response::Failed(other.to_string()),
+    }
+}

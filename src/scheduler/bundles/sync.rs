@@ -1,0 +1,180 @@
+//! Background repair and collection.
+//!
+//! The leader drives both, because only its tables are known to be current. Followers have no timers, and neither
+//! has the leader of a cluster without bundles.
+
+use super::link::rejection;
+use super::{BundleError, BundleId, Bundles, references};
+use crate::Handle;
+use aurora_base::clock::{self, Instant};
+use aurora_base::stats;
+use aurora_net::rt;
+use aurora_protocol::bundles::{BATCH_MAX, Request, Response};
+use futures_lite::FutureExt;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Interval between syncs, unless the grace period is shorter.
+const SYNC_INTERVAL: Duration = Duration::from_secs(30);
+/// Interval between checks for new members, and between syncs while a connected scheduler lacks a bundle.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// Interval between verifications of each stored bundle.
+const SCRUB_INTERVAL: Duration = Duration::from_secs(24 * 3_600);
+
+/// One scheduler's state after a sync.
+#[derive(Clone, Copy, Debug)]
+struct Inventory {
+    missing: u64,
+    stored: u64,
+}
+
+fn set_gauge(name: &str, value: u64) {
+    let value = i64::try_from(value).unwrap_or(i64::MAX);
+    stats::global().gauge(name).set(value);
+}
+
+impl Bundles {
+    /// Never returns.
+    pub(super) async fn sync_while_leading(&self, scheduler: &Handle) {
+        loop {
+            let (ready, used) = (scheduler.on_ready(), self.0.used.listen());
+            if scheduler.is_ready() && self.is_in_use(scheduler).await {
+                while scheduler.is_ready() && self.sync_and_wait(scheduler).await {}
+            }
+            ready.or(used).await;
+        }
+    }
+
+    async fn is_in_use(&self, scheduler: &Handle) -> bool {
+        let store = Arc::clone(&self.0.store);
+        let tables = scheduler.tables();
+        rt::unblock(move || store.count() > 0 || !super::referenced_by(&tables).is_empty()).await
+    }
+
+    /// Syncs all schedulers and waits until that is due again. Returns false once no bundle is left anywhere.
+    async fn sync_and_wait(&self, scheduler: &Handle) -> bool {
+        let began = clock::now();
+        let Ok(tables) = scheduler.read().await else {
+            rt::sleep(POLL_INTERVAL).await;
+            return true;
+        };
+        let ids: Arc<[BundleId]> = references(&tables).await.into_keys().collect();
+        // Blank tables may be waiting for a restore.
+        let collects = !tables.is_blank();
+        drop(tables);
+        let (peers, _) = self.peers();
+        let sync = |address: String| {
+            let (bundles, ids) = (self.clone(), Arc::clone(&ids));
+            rt::spawn("files sync", async move {
+                let synced = bundles.sync_peer(&address, &ids, collects).await;
+                let report = |error: &_| log::debug!("cannot sync files with {address}: {error}");
+                synced.inspect_err(report).ok()
+            })
+        };
+        let syncs: Vec<_> = peers.iter().map(|it| sync(it.address.clone())).collect();
+        let missing = self.retain(ids.to_vec()).await;
+        let stored = if collects {
+            self.collect(began, self.0.options.grace).await
+        } else {
+            1
+        };
+        let mut inventories = vec![Some(Inventory { missing, stored })];
+        for sync in syncs {
+            inventories.push(sync.join().await);
+        }
+        let missing = |it: &Option<Inventory>| it.map_or(ids.len() as u64, |it| it.missing);
+        set_gauge("files_referenced", ids.len() as u64);
+        set_gauge(
+            "files_missing_copies",
+            inventories.iter().map(missing).sum(),
+        );
+        let is_empty = |it: &Option<Inventory>| it.is_some_and(|it| it.stored == 0);
+        if ids.is_empty() && inventories.iter().all(is_empty) {
+            return false;
+        }
+        let is_repairing = inventories.iter().flatten().any(|it| it.missing > 0);
+        let due = began + SYNC_INTERVAL.min(self.0.options.grace);
+        loop {
+            rt::sleep(POLL_INTERVAL).await;
+            if is_repairing || clock::now() >= due || self.peers().0 != peers {
+                return true;
+            }
+        }
+    }
+
+    async fn sync_peer(
+        &self,
+        address: &str,
+        ids: &[BundleId],
+        collects: bool,
+    ) -> Result<Inventory, BundleError> {
+        let count = |response| match response {
+            Response::Count(count) => Ok(count),
+            other => Err(rejection(other)),
+        };
+        let mut link = self.dial(address).await?;
+        let (mut missing, mut stored) = (0, 0);
+        for batch in ids.chunks(BATCH_MAX) {
+            missing += count(link.call(&Request::Retain(batch.to_vec())).await?)?;
+        }
+        if collects {
+            stored = count(link.call(&Request::Collect(self.0.options.grace)).await?)?;
+        }
+        Ok(Inventory { missing, stored })
+    }
+
+    /// Marks referenced bundles as used, and queues the missing ones for repair. Returns their number.
+    pub(super) async fn retain(&self, mut ids: Vec<BundleId>) -> u64 {
+        let store = Arc::clone(&self.0.store);
+        let missing = rt::unblock(move || {
+            ids.retain(|id| store.touch(id).is_none());
+            ids
+        });
+        let missing = missing.await;
+        let count = missing.len() as u64;
+        self.0.wanted.lock().extend(missing);
+        self.0.repair.ring();
+        count
+    }
+
+    /// Ends a sync that began at `began`. Returns the number of remaining bundles.
+    pub(super) async fn collect(&self, began: Instant, grace: Duration) -> u64 {
+        let store = Arc::clone(&self.0.store);
+        let stored = rt::unblock(move || {
+            store.collect(began, grace);
+            store.count() as u64
+        });
+        let stored = stored.await;
+        set_gauge("files_stored", stored);
+        stored
+    }
+
+    /// After each sync, fetches missing bundles and verifies stored ones. Never returns.
+    pub(super) async fn repair(&self) {
+        // A bundle that cannot be fetched is retried and logged less often than it is requested.
+        let mut failed = BTreeMap::<BundleId, Instant>::new();
+        let mut synced = self.0.repair.listen();
+        loop {
+            synced.await;
+            synced = self.0.repair.listen();
+            failed.retain(|_, at| clock::now().since(*at) < SYNC_INTERVAL);
+            let wanted = std::mem::take(&mut *self.0.wanted.lock());
+            for id in wanted {
+                if !failed.contains_key(&id)
+                    && let Err(error) = self.fetch(&id).await
+                {
+                    log::warn!("referenced files {id} are missing: {error}");
+                    failed.insert(id, clock::now());
+                }
+            }
+            let store = Arc::clone(&self.0.store);
+            rt::unblock(move || {
+                while let Some(id) = store.take_unverified(SCRUB_INTERVAL) {
+                    store.verify(&id);
+                }
+            })
+            .await;
+        }
+    }
+}

@@ -1,0 +1,104 @@
+//! The store on a real disk. `tests/e2e/files.rs` covers replication.
+
+use super::store::{Store, check_space};
+use super::{BundleError, BundleId};
+use aurora_base::clock;
+use aurora_testkit::temp_dir;
+use sha2::{Digest, Sha256};
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::sync::Arc;
+use std::time::Duration;
+
+fn id_of(role: &str, content: &[u8]) -> BundleId {
+    BundleId::new(role, &hex::encode(Sha256::digest(content))).unwrap()
+}
+
+pub(crate) fn put(store: &Arc<Store>, role: &str, content: &[u8]) -> BundleId {
+    let id = id_of(role, content);
+    let mut writer = store.write(&id, content.len() as u64).unwrap();
+    writer.append(content).unwrap();
+    writer.commit().unwrap();
+    id
+}
+
+pub(crate) fn get(store: &Arc<Store>, id: &BundleId) -> Result<Vec<u8>, BundleError> {
+    let (mut reader, mut content) = (store.read(id)?, Vec::new());
+    while let Some(chunk) = reader.next_chunk()? {
+        content.extend(chunk);
+    }
+    Ok(content)
+}
+
+#[test]
+fn content_is_private_to_its_role_and_survives_a_restart() {
+    let temp = temp_dir("store");
+    let dir = temp.path().join("files");
+    let store = Store::open(dir.clone());
+    assert!(!dir.exists());
+    let content = vec![7; 200_000];
+    let id = put(&store, "shop", &content);
+    let store = Store::open(dir.clone());
+    assert_eq!(get(&store, &id).unwrap(), content);
+    assert_eq!(store.touch(&id_of("other", &content)), None);
+    assert_eq!(fs::metadata(dir).unwrap().permissions().mode() & 0o77, 0);
+}
+
+#[test]
+fn failed_writes_leave_nothing() {
+    let temp = temp_dir("partial");
+    let store = Store::open(temp.path().to_owned());
+    let id = id_of("shop", b"right");
+    for content in [&b"wrong"[..], b"righ", b"right!"] {
+        let mut writer = store.write(&id, 5).unwrap();
+        let written = writer.append(content).and_then(|()| writer.commit());
+        assert!(matches!(written, Err(BundleError::Mismatch)));
+    }
+    assert_eq!(store.touch(&id), None);
+    let partial = temp.path().join("partial");
+    assert_eq!(fs::read_dir(&partial).unwrap().count(), 0);
+    fs::write(partial.join("9"), "left by a crash").unwrap();
+    Store::open(temp.path().to_owned());
+    assert!(!partial.exists());
+}
+
+#[test]
+fn corrupt_copy_counts_as_missing_until_replaced() {
+    let temp = temp_dir("corrupt");
+    let store = Store::open(temp.path().to_owned());
+    for damage in ["wrong", ""] {
+        let id = put(&store, "shop", b"right");
+        assert_eq!(get(&store, &id).unwrap(), b"right");
+        fs::write(temp.path().join("roles").join(id.to_string()), damage).unwrap();
+        assert!(matches!(get(&store, &id), Err(BundleError::Mismatch)));
+        assert_eq!(store.touch(&id), None);
+    }
+}
+
+#[test]
+fn collection_spares_what_was_used_during_the_sync() {
+    let temp = temp_dir("collect");
+    let store = Store::open(temp.path().to_owned());
+    let (old, used) = (put(&store, "a", b"old"), put(&store, "b", b"used"));
+    store.collect(clock::now(), Duration::from_secs(3_600));
+    assert_eq!(store.count(), 2);
+    std::thread::sleep(Duration::from_millis(2));
+    let began = clock::now();
+    store.touch(&used);
+    store.collect(began, Duration::ZERO);
+    assert_eq!((store.touch(&old), store.touch(&used)), (None, Some(4)));
+}
+
+#[test]
+fn write_that_would_fill_the_disk_is_refused() {
+    let temp = temp_dir("space");
+    let disk = nix::sys::statvfs::statvfs(temp.path()).unwrap();
+    let total = disk.blocks() * disk.fragment_size();
+    check_space(temp.path(), 1).unwrap();
+    let store = Store::open(temp.path().to_owned());
+    let error = store.write(&id_of("shop", b""), total).unwrap_err();
+    assert!(
+        error.to_string().contains("reserved for the log"),
+        "{error}"
+    );
+}
