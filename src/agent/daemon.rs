@@ -1,6 +1,7 @@
 //! The agent as a whole: host, session and pages, until it is told to stop.
 
 use super::calls;
+use super::fetch::BundleSource;
 use super::forwarder::Supervisor;
 use super::host::{HostConfig, HostError, TaskHost};
 use super::observe::{self, Observer};
@@ -90,7 +91,7 @@ fn with_cause(error: &HostError) -> String {
 ///
 /// The work directory is unusable or in use.
 pub async fn run(
-    options: AgentOptions,
+    mut options: AgentOptions,
     exit: Shutdown,
     ready: impl FnOnce(&str),
 ) -> Result<(), AgentError> {
@@ -99,6 +100,8 @@ pub async fn run(
     let kill_limit = options.host.kill_wait + options.host.stop_timeout + KILL_SLACK;
     let docker_socket = Some(options.host.containers.docker_socket.clone());
     let executor = options.host.executor_path.clone();
+    let bundles = BundleSource::new(options.key.clone());
+    options.host.bundles = Some(bundles.clone());
     let (host, reports) = TaskHost::open(options.host)?;
     let mut forwarder = Supervisor::new(&work_dir, executor, host.agent_id());
     let (total, ports) = resources::detect(&options.resources, &work_dir);
@@ -130,6 +133,7 @@ pub async fn run(
     }
     let status = SessionStatus::new(options.drain.clone(), host.room(), docker_socket)
         .with_missing_users(host.missing_users());
+    bundles.follow(&status);
     let (trigger, shutdown) = Shutdown::new();
     let pages = options.observer.map(|address| {
         let observer = Observer::new(work_dir.clone(), hostname.clone(), status.clone());

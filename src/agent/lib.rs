@@ -22,6 +22,7 @@ pub mod session;
 mod stop;
 
 pub use daemon::{AgentError, AgentOptions, run};
+pub use fetch::BundleSource;
 pub use init::{is_below_first, is_first, run_as_first};
 pub use runner::TaskRunner;
 

@@ -13,6 +13,7 @@ use super::extract::Guard;
 use aurora_base::missing::MissingOk;
 use aurora_base::sync::Mutex;
 use aurora_executor::confined::remove_tree;
+use aurora_protocol::bundles::BundleId;
 use aurora_protocol::order::Identity;
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File, OpenOptions};
@@ -27,17 +28,18 @@ const LOOK_AGAIN: Duration = Duration::from_millis(50);
 const WRITABLE_BY_OTHERS: u32 = 0o022;
 const STICKY: u32 = 0o1000;
 
-/// User and URI of a copy. Users share none, since one may read what another may not.
+/// The name of a copy.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Key {
-    user: String,
-    uid: u32,
-    uri: String,
+pub(super) enum Key {
+    /// Users share none, since one may read what another may not.
+    Uri { user: String, uid: u32, uri: String },
+    /// The content of a `Files`, which no URI can name.
+    Bundle(BundleId),
 }
 
 impl Key {
     pub(super) fn new(identity: &Identity, uri: &str) -> Self {
-        Self {
+        Self::Uri {
             user: identity.user.clone(),
             uid: identity.uid,
             uri: uri.to_owned(),
@@ -320,6 +322,19 @@ pub(super) struct Lease<'a> {
     cache: &'a Cache,
     key: Key,
     pub(super) file: File,
+}
+
+impl Lease<'_> {
+    /// Removes a corrupt file, unless others have it open: the last of them does.
+    pub(super) fn discard(self) {
+        let (cache, key) = (self.cache, self.key.clone());
+        drop(self);
+        let mut state = cache.state.lock();
+        let entry = state.entries.get(&key);
+        if entry.is_some_and(|it| it.is_whole && it.readers == 0) {
+            state.remove(&key);
+        }
+    }
 }
 
 impl Drop for Lease<'_> {

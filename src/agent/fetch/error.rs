@@ -7,6 +7,14 @@ use thiserror::Error;
 /// Reason why a file was not fetched, without its name.
 #[derive(Debug, Error)]
 pub(super) enum Cause {
+    #[error("the cache cannot hold it")]
+    CacheUnusable,
+    #[error("download from scheduler {0} failed: {1}")]
+    Download(String, io::Error),
+    #[error("no scheduler has the content; run aurora deploy with the job file to upload it again")]
+    NotUploaded,
+    #[error("cannot store the download: {0}")]
+    Scratch(io::Error),
     #[error("the task was killed")]
     Cancelled,
     #[error("{}", web::explain(.0, None))]
@@ -43,9 +51,12 @@ impl Cause {
                 ureq::Error::ConnectProxyFailed(said) => !said.contains("responded 4"),
                 _ => false,
             },
-            Self::Io(_) => true,
+            Self::Download(..) | Self::Io(_) => true,
             Self::Status(status) => matches!(status, 408 | 429 | 500 | 502..=504),
-            Self::Cancelled
+            Self::CacheUnusable
+            | Self::NotUploaded
+            | Self::Scratch(_)
+            | Self::Cancelled
             | Self::Late(_)
             | Self::Member { .. }
             | Self::Name(_)
@@ -64,6 +75,14 @@ pub(crate) enum FetchError {
     File {
         /// Its URI.
         uri: String,
+        /// The reason.
+        cause: String,
+    },
+    /// The content of a `Files` cannot be downloaded or unpacked.
+    #[error("Failed to fetch Files('{path}'): {cause}")]
+    Files {
+        /// Its path in the sandbox.
+        path: String,
         /// The reason.
         cause: String,
     },

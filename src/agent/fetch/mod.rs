@@ -7,9 +7,12 @@
 //! Files that a URI marks for it go through a cache. That saves requests, not disk space: each task has its own
 //! copy.
 //!
+//! The content of `Files` comes from the scheduler. It is unpacked last, as the task's user.
+//!
 //! A local file is opened as the task's user, so the kernel checks the permissions.
 
 mod archive;
+mod bundles;
 mod cache;
 #[cfg(test)]
 mod cache_tests;
@@ -27,6 +30,8 @@ mod tests;
 mod unpacker;
 mod zip;
 
+pub use bundles::BundleSource;
+pub(super) use bundles::TaskFiles;
 pub(super) use cache::Cache;
 pub(super) use sandbox::{FetchJob, RETRY_PAUSE, fetch};
 pub(super) use tar_reader::{TarMember, read_tar};

@@ -1,6 +1,7 @@
 //! Fills a sandbox and hands it over.
 
 use super::archive::{self, Kind};
+use super::bundles::{self, TaskFiles};
 use super::cache::{Cache, Key, Lease, Lookup, PendingEntry};
 use super::error::{Cause, FetchError};
 use super::extract::{self, Guard};
@@ -42,6 +43,8 @@ pub(crate) struct FetchJob {
     pub(crate) identity: Identity,
     /// The files.
     pub(crate) uris: Vec<Uri>,
+    /// The content of its `Files`.
+    pub(crate) files: TaskFiles,
     /// The task's limit on its disk; zero is none.
     pub(crate) disk_mb: i64,
     /// Pause after the first attempt at a server; usually [`RETRY_PAUSE`].
@@ -58,7 +61,7 @@ enum FetchedFile<'a> {
     InSandbox(File),
 }
 
-struct Budget<'a> {
+pub(super) struct Budget<'a> {
     left: u64,
     mib: u64,
     late: Instant,
@@ -67,7 +70,7 @@ struct Budget<'a> {
 
 impl Budget<'_> {
     /// Waits, unless the files are no longer wanted.
-    fn rest(&mut self, pause: Duration) -> Result<(), Cause> {
+    pub(super) fn rest(&mut self, pause: Duration) -> Result<(), Cause> {
         let until = clock::now() + pause;
         while clock::now() < until {
             self.check(0)?;
@@ -98,7 +101,7 @@ impl Guard for Budget<'_> {
 ///
 /// # Errors
 ///
-/// The error names the URI. The sandbox still belongs to the agent, with anything in it.
+/// The error names the URI or the `Files`. The sandbox may hold anything.
 pub(crate) fn fetch(job: &FetchJob) -> Result<(), FetchError> {
     // Left by an interrupted fetch.
     remove_tree(&job.sandbox)?;
@@ -122,7 +125,9 @@ pub(crate) fn fetch(job: &FetchJob) -> Result<(), FetchError> {
     if job.identity.is_switched {
         hand_over(&job.sandbox, &job.identity)?;
     }
-    Ok(())
+    // A download from the scheduler may take any time, as long as it makes progress.
+    budget.late = Instant::NEVER;
+    bundles::unpack_all(job, &mut budget)
 }
 
 fn fetch_one(job: &FetchJob, uri: &Uri, budget: &mut Budget<'_>) -> Result<(), Cause> {

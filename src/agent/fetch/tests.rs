@@ -49,6 +49,7 @@ impl Scratch {
                 is_switched: false,
             },
             uris,
+            files: Default::default(),
             disk_mb: 1,
             retry_pause: Duration::from_millis(1),
             cache: None,

@@ -1,6 +1,7 @@
 //! Settings of a host of tasks.
 
 use crate::containers::ContainerConfig;
+use crate::fetch::BundleSource;
 use crate::limits::LimitConfig;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -34,6 +35,8 @@ pub struct HostConfig {
     pub fetch_cache_dir: Option<PathBuf>,
     /// Size limit of this cache, in bytes; zero for no cache.
     pub fetch_cache_bytes: u64,
+    /// Where the content of `Files` comes from; `None` on a host without a scheduler.
+    pub bundles: Option<BundleSource>,
     /// Limits on the resources of tasks.
     pub limits: LimitConfig,
     /// Settings for tasks with an image.
@@ -57,6 +60,7 @@ impl HostConfig {
             sandbox_count_max: 1_000,
             fetch_cache_dir: None,
             fetch_cache_bytes: 2 << 30,
+            bundles: None,
             limits: LimitConfig::default(),
             containers: ContainerConfig::default(),
         }

@@ -3,7 +3,7 @@
 use super::container;
 use super::local_task::{Cancel, LocalTask, Prepared};
 use super::wrapper;
-use crate::fetch::{self, FetchJob, RETRY_PAUSE};
+use crate::fetch::{self, FetchJob, RETRY_PAUSE, TaskFiles};
 use aurora_executor::paths;
 use aurora_net::rt;
 use aurora_protocol::order::Order;
@@ -19,7 +19,8 @@ pub(super) async fn prepare(task: &LocalTask) -> io::Result<Prepared> {
     let damaged = || io::Error::other("its order is damaged");
     let order = Box::new(order.ok_or_else(damaged)?);
     let fetched = task.directory.path().join(paths::FETCHED);
-    if !order.uris.is_empty() && !fetched.exists() {
+    let has_files = !order.uris.is_empty() || !order.runtime.files.is_empty();
+    if has_files && !fetched.exists() {
         match fetch_files(task, &order).await {
             None => return Ok(Prepared::Killed),
             Some(Err(message)) => return Ok(Prepared::Failed(message)),
@@ -54,6 +55,12 @@ async fn fetch_files(task: &LocalTask, order: &Order) -> Option<Result<(), Strin
         sandbox: task.directory.sandbox(),
         identity: order.identity.clone(),
         uris: order.uris.clone(),
+        files: TaskFiles {
+            role: order.role.clone(),
+            bundles: order.runtime.files.clone(),
+            source: task.shared.config.bundles.clone(),
+            scratch: task.directory.path().to_owned(),
+        },
         disk_mb: order.disk_mb,
         retry_pause: RETRY_PAUSE,
         cache: task.shared.cache.clone(),

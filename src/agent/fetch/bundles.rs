@@ -1,0 +1,242 @@
+//! The content of `Files`: downloads it from the leading scheduler, and unpacks it as the task's user.
+
+use super::archive::{self, Kind};
+use super::cache::{Cache, Key, Lookup};
+use super::error::{Cause, FetchError};
+use super::extract::Guard;
+use super::sandbox::{Budget, FetchJob};
+use crate::session::SessionStatus;
+use aurora_base::backoff::Backoff;
+use aurora_executor::confined::{Root, as_user};
+use aurora_model::Bundle;
+use aurora_net::Protocol;
+use aurora_net::frames::{self, Connection};
+use aurora_net::keys::SecretKey;
+use aurora_net::rt;
+use aurora_protocol::bundles::{
+    BundleId, FRAME_TIMEOUT, MESSAGE_BYTES_MAX, Request, Response, decode, encode,
+};
+use futures_lite::FutureExt;
+use sha2::{Digest, Sha256};
+use smol::net::TcpStream;
+use std::fs::File;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
+/// Failed downloads before the task fails. Time without a leader does not count.
+const ATTEMPTS_MAX: u32 = 30;
+
+/// The way to the leading scheduler. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct BundleSource {
+    key: SecretKey,
+    /// Set later, because adopted tasks resume before the session starts.
+    session: Arc<OnceLock<SessionStatus>>,
+}
+
+impl BundleSource {
+    pub(crate) fn new(key: SecretKey) -> Self {
+        let session = Arc::default();
+        Self { key, session }
+    }
+
+    pub(crate) fn follow(&self, session: &SessionStatus) {
+        self.session.get_or_init(|| session.clone());
+    }
+
+    fn leader(&self) -> Option<String> {
+        self.session.get()?.scheduler()
+    }
+
+    /// Runs one step of a download. A failover ends it, because the old leader may never respond.
+    fn step<T, E>(&self, leader: &str, work: impl Future<Output = Result<T, E>>) -> io::Result<T>
+    where
+        E: std::error::Error + Send + Sync + 'static,
+    {
+        let failover = async {
+            while let Some(session) = self.session.get() {
+                let change = session.change();
+                // A disconnect alone may be caused by this download on a slow link.
+                if session.scheduler().is_some_and(|it| it != leader) {
+                    break;
+                }
+                change.await;
+            }
+            Err(io::Error::other("the leader has changed"))
+        };
+        let work = async { work.await.map_err(io::Error::other) };
+        rt::block_on(rt::timeout(FRAME_TIMEOUT, work.or(failover))).map_err(io::Error::other)?
+    }
+
+    /// Requests a bundle. Returns the connection and the size of the content that follows on it.
+    fn request(
+        &self,
+        leader: &str,
+        id: &BundleId,
+        budget: &mut Budget<'_>,
+    ) -> Result<(Connection, u64), Cause> {
+        let stream = self.step(leader, TcpStream::connect(leader))?;
+        let (protocol, limit) = (Protocol::AgentFiles, MESSAGE_BYTES_MAX);
+        let dialing = frames::dial(stream, protocol, &self.key, limit, CONNECT_TIMEOUT);
+        let mut connection = self.step(leader, dialing)?;
+        let request = encode(&Request::Get(id.clone()));
+        self.step(leader, connection.writer.send(&request))?;
+        loop {
+            match decode(&self.step(leader, connection.reader.receive())?)? {
+                Response::Content(size) => return Ok((connection, size)),
+                Response::Wait => budget.check(0)?,
+                Response::Missing => return Err(Cause::NotUploaded),
+                Response::Failed(reason) => return Err(io::Error::other(reason).into()),
+                other => return Err(io::Error::other(format!("unexpected {other:?}")).into()),
+            }
+        }
+    }
+
+    /// Waits for a leader, then downloads and verifies a bundle.
+    fn download(
+        &self,
+        id: &BundleId,
+        budget: &mut Budget<'_>,
+        mut write: impl FnMut(&[u8]) -> Result<(), Cause>,
+    ) -> Result<(), Cause> {
+        let leader = loop {
+            match self.leader() {
+                Some(leader) => break leader,
+                None => budget.rest(RETRY_BACKOFF.double(Duration::ZERO))?,
+            }
+        };
+        let mut transfer = || {
+            let (mut connection, size) = self.request(&leader, id, budget)?;
+            let (mut hash, mut received) = (Sha256::new(), 0);
+            while received < size {
+                budget.check(0)?;
+                let chunk = self.step(&leader, connection.reader.receive())?;
+                received += chunk.len() as u64;
+                hash.update(&chunk);
+                write(&chunk)?;
+            }
+            if hex::encode(hash.finalize()) != id.digest() {
+                return Err(io::Error::other("the content does not match its digest").into());
+            }
+            Ok(())
+        };
+        transfer().map_err(|cause| match cause {
+            Cause::Io(error) => Cause::Download(leader.clone(), error),
+            other => other,
+        })
+    }
+}
+
+/// The `Files` of a task.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct TaskFiles {
+    pub(crate) role: String,
+    pub(crate) bundles: Vec<Bundle>,
+    /// `None` on a host without a scheduler.
+    pub(crate) source: Option<BundleSource>,
+    /// A directory for downloads that bypass the cache.
+    pub(crate) scratch: PathBuf,
+}
+
+/// Unpacks all bundles in order, into a sandbox that already belongs to the task's user.
+pub(super) fn unpack_all(job: &FetchJob, budget: &mut Budget<'_>) -> Result<(), FetchError> {
+    for bundle in &job.files.bundles {
+        unpack_with_retries(job, bundle, budget).map_err(|cause| FetchError::Files {
+            path: bundle.path.escape_debug().to_string(),
+            cause: match cause {
+                Cause::TooLarge(mib) => {
+                    format!("the files exceed the task's {mib} MB of disk; raise its disk resource")
+                }
+                other => other.to_string(),
+            },
+        })?;
+    }
+    Ok(())
+}
+
+fn unpack_with_retries(
+    job: &FetchJob,
+    bundle: &Bundle,
+    budget: &mut Budget<'_>,
+) -> Result<(), Cause> {
+    let standalone = || io::Error::other("there is no scheduler to download it from");
+    let source = job.files.source.as_ref().ok_or_else(standalone)?;
+    let id = BundleId::new(&job.files.role, &bundle.digest).ok_or(Cause::NotUploaded)?;
+    let (mut cache, mut pause, mut attempts) = (job.cache.as_deref(), Duration::ZERO, 1);
+    loop {
+        let outcome = match cache {
+            Some(cache) => unpack_cached(job, source, (&id, bundle.size), cache, budget),
+            None => unpack_uncached(job, source, &id, budget),
+        };
+        match outcome {
+            Err(Cause::CacheUnusable) => cache = None,
+            Err(cause @ Cause::Download(..)) if attempts < ATTEMPTS_MAX => {
+                attempts += 1;
+                pause = RETRY_BACKOFF.double(pause);
+                log::info!("files {id}: {cause}; retrying in {pause:?}");
+                budget.rest(pause)?;
+            }
+            outcome => return outcome,
+        }
+    }
+}
+
+fn unpack_cached(
+    job: &FetchJob,
+    source: &BundleSource,
+    (id, size): (&BundleId, u64),
+    cache: &Cache,
+    budget: &mut Budget<'_>,
+) -> Result<(), Cause> {
+    let lease = match cache.find(&Key::Bundle(id.clone()), budget)? {
+        Lookup::Here(lease) if is_intact(&lease.file, id) => lease,
+        Lookup::Here(lease) => {
+            log::warn!("the cached copy of files {id} is corrupt; downloading it again");
+            lease.discard();
+            return Err(Cause::CacheUnusable);
+        }
+        Lookup::Missing(mut entry) => {
+            entry.reserve(size).map_err(|_| Cause::CacheUnusable)?;
+            let write = |chunk: &[u8]| entry.write(chunk).map_err(|_| Cause::CacheUnusable);
+            source.download(id, budget, write)?;
+            if entry.written() < size {
+                return Err(Cause::CacheUnusable);
+            }
+            entry.finish()?
+        }
+        Lookup::Unusable => return Err(Cause::CacheUnusable),
+    };
+    unpack(job, &lease.file, budget)
+}
+
+fn unpack_uncached(
+    job: &FetchJob,
+    source: &BundleSource,
+    id: &BundleId,
+    budget: &mut Budget<'_>,
+) -> Result<(), Cause> {
+    let entry = Root::beneath(&job.files.scratch)?.entry(Path::new("download"))?;
+    let mut file = entry.create_file(0o600)?;
+    // Unlinked at once, so that no failure leaves it behind.
+    entry.remove()?;
+    let write = |chunk: &[u8]| file.write_all(chunk).map_err(Cause::Scratch);
+    source.download(id, budget, write)?;
+    unpack(job, &file, budget)
+}
+
+fn is_intact(mut file: &File, id: &BundleId) -> bool {
+    let mut hash = Sha256::new();
+    io::copy(&mut file, &mut hash).is_ok() && hex::encode(hash.finalize()) == id.digest()
+}
+
+fn unpack(job: &FetchJob, file: &File, budget: &mut Budget<'_>) -> Result<(), Cause> {
+    let (root, user) = (Root::beneath(&job.sandbox)?, &job.identity);
+    as_user(user, || {
+        let name = Path::new("");
+        Ok(archive::unpack(file, name, Kind::Tar, &root, user, budget))
+    })?
+}
