@@ -21,6 +21,7 @@ mod ensemble;
 mod escapes;
 mod examples;
 mod failing;
+mod files;
 mod https;
 mod job;
 mod kerberos;

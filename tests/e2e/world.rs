@@ -431,7 +431,7 @@ pub(crate) fn exchange(port: u16, request: &[u8]) -> std::io::Result<(u16, Strin
         name.eq_ignore_ascii_case("content-length")
             .then(|| value.trim().parse::<usize>().ok())?
     });
-    if length.is_some_and(|l| l != body.len()) {
+    if length.is_some_and(|l| l != body.len()) && !request.starts_with(b"HEAD ") {
         return Err(cut());
     }
     Ok((status, head, body))

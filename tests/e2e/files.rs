@@ -1,0 +1,353 @@
+//! `Files` from the upload to the sandbox: replication, backups and collection.
+
+use crate::ensemble::Ensemble;
+use crate::job::{self, Outcome, job_of, status_of};
+use crate::world::{AURORA, World, exchange, free_ports, role, text, wait};
+use aurora_thrift::api::{Bundle, RuntimeConfig, ScheduleStatus};
+use aurora_thrift::service::Request;
+use sha2::{Digest, Sha256};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// A tar archive with the script `app/run`, which prints `version`.
+struct Archive {
+    version: &'static str,
+    bytes: Vec<u8>,
+    digest: String,
+}
+
+impl Archive {
+    fn new(world: &World, version: &'static str, padding: usize) -> Self {
+        let dir = world.path(&format!("source-{version}"));
+        fs::create_dir_all(dir.join("app")).unwrap();
+        fs::write(dir.join("app/run"), format!("echo {version}\n")).unwrap();
+        fs::write(dir.join("app/padding"), vec![7; padding]).unwrap();
+        let mut tar = Command::new("tar");
+        tar.args(["-c", "--mode=755", "app"]).current_dir(dir);
+        let bytes = tar.output().unwrap().stdout;
+        Self {
+            version,
+            digest: format!("{:x}", Sha256::digest(&bytes)),
+            bytes,
+        }
+    }
+
+    fn request(
+        &self,
+        port: u16,
+        method: &str,
+        role: &str,
+        headers: &str,
+        body: &[u8],
+    ) -> (u16, String) {
+        let head = format!(
+            "{method} /bundles/{role}/devel/app/{} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{headers}\r\n",
+            self.digest
+        );
+        let request = [head.as_bytes(), body].concat();
+        match exchange(port, &request) {
+            Ok((status, _, body)) => (status, String::from_utf8(body).unwrap()),
+            Err(error) => (0, error.to_string()),
+        }
+    }
+
+    fn put_as(&self, port: u16, role: &str, body: &[u8]) -> (u16, String) {
+        let length = format!("Content-Length: {}\r\n", body.len());
+        self.request(port, "PUT", role, &length, body)
+    }
+
+    fn put(&self, port: u16) {
+        let (status, message) = self.put_as(port, &role(), &self.bytes);
+        assert_eq!(status, 201, "{message}");
+    }
+
+    fn head(&self, port: u16) -> u16 {
+        self.request(port, "HEAD", &role(), "", b"").0
+    }
+
+    fn path(&self, log: &Path) -> PathBuf {
+        log.join("files/roles").join(role()).join(&self.digest)
+    }
+
+    fn is_in(&self, log: &Path) -> bool {
+        fs::read(self.path(log)).is_ok_and(|it| it == self.bytes)
+    }
+
+    /// A service whose tasks append the script's output and owner to the file `name`.
+    fn job(&self, world: &World, name: &str, instances: i32) -> Request {
+        let output = world.path(name).display().to_string();
+        let line = format!("echo $(app/run) $(stat -c %U app/run) >> {output}; exec sleep 1000");
+        let mut request = job::create(name, instances, true, &line);
+        let Request::CreateJob(call) = &mut request else {
+            unreachable!()
+        };
+        let task = call.description.as_mut().unwrap().task_config.as_mut();
+        let task = task.unwrap();
+        task.resources[2] = aurora_thrift::api::Resource::DiskMb(16);
+        task.runtime = Some(RuntimeConfig {
+            files: vec![Bundle {
+                path: Some("app".into()),
+                digest: Some(self.digest.clone()),
+                size: self.bytes.len() as i64,
+            }],
+            ..RuntimeConfig::default()
+        });
+        request
+    }
+
+    fn wait_for_starts(&self, world: &World, name: &str, count: usize) {
+        let expected = format!("{} {}\n", self.version, role()).repeat(count);
+        wait("tasks to run their files", || {
+            fs::read_to_string(world.path(name)).is_ok_and(|it| it == expected)
+        });
+    }
+
+    fn run(&self, world: &World, name: &str, instances: i32) {
+        submit(world, &self.job(world, name, instances));
+        self.wait_for_starts(world, name, instances as usize);
+    }
+}
+
+fn submit(world: &World, request: &Request) {
+    wait("the job to be accepted", || {
+        match job::call(world, request, None) {
+            Outcome::Answered(it) if !job::is_transient(&it) => {
+                assert!(job::is_ok(&it), "{it:?}");
+                true
+            }
+            Outcome::Answered(_) | Outcome::Unknown => false,
+        }
+    });
+}
+
+fn rejection(world: &World, request: &Request) -> String {
+    let Outcome::Answered(response) = job::call(world, request, None) else {
+        panic!("no response");
+    };
+    assert!(!job::is_ok(&response));
+    format!("{:?}", response.details)
+}
+
+fn wait_for_failure(world: &World, name: &str, message: &str) {
+    wait(message, || {
+        job::tasks_at_last(world).iter().any(|task| {
+            let events = format!("{:?}", task.task_events);
+            job_of(task) == name
+                && status_of(task) == ScheduleStatus::Failed
+                && events.contains(message)
+        })
+    });
+}
+
+fn admin(world: &World, args: &[&str]) -> String {
+    let output = world.client(&[&["admin"], args].concat());
+    assert!(output.status.success(), "{}", text(&output));
+    text(&output)
+}
+
+/// An agent without a cache, so that every task depends on the schedulers.
+fn start_agent_without_cache(world: &mut World) {
+    let mut args = world.agent_args();
+    args.push("-fetcher_cache_size=0MB".into());
+    world.start_agent_as(args);
+}
+
+#[test]
+fn one_host_checks_uploads_and_unpacks_them() {
+    let mut world = World::new("files");
+    let audit = world.path("audit");
+    world.flags = vec![
+        "-max_files_size=20MB".into(),
+        format!("-audit_log={}", audit.display()),
+    ];
+    world.start_all();
+    let (port, log) = (world.http_port, world.path("db"));
+    // Larger than the limit for other request bodies.
+    let app = Archive::new(&world, "v1", 9 << 20);
+    assert_eq!(app.head(port), 404);
+    assert!(!log.join("files").exists());
+    assert_eq!(app.put_as(port, &role(), b"other content").0, 400);
+    let headers = "Content-Length: 99999999\r\nExpect: 100-continue\r\n";
+    let (status, message) = app.request(port, "PUT", &role(), headers, b"");
+    assert!(
+        status == 413 && message.contains("-max_files_size"),
+        "{message}"
+    );
+    assert_eq!(app.request(port, "GET", &role(), "", b"").0, 405);
+
+    // The digest of another role's content is useless.
+    assert_eq!(app.put_as(port, "other", &app.bytes).0, 201);
+    assert_eq!(app.head(port), 404);
+    let message = rejection(&world, &app.job(&world, "app", 3));
+    assert!(message.contains("is not uploaded"), "{message}");
+
+    app.put(port);
+    assert_eq!(app.head(port), 200);
+    app.run(&world, "app", 3);
+    wait("the audit entries", || {
+        let entries = fs::read_to_string(&audit).unwrap();
+        entries.matches("uploadFiles").count() == 4
+    });
+
+    // A corrupt copy in the agent's cache is downloaded again.
+    let cache = fs::read_dir(world.path("agent/fetched")).unwrap().next();
+    let cached: Vec<_> = fs::read_dir(cache.unwrap().unwrap().path())
+        .unwrap()
+        .collect();
+    assert_eq!(cached.len(), 1);
+    fs::write(cached[0].as_ref().unwrap().path(), vec![0; app.bytes.len()]).unwrap();
+    app.run(&world, "again", 1);
+
+    // A corrupt copy on the only scheduler is uploaded again.
+    fs::write(app.path(&log), vec![0; app.bytes.len()]).unwrap();
+    assert_eq!(app.head(port), 404);
+    app.put(port);
+    assert!(app.is_in(&log));
+
+    let large = Archive::new(&world, "large", 17 << 20);
+    large.put(port);
+    submit(&world, &large.job(&world, "large", 1));
+    wait_for_failure(&world, "large", "exceed the task's 16 MB of disk");
+}
+
+#[test]
+fn upload_survives_the_leader_and_reaches_a_replaced_disk() {
+    let mut ensemble = Ensemble::new("files-failover");
+    ensemble.start_all();
+    wait("three members", || ensemble.all_vote());
+    let leader = ensemble.wait_for_leader();
+    let (follower, absent) = ((leader + 1) % 3, (leader + 2) % 3);
+    let app = Archive::new(&ensemble.world, "v1", 1 << 20);
+    let port = ensemble.members[leader].http;
+
+    // A follower that cannot store it does not count.
+    ensemble.kill(absent);
+    let obstacle = ensemble.disk(follower).join("files");
+    fs::write(&obstacle, "").unwrap();
+    let (status, message) = app.put_as(port, &role(), &app.bytes);
+    assert!(status == 503 && message.contains("quorum"), "{message}");
+    fs::remove_file(obstacle).unwrap();
+    assert_eq!(app.head(ensemble.members[follower].http), 307);
+
+    app.put(port);
+    ensemble.kill(leader);
+    assert!(app.is_in(&ensemble.disk(follower)));
+    ensemble.start(absent);
+    app.run(&ensemble.world, "app", 1);
+    assert!(app.is_in(&ensemble.disk(absent)));
+
+    fs::remove_dir_all(ensemble.disk(leader)).unwrap();
+    ensemble.start(leader);
+    wait("the empty disk to be filled", || {
+        app.is_in(&ensemble.disk(leader))
+    });
+
+    // The leader replaces its corrupt copy while an agent waits for it.
+    ensemble.world.kill_agent();
+    submit(&ensemble.world, &app.job(&ensemble.world, "again", 1));
+    let leader = ensemble.wait_for_leader();
+    fs::write(app.path(&ensemble.disk(leader)), vec![0; app.bytes.len()]).unwrap();
+    ensemble.start_agent();
+    app.wait_for_starts(&ensemble.world, "again", 1);
+    assert!(app.is_in(&ensemble.disk(leader)));
+}
+
+#[test]
+fn new_members_fetch_referenced_files_and_all_collect_the_rest() {
+    let mut ensemble = Ensemble::of("files-members", &free_ports::<6>());
+    (ensemble.members[0].named, ensemble.members[0].quorum) = (vec![0], 1);
+    ensemble.initialize(0);
+    ensemble.start(0);
+    ensemble.wait_for_leader();
+    let used = Archive::new(&ensemble.world, "used", 100_000);
+    used.put(ensemble.members[0].http);
+    submit(&ensemble.world, &used.job(&ensemble.world, "app", 1));
+
+    ensemble.kill(0);
+    (ensemble.members[0].named, ensemble.members[0].quorum) = (vec![0, 1, 2], 2);
+    ensemble.flags.push("-files_grace_period=3secs".into());
+    ensemble.start_all();
+    wait("three members", || ensemble.all_vote());
+    let disks = [0, 1, 2].map(|index| ensemble.disk(index));
+    wait("the copies", || disks.iter().all(|it| used.is_in(it)));
+
+    let unused = Archive::new(&ensemble.world, "unused", 0);
+    unused.put(ensemble.members[ensemble.wait_for_leader()].http);
+    wait("the collection", || {
+        !disks.iter().any(|it| unused.is_in(it))
+    });
+    assert!(disks.iter().all(|it| used.is_in(it)));
+    used.wait_for_starts(&ensemble.world, "app", 1);
+}
+
+#[test]
+fn witness_completes_the_quorum() {
+    let mut ensemble = Ensemble::new("files-witness");
+    let peers = [0, 1, 2].map(|index| ensemble.address(index)).join(",");
+    let args = [
+        "log".to_owned(),
+        "replica".to_owned(),
+        format!("--path={}", ensemble.disk(2).display()),
+        format!("--peers={peers}"),
+        format!("--address={}", ensemble.address(2)),
+        format!("--port={}", ensemble.peer(2)),
+        "--ip=127.0.0.1".to_owned(),
+    ];
+    let witness = ensemble.world.spawn(Path::new(AURORA), "witness", &args);
+    ensemble.members[2].child = Some(witness);
+    ensemble.start(0);
+    ensemble.start(1);
+    wait("three members", || ensemble.all_vote());
+    ensemble.kill(1);
+    let app = Archive::new(&ensemble.world, "v1", 0);
+    wait("the upload", || {
+        app.put_as(ensemble.members[0].http, &role(), &app.bytes).0 == 201
+    });
+    assert!(app.is_in(&ensemble.disk(2)));
+}
+
+/// Restores `backup` onto a new host, and returns the host with the command's output.
+fn restore(name: &str, backup: &[u8]) -> (World, String) {
+    let mut world = World::new(name);
+    world.flags = vec!["-initial_flapping_task_delay=200ms".into()];
+    world.start_scheduler();
+    world.wait_for_leader();
+    fs::create_dir_all(world.path("backups")).unwrap();
+    fs::write(world.path("backups/copy"), backup).unwrap();
+    let staged = admin(&world, &["scheduler_stage_recovery", "local", "copy"]);
+    admin(&world, &["scheduler_commit_recovery", "local"]);
+    world.join_scheduler();
+    world.start_scheduler();
+    world.wait_for_leader();
+    start_agent_without_cache(&mut world);
+    (world, staged)
+}
+
+#[test]
+fn one_backup_file_restores_files_onto_empty_disks() {
+    let mut old = World::new("files-backup");
+    old.start_scheduler();
+    old.wait_for_leader();
+    let app = Archive::new(&old, "v1", 100_000);
+    app.put(old.http_port);
+    submit(&old, &app.job(&old, "app", 1));
+    admin(&old, &["scheduler_backup_now", "local"]);
+    old.kill_scheduler();
+    let backup = fs::read_dir(old.path("backups")).unwrap().next().unwrap();
+    let mut backup = fs::read(backup.unwrap().path()).unwrap();
+
+    let (new, staged) = restore("files-restored", &backup);
+    assert!(!staged.contains("lacks"), "{staged}");
+    app.wait_for_starts(&old, "app", 1);
+    drop(new);
+
+    // Damaged content costs only the files, and an upload repairs the job.
+    backup[50_000] ^= 1;
+    let (new, staged) = restore("files-lost", &backup);
+    assert!(staged.contains("/devel/app: Files('app')"), "{staged}");
+    wait_for_failure(&new, "app", "run aurora deploy");
+    assert_eq!(app.head(new.http_port), 404);
+    app.put(new.http_port);
+    app.wait_for_starts(&old, "app", 2);
+}
