@@ -216,6 +216,18 @@ fn order(job: &LoadedJob, options: &RunOptions) -> Result<LaunchOrder, String> {
             job.key
         ));
     }
+    let runtime = aurora_thrift::convert::runtime_config(config.runtime.as_ref()).map_err(text)?;
+    let has_files = job.job["files"].as_array().is_some_and(|it| !it.is_empty());
+    if has_files
+        || !runtime.secrets.is_empty()
+        || !runtime.data.is_empty()
+        || !runtime.expose.is_empty()
+    {
+        return Err(format!(
+            "{} uses Secret, Files, Data or Expose, which require a scheduler: use aurora quickstart and aurora deploy",
+            job.key
+        ));
+    }
     let executor = config.executor_config.unwrap_or_default();
     let mut resources = Resources::default();
     let mut missing = Vec::new();
@@ -251,7 +263,7 @@ fn order(job: &LoadedJob, options: &RunOptions) -> Result<LaunchOrder, String> {
         is_revocable: false,
         feature_level: aurora_base::version::feature_level(),
         existing_data: Default::default(),
-        runtime: Default::default(),
+        runtime,
         secret_values: Default::default(),
     })
 }
