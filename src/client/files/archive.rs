@@ -20,6 +20,8 @@ const LARGEST_SHOWN: usize = 5;
 pub(super) struct Usage {
     /// A lower bound of the archive's size.
     pub size: u64,
+    /// The number of entries.
+    pub count: usize,
     /// The largest entries directly in the tree, with their content.
     largest: Vec<(PathBuf, u64)>,
     /// Sockets, pipes and devices, which are not packed.
@@ -42,6 +44,7 @@ impl Usage {
                 0
             };
             let size = BLOCK + content.next_multiple_of(BLOCK);
+            usage.count += 1;
             usage.size = usage.size.saturating_add(size);
             let level = entry.target.iter().count();
             if level == depth + 1 {

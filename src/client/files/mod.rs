@@ -25,6 +25,9 @@ use tree::Tree;
 /// The scheduler's default limit. Smaller trees are packed without contacting it.
 const DEFAULT_LIMIT: u64 = 256 << 20;
 
+/// Agents reject archives with more entries.
+const ENTRIES_MAX: usize = 200_000;
+
 /// The archives of one command, so that jobs with the same `Files` get the same content.
 #[derive(Default)]
 pub(crate) struct ArchiveCache(BTreeMap<Tree, Arc<Archive>>);
@@ -66,6 +69,12 @@ fn cached_or_packed(
         if usage.size > limit {
             return Err(usage.over_limit(usage.size, limit));
         }
+    }
+    if usage.count > ENTRIES_MAX {
+        let count = usage.count;
+        return Err(format!(
+            "{count} entries exceed the limit of {ENTRIES_MAX}; exclude some in .auroraignore"
+        ));
     }
     for path in &usage.skipped {
         let path = path.display();
