@@ -176,6 +176,7 @@ fn mesos_plan(
     engine.executor_overhead = options.overhead;
     let names = options.infos.executors.keys().cloned();
     api.rules.executors.extend(names);
+    api.rules.is_mesos = true;
     Ok(Some((options, flags.time("max_registration_delay"))))
 }
 
