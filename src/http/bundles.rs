@@ -12,13 +12,18 @@ use tide::{Request, Response};
 pub(super) const PREFIX: &str = "/bundles/";
 /// The method in permissions and in the audit log.
 const METHOD: &str = "uploadFiles";
+/// Lets a client reject oversized files before it reads them.
+const LIMIT_HEADER: &str = "X-Aurora-Bundle-Limit";
 
 pub(super) async fn head(request: Request<Shared>) -> tide::Result {
-    Ok(match authorize(&request).await {
-        Ok((bundles, _, id)) if bundles.is_durable(&id).await => Response::new(200),
-        Ok(_) => Response::new(404),
-        Err(refused) => refused,
-    })
+    let (bundles, _, id) = match authorize(&request).await {
+        Ok(authorized) => authorized,
+        Err(refused) => return Ok(refused),
+    };
+    let is_durable = bundles.is_durable(&id).await;
+    let mut response = Response::new(if is_durable { 200 } else { 404 });
+    response.insert_header(LIMIT_HEADER, bundles.bytes_max().to_string());
+    Ok(response)
 }
 
 pub(super) async fn put(request: Request<Shared>) -> tide::Result {

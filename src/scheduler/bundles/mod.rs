@@ -123,6 +123,11 @@ impl Bundles {
         .detach();
     }
 
+    /// The size limit of an upload.
+    pub fn bytes_max(&self) -> u64 {
+        self.0.options.bytes_max
+    }
+
     pub(crate) fn store(&self) -> &Arc<Store> {
         &self.0.store
     }
