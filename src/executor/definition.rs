@@ -109,6 +109,8 @@ pub(super) struct Definition {
     pub(super) endpoints: Option<ShutdownEndpoints>,
     /// The command of the image, which runs in the place of a command line.
     pub(super) own_command: Option<Vec<String>>,
+    /// The job's environment variables, without secrets.
+    pub(super) env: Vec<(String, String)>,
     /// All ports by name.
     pub(super) ports: BTreeMap<String, u16>,
     /// The entry that others find the task by, and how long making it may take.
@@ -196,6 +198,7 @@ impl Definition {
                 abort: http.shutdown_endpoint,
             }),
             own_command,
+            env: values.fill_variables(&order.runtime.env)?,
             ports,
             announcement: job.announce.map(|it| (it, announce_timeout)),
         };
@@ -281,6 +284,8 @@ fn values(order: &Order, ports: &BTreeMap<String, u16>) -> Values {
     ] {
         values.insert(name.to_owned(), value);
     }
+    let data = order.data_paths.iter();
+    values.extend(data.map(|(name, path)| (format!("data[{name}]"), path.clone())));
     Values(values)
 }
 
@@ -383,6 +388,22 @@ mod tests {
             Duration::from_secs(7)
         );
         assert_eq!(definition.endpoints.unwrap().abort, "/abortabortabort");
+    }
+
+    #[test]
+    fn env_and_commands_resolve_ports_instance_and_data() {
+        let mut order = order(&JOB.replace("get {{mesos.instance}}", "get {{data[pg]}}"));
+        order.data_paths = vec![("pg".to_owned(), "/d/pg".to_owned())];
+        let mut parse = |text: &str| {
+            order.runtime.env.insert("A".to_owned(), text.to_owned());
+            Definition::parse(&order, Logger::default())
+        };
+        let text = "{{thermos.ports[aurora]}} {{mesos.instance}} {{data[pg]}} {{&data[pg]}}";
+        let definition = parse(text).unwrap();
+        assert_eq!(definition.env[0].1, "31000 3 /d/pg {{data[pg]}}");
+        assert_eq!(definition.task.processes[0].cmdline, "get /d/pg");
+        assert!(parse("{{thermos.ports[x]}}").is_err());
+        assert!(parse("{{data[x]}}").is_err());
     }
 
     #[test]

@@ -10,11 +10,13 @@
 //! in the task's directory. The exit status goes back over that.
 
 use super::confinement;
-use super::environment::Inherited;
+use super::definition::Definition;
+use super::environment::Environment;
 use super::flags::ExecutorFlags;
 use super::os::{ExecContext, Namespaces, become_visitor, take_streams};
 use super::paths;
 use super::root::RootSpec;
+use super::secrets::Secrets;
 use super::startup::{close_inherited, enter_directory, shell};
 use aurora_protocol::order::Order;
 use nix::sys::prctl::set_no_new_privs;
@@ -112,7 +114,16 @@ impl ExecTarget {
         let order = Order::decode(&order).map_err(io::Error::other)?;
         let flags = ExecutorFlags::of_text(&order.flags).map_err(io::Error::other)?;
         let image = RootSpec::read()?.and_then(|it| it.image);
-        let inherited = Inherited::read(&flags, image);
+        // An older executor may be running a job that this one would reject.
+        let env = if order.runtime.env.is_empty() {
+            Vec::new()
+        } else {
+            let definition = Definition::parse(&order, flags.logger);
+            definition.map_err(io::Error::other)?.env
+        };
+        let secrets = Secrets::receive(&order, Path::new(paths::EXECUTOR_SECRETS))
+            .map_err(|error| io::Error::other(format!("cannot receive its secrets: {error}")))?;
+        let variables = Environment::read(&flags, image).with_job(&env, &secrets);
         let terminal = std::env::var("TERM").ok();
         confinement::enter()?;
         let is_parent = namespaces.has_processes();
@@ -126,7 +137,7 @@ impl ExecTarget {
             set_no_new_privs()?;
         }
         let sandbox = directory.join(paths::SANDBOX);
-        let mut environment = inherited.complete(&sandbox, &order.identity);
+        let mut environment = variables.complete(&sandbox, &order.identity);
         environment.extend(terminal.map(|name| ("TERM".to_owned(), name)));
         Ok(Self {
             sandbox,

@@ -4,6 +4,7 @@ use super::confined::exists_for;
 use super::flags::ExecutorFlags;
 use super::paths;
 use super::root::ImageSpec;
+use super::secrets::Secrets;
 use aurora_protocol::order::Identity;
 use std::path::Path;
 
@@ -19,15 +20,20 @@ const PATH: (&str, &str) = (
 /// The variables that decide how text is encoded.
 const ENCODING: [&str; 3] = ["LC_ALL", "LC_CTYPE", LOCALE.0];
 
-/// The part of the executor's own environment that processes get.
-#[derive(Debug)]
-pub(super) struct Inherited(Vec<(String, String)>);
+/// The variables of a task's processes. The executor never applies them to itself, as it may be root. Not `Debug`,
+/// because it holds secrets.
+pub(super) struct Environment {
+    /// From the executor's own environment, or the image.
+    inherited: Vec<(String, String)>,
+    /// From the job. They override all others.
+    job: Vec<(String, String)>,
+}
 
 fn is_locale(name: &str) -> bool {
     name == LOCALE.0 || name == "LANGUAGE" || name.starts_with("LC_")
 }
 
-impl Inherited {
+impl Environment {
     /// Returns the path of programs and the locale, which the agent has from its machine; if the cluster wants it,
     /// everything but the variables that agent and executor keep to themselves. Tasks in an image get what the image
     /// says, and nothing of the machine.
@@ -60,13 +66,22 @@ impl Inherited {
         if !chosen.iter().any(|(name, _)| name == PATH.0) {
             chosen.push((PATH.0.to_owned(), PATH.1.to_owned()));
         }
-        Self(chosen)
+        Self {
+            inherited: chosen,
+            job: Vec::new(),
+        }
+    }
+
+    /// Adds the job's `env`, with its references resolved, and its secrets.
+    pub(super) fn with_job(mut self, env: &[(String, String)], secrets: &Secrets) -> Self {
+        self.job = env.iter().cloned().chain(secrets.variables()).collect();
+        self
     }
 
     /// The environment of a process of `user` whose home is the sandbox. The last of equal names counts.
     pub(super) fn complete(&self, sandbox: &Path, user: &Identity) -> Vec<(String, String)> {
         let home = sandbox.display().to_string();
-        let mut environment = self.0.clone();
+        let mut environment = self.inherited.clone();
         let mut set = |name: &str, value: &str| {
             environment.push((name.to_owned(), value.to_owned()));
         };
@@ -77,6 +92,7 @@ impl Inherited {
         if exists_for(user, &profile) {
             set("BASH_ENV", &profile.display().to_string());
         }
+        environment.extend_from_slice(&self.job);
         environment
     }
 }
@@ -88,7 +104,7 @@ mod tests {
     fn choose(text: &str, is_all: bool) -> String {
         let pairs = text.split(' ').filter_map(|pair| pair.split_once('='));
         let pairs = pairs.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        let chosen = Inherited::choose(pairs, is_all).0.into_iter();
+        let chosen = Environment::choose(pairs, is_all).inherited.into_iter();
         let pairs: Vec<String> = chosen
             .map(|(name, value)| format!("{name}={value}"))
             .collect();

@@ -39,6 +39,7 @@ mod probe;
 pub mod readiness;
 pub mod root;
 mod runner;
+pub mod secrets;
 mod startup;
 pub mod states;
 pub mod supervise;

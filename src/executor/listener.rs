@@ -1,6 +1,7 @@
 //! The executor's end of the control socket.
 
 use super::control::{COMMAND_BYTES_MAX, Command, NUDGE};
+use super::secrets::SecretServer;
 use aurora_base::missing::MissingOk;
 use std::fs;
 use std::io::{self, ErrorKind, Read, Write};
@@ -22,6 +23,8 @@ struct Connection {
 pub(super) struct Listener {
     socket: UnixListener,
     connections: Vec<Connection>,
+    /// Only for a task with secrets.
+    pub(super) secrets: Option<SecretServer>,
 }
 
 impl Listener {
@@ -35,16 +38,21 @@ impl Listener {
         Ok(Self {
             socket,
             connections: Vec::new(),
+            secrets: None,
         })
     }
 
     pub(super) fn fds(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
         let connections = self.connections.iter().map(|it| it.stream.as_fd());
-        std::iter::once(self.socket.as_fd()).chain(connections)
+        let secrets = self.secrets.iter().map(SecretServer::fd);
+        std::iter::once(self.socket.as_fd())
+            .chain(connections)
+            .chain(secrets)
     }
 
     /// Returns the commands that have arrived. Nothing that a connection sends can stop the task's loop.
     pub(super) fn poll(&mut self) -> Vec<Command> {
+        self.secrets.iter().for_each(SecretServer::poll);
         while let Ok((mut stream, _)) = self.socket.accept() {
             // The first nudge stands for all that happened before the connection was accepted.
             let is_usable = stream.set_nonblocking(true).and(stream.write_all(&[NUDGE]));

@@ -54,9 +54,25 @@ impl Values {
         }
     }
 
+    /// Fills the values of environment variables.
+    pub(crate) fn fill_variables(
+        &self,
+        variables: &BTreeMap<String, String>,
+    ) -> Result<Vec<(String, String)>, ReferenceError> {
+        let fill = |(name, text): (&String, &String)| Ok((name.clone(), self.fill(text)?));
+        variables.iter().map(fill).collect()
+    }
+
     fn value(&self, name: &str) -> Result<Option<String>, ReferenceError> {
         let value = self.0.get(name).cloned();
-        if value.is_none() && (name.starts_with("thermos.") || name.starts_with("mesos.")) {
+        // In a job without data directories, `{{data[x]}}` is ordinary text.
+        let is_data = |name: &str| name.starts_with("data[");
+        let is_reserved = || {
+            name.starts_with("thermos.")
+                || name.starts_with("mesos.")
+                || is_data(name) && self.0.keys().any(|it| is_data(it))
+        };
+        if value.is_none() && is_reserved() {
             return Err(ReferenceError::Unbound(name.to_owned()));
         }
         Ok(value)

@@ -10,6 +10,10 @@ pub const READINESS: &str = "readiness";
 pub const LOCK: &str = "lock";
 /// Where the executor listens.
 pub const CONTROL: &str = "control";
+/// Where the agent serves the task's secrets while the executor starts.
+pub const AGENT_SECRETS: &str = "agent-secrets";
+/// Where the executor serves the task's secrets, for `task exec`.
+pub(crate) const EXECUTOR_SECRETS: &str = "executor-secrets";
 /// The executor's own log.
 pub const JOURNAL: &str = "executor.log";
 /// The agent's decision that the task is over: nothing starts after it.

@@ -6,7 +6,7 @@ use super::checkpoint::{self, ProcessEvent, ProcessRecord, Record, TaskRecord, W
 use super::confined::exists_for;
 use super::control::Command;
 use super::definition::{Definition, HealthProbe};
-use super::environment::Inherited;
+use super::environment::Environment;
 use super::http::{Call, Method};
 use super::journal;
 use super::listener::Listener;
@@ -61,7 +61,7 @@ pub(super) struct Start {
     pub(super) shell: PathBuf,
     /// Where an image's own command starts.
     pub(super) started_in: PathBuf,
-    pub(super) inherited: Inherited,
+    pub(super) environment: Environment,
     pub(super) writer: Writer,
     pub(super) listener: Listener,
     pub(super) signals: SignalFd,
@@ -528,7 +528,7 @@ impl Runner {
                 Some(_) => &start.started_in,
                 None => &start.sandbox,
             },
-            environment: start.inherited.complete(&start.sandbox, user),
+            environment: start.environment.complete(&start.sandbox, user),
             identity: &start.order.identity,
             oom_score: oom_score(&start.order),
             output,

@@ -6,7 +6,7 @@ use super::confined::{Root, exists_for};
 use super::confinement;
 use super::definition::Definition;
 use super::enter::{ENTER, ENTER_CONTAINER, enter, enter_container};
-use super::environment::Inherited;
+use super::environment::Environment;
 use super::flags::{ExecutorFlags, FlagsError};
 use super::journal;
 use super::listener::Listener;
@@ -16,6 +16,7 @@ use super::os::{Detached, Isolation, Ready, detach, hear_of_children, proc};
 use super::paths;
 use super::root::RootSpec;
 use super::runner::{Runner, Start};
+use super::secrets::{SecretServer, Secrets};
 use crate::supervise::Supervisor;
 use aurora_base::clock;
 use aurora_model::TaskState;
@@ -56,6 +57,8 @@ enum StartupError {
     },
     #[error("forwarder: {0}")]
     Forwarder(std::io::Error),
+    #[error("cannot receive the task's secrets from the agent: {0}")]
+    Secrets(std::io::Error),
     #[error("another executor has the task")]
     Locked,
     #[error("the agent has given the task up")]
@@ -132,6 +135,8 @@ fn take() -> Result<ExitCode, StartupError> {
         return Err(StartupError::StartedBefore);
     }
     confinement::enter().map_err(StartupError::Confinement)?;
+    let secrets = Secrets::receive(&order, Path::new(paths::AGENT_SECRETS));
+    let secrets = secrets.map_err(StartupError::Secrets)?;
     let root = RootSpec::read().map_err(file_error(paths::ROOT))?;
     let detached = if is_first {
         // The container ends with its first process.
@@ -144,7 +149,7 @@ fn take() -> Result<ExitCode, StartupError> {
     match detached {
         Detached::Starter(code) => Ok(code),
         Detached::Executor(ready) => {
-            run(order, checkpoint, &flags, root, started_in, ready)?;
+            run(order, secrets, checkpoint, &flags, root, started_in, ready)?;
             Ok(ExitCode::SUCCESS)
         }
     }
@@ -168,6 +173,7 @@ fn forward() -> std::io::Result<ExitCode> {
 /// Runs the task in its file system until it has ended.
 fn run(
     order: Order,
+    secrets: Secrets,
     checkpoint: File,
     flags: &ExecutorFlags,
     root: Option<RootSpec>,
@@ -183,7 +189,8 @@ fn run(
                 memory,
                 access,
                 started_in,
-                inherited: Inherited::read(flags, root.and_then(|it| it.image)),
+                environment: Environment::read(flags, root.and_then(|it| it.image)),
+                secrets,
             };
             prepare(order, checkpoint, flags, place)?.ok()
         }
@@ -220,7 +227,8 @@ fn serve_mesos(flags: &ExecutorFlags) -> Result<ExitCode, StartupError> {
         memory: memory_group(),
         access: read_access(&flags.announcer),
         started_in,
-        inherited: Inherited::read(flags, None),
+        environment: Environment::read(flags, None),
+        secrets: Secrets::default(),
     };
     match prepare(order, checkpoint, flags, place)? {
         Ok(mut start) => {
@@ -285,7 +293,8 @@ struct RunContext {
     /// The way into ZooKeeper.
     access: Result<Access, String>,
     started_in: PathBuf,
-    inherited: Inherited,
+    environment: Environment,
+    secrets: Secrets,
 }
 
 /// Writes the header. The inner error says why the task cannot be run and has failed at once.
@@ -308,13 +317,16 @@ fn prepare(
     }
     mask.thread_block()?;
     let signals = SignalFd::with_flags(&mask, SfdFlags::SFD_CLOEXEC | SfdFlags::SFD_NONBLOCK)?;
-    let listener = Listener::bind(Path::new(paths::CONTROL)).map_err(file_error(paths::CONTROL))?;
+    let listener = listen(&place.secrets)?;
     let directory = public_directory().map_err(StartupError::Directory)?;
     let mut writer = Writer::create(checkpoint).map_err(file_error(paths::CHECKPOINT))?;
     writer.push(&Record::Header(header(&order)));
     let supervisor = Definition::parse(&order, flags.logger)
         .map_err(|error| error.to_string())
         .and_then(|it| {
+            if let Some(variable) = place.secrets.missing(&order) {
+                return Err(format!("The secret for {variable} was not delivered."));
+            }
             let supervisor = Supervisor::new(it.task.clone(), clock::now());
             let announcer = Announcer::prepare(&flags.announcer, place.access, &order, &it)?;
             let supervisor = supervisor.map_err(|error| error.to_string())?;
@@ -323,11 +335,11 @@ fn prepare(
     match supervisor {
         Ok((definition, supervisor, announcer)) => Ok(Ok(Start {
             shell: shell(&order.identity),
+            environment: place.environment.with_job(&definition.env, &place.secrets),
             order,
             definition,
             sandbox: directory.join(paths::SANDBOX),
             started_in: place.started_in,
-            inherited: place.inherited,
             writer,
             listener,
             signals,
@@ -341,6 +353,16 @@ fn prepare(
             Ok(Err(why))
         }
     }
+}
+
+fn listen(secrets: &Secrets) -> Result<Listener, StartupError> {
+    let listener = Listener::bind(Path::new(paths::CONTROL));
+    let mut listener = listener.map_err(file_error(paths::CONTROL))?;
+    if !secrets.0.is_empty() {
+        let server = SecretServer::bind(Path::new(paths::EXECUTOR_SECRETS), secrets.clone());
+        listener.secrets = Some(server.map_err(file_error(paths::EXECUTOR_SECRETS))?);
+    }
+    Ok(listener)
 }
 
 /// Ends a task that cannot even begin.

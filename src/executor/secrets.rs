@@ -1,0 +1,131 @@
+//! Passes the values of a task's secrets between processes without storing them.
+//!
+//! The holder listens on a socket in the task's directory, writes all values to each peer of its own user, and closes
+//! the connection. The agent does so until the executor has started. The executor does so for `task exec`, which
+//! therefore also works after an agent restart.
+
+use aurora_base::missing::MissingOk;
+use aurora_base::tagged::{Decoder, Encoder};
+use aurora_model::SecretValue;
+use aurora_protocol::order::Order;
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
+use nix::unistd::Uid;
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::{self, Read, Write};
+use std::os::fd::{AsFd, BorrowedFd};
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::path::Path;
+use std::time::Duration;
+
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
+/// Short, because the executor's loop waits for the write.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The values of a task's secrets, by environment variable.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Secrets(pub BTreeMap<String, SecretValue>);
+
+impl Secrets {
+    /// The first variable of the order that has no value.
+    pub fn missing<'o>(&self, order: &'o Order) -> Option<&'o str> {
+        let mut variables = order.runtime.secrets.keys().map(String::as_str);
+        variables.find(|variable| !self.0.contains_key(*variable))
+    }
+
+    /// The message for a peer.
+    pub fn encode(&self) -> Vec<u8> {
+        Encoder::message(Vec::new()).finish(&self.0)
+    }
+
+    /// Reads the values that the order needs from a socket, and turns off core dumps for this process and its children.
+    pub(super) fn receive(order: &Order, socket: &Path) -> io::Result<Self> {
+        if order.runtime.secrets.is_empty() {
+            return Ok(Self::default());
+        }
+        let (_, hard) = getrlimit(Resource::RLIMIT_CORE)?;
+        setrlimit(Resource::RLIMIT_CORE, 0, hard)?;
+        let mut stream = UnixStream::connect(socket)?;
+        stream.set_read_timeout(Some(READ_TIMEOUT))?;
+        let mut bytes = Vec::new();
+        stream.read_to_end(&mut bytes)?;
+        let secrets = Decoder::message(&bytes).finish().ok().map(Self);
+        let complete = secrets.filter(|it| it.missing(order).is_none());
+        complete.ok_or_else(|| io::Error::other("the message is incomplete"))
+    }
+
+    pub(super) fn variables(&self) -> impl Iterator<Item = (String, String)> {
+        // The scheduler accepts only UTF-8.
+        let text = |value: &SecretValue| String::from_utf8_lossy(&value.0).into_owned();
+        self.0
+            .iter()
+            .map(move |(name, it)| (name.clone(), text(it)))
+    }
+}
+
+/// Whether the peer runs as the same user as this process.
+pub fn is_own_user(stream: &impl AsFd) -> bool {
+    getsockopt(stream, PeerCredentials).is_ok_and(|peer| peer.uid() == Uid::effective().as_raw())
+}
+
+/// The executor's socket for `task exec`.
+#[derive(Debug)]
+pub(super) struct SecretServer {
+    socket: UnixListener,
+    secrets: Secrets,
+}
+
+impl SecretServer {
+    pub(super) fn bind(path: &Path, secrets: Secrets) -> io::Result<Self> {
+        fs::remove_file(path).missing_ok()?;
+        let socket = UnixListener::bind(path)?;
+        socket.set_nonblocking(true)?;
+        Ok(Self { socket, secrets })
+    }
+
+    pub(super) fn fd(&self) -> BorrowedFd<'_> {
+        self.socket.as_fd()
+    }
+
+    /// Serves the waiting peers. A peer reports its own failure.
+    pub(super) fn poll(&self) {
+        while let Ok((mut stream, _)) = self.socket.accept() {
+            if is_own_user(&stream) && stream.set_write_timeout(Some(WRITE_TIMEOUT)).is_ok() {
+                stream.write_all(&self.secrets.encode()).unwrap_or_default();
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use aurora_model::SecretRef;
+    use aurora_testkit::temp_dir;
+
+    fn transfer(sent: &Secrets, needed: &str) -> io::Result<Secrets> {
+        let temp = temp_dir("secrets");
+        let path = temp.path().join("socket");
+        let server = SecretServer::bind(&path, sent.clone()).unwrap();
+        let mut order = Order::default();
+        let (name, version) = ("db".to_owned(), 1);
+        let secrets = &mut order.runtime.secrets;
+        secrets.insert(needed.to_owned(), SecretRef { name, version });
+        let receiver = std::thread::spawn(move || Secrets::receive(&order, &path));
+        while !receiver.is_finished() {
+            server.poll();
+            std::thread::yield_now();
+        }
+        receiver.join().unwrap()
+    }
+
+    #[test]
+    fn values_arrive_complete_or_not_at_all() {
+        let value = SecretValue(b"two\nlines".to_vec());
+        let sent = Secrets([("A".to_owned(), value)].into());
+        assert_eq!(transfer(&sent, "A").unwrap(), sent);
+        assert!(transfer(&sent, "B").is_err());
+        assert_eq!(format!("{sent:?}"), r#"Secrets({"A": ***})"#);
+    }
+}
