@@ -2,7 +2,8 @@
 
 use aurora_discovery::endpoints::EndpointRegistry;
 use aurora_discovery::webhook::Webhook;
-use aurora_engine::TaskChange;
+use aurora_engine::{Readiness, TaskChange};
+use aurora_model::ScheduledTask;
 use aurora_net::rt::{self, Shutdown};
 use aurora_scheduler::Handle;
 use aurora_storage::Tables;
@@ -36,15 +37,27 @@ pub(super) async fn follow(
 /// Follows until something was missed.
 async fn follow_on(handle: &Handle, live: &EndpointRegistry, webhook: Option<&Webhook>) {
     let changes = handle.follow_tasks();
+    let mut readiness = handle.readiness();
     loop {
         if !live.is_open()
             && let Ok(tables) = handle.read().await
         {
-            live.renew(tables.tasks());
+            readiness = handle.readiness();
+            live.renew(tables.tasks().filter(|task| readiness.is_ready(task)));
         }
         let limit = if live.is_open() { FOR_EVER } else { LOOK };
         match rt::timeout(limit, changes.recv()).await {
-            Ok(Ok(batch)) => hand_on(&batch, &handle.tables(), live, webhook),
+            Ok(Ok(batch)) => {
+                // ORDER: readiness first, so that the tables are at least as new.
+                let previous = std::mem::replace(&mut readiness, handle.readiness());
+                let tables = handle.tables();
+                hand_on(&batch, &tables, &readiness, live, webhook);
+                if !Arc::ptr_eq(&previous, &readiness) {
+                    for task in readiness.differences(&previous, &tables) {
+                        update(live, &readiness, task);
+                    }
+                }
+            }
             Ok(Err(_)) => return,
             Err(_) => {}
         }
@@ -54,6 +67,7 @@ async fn follow_on(handle: &Handle, live: &EndpointRegistry, webhook: Option<&We
 fn hand_on(
     batch: &[TaskChange],
     tables: &Tables,
+    readiness: &Readiness,
     live: &EndpointRegistry,
     webhook: Option<&Webhook>,
 ) {
@@ -64,9 +78,17 @@ fn hand_on(
         // The tables may know more than the change does.
         let task = change.after.as_ref().or(change.before.as_ref());
         match task.map(|task| (task, tables.task(&task.id))) {
-            Some((_, Some(now))) => live.set(now),
+            Some((_, Some(now))) => update(live, readiness, now),
             Some((gone, None)) => live.remove(gone),
             None => {}
         }
+    }
+}
+
+fn update(live: &EndpointRegistry, readiness: &Readiness, task: &Arc<ScheduledTask>) {
+    if readiness.is_ready(task) {
+        live.set(task);
+    } else {
+        live.remove(task);
     }
 }

@@ -1,7 +1,7 @@
 //! The endpoints of running tasks, for those who have no ZooKeeper.
 //!
-//! A task is in the list while it is RUNNING, which it becomes by passing its health check, and if its job announces
-//! a port. The leader keeps the list up to date by what the log learns, so that reading it costs no search.
+//! A task is in the list while it is RUNNING and ready, if its job announces a port. The leader updates the list as
+//! the log and readiness change, so that reading it costs no search.
 
 use arcstr::ArcStr;
 use async_channel::{Receiver, Sender, bounded};

@@ -73,6 +73,8 @@ impl Engine {
                 self.reservation_for_instance_expires(now, &instance);
             }
             Timer::Agent { agent, session } => self.agent_gone(now, &agent, session),
+            Timer::FirstRoutes => self.routes.stop_awaiting_all(),
+            Timer::Reconnect => self.reconnect_timeout_expires(),
             Timer::Housekeeping => {
                 let pause = if self.housekeeping(now) {
                     MORE_IN

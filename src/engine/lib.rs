@@ -34,11 +34,13 @@ mod options;
 mod outbox;
 mod pending;
 mod preempt;
+mod readiness;
 mod rename;
 mod reports;
 mod restore;
 mod resume_tasks;
 mod revocable;
+mod routes;
 mod step;
 mod strays;
 mod task_map;
@@ -52,6 +54,7 @@ mod versions;
 pub mod view;
 
 pub use options::{EngineOptions, RevocableRules};
+pub use readiness::Readiness;
 
 use crate::command::{AdminCommand, SlaRequest};
 use crate::command::{Command, SubmitError, id_of};
@@ -60,7 +63,7 @@ use aurora_base::clock::{Instant, Now, Timestamp};
 use aurora_base::rng::Rng;
 use aurora_base::version;
 use aurora_domain::placement::MachineIndex;
-use aurora_model::{AgentId, JobKey, ScheduledTask};
+use aurora_model::{AgentId, JobKey, ScheduledTask, TaskId};
 use aurora_protocol::driver::{DriverCommand, DriverEvent};
 use aurora_protocol::routes::BlockedPort;
 use aurora_storage::stored::{self, Record};
@@ -75,7 +78,8 @@ use rename::HostNames;
 use restore::Restoring;
 use resume_tasks::ResumeTasks;
 use revocable::Revocable;
-use std::collections::{BTreeMap, VecDeque};
+use routes::Routes;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use step::{Outgoing, Step, StepContext};
 use strays::Strays;
@@ -220,6 +224,10 @@ pub struct Engine {
     strays: Strays,
     host_names: HostNames,
     revocable: Revocable,
+    readiness: Arc<Readiness>,
+    /// The tasks in `readiness`, including those whose update still waits for the log.
+    unready_seen: BTreeSet<TaskId>,
+    routes: Routes,
     /// The job at which the search for long histories goes on, if it has not ended.
     prune_cursor: Option<JobKey>,
     /// The time of the last [`Engine::handle_timeout`].
@@ -272,6 +280,9 @@ impl Engine {
             strays: Strays::default(),
             host_names: HostNames::default(),
             revocable: Revocable::default(),
+            readiness: Arc::default(),
+            unready_seen: BTreeSet::new(),
+            routes: Routes::default(),
             prune_cursor: None,
             seen_at: Now::default(),
         }

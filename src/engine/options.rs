@@ -46,6 +46,9 @@ pub struct EngineOptions {
     pub kill_retry: Backoff,
     /// How long an agent may be away before its tasks are PARTITIONED (`-unreachable_agent_grace`).
     pub unreachable_agent_grace: Duration,
+    /// How long agents may take to connect to a new leader before their tasks leave service discovery. `None` if the
+    /// driver tracks agents across terms.
+    pub agent_reconnect_timeout: Option<Duration>,
     /// When agents are first asked about the tasks that they should have, and how often after that.
     pub reconcile: (Duration, Duration),
     /// Ended tasks are kept at least this long.
@@ -130,6 +133,7 @@ impl Default for EngineOptions {
             transient_timeout: mins(5),
             kill_retry: Backoff::new(secs(15), mins(5)),
             unreachable_agent_grace: secs(75),
+            agent_reconnect_timeout: Some(secs(8)),
             reconcile: (mins(1), mins(60)),
             history_min_retention: mins(60),
             history_retention: mins(2 * 24 * 60),

@@ -39,7 +39,10 @@ impl Engine {
                     })),
                 },
                 Outgoing::Ask(question) => Some(Effect::Ask(question)),
-                Outgoing::Changed(change) => Some(Effect::Changed(change)),
+                Outgoing::Changed(change) => {
+                    self.follow_committed(&change);
+                    Some(Effect::Changed(change))
+                }
                 Outgoing::Kill { agent, task } => {
                     // The task may have been reinstated while this order waited for the log.
                     let is_wanted = self.head.task(&task).is_some_and(|task| {
@@ -49,6 +52,10 @@ impl Engine {
                     (!is_wanted).then_some(Effect::Driver(DriverCommand::Kill { agent, task }))
                 }
                 Outgoing::Launch { task } => self.launch(&task),
+                Outgoing::Readiness(update) => {
+                    self.apply_readiness(update);
+                    None
+                }
                 Outgoing::Reply { token, result } => Some(Effect::Reply { token, result }),
                 Outgoing::Restored => Some(Effect::Restored),
             };

@@ -8,6 +8,7 @@
 
 use super::Engine;
 use super::capacity::{is_revocable, needs};
+use super::readiness::ReadinessUpdate;
 use super::rename;
 use super::revocable::Revocable;
 use super::step::{Done, Outgoing, Reason, Step};
@@ -33,7 +34,7 @@ impl Engine {
         let rules = step.context.options.revocable;
         self.revocable.set(&machine, rules);
         let done = step.done();
-        self.put_machine(now, machine, done);
+        self.put_machine(now, machine, done, &[]);
     }
 
     fn machine(&mut self, mut offer: AgentOffer) -> Machine {
@@ -93,11 +94,11 @@ impl Engine {
             take_back(&mut step, &self.revocable, &machine);
         }
         let done = step.done();
-        self.put_machine(now, machine, done);
+        self.put_machine(now, machine, done, reports);
     }
 
     /// Keeps the step in which a machine came, and offers the machine to those who wait.
-    fn put_machine(&mut self, now: Now, machine: Machine, done: Done) {
+    fn put_machine(&mut self, now: Now, machine: Machine, done: Done, reports: &[TaskReport]) {
         let known = self.machines.get(&machine.agent);
         let has_changed = known != Some(&machine);
         if known.is_none_or(|known| known.session != machine.session) {
@@ -106,8 +107,10 @@ impl Engine {
         if let Some(index) = self.preemption.index() {
             index.set_machine(&machine);
         }
+        let agent = machine.agent.clone();
         self.machines.put(machine);
         self.apply_step(now, done);
+        self.note_readiness(&agent, reports);
         if has_changed {
             let soon = self.context.options.first_schedule_delay;
             self.pending.retry_soon(now.mono, soon);
@@ -127,6 +130,7 @@ impl Engine {
                 index.disconnect(agent);
             }
             self.watch_agent(now, agent.clone(), Some(session));
+            self.queue_readiness(ReadinessUpdate::Unreachable(agent.clone()));
         }
     }
 
@@ -211,7 +215,14 @@ impl Engine {
     pub(super) fn status(&mut self, now: Now, agent: &AgentId, report: &TaskReport) {
         let before = self.head.task(&report.task).cloned();
         let mut step = Step::in_place(now, &mut self.context, &mut self.head);
-        take_report(&mut step, agent, report);
+        if before
+            .as_ref()
+            .is_some_and(|task| confirms_stop(task, agent, report))
+        {
+            step.outbox.push(acknowledgement(agent, report));
+        } else {
+            take_report(&mut step, agent, report);
+        }
         let done = step.done();
         if let Some(before) = before.filter(|task| task.agent.as_ref() == Some(agent)) {
             self.judge_machine(now, &before, report);
@@ -219,8 +230,19 @@ impl Engine {
         self.apply_step(now, done);
         if report.state.is_terminal() {
             self.release_stray(now, agent, &report.task);
+        } else if report.state == TaskState::Running {
+            self.note_readiness(agent, std::slice::from_ref(report));
         }
     }
+}
+
+/// Whether a task that is being killed only reports that it takes no more traffic. That is no illegal transition.
+fn confirms_stop(task: &ScheduledTask, agent: &AgentId, report: &TaskReport) -> bool {
+    use ScheduleStatus::{Draining, Killing, Preempting, Restarting};
+    report.is_unready
+        && report.state == TaskState::Running
+        && task.agent.as_ref() == Some(agent)
+        && matches!(task.status, Draining | Killing | Preempting | Restarting)
 }
 
 /// The tasks that an agent should have and does not report.

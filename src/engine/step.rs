@@ -3,6 +3,7 @@
 use super::job_counters::JobCounters;
 use super::maintenance;
 use super::options::EngineOptions;
+use super::readiness::ReadinessUpdate;
 use super::updates::Pulses;
 use super::versions;
 use crate::TaskChange;
@@ -43,6 +44,7 @@ pub(super) enum Outgoing {
     Launch {
         task: TaskId,
     },
+    Readiness(ReadinessUpdate),
     Reply {
         token: u64,
         result: Result<Reply, SubmitError>,

@@ -53,6 +53,8 @@ impl Engine {
             self.timers.set(at(delay), Timer::Preemption);
         }
         self.begin_cron(now);
+        self.begin_readiness(now);
+        self.begin_routes(now);
     }
 
     /// Leading ends: the head is dropped.
@@ -93,5 +95,8 @@ impl Engine {
         self.failing = FailingAgents::default();
         self.strays = Strays::default();
         self.revocable = Revocable::default();
+        self.readiness = Arc::default();
+        self.unready_seen.clear();
+        self.routes = super::Routes::default();
     }
 }

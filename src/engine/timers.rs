@@ -16,6 +16,10 @@ pub(super) enum Timer {
         agent: AgentId,
         session: Option<AgentSession>,
     },
+    /// The first route table no longer waits for agents.
+    FirstRoutes,
+    /// Agents that have not connected to this leader count as unreachable.
+    Reconnect,
     /// Old history and old answers are removed.
     Housekeeping,
     /// Agents are asked about the tasks that they should have.

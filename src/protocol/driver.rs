@@ -4,7 +4,7 @@
 //! machines. A driver does not decide: it carries orders out, at least once where it can, and reports.
 //! Nothing is assumed sent: after a restart the scheduler asks again by [`DriverCommand::Reconcile`].
 
-use crate::routes::BlockedPort;
+use crate::routes::{BlockedPort, RouteTable};
 use aurora_base::clock::Timestamp;
 use aurora_model::{
     AgentId, AgentProfile, AgentSession, Attribute, HostAttributes, LaunchOrder, Ports, Resources,
@@ -191,6 +191,10 @@ pub trait Driver: Send + Sync {
     /// Where another scheduler that leads expects machines, `host:port`, if one is known: machines that
     /// come here are sent there.
     fn set_leader(&self, leader: Option<String>);
+
+    /// Replaces the route table for the rest of the term. Every agent that supports routes gets it before any later
+    /// command, and again whenever it connects. The driver fills in the addresses of backends.
+    fn set_routes(&self, _table: Arc<RouteTable>) {}
 
     /// This scheduler does not lead any more: machines are sent away.
     fn stand_down(&self);

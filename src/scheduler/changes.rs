@@ -1,9 +1,10 @@
 //! Committed changes of tasks, for those who follow them: they arrive as the log learns them, and nobody has to
 //! search the tables.
 
+use super::handle::Handle;
 use async_channel::Receiver;
 use aurora_base::sync::Mutex;
-use aurora_engine::TaskChange;
+use aurora_engine::{Readiness, TaskChange};
 use aurora_net::rt::{self, QueueSender};
 use std::sync::Arc;
 
@@ -15,12 +16,23 @@ pub(crate) type TaskChanges = Arc<[TaskChange]>;
 
 /// The followers.
 #[derive(Debug, Default)]
-pub(super) struct Subscribers(Mutex<Vec<QueueSender<TaskChanges>>>);
+pub(super) struct Subscribers {
+    queues: Mutex<Vec<QueueSender<TaskChanges>>>,
+    readiness: Mutex<Arc<Readiness>>,
+}
+
+impl Handle {
+    /// Which running tasks are not ready. Unlike the copy in the view, it is published without delay: each change
+    /// sends an empty batch to the subscribers of [`Handle::follow_tasks`].
+    pub fn readiness(&self) -> Arc<Readiness> {
+        Arc::clone(&self.subscribers().readiness.lock())
+    }
+}
 
 impl Subscribers {
     pub(super) fn follow(&self) -> Receiver<TaskChanges> {
         let (sender, receiver) = rt::queue(BEHIND);
-        self.0.lock().push(sender);
+        self.queues.lock().push(sender);
         receiver
     }
 
@@ -31,20 +43,30 @@ impl Subscribers {
         }
     }
 
-    /// Tells all followers that a term has begun.
+    /// Wakes all followers with an empty batch.
     pub(super) fn wake(&self) {
         self.send(Vec::new());
     }
 
+    /// Publishes readiness. Returns whether it has changed.
+    pub(super) fn set_readiness(&self, readiness: &Arc<Readiness>) -> bool {
+        let previous = std::mem::replace(&mut *self.readiness.lock(), Arc::clone(readiness));
+        let has_changed = !Arc::ptr_eq(&previous, readiness);
+        if has_changed {
+            self.wake();
+        }
+        has_changed
+    }
+
     fn send(&self, changes: Vec<TaskChange>) {
         let changes: TaskChanges = changes.into();
-        let mut followers = self.0.lock();
+        let mut followers = self.queues.lock();
         followers.retain(|follower| follower.try_send(Arc::clone(&changes)).is_ok());
     }
 
     /// Cuts all followers off: from here on they would miss changes, or have missed some.
     pub(super) fn cut(&self) {
-        self.0.lock().clear();
+        self.queues.lock().clear();
     }
 }
 
@@ -65,7 +87,7 @@ mod tests {
             followers.tell(change());
             quick.try_recv().unwrap();
         }
-        assert_eq!(followers.0.lock().len(), 1);
+        assert_eq!(followers.queues.lock().len(), 1);
         for _ in 0..BEHIND {
             slow.try_recv().unwrap();
         }

@@ -12,6 +12,7 @@ mod limits;
 mod logs;
 mod misbehaving;
 mod process_start;
+mod readiness;
 mod recovery;
 mod refused;
 mod setup;

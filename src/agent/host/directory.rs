@@ -3,9 +3,12 @@
 use aurora_base::clock::{self, Timestamp};
 use aurora_base::durable;
 use aurora_base::missing::MissingOk;
-use aurora_executor::checkpoint::{self, Header, ProcessEvent, Record, Tail, TaskRecord};
+use aurora_executor::checkpoint::{
+    self, Header, ProcessEvent, Record, Tail, TaskRecord, TaskStateRecord,
+};
 use aurora_executor::confined::{Root, remove_tree};
 use aurora_executor::os::proc;
+use aurora_executor::readiness::ReadinessRecord;
 use aurora_executor::{paths, states};
 use aurora_model::{TaskId, TaskReport, TaskState};
 use aurora_protocol::order::{Identity, Order};
@@ -277,6 +280,30 @@ impl TaskDirectory {
             .into_iter()
             .filter_map(|it| history.apply(it))
             .collect())
+    }
+
+    /// Returns a report if the readiness of a running task is newer than its `history`.
+    pub(super) fn read_readiness(
+        &self,
+        task: &TaskId,
+        history: &mut History,
+    ) -> io::Result<Option<TaskReport>> {
+        let last = history.last.as_mut();
+        let Some(last) = last.filter(|it| it.state == TaskStateRecord::Running) else {
+            return Ok(None);
+        };
+        let bytes = fs::read(self.path.join(paths::READINESS)).missing_ok()?;
+        let record = bytes.as_deref().and_then(ReadinessRecord::decode);
+        let Some(record) = record.filter(|it| it.sequence > last.sequence) else {
+            return Ok(None);
+        };
+        // A verdict must be numbered after it.
+        last.sequence = record.sequence;
+        Ok(Some(TaskReport {
+            is_unready: record.is_unready,
+            at: clock::wall(),
+            ..to_report(task, last)
+        }))
     }
 
     /// Whether an executor holds the lock. Must not be called while one is being started.

@@ -133,6 +133,10 @@ impl TaskHost {
         if is_over {
             container::clean_up(&self.shared, path);
         } else {
+            // ORDER: before the session starts, or the first report would relist an unready task.
+            if let Some(report) = directory.read_readiness(&task, &mut history)? {
+                self.shared.enter_report(&report);
+            }
             self.shared.images.resume(path);
             if let Some(order) = &order {
                 let sandbox = directory.sandbox();

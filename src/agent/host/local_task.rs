@@ -90,6 +90,9 @@ impl LocalTask {
             }
             self.shared.publish(report).await;
         }
+        if let Some(report) = self.directory.read_readiness(&self.id, &mut self.history)? {
+            self.shared.publish(report).await;
+        }
         if let Some((pid, start_ticks)) = self.history.executor(&self.directory) {
             let limiter = &self.shared.limiter;
             limiter.note_executor(&self.id, pid, start_ticks);

@@ -13,7 +13,7 @@ use aurora_base::clock::{self, Instant};
 use aurora_executor::checkpoint::{Header, TaskRecord};
 use aurora_executor::control::Command as Control;
 use aurora_executor::os::proc;
-use aurora_executor::{flags, paths};
+use aurora_executor::{flags, paths, readiness};
 use aurora_model::TaskState;
 use aurora_net::rt;
 use aurora_protocol::order::Order;
@@ -264,11 +264,15 @@ impl Watch {
 
     fn timeout(&self) -> Duration {
         let config = &self.task.shared.config;
-        match self.stop_timeout {
+        let stop = match self.stop_timeout {
             // The executor has the same limit and needs a moment to act.
             Some(own) => own + SLACK,
             None => config.stop_timeout.max(config.kill_wait),
-        }
+        };
+        // Draining connections must not shorten the time for the shutdown itself.
+        let order = self.task.directory.read_order().ok().flatten();
+        let exposed = order.iter().flat_map(|order| &order.runtime.expose);
+        stop + exposed.map(readiness::drain_time).max().unwrap_or_default()
     }
 
     /// Kills an executor that has not ended its task in time.

@@ -4,7 +4,7 @@ use super::Shared;
 use super::registry::{Link, Refusal, SendError, Term};
 use async_channel::Receiver;
 use aurora_base::clock;
-use aurora_model::{AgentId, TaskReport, TaskState};
+use aurora_model::{AgentId, Capability, TaskReport, TaskState};
 use aurora_net::frames::{Connection, ConnectionError, FrameReader, FrameWriter, Hangup};
 use aurora_net::listener::Incoming;
 use aurora_net::rt::{self, Alarm};
@@ -14,6 +14,9 @@ use aurora_protocol::agent::{
 };
 use aurora_protocol::driver::DriverEvent;
 use futures_lite::{FutureExt, future};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use thiserror::Error;
 
@@ -53,7 +56,8 @@ enum LinkError {
 
 /// Serves one connection until it ends, and gives the agent up if it does not come back.
 pub(super) async fn serve(shared: &Shared, unauthenticated: Incoming) {
-    let peer = unauthenticated.peer().to_string();
+    let peer = unauthenticated.peer();
+    let local = unauthenticated.local().map(|address| address.ip());
     let (mut connection, _slot) = match unauthenticated
         .handshake(&shared.key, MESSAGE_BYTES_MAX)
         .await
@@ -66,7 +70,7 @@ pub(super) async fn serve(shared: &Shared, unauthenticated: Incoming) {
             return;
         }
     };
-    let greeted = match greet(shared, &mut connection).await {
+    let greeted = match greet(shared, &mut connection, peer.ip()).await {
         Ok(Some(greeted)) => greeted,
         Ok(None) => return,
         // It was only waiting, and has found another scheduler or was stopped.
@@ -80,7 +84,7 @@ pub(super) async fn serve(shared: &Shared, unauthenticated: Incoming) {
     let ended = async {
         term.ended().await;
     };
-    serve_agent(shared, connection, greeted, peer)
+    serve_agent(shared, connection, greeted, peer, local)
         .or(ended)
         .await;
 }
@@ -99,6 +103,7 @@ struct AcceptedAgent {
 async fn greet(
     shared: &Shared,
     connection: &mut Connection,
+    peer: IpAddr,
 ) -> Result<Option<AcceptedAgent>, LinkError> {
     let timeout = shared.options.timeout;
     let (hello, version) = receive_hello(&mut connection.reader, timeout).await?;
@@ -106,7 +111,12 @@ async fn greet(
     loop {
         // ORDER: before the question, so that no answer to it is missed.
         let news = shared.registry.news();
-        let refusal = match shared.registry.admit(&hello, shared.options.agent_timeout) {
+        let admitted = shared.registry.admit(&hello, shared.options.agent_timeout);
+        // A copy of an agent must not take over the address of the original.
+        if !admitted.as_ref().is_err_and(|refusal| refusal.alarming) {
+            shared.registry.set_address(&hello.agent, peer);
+        }
+        let refusal = match admitted {
             Ok(term) => {
                 let welcome = SchedulerMessage::Welcome { term: term.number };
                 send(&mut connection.writer, &welcome, version, timeout).await?;
@@ -209,7 +219,8 @@ async fn serve_agent(
     shared: &Shared,
     connection: Connection,
     greeted: AcceptedAgent,
-    peer: String,
+    peer: SocketAddr,
+    local: Option<IpAddr>,
 ) {
     let AcceptedAgent {
         hello,
@@ -224,10 +235,12 @@ async fn serve_agent(
     } = connection;
     let agent = &hello.agent;
     let (outbox, orders) = rt::queue(term.orders);
+    let supports_routes = hello.profile.capabilities.has(Capability::Runtime);
     let link = Link {
         outbox,
         hangup: hangup.clone(),
-        peer,
+        peer: peer.to_string(),
+        needs_routes: supports_routes.then(Arc::default),
     };
     let number = match register(shared, &mut reader, hello, term, &link).await {
         Ok(number) => number,
@@ -251,6 +264,8 @@ async fn serve_agent(
         agent,
         number,
         version,
+        needs_routes: link.needs_routes.as_deref(),
+        local,
     };
     let why = seat.converse(reader, writer, orders, &hangup).await;
     hangup.hang_up();
@@ -311,6 +326,9 @@ struct Registration<'a> {
     agent: &'a AgentId,
     number: u64,
     version: Version,
+    needs_routes: Option<&'a AtomicBool>,
+    /// The address at which the agent reaches this host.
+    local: Option<IpAddr>,
 }
 
 impl Registration<'_> {
@@ -402,6 +420,7 @@ impl Registration<'_> {
                 return Ok(());
             };
             loop {
+                self.feed_routes(&mut writer);
                 for message in messages {
                     match message.encode(self.version) {
                         Some(bytes) => writer.feed(&bytes),
@@ -417,6 +436,26 @@ impl Registration<'_> {
                 }
             }
             flush(&mut writer, timeout).await?;
+        }
+    }
+
+    /// Writes the route table if it has changed.
+    fn feed_routes(&self, writer: &mut FrameWriter) {
+        let flag = self.needs_routes;
+        if !flag.is_some_and(|flag| flag.swap(false, Ordering::SeqCst)) {
+            return;
+        }
+        let routing = self.shared.registry.routing(self.term);
+        let Some(table) = routing.and_then(|it| it.table_for(self.local)) else {
+            return;
+        };
+        let (term, order) = (self.term.number, Order::Routes(table));
+        match (SchedulerMessage::Order { term, order }).encode(self.version) {
+            Some(bytes) => writer.feed(&bytes),
+            None => log::error!(
+                "the route table exceeds {MESSAGE_BYTES_MAX} bytes; agent {} keeps its previous one",
+                self.agent
+            ),
         }
     }
 

@@ -4,6 +4,7 @@
 //!   as one step (an agent is up, an order goes to its connection) happens under its lock, and nothing
 //!   under that lock waits.
 //! - `link` is one connection: handshake, hello, tasks, then a reading and a writing half.
+//! - `routes` holds the route table and completes it for each agent.
 //! - `calls` passes calls into tasks on to agents, over another connection of each; `pending_calls` tracks them.
 //!
 //! An agent that cannot take its orders fast enough loses its connection rather than an order in the
@@ -13,6 +14,7 @@ mod calls;
 mod link;
 mod pending_calls;
 mod registry;
+mod routes;
 
 use async_channel::Receiver;
 use aurora_net::Throttle;
@@ -20,6 +22,7 @@ use aurora_net::keys::SecretKey;
 use aurora_net::listener::Incoming;
 use aurora_net::rt::{self, Shutdown, Worker};
 use aurora_protocol::driver::{Driver, DriverCommand, DriverEvent};
+use aurora_protocol::routes::RouteTable;
 pub use calls::TaskCalls;
 use futures_lite::FutureExt;
 pub use pending_calls::CallError;
@@ -113,6 +116,10 @@ impl Driver for EmbeddedDriver {
 
     fn set_leader(&self, leader: Option<String>) {
         self.shared.registry.set_leader(leader);
+    }
+
+    fn set_routes(&self, table: Arc<RouteTable>) {
+        self.shared.registry.set_routes(table);
     }
 
     fn stand_down(&self) {

@@ -1,5 +1,6 @@
 //! The term of leadership and the connected agents, under one lock. Nothing waits while it is held.
 
+use super::routes::Routing;
 use async_channel::{Receiver, Sender, TrySendError};
 use aurora_base::clock::{self, Instant};
 use aurora_base::sync::Mutex;
@@ -8,7 +9,11 @@ use aurora_net::frames::Hangup;
 use aurora_net::rt::QueueSender;
 use aurora_protocol::agent::{Hello, Order, SchedulerMessage, TASKS_PER_RECONCILE};
 use aurora_protocol::driver::{AgentOffer, DriverCommand, DriverEvent};
+use aurora_protocol::routes::RouteTable;
 use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// A period of leadership, as a connection that began in it sees it.
@@ -42,6 +47,19 @@ pub(super) struct Link {
     pub(super) hangup: Hangup,
     /// The other side's address, for messages.
     pub(super) peer: String,
+    /// Set while the agent lacks the latest route table. `None` if it does not support routes.
+    pub(super) needs_routes: Option<Arc<AtomicBool>>,
+}
+
+impl Link {
+    fn resend_routes(&self) {
+        if let Some(flag) = &self.needs_routes
+            && !flag.swap(true, Ordering::SeqCst)
+        {
+            // Only wakes the writer, which a full queue does too.
+            self.outbox.try_send(Vec::new()).unwrap_or_default();
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -81,11 +99,17 @@ struct State {
     connections: u64,
     leader: Option<String>,
     agents: BTreeMap<AgentId, Entry>,
+    routing: Routing,
     /// Closed, and replaced, when somebody else leads.
     news: (Sender<()>, Receiver<()>),
 }
 
 impl State {
+    fn resend_routes(&self) {
+        let links = self.agents.values().filter_map(|it| it.link.as_ref());
+        links.for_each(Link::resend_routes);
+    }
+
     fn tell(&mut self) {
         self.news.0.close();
         self.news = async_channel::bounded(1);
@@ -110,6 +134,7 @@ impl Registry {
                 connections: 0,
                 leader: None,
                 agents: BTreeMap::new(),
+                routing: Routing::default(),
                 news: async_channel::bounded(1),
             }),
             events,
@@ -128,6 +153,27 @@ impl Registry {
     /// Ends, without a value, when another scheduler leads than now, or none.
     pub(super) fn news(&self) -> Receiver<()> {
         self.state.lock().news.1.clone()
+    }
+
+    pub(super) fn set_routes(&self, table: Arc<RouteTable>) {
+        let mut state = self.state.lock();
+        if state.term.is_some() {
+            state.routing.table = Some(table);
+            state.resend_routes();
+        }
+    }
+
+    /// The routes of this term.
+    pub(super) fn routing(&self, term: &Term) -> Option<Routing> {
+        let state = self.state.lock();
+        state.leads(term).then(|| state.routing.clone())
+    }
+
+    pub(super) fn set_address(&self, agent: &AgentId, address: IpAddr) {
+        let mut state = self.state.lock();
+        if state.routing.set_address(agent, address) {
+            state.resend_routes();
+        }
     }
 
     pub(super) fn connected(&self) -> usize {
@@ -158,6 +204,7 @@ impl Registry {
         if let Some((_, running)) = state.term.take() {
             running.close();
         }
+        state.routing.table = None;
         let agents = std::mem::take(&mut state.agents);
         agents
             .values()
@@ -239,6 +286,9 @@ impl Registry {
         let old = state.agents.insert(hello.agent.clone(), entry);
         if let Some(old) = old.and_then(|entry| entry.link) {
             old.hangup.hang_up();
+        }
+        if state.routing.table.is_some() {
+            link.resend_routes();
         }
         Ok(number)
     }

@@ -16,6 +16,7 @@ mod messages;
 mod offers;
 mod placing;
 mod preempt;
+mod readiness;
 mod rename;
 mod restore;
 mod resume_tasks;

@@ -31,6 +31,7 @@ impl Engine {
             forecast: Some(self.forecast()),
             blocked_ports: self.blocked_ports.clone(),
             unknown_tasks: self.context.unknown_tasks.clone(),
+            readiness: Arc::clone(&self.readiness),
             counters: self.counters(),
             ..View::default()
         }

@@ -136,6 +136,8 @@ pub struct View {
     pub blocked_ports: BTreeMap<AgentId, Vec<BlockedPort>>,
     /// Predicts placements and the replies to commands; `None` before the first view of the engine.
     pub forecast: Option<Forecast>,
+    /// Which running tasks are not ready.
+    pub readiness: Arc<crate::Readiness>,
     /// Running tasks, with their agents, that a log without any job does not know.
     pub unknown_tasks: BTreeMap<TaskId, AgentId>,
     /// Counters and gauges by upstream's names.

@@ -10,6 +10,7 @@
 //! - `decode_ahead` speeds up replay, `feature_level` is about logs that newer programs write.
 //! - `leading` begins, limits and hands over a term, and knows who leads instead.
 //! - `reads` confirms reads by a quorum, `publish` makes the view, `reclaim` frees old ones.
+//! - `routing` publishes readiness and sends route tables.
 
 mod agents_key;
 mod decode_ahead;
@@ -22,6 +23,7 @@ mod publish;
 mod reads;
 mod reclaim;
 mod registration;
+mod routing;
 #[cfg(test)]
 mod tests;
 mod writer;
@@ -217,6 +219,7 @@ pub fn start<L: LogPort>(
         next_token: 0,
         published_at: Instant::ZERO,
         view_pause: VIEW_INTERVAL,
+        routes_due: Instant::ZERO,
         stale: true,
         urgent: false,
         unknown_tasks: 0,
@@ -267,6 +270,8 @@ struct Loop<L> {
     published_at: Instant,
     /// The shortest time until it may be published again.
     view_pause: Duration,
+    /// The earliest time for the next route table.
+    routes_due: Instant,
     stale: bool,
     /// Whether the view must be published at once, as it decides what clients are told.
     urgent: bool,
@@ -354,6 +359,7 @@ impl<L: LogPort> Loop<L> {
             None | Some(_) => HEARTBEAT,
         };
         let deadline = self.engine.deadline().min(self.term_deadline());
+        let deadline = deadline.min(self.routes_deadline());
         deadline.min(view).min(now + turn)
     }
 
@@ -517,9 +523,12 @@ impl<L: LogPort> Loop<L> {
         self.look_at_key(now.mono)?;
         self.do_what_is_due(now);
         self.engine.seal();
+        // ORDER: a task leaves the routes before its kill order is sent.
+        self.send_routes();
         while let Some(effect) = self.engine.poll_effect() {
             self.carry_out(effect)?;
         }
+        self.publish_readiness();
         self.handle
             .subscribers()
             .tell(std::mem::take(&mut self.changes));

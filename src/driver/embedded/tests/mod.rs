@@ -3,6 +3,7 @@
 mod calls;
 mod cut;
 mod hostile;
+mod routes;
 mod waiting;
 
 use super::*;

@@ -1,0 +1,90 @@
+//! Delivery of route tables.
+
+use super::*;
+use aurora_model::{Capabilities, ExposedPort};
+use aurora_protocol::agent::Version;
+use aurora_protocol::routes::Route;
+
+fn table(port: u16) -> Arc<RouteTable> {
+    let routes = vec![Route {
+        job: JobKey::new("www", "prod", "web").unwrap(),
+        exposed: ExposedPort {
+            name: "http".to_owned(),
+            port,
+            is_public: false,
+            check: None,
+            uses_proxy_protocol: false,
+            drain_secs: 0,
+        },
+        backends: Vec::new(),
+    }];
+    Arc::new(RouteTable { routes })
+}
+
+async fn connect(side: &TestScheduler, name: &str, supports_routes: bool) -> Connection {
+    let (fake, _reports) = Fake::new(name, &Arc::default());
+    let mut hello = session::hello(&fake, &config(&[side.address], 1), &Default::default());
+    if !supports_routes {
+        hello.profile.capabilities = Capabilities::default();
+    }
+    let stream = TcpStream::connect(side.address).await.unwrap();
+    let dialed = frames::dial(stream, Protocol::Agent, &key(1), 1 << 20, TIMEOUT).await;
+    let mut connection = dialed.unwrap();
+    let (last, reports) = (true, Vec::new());
+    let tasks = AgentMessage::Tasks { last, reports };
+    for message in [AgentMessage::Hello(Box::new(hello)), tasks] {
+        let bytes = message.encode(Version::V2).unwrap();
+        connection.writer.send(&bytes).await.unwrap();
+    }
+    side.up().await;
+    connection
+}
+
+/// Sends a kill order and returns the last table that arrives before it.
+async fn table_before_kill(
+    side: &TestScheduler,
+    name: &str,
+    connection: &mut Connection,
+) -> Option<Arc<RouteTable>> {
+    let (agent, task) = (AgentId::new(name), task(0));
+    side.driver.command(DriverCommand::Kill { agent, task });
+    let mut last = None;
+    loop {
+        let bytes = soon("an order", connection.reader.receive()).await.unwrap();
+        if let SchedulerMessage::Order { order, .. } = SchedulerMessage::decode(&bytes).unwrap() {
+            let Order::Routes(table) = order else {
+                return last;
+            };
+            last = Some(Arc::new(table));
+        }
+    }
+}
+
+#[test]
+fn latest_table_precedes_later_orders_and_only_goes_to_capable_agents() {
+    rt::block_on(async {
+        let options = EmbeddedOptions {
+            orders: 8,
+            ..EmbeddedOptions::default()
+        };
+        let side = side(options).await;
+        side.driver.lead(1);
+        side.driver.set_routes(table(1));
+        let mut new = connect(&side, "new", true).await;
+        let mut old = connect(&side, "old", false).await;
+        assert_eq!(
+            table_before_kill(&side, "new", &mut new).await,
+            Some(table(1))
+        );
+        (2..=1_000).for_each(|port| side.driver.set_routes(table(port)));
+        assert_eq!(
+            table_before_kill(&side, "new", &mut new).await,
+            Some(table(1_000))
+        );
+        assert_eq!(table_before_kill(&side, "old", &mut old).await, None);
+
+        side.driver.lead(2);
+        let mut new = connect(&side, "new", true).await;
+        assert_eq!(table_before_kill(&side, "new", &mut new).await, None);
+    });
+}

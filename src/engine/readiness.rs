@@ -1,0 +1,162 @@
+//! Which running tasks should get traffic.
+//!
+//! Readiness is soft state: agents report it again to each leader, and it adds no task events. Updates pass through the
+//! outbox, so they stay in order with the committed tables. Otherwise an agent that returns from a reboot would relist
+//! its lost tasks until their new states are committed.
+
+use super::Engine;
+use super::step::Outgoing;
+use super::timers::Timer;
+use aurora_base::clock::Now;
+use aurora_model::{AgentId, JobKey, ScheduleStatus, ScheduledTask, TaskId, TaskReport, TaskState};
+use aurora_storage::Tables;
+use imbl::{OrdMap, OrdSet};
+use std::sync::Arc;
+
+/// Tasks that fail a check or are stopping, and agents that are unreachable.
+#[derive(Clone, Debug, Default)]
+pub struct Readiness {
+    /// The latest report of each active task that has been unready. Recovered tasks stay, because a reconciliation
+    /// may deliver an older report after a newer one.
+    reports: OrdMap<TaskId, Reported>,
+    unreachable: OrdSet<AgentId>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Reported {
+    sequence: u64,
+    is_unready: bool,
+}
+
+/// A change of [`Readiness`] that waits for the log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum ReadinessUpdate {
+    Reachable(AgentId),
+    Report(TaskId, Reported),
+    Unreachable(AgentId),
+}
+
+impl Readiness {
+    /// Whether the task is RUNNING, passes its checks, and has a reachable agent.
+    pub fn is_ready(&self, task: &ScheduledTask) -> bool {
+        task.status == ScheduleStatus::Running
+            && !self.is_unreachable(task)
+            && !self.reports.get(&task.id).is_some_and(|it| it.is_unready)
+    }
+
+    /// The number of RUNNING instances of a job that are not ready.
+    pub fn unready_count(&self, tables: &Tables, job: &JobKey) -> usize {
+        let running = tables.active_tasks_of_job(job);
+        let running = running.filter(|task| task.status == ScheduleStatus::Running);
+        running.filter(|task| !self.is_ready(task)).count()
+    }
+
+    /// The tasks whose readiness may differ between `self` and `other`.
+    pub fn differences<'a>(&self, other: &Self, tables: &'a Tables) -> Vec<&'a Arc<ScheduledTask>> {
+        let mut tasks = Vec::new();
+        for (one, other) in [(self, other), (other, self)] {
+            let reports = one.reports.iter();
+            let changed = reports.filter(|(id, it)| other.reports.get(*id) != Some(*it));
+            tasks.extend(changed.filter_map(|(id, _)| tables.task(id)));
+            let agents = one.unreachable.iter();
+            let changed = agents.filter(|agent| !other.unreachable.contains(*agent));
+            tasks.extend(changed.flat_map(|agent| tables.tasks_on_agent(agent)));
+        }
+        tasks
+    }
+
+    pub(super) fn is_unreachable(&self, task: &ScheduledTask) -> bool {
+        let agent = task.agent.as_ref();
+        agent.is_some_and(|agent| self.unreachable.contains(agent))
+    }
+}
+
+impl Engine {
+    /// The readiness that matches the committed tables. The pointer changes whenever the content does.
+    pub fn readiness(&self) -> &Arc<Readiness> {
+        &self.readiness
+    }
+
+    /// Starts a term in which every task counts as ready until its agent reports or misses the time to reconnect.
+    pub(super) fn begin_readiness(&mut self, now: Now) {
+        if let Some(timeout) = self.context.options.agent_reconnect_timeout
+            && self.committed.loaded_agents().next().is_some()
+        {
+            self.timers.set(now.mono + timeout, Timer::Reconnect);
+        }
+    }
+
+    /// Marks the agents that have not connected in this term as unreachable.
+    pub(super) fn reconnect_timeout_expires(&mut self) {
+        let agents = self.head.loaded_agents();
+        let missing = agents.filter(|agent| self.machines.get(agent).is_none());
+        let updates = missing.cloned().map(ReadinessUpdate::Unreachable);
+        self.open.outbox.extend(updates.map(Outgoing::Readiness));
+    }
+
+    /// Records the readiness in an agent's reports, and that the agent is reachable. Follows the step that took them.
+    pub(super) fn note_readiness(&mut self, agent: &AgentId, reports: &[TaskReport]) {
+        for report in reports {
+            let is_relevant = report.is_unready || self.unready_seen.contains(&report.task);
+            let is_own = |task: &Arc<ScheduledTask>| {
+                task.status.is_active() && task.agent.as_ref() == Some(agent)
+            };
+            if is_relevant
+                && report.state == TaskState::Running
+                && self.head.task(&report.task).is_some_and(is_own)
+            {
+                self.unready_seen.insert(report.task.clone());
+                let reported = Reported {
+                    sequence: report.sequence,
+                    is_unready: report.is_unready,
+                };
+                self.queue_readiness(ReadinessUpdate::Report(report.task.clone(), reported));
+            }
+        }
+        self.queue_readiness(ReadinessUpdate::Reachable(agent.clone()));
+    }
+
+    pub(super) fn queue_readiness(&mut self, update: ReadinessUpdate) {
+        self.open.outbox.push(Outgoing::Readiness(update));
+    }
+
+    /// Applies an update whose preceding changes are committed.
+    pub(super) fn apply_readiness(&mut self, update: ReadinessUpdate) {
+        match update {
+            ReadinessUpdate::Reachable(agent) => {
+                self.routes.stop_awaiting(&agent);
+                if !self.readiness.unreachable.contains(&agent) {
+                    return;
+                }
+                let readiness = Arc::make_mut(&mut self.readiness);
+                readiness.unreachable.remove(&agent);
+            }
+            ReadinessUpdate::Report(task, reported) => {
+                let known = self.readiness.reports.get(&task);
+                if known.is_some_and(|known| known.sequence >= reported.sequence) {
+                    return;
+                }
+                let readiness = Arc::make_mut(&mut self.readiness);
+                readiness.reports.insert(task, reported);
+            }
+            ReadinessUpdate::Unreachable(agent) => {
+                Arc::make_mut(&mut self.readiness).unreachable.insert(agent);
+            }
+        }
+        self.routes.invalidate();
+    }
+
+    /// Follows a committed change of a task.
+    pub(super) fn follow_committed(&mut self, change: &crate::TaskChange) {
+        let Some(task) = change.after.as_ref().or(change.before.as_ref()) else {
+            return;
+        };
+        if !task.config.runtime.expose.is_empty() {
+            self.routes.invalidate();
+        }
+        let has_ended = change.after.is_none() || task.status.is_terminal();
+        if has_ended && self.unready_seen.remove(&task.id) {
+            Arc::make_mut(&mut self.readiness).reports.remove(&task.id);
+        }
+    }
+}

@@ -1,0 +1,151 @@
+//! Derives the route table from the committed tables and readiness.
+
+use super::Engine;
+use super::readiness::Readiness;
+use super::timers::Timer;
+use aurora_base::clock::Now;
+use aurora_model::{AgentId, ExposedPort, JobKey, ScheduleStatus, ScheduledTask};
+use aurora_protocol::routes::{Backend, Route, RouteTable};
+use aurora_storage::Tables;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long a new leader waits for the agents of exposed tasks before its first table. Their reports bring readiness
+/// and addresses, and forwarders keep their last table meanwhile. It exceeds an agent's longest reconnect delay.
+const FIRST_TABLE_DELAY_MAX: Duration = Duration::from_secs(3);
+
+/// What decides when the next table is built.
+#[derive(Debug, Default)]
+pub(super) struct Routes {
+    last: Option<Arc<RouteTable>>,
+    is_stale: bool,
+    /// The version of the tables behind `last`, if it has a route that only an active update keeps.
+    provisional: Option<u64>,
+    /// Agents that delay the first table.
+    awaited: BTreeSet<AgentId>,
+}
+
+impl Routes {
+    pub(super) fn invalidate(&mut self) {
+        self.is_stale = true;
+    }
+
+    pub(super) fn stop_awaiting(&mut self, agent: &AgentId) {
+        self.awaited.remove(agent);
+    }
+
+    pub(super) fn stop_awaiting_all(&mut self) {
+        self.awaited.clear();
+    }
+}
+
+impl Engine {
+    pub(super) fn begin_routes(&mut self, now: Now) {
+        let tasks = self.committed.exposed_tasks();
+        self.routes.awaited = tasks.filter_map(|task| task.agent.clone()).collect();
+        if !self.routes.awaited.is_empty() {
+            let at = now.mono + FIRST_TABLE_DELAY_MAX;
+            self.timers.set(at, Timer::FirstRoutes);
+        }
+    }
+
+    /// Whether [`Engine::poll_routes`] would build a table.
+    pub fn has_stale_routes(&self) -> bool {
+        let routes = &self.routes;
+        if !self.is_leading() || self.is_restoring() || !routes.awaited.is_empty() {
+            return false;
+        }
+        if routes.last.is_none() {
+            // A blank log may have replaced a lost one. Its tasks keep running, and so must their routes.
+            return !self.committed.is_blank() || self.context.ends_unknown;
+        }
+        let version = self.committed.version();
+        routes.is_stale || routes.provisional.is_some_and(|built| built != version)
+    }
+
+    /// Returns the route table if it has changed, and the first one of a term. Backends have no address yet.
+    ///
+    /// It reflects all effects so far, so sending it before them removes a task before its kill order.
+    pub fn poll_routes(&mut self) -> Option<Arc<RouteTable>> {
+        if !self.has_stale_routes() {
+            return None;
+        }
+        let mut by_port = task_routes(&self.committed, &self.readiness);
+        let from_tasks = by_port.len();
+        add_update_routes(&mut by_port, &self.committed);
+        self.routes.is_stale = false;
+        self.routes.provisional = (by_port.len() > from_tasks).then(|| self.committed.version());
+        let routes = by_port.into_values().collect();
+        let table = Arc::new(RouteTable { routes });
+        let previous = self.routes.last.replace(Arc::clone(&table));
+        (previous.as_ref() != Some(&table)).then_some(table)
+    }
+}
+
+fn task_routes(tables: &Tables, readiness: &Readiness) -> BTreeMap<u16, Route> {
+    let mut tasks: Vec<_> = tables.exposed_tasks().collect();
+    // The first task of a port decides its job and settings: the newest one that is not being killed.
+    tasks.sort_by_key(|task| {
+        let created = task.events.first().map(|event| event.at);
+        (task.status == ScheduleStatus::Killing, Reverse(created))
+    });
+    let mut by_port = BTreeMap::new();
+    for task in tasks {
+        for exposed in &task.config.runtime.expose {
+            let route = route_of(&mut by_port, task.job(), exposed);
+            if route.job == *task.job() {
+                route.backends.extend(backend(task, exposed, readiness));
+            }
+        }
+    }
+    by_port
+}
+
+/// An update adds the new task of an instance only after the old one has ended. The route must span that gap.
+fn add_update_routes(by_port: &mut BTreeMap<u16, Route>, tables: &Tables) {
+    for record in tables.updates().active() {
+        let update = record.update();
+        for group in update.initial.iter().chain(&update.desired) {
+            for exposed in &group.config.runtime.expose {
+                route_of(by_port, &group.config.job, exposed);
+            }
+        }
+    }
+}
+
+fn route_of<'a>(
+    by_port: &'a mut BTreeMap<u16, Route>,
+    job: &JobKey,
+    exposed: &ExposedPort,
+) -> &'a mut Route {
+    by_port.entry(exposed.port).or_insert_with(|| Route {
+        job: job.clone(),
+        exposed: exposed.clone(),
+        backends: Vec::new(),
+    })
+}
+
+fn backend(task: &ScheduledTask, exposed: &ExposedPort, readiness: &Readiness) -> Option<Backend> {
+    let is_fallback = match task.status {
+        ScheduleStatus::Running => readiness.is_unreachable(task),
+        ScheduleStatus::Partitioned => {
+            let mut events = task.events.iter();
+            events.any(|event| event.status == ScheduleStatus::Running)
+        }
+        _ => false,
+    };
+    if !is_fallback && !readiness.is_ready(task) {
+        return None;
+    }
+    Some(Backend {
+        task: task.id.clone(),
+        agent: task.agent.clone()?,
+        host: task.host.as_ref()?.to_string(),
+        address: None,
+        port: *task.ports.get(&exposed.name)?,
+        is_fallback,
+        uses_proxy_protocol: exposed.uses_proxy_protocol,
+    })
+}

@@ -1,0 +1,195 @@
+//! Readiness and route tables.
+
+use super::updates::{settings, start};
+use super::world::{World, config, create, key, kill};
+use aurora_model::{AgentId, Capability, ExposedPort, PartitionPolicy, ScheduleStatus};
+use aurora_model::{TaskConfig, TaskReport, TaskState, UpdateSettings};
+use aurora_protocol::driver::DriverEvent;
+use aurora_protocol::routes::RouteTable;
+use std::time::Duration;
+
+fn exposed(port: u16, priority: i32) -> TaskConfig {
+    config("web", |config| {
+        (config.is_service, config.priority) = (true, priority);
+        config.partition_policy = Some(PartitionPolicy {
+            reschedule: false,
+            delay_secs: 0,
+        });
+        config.runtime.expose = vec![ExposedPort {
+            name: "http".to_owned(),
+            port,
+            is_public: false,
+            check: None,
+            uses_proxy_protocol: false,
+            drain_secs: 10,
+        }];
+    })
+}
+
+/// Each route as its port and the `is_fallback` of its backends.
+fn summary(table: &RouteTable) -> Vec<(u16, Vec<bool>)> {
+    let routes = table.routes.iter().map(|route| {
+        let backends = route.backends.iter().map(|it| it.is_fallback);
+        (route.exposed.port, backends.collect())
+    });
+    routes.collect()
+}
+
+impl World {
+    fn with_running_exposed_task() -> Self {
+        let mut world = Self::new(1);
+        let profile = &mut world.agents.entry(AgentId::new("a")).or_default().profile;
+        profile.capabilities = profile.capabilities.with(Capability::Runtime);
+        world.agent_up("a");
+        world.calm();
+        assert_eq!(world.routes(), None, "a blank log may be a lost one");
+        world.ask(&create(exposed(8000, 0), 1));
+        assert_eq!(world.routes(), Some(vec![(8000, vec![])]));
+        world.calm();
+        assert_eq!(world.routes(), None, "STARTING is not ready");
+        world.all_go(TaskState::Starting, TaskState::Running);
+        assert_eq!(world.routes(), None, "RUNNING is not committed");
+        world.calm();
+        assert_eq!(world.routes(), Some(vec![(8000, vec![false])]));
+        world
+    }
+
+    fn routes(&mut self) -> Option<Vec<(u16, Vec<bool>)>> {
+        self.engine.poll_routes().as_deref().map(summary)
+    }
+
+    fn unready(&self) -> usize {
+        let readiness = self.engine.view().readiness;
+        readiness.unready_count(&self.tables(), &key("web"))
+    }
+
+    fn report_readiness(&mut self, is_unready: bool) -> TaskReport {
+        let fake = self.agents.values_mut().next().unwrap();
+        let report = fake.tasks.values_mut().next().unwrap();
+        (report.sequence, report.is_unready) = (report.sequence + 1, is_unready);
+        let report = report.clone();
+        self.deliver_report(report.clone());
+        report
+    }
+
+    fn deliver_report(&mut self, report: TaskReport) {
+        let agent = AgentId::new("a");
+        let event = DriverEvent::Status { agent, report };
+        self.engine.handle_driver(self.now, event);
+        self.turn();
+    }
+
+    fn wait(&mut self, time: Duration) {
+        self.pass(time);
+        self.turn();
+    }
+}
+
+#[test]
+fn unready_task_leaves_and_returns_without_log_entries() {
+    let mut world = World::with_running_exposed_task();
+    let unready = world.report_readiness(true);
+    assert_eq!(
+        (world.routes(), world.unready()),
+        (Some(vec![(8000, vec![])]), 1)
+    );
+    world.report_readiness(false);
+    world.deliver_report(unready);
+    assert_eq!(
+        (world.routes(), world.unready()),
+        (Some(vec![(8000, vec![false])]), 0)
+    );
+    assert!(world.appending.is_empty());
+}
+
+#[test]
+fn killed_task_leaves_with_the_commit_and_the_route_with_its_end() {
+    let mut world = World::with_running_exposed_task();
+    world.ask(&kill("web"));
+    assert_eq!(world.routes(), Some(vec![(8000, vec![])]));
+    world.report_readiness(true);
+    let illegal = "scheduler_illegal_task_state_transitions";
+    assert_eq!(world.engine.counted(illegal), 0);
+    world.calm();
+    assert_eq!(world.routes(), Some(vec![]));
+    assert!(world.engine.unready_seen.is_empty());
+}
+
+#[test]
+fn task_of_an_unreachable_agent_is_a_fallback_also_when_partitioned() {
+    let mut world = World::with_running_exposed_task();
+    world.agent_down("a");
+    assert_eq!(
+        (world.routes(), world.unready()),
+        (Some(vec![(8000, vec![true])]), 1)
+    );
+    world.wait(world.options.unreachable_agent_grace);
+    world.calm();
+    assert_eq!(world.statuses(&key("web")), [ScheduleStatus::Partitioned]);
+    assert_eq!(world.routes(), None);
+    world.agent_up("a");
+    world.calm();
+    assert_eq!(world.routes(), Some(vec![(8000, vec![false])]));
+}
+
+#[test]
+fn rebooted_host_does_not_relist_its_lost_task() {
+    let mut world = World::with_running_exposed_task();
+    world.agent_down("a");
+    world.all_go(TaskState::Running, TaskState::Lost);
+    world.agent_up("a");
+    assert_eq!(world.unready(), 1);
+}
+
+#[test]
+fn new_leader_waits_for_readiness_before_its_first_table() {
+    let mut world = World::with_running_exposed_task();
+    world.report_readiness(true);
+    world.crash(0);
+    assert_eq!(world.routes(), None);
+    world.agent_up("a");
+    world.calm();
+    assert_eq!(world.routes(), Some(vec![(8000, vec![])]));
+}
+
+#[test]
+fn new_leader_delists_only_after_the_reconnect_timeout() {
+    let mut world = World::with_running_exposed_task();
+    world.crash(0);
+    world.wait(Duration::from_secs(7));
+    assert_eq!(
+        (world.routes(), world.unready()),
+        (Some(vec![(8000, vec![false])]), 0)
+    );
+    world.wait(Duration::from_secs(1));
+    assert_eq!(
+        (world.routes(), world.unready()),
+        (Some(vec![(8000, vec![true])]), 1)
+    );
+}
+
+#[test]
+fn route_spans_the_update_of_a_single_instance() {
+    for port in [8000, 9000] {
+        let mut world = World::with_running_exposed_task();
+        let settings = UpdateSettings {
+            min_wait_in_running_ms: 100,
+            ..settings(1)
+        };
+        world.ask(&start(exposed(port, 1), 1, settings));
+        let mut last = vec![(8000, vec![false])];
+        for _ in 0..200 {
+            world.deliver();
+            world.all_go(TaskState::Starting, TaskState::Running);
+            world.learn();
+            world.wait(Duration::from_millis(50));
+            last = world.routes().unwrap_or(last);
+            let is_updating = world.tables().updates().active().next().is_some();
+            assert!(
+                !is_updating || last.iter().any(|it| it.0 == 8000),
+                "{last:?}"
+            );
+        }
+        assert_eq!(last, [(port, vec![false])]);
+    }
+}

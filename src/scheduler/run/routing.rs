@@ -1,0 +1,45 @@
+//! Publishes readiness and sends route tables.
+
+use super::{Loop, VIEW_SHARE};
+use crate::port::LogPort;
+use aurora_base::clock::{self, Instant};
+use std::time::Duration;
+
+/// Building a table for less than this is not rate limited, so that it always precedes the kill orders.
+const CHEAP_BUILD: Duration = Duration::from_millis(5);
+/// The longest delay of a table. A stopping task does not wait much longer for it.
+const PAUSE_MAX: Duration = Duration::from_millis(200);
+
+impl<L: LogPort> Loop<L> {
+    /// Passes a changed route table to the driver.
+    pub(super) fn send_routes(&mut self) {
+        if !self.engine.has_stale_routes() {
+            return;
+        }
+        let began = clock::now();
+        if began < self.routes_due {
+            return;
+        }
+        if let Some(table) = self.engine.poll_routes() {
+            self.driver.set_routes(table);
+        }
+        let cost = clock::now().since(began);
+        if cost > CHEAP_BUILD {
+            self.routes_due = began + (cost * VIEW_SHARE).min(PAUSE_MAX);
+        }
+    }
+
+    pub(super) fn routes_deadline(&self) -> Instant {
+        if self.engine.has_stale_routes() {
+            self.routes_due
+        } else {
+            Instant::NEVER
+        }
+    }
+
+    /// Wakes the subscribers if readiness has changed.
+    pub(super) fn publish_readiness(&mut self) {
+        let subscribers = self.handle.subscribers();
+        self.stale |= subscribers.set_readiness(self.engine.readiness());
+    }
+}
