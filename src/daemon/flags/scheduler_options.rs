@@ -174,6 +174,7 @@ fn mesos_plan(
     let overhead = engine.executor_overhead;
     let options = mesos_options(flags, master, hostname, &engine.executor, overhead)?;
     engine.executor_overhead = options.overhead;
+    engine.agent_reconnect_timeout = None;
     let names = options.infos.executors.keys().cloned();
     api.rules.executors.extend(names);
     api.rules.is_mesos = true;
@@ -379,6 +380,8 @@ fn watching_options(flags: &Values, others: EngineOptions) -> Result<EngineOptio
             flags.time("transient_task_state_timeout"),
         ),
         unreachable_agent_grace: flags.time("unreachable_agent_grace"),
+        // The rest of the timeout covers the election, in case the agent failed with the previous leader.
+        agent_reconnect_timeout: Some(flags.time("agent_timeout") / 5 * 4),
         reconcile: (first, flags.time("reconciliation_explicit_interval")),
         reconcile_batch: flags.count("reconciliation_explicit_batch_size")?,
         reconcile_pause: flags.time("reconciliation_explicit_batch_interval"),
