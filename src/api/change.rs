@@ -24,6 +24,7 @@ impl Api {
     pub(super) async fn create_job(&self, origin: Origin<'_>, args: CreateJob) -> Handled {
         let description = respond::required(args.description.as_ref(), "description")?;
         let job = validate::job(&self.config.rules, description)?;
+        self.check_exposed_ports(&job.task)?;
         if job.cron_schedule.is_some() {
             return Err(respond::invalid(
                 "Cron jobs may only be created/updated by calling scheduleCronJob.",

@@ -20,6 +20,7 @@ impl Api {
         let description = respond::required(description.as_ref(), "description")?;
         respond::asserted_key(description.key.as_ref())?;
         let job = validate::job(&self.config.rules, description)?;
+        self.check_exposed_ports(&job.task)?;
         // The scheduler answers an empty schedule as upstream does.
         if let Some(text) = job.cron_schedule.as_deref().filter(|text| !text.is_empty())
             && let Err(error) = Schedule::parse_new(text)

@@ -33,6 +33,7 @@ impl Api {
         args: &PopulateJobConfig,
     ) -> Result<Command, respond::Refusal> {
         let job = validate::job(&self.config.rules, &description)?;
+        self.check_exposed_ports(&job.task)?;
         let user = UNSECURE.to_owned();
         if let Some(schedule) = &job.cron_schedule {
             Schedule::parse_new(schedule).map_err(|error| respond::invalid(error.explained()))?;

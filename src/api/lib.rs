@@ -12,6 +12,7 @@ mod change;
 mod cron;
 mod dry_run;
 mod entry;
+mod expose;
 pub mod health;
 mod media;
 mod query;
@@ -27,6 +28,7 @@ mod validate;
 mod versions;
 
 pub use entry::ApiReply;
+pub use expose::ExposeRules;
 pub use media::BINARY;
 #[cfg(test)]
 pub(crate) use media::COMPACT;
@@ -59,6 +61,8 @@ pub struct ApiConfig {
     pub stats_url_prefix: String,
     /// The rules for jobs.
     pub rules: Rules,
+    /// The rules for exposed ports.
+    pub expose: ExposeRules,
 }
 
 /// The services. Cheap to share behind an `Arc`.

@@ -110,6 +110,7 @@ impl Api {
         let description = respond::required(args.description.as_ref(), "description")?;
         let job = validate::job(&self.config.rules, description)
             .map_err(|invalid| respond::invalid(format!("Invalid configuration: {invalid}")))?;
+        self.check_exposed_ports(&job.task)?;
         Ok(respond::found(PopulateJobResult {
             task_config: Some(task_config_to_wire(&job.task)),
         }))

@@ -1,11 +1,12 @@
 //! `getJobStatuses`: a summary of each job, with the reasons why it needs attention.
 
 use super::Api;
+use super::expose::blocked_port;
 use super::health::{self, is_failure};
 use super::respond::{self, ReadResult};
 use aurora_base::clock::{self, Timestamp};
 use aurora_domain::cron;
-use aurora_engine::view::PendingReasons;
+use aurora_engine::view::{PendingReasons, View};
 use aurora_model::{CronOutcome, JobKey, ScheduleStatus, ScheduledTask, UpdateStatus};
 use aurora_storage::{JobKind, JobRecord, JobState, Tables, VersionOutcome};
 use aurora_thrift::api::{self, GetJobStatuses, GetJobStatusesResult, JobProblem, JobProblemKind};
@@ -26,6 +27,7 @@ impl Api {
         let view = self.scheduler.view();
         let context = Context {
             tables: &tables,
+            view: &view,
             pending: view.pending_reasons(),
             now: clock::wall(),
         };
@@ -45,6 +47,7 @@ impl Api {
 
 struct Context<'a> {
     tables: &'a Tables,
+    view: &'a View,
     pending: PendingReasons<'a>,
     now: Timestamp,
 }
@@ -147,7 +150,10 @@ impl Context<'_> {
             self.failed_update(record),
             self.unready(tasks),
         ];
-        problems.into_iter().flatten().collect()
+        let exposed = record.current().job.task.runtime.expose.iter();
+        let blocked = exposed.filter_map(|it| blocked_port(self.view, it));
+        let blocked = blocked.map(|(kind, message)| problem(kind, &message));
+        blocked.chain(problems.into_iter().flatten()).collect()
     }
 
     fn pending(&self, tasks: &[&Arc<ScheduledTask>]) -> Option<JobProblem> {

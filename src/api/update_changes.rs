@@ -83,6 +83,7 @@ impl Api {
         let metadata = convert::metadata(&request.metadata);
         check_metadata(&metadata)?;
         let config = validate::task(&self.config.rules, config, count)?;
+        self.check_exposed_ports(&config)?;
         Ok(UpdateRequest {
             config: Arc::new(config),
             instance_count: count,

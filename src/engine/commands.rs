@@ -2,6 +2,7 @@
 
 use super::admin;
 use super::cron_runs;
+use super::expose;
 use super::step::{Reason, Step};
 use super::strays;
 use super::updates;
@@ -59,6 +60,7 @@ pub(super) fn run(step: &mut Step<'_>, command: &Command) -> Reply {
         } => cron_runs::schedule(step, job, *replace),
         Command::StartCronJob { job, user } => cron_runs::start_now(step, job, user),
     };
+    let done = done.and_then(|reply| expose::check_ops(&step.tables, &step.ops).map(|()| reply));
     if let Ok(reply) = &done {
         versions::record(step, command, reply);
     }

@@ -25,6 +25,7 @@ mod commands;
 mod cron;
 mod cron_runs;
 mod expiry;
+mod expose;
 mod failing;
 mod framework;
 mod history;
@@ -53,6 +54,7 @@ mod updates;
 mod versions;
 pub mod view;
 
+pub use expose::check_port_conflicts;
 pub use options::{EngineOptions, RevocableRules};
 pub use readiness::Readiness;
 

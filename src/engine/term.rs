@@ -90,6 +90,7 @@ impl Engine {
         }
         self.coordination = Coordination::default();
         self.unavailable.clear();
+        self.blocked_ports.clear();
         self.preemption = Preemption::default();
         self.affinity = Affinity::default();
         self.failing = FailingAgents::default();

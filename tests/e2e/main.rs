@@ -20,6 +20,7 @@ mod engine;
 mod ensemble;
 mod escapes;
 mod examples;
+mod expose;
 mod failing;
 mod files;
 mod https;

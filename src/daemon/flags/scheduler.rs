@@ -15,6 +15,8 @@ table! {
         "Lets jobs pass parameters to Docker, which can give them the whole machine";
     allow_gpu_resource: Bool = "false", works,
         "Lets jobs ask for GPUs";
+    allow_privileged_ports: Text = "", works,
+        "Ports below 1024 that roles may expose, as ROLE:PORT separated by commas: shop:80,shop:443";
     allowed_container_types: Text = "MESOS", works,
         "Container types that jobs may use: MESOS, DOCKER, separated by commas";
     allowed_job_environments: Text = "^(prod|devel|test|staging\\d*)$", works,

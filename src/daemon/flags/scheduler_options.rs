@@ -10,7 +10,7 @@ use crate::daemon::exit::Failure;
 use crate::daemon::log_group::Group;
 use crate::daemon::{agents_key, log_tool, replica_key, tier_config};
 use aurora_access::AccessOptions;
-use aurora_api::ApiConfig;
+use aurora_api::{ApiConfig, ExposeRules};
 use aurora_base::backoff::Backoff;
 use aurora_base::config_file;
 use aurora_discovery::webhook::WebhookConfig;
@@ -463,6 +463,16 @@ fn api_config(flags: &Values, tiers: Tiers) -> Result<ApiConfig, Failure> {
             .unwrap_or_default()
             .to_owned(),
         rules,
+        expose: expose_rules(flags)?,
+    })
+}
+
+fn expose_rules(flags: &Values) -> Result<ExposeRules, Failure> {
+    let privileged = flags.text("allow_privileged_ports").unwrap_or_default();
+    Ok(ExposeRules {
+        privileged: ExposeRules::parse_privileged(privileged)
+            .map_err(|error| Failure::new(format!("-allow_privileged_ports: {error}")))?,
+        reserved: [flags.count("http_port")?, flags.count("peer_port")?].into(),
     })
 }
 

@@ -4,6 +4,7 @@
 
 mod load;
 mod plan;
+mod ports;
 mod render;
 
 use super::rollout::{DEFAULT_TIMEOUT, batch, service};
@@ -42,6 +43,7 @@ pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
     for (at, step) in steps.iter().enumerate() {
         let start = time.now();
         let applied = apply(session, args, step, timeout);
+        let applied = applied.and_then(|()| ports::check(session, step));
         let result = applied.as_ref().map_or("failed", |()| render::result(step));
         results.push(result);
         session.world.report("jobs", render::json(&steps, &results));

@@ -1,0 +1,162 @@
+//! Decides whether a job may expose its ports, and reports the hosts that cannot serve them.
+
+use super::Api;
+use aurora_domain::validate::{Invalid, refuse};
+use aurora_engine::check_port_conflicts;
+use aurora_engine::view::{AgentView, View};
+use aurora_model::{Capability, ExposedPort, ObserverPort, TaskConfig};
+use aurora_thrift::api::JobProblemKind;
+use std::collections::BTreeSet;
+
+const FIRST_UNPRIVILEGED_PORT: u16 = 1_024;
+const DEFAULT_OBSERVER_PORT: u16 = 1_338;
+
+/// The ports that jobs may not expose freely.
+#[derive(Clone, Debug, Default)]
+pub struct ExposeRules {
+    /// Roles and the ports below 1024 that they may expose (`-allow_privileged_ports`).
+    pub privileged: BTreeSet<(String, u16)>,
+    /// The ports of the scheduler.
+    pub reserved: BTreeSet<u16>,
+}
+
+impl ExposeRules {
+    /// Parses `ROLE:PORT,...`.
+    ///
+    /// # Errors
+    ///
+    /// An entry is malformed.
+    pub fn parse_privileged(text: &str) -> Result<BTreeSet<(String, u16)>, String> {
+        let parse = |entry: &str| {
+            let (role, port) = entry.split_once(':')?;
+            let port = port
+                .parse()
+                .ok()
+                .filter(|it| (1..FIRST_UNPRIVILEGED_PORT).contains(it))?;
+            aurora_model::is_identifier(role).then(|| (role.to_owned(), port))
+        };
+        let entries = text.split(',').map(str::trim).filter(|it| !it.is_empty());
+        entries
+            .map(|it| {
+                parse(it)
+                    .ok_or_else(|| format!("'{it}' is not ROLE:PORT with a port from 1 to 1023"))
+            })
+            .collect()
+    }
+
+    fn check(&self, role: &str, port: u16, agents: &[AgentView]) -> Result<(), Invalid> {
+        if port < FIRST_UNPRIVILEGED_PORT && !self.privileged.contains(&(role.to_owned(), port)) {
+            return refuse(format!(
+                "Port {port} is below 1024 and needs an operator's permission: start the schedulers with \
+                 -allow_privileged_ports={role}:{port} (several entries are separated by commas)."
+            ));
+        }
+        let taken = |by: &str| {
+            refuse(format!(
+                "Port {port} cannot be exposed: {by}. Choose another port."
+            ))
+        };
+        if self.reserved.contains(&port) {
+            return taken("the scheduler listens on it");
+        }
+        for agent in agents.iter().filter(|it| it.connected) {
+            let host = &agent.host;
+            if let Some(range) = agent
+                .ports
+                .0
+                .iter()
+                .find(|it| (it.first..=it.last).contains(&port))
+            {
+                return taken(&format!(
+                    "host {host} assigns ports {}-{} to tasks",
+                    range.first, range.last
+                ));
+            }
+            let observer = match agent.profile.observer {
+                ObserverPort::Default => Some(DEFAULT_OBSERVER_PORT),
+                ObserverPort::At(port) => Some(port),
+                ObserverPort::Disabled => None,
+            };
+            if observer == Some(port) {
+                return taken(&format!("the agent on {host} listens on it"));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Api {
+    /// Checks the exposed ports of a job that is planned or submitted.
+    pub(super) fn check_exposed_ports(&self, config: &TaskConfig) -> Result<(), Invalid> {
+        for exposed in &config.runtime.expose {
+            let view = self.scheduler.view();
+            self.config
+                .expose
+                .check(config.job.role(), exposed.port, &view.agents)?;
+        }
+        check_port_conflicts(&self.scheduler.tables(), config).map_err(Invalid)
+    }
+}
+
+/// Describes the hosts that cannot serve a port, if there are any.
+pub(super) fn blocked_port(view: &View, exposed: &ExposedPort) -> Option<(JobProblemKind, String)> {
+    if view.blocked_ports.is_empty() {
+        return None;
+    }
+    let is_serving =
+        |it: &&AgentView| it.connected && it.profile.capabilities.has(Capability::Runtime);
+    let agents = view.agents.iter().filter(is_serving);
+    let mut blocked = agents.clone().filter_map(|agent| {
+        let ports = view.blocked_ports.get(&agent.agent)?;
+        Some((
+            &agent.host,
+            ports.iter().find(|it| it.port == exposed.port)?,
+        ))
+    });
+    let (host, first) = blocked.next()?;
+    let others = blocked.count();
+    let kind = if others + 1 == agents.count() {
+        JobProblemKind::PortUnavailable
+    } else {
+        JobProblemKind::PortBlocked
+    };
+    let hosts = match others {
+        0 => host.clone(),
+        _ => format!("{host} and {others} more"),
+    };
+    Some((
+        kind,
+        format!(
+            "port {} is not forwarded on {hosts}: {}",
+            first.port, first.reason
+        ),
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn privileged_port_is_allowed_only_to_its_role() {
+        let rules = ExposeRules {
+            privileged: ExposeRules::parse_privileged("shop:80, mail:25").unwrap(),
+            ..ExposeRules::default()
+        };
+        for (role, port, is_allowed) in [
+            ("shop", 80, true),
+            ("shop", 25, false),
+            ("www", 1_023, false),
+            ("www", 1_024, true),
+        ] {
+            assert_eq!(
+                rules.check(role, port, &[]).is_ok(),
+                is_allowed,
+                "{role}:{port}"
+            );
+        }
+        for text in ["80", "shop", "shop:0", "shop:8080", ":80", "*:80"] {
+            assert!(ExposeRules::parse_privileged(text).is_err(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,45 @@
+//! Keeps each exposed port with one job.
+
+use aurora_model::TaskConfig;
+use aurora_storage::{Op, Reply, Tables, UpdateOp};
+
+/// Checks that no other job exposes one of these ports with an active task, an active update or a cron template.
+///
+/// # Errors
+///
+/// The message for the client.
+pub fn check_port_conflicts(tables: &Tables, config: &TaskConfig) -> Result<(), String> {
+    if config.runtime.expose.is_empty() {
+        return Ok(());
+    }
+    let updates = tables.updates().active().map(|record| record.update());
+    let groups = updates.flat_map(|update| update.initial.iter().chain(&update.desired));
+    let others = (tables.exposed_tasks().map(|task| &task.config))
+        .chain(groups.map(|group| &group.config))
+        .chain(tables.cron_jobs().map(|cron| &cron.job.task));
+    for other in others.filter(|other| other.job != config.job) {
+        let mut ports = other.runtime.expose.iter().map(|it| it.port);
+        if let Some(port) =
+            ports.find(|port| config.runtime.expose.iter().any(|it| it.port == *port))
+        {
+            return Err(format!(
+                "Port {port} is already exposed by job {}. Choose another port, or stop that job first.",
+                other.job
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Checks every configuration that a command has submitted. The API's own check can race with another command.
+pub(super) fn check_ops(tables: &Tables, ops: &[Op]) -> Result<(), Reply> {
+    let mut configs = ops.iter().filter_map(|op| match op {
+        Op::AddTasks { config, .. } => Some(config),
+        Op::SetCronJob(cron) => Some(&cron.job.task),
+        Op::Update(UpdateOp::Start { update, .. }) => Some(&update.desired.as_ref()?.config),
+        _ => None,
+    });
+    configs
+        .try_for_each(|config| check_port_conflicts(tables, config))
+        .map_err(Reply::invalid)
+}
