@@ -68,8 +68,8 @@ impl Settings {
     pub fn from_env() -> Self {
         let var = |name: &str| std::env::var(name).ok().filter(|v| !v.is_empty());
         let home = var("HOME").map(PathBuf::from);
-        let root = var("AURORA_CONFIG_ROOT").unwrap_or_else(|| "/etc/aurora".to_owned());
-        let root = PathBuf::from(root);
+        let named_root = var("AURORA_CONFIG_ROOT");
+        let root = PathBuf::from(named_root.as_deref().unwrap_or("/etc/aurora"));
         // The variable names a folder, but upstream's page reads as if it named the file.
         let system = if root.is_file() {
             root
@@ -77,8 +77,14 @@ impl Settings {
             root.join("clusters.json")
         };
         let own = home.as_ref().map(|h| h.join(".aurora/clusters.json"));
+        let mut cluster_files: Vec<PathBuf> = std::iter::once(system).chain(own).collect();
+        // Only as a last resort: the file outlives its cluster, and must not replace or join a real one.
+        if named_root.is_none() && !cluster_files.iter().any(|file| file.exists()) {
+            let quickstart = quickstart_dir().map(|dir| dir.join("clusters.json"));
+            cluster_files.extend(quickstart.filter(|file| file.exists()));
+        }
         Self {
-            cluster_files: std::iter::once(system).chain(own).collect(),
+            cluster_files,
             user: user_name(var).unwrap_or_default(),
             diff_viewer: var("DIFF_VIEWER"),
             browser: var("BROWSER"),
@@ -96,6 +102,14 @@ impl Settings {
             interactive: std::io::IsTerminal::is_terminal(&std::io::stderr()),
         }
     }
+}
+
+/// Returns the default directory of `aurora quickstart`, if the user has a state directory.
+pub fn quickstart_dir() -> Option<PathBuf> {
+    let var = |name| std::env::var_os(name).map(PathBuf::from);
+    let state = var("XDG_STATE_HOME").or_else(|| Some(var("HOME")?.join(".local/state")));
+    let state = state.filter(|path| path.is_absolute())?;
+    Some(state.join("aurora/quickstart"))
 }
 
 /// Finds the user who runs the client in the same way as upstream's client, by Python's

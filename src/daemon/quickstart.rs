@@ -412,7 +412,8 @@ impl Session<'_> {
         writeln!(out, "  {program} job status {job}")?;
         writeln!(out, "  {program} task logs -f {job}")?;
         writeln!(out, "  {program} job restart {job}")?;
-        writeln!(out, "  {program} job killall {job}\n")?;
+        writeln!(out, "  {program} job killall {job}")?;
+        writeln!(out, "  {program} deploy FILE.aurora\n")?;
         writeln!(out, "Ctrl-C stops everything that was started here.")?;
         out.flush()?;
         Ok(())

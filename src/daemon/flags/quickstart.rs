@@ -2,7 +2,7 @@
 
 use super::Values;
 use crate::daemon::exit::Failure;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 table! {
     /// The flags of `aurora quickstart`, by name.
@@ -50,13 +50,9 @@ fn directory(flags: &Values) -> Result<PathBuf, Failure> {
         return std::path::absolute(dir)
             .map_err(|e| Failure::new(format!("-dir={dir} is no usable path: {e}")));
     }
-    let state = std::env::var_os("XDG_STATE_HOME").map(PathBuf::from);
-    let home = std::env::var_os("HOME").map(|h| Path::new(&h).join(".local/state"));
-    let base = state.or(home).filter(|p| p.is_absolute());
-    let base = base.ok_or_else(|| {
+    aurora_client::context::quickstart_dir().ok_or_else(|| {
         Failure::new(
             "neither HOME nor XDG_STATE_HOME is set; name a directory with -dir=DIR".into(),
         )
-    })?;
-    Ok(base.join("aurora/quickstart"))
+    })
 }

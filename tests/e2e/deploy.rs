@@ -1,0 +1,400 @@
+//! `aurora deploy` with the real programs.
+
+use crate::ensemble::Ensemble;
+use crate::world::{AURORA, World, free_port, role, text, wait};
+use aurora_testkit::{require_root, skip};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use serde_json::Value;
+use std::fs;
+use std::io::Write;
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+
+const PRELUDE: &str = "
+def job(name, cmd, cpu=0.1, watch=1, process={}, **more):
+  task = Task(processes=[Process(name='main', cmdline=cmd, **process)],
+              resources=Resources(cpu=cpu, ram=32*MB, disk=32*MB))
+  base = Job(cluster='local', role='{{who}}', environment='prod', name=name, task=task,
+             update_config=UpdateConfig(watch_secs=watch))
+  return base(**more)
+def service(name, cmd='exec sleep 600', **more):
+  return job(name, cmd, service=True, **more)
+";
+
+fn started(name: &str) -> World {
+    let mut world = World::new(name);
+    world.start_all();
+    world
+}
+
+/// Writes a job file and returns the command that deploys it. `{{dir}}` is the world's directory.
+fn command(world: &World, jobs: &str, more: &[&str]) -> Command {
+    let file = world.path("app.aurora");
+    fs::write(&file, format!("{PRELUDE}jobs = [{jobs}]\n")).unwrap();
+    let mut command = Command::new(AURORA);
+    command
+        .arg("deploy")
+        .arg(file)
+        .arg(format!("--bind=who={}", role()))
+        .arg(format!("--bind=dir={}", world.dir.display()))
+        .args(more)
+        .env("AURORA_CONFIG_ROOT", &world.dir)
+        .env("HOME", &world.dir)
+        .stdin(Stdio::null());
+    command
+}
+
+/// Deploys, checks the exit status, and returns both outputs with runs of spaces collapsed.
+#[track_caller]
+fn deploy(world: &World, jobs: &str, more: &[&str], status: i32) -> String {
+    let output = command(world, jobs, more).output().unwrap();
+    let said = text(&output);
+    assert_eq!(output.status.code(), Some(status), "{said}");
+    let words: Vec<&str> = said.split(' ').filter(|word| !word.is_empty()).collect();
+    words.join(" ").replace(&key(""), "")
+}
+
+fn spawn_deploy(world: &World, jobs: &str) -> Child {
+    let mut command = command(world, jobs, &[]);
+    let piped = command.stdout(Stdio::piped()).stderr(Stdio::piped());
+    piped.spawn().unwrap()
+}
+
+#[track_caller]
+fn assert_has(said: &str, parts: &[&str]) {
+    for part in parts {
+        assert!(said.contains(part), "no {part:?} in:\n{said}");
+    }
+}
+
+fn key(name: &str) -> String {
+    format!("local/{}/prod/{name}", role())
+}
+
+/// The states of a job's active tasks.
+fn active(world: &World, name: &str) -> Vec<String> {
+    let output = world.client(&["job", "status", &key(name), "--json"]);
+    let jobs: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let tasks = jobs[0]["active"].as_array().into_iter().flatten();
+    tasks
+        .map(|task| task["status"].as_str().unwrap().to_owned())
+        .collect()
+}
+
+fn read(world: &World, name: &str) -> String {
+    fs::read_to_string(world.path(name)).unwrap_or_default()
+}
+
+#[test]
+fn jobs_are_applied_in_order_and_only_when_they_differ() {
+    let world = started("deploy-order");
+    let app = |version: &str, instances: u32| {
+        format!(
+            "job('migrate', 'echo migrate {version} >> {{{{dir}}}}/order'),
+             service('web', 'echo web {version} >> {{{{dir}}}}/order; exec sleep 600', instances={instances}),
+             job('backup', 'true', cron_schedule='0 3 * * *', cron_timezone='Europe/Berlin')"
+        )
+    };
+    let plan = deploy(&world, &app("a", 1), &["--dry-run"], 0);
+    let schedule = "schedule backup 0 3 * * * (Europe/Berlin)";
+    assert_has(&plan, &["run migrate", "create web 1 instance", schedule]);
+    assert!(world.client(&["job", "list", "local"]).stdout.is_empty());
+
+    deploy(&world, &app("a", 1), &[], 0);
+    assert_eq!(active(&world, "web"), ["RUNNING"]);
+    let again = deploy(&world, &app("a", 1), &[], 0);
+    assert_has(
+        &again,
+        &["unchanged migrate", "unchanged web", "unchanged backup"],
+    );
+    let changed = deploy(&world, &app("b", 1), &[], 0);
+    assert_has(&changed, &["update web", "task.processes[main].cmdline"]);
+    let back = deploy(&world, &app("a", 1), &[], 0);
+    assert_has(&back, &["already succeeded as version 1"]);
+    let expected = "migrate a\nweb a\nmigrate b\nweb b\nweb a\n";
+    assert_eq!(read(&world, "order"), expected);
+
+    let output = command(&world, &app("a", 2), &["web", "--json"]).output();
+    let report: Value = serde_json::from_slice(&output.unwrap().stdout).unwrap();
+    let jobs = report["jobs"].as_array().unwrap();
+    assert_eq!((jobs.len(), &report["status"]), (1, &0.into()), "{report}");
+    assert_eq!(
+        [&jobs[0]["action"], &jobs[0]["result"]],
+        ["scale", "running"]
+    );
+
+    let stopped = world.client(&["job", "stop", &key("web")]);
+    assert!(stopped.status.success(), "{}", text(&stopped));
+    assert_has(&deploy(&world, &app("a", 1), &[], 0), &["start web"]);
+    assert_eq!(active(&world, "web"), ["RUNNING"]);
+}
+
+#[test]
+fn an_invalid_job_stops_the_deploy_before_any_change() {
+    let world = started("deploy-invalid");
+    let existing = "service('web', watch=0), job('tidy', 'true', cron_schedule='0 3 * * *')";
+    deploy(&world, existing, &[], 0);
+    let invalid =
+        "service('new'), job('web', 'true'), service('tidy'), service('big', production=True),
+                   job('late', 'true', cron_schedule='61 * * * *')";
+    let said = deploy(&world, invalid, &[], 4);
+    let kinds = ["aurora job killall web", "aurora cron deschedule tidy"];
+    assert_has(&said, &kinds);
+    assert_has(
+        &said,
+        &[
+            "rejects big",
+            "quota",
+            "rejects late",
+            "Nothing was changed",
+        ],
+    );
+    let twice = deploy(&world, "service('new'), service('new')", &[], 3);
+    assert_has(&twice, &["occurs 2 times"]);
+    let exposed = |name| {
+        format!("service('{name}', 'echo {{{{thermos.ports[p]}}}}', expose=[Expose('p', 18000)])")
+    };
+    let ports = deploy(
+        &world,
+        &format!("{}, {}", exposed("new"), exposed("b")),
+        &[],
+        3,
+    );
+    assert_has(&ports, &["new and b both expose port 18000"]);
+    assert_has(
+        &deploy(&world, existing, &["wob"], 6),
+        &["did you mean 'web'"],
+    );
+    assert!(active(&world, "new").is_empty());
+}
+
+#[test]
+fn a_failure_stops_the_deploy_with_its_cause_and_output() {
+    let world = started("deploy-failure");
+    deploy(&world, "service('web', watch=0)", &[], 0);
+    // It never becomes ready, so the outcome does not depend on how long it is watched.
+    let broken = format!(
+        r#"service('web', 'printf "no \\033[1mdatabase\\n" >&2; exit 7 # {{{{thermos.ports[p]}}}}', watch=0,
+                   expose=[Expose('p', {})]), service('next')"#,
+        free_port()
+    );
+    let said = deploy(&world, &broken, &[], 4);
+    assert_has(
+        &said,
+        &["status 7", "| no \\x1b[1mdatabase", "was rolled back"],
+    );
+    assert_has(&said, &["Not deployed: next"]);
+    assert_eq!(active(&world, "web"), ["RUNNING"]);
+    assert!(active(&world, "next").is_empty());
+
+    let migration = "job('migrate', 'echo bad column >&2; test -e {{dir}}/fixed')";
+    assert_has(&deploy(&world, migration, &[], 4), &["| bad column"]);
+    fs::write(world.path("fixed"), "").unwrap();
+    assert_has(&deploy(&world, migration, &[], 0), &["migrate: succeeded"]);
+}
+
+#[test]
+fn a_task_that_cannot_start_is_rolled_back_or_cancelled() {
+    let world = started("deploy-stuck");
+    deploy(&world, "service('web', watch=0)", &[], 0);
+    let large = deploy(&world, "service('web', cpu=1000, watch=0)", &[], 4);
+    assert_has(
+        &large,
+        &["fits no host: Insufficient: CPU", "was rolled back"],
+    );
+    assert_eq!(active(&world, "web"), ["RUNNING"]);
+    let batch = deploy(&world, "job('once', 'true', cpu=1000)", &[], 4);
+    assert_has(&batch, &["fits no host", "cancelled"]);
+    assert!(active(&world, "once").is_empty());
+    let looping = format!(
+        "service('loop', 'echo crash {{{{thermos.ports[p]}}}} >&2; exit 1', expose=[Expose('p', {})],
+                 process=dict(max_failures=0, min_duration=1))",
+        free_port()
+    );
+    let said = deploy(&world, &looping, &["--timeout=3s"], 9);
+    assert_has(&said, &["is not ready after 3s", "| crash", "no instances"]);
+}
+
+#[test]
+fn a_flapping_service_is_retried_without_its_penalty() {
+    let world = started("deploy-flapping");
+    let web = "service('web', 'until test -e {{dir}}/broken; do sleep 0.1; done; exit 1', watch=0)";
+    deploy(&world, web, &[], 0);
+    fs::write(world.path("broken"), "").unwrap();
+    wait("the penalty", || active(&world, "web") == ["THROTTLED"]);
+    assert_has(&deploy(&world, web, &[], 4), &["unchanged web", "status 1"]);
+    fs::remove_file(world.path("broken")).unwrap();
+    let said = deploy(&world, web, &[], 0);
+    assert!(!said.contains("THROTTLED"), "{said}");
+}
+
+#[test]
+fn an_interrupted_deploy_is_resumed_across_a_failover() {
+    let mut ensemble = Ensemble::new("deploy-resume");
+    ensemble.start_all();
+    ensemble.wait_for_leader();
+    wait("all to vote", || ensemble.all_vote());
+    let world = ensemble.world.view();
+    let uris = world
+        .http_ports
+        .iter()
+        .map(|port| format!("http://127.0.0.1:{port}"));
+    let uris = uris.collect::<Vec<_>>().join(",");
+    let clusters = serde_json::json!([{"name": "local", "scheduler_uri": uris}]);
+    fs::write(world.path("clusters.json"), clusters.to_string()).unwrap();
+    let migration = |version: &str| {
+        format!(
+            "job('migrate', 'echo {version} >> {{{{dir}}}}/runs; until test -e {{{{dir}}}}/go; do sleep 0.1; done')"
+        )
+    };
+    let interrupt = |mut child: Child| {
+        child.kill().unwrap();
+        child.wait().unwrap();
+    };
+    let first = spawn_deploy(&world, &migration("a"));
+    wait("the run", || read(&world, "runs") == "a\n");
+    interrupt(first);
+    let other = deploy(&world, &migration("b"), &[], 4);
+    assert_has(&other, &["still running with another configuration"]);
+    let mut second = spawn_deploy(&world, &migration("a"));
+    let plan = std::io::BufReader::new(second.stdout.as_mut().unwrap());
+    let mut lines = std::io::BufRead::lines(plan).map(Result::unwrap);
+    assert!(lines.any(|line| line.contains("in progress")));
+    ensemble.kill(ensemble.wait_for_leader());
+    fs::write(world.path("go"), "").unwrap();
+    let output = second.wait_with_output().unwrap();
+    assert!(output.status.success(), "{}", text(&output));
+    assert_eq!(read(&world, "runs"), "a\n");
+
+    let web = "service('web', watch=600)";
+    let first = spawn_deploy(&world, web);
+    wait("the update", || active(&world, "web") == ["RUNNING"]);
+    interrupt(first);
+    assert_has(&deploy(&world, web, &["--dry-run"], 0), &["wait web"]);
+    for other in ["service('web', cpu=0.2)", "service('web', instances=2)"] {
+        assert_has(&deploy(&world, other, &[], 4), &["another configuration"]);
+    }
+    world.client(&["update", "pause", &key("web")]);
+    assert_has(&deploy(&world, web, &[], 4), &["aurora update resume web"]);
+}
+
+/// Starts an agent that has a user database of its own, and returns the path of its `passwd` file.
+fn start_host(world: &World, host: &str) -> (Child, std::path::PathBuf) {
+    let passwd = world.path(&format!("passwd-{host}"));
+    fs::copy("/etc/passwd", &passwd).unwrap();
+    let script = r#"mount --bind "$0" /etc/passwd && exec "$@""#;
+    let wrapper = ["-m", "sh", "-c", script, passwd.to_str().unwrap(), AURORA];
+    let own = [
+        format!("-hostname={host}"),
+        format!("-observer_port={}", free_port()),
+        format!("-work_dir={}", world.path(host).display()),
+    ];
+    let name = |flag: &str| flag.split('=').next().map(str::to_owned);
+    let mut args = world.agent_args();
+    args.retain(|arg| own.iter().all(|flag| name(flag) != name(arg)));
+    let args: Vec<String> = wrapper
+        .map(str::to_owned)
+        .into_iter()
+        .chain(args)
+        .chain(own)
+        .collect();
+    (world.spawn(Path::new("unshare"), host, &args), passwd)
+}
+
+#[test]
+fn hosts_without_the_user_are_skipped_and_named() {
+    if !require_root() {
+        return;
+    }
+    let mut world = World::new("deploy-user");
+    world.start_scheduler();
+    world.wait_for_leader();
+    let (mut one, passwd) = start_host(&world, "one");
+    let (mut two, _) = start_host(&world, "two");
+    wait("both agents", || {
+        let vars = world.get("/vars").unwrap_or_default().1;
+        vars.contains("outstanding_offers 2")
+    });
+    let add_user = |name: &str, id: u32| {
+        let mut file = fs::File::options().append(true).open(&passwd).unwrap();
+        writeln!(file, "{name}:x:{id}:{id}::/tmp:/bin/sh").unwrap();
+    };
+    add_user("only-on-one", 54_321);
+    let said = deploy(
+        &world,
+        "service('web', role='only-on-one', instances=2, watch=0)",
+        &[],
+        0,
+    );
+    assert_has(
+        &said,
+        &["does not exist on two", "useradd --create-home only-on-one"],
+    );
+
+    let jobs = "job('once', 'true', role='nowhere'), service('web', role='nowhere', watch=0)";
+    let said = deploy(&world, jobs, &[], 4);
+    assert_has(
+        &said,
+        &["fits no host: User nowhere does not exist on one, two"],
+    );
+    add_user("nowhere", 54_322);
+    deploy(&world, jobs, &[], 0);
+    for agent in [&mut one, &mut two] {
+        agent.kill().unwrap();
+        agent.wait().unwrap();
+    }
+}
+
+#[test]
+fn quickstart_without_root_runs_any_role() {
+    if Path::new("/etc/aurora/clusters.json").exists() {
+        return skip("an installed cluster file takes precedence over that of quickstart");
+    }
+    let world = World::uninitialised("deploy-quickstart");
+    // The build directory may be closed to other users.
+    for program in [AURORA, env!("CARGO_BIN_EXE_aurora-executor")] {
+        let copy = world.dir.join(Path::new(program).file_name().unwrap());
+        fs::hard_link(program, &copy)
+            .or_else(|_| fs::copy(program, &copy).map(drop))
+            .unwrap();
+    }
+    let user = nix::unistd::User::from_name(&role()).unwrap().unwrap();
+    let as_user = |args: &[&str]| {
+        let mut command = Command::new(world.path("aurora"));
+        command
+            .args(args)
+            .uid(user.uid.as_raw())
+            .gid(user.gid.as_raw())
+            .current_dir(&world.dir);
+        command
+            .env_clear()
+            .env("PATH", "/usr/local/bin:/usr/bin:/bin")
+            .env("HOME", &world.dir);
+        command
+    };
+    let mut quickstart = as_user(&["quickstart"])
+        .arg(format!("--http_port={}", world.http_port))
+        .arg(format!("--peer_port={}", world.peer_port))
+        .arg(format!("--observer_port={}", world.observer_port))
+        .stdout(fs::File::create(world.path("out")).unwrap())
+        .spawn()
+        .unwrap();
+    wait("quickstart", || read(&world, "out").contains("Ctrl-C"));
+    let jobs = format!(
+        "job('who', 'id -un > {}/who', role='shop')",
+        world.dir.display()
+    );
+    fs::write(
+        world.path("app.aurora"),
+        format!("{PRELUDE}jobs = [{jobs}]\n"),
+    )
+    .unwrap();
+    let output = as_user(&["deploy", "app.aurora"]).output().unwrap();
+    assert!(output.status.success(), "{}", text(&output));
+    assert_eq!(read(&world, "who").trim(), user.name);
+    let pid = Pid::from_raw(quickstart.id().cast_signed());
+    kill(pid, Signal::SIGTERM).unwrap();
+    quickstart.wait().unwrap();
+}
