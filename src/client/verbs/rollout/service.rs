@@ -1,7 +1,7 @@
 //! Updates a service and waits until it runs.
 
 use super::failure::Failure;
-use super::tasks::{changed_at, ended_ids, has_exited, id_of, is_active, newest};
+use super::tasks::{changed_at, ended_ids, has_exited, id_of, is_active, label, newest};
 use super::watch::Watch;
 use crate::convert;
 use crate::exit::{CommandError, Exit};
@@ -11,8 +11,8 @@ use crate::session::{Session, instance_of, wire_instances};
 use crate::verbs::plan::{Update, numbers};
 use crate::verbs::update::{submit, update_details};
 use aurora_thrift::api::{
-    JobUpdateAction, JobUpdateDetails, JobUpdateKey, JobUpdateStatus, ResponseCode, ScheduleStatus,
-    ScheduledTask,
+    JobUpdateAction, JobUpdateDetails, JobUpdateKey, JobUpdateSettings, JobUpdateStatus,
+    ResponseCode, ScheduleStatus, ScheduledTask,
 };
 use aurora_thrift::service::{AbortJobUpdate, Request, RestartShards, RollbackJobUpdate};
 use std::collections::{BTreeMap, BTreeSet};
@@ -99,13 +99,15 @@ pub(crate) fn follow(
             S::RollingForward | S::RollingBack => {
                 pulsed_at = now;
                 let is_forward = status == S::RollingForward;
-                let (heading, working) = progress(&details, is_forward);
+                let (mut heading, working) = progress(&details, is_forward);
                 let mut awaited = newest(&tasks);
                 awaited.retain(|instance, task| working.contains(instance) && is_active(task));
                 let awaited: Vec<_> = awaited.into_values().collect();
+                heading.extend(running_note(&details, &awaited));
                 if let Some(obstacle) = watch.check(session, &heading, &awaited)? {
                     let found = Failure::of_obstacle(session, key, &obstacle);
-                    let rolls_back = is_forward && allows_rollback(&details);
+                    let rolls_back =
+                        is_forward && settings_of(&details).is_none_or(|it| it.rollback_on_failure);
                     stop(session, key, update, rolls_back, &found.cause)?;
                     if is_forward {
                         failure = Some(found);
@@ -131,10 +133,11 @@ pub(crate) fn await_running(
 ) -> Result<(), CommandError> {
     let state = "The job is unchanged, and the scheduler keeps trying to run it.";
     let mut watch = Watch::new(session, key, timeout);
-    let mut tasks = watch.poll(session)?;
+    let tasks = watch.poll(session)?;
     let earlier = ended_ids(&tasks);
     skip_penalties(session, key, &tasks)?;
     loop {
+        let tasks = watch.poll(session)?;
         if let Some(task) = crashed(&tasks, &earlier) {
             return Err(Failure::of_task(session, key, task).into_error(key, state));
         }
@@ -157,7 +160,6 @@ pub(crate) fn await_running(
             return Err(Failure::of_obstacle(session, key, &obstacle).into_error(key, state));
         }
         watch.pause(session);
-        tasks = watch.poll(session)?;
     }
 }
 
@@ -182,13 +184,25 @@ fn without_pulse(key: &ClusterJob) -> CommandError {
     CommandError::new(Exit::Timeout, message)
 }
 
-fn allows_rollback(details: &JobUpdateDetails) -> bool {
-    let instructions = details
-        .update
-        .as_ref()
-        .and_then(|it| it.instructions.as_ref());
-    let settings = instructions.and_then(|it| it.settings.as_ref());
-    settings.is_none_or(|it| it.rollback_on_failure)
+fn settings_of(details: &JobUpdateDetails) -> Option<&JobUpdateSettings> {
+    let instructions = details.update.as_ref()?.instructions.as_ref()?;
+    instructions.settings.as_ref()
+}
+
+/// Explains why an update waits although all its `awaited` tasks are running.
+fn running_note(details: &JobUpdateDetails, awaited: &[&ScheduledTask]) -> Option<String> {
+    let is_running = |task: &&ScheduledTask| task.status == Some(ScheduleStatus::Running);
+    if awaited.is_empty() || !awaited.iter().all(is_running) {
+        return None;
+    }
+    let settings = settings_of(details)?;
+    let secs = settings.min_wait_in_instance_running_ms / 1_000;
+    let sla = if settings.sla_aware {
+        " and the SLA policy"
+    } else {
+        ""
+    };
+    (secs > 0 || settings.sla_aware).then(|| format!(", waiting for watch_secs={secs}{sla}"))
 }
 
 /// Returns a summary of the update's progress, and the instances that it is working on.
@@ -287,7 +301,7 @@ fn final_state(
     rollback_failure: Option<String>,
 ) -> String {
     let crashed = failed_task(details, tasks, JobUpdateAction::InstanceRollbackFailed);
-    let crashed = crashed.map(|task| format!("{} exited", super::tasks::label(task)));
+    let crashed = crashed.map(|task| format!("{} exited", label(task)));
     let is_rolled_back = status_of(details) == Some(JobUpdateStatus::RolledBack);
     match rollback_failure.or(crashed) {
         _ if is_rolled_back && !tasks.iter().any(is_active) => {
