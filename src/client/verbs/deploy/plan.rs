@@ -357,7 +357,7 @@ impl Step {
                 self.fields.push(Difference { field, old, new });
             }
         }
-        if self.fields.is_empty() {
+        if self.fields.is_empty() && old.is_some_and(|it| is_equivalent(it, wanted)) {
             self.action = Action::Unchanged;
         }
     }
@@ -468,7 +468,7 @@ fn changes(old: &TaskConfig, new: &TaskConfig) -> Vec<Difference> {
 }
 
 fn is_equivalent(old: &TaskConfig, new: &TaskConfig) -> bool {
-    changes(old, new).is_empty()
+    old.runtime == new.runtime && changes(old, new).is_empty()
 }
 
 /// Whether an active update ends with `count` instances of `wanted`. `diff` is what differs from that now.
