@@ -176,6 +176,7 @@ fn flags_that_the_manual_names_alone_are_somebodys() {
         "agent",
         "quickstart",
         "observer",
+        "deploy",
         "job restart",
         "task logs",
         "task run",
