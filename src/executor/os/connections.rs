@@ -1,48 +1,104 @@
-//! TCP connections of this network namespace, from `/proc/net`.
+//! Open TCP connections in this network namespace.
+//!
+//! sock_diag(7) filters in the kernel. `/proc/net` is only the fallback for kernels without it: it formats every
+//! TIME_WAIT socket of a busy host, which takes seconds under a task's CPU limit.
 
+use nix::libc;
+use nix::sys::socket::{AddressFamily, SockFlag, SockProtocol, SockType, socket};
 use std::fs::File;
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Read, Write};
 
 /// ESTABLISHED, SYN_RECV and CLOSE_WAIT. In CLOSE_WAIT, a client that has finished sending may await its response.
-const OPEN_STATES: [&str; 3] = ["01", "03", "08"];
+const OPEN_STATES: [u8; 3] = [1, 3, 8];
 
-/// Whether a connection to one of these local ports is open. Assumes so if `/proc` cannot be read.
+const SOCK_DIAG_BY_FAMILY: u16 = 20;
+/// The sizes of `nlmsghdr`, and of that with `inet_diag_req_v2`.
+const HEADER_BYTES: usize = 16;
+const REQUEST_BYTES: u32 = 72;
+
+/// Whether a connection to one of these local ports is open. Assumes so if that cannot be determined.
 pub(crate) fn has_connections(ports: &[u16]) -> bool {
-    let search = |path| {
-        let mut lines = BufReader::new(File::open(path).ok()?).lines();
-        Some(lines.any(|line| line.is_ok_and(|line| is_open(&line, ports))))
-    };
-    // The second file is missing without IPv6.
-    search("/proc/net/tcp").unwrap_or(true) || search("/proc/net/tcp6").unwrap_or(false)
+    let found = |port: &u16| query_kernel(*port).or_else(|| search_proc(*port));
+    ports.iter().any(|port| found(port).unwrap_or(true))
 }
 
-fn is_open(line: &str, ports: &[u16]) -> bool {
-    let mut fields = line.split_whitespace();
-    let local = fields.nth(1).and_then(|address| address.rsplit_once(':'));
-    let port = local.and_then(|(_, port)| u16::from_str_radix(port, 16).ok());
-    port.is_some_and(|port| ports.contains(&port))
-        && fields
-            .nth(1)
-            .is_some_and(|state| OPEN_STATES.contains(&state))
+fn query_kernel(port: u16) -> Option<bool> {
+    Some(query_family(libc::AF_INET, port)? || query_family(libc::AF_INET6, port)?)
+}
+
+fn query_family(family: i32, port: u16) -> Option<bool> {
+    let mut request = Vec::from(REQUEST_BYTES.to_ne_bytes());
+    request.extend(SOCK_DIAG_BY_FAMILY.to_ne_bytes());
+    request.extend(((libc::NLM_F_REQUEST | libc::NLM_F_DUMP) as u16).to_ne_bytes());
+    request.resize(HEADER_BYTES, 0);
+    request.extend([family as u8, libc::IPPROTO_TCP as u8, 0, 0]);
+    let states: u32 = OPEN_STATES.iter().map(|state| 1 << state).sum();
+    request.extend(states.to_ne_bytes());
+    request.extend(port.to_be_bytes());
+    request.resize(REQUEST_BYTES as usize, 0);
+
+    // The kernel queues its response during the write.
+    let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
+    let protocol = SockProtocol::NetlinkSockDiag;
+    let mut socket =
+        File::from(socket(AddressFamily::Netlink, SockType::Raw, flags, protocol).ok()?);
+    socket.write_all(&request).ok()?;
+    // Only the first message matters: a socket, or the end of the list with an error number.
+    let mut response = [0; HEADER_BYTES + 4];
+    socket.read_exact(&mut response).ok()?;
+    let kind = u16::from_ne_bytes([response[4], response[5]]);
+    let is_empty = i32::from(kind) == libc::NLMSG_DONE && response[HEADER_BYTES..] == [0; 4];
+    (is_empty || kind == SOCK_DIAG_BY_FAMILY).then_some(!is_empty)
+}
+
+fn search_proc(port: u16) -> Option<bool> {
+    let suffix = format!(":{port:04X}");
+    let is_open = |line: String| {
+        let mut fields = line.split_ascii_whitespace();
+        let state = |hex| u8::from_str_radix(hex, 16).is_ok_and(|it| OPEN_STATES.contains(&it));
+        fields.nth(1).is_some_and(|local| local.ends_with(&suffix))
+            && fields.nth(1).is_some_and(state)
+    };
+    let search = |path| {
+        let lines = BufReader::new(File::open(path).ok()?).lines();
+        Some(lines.map_while(Result::ok).any(is_open))
+    };
+    // The second file is missing without IPv6.
+    Some(search("/proc/net/tcp")? || search("/proc/net/tcp6").unwrap_or(false))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use aurora_testkit::skip;
     use std::net::{TcpListener, TcpStream};
 
+    fn counts_until_the_server_closes(is_open: fn(u16) -> Option<bool>) {
+        // The second listener gets IPv4 connections on an IPv6 socket.
+        let listeners = ["127.0.0.1:0", "[::ffff:127.0.0.1]:0"].map(TcpListener::bind);
+        for listener in listeners.into_iter().flatten() {
+            let port = listener.local_addr().unwrap().port();
+            assert_eq!(is_open(port), Some(false));
+            let client = TcpStream::connect(("127.0.0.1", port)).unwrap();
+            let (server, _) = listener.accept().unwrap();
+            assert_eq!(is_open(port), Some(true));
+            drop(client);
+            assert_eq!(is_open(port), Some(true));
+            drop(server);
+            assert_eq!(is_open(port), Some(false));
+        }
+    }
+
     #[test]
-    fn connection_counts_until_the_server_closes_it() {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = listener.local_addr().unwrap();
-        let ports = [address.port()];
-        assert!(!has_connections(&ports));
-        let client = TcpStream::connect(address).unwrap();
-        let (server, _) = listener.accept().unwrap();
-        assert!(has_connections(&ports));
-        drop(client);
-        assert!(has_connections(&ports));
-        drop(server);
-        assert!(!has_connections(&ports));
+    fn sock_diag_finds_open_connections() {
+        if query_kernel(1).is_none() {
+            return skip("the kernel has no sock_diag for TCP");
+        }
+        counts_until_the_server_closes(query_kernel);
+    }
+
+    #[test]
+    fn proc_finds_open_connections() {
+        counts_until_the_server_closes(search_proc);
     }
 }
