@@ -6,8 +6,8 @@ use crate::world::{AURORA, World, exchange, role, wait};
 use aurora_testkit::require_root;
 use aurora_thrift::Value as _;
 use aurora_thrift::api::{
-    AssignedTask, ExecutorConfig, Hosts, MaintenanceMode, ResponseResult, ScheduleStatus as S,
-    ScheduledTask,
+    AssignedTask, ExecutorConfig, Hosts, MaintenanceMode, ResponseResult, RuntimeConfig,
+    ScheduleStatus as S, ScheduledTask,
 };
 use aurora_thrift::protocol::binary::BinaryInput;
 use aurora_thrift::service::{MaintenanceStatus, Request};
@@ -257,4 +257,41 @@ fn task_runs_as_its_role_without_access_to_executor_files() {
     });
     let report = fs::read_to_string(world.path("report")).unwrap();
     assert_eq!(report, format!("{}\nroot 710\n", role()));
+}
+
+#[test]
+fn timeout_stops_a_run_with_its_stop_signal() {
+    let mut world = World::new("mesos-timeout");
+    let Some(mesos) = Mesos::start(&world) else {
+        return;
+    };
+    start_scheduler(&mut world, &mesos);
+    let signals = world.path("signals");
+    let cmdline = format!(
+        "trap 'echo INT >> {}; exit' INT; sleep 1000",
+        signals.display()
+    );
+    let mut request = create("slow", 1, false, &cmdline);
+    if let Request::CreateJob(job) = &mut request {
+        let description = job.description.as_mut().unwrap();
+        let task = description.task_config.as_mut().unwrap();
+        let data = task
+            .executor_config
+            .as_mut()
+            .unwrap()
+            .data
+            .as_mut()
+            .unwrap();
+        *data = data.replace(r#""cmdline""#, r#""stop_signal":"INT","cmdline""#);
+        task.runtime = Some(RuntimeConfig {
+            timeout_secs: 3,
+            has_stop_signal: true,
+            ..RuntimeConfig::default()
+        });
+    }
+    ask(&world, &request);
+    wait("the run to fail", || count(&world, "slow", S::Failed) == 1);
+    let tasks = format!("{:?}", job::tasks(&world));
+    assert!(tasks.contains("timed out after 3s"), "{tasks}");
+    assert_eq!(lines(&world, "signals"), 1);
 }
