@@ -240,13 +240,12 @@ impl Context<'_> {
     }
 
     fn unready(&self, tasks: &[&Arc<ScheduledTask>]) -> Option<JobProblem> {
-        let is_starting = |task: &&&Arc<ScheduledTask>| {
-            matches!(
-                task.status,
-                ScheduleStatus::Assigned | ScheduleStatus::Starting
-            )
+        let is_unready = |task: &&&Arc<ScheduledTask>| match task.status {
+            ScheduleStatus::Assigned | ScheduleStatus::Starting => true,
+            ScheduleStatus::Running => !self.view.readiness.is_ready(task),
+            _ => false,
         };
-        let unready = tasks.iter().filter(is_starting).count();
+        let unready = tasks.iter().filter(is_unready).count();
         (unready > 0).then(|| problem(JobProblemKind::Unready, &format!("{unready} not ready")))
     }
 }

@@ -454,9 +454,12 @@ fn decode(bytes: &[u8], request: &Request, sequence: i32) -> Result<Response, Tr
             "a reply to another call: {method}, number {number}"
         )));
     }
-    reply
-        .outcome
-        .map_err(|exception| refused(exception.to_string()))
+    reply.outcome.map_err(|exception| {
+        if exception == message::ApplicationException::unknown_method(request.name()) {
+            return TransportError::UnknownMethod;
+        }
+        refused(exception.to_string())
+    })
 }
 
 /// Whether the scheduler remembers request ids. Ours names itself or echoes the id.

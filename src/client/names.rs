@@ -6,8 +6,8 @@ use super::key::{ClusterJob, KeyError};
 use super::session::Session;
 use aurora_base::argv;
 use aurora_model::JobKey;
-use aurora_thrift::api::JobSummaryResult;
-use aurora_thrift::service::{GetJobSummary, Request};
+use aurora_thrift::api::{GetJobStatuses, GetJobStatusesResult, JobState, JobStatus};
+use aurora_thrift::service::Request;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
@@ -36,7 +36,18 @@ impl JobName {
         &self,
         session: &mut Session<'_, '_>,
     ) -> Result<ClusterJob, CommandError> {
-        self.resolve_among(session, jobs)
+        self.resolve_among(session, |session, cluster| {
+            let mut jobs = statuses(session, cluster, GetJobStatuses::default())?;
+            // A killed job counts only if no other job has its name.
+            let is_live = |status: &JobStatus| status.state != Some(JobState::Killed);
+            if jobs
+                .iter()
+                .any(|(key, it)| self.matches(key) && is_live(it))
+            {
+                jobs.retain(|(_, status)| is_live(status));
+            }
+            Ok(jobs.into_iter().map(|(key, _)| key.job).collect())
+        })
     }
 
     /// Like [`JobName::resolve`], with a function that lists the candidates in a cluster.
@@ -164,19 +175,24 @@ pub(crate) fn default_cluster(session: &Session<'_, '_>) -> Result<String, Comma
     }
 }
 
-/// Returns the keys of a cluster's jobs, including cron jobs and jobs whose tasks have all ended.
+/// Returns the status of the jobs that match the query, including stopped and killed ones.
 ///
 /// # Errors
 ///
 /// The scheduler does not respond.
-pub(crate) fn jobs(
+pub(crate) fn statuses(
     session: &mut Session<'_, '_>,
     cluster: &str,
-) -> Result<Vec<JobKey>, CommandError> {
-    let request = Request::GetJobSummary(Box::new(GetJobSummary { role: None }));
-    let found: JobSummaryResult = session.query(cluster, &request)?.unwrap_or_default();
-    let keys = found.summaries.into_iter().filter_map(|it| it.job?.key);
-    Ok(keys.filter_map(|key| convert::model_key(&key)).collect())
+    query: GetJobStatuses,
+) -> Result<Vec<(ClusterJob, JobStatus)>, CommandError> {
+    let request = Request::GetJobStatuses(Box::new(query));
+    let found: GetJobStatusesResult = session.query(cluster, &request)?.unwrap_or_default();
+    let with_key = |status: JobStatus| {
+        let job = convert::model_key(status.key.as_ref()?)?;
+        let cluster = cluster.to_owned();
+        Some((ClusterJob { cluster, job }, status))
+    };
+    Ok(found.statuses.into_iter().filter_map(with_key).collect())
 }
 
 fn listed(keys: &BTreeSet<&ClusterJob>) -> String {

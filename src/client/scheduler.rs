@@ -45,6 +45,9 @@ pub enum TransportError {
     /// The call may have been carried out.
     #[error("{0}")]
     Broken(String),
+    /// The scheduler is older than this client and does not have the method.
+    #[error("unknown method")]
+    UnknownMethod,
     /// The scheduler rejects the caller.
     #[error("{0}")]
     Denied(String),
@@ -390,6 +393,13 @@ impl Scheduler {
             TransportError::Denied(reason) => Err(CommandError::new(
                 Exit::Auth,
                 format!("The scheduler at {uri} refused {method}: {reason}"),
+            )),
+            TransportError::UnknownMethod => Err(CommandError::new(
+                Exit::Unknown,
+                format!(
+                    "The scheduler at {uri} is too old for this command: it has no method {method}. \
+                     Upgrade it to the version of this client."
+                ),
             )),
             TransportError::Certificate(reason) => Err(CommandError::new(
                 Exit::Unknown,

@@ -1,5 +1,6 @@
 //! `aurora job`.
 
+use super::versions::{JobRevert, JobScale, JobStart, JobStop, JobVersions};
 use crate::key::{Binding, ClusterJob, InstanceSpec, PageKey, PartialKey, TaskInstance};
 use argh::{ArgsInfo, FromArgs};
 use std::path::PathBuf;
@@ -30,6 +31,11 @@ pub(crate) enum JobVerb {
     Open(Open),
     Plan(JobPlan),
     History(JobHistory),
+    Versions(JobVersions),
+    Revert(JobRevert),
+    Scale(JobScale),
+    Stop(JobStop),
+    Start(JobStart),
 }
 
 /// The state to wait for.

@@ -9,6 +9,7 @@ mod spelling;
 mod ssh;
 mod task;
 mod update;
+mod versions;
 
 pub(crate) use cron::{CronDeschedule, CronHistory, CronSchedule, CronShow, CronStart, CronVerb};
 pub(crate) use deploy::Deploy;
@@ -24,3 +25,4 @@ pub(crate) use task::{CopyLocation, Lines, Since, TaskCp, TaskExec, TaskLogs, Ta
 pub(crate) use update::{
     UpdateInfo, UpdateList, UpdateRollback, UpdateStart, UpdateVerb, UpdateWait,
 };
+pub(crate) use versions::{JobRevert, JobScale, JobStart, JobStop, JobVersions, Overview};

@@ -6,6 +6,7 @@ use super::job::Job;
 use super::sla::Sla;
 use super::task::Task;
 use super::update::Update;
+use super::versions::Overview;
 use crate::key::{Binding, RoleKey};
 use argh::{ArgsInfo, FromArgs};
 use std::path::PathBuf;
@@ -31,6 +32,7 @@ pub(crate) struct Aurora {
 #[argh(subcommand)]
 pub(crate) enum Noun {
     Deploy(Deploy),
+    Status(Overview),
     Job(Job),
     Config(Config),
     Quota(Quota),

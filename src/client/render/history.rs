@@ -67,7 +67,7 @@ impl Decision {
     }
 }
 
-fn time(at: i64, zone: &TimeZone) -> Zoned {
+pub(crate) fn time(at: i64, zone: &TimeZone) -> Zoned {
     let at = Timestamp::from_millisecond(at).unwrap_or(Timestamp::UNIX_EPOCH);
     at.to_zoned(zone.clone())
 }

@@ -13,6 +13,7 @@ mod inspect;
 mod kill;
 mod listing;
 mod logs;
+mod overview;
 mod plan;
 mod quota;
 mod restart;
@@ -20,6 +21,7 @@ mod rollout;
 mod sla;
 mod ssh;
 mod update;
+mod versions;
 
 use super::args::{ConfigVerb, CronVerb, JobVerb, Noun, QuotaVerb, SlaVerb, TaskVerb, UpdateVerb};
 use super::exit::{CommandError, Outcome};
@@ -42,6 +44,7 @@ impl From<KeyError> for CommandError {
 pub(crate) fn run(session: &mut Session<'_, '_>, noun: &Noun) -> Outcome {
     match noun {
         Noun::Deploy(args) => deploy::deploy(session, args),
+        Noun::Status(args) => overview::status(session, args),
         Noun::Job(job) => match &job.verb {
             JobVerb::Create(args) => create::create(session, args),
             JobVerb::Status(args) => listing::status(session, args),
@@ -55,6 +58,11 @@ pub(crate) fn run(session: &mut Session<'_, '_>, noun: &Noun) -> Outcome {
             JobVerb::Open(args) => listing::open(session, args),
             JobVerb::Plan(args) => plan::plan(session, args),
             JobVerb::History(args) => history::job(session, args),
+            JobVerb::Versions(args) => versions::versions(session, args),
+            JobVerb::Revert(args) => versions::revert(session, args),
+            JobVerb::Scale(args) => versions::scale(session, args),
+            JobVerb::Stop(args) => versions::stop(session, args),
+            JobVerb::Start(args) => versions::start(session, args),
         },
         Noun::Config(config) => match &config.verb {
             ConfigVerb::List(args) => config::list(session, args),

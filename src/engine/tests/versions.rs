@@ -5,7 +5,7 @@ use super::updates::{settings, start, version, with_job};
 use super::world::{World, create, key, kill};
 use crate::command::{Command, JobAction, JobCommand};
 use aurora_base::clock::Timestamp;
-use aurora_model::{AgentId, CronCollisionPolicy, MilliCpus, TaskState, UpdateStatus};
+use aurora_model::{AgentId, CronCollisionPolicy, CronOutcome, MilliCpus, TaskState, UpdateStatus};
 use aurora_storage::backup::{Decoder, Encoder, Header};
 use aurora_storage::{JobRecord, JobState, Reply, ReplyCode, VersionOutcome as Outcome};
 use std::sync::Arc;
@@ -217,15 +217,14 @@ fn cron_job_is_suspended_reverted_and_resumed() {
     control(&mut world, JobAction::Stop);
     prune(&mut world);
     assert_eq!(world.tables().task_count(), 0);
+    let started = world.now.wall;
     control(&mut world, JobAction::Start);
-    let runs = |world: &World| world.tables().cron_job(&key("j")).unwrap().runs.len();
-    assert_eq!(
-        runs(&world),
-        1,
-        "runs that were due while it was stopped are skipped"
-    );
     minutes(&mut world, 1);
-    assert_eq!((running(&world).len(), runs(&world)), (2, 2));
+    let runs = world.tables().cron_job(&key("j")).unwrap().runs.clone();
+    assert_eq!(runs[0].outcome, CronOutcome::Cancelled);
+    assert!(runs[1].at > started, "nothing is caught up: {runs:?}");
+    assert!(runs.iter().all(|run| run.outcome.name() != "MISSED"));
+    assert_eq!(running(&world).len(), 2);
     control(&mut world, JobAction::Stop);
     let (job, user) = (key("j"), "jane".to_owned());
     world.ask(&Command::DescheduleCronJob { job, user });

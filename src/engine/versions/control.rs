@@ -200,7 +200,7 @@ fn default_settings(config: &TaskConfig) -> UpdateSettings {
         strategy: UpdateStrategy::Queue { group_size: 1 },
         max_per_instance_failures: 0,
         max_failed_instances: 0,
-        min_wait_in_running_ms: if is_exposed { 3_000 } else { 45_000 },
+        min_wait_in_running_ms: if is_exposed { 2_000 } else { 45_000 },
         rollback_on_failure: true,
         only: Vec::new(),
         block_if_no_pulses_after_ms: 0,

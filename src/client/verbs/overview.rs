@@ -1,0 +1,146 @@
+//! `aurora status`: one line per job.
+
+use crate::args::Overview;
+use crate::exit::{CommandError, Exit, Outcome};
+use crate::key::{ClusterJob, glob};
+use crate::names;
+use crate::render::history::time;
+use crate::session::Session;
+use aurora_base::format;
+use aurora_thrift::api::{GetJobStatuses, JobKind, JobState, JobStatus};
+use jiff::tz::TimeZone;
+use serde_json::{Value, json};
+
+pub(crate) fn status(session: &mut Session<'_, '_>, args: &Overview) -> Outcome {
+    let filter = args.filter.as_deref().unwrap_or("*").trim_end_matches('/');
+    let first = filter.split('/').next().unwrap_or_default();
+    let cluster = match session.cluster(first) {
+        Ok(cluster) => cluster.name.clone(),
+        Err(_) => names::default_cluster(session)?,
+    };
+    let mut jobs = names::statuses(session, &cluster, GetJobStatuses::default())?;
+    jobs.retain(|(key, status)| {
+        let is_gone = status.state == Some(JobState::Killed) && status.problems.is_empty();
+        !is_gone && matches(filter, key)
+    });
+    if jobs.is_empty() && args.filter.is_some() && filter != cluster {
+        let message = format!("No job in cluster {cluster} matches '{filter}'");
+        return Err(CommandError::parameter(message));
+    }
+    let zone = session.world.settings.zone.clone();
+    if session.world.json {
+        let jobs = jobs.iter().map(|(key, status)| to_json(key, status, &zone));
+        session
+            .world
+            .answer(&format!("{:#}", Value::from_iter(jobs)));
+    } else if jobs.is_empty() {
+        session
+            .world
+            .print(&format!("Cluster {cluster} has no jobs."));
+    } else {
+        let header = [
+            "JOB", "STATE", "RUNNING", "VERSION", "RESTARTS", "PORT", "NEXT RUN", "PROBLEM",
+        ];
+        let mut rows = vec![header.map(str::to_owned)];
+        rows.extend(jobs.iter().map(|(key, status)| row(key, status, &zone)));
+        for line in format::table(&rows) {
+            session.world.print(&line);
+        }
+    }
+    Ok(Exit::Ok)
+}
+
+/// Whether the parts of the filter match consecutive parts of the key.
+fn matches(filter: &str, key: &ClusterJob) -> bool {
+    let patterns: Vec<&str> = filter.split('/').collect();
+    let job = &key.job;
+    let parts = [&key.cluster, job.role(), job.environment(), job.name()];
+    let mut windows = parts.windows(patterns.len());
+    windows.any(|parts| {
+        patterns
+            .iter()
+            .zip(parts)
+            .all(|(pattern, part)| glob(pattern, part))
+    })
+}
+
+pub(crate) fn state(status: &JobStatus) -> &'static str {
+    match status.state {
+        Some(JobState::Active) if status.kind == Some(JobKind::Cron) && status.active == 0 => {
+            "scheduled"
+        }
+        Some(JobState::Active) => "active",
+        Some(JobState::Stopped) => "stopped",
+        Some(JobState::Succeeded) => "succeeded",
+        Some(JobState::Failed) => "failed",
+        Some(JobState::Killed) => "killed",
+        None => "unknown",
+    }
+}
+
+fn row(key: &ClusterJob, status: &JobStatus, zone: &TimeZone) -> [String; 8] {
+    let or_dash = |text: String| {
+        if text.is_empty() {
+            "-".to_owned()
+        } else {
+            text
+        }
+    };
+    let ports: Vec<String> = status.exposed_ports.iter().map(i32::to_string).collect();
+    let next_run = status
+        .next_cron_run_ms
+        .map(|at| time(at, zone).strftime("%Y-%m-%d %H:%M %Z").to_string());
+    let problems: Vec<&str> = status
+        .problems
+        .iter()
+        .filter_map(|it| it.message.as_deref())
+        .collect();
+    [
+        key.job.to_string(),
+        state(status).to_owned(),
+        format!("{}/{}", status.running, status.desired),
+        status.version.to_string(),
+        status.restarts.to_string(),
+        or_dash(ports.join(",")),
+        or_dash(next_run.unwrap_or_default()),
+        or_dash(problems.join("; ")),
+    ]
+}
+
+fn to_json(key: &ClusterJob, status: &JobStatus, zone: &TimeZone) -> Value {
+    let problems = status.problems.iter().map(|problem| {
+        let kind = problem.kind.map(|kind| kind.name().to_lowercase());
+        json!({"kind": kind, "message": problem.message})
+    });
+    let next_run = status
+        .next_cron_run_ms
+        .map(|at| time(at, zone).timestamp().to_string());
+    json!({
+        "job": key.to_string(),
+        "kind": status.kind.map(|kind| kind.name().to_lowercase()),
+        "state": state(status),
+        "running": status.running,
+        "desired": status.desired,
+        "version": status.version,
+        "restarts": status.restarts,
+        "ports": status.exposed_ports,
+        "next_run": next_run,
+        "problems": Value::from_iter(problems),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn filter_matches_consecutive_parts() {
+        let key: ClusterJob = "local/shop/prod/web".parse().unwrap();
+        for filter in ["*", "web", "shop", "shop/prod", "prod/w*", "local/*/*/web"] {
+            assert!(matches(filter, &key), "{filter}");
+        }
+        for filter in ["", "we", "shop/web", "local/shop/prod/web/0"] {
+            assert!(!matches(filter, &key), "{filter}");
+        }
+    }
+}

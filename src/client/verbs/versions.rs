@@ -1,0 +1,260 @@
+//! `aurora job versions`, `revert`, `scale`, `stop` and `start`.
+
+use super::instances_of;
+use super::overview;
+use super::rollout::{DEFAULT_TIMEOUT, batch, service};
+use crate::args::{JobRevert, JobScale, JobStart, JobStop, JobVersions};
+use crate::convert;
+use crate::exit::{CommandError, Exit, Outcome};
+use crate::key::ClusterJob;
+use crate::names::{self, JobName};
+use crate::progress::Progress;
+use crate::render::diff::ranges;
+use crate::render::history::time;
+use crate::render::to_json;
+use crate::scheduler::{Retry, details};
+use crate::session::Session;
+use aurora_base::format;
+use aurora_thrift::api::{
+    GetJobStatuses, GetJobVersionsResult, JobArguments, JobKind, JobState, JobStatus, JobVersion,
+    ResponseCode, ResponseResult, RevertJob, ScaleJob, ScheduleStatus,
+};
+use aurora_thrift::service::Request;
+use jiff::tz::TimeZone;
+use serde_json::{Value, json};
+use std::time::Duration;
+
+/// How long new instances are watched after they run, to catch a process that exits at once.
+const CRASH_WATCH: Duration = Duration::from_secs(1);
+/// Longer than the scheduler's default limit, after which it declares the task lost.
+const KILL_TIMEOUT: Duration = Duration::from_secs(330);
+const POLL_MIN: Duration = Duration::from_millis(50);
+const POLL_MAX: Duration = Duration::from_secs(1);
+
+pub(crate) fn versions(session: &mut Session<'_, '_>, args: &JobVersions) -> Outcome {
+    let key = resolve(session, &args.job)?;
+    let request = Request::GetJobVersions(arguments(&key));
+    let found: GetJobVersionsResult = session.query(&key.cluster, &request)?.unwrap_or_default();
+    if found.versions.is_empty() {
+        return Err(no_such_job(&key));
+    }
+    let zone = session.world.settings.zone.clone();
+    let versions = found.versions.iter();
+    let versions = versions.map(|it| (it, it.number == found.current_version));
+    if session.world.json {
+        let versions = versions.map(|(it, is_current)| version_json(it, is_current, &zone));
+        session
+            .world
+            .answer(&format!("{:#}", Value::from_iter(versions)));
+        return Ok(Exit::Ok);
+    }
+    let mut rows = vec![["VERSION", "CREATED", "USER", "OUTCOME", "NOTE"].map(str::to_owned)];
+    rows.extend(versions.map(|(it, is_current)| version_row(it, is_current, &zone)));
+    for line in format::table(&rows) {
+        session.world.print(&line);
+    }
+    Ok(Exit::Ok)
+}
+
+fn outcome(version: &JobVersion) -> String {
+    version
+        .outcome
+        .map_or("unknown", |it| it.name())
+        .to_lowercase()
+}
+
+fn version_row(version: &JobVersion, is_current: bool, zone: &TimeZone) -> [String; 5] {
+    let created = time(version.created_timestamp_ms, zone);
+    let user = version.user.as_deref().filter(|user| !user.is_empty());
+    let note = version.reverts_to.map(|it| format!("revert to {it}"));
+    [
+        format!(
+            "{}{}",
+            version.number,
+            if is_current { " (current)" } else { "" }
+        ),
+        created.strftime("%Y-%m-%d %H:%M:%S").to_string(),
+        user.unwrap_or("-").replace('\n', " "),
+        outcome(version).replace('_', " "),
+        note.unwrap_or_default(),
+    ]
+}
+
+fn version_json(version: &JobVersion, is_current: bool, zone: &TimeZone) -> Value {
+    json!({
+        "version": version.number,
+        "current": is_current,
+        "created": time(version.created_timestamp_ms, zone).timestamp().to_string(),
+        "user": version.user,
+        "outcome": outcome(version),
+        "good": version.has_succeeded,
+        "reverts_to": version.reverts_to,
+        "update": version.update_id,
+        "update_settings": version.settings.as_ref().map(to_json),
+        "configuration": version.configuration.as_ref().map(to_json),
+    })
+}
+
+pub(crate) fn revert(session: &mut Session<'_, '_>, args: &JobRevert) -> Outcome {
+    let key = resolve(session, &args.job)?;
+    let request = Request::RevertJob(Box::new(RevertJob {
+        job: Some(convert::job_key(&key.job)),
+        version: args.version,
+    }));
+    if let Some(ResponseResult::StartJobUpdateResult(started)) = submit(session, &key, &request)? {
+        let update = started
+            .key
+            .ok_or_else(|| CommandError::missing("update key"))?;
+        session.world.report("update", update.id.clone());
+        service::await_update(session, &key, &update, DEFAULT_TIMEOUT)?;
+    }
+    finish(session, &key)
+}
+
+pub(crate) fn scale(session: &mut Session<'_, '_>, args: &JobScale) -> Outcome {
+    let key = resolve(session, &args.job)?;
+    let before = status(session, &key)?;
+    let is_growing = args.count > 0 && args.count >= before.desired;
+    if is_growing {
+        await_killed(session, &key)?;
+    }
+    let request = Request::ScaleJob(Box::new(ScaleJob {
+        job: Some(convert::job_key(&key.job)),
+        instance_count: Some(args.count),
+    }));
+    submit(session, &key, &request)?;
+    if !is_growing {
+        await_killed(session, &key)?;
+    } else if before.kind == Some(JobKind::Service) && before.state != Some(JobState::Stopped) {
+        await_service(session, &key)?;
+    }
+    finish(session, &key)
+}
+
+pub(crate) fn stop(session: &mut Session<'_, '_>, args: &JobStop) -> Outcome {
+    let key = resolve(session, &args.job)?;
+    submit(session, &key, &Request::StopJob(arguments(&key)))?;
+    await_killed(session, &key)?;
+    finish(session, &key)
+}
+
+pub(crate) fn start(session: &mut Session<'_, '_>, args: &JobStart) -> Outcome {
+    let key = resolve(session, &args.job)?;
+    let kind = status(session, &key)?.kind;
+    await_killed(session, &key)?;
+    submit(session, &key, &Request::StartJob(arguments(&key)))?;
+    match kind {
+        Some(JobKind::Service) => await_service(session, &key)?,
+        Some(JobKind::Batch) => await_batch(session, &key)?,
+        Some(JobKind::Cron) | None => {}
+    }
+    finish(session, &key)
+}
+
+fn arguments(key: &ClusterJob) -> Box<JobArguments> {
+    let job = Some(convert::job_key(&key.job));
+    Box::new(JobArguments { job })
+}
+
+fn no_such_job(key: &ClusterJob) -> CommandError {
+    CommandError::parameter(format!("No job {key}; \"aurora status\" lists the jobs"))
+}
+
+fn resolve(session: &mut Session<'_, '_>, name: &JobName) -> Result<ClusterJob, CommandError> {
+    let key = name.resolve(session)?;
+    session.world.report("job", key.to_string());
+    Ok(key)
+}
+
+fn status(session: &mut Session<'_, '_>, key: &ClusterJob) -> Result<JobStatus, CommandError> {
+    let query = GetJobStatuses {
+        role: Some(key.job.role().to_owned()),
+        environment: Some(key.job.environment().to_owned()),
+        name: Some(key.job.name().to_owned()),
+    };
+    let found = names::statuses(session, &key.cluster, query)?.pop();
+    found
+        .map(|(_, status)| status)
+        .ok_or_else(|| no_such_job(key))
+}
+
+/// Submits a change and prints the scheduler's message.
+fn submit(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    request: &Request,
+) -> Result<Option<ResponseResult>, CommandError> {
+    let response = session.call(&key.cluster, request, Retry::ById)?;
+    let message = details(&response);
+    if response.response_code != Some(ResponseCode::Ok) {
+        return Err(CommandError::new(Exit::Api, message));
+    }
+    session.world.print(&message);
+    Ok(response.result)
+}
+
+/// Waits until the tasks that are being killed have exited, which frees their instances.
+fn await_killed(session: &mut Session<'_, '_>, key: &ClusterJob) -> Result<(), CommandError> {
+    let time = session.world.time();
+    let start = time.now();
+    let mut progress = Progress::new(session.world, true);
+    loop {
+        let tasks = session.tasks(key, &[ScheduleStatus::Killing], None, Exit::Api)?;
+        if tasks.is_empty() {
+            return Ok(());
+        }
+        let instances = ranges(&instances_of(&tasks));
+        let waited = time.now().since(start);
+        if waited >= KILL_TIMEOUT {
+            let message = format!(
+                "{key}: instances {instances} have not exited after {}. The scheduler keeps killing them.",
+                format::duration(KILL_TIMEOUT)
+            );
+            return Err(CommandError::new(Exit::Timeout, message));
+        }
+        let text = format!(
+            "{}: waiting for instances {instances} to exit",
+            key.job.name()
+        );
+        progress.show(session.world, &text);
+        time.sleep((waited / 10).clamp(POLL_MIN, POLL_MAX));
+    }
+}
+
+fn await_service(session: &mut Session<'_, '_>, key: &ClusterJob) -> Result<(), CommandError> {
+    service::await_running(session, key, DEFAULT_TIMEOUT)?;
+    session.world.time().sleep(CRASH_WATCH);
+    service::await_running(session, key, DEFAULT_TIMEOUT)
+}
+
+fn await_batch(session: &mut Session<'_, '_>, key: &ClusterJob) -> Result<(), CommandError> {
+    if status(session, key)?.state != Some(JobState::Succeeded) {
+        let tasks = session.tasks(key, &[], None, Exit::Api)?;
+        // The count is 0 because instances that finished before a stop may have been pruned.
+        batch::attach(session, key, 0, &tasks, DEFAULT_TIMEOUT)?;
+    }
+    match status(session, key)?.state {
+        Some(JobState::Succeeded) => Ok(()),
+        _ => Err(CommandError::failure(format!(
+            "{key}: not all instances have finished; see \"aurora job history {key}\""
+        ))),
+    }
+}
+
+/// Reports the state in which the command left the job.
+fn finish(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome {
+    let status = status(session, key)?;
+    let state = overview::state(&status);
+    let (running, desired, version) = (status.running, status.desired, status.version);
+    let text = format!("{key}: {state}, version {version}, {running}/{desired} running");
+    session.world.print(&text);
+    session.world.report("state", state);
+    for (name, value) in [
+        ("version", version),
+        ("running", running),
+        ("desired", desired),
+    ] {
+        session.world.report(name, value);
+    }
+    Ok(Exit::Ok)
+}
