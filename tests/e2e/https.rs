@@ -101,7 +101,7 @@ fn kill_as_user(settings: Settings, role: Option<&'static str>) -> (bool, String
 }
 
 /// Starts a scheduler with a self-signed certificate and a local socket, and returns the settings of its clients.
-fn start_self_signed(world: &mut World, flags: &[&str]) -> Settings {
+pub(crate) fn start_self_signed(world: &mut World, flags: &[&str]) -> Settings {
     let args = "req -x509 -newkey rsa:2048 -nodes -subj /CN=localhost -keyout own.key -out own.pem";
     let made = Command::new("openssl")
         .args(args.split(' '))

@@ -26,6 +26,7 @@ mod failing;
 mod files;
 mod https;
 mod job;
+mod job_files;
 mod job_versions;
 mod kerberos;
 mod keys;

@@ -17,6 +17,7 @@ VALUES = {
     "ExecutorConfig.name": ("AuroraExecutor", "other"),
     "Job.cron_collision_policy": ("KILL_EXISTING", "CANCEL_NEW"),
     "Job.instances": (3, 4),
+    "Process.stop_signal": ("INT", "HUP"),
     "Resources.disk": (8 * MB, 16 * MB),
     "Resources.ram": (8 * MB, 16 * MB),
     "UpdateConfig.max_total_failures": (0, 1),
@@ -116,7 +117,8 @@ def outside(answer):
     """The request to the scheduler, without the executor's data."""
     answer = copy.deepcopy(answer)
     for job in answer["jobs"]:
-        del job["job"]
+        # A session packs the files into the request later.
+        job["files"] = job.pop("job").get("files")
         del job["config"]["taskConfig"]["executorConfig"]["data"]
     return answer["jobs"]
 
