@@ -34,7 +34,7 @@ const LOOKS_PER_QUESTION: u32 = 50;
 const REMOVE_BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(60));
 
 /// Tells the scheduler what the task waits for.
-async fn report(task: &LocalTask, order: &Order, message: String) {
+pub(super) async fn report(task: &LocalTask, order: &Order, message: String) {
     let last = task.shared.with(&task.id, |entry| entry.report.sequence);
     let sequence = last.unwrap_or(0) + 1;
     if sequence <= order.reserved_sequence {

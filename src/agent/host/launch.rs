@@ -15,7 +15,7 @@ use aurora_protocol::order::{Identity, Order, Uri};
 use std::io;
 use std::time::Duration;
 
-/// Sequence numbers for the agent's reports about pulling an image.
+/// Sequence numbers for the agent's reports about pulling an image or downloading `Files`.
 const PROGRESS_REPORTS_MAX: u64 = 999;
 
 /// Stores the order, or a verdict that says why the task cannot run here. Blocks.
@@ -135,7 +135,7 @@ pub(super) fn to_stored(order: &LaunchOrder, identity: Identity, config: &HostCo
             Vec::new()
         },
         is_revocable: order.is_revocable,
-        reserved_sequence: if order.container.is_plain() {
+        reserved_sequence: if order.container.is_plain() && order.runtime.files.is_empty() {
             0
         } else {
             PROGRESS_REPORTS_MAX

@@ -11,6 +11,10 @@ use futures_lite::FutureExt;
 use std::fs::File;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
+
+/// A longer download is reported, because the scheduler gives up on a task that stays ASSIGNED.
+const SLOW_DOWNLOAD: Duration = Duration::from_secs(2);
 
 /// Provides everything that the order names. Can be repeated after any interruption.
 pub(super) async fn prepare(task: &LocalTask) -> io::Result<Prepared> {
@@ -81,5 +85,12 @@ async fn fetch_files(task: &LocalTask, order: &Order) -> Option<Result<(), Strin
         task.wait_for_kill().await;
         None
     };
-    work.or(killed).await
+    let slow = async {
+        if !order.runtime.files.is_empty() {
+            rt::sleep(SLOW_DOWNLOAD).await;
+            container::report(task, order, "Downloading and unpacking Files.".to_owned()).await;
+        }
+        std::future::pending().await
+    };
+    work.or(killed).or(slow).await
 }
