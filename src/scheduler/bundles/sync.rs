@@ -6,6 +6,7 @@
 use super::link::rejection;
 use super::{BundleError, BundleId, Bundles, references};
 use crate::Handle;
+use aurora_base::backoff::Backoff;
 use aurora_base::clock::{self, Instant};
 use aurora_base::stats;
 use aurora_net::rt;
@@ -17,7 +18,7 @@ use std::time::Duration;
 
 /// Interval between syncs, unless the grace period is shorter.
 const SYNC_INTERVAL: Duration = Duration::from_secs(30);
-/// Interval between checks for new members, and between syncs while a connected scheduler lacks a bundle.
+/// Interval between checks for new members.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Interval between verifications of each stored bundle.
 const SCRUB_INTERVAL: Duration = Duration::from_secs(24 * 3_600);
@@ -40,7 +41,8 @@ impl Bundles {
         loop {
             let (ready, used) = (scheduler.on_ready(), self.0.used.listen());
             if scheduler.is_ready() && self.is_in_use(scheduler).await {
-                while scheduler.is_ready() && self.sync_and_wait(scheduler).await {}
+                let mut retry = Duration::ZERO;
+                while scheduler.is_ready() && self.sync_and_wait(scheduler, &mut retry).await {}
             }
             ready.or(used).await;
         }
@@ -53,7 +55,8 @@ impl Bundles {
     }
 
     /// Syncs all schedulers and waits until that is due again. Returns false once no bundle is left anywhere.
-    async fn sync_and_wait(&self, scheduler: &Handle) -> bool {
+    /// `retry` is the growing interval while a reachable scheduler lacks a bundle.
+    async fn sync_and_wait(&self, scheduler: &Handle, retry: &mut Duration) -> bool {
         let began = clock::now();
         let Ok(tables) = scheduler.read().await else {
             rt::sleep(POLL_INTERVAL).await;
@@ -94,10 +97,17 @@ impl Bundles {
             return false;
         }
         let is_repairing = inventories.iter().flatten().any(|it| it.missing > 0);
-        let due = began + SYNC_INTERVAL.min(self.0.options.grace);
+        let backoff = Backoff::new(POLL_INTERVAL, SYNC_INTERVAL);
+        *retry = if is_repairing {
+            backoff.double(*retry)
+        } else {
+            Duration::ZERO
+        };
+        let interval = if is_repairing { *retry } else { SYNC_INTERVAL };
+        let due = began + interval.min(self.0.options.grace);
         loop {
             rt::sleep(POLL_INTERVAL).await;
-            if is_repairing || clock::now() >= due || self.peers().0 != peers {
+            if clock::now() >= due || self.peers().0 != peers {
                 return true;
             }
         }
@@ -152,20 +162,21 @@ impl Bundles {
 
     /// After each sync, fetches missing bundles and verifies stored ones. Never returns.
     pub(super) async fn repair(&self) {
-        // A bundle that cannot be fetched is retried and logged less often than it is requested.
+        // The last failure of each bundle, so that a lost one is logged once.
         let mut failed = BTreeMap::<BundleId, Instant>::new();
         let mut synced = self.0.repair.listen();
         loop {
             synced.await;
             synced = self.0.repair.listen();
-            failed.retain(|_, at| clock::now().since(*at) < SYNC_INTERVAL);
+            failed.retain(|_, at| clock::now().since(*at) < SCRUB_INTERVAL);
             let wanted = std::mem::take(&mut *self.0.wanted.lock());
             for id in wanted {
-                if !failed.contains_key(&id)
-                    && let Err(error) = self.fetch(&id).await
-                {
+                let Err(error) = self.fetch(&id).await else {
+                    failed.remove(&id);
+                    continue;
+                };
+                if failed.insert(id.clone(), clock::now()).is_none() {
                     log::warn!("referenced files {id} are missing: {error}");
-                    failed.insert(id, clock::now());
                 }
             }
             let store = Arc::clone(&self.0.store);
