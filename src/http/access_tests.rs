@@ -217,7 +217,8 @@ fn every_mutating_route_checks_the_origin() {
             else {
                 panic!("{pattern} closes the connection");
             };
-            let expected = is_foreign && !matches!(method, Method::Get | Method::Options);
+            let expected =
+                is_foreign && !matches!(method, Method::Get | Method::Head | Method::Options);
             assert_eq!(
                 response.status == 403,
                 expected,

@@ -3,6 +3,7 @@
 use crate::ensemble::Ensemble;
 use crate::job::{self, Outcome, job_of, status_of};
 use crate::world::{AURORA, World, exchange, free_ports, role, text, wait};
+use crate::{containers, engine};
 use aurora_thrift::api::{Bundle, RuntimeConfig, ScheduleStatus};
 use aurora_thrift::service::Request;
 use sha2::{Digest, Sha256};
@@ -146,7 +147,6 @@ fn admin(world: &World, args: &[&str]) -> String {
     text(&output)
 }
 
-/// An agent without a cache, so that every task depends on the schedulers.
 fn start_agent_without_cache(world: &mut World) {
     let mut args = world.agent_args();
     args.push("-fetcher_cache_size=0MB".into());
@@ -307,21 +307,75 @@ fn witness_completes_the_quorum() {
     assert!(app.is_in(&ensemble.disk(2)));
 }
 
-/// Restores `backup` onto a new host, and returns the host with the command's output.
-fn restore(name: &str, backup: &[u8]) -> (World, String) {
-    let mut world = World::new(name);
-    world.flags = vec!["-initial_flapping_task_delay=200ms".into()];
-    world.start_scheduler();
-    world.wait_for_leader();
+#[test]
+fn stalled_download_survives_an_agent_restart_and_a_failover() {
+    let mut ensemble = Ensemble::new("files-stalled");
+    (0..3).for_each(|index| ensemble.start(index));
+    wait("three members", || ensemble.all_vote());
+    let leader = ensemble.wait_for_leader();
+    let app = Archive::new(&ensemble.world, "v1", 0);
+    app.put(ensemble.members[leader].http);
+    submit(&ensemble.world, &app.job(&ensemble.world, "app", 1));
+    wait("the copies", || {
+        (0..3).all(|it| app.is_in(&ensemble.disk(it)))
+    });
+    // Opening a FIFO blocks, like a disk that hangs.
+    let path = app.path(&ensemble.disk(leader));
+    fs::remove_file(&path).unwrap();
+    nix::unistd::mkfifo(&path, nix::sys::stat::Mode::S_IRWXU).unwrap();
+
+    ensemble.start_agent();
+    wait("the download to be reported", || {
+        let tasks = job::tasks_at_last(&ensemble.world);
+        tasks
+            .iter()
+            .any(|it| status_of(it) == ScheduleStatus::Starting)
+    });
+    ensemble.world.kill_agent();
+    ensemble.start_agent();
+    wait("the agent to reconnect", || {
+        let log = fs::read_to_string(ensemble.world.path("agent.log")).unwrap();
+        log.matches("connected to scheduler").count() >= 2
+    });
+    ensemble.kill(leader);
+    app.wait_for_starts(&ensemble.world, "app", 1);
+    wait("the same task to run", || {
+        let tasks = job::tasks_at_last(&ensemble.world);
+        tasks.iter().map(status_of).eq([ScheduleStatus::Running])
+    });
+}
+
+#[test]
+fn files_reach_docker_and_image_tasks() {
+    let Some(engine) = engine::start("files") else {
+        return;
+    };
+    let world = containers::world("files-containers", &engine, &[], &[]);
+    let (name, tag) = &engine.image;
+    let files = "files=[Files('greeting')]";
+    let docker = format!("Docker(image='{name}:{tag}'), {files}");
+    let image = format!("Mesos(image=DockerImage(name='{name}', tag='{tag}')), {files}");
+    let jobs = [("docker", docker.as_str()), ("image", image.as_str())];
+    fs::write(world.path("greeting"), "hello").unwrap();
+    let line = r#"test -O greeting && test "$(cat greeting)" = hello"#;
+    let file = containers::job_file(&world, line, &jobs);
+    for (name, _) in jobs {
+        let output = containers::create(&world, &file, name);
+        let task = containers::ended(&world, name);
+        let message = containers::last_words(&task);
+        assert_eq!(
+            status_of(&task),
+            ScheduleStatus::Finished,
+            "{output}{message}"
+        );
+    }
+}
+
+/// Puts a backup where the schedulers of `world` look for it, and stages it. Returns the command's output.
+fn stage(world: &World, backup: &[u8]) -> String {
     fs::create_dir_all(world.path("backups")).unwrap();
     fs::write(world.path("backups/copy"), backup).unwrap();
-    let staged = admin(&world, &["scheduler_stage_recovery", "local", "copy"]);
-    admin(&world, &["scheduler_commit_recovery", "local"]);
-    world.join_scheduler();
-    world.start_scheduler();
-    world.wait_for_leader();
-    start_agent_without_cache(&mut world);
-    (world, staged)
+    admin(world, &["scheduler_stage_recovery", "local", "copy"])
 }
 
 #[test]
@@ -337,15 +391,33 @@ fn one_backup_file_restores_files_onto_empty_disks() {
     let backup = fs::read_dir(old.path("backups")).unwrap().next().unwrap();
     let mut backup = fs::read(backup.unwrap().path()).unwrap();
 
-    let (new, staged) = restore("files-restored", &backup);
+    // The scheduler that restores it exits for good, so the others must have the files.
+    let mut ensemble = Ensemble::new("files-restored");
+    ensemble.start_all();
+    wait("three members", || ensemble.all_vote());
+    let leader = ensemble.wait_for_leader();
+    let port = ensemble.members[leader].http;
+    let clusters = format!(r#"[{{"name": "local", "scheduler_uri": "http://127.0.0.1:{port}"}}]"#);
+    fs::write(ensemble.world.path("clusters.json"), clusters).unwrap();
+    let staged = stage(&ensemble.world, &backup);
     assert!(!staged.contains("lacks"), "{staged}");
+    admin(&ensemble.world, &["scheduler_commit_recovery", "local"]);
+    ensemble.join(leader);
     app.wait_for_starts(&old, "app", 1);
-    drop(new);
+    drop(ensemble);
 
     // Damaged content costs only the files, and an upload repairs the job.
     backup[50_000] ^= 1;
-    let (new, staged) = restore("files-lost", &backup);
+    let mut new = World::new("files-lost");
+    new.flags = vec!["-initial_flapping_task_delay=200ms".into()];
+    new.start_scheduler();
+    new.wait_for_leader();
+    let staged = stage(&new, &backup);
     assert!(staged.contains("/devel/app: Files('app')"), "{staged}");
+    admin(&new, &["scheduler_commit_recovery", "local"]);
+    new.join_scheduler();
+    new.start_scheduler();
+    start_agent_without_cache(&mut new);
     wait_for_failure(&new, "app", "run aurora deploy");
     assert_eq!(app.head(new.http_port), 404);
     app.put(new.http_port);
