@@ -18,6 +18,7 @@ pub mod observe;
 mod os;
 pub mod resources;
 mod runner;
+mod secrets;
 pub mod session;
 mod stop;
 

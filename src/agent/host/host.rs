@@ -15,6 +15,7 @@ use async_channel::{Receiver, Sender};
 use aurora_base::clock::{self, Timestamp};
 use aurora_base::sync::Mutex;
 use aurora_executor::checkpoint::TaskRecord;
+use aurora_executor::secrets::Secrets;
 use aurora_model::{AgentId, LaunchOrder, TaskId, TaskReport, TaskState};
 use aurora_net::rt::{self, Fiber};
 use std::collections::BTreeMap;
@@ -144,7 +145,14 @@ impl TaskHost {
             }
             let flags = order.map(|order| order.flags).unwrap_or_default();
             let stop_timeout = launch::stop_timeout(&flags);
-            self.watch(task, directory, woken, history, stop_timeout);
+            self.watch(
+                task,
+                directory,
+                woken,
+                history,
+                stop_timeout,
+                Secrets::default(),
+            );
         }
         Ok(None)
     }
@@ -169,6 +177,7 @@ impl TaskHost {
         woken: Receiver<()>,
         history: History,
         stop_timeout: Option<Duration>,
+        secrets: Secrets,
     ) {
         let watch = Watch {
             task: LocalTask {
@@ -179,6 +188,7 @@ impl TaskHost {
                 history,
             },
             stop_timeout,
+            secrets,
         };
         self.fibers
             .lock()
@@ -256,16 +266,24 @@ impl TaskHost {
 
     async fn take(
         &self,
-        order: LaunchOrder,
+        mut order: LaunchOrder,
         directory: TaskDirectory,
         woken: Receiver<()>,
     ) -> io::Result<()> {
         let task = order.task.clone();
         let stop_timeout = launch::stop_timeout(&order.setup.flags);
+        let secrets = Secrets(std::mem::take(&mut order.secret_values));
         let (shared, place) = (self.shared.clone(), directory.clone());
         match rt::unblock(move || launch::store(&shared, &place, &order)).await {
             Ok(None) => {
-                self.watch(task, directory, woken, History::default(), stop_timeout);
+                self.watch(
+                    task,
+                    directory,
+                    woken,
+                    History::default(),
+                    stop_timeout,
+                    secrets,
+                );
                 Ok(())
             }
             Ok(Some(verdict)) => {

@@ -8,11 +8,13 @@ use super::starter::{starter, with_program};
 use super::{container, wrapper};
 use crate::containers::DockerError;
 use crate::os::OrphanProcesses;
+use crate::secrets::{self, SecretSocket};
 use aurora_base::backoff::Backoff;
 use aurora_base::clock::{self, Instant};
 use aurora_executor::checkpoint::{Header, TaskRecord};
 use aurora_executor::control::Command as Control;
 use aurora_executor::os::proc;
+use aurora_executor::secrets::Secrets;
 use aurora_executor::{flags, paths, readiness};
 use aurora_model::TaskState;
 use aurora_net::rt;
@@ -46,6 +48,8 @@ pub(super) struct Watch {
     pub(super) task: LocalTask,
     /// Time that a kill of this task waits for its executor, if it differs from the host's.
     pub(super) stop_timeout: Option<Duration>,
+    /// Empty for a task that was adopted from an earlier agent.
+    pub(super) secrets: Secrets,
 }
 
 /// Event while an executor is followed.
@@ -134,7 +138,7 @@ impl Watch {
     /// Prepares the task and starts its executor. Counts the attempt in `starts`.
     async fn try_start(&mut self, starts: &mut u32) -> Result<(), StartError> {
         let (stage, result) = match prepare(&self.task).await {
-            Ok(Prepared::Ready(order)) => ("start executor", self.start(&order).await),
+            Ok(Prepared::Ready(order)) => ("start executor", self.start_with_secrets(&order).await),
             Ok(Prepared::Killed) => return Ok(()),
             Ok(Prepared::Lost(why)) => return Err(StartError::Final(TaskState::Lost, why)),
             Ok(Prepared::Failed(why)) => return Err(StartError::Final(TaskState::Failed, why)),
@@ -181,6 +185,24 @@ impl Watch {
             (false, Some(header)) => ExecutorState::Gone(Box::new(header)),
             (false, None) => ExecutorState::NeverStarted,
         })
+    }
+
+    /// Starts the executor, and serves the task's secrets meanwhile.
+    async fn start_with_secrets(&mut self, order: &Order) -> Result<(), StartError> {
+        if order.runtime.secrets.is_empty() {
+            return self.start(order).await;
+        }
+        if self.secrets.missing(order).is_some() {
+            return Err(StartError::Final(TaskState::Lost, secrets::LOST.to_owned()));
+        }
+        let socket = SecretSocket::bind(self.task.directory.path(), &self.secrets)?;
+        // A start is never cancelled: without the socket, the executor exits with an error.
+        let serving = async move {
+            socket.serve().await;
+            drop(socket);
+            std::future::pending().await
+        };
+        self.start(order).or(serving).await
     }
 
     /// Starts the executor and waits until it has accepted the task. It refuses if another one already has.
