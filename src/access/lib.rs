@@ -72,6 +72,16 @@ pub enum Requirement<'a> {
         /// The job.
         job: &'a JobKey,
     },
+    /// To manage what all jobs of a role and environment share, by the permission
+    /// `thrift.AuroraSchedulerManager:METHOD:ROLE:ENVIRONMENT:*`. A permission for single jobs is not enough.
+    Environment {
+        /// The method of the API.
+        method: &'static str,
+        /// The role.
+        role: &'a str,
+        /// The environment.
+        environment: &'a str,
+    },
     /// To operate the cluster, by the permission `thrift.AuroraAdmin:METHOD`.
     Admin {
         /// The method.
@@ -310,6 +320,14 @@ impl Access {
                 let wanted = of_job(method, job);
                 self.permit(caller, &wanted, Some(job.role())).await
             }
+            Requirement::Environment {
+                method,
+                role,
+                environment,
+            } => {
+                let wanted = environment_permission(method, role, environment);
+                self.permit(caller, &wanted, Some(role)).await
+            }
             Requirement::Admin { method } => {
                 let wanted = format!("thrift.AuroraAdmin:{method}");
                 self.permit(caller, &wanted, None).await
@@ -336,6 +354,47 @@ impl Access {
         }
     }
 
+    /// Whether `caller` meets [`Requirement::Environment`]. For filtering: a denial does not count as a failure.
+    ///
+    /// # Errors
+    ///
+    /// The caller is not authenticated, or a realm is unavailable.
+    pub async fn permits_in(
+        &self,
+        caller: &Caller,
+        method: &str,
+        (role, environment): (&str, &str),
+    ) -> Result<bool, AccessError> {
+        let wanted = environment_permission(method, role, environment);
+        Ok(self.is_open() || self.has_permission(caller, &wanted, Some(role)).await?)
+    }
+
+    async fn has_permission(
+        &self,
+        caller: &Caller,
+        wanted: &str,
+        role: Option<&str>,
+    ) -> Result<bool, AccessError> {
+        self.require_login(caller)?;
+        let owns = self.mechanism == Mechanism::Local && role == Some(caller.name());
+        if caller.is_root() || owns {
+            return Ok(true);
+        }
+        let mut failure = Ok(false);
+        for realm in &self.realms {
+            let permits = match realm {
+                Realm::File(file) => Ok(file.content().permits(caller.name(), wanted)),
+                Realm::Program(program) => program.permits(caller.name(), wanted).await,
+            };
+            match permits {
+                Ok(true) => return Ok(true),
+                Ok(false) => {}
+                Err(error) => failure = Err(error),
+            }
+        }
+        failure
+    }
+
     /// Asks for a permission; `role` is that of the job, if it is about one.
     async fn permit(
         &self,
@@ -343,24 +402,9 @@ impl Access {
         wanted: &str,
         role: Option<&str>,
     ) -> Result<(), AccessError> {
-        self.require_login(caller)?;
-        let owns = self.mechanism == Mechanism::Local && role == Some(caller.name());
-        if caller.is_root() || owns {
+        if self.has_permission(caller, wanted, role).await? {
             return Ok(());
         }
-        let mut failure = Ok(());
-        for realm in &self.realms {
-            let permits = match realm {
-                Realm::File(file) => Ok(file.content().permits(caller.name(), wanted)),
-                Realm::Program(program) => program.permits(caller.name(), wanted).await,
-            };
-            match permits {
-                Ok(true) => return Ok(()),
-                Ok(false) => {}
-                Err(error) => failure = Err(error),
-            }
-        }
-        failure?;
         stats::global().counter(FAILURES).increment();
         let user = caller.name();
         // COMPAT: upstream says it in two ways, and scripts look for them.
@@ -373,6 +417,10 @@ impl Access {
         }
         Err(AccessError::Forbidden(text))
     }
+}
+
+fn environment_permission(method: &str, role: &str, environment: &str) -> String {
+    format!("thrift.AuroraSchedulerManager:{method}:{role}:{environment}:*")
 }
 
 /// Whether a text could be the name of a user: such names get into logs and tables.

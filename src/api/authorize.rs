@@ -1,6 +1,6 @@
 //! Who may make a call.
 
-use super::{Api, Outcome, respond};
+use super::{Api, Outcome, respond, secrets};
 use aurora_access::{AccessError, BAD_REQUESTS, Caller, Requirement};
 use aurora_base::stats;
 use aurora_thrift::Request;
@@ -30,6 +30,9 @@ impl Api {
                 self.access
                     .require_login(caller)
                     .map_err(|refusal| refused(&refusal))?;
+                if let Some(admitted) = self.admit_to_secrets(caller, request).await {
+                    return admitted;
+                }
                 let Ok(job) = convert::job_key(job_key(request)) else {
                     stats::global().counter(BAD_REQUESTS).increment();
                     let text = "Missing or invalid job key from request.";
@@ -40,6 +43,28 @@ impl Api {
             }
         };
         allowed.map_err(|refusal| refused(&refusal))
+    }
+
+    /// Authorizes a call for secrets. Returns `None` for any other call.
+    async fn admit_to_secrets(
+        &self,
+        caller: &Caller,
+        request: &Request,
+    ) -> Option<Result<(), Outcome>> {
+        let (role, environment) = match secrets::scope(request)? {
+            Ok(Some(scope)) => scope,
+            // The listing is filtered instead.
+            Ok(None) => return Some(Ok(())),
+            Err(invalid) => return Some(Err(Outcome::Answer(invalid.0))),
+        };
+        let method = request.name();
+        let need = Requirement::Environment {
+            method,
+            role,
+            environment,
+        };
+        let allowed = self.access.allow(caller, need).await;
+        Some(allowed.map_err(|refusal| refused(&refusal)))
     }
 }
 
@@ -112,6 +137,8 @@ mod tests {
                 format!(r#"{{"job":{key}}}"#)
             }
             "revertJob" | "scaleJob" | "stopJob" | "startJob" => format!(r#"{{"job":{key}}}"#),
+            "setSecret" | "removeSecret" => format!(r#"{{"key":{key}}}"#),
+            "listSecrets" => r#"{"role":"www","environment":"prod"}"#.to_owned(),
             _ => "{}".to_owned(),
         }
     }
@@ -145,6 +172,7 @@ mod tests {
                     assert!(!text.contains("AUTH_FAILED"), "{method}: {text}");
                     continue;
                 }
+                Scope::Job if method.contains("Secret") => format!("{method}:www:prod:*."),
                 Scope::Job => format!(
                     "Subject steve is not permitted to \
                      thrift.AuroraSchedulerManager:{method}:www:prod:web."
@@ -158,7 +186,7 @@ mod tests {
                 text.contains("AUTH_FAILED") && text.contains(&expected),
                 "{method}: {text}"
             );
-            if doc.scope == Scope::Job {
+            if doc.scope == Scope::Job && !method.contains("Secret") {
                 let (status, text) = ask(&sally, method, "{}");
                 let expected = "Missing or invalid job key from request.";
                 assert!(status == 200 && text.contains(expected), "{method}: {text}");

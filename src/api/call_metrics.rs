@@ -52,7 +52,7 @@ fn subject(request: &Request) -> Option<String> {
         Request::MaintenanceStatus(args) => args.hosts.as_ref().map(hosts),
         Request::EndMaintenance(args) => args.hosts.as_ref().map(hosts),
         Request::SlaDrainHosts(args) => args.hosts.as_ref().map(hosts),
-        _ => job_key(request).map(job),
+        _ => super::secrets::subject(request).or_else(|| job_key(request).map(job)),
     }
 }
 

@@ -19,6 +19,7 @@ mod query;
 mod read;
 mod recovery;
 mod respond;
+mod secrets;
 mod status;
 mod summary;
 mod update_changes;
@@ -42,6 +43,7 @@ use aurora_domain::validate::Rules;
 use aurora_engine::command::request_of;
 use aurora_engine::command::{JobAction, UpdateChange};
 use aurora_scheduler::{Backups, Handle};
+use aurora_storage::secrets::SecretCipher;
 use aurora_thrift::api::ResponseResult;
 use aurora_thrift::api::{Response, ResponseCode, ServerInfo};
 use aurora_thrift::service::Scope;
@@ -73,6 +75,7 @@ pub struct Api {
     backups: Option<Backups>,
     bundles: Option<aurora_scheduler::bundles::Bundles>,
     access: Arc<Access>,
+    secret_cipher: Option<Arc<SecretCipher>>,
 }
 
 /// Where a call comes from.
@@ -131,6 +134,7 @@ impl Api {
             backups: None,
             bundles: None,
             access: Arc::default(),
+            secret_cipher: None,
         }
     }
 
@@ -138,6 +142,13 @@ impl Api {
     #[must_use]
     pub fn with_access(mut self, access: Arc<Access>) -> Self {
         self.access = access;
+        self
+    }
+
+    /// Sets the cipher for secrets. Without one, no secret can be set.
+    #[must_use]
+    pub fn with_secret_cipher(mut self, cipher: Option<Arc<SecretCipher>>) -> Self {
+        self.secret_cipher = cipher;
         self
     }
 
@@ -166,7 +177,7 @@ impl Api {
         };
         let start = clock::now();
         let named = request_id.filter(|_| scope != Scope::Open).map(|id| {
-            let content = message::encode_call(Protocol::Binary, 0, &request);
+            let content = message::encode_call(Protocol::Binary, 0, &secrets::redacted(&request));
             request_of(id, &content)
         });
         let origin = Origin {
@@ -220,7 +231,7 @@ impl Api {
             R::PopulateJobConfig(args) if args.dry_run == Some(true) => {
                 self.dry_run(&args).await?.into()
             }
-            R::PopulateJobConfig(args) => self.populate_job_config(&args)?.into(),
+            R::PopulateJobConfig(args) => self.populate_job_config(&args).await?.into(),
             R::GetJobUpdateSummaries(args) => self.get_job_update_summaries(&args).await?.into(),
             R::GetJobUpdateDetails(args) => self.get_job_update_details(&args).await?,
             R::GetJobUpdateDiff(args) => self.get_job_update_diff(&args).await?.into(),
@@ -257,6 +268,9 @@ impl Api {
             R::ScaleJob(args) => self.scale_job(by, *args).await?,
             R::StopJob(args) => self.control_job(by, args.job, JobAction::Stop).await?,
             R::StartJob(args) => self.control_job(by, args.job, JobAction::Start).await?,
+            R::SetSecret(args) => self.set_secret(by, *args).await?,
+            R::RemoveSecret(args) => self.remove_secret(by, &args).await?,
+            R::ListSecrets(args) => self.list_secrets(by, &args).await?.into(),
             R::SetQuota(args) => self.set_quota(by, *args).await?,
             R::ForceTaskState(args) => self.force_task_state(by, *args).await?,
             R::PerformBackup(_) => self.perform_backup().await?.into(),

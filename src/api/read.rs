@@ -106,11 +106,12 @@ impl Api {
         })
     }
 
-    pub(super) fn populate_job_config(&self, args: &PopulateJobConfig) -> ReadResult {
+    pub(super) async fn populate_job_config(&self, args: &PopulateJobConfig) -> ReadResult {
         let description = respond::required(args.description.as_ref(), "description")?;
-        let job = validate::job(&self.config.rules, description)
+        let mut job = validate::job(&self.config.rules, description)
             .map_err(|invalid| respond::invalid(format!("Invalid configuration: {invalid}")))?;
         self.check_exposed_ports(&job.task)?;
+        self.resolve_secrets(&mut job.task).await?;
         Ok(respond::found(PopulateJobResult {
             task_config: Some(task_config_to_wire(&job.task)),
         }))

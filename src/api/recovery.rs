@@ -125,10 +125,14 @@ impl Api {
             }
             staged => staged?,
         };
-        let unknown = unknown(&tables, &self.scheduler.view(), &staged);
-        let notes = unknown
-            .into_iter()
-            .chain(backups.missing_files(&staged).await);
+        let mut notes = unknown(&tables, &self.scheduler.view(), &staged);
+        let mut missing = self.unreadable_secrets(&staged);
+        missing.extend(backups.missing_files(&staged).await);
+        if notes.is_empty() && !missing.is_empty() {
+            // The client prints this only for a response without messages.
+            notes.push("No running task ends.".to_owned());
+        }
+        notes.append(&mut missing);
         Ok(respond::with(ResponseCode::Ok, notes))
     }
 

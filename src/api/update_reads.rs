@@ -150,7 +150,8 @@ impl Api {
     }
 
     pub(super) async fn get_job_update_diff(&self, args: &GetJobUpdateDiff) -> ReadResult {
-        let request = self.update_request(args.request.as_ref(), false)?;
+        let mut request = self.update_request(args.request.as_ref(), false)?;
+        self.resolve_secrets(&mut request.config).await?;
         let tables = self.scheduler.read().await?;
         let job = &request.config.job;
         if tables.cron_job(job).is_some() {

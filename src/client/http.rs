@@ -55,6 +55,7 @@ pub struct HttpTransport {
     /// The reason if no call can be made over the network.
     unusable: Option<String>,
     default_login: DefaultCredentials,
+    last_url: Option<String>,
 }
 
 /// Use of the `default` entry of `.netrc` on the local socket. The entry is often meant for other servers, so it is
@@ -84,6 +85,7 @@ impl HttpTransport {
             sequence: 0,
             unusable,
             default_login: DefaultCredentials::Unused,
+            last_url: None,
         }
     }
 
@@ -93,6 +95,7 @@ impl HttpTransport {
         login: &Authentication,
         message: &HttpRequest<'_>,
     ) -> Result<http::Response<ureq::Body>, TransportError> {
+        self.last_url = Some(url.to_owned());
         let trusted = self.settings.ca_bundle.as_deref();
         if let Some(local) = &self.local
             && local::is_here(url)
@@ -272,6 +275,10 @@ impl Transport for HttpTransport {
             }
             answer => Ok(answer?.body),
         }
+    }
+
+    fn last_url(&self) -> Option<&str> {
+        self.last_url.as_deref()
     }
 
     fn read_page(&mut self, path: &str) -> Result<Vec<u8>, TransportError> {

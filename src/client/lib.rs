@@ -29,6 +29,7 @@ mod plans;
 mod progress;
 mod render;
 pub mod scheduler;
+mod secret_input;
 pub mod session;
 mod support;
 mod tty;

@@ -121,6 +121,11 @@ pub trait Transport {
         Err(TransportError::Refused(reason))
     }
 
+    /// The URL of the last request, after redirects.
+    fn last_url(&self) -> Option<&str> {
+        None
+    }
+
     /// Reads a page once; `path` is without the slash before it.
     ///
     /// # Errors
@@ -302,6 +307,11 @@ impl Scheduler {
                 Err(error) => scheduler.judge(METHOD, Retry::Always, error).map(Err),
             }
         })
+    }
+
+    /// See [`Transport::last_url`].
+    pub(crate) fn last_url(&self) -> Option<&str> {
+        self.transport.last_url()
     }
 
     /// Tries again and again, as long as there is hope.

@@ -147,6 +147,11 @@ impl<'w, 'a> Session<'w, 'a> {
         scheduler.read_page(world, path)
     }
 
+    /// The URL of the last request to `cluster`, after redirects.
+    pub(crate) fn last_url(&self, cluster: &str) -> Option<&str> {
+        self.open.get(cluster)?.last_url()
+    }
+
     /// Returns where the scheduler of `cluster` is and how to talk to it, for connections beside this session's own.
     ///
     /// # Errors

@@ -91,6 +91,10 @@ impl Transport for ZooKeeperTransport {
         self.ask(|found| found.ask_tasks(call))
     }
 
+    fn last_url(&self) -> Option<&str> {
+        self.found.as_ref()?.last_url()
+    }
+
     fn read_page(&mut self, path: &str) -> Result<Vec<u8>, TransportError> {
         self.ask(|found| found.read_page(path))
     }

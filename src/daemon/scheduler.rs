@@ -431,6 +431,7 @@ fn http_state(
     let api = Api::new(handle.clone(), plan.api.clone())
         .with_backups(backups)
         .with_bundles(bundles.clone())
+        .with_secret_cipher(plan.engine.secret_cipher.clone())
         .with_access(Arc::clone(access));
     let mut state = HttpState::new(
         plan.cluster.clone(),

@@ -37,6 +37,9 @@ impl Engine {
                 let pulses = &mut self.context.pulses;
                 self.updates.follow_op(&self.head, op, pulses);
             }
+            if let Op::SetSecret(_) = op {
+                self.pending.retry_soon(now.mono, RETRY_WITHIN);
+            }
             if let Op::SetMaintenance(request) = op {
                 let host = request.host.clone();
                 self.timers.set(now.mono, Timer::Drain { host });
@@ -153,6 +156,7 @@ fn weight(op: &Op) -> usize {
             400 + answer.reply.messages.iter().map(String::len).sum::<usize>()
         }
         Op::SetCronJob(cron) => 1_000 + cron.job.task.executor_data_len() + 100 * cron.runs.len(),
+        Op::SetSecret(secret) => 400 + secret.sealed.len(),
         Op::Update(op) => updates_weight(op),
         Op::Version(VersionOp::Put(version)) => 1_000 + version.job.task.executor_data_len(),
         _ => 400,

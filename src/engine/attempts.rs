@@ -209,7 +209,7 @@ impl Engine {
     }
 
     /// Counts an attempt as failed without a search, if every machine has refused the group and nothing that could
-    /// change that has happened since. Returns whether it has.
+    /// change that has happened since, or if the group lacks a secret. Returns whether it has.
     fn skip_attempt(&mut self, now: Now, id: u64) -> bool {
         let is_stuck = |group: &&Group| {
             group.limits.is_none()
@@ -217,7 +217,9 @@ impl Engine {
                 && !self.machines.is_any_better(group.refused)
                 && self.affinity.len() == 0
         };
-        let Some(group) = self.pending.get(id).filter(is_stuck) else {
+        let must_wait =
+            |group: &&Group| is_stuck(group) || self.unavailable_secrets(&group.config).is_some();
+        let Some(group) = self.pending.get(id).filter(must_wait) else {
             return false;
         };
         let tried = group

@@ -3,6 +3,7 @@
 use super::admin;
 use super::cron_runs;
 use super::expose;
+use super::secrets;
 use super::step::{Reason, Step};
 use super::strays;
 use super::updates;
@@ -34,6 +35,11 @@ pub(super) fn run_at_level(step: &mut Step<'_>, command: &Command) -> Reply {
 /// dropped.
 pub(super) fn run(step: &mut Step<'_>, command: &Command) -> Reply {
     versions::prepare(step, command);
+    let resolved = match secrets::resolve(step, command) {
+        Ok(command) => command,
+        Err(refusal) => return refusal,
+    };
+    let command = &*resolved;
     let done = match command {
         Command::Admin(command) => admin::run(step, command),
         Command::AddInstances {
@@ -52,6 +58,7 @@ pub(super) fn run(step: &mut Step<'_>, command: &Command) -> Reply {
         } => kill_tasks(step, job, instances, message.as_deref(), user),
         Command::RestartShards { job, shards, user } => restart_shards(step, job, shards, user),
         Command::Job(command) => versions::run(step, command),
+        Command::Secret(command) => secrets::run(step, command),
         Command::Update(command) => updates::run(step, command),
         Command::ScheduleCronJob {
             job,

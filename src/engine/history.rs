@@ -20,6 +20,7 @@ impl Engine {
     /// Removes old history and answers that nobody will ask for again. Returns whether there may be
     /// more.
     pub(super) fn housekeeping(&mut self, now: Now) -> bool {
+        self.prune_secrets(now);
         let forgotten = self.forgotten_before(now);
         let renewed = self.answers_from_ahead(now);
         let mut prune = self.too_old(now);

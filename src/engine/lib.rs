@@ -42,6 +42,7 @@ mod restore;
 mod resume_tasks;
 mod revocable;
 mod routes;
+mod secrets;
 mod step;
 mod strays;
 mod task_map;

@@ -7,6 +7,7 @@ use aurora_domain::placement::OfferOrder;
 use aurora_domain::sla::SlaRules;
 use aurora_model::tier::Tiers;
 use aurora_model::{ExecutorSetup, MilliCpus, Resources};
+use aurora_storage::secrets::SecretCipher;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,6 +23,8 @@ pub struct EngineOptions {
     pub executor_overhead: Resources,
     /// How agents start executors.
     pub executor: ExecutorSetup,
+    /// Decrypts secrets; `None` without a replica key.
+    pub secret_cipher: Option<Arc<SecretCipher>>,
     /// The most instances a job may have.
     pub max_tasks_per_job: u32,
     /// The most tasks one attempt places.
@@ -118,6 +121,7 @@ impl Default for EngineOptions {
                 ..Resources::default()
             },
             executor: ExecutorSetup::default(),
+            secret_cipher: None,
             max_tasks_per_job: 4_000,
             max_tasks_per_attempt: 5,
             max_attempts_per_sec: 40,

@@ -1,6 +1,7 @@
 //! Messages that leave once the changes before them are learned.
 
 use super::capacity::is_revocable;
+use super::secrets;
 use super::step::{Outgoing, StepContext};
 use super::{Effect, Engine};
 use crate::command::SubmitError;
@@ -74,11 +75,17 @@ impl Engine {
             return None;
         }
         let machine = self.machines.get(task.agent.as_ref()?)?;
+        // A task never starts without its secrets. It times out, and its replacement waits for them.
+        let secrets = secrets::reader(&self.head, &self.context.options);
+        let secret_values = secrets.values(&task.config).ok()?;
         (machine.connected && machine.can_run(&task.config)).then(|| {
             Effect::Driver(DriverCommand::Launch {
                 agent: machine.agent.clone(),
                 session: machine.session,
-                order: Box::new(order(task, &self.context)),
+                order: Box::new(LaunchOrder {
+                    secret_values,
+                    ..order(task, &self.context)
+                }),
                 task: Arc::clone(task),
             })
         })

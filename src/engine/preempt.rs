@@ -186,6 +186,9 @@ impl Engine {
         let Some(group) = self.pending.get(id) else {
             return false;
         };
+        if self.unavailable_secrets(&group.config).is_some() {
+            return false;
+        }
         if group.searched == Some(self.machines.latest()) {
             // To know whether limits still hold, all tasks of the job are looked at: that is work
             // too.

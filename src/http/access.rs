@@ -83,7 +83,9 @@ pub(super) async fn require(
     let changed = match need {
         Requirement::Nothing | Requirement::Read | Requirement::Output(_) => None,
         Requirement::Job { method, job } => Some((method, Some(job.to_string()))),
-        Requirement::Admin { method } => Some((method, None)),
+        Requirement::Admin { method } | Requirement::Environment { method, .. } => {
+            Some((method, None))
+        }
     };
     if let Some((method, job)) = changed {
         let mut entry = match &allowed {

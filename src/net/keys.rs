@@ -91,6 +91,15 @@ impl SecretKey {
         &self.bytes
     }
 
+    /// Derives a key for the purpose that `label` names, by HMAC-BLAKE2s.
+    pub fn derive(&self, label: &str) -> [u8; KEY_BYTES] {
+        let hash = DefaultResolver.resolve_hash(&HashChoice::Blake2s);
+        let mut hash = hash.expect("the handshake needs the same hash");
+        let mut derived = [0; KEY_BYTES];
+        hash.hmac(&self.bytes, label.as_bytes(), &mut derived);
+        derived
+    }
+
     /// Returns a short hash that tells this key from others. It reveals nothing else and may be shown and
     /// stored.
     pub fn fingerprint(&self) -> String {
@@ -390,6 +399,14 @@ mod tests {
         assert_eq!(key(KeyKind::Agent, 1), "64cea3619ae32624");
         assert_ne!(key(KeyKind::Agent, 1), key(KeyKind::Agent, 2));
         assert_ne!(key(KeyKind::Agent, 1), key(KeyKind::Replica, 1));
+    }
+
+    #[test]
+    fn derived_keys_never_change() {
+        // Stored secrets depend on it. The expected value comes from Python's hmac module.
+        let derived = SecretKey::from_bytes(KeyKind::Replica, [1; KEY_BYTES]).derive("label");
+        let expected = "23204f889204b639e01a9120196b5b0e6881fa06a9d6cac6909a423c5f0a7aa5";
+        assert_eq!(hex::encode(derived), expected);
     }
 
     #[test]

@@ -10,6 +10,7 @@ mod op;
 mod query;
 mod replay;
 mod reply;
+pub mod secrets;
 pub mod stored;
 mod tables;
 mod updates;

@@ -1,6 +1,7 @@
 //! Operations: every change of the tables, as data.
 
 use super::reply::CachedReply;
+use super::secrets::{SecretId, StoredSecret};
 use super::updates::UpdateOp;
 use super::versions::VersionOp;
 use arcstr::ArcStr;
@@ -122,6 +123,15 @@ pub enum Op {
         /// Its name.
         host: String,
     },
+    /// Stores a version of a secret.
+    SetSecret(Arc<StoredSecret>),
+    /// Removes a version of a secret.
+    RemoveSecret {
+        /// The secret.
+        id: SecretId,
+        /// The version.
+        version: u64,
+    },
 }
 
 impl Op {
@@ -185,6 +195,8 @@ tagged_enum! {
         17 Update(op),
         18 SetAgentKey(fingerprint),
         19 RemoveHost { 0 host } since 2,
+        20 SetSecret(secret) since 3,
+        21 RemoveSecret { 0 id, 1 version } since 3,
         24 Version(op) since 3,
     }
 }

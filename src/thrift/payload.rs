@@ -24,6 +24,7 @@ macro_rules! payloads {
 }
 
 payloads! {
+    ListSecretsResult SetSecretResult
     ConfigSummaryResult DrainHostsResult EndMaintenanceResult GetJobStatusesResult
     GetJobUpdateDetailsResult GetJobUpdateDiffResult GetJobUpdateSummariesResult
     GetJobVersionsResult GetJobsResult GetPendingReasonResult GetQuotaResult GetTierConfigResult

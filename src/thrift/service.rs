@@ -14,7 +14,7 @@ use aurora_base::rng::Rng;
 pub enum Scope {
     /// Anybody: the method only reads.
     Open,
-    /// Users with a permission for the job that the arguments name.
+    /// Users with a permission for the job, or the role and environment, that the arguments name.
     Job,
     /// Operators.
     Admin,
@@ -375,4 +375,7 @@ service! {
     ScaleJob(ScaleJob) "scaleJob" Job,
     StopJob(JobArguments) "stopJob" Job,
     StartJob(JobArguments) "startJob" Job,
+    SetSecret(SetSecret) "setSecret" Job,
+    RemoveSecret(RemoveSecret) "removeSecret" Job,
+    ListSecrets(ListSecrets) "listSecrets" Job,
 }

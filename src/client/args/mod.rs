@@ -4,6 +4,7 @@ mod cron;
 mod deploy;
 mod job;
 mod noun;
+mod secret;
 mod sla;
 mod spelling;
 mod ssh;
@@ -18,6 +19,7 @@ pub(crate) use job::{
     Status, WaitUntil,
 };
 pub(crate) use noun::{ConfigList, ConfigVerb, Noun, QuotaGet, QuotaVerb};
+pub(crate) use secret::{SecretList, SecretRemove, SecretSet, SecretVerb};
 pub(crate) use sla::{JobUptime, SlaVerb, TaskUpCount};
 pub(crate) use spelling::{Invocation, read};
 pub(crate) use ssh::{TaskRun, TaskScp, TaskSsh};

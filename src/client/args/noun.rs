@@ -3,6 +3,7 @@
 use super::cron::Cron;
 use super::deploy::Deploy;
 use super::job::Job;
+use super::secret::Secret;
 use super::sla::Sla;
 use super::task::Task;
 use super::update::Update;
@@ -40,6 +41,7 @@ pub(crate) enum Noun {
     Update(Update),
     Task(Task),
     Sla(Sla),
+    Secret(Secret),
 }
 
 /// Look at configuration files.

@@ -18,6 +18,7 @@ mod plan;
 mod quota;
 mod restart;
 mod rollout;
+mod secret;
 mod sla;
 mod ssh;
 mod update;
@@ -93,6 +94,7 @@ pub(crate) fn run(session: &mut Session<'_, '_>, noun: &Noun) -> Outcome {
             UpdateVerb::Start(args) => update::start(session, args),
             UpdateVerb::Wait(args) => update::wait(session, args),
         },
+        Noun::Secret(noun) => secret::run(session, &noun.verb),
         Noun::Sla(sla) => match &sla.verb {
             SlaVerb::JobUptime(args) => sla::job_uptime(session, args),
             SlaVerb::TaskUpCount(args) => sla::task_up_count(session, args),

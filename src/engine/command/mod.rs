@@ -10,7 +10,9 @@ pub use update::{UpdateChange, UpdateCommand, UpdateRequest};
 
 use aurora_base::frame;
 use aurora_model::{InstanceId, JobConfiguration, JobKey};
+use aurora_storage::secrets::{SecretId, StoredSecret};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use thiserror::Error;
 
 /// A request for a change. It has been validated as far as that is possible without the tables.
@@ -61,6 +63,8 @@ pub enum Command {
         /// Who asks.
         user: String,
     },
+    /// Sets or removes a secret.
+    Secret(SecretCommand),
     /// A command of an operator.
     Admin(AdminCommand),
     /// Reverts, scales, stops or starts a job.
@@ -83,6 +87,15 @@ pub enum Command {
         /// Who asks.
         user: String,
     },
+}
+
+/// A change of a secret.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SecretCommand {
+    /// Adds the next version, which is already encrypted.
+    Set(Arc<StoredSecret>),
+    /// Removes all versions, unless a job uses the secret.
+    Remove(SecretId),
 }
 
 /// The reason why a command has no reply.

@@ -22,6 +22,7 @@ mod rename;
 mod restore;
 mod resume_tasks;
 mod scenarios;
+mod secrets;
 mod strays;
 mod stress;
 mod update_stress;

@@ -4,7 +4,7 @@ use super::{adopt, apply, record_cron, record_update, set_outcome, set_state, su
 use crate::command::{JobAction, JobCommand, UpdateChange, UpdateCommand, UpdateRequest};
 use crate::commands::{check_quota, check_size};
 use crate::step::{Reason, Step};
-use crate::{cron_runs, updates};
+use crate::{cron_runs, secrets, updates};
 use aurora_model::{
     Cause, CronJob, CronOutcome, InstanceId, InstanceRange, JobConfiguration, JobKey,
     ScheduleStatus, TaskConfig, UpdateSettings, UpdateStrategy,
@@ -56,8 +56,12 @@ fn is_idle(step: &Step<'_>, job: &JobKey) -> bool {
 }
 
 /// A stored configuration, made ready to be deployed again.
-fn refreshed(_step: &Step<'_>, job: &JobConfiguration) -> Result<JobConfiguration, Reply> {
-    Ok(job.clone())
+fn refreshed(step: &Step<'_>, job: &JobConfiguration) -> Result<JobConfiguration, Reply> {
+    let task = secrets::with_current_versions(step, &job.task)?;
+    Ok(JobConfiguration {
+        task,
+        ..job.clone()
+    })
 }
 
 fn revert(

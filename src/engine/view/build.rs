@@ -63,6 +63,9 @@ impl Engine {
 
     /// The reasons why a group waits.
     pub(crate) fn reasons(&self, group: &Group, now: Now) -> Vec<PendingReason> {
+        if let Some(reasons) = self.unavailable_secrets(&group.config) {
+            return reasons;
+        }
         if self.machines.connected() == 0 {
             return vec![PendingReason::Text("No machine is connected".to_owned())];
         }

@@ -107,6 +107,8 @@ impl Tables {
                 let request = Arc::clone(request);
                 self.maintenance.insert(request.host.clone(), request);
             }
+            Op::SetSecret(secret) => self.secrets.insert(secret),
+            Op::RemoveSecret { id, version } => self.secrets.remove(id, *version),
             Op::Update(op) => self.updates.apply(op)?,
             Op::Version(op) => self.apply_version_op(op)?,
         }

@@ -22,6 +22,7 @@ pub use snapshot::Snapshot;
 
 use super::op::Leader;
 use super::reply::CachedReply;
+use super::secrets::Secrets;
 use super::updates::Updates;
 use super::versions::JobRecord;
 use arcstr::ArcStr;
@@ -65,6 +66,7 @@ pub struct Tables {
     leader: Option<Arc<Leader>>,
     maintenance: OrdMap<String, Arc<MaintenanceRequest>>,
     updates: Updates,
+    secrets: Secrets,
     records: Trie<JobRecord>,
 }
 
@@ -496,6 +498,11 @@ impl Tables {
     /// The scheduler that was the last to lead.
     pub fn leader(&self) -> Option<&Arc<Leader>> {
         self.leader.as_ref()
+    }
+
+    /// Encrypted secrets.
+    pub fn secrets(&self) -> &Secrets {
+        &self.secrets
     }
 
     /// Job updates.

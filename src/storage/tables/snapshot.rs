@@ -6,6 +6,7 @@
 use super::Tables;
 use super::trie::Trie;
 use crate::op::Op;
+use crate::secrets::{SecretId, Secrets};
 use crate::stored::Chunk;
 use crate::updates::{Cursor, Updates};
 use crate::versions::JobRecord;
@@ -30,6 +31,8 @@ enum Next {
     Hosts(Option<String>),
     /// Quotas and cron jobs.
     Roles,
+    /// The secrets after this one.
+    Secrets(Option<SecretId>),
     /// The answers after this request.
     Answers(Option<String>),
     /// Orders to drain.
@@ -105,6 +108,7 @@ impl Snapshot {
             maintenance,
             tasks,
             updates,
+            secrets,
             records,
             // In the header of every record.
             version: _,
@@ -138,8 +142,12 @@ impl Snapshot {
                 let quotas = quotas.iter().map(|(role, quota)| (role.clone(), *quota));
                 ops.extend(quotas.map(|(role, quota)| Op::SetQuota { role, quota }));
                 ops.extend(cron_jobs.values().cloned().map(Op::SetCronJob));
-                Next::Answers(None)
+                Next::Secrets(None)
             }
+            Next::Secrets(after) => match take_secrets(secrets, after, ops) {
+                Some(last) => Next::Secrets(Some(last)),
+                None => Next::Answers(None),
+            },
             Next::Answers(after) => {
                 let from = after.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
                 let rest = answers.range::<_, str>((from, Bound::Unbounded));
@@ -212,6 +220,19 @@ fn take_records(records: &Trie<JobRecord>, after: Option<&JobKey>, ops: &mut Vec
         }
     }
     Next::Tasks(None)
+}
+
+/// Like [`fill`], but also limits the size of the values.
+fn take_secrets(secrets: &Secrets, after: Option<SecretId>, ops: &mut Vec<Op>) -> Option<SecretId> {
+    let mut bytes = 0;
+    for (id, versions) in secrets.after(after) {
+        bytes += versions.iter().map(|it| it.sealed.len()).sum::<usize>();
+        ops.extend(versions.iter().cloned().map(Op::SetSecret));
+        if ops.len() >= PER_CHUNK || bytes >= CONFIG_BYTES_PER_CHUNK {
+            return Some(id.clone());
+        }
+    }
+    None
 }
 
 fn take_updates(updates: &Updates, mut cursor: Cursor, ops: &mut Vec<Op>) -> Next {

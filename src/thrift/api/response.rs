@@ -139,6 +139,8 @@ thrift_union! {
         25 PulseJobUpdateResult "pulseJobUpdateResult": PulseJobUpdateResult,
         26 GetJobUpdateDiffResult "getJobUpdateDiffResult": GetJobUpdateDiffResult,
         27 GetTierConfigResult "getTierConfigResult": GetTierConfigResult,
+        100 SetSecretResult "setSecretResult": SetSecretResult,
+        101 ListSecretsResult "listSecretsResult": ListSecretsResult,
         105 GetJobVersionsResult "getJobVersionsResult": GetJobVersionsResult,
         106 GetJobStatusesResult "getJobStatusesResult": GetJobStatusesResult,
     }

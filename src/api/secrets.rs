@@ -1,0 +1,257 @@
+//! Methods for secrets. A plain value goes no further than `set_secret`, which encrypts it.
+
+use super::respond::{self, Handled, ReadResult, Refusal};
+use super::{Api, Origin};
+use aurora_base::clock;
+use aurora_base::rng::secret_bytes;
+use aurora_engine::command::{Command, SecretCommand};
+use aurora_model::{JobKey, TaskConfig, is_identifier};
+use aurora_storage::Tables;
+use aurora_storage::secrets::{SecretId, SecretReader, SecretUses, StoredSecret};
+use aurora_thrift::api::{
+    ListSecrets, ListSecretsResult, RemoveSecret, SecretKey, SecretSummary, SetSecret,
+    SetSecretResult,
+};
+use aurora_thrift::{Request, convert};
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+const NO_KEY: &str = "This scheduler has no replica.key to encrypt secrets with. Run 'aurora-log initialize \
+    --path=/root/new/db', copy /root/new/replica.key next to the scheduler's log (mode 0640, owned like the log), and \
+    restart the scheduler.";
+
+/// The request without its secret value. The stored checksum of a request must not allow guessing that.
+pub(super) fn redacted(request: &Request) -> Cow<'_, Request> {
+    match request {
+        Request::SetSecret(args) => Cow::Owned(Request::SetSecret(Box::new(SetSecret {
+            key: args.key.clone(),
+            value: None,
+        }))),
+        _ => Cow::Borrowed(request),
+    }
+}
+
+/// The secret or filter that a request names, for logs.
+pub(super) fn subject(request: &Request) -> Option<String> {
+    // Not validated yet.
+    let parts = named(request)?
+        .into_iter()
+        .flatten()
+        .map(|it| it.escape_debug().to_string());
+    Some(parts.collect::<Vec<_>>().join("/"))
+}
+
+/// The role, environment and name in a call for secrets.
+fn named(request: &Request) -> Option<[Option<&str>; 3]> {
+    Some(match request {
+        Request::SetSecret(args) => parts(args.key.as_ref()),
+        Request::RemoveSecret(args) => parts(args.key.as_ref()),
+        Request::ListSecrets(args) => [args.role.as_deref(), args.environment.as_deref(), None],
+        _ => return None,
+    })
+}
+
+fn parts(key: Option<&SecretKey>) -> [Option<&str>; 3] {
+    let parts = key.map(|it| [&it.role, &it.environment, &it.name].map(Option::as_deref));
+    parts.unwrap_or_default()
+}
+
+fn identifier<'t>(what: &str, text: Option<&'t str>) -> Result<&'t str, Refusal> {
+    text.filter(|it| is_identifier(it)).ok_or_else(|| {
+        respond::invalid(format!(
+            "The {what} of a secret must be 1 to 255 letters, digits, '_', '-' or '.'."
+        ))
+    })
+}
+
+fn secret_id(key: Option<&SecretKey>) -> Result<SecretId, Refusal> {
+    let [role, environment, name] = parts(key);
+    Ok(SecretId::new(
+        identifier("role", role)?,
+        identifier("environment", environment)?,
+        identifier("name", name)?,
+    ))
+}
+
+/// The role and environment that a call for secrets is about: `None` for other calls, and `Ok(None)` for a listing
+/// that spans environments.
+pub(super) fn scope(request: &Request) -> Option<Result<Option<(&str, &str)>, Refusal>> {
+    let [role, environment, _] = match request {
+        Request::ListSecrets(it) if it.role.is_none() || it.environment.is_none() => {
+            return Some(Ok(None));
+        }
+        _ => named(request)?,
+    };
+    let role = identifier("role", role);
+    Some(role.and_then(|role| Ok(Some((role, identifier("environment", environment)?)))))
+}
+
+impl Api {
+    fn secret_reader<'a>(&'a self, tables: &'a Tables) -> SecretReader<'a> {
+        let cipher = self.secret_cipher.as_deref();
+        tables.secrets().reader(cipher, &self.config.cluster_name)
+    }
+
+    /// Resolves the secrets of a planned job as the engine does when the job is submitted.
+    pub(super) async fn resolve_secrets(
+        &self,
+        config: &mut Arc<TaskConfig>,
+    ) -> Result<(), Refusal> {
+        if config.runtime.secrets.is_empty() {
+            return Ok(());
+        }
+        let tables = self.scheduler.read().await?;
+        let resolved = self.secret_reader(&tables).resolve(config);
+        resolved.map_err(|messages| respond::invalid(messages.join("\n")))
+    }
+
+    /// One line for each secret in a backup that has to be set again.
+    pub(super) fn unreadable_secrets(&self, backup: &Tables) -> Vec<String> {
+        let reader = self.secret_reader(backup);
+        let unreadable = backup
+            .secrets()
+            .all()
+            .filter(|it| reader.open(it).is_none());
+        unreadable.map(|it| reader.explain(&it.id)).collect()
+    }
+
+    pub(super) async fn set_secret(&self, origin: Origin<'_>, args: SetSecret) -> Handled {
+        let id = secret_id(args.key.as_ref())?;
+        let value = respond::required(args.value, "value")?;
+        value.check().map_err(respond::invalid)?;
+        let value = value.0.as_bytes();
+        let cipher = self
+            .secret_cipher
+            .as_ref()
+            .ok_or_else(|| respond::error(NO_KEY))?;
+        let has_value = |tables: &Tables| {
+            let current = tables.secrets().current(&id).and_then(|it| cipher.open(it));
+            current.is_some_and(|it| it.0 == value)
+        };
+        let tables = self.scheduler.read().await?;
+        let is_retry = origin
+            .request_id
+            .is_some_and(|it| tables.answer(it).is_some());
+        if !is_retry && has_value(&tables) {
+            return Ok(self.set_result(&tables, &id, false));
+        }
+        let version = tables.secrets().current(&id).map_or(0, |it| it.version) + 1;
+        let mut nonce = [0; 12];
+        secret_bytes(&mut nonce);
+        let secret = StoredSecret {
+            sealed: cipher.seal(&id, version, value, nonce),
+            id: id.clone(),
+            version,
+            at: clock::wall(),
+            user: origin.user(),
+        };
+        let command = Command::Secret(SecretCommand::Set(Arc::new(secret)));
+        let outcome = self.submit(origin, command).await?;
+        // The reply came after these tables, or later ones, were published.
+        let tables = self.scheduler.tables();
+        // A concurrent request may have stored the same value first.
+        if outcome.is_ok() || has_value(&tables) {
+            return Ok(self.set_result(&tables, &id, outcome.is_ok()));
+        }
+        Ok(outcome)
+    }
+
+    fn set_result(&self, tables: &Tables, id: &SecretId, is_changed: bool) -> super::Outcome {
+        let uses = tables.secret_uses([id.role.as_str()]);
+        let current = tables.secrets().current(id);
+        let secret = current.map(|it| self.secret_summary(tables, it, &uses));
+        respond::found(SetSecretResult { secret, is_changed }).into()
+    }
+
+    pub(super) async fn remove_secret(&self, origin: Origin<'_>, args: &RemoveSecret) -> Handled {
+        let id = secret_id(args.key.as_ref())?;
+        self.submit(origin, Command::Secret(SecretCommand::Remove(id)))
+            .await
+    }
+
+    /// Lists the secrets that match the filters and that the caller has the permission for.
+    pub(super) async fn list_secrets(&self, origin: Origin<'_>, args: &ListSecrets) -> ReadResult {
+        let tables = self.scheduler.read().await?;
+        let matches =
+            |filter: &Option<String>, text: &str| filter.as_ref().is_none_or(|it| it == text);
+        let (mut permitted, mut found) = (BTreeMap::new(), Vec::new());
+        let all: Vec<_> = tables.secrets().all().collect();
+        for secret in all {
+            let scope = (secret.id.role.as_str(), secret.id.environment.as_str());
+            if !matches(&args.role, scope.0) || !matches(&args.environment, scope.1) {
+                continue;
+            }
+            if !permitted.contains_key(&scope) {
+                let check = self
+                    .access
+                    .permits_in(origin.caller, "listSecrets", scope)
+                    .await;
+                let is_permitted = check.map_err(|error| respond::transient(error.to_string()))?;
+                permitted.insert(scope, is_permitted);
+            }
+            found.extend(permitted[&scope].then_some(secret));
+        }
+        let roles: Vec<&str> = found.iter().map(|it| it.id.role.as_str()).collect();
+        let uses = tables.secret_uses(roles);
+        let secrets = found
+            .iter()
+            .map(|it| self.secret_summary(&tables, it, &uses));
+        Ok(respond::found(ListSecretsResult {
+            secrets: secrets.collect(),
+        }))
+    }
+
+    fn secret_summary(
+        &self,
+        tables: &Tables,
+        secret: &StoredSecret,
+        uses: &SecretUses,
+    ) -> SecretSummary {
+        let id = &secret.id;
+        let jobs = |only_outdated: bool| {
+            let uses = uses.get(id).into_iter().flatten();
+            let uses = uses.filter(|(_, version)| !only_outdated || *version != secret.version);
+            let jobs: BTreeSet<&JobKey> = uses.map(|(job, _)| job).collect();
+            jobs.into_iter().map(convert::job_key_to_wire).collect()
+        };
+        SecretSummary {
+            key: Some(SecretKey {
+                role: Some(id.role.clone()),
+                environment: Some(id.environment.clone()),
+                name: Some(id.name.clone()),
+            }),
+            version: secret.version.cast_signed(),
+            updated_ms: secret.at.as_ms(),
+            user: Some(secret.user.clone()),
+            is_readable: self.secret_reader(tables).open(secret).is_some(),
+            jobs: jobs(false),
+            outdated_jobs: jobs(true),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use aurora_thrift::api::SecretText;
+
+    #[test]
+    fn checksum_title_and_debug_output_do_not_depend_on_the_value() {
+        let request = |value: &str| {
+            let part = |text: &str| Some(text.to_owned());
+            Request::SetSecret(Box::new(SetSecret {
+                key: Some(SecretKey {
+                    role: part("shop"),
+                    environment: part("prod"),
+                    name: part("db"),
+                }),
+                value: Some(SecretText(value.to_owned())),
+            }))
+        };
+        let (one, two) = (request("one"), request("other"));
+        assert_eq!(redacted(&one), redacted(&two));
+        assert_eq!(format!("{one:?}"), format!("{two:?}"));
+        assert_eq!(crate::call_metrics::title(&one), "setSecret shop/prod/db");
+    }
+}

@@ -1,0 +1,143 @@
+//! Reads the value of a secret from stdin.
+
+use super::context::Context;
+use super::exit::{CommandError, Exit};
+use super::tty::RawMode;
+use aurora_thrift::api::SecretText;
+use nix::sys::resource::{Resource, setrlimit};
+use nix::sys::termios::{FlushArg, tcflush};
+use std::io::{self, BufRead, IsTerminal, Read};
+
+/// Enough for the longest value in UTF-16, with a byte order mark and a line ending.
+const INPUT_BYTES_MAX: usize = 2 * SecretText::BYTES_MAX + 6;
+/// The exit status of a command that was interrupted by Ctrl-C.
+const INTERRUPTED: u8 = 130;
+
+/// Reads all of stdin, or one hidden line if that is a terminal.
+pub(crate) fn read(world: &mut Context<'_>, name: &str) -> Result<SecretText, CommandError> {
+    // A core dump would contain the value.
+    setrlimit(Resource::RLIMIT_CORE, 0, 0).unwrap_or_default();
+    let mut stdin = io::stdin().lock();
+    if !stdin.is_terminal() {
+        let mut bytes = Vec::new();
+        let mut limited = stdin.take(INPUT_BYTES_MAX as u64 + 1);
+        limited.read_to_end(&mut bytes).map_err(unreadable)?;
+        return parse(&bytes).map_err(CommandError::parameter);
+    }
+    // Raw mode hides the input, has no line length limit, and lets us restore the terminal after Ctrl-C.
+    let raw = RawMode::begin();
+    world.write_error(format!("Value of {name} (hidden): ").as_bytes());
+    let line = read_line(&mut stdin);
+    // The shell must not receive the rest of a pasted value.
+    tcflush(&stdin, FlushArg::TCIFLUSH).unwrap_or_default();
+    drop(raw);
+    world.write_error(b"\n");
+    parse(&line?).map_err(CommandError::parameter)
+}
+
+fn unreadable(error: io::Error) -> CommandError {
+    CommandError::failure(format!("Cannot read the value from stdin: {error}"))
+}
+
+/// Reads keys from a terminal in raw mode until Enter.
+fn read_line(input: &mut impl BufRead) -> Result<Vec<u8>, CommandError> {
+    let cancelled = || CommandError::new(Exit::Of(INTERRUPTED), "Cancelled; nothing was changed.");
+    let mut line = Vec::new();
+    loop {
+        let keys = input.fill_buf().map_err(unreadable)?.to_vec();
+        if keys.is_empty() {
+            return Err(cancelled());
+        }
+        input.consume(keys.len());
+        for (index, key) in keys.iter().enumerate() {
+            match key {
+                b'\r' | b'\n' | 0x04 if keys[index + 1..].trim_ascii().is_empty() => {
+                    return Ok(line);
+                }
+                b'\r' | b'\n' | 0x04 => {
+                    let message =
+                        "The prompt takes one line. Redirect a multi-line value from a file.";
+                    return Err(CommandError::parameter(message));
+                }
+                0x03 => return Err(cancelled()),
+                // Backspace removes a whole UTF-8 sequence.
+                0x08 | 0x7f => while line.pop().is_some_and(|byte| byte & 0xc0 == 0x80) {},
+                // Ctrl-U.
+                0x15 => line.clear(),
+                _ => line.push(*key),
+            }
+        }
+    }
+}
+
+/// Decodes UTF-8, or UTF-16 with a byte order mark, and strips the mark and one trailing line ending.
+fn parse(bytes: &[u8]) -> Result<SecretText, &'static str> {
+    if bytes.len() > INPUT_BYTES_MAX {
+        return Err(SecretText::TOO_LARGE);
+    }
+    let text = match bytes {
+        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
+        [0xef, 0xbb, 0xbf, rest @ ..] | rest => String::from_utf8(rest.to_vec()).ok(),
+    };
+    let text = text.ok_or("The value is not UTF-8 text. Encode binary data with base64.")?;
+    let stripped = text
+        .strip_suffix("\r\n")
+        .or_else(|| text.strip_suffix('\n'));
+    let value = SecretText(stripped.unwrap_or(&text).to_owned());
+    value.check().map(|()| value)
+}
+
+fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Option<String> {
+    let (pairs, []) = bytes.as_chunks() else {
+        return None;
+    };
+    let units = pairs.iter().copied().map(unit);
+    char::decode_utf16(units).map(Result::ok).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_line_ending_and_a_byte_order_mark_are_stripped() {
+        for (input, value) in [
+            (&b"pw"[..], "pw"),
+            (b"pw\n", "pw"),
+            (b"\xef\xbb\xbfpw\r\n", "pw"),
+            (b" a\r\nb \n\n", " a\r\nb \n"),
+            (b"pw\r", "pw\r"),
+            (b"\xff\xfep\0\xe4\0\r\0\n\0", "pä"),
+            (b"\xfe\xff\0p\0\xe4", "pä"),
+        ] {
+            assert_eq!(parse(input).unwrap().0, value);
+        }
+        let longest = [vec![b'x'; SecretText::BYTES_MAX], b"\r\n".to_vec()].concat();
+        assert!(parse(&longest).is_ok());
+    }
+
+    #[test]
+    fn invalid_values_are_rejected_with_the_cause() {
+        for (input, cause) in [
+            (&b""[..], "empty"),
+            (b"\xef\xbb\xbf\r\n", "empty"),
+            (b"p\0w\0", "NUL"),
+            (b"\xe4", "not UTF-8"),
+            (b"\xff\xfep", "not UTF-8"),
+            (&vec![b'x'; SecretText::BYTES_MAX + 1], "64 KiB"),
+            (&vec![0xe4; INPUT_BYTES_MAX + 1], "64 KiB"),
+        ] {
+            let error = parse(input).unwrap_err();
+            assert!(error.contains(cause), "{error}");
+        }
+    }
+
+    #[test]
+    fn prompt_supports_editing_and_rejects_several_lines() {
+        let typed = |keys: &str| read_line(&mut keys.as_bytes());
+        assert_eq!(typed("wrong\x15pä\x7fw\r").unwrap(), b"pw");
+        assert_eq!(typed("pw\x03").unwrap_err().exit.code(), INTERRUPTED);
+        assert!(typed("a\rb\r").unwrap_err().message.contains("one line"));
+    }
+}

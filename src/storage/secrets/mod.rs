@@ -1,0 +1,245 @@
+//! The table of secrets. It holds only encrypted values.
+
+mod cipher;
+
+pub use cipher::SecretCipher;
+
+use super::Tables;
+use aurora_base::clock::Timestamp;
+use aurora_base::tagged_struct;
+use aurora_model::{JobKey, SecretValue, TaskConfig};
+use imbl::OrdMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::ops::Bound;
+use std::sync::Arc;
+
+/// Identifies a secret.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SecretId {
+    /// The role whose jobs may use it.
+    pub role: String,
+    /// The environment whose jobs may use it.
+    pub environment: String,
+    /// Its name.
+    pub name: String,
+}
+
+impl SecretId {
+    /// Creates an id of three valid identifiers.
+    pub fn new(role: &str, environment: &str, name: &str) -> Self {
+        Self {
+            role: role.to_owned(),
+            environment: environment.to_owned(),
+            name: name.to_owned(),
+        }
+    }
+
+    fn of(job: &JobKey, name: &str) -> Self {
+        Self::new(job.role(), job.environment(), name)
+    }
+}
+
+impl fmt::Display for SecretId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}/{}", self.role, self.environment, self.name)
+    }
+}
+
+/// One version of a secret.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoredSecret {
+    /// The secret.
+    pub id: SecretId,
+    /// From 1.
+    pub version: u64,
+    /// The output of [`SecretCipher::seal`].
+    pub sealed: Vec<u8>,
+    /// When it was set.
+    pub at: Timestamp,
+    /// Who set it.
+    pub user: String,
+}
+
+tagged_struct! {
+    SecretId { 0 role, 1 environment, 2 name }
+    StoredSecret { 0 id, 1 version, 2 sealed, 3 at, 4 user }
+}
+
+/// The kept versions of all secrets. A clone is cheap and does not change.
+#[derive(Clone, Debug, Default)]
+pub struct Secrets(OrdMap<SecretId, Vec<Arc<StoredSecret>>>);
+
+impl Secrets {
+    /// The kept versions of a secret, oldest first.
+    pub fn versions(&self, id: &SecretId) -> &[Arc<StoredSecret>] {
+        self.0.get(id).map_or(&[], Vec::as_slice)
+    }
+
+    /// The newest version of a secret.
+    pub fn current(&self, id: &SecretId) -> Option<&Arc<StoredSecret>> {
+        self.versions(id).last()
+    }
+
+    /// The newest version of each secret, ordered by id.
+    pub fn all(&self) -> impl Iterator<Item = &Arc<StoredSecret>> {
+        self.0.values().filter_map(|versions| versions.last())
+    }
+
+    /// All versions except the newest of each secret.
+    pub fn superseded(&self) -> impl Iterator<Item = &Arc<StoredSecret>> {
+        self.0.values().flat_map(|all| all.iter().rev().skip(1))
+    }
+
+    /// The versions of the secrets after `id`, for snapshots.
+    pub(crate) fn after(
+        &self,
+        id: Option<SecretId>,
+    ) -> impl Iterator<Item = (&SecretId, &Vec<Arc<StoredSecret>>)> {
+        let from = id.map_or(Bound::Unbounded, Bound::Excluded);
+        self.0.range((from, Bound::Unbounded))
+    }
+
+    pub(crate) fn insert(&mut self, secret: &Arc<StoredSecret>) {
+        let versions = self.0.entry(secret.id.clone()).or_default();
+        versions.retain(|it| it.version != secret.version);
+        versions.push(Arc::clone(secret));
+        versions.sort_by_key(|it| it.version);
+    }
+
+    pub(crate) fn remove(&mut self, id: &SecretId, version: u64) {
+        if let Some(versions) = self.0.get_mut(id) {
+            versions.retain(|it| it.version != version);
+            if versions.is_empty() {
+                self.0.remove(id);
+            }
+        }
+    }
+
+    /// Combines the table with the means to read it. `cluster` appears in error messages.
+    pub fn reader<'a>(
+        &'a self,
+        cipher: Option<&'a SecretCipher>,
+        cluster: &'a str,
+    ) -> SecretReader<'a> {
+        SecretReader {
+            secrets: self,
+            cipher,
+            cluster,
+        }
+    }
+}
+
+/// Resolves and decrypts the secrets of tasks. Errors have one message per secret, with the command that sets it.
+#[derive(Clone, Copy, Debug)]
+pub struct SecretReader<'a> {
+    secrets: &'a Secrets,
+    /// `None` on a scheduler without a replica key.
+    cipher: Option<&'a SecretCipher>,
+    cluster: &'a str,
+}
+
+impl SecretReader<'_> {
+    /// Decrypts one version, if this scheduler's key can.
+    pub fn open(&self, secret: &StoredSecret) -> Option<SecretValue> {
+        self.cipher?.open(secret)
+    }
+
+    /// Points every secret of a submitted job at its current version.
+    ///
+    /// # Errors
+    ///
+    /// A secret is missing or cannot be decrypted.
+    pub fn resolve(&self, config: &mut Arc<TaskConfig>) -> Result<(), Vec<String>> {
+        if config.runtime.secrets.is_empty() {
+            return Ok(());
+        }
+        let config = Arc::make_mut(config);
+        for reference in config.runtime.secrets.values_mut() {
+            let current = self
+                .secrets
+                .current(&SecretId::of(&config.job, &reference.name));
+            reference.version = current.map_or(0, |it| it.version);
+        }
+        self.values(config).map(drop)
+    }
+
+    /// Decrypts the secrets of a task, by variable.
+    ///
+    /// The current version stands in for one that is gone or unreadable. So after a restore without the key, tasks
+    /// start as soon as the secret is set again.
+    ///
+    /// # Errors
+    ///
+    /// A secret is missing or cannot be decrypted.
+    pub fn values(
+        &self,
+        config: &TaskConfig,
+    ) -> Result<BTreeMap<String, SecretValue>, Vec<String>> {
+        let (mut values, mut unavailable) = (BTreeMap::new(), BTreeSet::new());
+        for (variable, reference) in &config.runtime.secrets {
+            let id = SecretId::of(&config.job, &reference.name);
+            let versions = self.secrets.versions(&id);
+            let named = versions.iter().find(|it| it.version == reference.version);
+            let mut candidates = named.into_iter().chain(versions.last());
+            match candidates.find_map(|it| self.open(it)) {
+                Some(value) => drop(values.insert(variable.clone(), value)),
+                None => drop(unavailable.insert(id)),
+            }
+        }
+        if unavailable.is_empty() {
+            return Ok(values);
+        }
+        Err(unavailable.iter().map(|id| self.explain(id)).collect())
+    }
+
+    /// Why a secret is unavailable, and the remedy.
+    pub fn explain(&self, id: &SecretId) -> String {
+        let cause = match self.secrets.current(id) {
+            None => "is not set",
+            Some(_) => "cannot be decrypted with this scheduler's replica.key",
+        };
+        format!(
+            "Secret {id} {cause}; run: aurora secret set {}/{id}",
+            self.cluster
+        )
+    }
+}
+
+/// The jobs that use each secret, with the version that they use.
+pub type SecretUses = BTreeMap<SecretId, BTreeSet<(JobKey, u64)>>;
+
+impl Tables {
+    /// The uses of secrets by the active tasks, active updates, cron jobs and stopped jobs of these roles.
+    pub fn secret_uses<'a>(&self, roles: impl IntoIterator<Item = &'a str>) -> SecretUses {
+        let roles: BTreeSet<&str> = roles.into_iter().collect();
+        let jobs = roles.iter().flat_map(|role| self.jobs_of_role(role));
+        let tasks = jobs.flat_map(|job| self.active_tasks_of_job(job));
+        let updates = self.updates().active().map(|record| record.update());
+        let groups = updates.flat_map(|update| update.initial.iter().chain(&update.desired));
+        let stopped = self
+            .stored_records()
+            .filter(|record| self.is_stopped(record));
+        let configs = tasks
+            .map(|task| &task.config)
+            .chain(groups.map(|group| &group.config))
+            .chain(self.cron_jobs().map(|cron| &cron.job.task))
+            .chain(stopped.map(|record| &record.current().job.task));
+        let (mut uses, mut last) = (SecretUses::new(), None);
+        for config in configs {
+            // The instances of a job share their configuration.
+            let is_repeat = last
+                .replace(config)
+                .is_some_and(|it| Arc::ptr_eq(it, config));
+            if is_repeat || !roles.contains(config.job.role()) {
+                continue;
+            }
+            for reference in config.runtime.secrets.values() {
+                let jobs = uses.entry(SecretId::of(&config.job, &reference.name));
+                jobs.or_default()
+                    .insert((config.job.clone(), reference.version));
+            }
+        }
+        uses
+    }
+}
