@@ -27,6 +27,7 @@ mod files;
 mod https;
 mod job;
 mod job_files;
+mod job_secrets;
 mod job_versions;
 mod kerberos;
 mod keys;
