@@ -129,6 +129,11 @@ fn a_protected_scheduler_takes_changes_from_its_own_machine_only() {
     assert_eq!(kill(&access, &user, "54321"), Ok(()));
     assert!(kill(&access, &user, "www").is_err());
     assert!(block_on(access.allow(&user, need)).is_err());
+    let may_set = |caller, role| block_on(access.permits_in(caller, "setSecret", (role, "prod")));
+    assert_eq!(may_set(&root, "www"), Ok(true));
+    assert_eq!(may_set(&user, "54321"), Ok(true));
+    assert_eq!(may_set(&user, "www"), Ok(false));
+    assert!(may_set(&afar, "www").is_err());
 }
 
 #[test]

@@ -188,6 +188,8 @@ fn assert_no_leak(world: &World) {
         let read = |name: &str| fs::read(format!("/proc/{pid}/{name}")).unwrap_or_default();
         seen.push((format!("cmdline of {pid}"), read("cmdline")));
         if read("comm").starts_with(b"aurora") {
+            // The executor may be root, so it must not apply the job's variables to itself.
+            assert!(!contains(&read("environ"), CONTROL));
             seen.push((format!("environment of {pid}"), read("environ")));
         }
     }

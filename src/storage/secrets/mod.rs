@@ -243,3 +243,37 @@ impl Tables {
         uses
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::stored::{self, Record};
+    use crate::{Op, Replay, Snapshot};
+
+    #[test]
+    fn snapshot_splits_large_secrets_into_chunks_and_keeps_all_versions() {
+        let mut tables = Tables::default();
+        for index in 0..40 {
+            let op = Op::SetSecret(Arc::new(StoredSecret {
+                id: SecretId::new("shop", "prod", &format!("s{}", index / 2)),
+                version: index % 2 + 1,
+                sealed: vec![7; 64 << 10],
+                at: Timestamp(1),
+                user: "jane".to_owned(),
+            }));
+            assert_eq!(stored::required_level(std::slice::from_ref(&op)), 3);
+            tables.apply(&op).unwrap();
+        }
+        tables.advance();
+        let mut snapshot = Snapshot::new(Arc::new(tables.clone()), 0);
+        let (mut replay, mut chunks) = (Replay::default(), 0);
+        while let Some(chunk) = snapshot.next_chunk() {
+            replay
+                .entry(&stored::encode(&Record::Snapshot(chunk), 3))
+                .unwrap();
+            chunks += 1;
+        }
+        assert!(chunks > 1);
+        assert!(replay.tables().secrets().0 == tables.secrets().0);
+    }
+}
