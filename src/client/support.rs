@@ -57,7 +57,8 @@ pub(crate) fn check(session: &mut Session<'_, '_>, job: &LoadedJob) -> Result<()
             .map(|_| "stop_signal"),
     );
     let message = format!(
-        "The scheduler of cluster {} is too old for these fields of {}: {}. Upgrade it to 0.3.0 or later, or remove them.",
+        "The scheduler of cluster {} is too old for these fields of {}: {}. Upgrade it to 0.3.0 or later, or \
+         remove them.",
         job.key.cluster,
         job.key,
         used.join(", ")

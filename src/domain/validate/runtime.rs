@@ -30,7 +30,8 @@ impl Rules {
                 return Ok(());
             }
             return refuse(format!(
-                "env, files, data, expose, timeout_secs and stop_signal require {EXECUTOR}; other executors ignore them."
+                "env, files, data, expose, timeout_secs and stop_signal require {EXECUTOR}; other executors \
+                 ignore them."
             ));
         };
         config.runtime.has_stop_signal =
@@ -97,7 +98,8 @@ fn check_env(runtime: &RuntimeConfig) -> Result<(), Invalid> {
     check_unique("env variable", names())?;
     if let Some(name) = names().find(|name| !is_variable_name(name)) {
         return refuse(format!(
-            "env variable {} must have 1 to {VARIABLE_NAME_MAX} ASCII letters, digits or '_', and not start with a digit.",
+            "env variable {} must have 1 to {VARIABLE_NAME_MAX} ASCII letters, digits or '_', and not start \
+             with a digit.",
             quoted(name)
         ));
     }
@@ -138,7 +140,8 @@ fn check_files(files: &[Bundle]) -> Result<(), Invalid> {
     for Bundle { path, digest, .. } in files {
         if path != "." && !is_relative_path(path) {
             return refuse(format!(
-                "Files path {} must be relative to the sandbox, with at most {PATH_BYTES_MAX} bytes and no '..' or control characters.",
+                "Files path {} must be relative to the sandbox, with at most {PATH_BYTES_MAX} bytes and no '..' \
+                 or control characters.",
                 quoted(path)
             ));
         }
@@ -165,7 +168,8 @@ fn check_data(config: &TaskConfig) -> Result<(), Invalid> {
         let name = &directory.name;
         if !is_identifier(name) || name.len() > DATA_NAME_MAX || name.starts_with(['.', '-']) {
             return refuse(format!(
-                "Data name {} must have 1 to {DATA_NAME_MAX} ASCII letters, digits, '_', '-' or '.', and not start with '-' or '.'.",
+                "Data name {} must have 1 to {DATA_NAME_MAX} ASCII letters, digits, '_', '-' or '.', and not \
+                 start with '-' or '.'.",
                 quoted(name)
             ));
         }
@@ -180,7 +184,8 @@ fn check_data(config: &TaskConfig) -> Result<(), Invalid> {
         // Docker separates the parts of a mount with colons.
         if !path.strip_prefix('/').is_some_and(is_relative_path) || path.contains(':') {
             return refuse(format!(
-                "Data path {} must be an absolute path below '/', with at most {PATH_BYTES_MAX} bytes and no '..', ':' or control characters.",
+                "Data path {} must be an absolute path below '/', with at most {PATH_BYTES_MAX} bytes and no \
+                 '..', ':' or control characters.",
                 quoted(path)
             ));
         }
@@ -211,7 +216,8 @@ fn check_expose(config: &TaskConfig) -> Result<(), Invalid> {
             .is_some_and(|it| !is_request_path(it))
         {
             return refuse(format!(
-                "The check of Expose {name} must be a URL path that starts with '/', with at most {PATH_BYTES_MAX} ASCII characters and no spaces or control characters."
+                "The check of Expose {name} must be a URL path that starts with '/', with at most \
+                 {PATH_BYTES_MAX} ASCII characters and no spaces or control characters."
             ));
         }
     }
