@@ -138,10 +138,11 @@ fn an_invalid_job_stops_the_deploy_before_any_change() {
     deploy(&world, existing, &[], 0);
     let invalid =
         "service('new'), job('web', 'true'), service('tidy'), service('big', production=True),
-                   job('late', 'true', cron_schedule='61 * * * *')";
+                   job('late', 'true', cron_schedule='61 * * * *'), job('keyed', 'true', env={'K': Secret('nope')})";
     let said = deploy(&world, invalid, &[], 4);
     let kinds = ["aurora job killall web", "aurora cron deschedule tidy"];
     assert_has(&said, &kinds);
+    assert_has(&said, &["rejects keyed", "nope"]);
     assert_has(
         &said,
         &[
