@@ -71,6 +71,7 @@ pub(crate) fn until<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> T {
 
 /// The processes that the sandbox of a task leads to: by its directory in their environment.
 pub(crate) fn processes_of(sandbox: &Path) -> Vec<i32> {
+    let sandbox = fs::canonicalize(sandbox).unwrap_or_else(|_| sandbox.to_owned());
     let marker = format!("HOME={}", sandbox.display()).into_bytes();
     let is_marked = |pid: i32| {
         let environment = fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();

@@ -131,7 +131,8 @@ fn a_task_runs_as_its_role_and_ends() {
         assert_ne!(lines.next(), Some("0"));
         let groups = lines.next().unwrap();
         assert!(!groups.split(' ').any(|group| group == "0"), "{groups}");
-        let sandbox = agent.sandbox("t").display().to_string();
+        let sandbox = fs::canonicalize(agent.sandbox("t")).unwrap();
+        let sandbox = sandbox.display().to_string();
         assert_eq!(lines.next(), Some(sandbox.as_str()));
         assert_eq!(lines.next(), Some("0022"));
     }
@@ -474,7 +475,8 @@ fn sandboxes_of_ended_tasks_are_removed_by_number() {
     }
     until("one is left", || {
         let left = fs::read_dir(root.0.join("work/tasks")).unwrap().count();
-        (left == 1).then_some(())
+        // The directory and its link.
+        (left == 2).then_some(())
     });
     assert!(agent.sandbox("c").exists());
 }
@@ -491,4 +493,38 @@ fn many_tasks_at_once_all_run_once() {
         agent.wait(name, TaskState::Finished);
         assert_eq!(agent.lines(name, "trace"), 1);
     }
+}
+
+#[test]
+fn directories_have_short_names_from_level_3_and_both_kinds_are_adopted() {
+    let root = Directory::new("host-short");
+    let agent = Agent::open(config(&root.0));
+    let long = "x".repeat(200);
+    let tasks = [("old", 2), (long.as_str(), 3)];
+    for (task, feature_level) in tasks {
+        let order = LaunchOrder {
+            feature_level,
+            ..order(task, &data("exec sleep 1000"))
+        };
+        rt::block_on(agent.host.launch(order)).unwrap();
+        agent.wait(task, TaskState::Running);
+    }
+    assert!(
+        !agent.directory("old").is_symlink(),
+        "an older agent can adopt it"
+    );
+    let real = fs::canonicalize(agent.directory(&long)).unwrap();
+    assert_eq!(real.file_name().unwrap().len(), 10);
+    let mut config = config(&root.0);
+    config.sandbox_age_max = Duration::ZERO;
+    let agent = agent.reopen(config);
+    assert_eq!(agent.host.reports().len(), 2);
+    for (task, _) in tasks {
+        rt::block_on(agent.host.kill(&TaskId::new(task))).unwrap();
+        agent.acknowledge(&agent.wait(task, TaskState::Killed));
+    }
+    until("directories and links are removed", || {
+        let mut left = fs::read_dir(root.0.join("work/tasks")).unwrap();
+        left.next().is_none().then_some(())
+    });
 }

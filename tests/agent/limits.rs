@@ -522,7 +522,7 @@ fn the_sandbox_is_the_roles_alone_and_its_profile_is_read() {
          "cmdline": "sleep 0.05; test \"$COLOUR\" && echo $COLOUR $HOME $BASH_ENV > seen"}"#;
     world.launch_json(processes, 64, 0);
     world.wait(TaskState::Finished);
-    let sandbox = world.sandbox();
+    let sandbox = fs::canonicalize(world.sandbox()).unwrap();
     let seen = fs::read_to_string(sandbox.join("seen")).unwrap();
     let at = sandbox.display();
     assert_eq!(seen, format!("green {at} {at}/.thermos_profile\n"));

@@ -65,6 +65,10 @@ fn what_kept_an_executor_from_starting_is_in_the_tasks_reason() {
     assert!(why.ends_with("exit status: 3: no luck today"), "{why}");
     script(&executor, "#!/bin/sh\nexit 3\n");
     let why = reason("silent");
-    let journal = agent.directory("silent").join("executor.log");
+    let journal = agent
+        .directory("silent")
+        .canonicalize()
+        .unwrap()
+        .join("executor.log");
     assert!(why.contains(&journal.display().to_string()), "{why}");
 }

@@ -1,8 +1,10 @@
-//! `aurora status` and the job verbs that need no file.
+//! `aurora status` and the job verbs that need no file, and the length of sandbox paths.
 
+use crate::job::{id_of, tasks};
 use crate::world::{World, create_shared_dir, free_port, role, text, wait};
 use serde_json::{Value, json};
 use std::fs;
+use std::os::unix::fs::FileTypeExt;
 
 const JOBS: &str = r#"
 def job(name, cmdline, **more):
@@ -196,4 +198,23 @@ fn status_reports_the_port_and_an_instance_that_stops_being_ready() {
     wait("no problem", || status()["problems"] == json!([]));
     fs::remove_file(root.join("up")).unwrap();
     wait("unready", || status()["problems"][0]["kind"] == "unready");
+}
+
+#[test]
+fn job_with_a_long_name_binds_a_socket_in_its_sandbox() {
+    let fixture = Fixture::new("socket");
+    let bind = "mkdir .gunicorn && python3 -c \"import os, socket, sys; \
+                [socket.socket(socket.AF_UNIX).bind(it) for it in sys.argv[1:]]\" \
+                $(pwd -P)/.gunicorn/gunicorn.ctl $HOME/.s.PGSQL.31000";
+    let name = "x".repeat(150);
+    assert!(fixture.submit("job create --wait-until=FINISHED", &name, bind));
+    assert_eq!(fixture.status(&name)["state"], "succeeded");
+    let task = &tasks(&fixture.0).unwrap()[0];
+    let sandbox = fixture
+        .0
+        .path("agent/tasks")
+        .join(id_of(task))
+        .join("sandbox");
+    let socket = fs::metadata(sandbox.join(".gunicorn/gunicorn.ctl")).unwrap();
+    assert!(socket.file_type().is_socket());
 }

@@ -102,13 +102,13 @@ fn a_task_whose_executor_is_killed_is_run_again_under_a_new_id_and_never_beside_
         if round == 1 {
             world.kill_agent();
         }
-        let name = format!("--task-dir={}", world.path("agent/tasks").display());
+        let directory = fs::canonicalize(world.path("agent/tasks").join(&old)).unwrap();
+        let name = format!("--task-dir={}", directory.display());
         let executors: Vec<u32> = processes_below(&world.dir)
             .into_iter()
             .filter(|pid| {
                 let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-                let line = String::from_utf8_lossy(&line).into_owned();
-                line.contains(&name) && line.contains(&old)
+                String::from_utf8_lossy(&line).contains(&name)
             })
             .collect();
         assert_eq!(executors.len(), 1, "one executor for one task");

@@ -13,10 +13,11 @@ use aurora_executor::{paths, states};
 use aurora_model::{TaskId, TaskReport, TaskState};
 use aurora_protocol::order::{Identity, Order};
 use nix::unistd::{Gid, Uid, chown};
-use std::collections::BTreeMap;
+use sha2::{Digest, Sha256};
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions, TryLockError};
 use std::io::{self, Read};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
 /// Distance from the last sequence number that was read to that of a verdict: the executor may have sent reports
@@ -26,11 +27,21 @@ const VERDICT_DISTANCE: u64 = 1_000;
 const FILE_BYTES_MAX: u64 = 32 << 20;
 /// Longest name that file systems allow.
 const NAME_BYTES_MAX: usize = 255;
+/// Hexadecimal digits in the short name of a directory. A collision only rejects one launch.
+const SHORT_NAME_DIGITS: usize = 10;
+/// The feature level from which directories get short names. Older agents would adopt such a
+/// directory twice, and below this level a rollback to them is still allowed.
+const SHORT_NAME_LEVEL: u32 = 3;
 
 /// The directory of a task.
+///
+/// The path of a Unix socket is limited to 108 bytes, and a task id can take most of them. So the
+/// directory has a short name, and the entry named after the task is a symlink to it.
 #[derive(Clone, Debug)]
 pub(crate) struct TaskDirectory {
     path: PathBuf,
+    /// The symlink; `None` if the directory itself is named after the task.
+    link: Option<PathBuf>,
 }
 
 /// State of a task according to its checkpoint.
@@ -115,19 +126,62 @@ fn name_of(task: &TaskId) -> String {
     format!("{}~{}", &id[..150], &id[id.len() - 100..])
 }
 
+fn short_name_of(task: &TaskId) -> String {
+    let mut name = format!("{:x}", Sha256::digest(task.as_str()));
+    name.truncate(SHORT_NAME_DIGITS);
+    name
+}
+
+fn is_short_name(name: &Path) -> bool {
+    let name = name.as_os_str().as_encoded_bytes();
+    name.len() == SHORT_NAME_DIGITS && name.iter().all(u8::is_ascii_hexdigit)
+}
+
 impl TaskDirectory {
     /// The directory of a task whose id is path safe.
     pub(crate) fn of(tasks: &Path, task: &TaskId) -> Self {
-        Self {
-            path: tasks.join(name_of(task)),
+        Self::at(tasks.join(name_of(task)))
+    }
+
+    /// The directory for a task that is launched at this feature level.
+    pub(super) fn for_launch(tasks: &Path, task: &TaskId, level: u32) -> Self {
+        let entry = tasks.join(name_of(task));
+        if level < SHORT_NAME_LEVEL || entry.symlink_metadata().is_ok() {
+            return Self::at(entry);
         }
+        Self {
+            path: tasks.join(short_name_of(task)),
+            link: Some(entry),
+        }
+    }
+
+    /// The directories in `tasks`, each once.
+    pub(crate) fn list(tasks: &Path) -> io::Result<Vec<Self>> {
+        let entries = fs::read_dir(tasks)?.map(|entry| Ok(Self::at(entry?.path())));
+        let mut all = entries.collect::<io::Result<Vec<_>>>()?;
+        let linked = all.iter().filter(|it| it.link.is_some());
+        let targets: BTreeSet<PathBuf> = linked.map(|it| it.path.clone()).collect();
+        all.retain(|it| it.link.is_some() || !targets.contains(&it.path));
+        Ok(all)
     }
 
     /// The directory at `path`, an entry of the directory of tasks.
     pub(crate) fn at(path: PathBuf) -> Self {
-        Self { path }
+        match fs::read_link(&path).ok().filter(|name| is_short_name(name)) {
+            Some(name) => Self {
+                path: path.with_file_name(name),
+                link: Some(path),
+            },
+            None => Self { path, link: None },
+        }
     }
 
+    /// The entry that is named after the task.
+    pub(crate) fn entry(&self) -> &Path {
+        self.link.as_deref().unwrap_or(&self.path)
+    }
+
+    /// The real path.
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }
@@ -140,6 +194,10 @@ impl TaskDirectory {
     ///
     /// Other users can pass through to the sandbox, and read nothing else.
     pub(super) fn create(&self, identity: Option<&Identity>) -> io::Result<()> {
+        // ORDER: the link is created first and removed last, so that a crash leaves no unnamed directory.
+        if let (Some(link), Some(name)) = (&self.link, self.path.file_name()) {
+            symlink(name, link)?;
+        }
         match DirBuilder::new().mode(0o711).create(&self.path) {
             Ok(()) => {}
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
@@ -179,7 +237,8 @@ impl TaskDirectory {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(error),
         }
-        remove_tree(&self.path)
+        remove_tree(&self.path)?;
+        self.link.as_deref().map_or(Ok(()), remove_tree)
     }
 
     /// Opens one of the executor's files, if it exists. Under Mesos, a job can put links and FIFOs in their place.

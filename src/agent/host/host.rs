@@ -19,7 +19,6 @@ use aurora_executor::secrets::Secrets;
 use aurora_model::{AgentId, LaunchOrder, TaskId, TaskReport, TaskState};
 use aurora_net::rt::{self, Fiber};
 use std::collections::BTreeMap;
-use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -74,9 +73,9 @@ impl TaskHost {
     fn adopt_all(&self) -> Result<RetainedSandboxes, HostError> {
         let tasks_dir = &self.shared.tasks_dir;
         let mut kept = RetainedSandboxes::new();
-        for entry in fs::read_dir(tasks_dir).map_err(file_error(tasks_dir))? {
-            let path = entry.map_err(file_error(tasks_dir))?.path();
-            if let Some(at) = self.adopt(&path).map_err(file_error(&path))? {
+        for directory in TaskDirectory::list(tasks_dir).map_err(file_error(tasks_dir))? {
+            let path = directory.entry().to_owned();
+            if let Some(at) = self.adopt(directory).map_err(file_error(&path))? {
                 kept.insert((at, path));
             }
         }
@@ -88,10 +87,11 @@ impl TaskHost {
     }
 
     /// Adopts one directory. If its task is over, returns the time of its end.
-    fn adopt(&self, path: &Path) -> io::Result<Option<Timestamp>> {
-        let directory = TaskDirectory::at(path.to_owned());
+    fn adopt(&self, directory: TaskDirectory) -> io::Result<Option<Timestamp>> {
+        let path = directory.path();
         let order = directory.read_order()?;
-        let name = path
+        let name = directory
+            .entry()
             .file_name()
             .and_then(|name| name.to_str())
             .unwrap_or_default();
@@ -247,7 +247,8 @@ impl TaskHost {
         if launch::lacks_user(&order).await && self.shared.missing_users.add(role) {
             return Err(LaunchError::MissingUser(role.to_owned()));
         }
-        let directory = TaskDirectory::of(&self.shared.tasks_dir, &task);
+        let directory =
+            TaskDirectory::for_launch(&self.shared.tasks_dir, &task, order.feature_level);
         let Some(woken) = self.shared.enter(&task, &directory, clock::wall()) else {
             return Ok(());
         };
@@ -334,7 +335,7 @@ impl TaskHost {
     pub async fn acknowledge(&self, task: &TaskId, sequence: u64) {
         let due = self.shared.with(task, |entry| {
             let is_end = entry.report.state.is_terminal() && entry.report.sequence == sequence;
-            is_end.then(|| entry.directory.path().to_owned())
+            is_end.then(|| entry.directory.entry().to_owned())
         });
         let Some(Some(path)) = due else {
             return;

@@ -56,7 +56,7 @@ impl Layout {
 
     /// Adds the link to a task, unless it is there.
     pub(super) fn add(&self, directory: &TaskDirectory) {
-        let Some((link, name)) = self.place(directory.path()) else {
+        let Some((link, name)) = self.place(directory.entry()) else {
             return;
         };
         let runs = link.join("runs");

@@ -7,17 +7,18 @@
 //! agent_id                 the agent's name, made once
 //! fence                    the highest term of a leader
 //! ended                    ids of tasks that are over: refused for ever
-//! tasks/<task id>/order         what to run, durable before anything starts
-//!                /lock          held by the executor as long as it lives
-//!                /checkpoint    what happened, by the executor
-//!                /control       where the executor listens
-//!                /verdict       the agent's own last word, where the executor has none
-//!                /executor.log  what the executor has to say of itself
-//!                /fetched       the files that the order names are in the sandbox
-//!                /container     the name of its container in a Docker engine, until that is removed
-//!                /enter-*       where a command beside the task gets its streams, in such a container
-//!                /executor/     a wrapper and its files, where the order names one
-//!                /sandbox/      where the task lives, and its logs in .logs/<process>/<run>/
+//! tasks/<task id>          a symlink to the short name, or the directory itself below feature level 3
+//! tasks/<short id>/order         what to run, durable before anything starts
+//!                 /lock          held by the executor as long as it lives
+//!                 /checkpoint    what happened, by the executor
+//!                 /control       where the executor listens
+//!                 /verdict       the agent's own last word, where the executor has none
+//!                 /executor.log  what the executor has to say of itself
+//!                 /fetched       the files that the order names are in the sandbox
+//!                 /container     the name of its container in a Docker engine, until that is removed
+//!                 /enter-*       where a command beside the task gets its streams, in such a container
+//!                 /executor/     a wrapper and its files, where the order names one
+//!                 /sandbox/      where the task lives, and its logs in .logs/<process>/<run>/
 //! slaves/...               links to the tasks where Mesos has them
 //! ```
 //!

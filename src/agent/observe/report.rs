@@ -59,7 +59,10 @@ impl Tasks {
         } else {
             path.parent()?
         };
-        let id = task.file_name()?.to_str()?.to_owned();
+        let id = match TaskDirectory::at(task.to_owned()).read_order() {
+            Ok(Some(order)) => order.task,
+            Ok(None) | Err(_) => task.file_name()?.to_str()?.to_owned(),
+        };
         let work_dir = task.parent()?.parent()?.to_owned();
         Some((Self { work_dir }, id))
     }

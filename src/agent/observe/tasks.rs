@@ -10,7 +10,6 @@ use aurora_model::TaskId;
 use aurora_model::job_data::JobData;
 use aurora_protocol::order::Order;
 use std::collections::BTreeMap;
-use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -104,11 +103,11 @@ impl TaskView {
 
 /// Reads all tasks, newest first. Those that cannot be read are left out.
 pub(super) fn all(work_dir: &Path) -> Vec<TaskView> {
-    let entries = fs::read_dir(work_dir.join(TASKS)).into_iter().flatten();
-    let own = entries.filter_map(|entry| Some(entry.ok()?.path()));
-    let paths = own.chain(mesos_root::task_directories(work_dir, None));
-    let mut tasks: Vec<TaskView> = paths
-        .filter_map(|path| read_or_log(&path, &TaskDirectory::at(path.clone())))
+    let own = TaskDirectory::list(&work_dir.join(TASKS)).unwrap_or_default();
+    let of_mesos = mesos_root::task_directories(work_dir, None);
+    let mut tasks: Vec<TaskView> = (own.into_iter())
+        .chain(of_mesos.into_iter().map(TaskDirectory::at))
+        .filter_map(|directory| read_or_log(directory.entry(), &directory))
         .collect();
     tasks.sort_by(|a, b| {
         let key = |t: &TaskView| (-t.state_at_ms(), t.order.task.clone());
