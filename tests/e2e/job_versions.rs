@@ -1,10 +1,11 @@
 //! `aurora status` and the job verbs that need no file, and the length of sandbox paths.
 
 use crate::job::{id_of, tasks};
-use crate::world::{World, create_shared_dir, free_port, role, text, wait};
+use crate::world::{AURORA, World, create_shared_dir, free_port, role, text, wait};
 use serde_json::{Value, json};
 use std::fs;
 use std::os::unix::fs::FileTypeExt;
+use std::process::Command;
 
 const JOBS: &str = r#"
 def job(name, cmdline, **more):
@@ -19,6 +20,7 @@ jobs = [
   job('nightly', 'COMMAND', cron_schedule='0 3 1 1 *'),
   job('homeless', 'COMMAND', service=True, constraints={'rack': 'none'}),
   job('exposed', 'COMMAND', service=True, expose=[Expose('http', PORT, check='/up')]),
+  job('secretive', 'COMMAND', service=True, env={'PW': Secret('db')}),
   job('x' * 150, 'COMMAND'),
 ]
 "#;
@@ -217,4 +219,48 @@ fn job_with_a_long_name_binds_a_socket_in_its_sandbox() {
         .join("sandbox");
     let socket = fs::metadata(sandbox.join(".gunicorn/gunicorn.ctl")).unwrap();
     assert!(socket.file_type().is_socket());
+}
+
+#[test]
+fn revert_and_start_use_the_current_secret_value() {
+    let fixture = Fixture::new("job-revert-secret");
+    let set = |value: &str| {
+        let file = fixture.0.path("value");
+        fs::write(&file, value).unwrap();
+        let output = Command::new(AURORA)
+            .args(["secret", "set", &format!("local/{}/devel/db", role())])
+            .env("AURORA_CONFIG_ROOT", &fixture.0.dir)
+            .env("HOME", &fixture.0.dir)
+            .stdin(fs::File::open(file).unwrap())
+            .output()
+            .unwrap();
+        assert!(output.status.success(), "{}", text(&output));
+    };
+    let seen = fixture.0.path("out/seen");
+    create_shared_dir(seen.parent().unwrap());
+    let deploy = |code: &str| {
+        let command = format!("echo {code} $PW > {}; exec sleep 86403", seen.display());
+        assert!(fixture.submit("update start --wait", "secretive", &command));
+    };
+    let runs = |expected: &str| {
+        wait(expected, || {
+            fs::read_to_string(&seen).unwrap_or_default().trim() == expected
+        });
+    };
+    set("one");
+    deploy("old");
+    set("two");
+    deploy("old");
+    let unchanged = fixture.expect(0, "job revert secretive");
+    assert!(unchanged.contains("only in secret values"), "{unchanged}");
+    deploy("new");
+    fixture.expect(0, "job revert secretive 1");
+    runs("old two");
+    fixture.expect(0, "job stop secretive");
+    set("three");
+    assert_eq!(
+        fixture.change("job start secretive"),
+        json!(["active", 4, 1, 1])
+    );
+    runs("old three");
 }
