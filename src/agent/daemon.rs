@@ -102,31 +102,9 @@ pub async fn run(
     let executor = options.host.executor_path.clone();
     let bundles = BundleSource::new(options.key.clone());
     options.host.bundles = Some(bundles.clone());
-    let (host, reports) = TaskHost::open(options.host)?;
+    let (host, reports) = TaskHost::open(options.host.clone())?;
     let mut forwarder = Supervisor::new(&work_dir, executor, host.agent_id());
-    let (total, ports) = resources::detect(&options.resources, &work_dir);
-    let session = AgentSession(Rng::from_os().next_u64());
-    log::info!(
-        "agent {} on {hostname} offers {} cpus, {} MB ram, {} MB disk, {} ports",
-        host.agent_id(),
-        total.cpus.as_cores(),
-        total.ram_mb,
-        total.disk_mb,
-        total.ports
-    );
-    let config = SessionConfig {
-        schedulers: options.schedulers,
-        key: options.key,
-        session,
-        place: place(&work_dir)?,
-        host: hostname.clone(),
-        total,
-        ports,
-        attributes: resources::with_host(options.attributes, &hostname),
-        revocable: options.revocable,
-        observer: observer_port(options.observer),
-        timing: options.timing,
-    };
+    let config = session_config(&options, &host)?;
     options.drain.open(&work_dir);
     if options.drain.is_on() {
         log::warn!("this machine drains: it offers nothing until it is told otherwise by SIGUSR2");
@@ -172,6 +150,34 @@ pub async fn run(
     }
     log::info!("agent {} stops", host.agent_id());
     Ok(())
+}
+
+/// Detects and logs what this machine offers.
+fn session_config(options: &AgentOptions, host: &TaskHost) -> Result<SessionConfig, AgentError> {
+    let (work_dir, hostname) = (&options.host.work_dir, &options.host.hostname);
+    let (total, ports) = resources::detect(&options.resources, work_dir);
+    let session = AgentSession(Rng::from_os().next_u64());
+    log::info!(
+        "agent {} on {hostname} offers {} cpus, {} MB ram, {} MB disk, {} ports",
+        host.agent_id(),
+        total.cpus.as_cores(),
+        total.ram_mb,
+        total.disk_mb,
+        total.ports
+    );
+    Ok(SessionConfig {
+        schedulers: options.schedulers.clone(),
+        key: options.key.clone(),
+        session,
+        place: place(work_dir)?,
+        host: hostname.clone(),
+        total,
+        ports,
+        attributes: resources::with_host(options.attributes.clone(), hostname),
+        revocable: options.revocable,
+        observer: observer_port(options.observer),
+        timing: options.timing,
+    })
 }
 
 fn observer_port(observer: Option<SocketAddr>) -> ObserverPort {

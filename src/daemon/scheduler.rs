@@ -187,27 +187,14 @@ async fn serve(mut plan: SchedulerPlan, signals: Receiver<Signal>) -> Result<(),
     if let Some((mesos, _)) = &mesos {
         mesos.set_confirm(confirm(&handle));
     }
-    let files = bundles
-        .clone()
-        .run(handle.clone(), downloads, copies, shutdown.clone());
-    rt::spawn("files", files).detach();
+    bundles.start(handle.clone(), downloads, copies, shutdown.clone());
     watch(&plan, &handle, &log, notifier, &shutdown);
     let (live, advertising) = be_found(&mut plan, http.local_addr()?.port(), &handle, &shutdown);
     publish(&plan, &handle, &log);
-    log::info!(
-        "serving {}://{}, agents on {}",
-        ServerTls::scheme(plan.tls.as_ref()),
-        http.local_addr()?,
-        plan.peers
-    );
-    let mut state = http_state(
-        &plan,
-        advertised.http,
-        handle,
-        (backups, bundles),
-        &access,
-        &trigger,
-    );
+    let address = http.local_addr()?;
+    log::info!("serving {scheme}://{address}, agents on {}", plan.peers);
+    let stores = (backups, bundles);
+    let mut state = http_state(&plan, advertised.http, handle, stores, &access, &trigger);
     state.live = live;
     state.tasks = Arc::new(Peers(calls));
     let http = Listeners::tcp(http, plan.tls.clone()).and_unix(local);

@@ -91,20 +91,24 @@ impl Bundles {
     }
 
     /// Serves agents, with their key, and other schedulers until `shutdown`.
-    pub async fn run(
-        self,
+    pub fn start(
+        &self,
         scheduler: Handle,
         (agents, agents_key): (Receiver<Incoming>, SecretKey),
         replicas: Receiver<Incoming>,
         shutdown: Shutdown,
     ) {
-        let agents = self.accept(agents, Some(agents_key));
-        let replicas = self.accept(replicas, self.0.replica_key.clone());
-        let serving = async {
-            future::zip(agents, replicas).await;
-        };
-        let background = self.sync_while_leading(&scheduler).or(self.repair());
-        shutdown.wait().or(serving).or(background).await;
+        let bundles = self.clone();
+        rt::spawn("files", async move {
+            let agents = bundles.accept(agents, Some(agents_key));
+            let replicas = bundles.accept(replicas, bundles.0.replica_key.clone());
+            let serving = async {
+                future::zip(agents, replicas).await;
+            };
+            let background = bundles.sync_while_leading(&scheduler).or(bundles.repair());
+            shutdown.wait().or(serving).or(background).await;
+        })
+        .detach();
     }
 
     /// Starts the store of a witness, which counts towards quorums like a scheduler's.
