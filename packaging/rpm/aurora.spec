@@ -177,9 +177,10 @@ if [ "$1" = 0 ]; then
         cat <<END
 
 The tasks of this machine run on, and an agent that is installed again finds them. To end them and to delete
-everything:
+everything except the data of jobs in /var/lib/aurora/data:
 
-    sudo sh /var/lib/aurora/agent/end-tasks && sudo rm -rf /var/lib/aurora /var/log/aurora /var/log/thermos
+    sudo sh /var/lib/aurora/agent/end-tasks &&
+        sudo rm -rf /var/lib/aurora/agent /var/lib/aurora/scheduler /var/log/aurora /var/log/thermos
 
 END
     fi

@@ -2,6 +2,7 @@
 
 use super::host::{HostError, LaunchError, TaskHost, UnknownTask};
 use aurora_model::{AgentId, LaunchOrder, TaskId, TaskReport};
+use aurora_protocol::data::{DataOrder, DataReport};
 
 /// Runs tasks. All clones share one state. Each method keeps the contract of the [`TaskHost`] method with its name.
 pub trait TaskRunner: Clone + Send + Sync + 'static {
@@ -25,6 +26,11 @@ pub trait TaskRunner: Clone + Send + Sync + 'static {
 
     /// Notes that the scheduler has stored a report.
     fn acknowledge(&self, task: &TaskId, sequence: u64) -> impl Future<Output = ()> + Send;
+
+    /// Lists or deletes data directories. By default there are none.
+    fn data(&self, _order: DataOrder) -> impl Future<Output = Vec<DataReport>> + Send {
+        async { Vec::new() }
+    }
 }
 
 impl TaskRunner for TaskHost {
@@ -54,5 +60,9 @@ impl TaskRunner for TaskHost {
 
     async fn acknowledge(&self, task: &TaskId, sequence: u64) {
         Self::acknowledge(self, task, sequence).await;
+    }
+
+    async fn data(&self, order: DataOrder) -> Vec<DataReport> {
+        Self::data(self, order).await
     }
 }

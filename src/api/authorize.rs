@@ -94,6 +94,8 @@ pub(super) fn job_key(request: &Request) -> Option<&JobKey> {
         Request::DescheduleCronJob(args) => args.job.as_ref(),
         Request::StartCronJob(args) => args.job.as_ref(),
         Request::KillTasks(args) => args.job.as_ref(),
+        Request::RemoveData(args) => args.job.as_ref(),
+        Request::MoveData(args) => args.job.as_ref(),
         Request::RestartShards(args) => args.job.as_ref(),
         Request::RevertJob(args) => args.job.as_ref(),
         Request::ScaleJob(args) => args.job.as_ref(),
@@ -139,6 +141,7 @@ mod tests {
             "revertJob" | "scaleJob" | "stopJob" | "startJob" => format!(r#"{{"job":{key}}}"#),
             "setSecret" | "removeSecret" => format!(r#"{{"key":{key}}}"#),
             "listSecrets" => r#"{"role":"www","environment":"prod"}"#.to_owned(),
+            "removeData" | "moveData" => format!(r#"{{"job":{key}}}"#),
             _ => "{}".to_owned(),
         }
     }

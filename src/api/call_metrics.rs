@@ -41,6 +41,15 @@ fn subject(request: &Request) -> Option<String> {
         Request::AbortJobUpdate(args) => args.key.as_ref().map(update),
         Request::RollbackJobUpdate(args) => args.key.as_ref().map(update),
         Request::PulseJobUpdate(args) => args.key.as_ref().map(update),
+        Request::RemoveData(args) => {
+            let instances = some_of(args.job.as_ref()?, &args.instances);
+            let forget = if args.forget { " (forget)" } else { "" };
+            Some(format!("{instances}{forget} {}", args.names.join(", ")))
+        }
+        Request::MoveData(args) => {
+            let instance = some_of(args.job.as_ref()?, [&args.instance]);
+            Some(format!("{instance} to {}", args.host.as_ref()?))
+        }
         Request::SetQuota(args) => args.owner_role.clone(),
         Request::ForceTaskState(args) => {
             let status = args.status.map_or("nothing", |status| status.name());

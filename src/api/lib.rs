@@ -10,6 +10,7 @@ mod bundles;
 mod call_metrics;
 mod change;
 mod cron;
+mod data;
 mod dry_run;
 mod entry;
 mod expose;
@@ -289,6 +290,9 @@ impl Api {
             R::TriggerExplicitTaskReconciliation(args) => self.reconcile(by, *args).await?,
             R::TriggerImplicitTaskReconciliation(_) => self.reconcile_implicitly(by).await?,
             R::PruneTasks(args) => self.prune_tasks(by, *args).await?,
+            R::ListData(args) => self.list_data(&args).await?.into(),
+            R::RemoveData(args) => self.remove_data(by, *args).await?,
+            R::MoveData(args) => self.move_data(by, *args).await?,
         })
     }
 

@@ -45,7 +45,7 @@ impl Api {
         query.statuses.insert(ScheduleStatus::Pending);
         let found = fetch(&query, &*self.scheduler.read().await?);
         let view = self.scheduler.view();
-        // Tasks of one configuration share a reason, and there may be very many of them.
+        // Tasks of one configuration share a reason unless they have data, and there may be very many of them.
         let waiting = view.pending_reasons();
         let forecast = view
             .forecast
@@ -53,7 +53,8 @@ impl Api {
             .filter(|_| args.forecast == Some(true));
         let mut reasons = BTreeMap::new();
         let with_reason = |task: &Arc<ScheduledTask>| {
-            let entry = reasons.entry(Arc::as_ptr(&task.config));
+            let own = (!task.config.runtime.data.is_empty()).then_some(task.instance);
+            let entry = reasons.entry((Arc::as_ptr(&task.config), own));
             let (reason, is_temporary) = entry.or_insert_with(|| {
                 let is_temporary = forecast.map(|it| it.will_place(task));
                 (Arc::<str>::from(waiting.of(task)), is_temporary)

@@ -20,6 +20,9 @@ use std::time::Duration;
 
 const EXAMPLE: &str = include_str!("../../packaging/examples/hello_world.aurora");
 const MARKER: &str = ".aurora-quickstart";
+
+/// The data directories of jobs, which outlive a run.
+const DATA: &str = "data";
 const STEP: Duration = Duration::from_millis(50);
 /// The longest wait for a daemon to serve, or to stop before it is killed, in steps.
 const STEPS_MAX: u32 = 600;
@@ -158,7 +161,8 @@ fn check_port(port: u16, flag: &str) -> Result<(), Failure> {
     }
 }
 
-/// Makes the directory, or empties one that an earlier run left behind. Never touches other files.
+/// Makes the directory, or empties one that an earlier run left behind, except for the data of jobs. Never touches
+/// other files.
 fn prepare(dir: &Path) -> Result<(), Failure> {
     let failed = |what: &str, error: &std::io::Error| {
         Failure::new(format!(
@@ -188,7 +192,7 @@ fn prepare(dir: &Path) -> Result<(), Failure> {
     }
     for entry in fs::read_dir(dir).map_err(|e| failed("read", &e))? {
         let path = entry.map_err(|e| failed("read", &e))?.path();
-        if path == marker {
+        if path == marker || path == dir.join(DATA) {
             continue;
         }
         let removed = if path.is_dir() {
@@ -302,6 +306,7 @@ impl Session<'_> {
             format!("-observer_port={}", self.plan.observer_port),
             format!("-scheduler=127.0.0.1:{}", self.plan.peer_port),
             format!("-work_dir={}", self.path("agent").display()),
+            format!("-data_dir={}", self.path(DATA).display()),
             format!("-agent_key_file={}", self.path("agent.key").display()),
             "-kill_tasks_on_exit=true".to_owned(),
         ];

@@ -33,6 +33,9 @@ impl Engine {
             if let Op::SetHost(host) = op {
                 self.machines.set_mode(&host.host, host.mode);
             }
+            if matches!(op, Op::SetDataPin(_) | Op::RemoveDataPin { .. }) {
+                self.room_was_made(now);
+            }
             if let Op::Update(op) = op {
                 let pulses = &mut self.context.pulses;
                 self.updates.follow_op(&self.head, op, pulses);
@@ -51,6 +54,7 @@ impl Engine {
         self.open.outbox.extend(done.outbox);
         for change in &done.changes {
             self.follow(now, change);
+            self.follow_holds(now, change);
             self.updates.follow_task(change);
         }
         self.follow_cron_tasks(now, &done.changes);

@@ -1,7 +1,8 @@
 //! Attempts to place tasks.
 
 use super::affinity::{Affinity, Reserved};
-use super::capacity::{count_limits, is_revocable, needs};
+use super::capacity::{is_revocable, needs};
+use super::data::{self, Holds};
 use super::failing::FailingAgents;
 use super::options::EngineOptions;
 use super::pending::Group;
@@ -51,7 +52,7 @@ impl<'a> GroupSearch<'a> {
                 need: needs(config, options.executor_overhead),
             },
             is_revocable: is_revocable(config, options),
-            limits: Limits::of(config).map(|limits| count_limits(limits, tables, config)),
+            limits: data::limits_for_unpinned(tables, config),
             scan: Scan {
                 seen: group.seen,
                 refused: group.refused,
@@ -93,6 +94,7 @@ struct PlacementContext<'e> {
     affinity: &'e Affinity,
     failing: &'e FailingAgents,
     strays: &'e Strays,
+    holds: &'e Holds,
     preemption: &'e Preemption,
     revocable: &'e Revocable,
 }
@@ -116,7 +118,7 @@ impl<'e> PlacementContext<'e> {
                 .strays
                 .held(&machine.agent, self.options.executor_overhead);
             let left = left(machine).seen_by(is_revocable, self.options.revocable);
-            left.minus(held)
+            left.minus(held).minus(self.holds.held(&machine.agent))
         };
         let is_closed = |machine: &Machine| {
             let config = demand.config;
@@ -166,6 +168,8 @@ impl Engine {
         let tasks = group.tasks.values().take(options.max_tasks_per_attempt);
         let tried = tasks.len();
         let mut search = GroupSearch::resume(now, id, group, &config, &self.head, &options);
+        let pinned = self.place_pinned(now, group);
+        let pinned = pinned.map(|found| found.ok().cloned());
         let mut placed: Vec<InstanceKey> = Vec::new();
         let mut step = Step::in_place(now, &mut self.context, &mut self.head);
         for task in tasks {
@@ -181,10 +185,15 @@ impl Engine {
                 affinity: &self.affinity,
                 failing: &self.failing,
                 strays: &self.strays,
+                holds: &self.holds,
                 preemption: &self.preemption,
                 revocable: &self.revocable,
             };
-            let machine = match places.find(&mut search, &task, &step.tables) {
+            let placement = match &pinned {
+                Some(only) => only.as_ref().map_or(Placement::Nowhere, Placement::Machine),
+                None => places.find(&mut search, &task, &step.tables),
+            };
+            let machine = match placement {
                 Placement::Machine(machine) => machine,
                 Placement::Later => continue,
                 Placement::Nowhere => break,
@@ -213,6 +222,7 @@ impl Engine {
     fn skip_attempt(&mut self, now: Now, id: u64) -> bool {
         let is_stuck = |group: &&Group| {
             group.limits.is_none()
+                && group.config.runtime.data.is_empty()
                 && now.mono.since(group.scanned) < REASONS_LAST
                 && !self.machines.is_any_better(group.refused)
                 && self.affinity.len() == 0

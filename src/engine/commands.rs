@@ -2,6 +2,7 @@
 
 use super::admin;
 use super::cron_runs;
+use super::data;
 use super::expose;
 use super::secrets;
 use super::step::{Reason, Step};
@@ -49,6 +50,7 @@ pub(super) fn run(step: &mut Step<'_>, command: &Command) -> Reply {
             user,
         } => add_instances(step, job, *instance, *count, user),
         Command::CreateJob { job, user } => create_job(step, job, user),
+        Command::Data(command) => data::run(step, command),
         Command::DescheduleCronJob { job, user: _ } => cron_runs::deschedule(step, job),
         Command::KillTasks {
             job,

@@ -24,6 +24,7 @@ pub mod command;
 mod commands;
 mod cron;
 mod cron_runs;
+mod data;
 mod expiry;
 mod expose;
 mod failing;
@@ -223,6 +224,7 @@ pub struct Engine {
     hears_machines: bool,
     preemption: Preemption,
     affinity: Affinity,
+    holds: data::Holds,
     failing: FailingAgents,
     strays: Strays,
     host_names: HostNames,
@@ -279,6 +281,7 @@ impl Engine {
             hears_machines: true,
             preemption: Preemption::default(),
             affinity: Affinity::default(),
+            holds: data::Holds::default(),
             failing: FailingAgents::default(),
             strays: Strays::default(),
             host_names: HostNames::default(),
@@ -331,6 +334,7 @@ impl Engine {
         self.effects
             .push_back(Effect::Publish(Arc::clone(&self.committed)));
         self.disconnected_at = now.mono;
+        self.holds = data::Holds::of(&self.head, self.context.options.executor_overhead);
         self.begin(now);
         Ok(())
     }
@@ -516,6 +520,7 @@ impl Engine {
                 self.blocked_ports.insert(agent, ports);
                 self.blocked_ports.retain(|_, ports| !ports.is_empty());
             }
+            DriverEvent::Data { agent, report } => self.data_report(now, &agent, report),
             DriverEvent::Status { agent, report } => self.status(now, &agent, &report),
             DriverEvent::TaskUnreachable {
                 agent,
@@ -545,6 +550,7 @@ impl Engine {
         }
         self.run_updates(now);
         self.run_cron(now);
+        self.review_holds(now);
         while !self.is_full() {
             let Some(group) = self.pending.take_due(now.mono) else {
                 break;

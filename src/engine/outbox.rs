@@ -3,11 +3,12 @@
 use super::capacity::is_revocable;
 use super::secrets;
 use super::step::{Outgoing, StepContext};
-use super::{Effect, Engine};
+use super::{Effect, Engine, data};
 use crate::command::SubmitError;
 use aurora_model::{LaunchOrder, ScheduleStatus, ScheduledTask, TaskId};
 use aurora_protocol::driver::DriverCommand;
-use std::collections::{BTreeMap, BTreeSet};
+use aurora_storage::Tables;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 impl Engine {
@@ -57,6 +58,10 @@ impl Engine {
                     self.apply_readiness(update);
                     None
                 }
+                Outgoing::RemoveData(instance) => {
+                    self.effects.extend(self.removal_orders(&instance));
+                    None
+                }
                 Outgoing::Reply { token, result } => Some(Effect::Reply { token, result }),
                 Outgoing::Restored => Some(Effect::Restored),
             };
@@ -84,7 +89,7 @@ impl Engine {
                 session: machine.session,
                 order: Box::new(LaunchOrder {
                     secret_values,
-                    ..order(task, &self.context)
+                    ..order(task, &self.head, &self.context)
                 }),
                 task: Arc::clone(task),
             })
@@ -92,7 +97,7 @@ impl Engine {
     }
 }
 
-fn order(task: &ScheduledTask, context: &StepContext) -> LaunchOrder {
+fn order(task: &ScheduledTask, tables: &Tables, context: &StepContext) -> LaunchOrder {
     let (config, options) = (&task.config, &context.options);
     let executor = config.executor.as_ref();
     let pairs = config
@@ -115,6 +120,6 @@ fn order(task: &ScheduledTask, context: &StepContext) -> LaunchOrder {
         uris: config.fetcher_uris.iter().cloned().collect(),
         runtime: config.runtime.clone(),
         secret_values: BTreeMap::new(),
-        existing_data: BTreeSet::new(),
+        existing_data: data::existing(tables, task),
     }
 }

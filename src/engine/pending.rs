@@ -95,7 +95,10 @@ impl Pending {
         };
         self.next += 1;
         let place = self.next;
-        let id = of_job.groups.iter().find(alike).copied().unwrap_or(place);
+        // A task with data may be pinned to a host of its own, so it must not hold up others.
+        let shared = task.config.runtime.data.is_empty();
+        let known = shared.then(|| of_job.groups.iter().find(alike)).flatten();
+        let id = known.copied().unwrap_or(place);
         if id == place {
             of_job.groups.push(id);
             let group = Group {
@@ -139,8 +142,13 @@ impl Pending {
 
     /// Whether a task waits here.
     pub(super) fn has(&self, task: &ScheduledTask) -> bool {
-        let of_job = self.by_job.get(task.job());
-        of_job.is_some_and(|of_job| of_job.places.contains_key(&task.id))
+        self.group_of(task).is_some()
+    }
+
+    /// The group of a task that waits here.
+    pub(super) fn group_of(&self, task: &ScheduledTask) -> Option<u64> {
+        let (group, _) = self.by_job.get(task.job())?.places.get(&task.id)?;
+        Some(*group)
     }
 
     /// All groups with their numbers.

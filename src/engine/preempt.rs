@@ -14,13 +14,13 @@ use super::capacity::{count_limits, is_revocable, needs};
 use super::revocable::Revocable;
 use super::step::{Reason, Step};
 use super::timers::Timer;
-use super::{Engine, EngineOptions};
+use super::{Engine, EngineOptions, data};
 use aurora_base::clock::{Instant, Now};
 use aurora_domain::placement::{Demand, Limits, Machine, mismatch};
 use aurora_domain::preemption::{Index, Preemptor, VictimFilter, choose};
 use aurora_model::{AgentId, Cause, ScheduleStatus, ScheduledTask, TaskConfig, TaskId};
 use aurora_storage::Tables;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -257,14 +257,24 @@ impl Engine {
             config,
             need: needs(config, options.executor_overhead),
         };
-        let only = self.machines.only(config);
+        let (only, mut limits) = match self.pending.get(id).and_then(|it| self.pinned(it)) {
+            Some((task, pin)) => {
+                let machine = self.available_machine(now, task, pin).ok();
+                let only: BTreeSet<_> = machine.iter().map(|it| it.agent.clone()).collect();
+                let limits = Limits::of(config).map(|l| count_limits(l, &self.head, config));
+                (Some(only), limits)
+            }
+            None => (
+                self.machines.only(config),
+                data::limits_for_unpinned(&self.head, config),
+            ),
+        };
         let seeker = Preemptor {
             config,
             need: demand.need,
             only: only.as_ref(),
             after: self.preemption.after.as_ref(),
         };
-        let mut limits = Limits::of(config).map(|l| count_limits(l, &self.head, config));
         let mut step = Step::new(now, &mut self.context, &self.head);
         let mut found: Vec<AgentId> = Vec::new();
         for agent in index.candidates(&seeker).into_iter().take(MACHINES_AT_ONCE) {

@@ -8,6 +8,7 @@
 
 use super::Engine;
 use super::capacity::{is_revocable, needs};
+use super::data;
 use super::readiness::ReadinessUpdate;
 use super::rename;
 use super::revocable::Revocable;
@@ -93,8 +94,10 @@ impl Engine {
         if needs_review {
             take_back(&mut step, &self.revocable, &machine);
         }
-        let done = step.done();
+        data::agent_up(&mut step, &machine, reports);
+        let (agent, done) = (agent.clone(), step.done());
         self.put_machine(now, machine, done, reports);
+        self.sync_data(&agent);
     }
 
     /// Keeps the step in which a machine came, and offers the machine to those who wait.
@@ -223,6 +226,7 @@ impl Engine {
         } else {
             take_report(&mut step, agent, report);
         }
+        data::take_report(&mut step, agent, report);
         let done = step.done();
         if let Some(before) = before.filter(|task| task.agent.as_ref() == Some(agent)) {
             self.judge_machine(now, &before, report);

@@ -9,7 +9,7 @@
 //! next leader begins from what the log holds.
 
 use super::step::Outgoing;
-use super::{Engine, Snapshot};
+use super::{Engine, Snapshot, data};
 use crate::command::Command;
 use aurora_base::clock::Timestamp;
 use aurora_model::CronJob;
@@ -144,6 +144,7 @@ fn restored(restoring: &Restoring, head: &Tables, zone: &Arc<str>) -> Tables {
             ..CronJob::clone(cron)
         })));
     }
+    data::restore(&restoring.tables).for_each(&mut apply);
     // The leader's address in the backup is outdated.
     if let Some(leader) = head.leader() {
         apply(Op::SetLeader((**leader).clone()));

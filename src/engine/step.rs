@@ -1,5 +1,6 @@
 //! One step: changes made on a clone of the head, kept or dropped as a whole.
 
+use super::data;
 use super::job_counters::JobCounters;
 use super::maintenance;
 use super::options::EngineOptions;
@@ -15,7 +16,8 @@ use aurora_base::rng::Rng;
 use aurora_domain::age::{Ages, is_ahead};
 use aurora_domain::lifecycle::{self, Effect, Outcome, TransitionContext};
 use aurora_model::{
-    AgentId, Cause, Exit, NamedPorts, ScheduleStatus, ScheduledTask, TaskEvent, TaskId, UNSECURE,
+    AgentId, Cause, Exit, InstanceKey, NamedPorts, ScheduleStatus, ScheduledTask, TaskEvent,
+    TaskId, UNSECURE,
 };
 use aurora_storage::Reply;
 use aurora_storage::{Op, Tables};
@@ -45,6 +47,8 @@ pub(super) enum Outgoing {
         task: TaskId,
     },
     Readiness(ReadinessUpdate),
+    /// The orders are made when it leaves, for the directories that are still being removed then.
+    RemoveData(InstanceKey),
     Reply {
         token: u64,
         result: Result<Reply, SubmitError>,
@@ -279,6 +283,9 @@ impl<'a> Step<'a> {
         host: &ArcStr,
         ports: NamedPorts,
     ) {
+        if !task.config.runtime.data.is_empty() {
+            data::pin(self, task, agent, host);
+        }
         let event = self.event(Some(task), ScheduleStatus::Assigned, Reason::default());
         self.apply(Op::Assign {
             task: task.id.clone(),

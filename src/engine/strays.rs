@@ -72,6 +72,7 @@ impl Engine {
             return;
         };
         if strays.remove(task).is_some() {
+            self.resume_removals(agent);
             self.machines.touch(agent);
             let soon = self.context.options.first_schedule_delay;
             self.pending.retry_soon(now.mono, soon);

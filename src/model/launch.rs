@@ -103,6 +103,9 @@ pub struct TaskReport {
     pub exit: Option<Exit>,
     /// Whether a running task is failing its health or readiness check, and should get no traffic.
     pub is_unready: bool,
+    /// Whether the task has opened its data directories. A terminal report without it proves that the task never
+    /// used any.
+    pub has_data: bool,
 }
 
 tagged_struct! {
@@ -112,6 +115,6 @@ tagged_struct! {
         15 existing_data,
     }
     ExecutorSetup { 0 flags, 1 path, 2 resources, 3 mounts }
-    TaskReport { 0 task, 1 sequence, 2 state, 3 message, 4 at, 5 exit, 6 is_unready }
+    TaskReport { 0 task, 1 sequence, 2 state, 3 message, 4 at, 5 exit, 6 is_unready, 7 has_data }
 }
 tagged_enum!(TaskState { 0 Failed, 1 Finished, 2 Killed, 3 Lost, 4 Running, 5 Starting });

@@ -4,6 +4,7 @@
 //! machines. A driver does not decide: it carries orders out, at least once where it can, and reports.
 //! Nothing is assumed sent: after a restart the scheduler asks again by [`DriverCommand::Reconcile`].
 
+use crate::data::{DataOrder, DataReport};
 use crate::routes::{BlockedPort, RouteTable};
 use aurora_base::clock::Timestamp;
 use aurora_model::{
@@ -47,6 +48,13 @@ pub enum DriverCommand {
         agent: AgentId,
         /// The tasks, and the numbers of their reports.
         reports: Vec<(TaskId, u64)>,
+    },
+    /// List or delete data directories.
+    Data {
+        /// The agent.
+        agent: AgentId,
+        /// The order.
+        order: DataOrder,
     },
     /// End a task. Unknown tasks are reported lost.
     Kill {
@@ -105,6 +113,13 @@ pub enum DriverEvent {
         agent: AgentId,
         /// Replaces its previous list.
         ports: Vec<BlockedPort>,
+    },
+    /// The reply to a [`DriverCommand::Data`].
+    Data {
+        /// The agent.
+        agent: AgentId,
+        /// The reply.
+        report: DataReport,
     },
     /// The driver cannot go on, for this reason: the scheduler has to end.
     Failed(String),

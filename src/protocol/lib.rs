@@ -3,6 +3,7 @@
 
 pub mod agent;
 pub mod bundles;
+pub mod data;
 pub mod driver;
 mod metadata_v1;
 pub mod order;

@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 pub mod backup;
+mod data;
 mod op;
 mod query;
 mod replay;
@@ -17,6 +18,7 @@ mod updates;
 mod usage;
 mod versions;
 
+pub use data::{DataPin, DataPins, DataState};
 pub use op::{ApplyError, Leader, Op};
 pub use query::TaskQuery;
 pub use replay::{Replay, ReplayError};

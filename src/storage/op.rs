@@ -1,5 +1,6 @@
 //! Operations: every change of the tables, as data.
 
+use super::data::DataPin;
 use super::reply::CachedReply;
 use super::secrets::{SecretId, StoredSecret};
 use super::updates::UpdateOp;
@@ -118,6 +119,15 @@ pub enum Op {
     Version(VersionOp),
     /// Stores the fingerprint of the agents' key. Replaces the framework id: a cluster has one or the other.
     SetAgentKey(String),
+    /// Stores the data directories of an instance.
+    SetDataPin(Arc<DataPin>),
+    /// Removes the pin of an instance.
+    RemoveDataPin {
+        /// The job.
+        job: JobKey,
+        /// The instance.
+        instance: InstanceId,
+    },
     /// Removes the record of a host. Needs feature level [`Op::REMOVE_HOST_LEVEL`].
     RemoveHost {
         /// Its name.
@@ -198,6 +208,8 @@ tagged_enum! {
         20 SetSecret(secret) since 3,
         21 RemoveSecret { 0 id, 1 version } since 3,
         24 Version(op) since 3,
+        28 SetDataPin(pin) since 3,
+        29 RemoveDataPin { 0 job, 1 instance } since 3,
     }
 }
 tagged_struct!(Leader { 0 term, 1 http, 2 agents });

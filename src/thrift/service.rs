@@ -378,4 +378,7 @@ service! {
     SetSecret(SetSecret) "setSecret" Job,
     RemoveSecret(RemoveSecret) "removeSecret" Job,
     ListSecrets(ListSecrets) "listSecrets" Job,
+    ListData(ListData) "listData" Open,
+    RemoveData(RemoveData) "removeData" Job,
+    MoveData(MoveData) "moveData" Job,
 }

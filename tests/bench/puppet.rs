@@ -132,7 +132,7 @@ impl FakeAgent {
                 counts.acknowledged.fetch_add(1, Ordering::Relaxed);
                 None
             }
-            Order::Reconcile { .. } | Order::Routes(_) => None,
+            Order::Data(_) | Order::Reconcile { .. } | Order::Routes(_) => None,
         }
     }
 }

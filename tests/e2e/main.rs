@@ -15,6 +15,7 @@ mod confinement;
 mod containers;
 mod cron;
 mod daemons;
+mod data;
 mod deploy;
 mod discovery;
 mod engine;

@@ -489,7 +489,11 @@ all_ended() { [ -z "$(executors)" ] && [ "$(sleepers)" = 0 ] && ! pgrep -f run-i
 ended_by_two() { grep -q '^Ending the tasks that run on this machine: 2, ' "$log" && grep -q '^All have ended' "$log"; }
 
 if [ "$family" = deb ]; then
+    mkdir -p "$root/var/lib/aurora/data/worker/prod/db/0/pg"
     must "deb: purge" purge_it
+    check "deb: purge keeps the data of jobs" test -d "$root/var/lib/aurora/data/worker/prod/db/0/pg"
+    rm -r "$root/var/lib/aurora/data"
+    rmdir "$root/var/lib/aurora"
     check "deb: purge has ended every process of every task" all_ended
     check "deb: and says so" ended_by_two
     rm -r "$root/srv/aurora" "$root/root/wrapper" "$root/root/run-it"

@@ -47,6 +47,7 @@ pub fn report(task: TaskId, sequence: u64, state: TaskState, at: Timestamp) -> T
         at,
         exit: None,
         is_unready: false,
+        has_data: false,
     }
 }
 

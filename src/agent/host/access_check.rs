@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 const NOBODY: u32 = 65_534;
 
 /// The first directory on the way to `directory` that `user` may not enter.
-fn closed<'a>(directory: &'a Path, user: &Identity) -> Option<&'a Path> {
+pub(super) fn closed<'a>(directory: &'a Path, user: &Identity) -> Option<&'a Path> {
     let is_closed = |it: &&Path| {
         let inside = it.join(".").metadata();
         inside.is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)

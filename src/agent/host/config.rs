@@ -11,6 +11,8 @@ use std::time::Duration;
 pub struct HostConfig {
     /// Directory for everything that must survive a restart; created if it does not exist.
     pub work_dir: PathBuf,
+    /// Absolute path below which the data directories of instances are; created when a task needs it.
+    pub data_dir: PathBuf,
     /// The executor's program.
     pub executor_path: PathBuf,
     /// The machine's name, as tasks see it in `{{mesos.hostname}}`.
@@ -47,8 +49,11 @@ impl HostConfig {
     /// The usual settings: upstream's time limits, sandboxes kept a week, a thousand at most, and
     /// fewer on a full disk.
     pub fn new(work_dir: PathBuf, executor_path: PathBuf, hostname: &str) -> Self {
+        let mut data_dir = work_dir.components().collect::<PathBuf>().into_os_string();
+        data_dir.push("-data");
         Self {
             work_dir,
+            data_dir: data_dir.into(),
             executor_path,
             hostname: hostname.to_owned(),
             allow_root_tasks: false,

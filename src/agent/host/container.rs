@@ -46,6 +46,7 @@ pub(super) async fn report(task: &LocalTask, order: &Order, message: String) {
             at: clock::wall(),
             exit: None,
             is_unready: false,
+            has_data: false,
         };
         task.shared.publish(report).await;
     }

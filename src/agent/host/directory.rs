@@ -113,6 +113,7 @@ pub(super) fn to_report(task: &TaskId, record: &TaskRecord) -> TaskReport {
         at: Timestamp(record.at_ms),
         exit: record.exit,
         is_unready: false,
+        has_data: false,
     }
 }
 

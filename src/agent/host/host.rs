@@ -10,7 +10,7 @@ use super::missing_users::MissingUsers;
 use super::sandboxes;
 use super::shared::{RetainedSandboxes, Shared};
 use super::watch::Watch;
-use super::{container, launch, limits};
+use super::{container, data, launch, limits};
 use async_channel::{Receiver, Sender};
 use aurora_base::clock::{self, Timestamp};
 use aurora_base::sync::Mutex;
@@ -52,7 +52,11 @@ impl TaskHost {
         let host = Self { shared, fibers };
         host.shared.room.look(&host.shared.config.work_dir);
         host.shared.images.clean();
+        // ORDER: no task opens its data directories until all their possible users are known.
+        let paused = host.shared.data.pause();
         let kept = host.adopt_all()?;
+        drop(paused);
+        host.resume_data_removals();
         let weak = Arc::downgrade(&host.shared);
         rt::spawn("sandboxes", sandboxes::run(weak, swept, kept)).detach();
         host.watch_limits();
@@ -164,6 +168,7 @@ impl TaskHost {
         last: Option<&TaskRecord>,
     ) -> Option<Receiver<()>> {
         let woken = self.shared.enter(task, directory, clock::wall())?;
+        data::restore_flag(&self.shared, task, directory.path());
         if let Some(last) = last {
             self.shared.enter_report(&to_report(task, last));
         }

@@ -2,6 +2,7 @@
 
 use super::access_check;
 use super::config::HostConfig;
+use super::data;
 use super::directory::TaskDirectory;
 use super::shared::Shared;
 use crate::containers;
@@ -35,7 +36,8 @@ pub(super) fn store(
     let task = &order.task;
     let stored = match permitted(shared, order) {
         Ok(identity) => {
-            let order = to_stored(order, identity, &shared.config);
+            let mut order = to_stored(order, identity, &shared.config);
+            data::add_paths(&mut order, &shared.config.data_dir);
             let made = directory.create(Some(&order.identity));
             let made = made.and_then(|()| directory.store_order(&order));
             made.map(|()| {
@@ -135,7 +137,10 @@ pub(super) fn to_stored(order: &LaunchOrder, identity: Identity, config: &HostCo
             Vec::new()
         },
         is_revocable: order.is_revocable,
-        reserved_sequence: if order.container.is_plain() && order.runtime.files.is_empty() {
+        reserved_sequence: if order.container.is_plain()
+            && order.runtime.files.is_empty()
+            && order.runtime.data.is_empty()
+        {
             0
         } else {
             PROGRESS_REPORTS_MAX
@@ -148,6 +153,7 @@ pub(super) fn to_stored(order: &LaunchOrder, identity: Identity, config: &HostCo
         },
         runtime: order.runtime.clone(),
         data_paths: Vec::new(),
+        existing_data: order.existing_data.iter().cloned().collect(),
     }
 }
 

@@ -15,6 +15,7 @@
 //!                 /verdict       the agent's own last word, where the executor has none
 //!                 /executor.log  what the executor has to say of itself
 //!                 /fetched       the files that the order names are in the sandbox
+//!                 /data          the task has opened its data directories
 //!                 /container     the name of its container in a Docker engine, until that is removed
 //!                 /enter-*       where a command beside the task gets its streams, in such a container
 //!                 /executor/     a wrapper and its files, where the order names one
@@ -31,6 +32,7 @@
 mod access_check;
 mod config;
 mod container;
+mod data;
 mod directory;
 mod disk_space;
 mod ended;

@@ -1,6 +1,7 @@
 //! Preparations before an executor starts: files for the sandbox, and the wrapper if the cluster has one.
 
 use super::container;
+use super::data;
 use super::local_task::{Cancel, LocalTask, Prepared};
 use super::wrapper;
 use crate::fetch::{self, FetchJob, RETRY_PAUSE, TaskFiles};
@@ -32,6 +33,10 @@ pub(super) async fn prepare(task: &LocalTask) -> io::Result<Prepared> {
         }
     }
     if let Some(end) = container::prepare(task, &order).await {
+        return Ok(end);
+    }
+    // Last, so that a task that fails earlier does not pin its instance.
+    if let Some(end) = data::prepare(task, &order).await {
         return Ok(end);
     }
     if order.wrapper.is_none() {

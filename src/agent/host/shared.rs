@@ -2,6 +2,7 @@
 
 use super::access_check;
 use super::config::HostConfig;
+use super::data::DataStore;
 use super::directory::TaskDirectory;
 use super::disk_space::DiskSpaceMonitor;
 use super::ended::EndedLog;
@@ -68,6 +69,7 @@ pub(super) struct Shared {
     pub(super) docker: Docker,
     /// Images of tasks that run without an engine.
     pub(super) images: ImageStore,
+    pub(super) data: DataStore,
     tasks: Mutex<BTreeMap<TaskId, Entry>>,
     pub(super) ended: Mutex<EndedLog>,
     pub(super) term: Mutex<u64>,
@@ -147,6 +149,7 @@ impl Shared {
             cache: open_cache(&config, &agent_id),
             docker: Docker::new(&config.containers),
             images: ImageStore::new(&config.containers, &config.work_dir),
+            data: DataStore::new(config.data_dir.clone()),
             config,
             agent_id,
             tasks_dir,
@@ -180,6 +183,7 @@ impl Shared {
             exit: None,
             at,
             is_unready: false,
+            has_data: false,
         };
         let entry = Entry {
             directory: directory.clone(),
@@ -218,7 +222,11 @@ impl Shared {
         let news = |entry: &mut Entry| {
             let is_news = report.sequence > entry.report.sequence;
             if is_news {
-                entry.report = report.clone();
+                let has_data = entry.report.has_data;
+                entry.report = TaskReport {
+                    has_data,
+                    ..report.clone()
+                };
             }
             is_news
         };
@@ -232,6 +240,7 @@ impl Shared {
         {
             report.message = Some(reason.to_owned());
         }
+        report.has_data = self.with(&report.task, |entry| entry.report.has_data) == Some(true);
         if self.enter_report(&report) {
             // Without a receiver the agent is going down; the table of the next one has the report.
             drop(self.reports.send(report).await);

@@ -61,6 +61,13 @@ impl<R: TaskRunner> OrderHandler<'_, R> {
                 }
                 Ok(())
             }
+            Order::Data(order) => {
+                for report in self.runner.data(order).await {
+                    let sent = self.outbox.send(Box::new(AgentMessage::Data(report))).await;
+                    sent.map_err(|_| OrderError::OutboxClosed)?;
+                }
+                Ok(())
+            }
             Order::Kill { task } => match self.runner.kill(&task).await {
                 Ok(()) => Ok(()),
                 Err(unknown) => self.report_lost(&task, &unknown.to_string()).await,
@@ -154,6 +161,7 @@ impl<R: TaskRunner> OrderHandler<'_, R> {
             at: clock::wall(),
             exit: None,
             is_unready: false,
+            has_data: false,
         })
         .await
     }

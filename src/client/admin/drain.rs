@@ -48,6 +48,7 @@ pub(super) fn host_drain(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> Ad
     admin.warn("host_drain is deprecated; use sla_host_drain");
     let known = admin.start_maintenance(&hosts)?;
     admin.warn_of_unknown(&hosts, &known);
+    admin.print_pinned(&hosts);
     let mut left = BTreeSet::new();
     for group in groups(&hosts, given.option("grouping"))?.into_values() {
         let domain = Domain::load(admin, MIN_COUNT)?;

@@ -169,5 +169,6 @@ pub(super) fn sla_drain(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> Adm
     }));
     let known = admin.on_hosts(&request)?;
     admin.warn_of_unknown(&hosts, &known);
+    admin.print_pinned(&hosts);
     Ok(())
 }

@@ -5,6 +5,7 @@
 
 mod cluster;
 mod command;
+mod data;
 mod drain;
 mod hosts;
 mod quota;

@@ -1,6 +1,7 @@
 //! The command line: nouns, verbs, their options, in every spelling.
 
 mod cron;
+mod data;
 mod deploy;
 mod job;
 mod noun;
@@ -13,6 +14,7 @@ mod update;
 mod versions;
 
 pub(crate) use cron::{CronDeschedule, CronHistory, CronSchedule, CronShow, CronStart, CronVerb};
+pub(crate) use data::{DataList, DataMove, DataRemove, DataTarget, DataVerb};
 pub(crate) use deploy::Deploy;
 pub(crate) use job::{
     Add, Create, Diff, Inspect, JobHistory, JobPlan, JobVerb, Kill, KillAll, List, Open, Restart,

@@ -1,6 +1,7 @@
 //! The nouns, and the verbs of the small ones.
 
 use super::cron::Cron;
+use super::data::Data;
 use super::deploy::Deploy;
 use super::job::Job;
 use super::secret::Secret;
@@ -42,6 +43,7 @@ pub(crate) enum Noun {
     Task(Task),
     Sla(Sla),
     Secret(Secret),
+    Data(Data),
 }
 
 /// Look at configuration files.

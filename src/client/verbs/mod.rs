@@ -5,6 +5,7 @@ mod config;
 mod copy;
 mod create;
 mod cron;
+mod data;
 mod deploy;
 mod diff;
 mod exec;
@@ -24,7 +25,9 @@ mod ssh;
 mod update;
 mod versions;
 
-use super::args::{ConfigVerb, CronVerb, JobVerb, Noun, QuotaVerb, SlaVerb, TaskVerb, UpdateVerb};
+use super::args::{
+    ConfigVerb, CronVerb, DataVerb, JobVerb, Noun, QuotaVerb, SlaVerb, TaskVerb, UpdateVerb,
+};
 use super::exit::{CommandError, Outcome};
 use super::key::KeyError;
 use super::session::{Session, instance_of};
@@ -74,6 +77,11 @@ pub(crate) fn run(session: &mut Session<'_, '_>, noun: &Noun) -> Outcome {
             CronVerb::Show(args) => cron::show(session, args),
             CronVerb::History(args) => history::cron(session, args),
             CronVerb::Start(args) => cron::start(session, args),
+        },
+        Noun::Data(data) => match &data.verb {
+            DataVerb::List(args) => data::list(session, args),
+            DataVerb::Move(args) => data::move_to(session, args),
+            DataVerb::Remove(args) => data::remove(session, args),
         },
         Noun::Quota(quota) => match &quota.verb {
             QuotaVerb::Get(args) => quota::get(session, args),

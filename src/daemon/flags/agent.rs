@@ -22,6 +22,10 @@ use std::path::{Path, PathBuf};
 /// The key of a packaged scheduler on the same machine.
 const DEFAULT_KEY: &str = "/var/lib/aurora/scheduler/agent.key";
 
+/// The work directory of a packaged agent, and the data directory that goes with it.
+const DEFAULT_WORK_DIR: &str = "/var/lib/aurora/agent";
+const DEFAULT_DATA_DIR: &str = "/var/lib/aurora/data";
+
 /// The executor's program.
 const EXECUTOR: &str = "aurora-executor";
 
@@ -42,6 +46,8 @@ table! {
         "Processes and threads that a task may have, by its control group; 0 for no limit";
     cgroup_root: Text = "aurora", works,
         "The control group below which tasks have theirs; none to do without";
+    data_dir: Text = "", works,
+        "Where the persistent directories of jobs are stored; default: /var/lib/aurora/data, or DIR-data with -work_dir=DIR";
     disk_check_interval: Time = "60secs", works,
         "How often it is looked what sandboxes take on the disk; 0secs for never";
     disk_headroom: Int = "10", works,
@@ -185,10 +191,25 @@ fn key_files(own: &Path) -> Result<Vec<PathBuf>, Failure> {
     Ok(keys.iter().flat_map(with_replica_key).collect())
 }
 
+fn data_dir(flags: &Values, host: &HostConfig) -> Result<PathBuf, Failure> {
+    let data_dir = match flags.text("data_dir") {
+        Some(given) => std::path::absolute(given)?.components().collect(),
+        None if host.work_dir == Path::new(DEFAULT_WORK_DIR) => DEFAULT_DATA_DIR.into(),
+        None => host.data_dir.clone(),
+    };
+    if data_dir.starts_with(&host.work_dir) {
+        return Err(Failure::new(
+            "-data_dir must be outside -work_dir, which a reset or a package purge deletes".into(),
+        ));
+    }
+    Ok(data_dir)
+}
+
 /// Adds the options for running tasks to `host`.
 fn host_config(flags: &Values, host: HostConfig) -> Result<HostConfig, Failure> {
     Ok(HostConfig {
         allow_root_tasks: flags.is_on("allow_root_tasks"),
+        data_dir: data_dir(flags, &host)?,
         sandbox_age_max: flags.time("sandbox_keep"),
         limits: limits(flags)?,
         containers: containers(flags)?,

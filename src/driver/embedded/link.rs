@@ -373,6 +373,10 @@ impl Registration<'_> {
                     agent: self.agent.clone(),
                     ports,
                 }),
+                AgentMessage::Data(report) => Some(DriverEvent::Data {
+                    agent: self.agent.clone(),
+                    report,
+                }),
                 AgentMessage::Heartbeat => None,
                 AgentMessage::Report(report) => Some(DriverEvent::Status {
                     agent: self.agent.clone(),
@@ -477,6 +481,7 @@ impl Registration<'_> {
             at: clock::wall(),
             exit: None,
             is_unready: false,
+            has_data: false,
         };
         self.emit(Some(DriverEvent::Status {
             agent: self.agent.clone(),

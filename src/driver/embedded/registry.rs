@@ -422,6 +422,7 @@ fn orders(command: DriverCommand) -> (AgentId, Vec<Order>) {
             let order = |(task, sequence)| Order::Acknowledge { sequence, task };
             (agent, reports.into_iter().map(order).collect())
         }
+        DriverCommand::Data { agent, order } => (agent, vec![Order::Data(order)]),
         DriverCommand::Kill { agent, task } => (agent, vec![Order::Kill { task }]),
         DriverCommand::Launch {
             agent,

@@ -223,6 +223,8 @@ impl Cluster {
                     }
                 }
             }
+            // Jobs with data are rejected on Mesos.
+            DriverCommand::Data { .. } => {}
             DriverCommand::Kill { agent, task } => self.kill(&agent, &task),
             DriverCommand::Launch {
                 agent, order, task, ..
@@ -307,6 +309,7 @@ impl Cluster {
             at: ms.map_or_else(clock::wall, Timestamp),
             exit,
             is_unready: false,
+            has_data: false,
         };
         let agent = agent.clone();
         self.outbox

@@ -1,10 +1,12 @@
 //! Requests that change the cluster.
 
 mod admin;
+mod data;
 mod job;
 mod update;
 
 pub use admin::{AdminCommand, Restored, SlaDecision, SlaReply, SlaRequest};
+pub use data::DataCommand;
 pub use job::{JobAction, JobCommand};
 pub use update::{UpdateChange, UpdateCommand, UpdateRequest};
 
@@ -36,6 +38,8 @@ pub enum Command {
         /// Who asks.
         user: String,
     },
+    /// Removes or moves data directories.
+    Data(DataCommand),
     /// Removes a cron job; its active tasks go on.
     DescheduleCronJob {
         /// The job.

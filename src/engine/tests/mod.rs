@@ -7,6 +7,7 @@ mod clocks;
 mod conservation;
 mod cron;
 mod cron_stress;
+mod data;
 mod deploy;
 mod disruptions;
 mod failing;

@@ -34,6 +34,8 @@ pub(super) struct FakeAgent {
     pub(super) tasks: BTreeMap<TaskId, TaskReport>,
     pub(super) ended: BTreeSet<TaskId>,
     pub(super) resources: BTreeMap<TaskId, Resources>,
+    /// The orders about data directories that it got. Tests reply to them.
+    pub(super) data_orders: Vec<aurora_protocol::data::DataOrder>,
 }
 
 pub(super) struct World {
@@ -238,6 +240,7 @@ impl World {
                     }
                 }
             }
+            DriverCommand::Data { order, .. } => fake.data_orders.push(order),
             DriverCommand::Kill { task, .. } => match fake.tasks.get(&task) {
                 Some(report) if !report.state.is_terminal() => match &mut fake.stopping {
                     Some(stopping) => stopping.extend([task]),
@@ -347,7 +350,8 @@ pub(super) fn seeds(few: u64, many: u64) -> std::ops::Range<u64> {
 
 fn addressee(order: &DriverCommand) -> &AgentId {
     match order {
-        DriverCommand::Acknowledge { agent, .. }
+        DriverCommand::Data { agent, .. }
+        | DriverCommand::Acknowledge { agent, .. }
         | DriverCommand::Kill { agent, .. }
         | DriverCommand::Launch { agent, .. }
         | DriverCommand::Reconcile { agent, .. } => agent,

@@ -66,6 +66,9 @@ impl Engine {
         if let Some(reasons) = self.unavailable_secrets(&group.config) {
             return reasons;
         }
+        if let Some(found) = self.place_pinned(now, group) {
+            return found.err().into_iter().collect();
+        }
         if self.machines.connected() == 0 {
             return vec![PendingReason::Text("No machine is connected".to_owned())];
         }

@@ -57,7 +57,10 @@ impl Forecast {
             let room = || self.eventual_room(machine, config);
             evaluate(&demand, &machine.candidate(), limits.as_ref(), room).is_none()
         };
+        let pin = self.tables.pin_of(task);
         let machines = self.machines.values();
+        let machines = machines
+            .filter(|it| pin.is_none_or(|pin| pin.agent == it.agent || pin.host == *it.host));
         let mut candidates = machines.filter(|it| it.connected || self.expects_agents);
         candidates.any(|machine| fits(machine)) || self.expects_agents && self.has_unseen_hosts()
     }

@@ -176,8 +176,11 @@ impl PendingReasons<'_> {
 }
 
 fn reason<'a>(mut groups: impl Iterator<Item = &'a PendingGroup>, task: &ScheduledTask) -> String {
-    let group = groups
-        .find(|group| Arc::ptr_eq(&group.config, &task.config) || group.config == task.config);
+    let group = if task.config.runtime.data.is_empty() {
+        groups.find(|group| Arc::ptr_eq(&group.config, &task.config) || group.config == task.config)
+    } else {
+        groups.find(|group| group.tasks.first() == Some(&task.id))
+    };
     group
         .map(|g| PendingReason::join(&g.reasons, ","))
         .unwrap_or_default()

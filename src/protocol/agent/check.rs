@@ -4,6 +4,7 @@ use super::{
     AgentMessage, Hello, Order, ProtoError, REPORTS_PER_MESSAGE, SchedulerMessage,
     TASKS_PER_RECONCILE, TEXT_BYTES_MAX,
 };
+use crate::data::{DIRECTORIES_PER_REPORT, DataKey, DataOrder, DataReport};
 use aurora_model::{AgentProfile, AgentState, Resources, TaskId, TaskReport};
 use std::borrow::Cow;
 
@@ -26,6 +27,27 @@ fn name(text: &str, what: &'static str) -> Checked {
 
 fn task_id(task: &TaskId) -> Checked {
     name(task.as_str(), "task id")
+}
+
+fn data_key(key: &DataKey) -> Checked {
+    check(aurora_model::is_identifier(&key.name), "data name")
+}
+
+fn data_report(report: &DataReport) -> Checked {
+    match report {
+        DataReport::Found(keys) => {
+            check(
+                keys.len() <= DIRECTORIES_PER_REPORT,
+                "number of directories",
+            )?;
+            keys.iter().try_for_each(data_key)
+        }
+        DataReport::Removed { key, error } => {
+            let length = error.as_ref().map_or(0, String::len);
+            check(length <= TEXT_BYTES_MAX, "length of a reason")?;
+            data_key(key)
+        }
+    }
 }
 
 fn resources(it: &Resources) -> Checked {
@@ -83,6 +105,7 @@ pub(super) fn agent_message(message: &mut AgentMessage) -> Checked {
             let is_valid = ports.iter().all(|it| it.reason.len() <= TEXT_BYTES_MAX);
             check(is_valid, "length of a reason")
         }
+        AgentMessage::Data(it) => data_report(it),
         AgentMessage::Heartbeat => Ok(()),
         AgentMessage::Hello(it) => hello(it),
         AgentMessage::Report(it) => report(it),
@@ -102,6 +125,8 @@ pub(super) fn scheduler_message(message: &SchedulerMessage) -> Checked {
         }
         SchedulerMessage::Order { order, .. } => match order {
             Order::Acknowledge { task, .. } | Order::Kill { task } => task_id(task),
+            Order::Data(DataOrder::List) => Ok(()),
+            Order::Data(DataOrder::Remove(key)) => data_key(key),
             Order::Launch { order, .. } => {
                 check(order.uris.len() <= ITEMS_MAX, "number of URIs")?;
                 let files = order.setup.resources.len();

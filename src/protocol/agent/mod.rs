@@ -20,6 +20,7 @@
 mod check;
 mod v1;
 
+use crate::data::{DataOrder, DataReport};
 use crate::routes::{BlockedPort, RouteTable};
 use aurora_base::tagged::{DecodeError, Decoder, Encoder};
 use aurora_base::{tagged_enum, tagged_struct};
@@ -99,6 +100,8 @@ pub enum AgentMessage {
     /// All exposed ports that the host cannot serve. Sent only after [`Order::Routes`] on the same connection,
     /// because older schedulers reject it.
     BlockedPorts(Vec<BlockedPort>),
+    /// The reply to an [`Order::Data`].
+    Data(DataReport),
     /// I am still here.
     Heartbeat,
     /// The first words.
@@ -150,6 +153,8 @@ pub enum Order {
         /// Its task.
         task: TaskId,
     },
+    /// List or delete data directories.
+    Data(DataOrder),
     /// Kill a task; if it is unknown, report it as lost.
     Kill {
         /// The task.
@@ -183,6 +188,7 @@ tagged_enum! {
         1 Hello(hello),
         2 Report(report),
         3 Tasks { 0 last, 1 reports },
+        4 Data(report),
         8 BlockedPorts(ports),
     }
     SchedulerMessage {
@@ -197,6 +203,7 @@ tagged_enum! {
         2 Launch { 0 order, 1 session },
         3 Reconcile { 0 tasks },
         4 Routes(table),
+        5 Data(order),
     }
 }
 

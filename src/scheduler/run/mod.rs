@@ -424,7 +424,8 @@ impl<L: LogPort> Loop<L> {
                         Kind::StatusUpdate
                     }
                     DriverEvent::TaskUnreachable { .. } => Kind::StatusUpdate,
-                    DriverEvent::Failed(_)
+                    DriverEvent::Data { .. }
+                    | DriverEvent::Failed(_)
                     | DriverEvent::FrameworkNeeded { .. }
                     | DriverEvent::Registered
                     | DriverEvent::Replaced(_)

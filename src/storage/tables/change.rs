@@ -85,6 +85,8 @@ impl Tables {
             Op::RemoveHost { host } => {
                 self.hosts.remove(host);
             }
+            Op::SetDataPin(pin) => self.data.set(pin),
+            Op::RemoveDataPin { job, instance } => self.data.remove(&(job.clone(), *instance)),
             Op::SetLeader(leader) => self.leader = Some(Arc::new(leader.clone())),
             Op::SetHost(host) => {
                 self.hosts.insert(Arc::clone(host));

@@ -20,6 +20,7 @@ mod versions;
 pub(super) use load::Loader;
 pub use snapshot::Snapshot;
 
+use super::data::{DataPin, DataPins};
 use super::op::Leader;
 use super::reply::CachedReply;
 use super::secrets::Secrets;
@@ -68,6 +69,7 @@ pub struct Tables {
     updates: Updates,
     secrets: Secrets,
     records: Trie<JobRecord>,
+    data: DataPins,
 }
 
 impl Keyed for ScheduledTask {
@@ -508,6 +510,24 @@ impl Tables {
     /// Job updates.
     pub fn updates(&self) -> &Updates {
         &self.updates
+    }
+
+    /// The hosts of data directories.
+    pub fn data(&self) -> &DataPins {
+        &self.data
+    }
+
+    /// The pin that binds a task to a host: that of its instance, if the task declares data.
+    pub fn pin_of(&self, task: &ScheduledTask) -> Option<&Arc<DataPin>> {
+        if task.config.runtime.data.is_empty() {
+            return None;
+        }
+        self.data.get(task.job(), task.instance)
+    }
+
+    /// Whether a task and its replacements can run only on the host of their data.
+    pub fn is_pinned(&self, task: &ScheduledTask) -> bool {
+        self.pin_of(task).is_some()
     }
 
     /// The id under which a Mesos master knows us.

@@ -10,7 +10,7 @@ use crate::secrets::{SecretId, Secrets};
 use crate::stored::Chunk;
 use crate::updates::{Cursor, Updates};
 use crate::versions::JobRecord;
-use aurora_model::{JobKey, ScheduledTask, TaskConfig, TaskId};
+use aurora_model::{InstanceKey, JobKey, ScheduledTask, TaskConfig, TaskId};
 use std::mem::discriminant;
 use std::ops::Bound;
 use std::sync::Arc;
@@ -29,6 +29,8 @@ enum Next {
     Leader,
     /// The machines after this one.
     Hosts(Option<String>),
+    /// The data pins after this one.
+    Pins(Option<InstanceKey>),
     /// Quotas and cron jobs.
     Roles,
     /// The secrets after this one.
@@ -110,6 +112,7 @@ impl Snapshot {
             updates,
             secrets,
             records,
+            data,
             // In the header of every record.
             version: _,
             level: _,
@@ -136,7 +139,12 @@ impl Snapshot {
             Next::Hosts(after) => {
                 let rest = hosts.iter_after(after.as_deref());
                 let rest = rest.map(|it| (&it.host, Op::SetHost(Arc::clone(it))));
-                fill(ops, rest).map_or(Next::Roles, |last| Next::Hosts(Some(last)))
+                fill(ops, rest).map_or(Next::Pins(None), |last| Next::Hosts(Some(last)))
+            }
+            Next::Pins(after) => {
+                let rest = data.after(after);
+                let rest = rest.map(|(key, pin)| (key, Op::SetDataPin(Arc::clone(pin))));
+                fill(ops, rest).map_or(Next::Roles, |last| Next::Pins(Some(last)))
             }
             Next::Roles => {
                 let quotas = quotas.iter().map(|(role, quota)| (role.clone(), *quota));
@@ -174,7 +182,10 @@ impl Snapshot {
 }
 
 /// Adds rows until the chunk is full, and at least one. Returns the key to continue after, if it is full.
-fn fill<'a>(ops: &mut Vec<Op>, rows: impl Iterator<Item = (&'a String, Op)>) -> Option<String> {
+fn fill<'a, K: Clone + 'a>(
+    ops: &mut Vec<Op>,
+    rows: impl Iterator<Item = (&'a K, Op)>,
+) -> Option<K> {
     for (key, op) in rows {
         ops.push(op);
         if ops.len() >= PER_CHUNK {

@@ -2,6 +2,7 @@
 //!
 //! Rust names are in Rust's style; `name()` of an enum and plain JSON have the interface's own.
 
+mod data;
 mod enums;
 mod job;
 mod response;
@@ -11,6 +12,7 @@ mod task;
 mod update;
 mod versions;
 
+pub use data::*;
 pub use enums::*;
 pub use job::*;
 pub use response::*;

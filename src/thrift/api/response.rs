@@ -143,6 +143,7 @@ thrift_union! {
         101 ListSecretsResult "listSecretsResult": ListSecretsResult,
         105 GetJobVersionsResult "getJobVersionsResult": GetJobVersionsResult,
         106 GetJobStatusesResult "getJobStatusesResult": GetJobStatusesResult,
+        110 ListDataResult "listDataResult": ListDataResult,
     }
 }
 

@@ -1,10 +1,11 @@
 //! Agents as the scheduler must be able to trust them: what they know survives, and they obey the highest
 //! ballot they have heard.
 
+use crate::data;
 use aurora_base::clock::Timestamp;
 use aurora_model::{
-    AgentId, AgentSession, Attribute, MilliCpus, PortRange, Ports, Resources, TaskId, TaskReport,
-    TaskState,
+    AgentId, AgentSession, Attribute, Capability, MilliCpus, PortRange, Ports, Resources, TaskId,
+    TaskReport, TaskState,
 };
 use aurora_protocol::driver::{AgentOffer, DriverCommand};
 use aurora_testkit::{agents, tasks};
@@ -23,6 +24,12 @@ pub struct Agent {
     pub ended: BTreeSet<TaskId>,
     /// What each live task holds.
     pub held: BTreeMap<TaskId, Resources>,
+    /// Whether it is dedicated to jobs with data.
+    pub stores_data: bool,
+    /// Whether it can reach no scheduler.
+    pub is_partitioned: bool,
+    /// The tasks that have opened their data directory.
+    pub with_data: BTreeSet<TaskId>,
 }
 
 pub fn total() -> Resources {
@@ -36,7 +43,7 @@ pub fn total() -> Resources {
 }
 
 impl Agent {
-    pub fn new(number: usize) -> Self {
+    pub fn new(number: usize, stores_data: bool) -> Self {
         Self {
             id: AgentId::new(&format!("agent-{number}")),
             session: 1,
@@ -45,11 +52,14 @@ impl Agent {
             tasks: BTreeMap::new(),
             ended: BTreeSet::new(),
             held: BTreeMap::new(),
+            stores_data,
+            is_partitioned: false,
+            with_data: BTreeSet::new(),
         }
     }
 
     pub fn offer(&self) -> AgentOffer {
-        AgentOffer {
+        let mut offer = AgentOffer {
             session: AgentSession(self.session),
             total: total(),
             ports: Ports(vec![PortRange {
@@ -61,7 +71,15 @@ impl Agent {
                 values: BTreeSet::from([self.id.as_str().to_owned()]),
             }],
             ..agents::offer(self.id.clone(), self.id.as_str())
+        };
+        if self.stores_data {
+            offer.profile.capabilities = [Capability::Runtime].into_iter().collect();
+            offer.attributes.push(Attribute {
+                name: "dedicated".into(),
+                values: BTreeSet::from([data::DEDICATED.to_owned()]),
+            });
         }
+        offer
     }
 
     /// Carries out an order; gives what there is to say, and the task that began, if one did.
@@ -77,6 +95,7 @@ impl Agent {
                     }
                 }
             }
+            DriverCommand::Data { .. } => unreachable!("the disks take it"),
             DriverCommand::Kill { task, .. } => match self.tasks.get(&task) {
                 Some(report) if !report.state.is_terminal() => news.push((task, TaskState::Killed)),
                 Some(_) => {}
@@ -108,7 +127,8 @@ impl Agent {
     /// A task takes a state; gives the report.
     pub fn note(&mut self, task: &TaskId, state: TaskState, at: Timestamp) -> TaskReport {
         let last = self.tasks.get(task).map_or(0, |report| report.sequence);
-        let report = tasks::report(task.clone(), last + 1, state, at);
+        let mut report = tasks::report(task.clone(), last + 1, state, at);
+        report.has_data = self.with_data.contains(task);
         self.tasks.insert(task.clone(), report.clone());
         if state.is_terminal() {
             self.ended.insert(task.clone());
@@ -128,6 +148,7 @@ impl Agent {
 pub fn addressee(order: &DriverCommand) -> &AgentId {
     match order {
         DriverCommand::Acknowledge { agent, .. }
+        | DriverCommand::Data { agent, .. }
         | DriverCommand::Kill { agent, .. }
         | DriverCommand::Launch { agent, .. }
         | DriverCommand::Reconcile { agent, .. } => agent,

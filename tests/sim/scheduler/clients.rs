@@ -68,7 +68,7 @@ pub fn config(name: &str, cpus: i64, is_service: bool) -> TaskConfig {
     }
 }
 
-fn job(task: TaskConfig, instances: u32, schedule: Option<&str>) -> JobConfiguration {
+pub fn job(task: TaskConfig, instances: u32, schedule: Option<&str>) -> JobConfiguration {
     JobConfiguration {
         key: task.job.clone(),
         owner: None,
@@ -92,8 +92,8 @@ impl Clients {
         });
     }
 
-    pub fn schedule(&mut self, name: &str, schedule: &str, policy: CronCollisionPolicy) {
-        let mut job = job(config(name, 100, false), 2, Some(schedule));
+    pub fn schedule(&mut self, task: TaskConfig, schedule: &str, policy: CronCollisionPolicy) {
+        let mut job = job(task, 2, Some(schedule));
         job.cron_collision_policy = policy;
         let user = "u".to_owned();
         self.ask(

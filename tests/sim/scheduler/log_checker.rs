@@ -14,7 +14,7 @@ use aurora_model::{
 };
 use aurora_paxos::Position;
 use aurora_storage::stored::{Record, decode};
-use aurora_storage::{Op, Tables, UpdateOp};
+use aurora_storage::{DataState, Op, Tables, UpdateOp};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Default)]
@@ -34,6 +34,8 @@ pub struct LogChecker {
     most: usize,
     pub updates: u64,
     pub rolled_back: u64,
+    /// Pins of first placements that created nothing.
+    pub pins_released: u64,
 }
 
 impl LogChecker {
@@ -88,6 +90,11 @@ impl LogChecker {
                     let schedule = cron.job.cron_schedule.as_deref().unwrap();
                     self.decision(job, cron.version, schedule, &cron.zone, run);
                 }
+            }
+            Op::RemoveDataPin { job, instance } => {
+                let pin = self.tables.data().get(job, *instance).unwrap();
+                let is_removal = pin.names_in(&DataState::Removing).next().is_some();
+                self.pins_released += u64::from(!is_removal);
             }
             Op::ReplaceTask { ancestor, .. } => {
                 touched.extend(self.tables.task(ancestor).map(|task| task.job().clone()));

@@ -2,7 +2,8 @@
 //! clients that are made up, under the log's faults, from one seed.
 //!
 //! Every machine of the log's world has an engine that follows what its replica learns and leads when
-//! its replica does. Cron jobs, services and updates are under way all the time. A judge reads the log as
+//! its replica does. Cron jobs, services, updates and jobs with data are under way all the
+//! time. A judge reads the log as
 //! the world's ledger has it, entry by entry, and knows nothing of the engines.
 //!
 //! `AURORA_SEED=n cargo test -p aurora-sim-scheduler --test sim_scheduler replay` runs one seed again;
@@ -12,6 +13,7 @@
 
 mod agents;
 mod clients;
+mod data;
 mod log_checker;
 mod process;
 mod simulation;
@@ -52,6 +54,8 @@ fn everything_is_decided_once_whoever_leads() {
     assert!(sum.cron_runs > wanted / 25, "{sum:?}");
     assert!(sum.updates > wanted / 50, "{sum:?}");
     assert!(sum.rolled_back > 0 && sum.services > 0, "{sum:?}");
+    assert!(sum.data_reopened > wanted / 10, "{sum:?}");
+    assert!(sum.data_deleted > 0 && sum.pins_released > 0, "{sum:?}");
 }
 
 #[test]

@@ -1,7 +1,8 @@
 //! The stage: the log's world, an engine on each machine, agents and clients.
 
 use crate::agents::{Agent, addressee};
-use crate::clients::{Acknowledged, BAD, Clients, INSTANCES, key};
+use crate::clients::{Acknowledged, BAD, Clients, INSTANCES, config, key};
+use crate::data::{self, Disks};
 use crate::log_checker::LogChecker;
 use crate::process::{SchedulerProcess, unwrap, wrap};
 use aurora_base::clock::Instant as LogInstant;
@@ -9,10 +10,10 @@ use aurora_base::clock::{Instant, Now, Timestamp};
 use aurora_base::rng::Rng;
 use aurora_engine::Effect;
 use aurora_engine::command::SubmitError;
-use aurora_engine::command::UpdateChange;
+use aurora_engine::command::{AdminCommand, Command, UpdateChange};
 use aurora_model::{
-    AgentId, AgentSession, CronCollisionPolicy as Policy, ScheduleStatus, TaskId, TaskState,
-    UpdateStatus,
+    AgentId, AgentSession, CronCollisionPolicy as Policy, LaunchOrder, ScheduleStatus, TaskId,
+    TaskState, UpdateStatus,
 };
 use aurora_paxos::{Position, Value};
 use aurora_protocol::driver::{DriverCommand, DriverEvent};
@@ -25,7 +26,8 @@ use aurora_storage::{Leader, Reply, ReplyResult};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-const AGENTS: usize = 4;
+/// The last of them store data.
+const AGENTS: usize = 4 + data::HOSTS;
 const ROUNDS: u32 = 3;
 const CHAOS: Duration = Duration::from_secs(60);
 /// Within this long after the last fault everything has come to its end.
@@ -46,6 +48,9 @@ pub struct Outcome {
     pub rolled_back: u64,
     pub services: u64,
     pub started: u64,
+    pub data_reopened: u64,
+    pub data_deleted: u64,
+    pub pins_released: u64,
 }
 
 impl Outcome {
@@ -59,6 +64,9 @@ impl Outcome {
         self.rolled_back += other.rolled_back;
         self.services += other.services;
         self.started += other.started;
+        self.data_reopened += other.data_reopened;
+        self.data_deleted += other.data_deleted;
+        self.pins_released += other.pins_released;
     }
 }
 
@@ -74,6 +82,13 @@ enum SimEvent {
     },
     /// An agent's connection breaks.
     Disconnect { agent: usize },
+    /// The partition of a host with data ends.
+    Heal { agent: usize },
+    /// A task tries to open its data directory.
+    Open {
+        agent: usize,
+        order: Box<LaunchOrder>,
+    },
     /// The wall clock of all machines is set.
     Jump,
     /// An order reaches an agent.
@@ -104,6 +119,7 @@ pub struct Simulation {
     rng: Rng,
     judge: LogChecker,
     clients: Clients,
+    disks: Disks,
     /// How far the wall clock was set, in milliseconds.
     set: i64,
     is_rough: bool,
@@ -145,12 +161,15 @@ impl Simulation {
         let mut stage = Self {
             log,
             lives: (0..machines).map(|_| None).collect(),
-            agents: (0..AGENTS).map(Agent::new).collect(),
+            agents: (0..AGENTS)
+                .map(|it| Agent::new(it, it >= AGENTS - data::HOSTS))
+                .collect(),
             queue: BTreeMap::new(),
             number: 0,
             rng: Rng::from_seed(seed ^ 0x7363_6865),
             judge: LogChecker::default(),
             clients: Clients::default(),
+            disks: Disks::default(),
             set: 0,
             is_rough: true,
             losses: 0,
@@ -158,8 +177,17 @@ impl Simulation {
             next_token: 0,
         };
         let clients = &mut stage.clients;
-        clients.schedule("often", "* * * * *", Policy::KillExisting);
-        clients.schedule("seldom", "*/2 * * * *", Policy::CancelNew);
+        clients.schedule(
+            config("often", 100, false),
+            "* * * * *",
+            Policy::KillExisting,
+        );
+        clients.schedule(data::config(data::CRON), "* * * * *", Policy::KillExisting);
+        clients.schedule(
+            config("seldom", 100, false),
+            "*/2 * * * *",
+            Policy::CancelNew,
+        );
         clients.create("updated", INSTANCES);
         stage.after(Duration::from_millis(500), SimEvent::Clients);
         stage.after(Duration::from_secs(5), SimEvent::Jump);
@@ -188,6 +216,9 @@ impl Simulation {
             rolled_back: self.judge.rolled_back,
             services: self.clients.services.len() as u64,
             started: self.started.len() as u64,
+            data_reopened: self.disks.reopened,
+            data_deleted: self.disks.deleted,
+            pins_released: self.judge.pins_released,
         }
     }
 
@@ -264,6 +295,9 @@ impl Simulation {
                 Value::Configure(_) | Value::Nop | Value::Truncate { .. } => None,
             };
             self.judge.entry(*at, payload);
+        }
+        if self.judge.read != read {
+            self.disks.check(&self.judge.tables);
         }
     }
 
@@ -401,7 +435,13 @@ impl Simulation {
                 | Effect::Restored
                 | Effect::Snapshot(_) => {}
                 Effect::Driver(order) => {
-                    let wait = self.soon();
+                    // Orders about data rely on their sequence, which a connection keeps.
+                    let is_for = |it: &Agent| it.stores_data && it.id == *addressee(&order);
+                    let wait = if self.agents.iter().any(is_for) {
+                        Duration::from_millis(5)
+                    } else {
+                        self.soon()
+                    };
                     if let Some(ballot) = ballot {
                         let order = Box::new(order);
                         self.after(wait, SimEvent::Order { ballot, order });
@@ -456,6 +496,8 @@ impl Simulation {
                 self.connect(agent, machine, boot, ballot);
             }
             SimEvent::Disconnect { agent } => self.disconnect(agent),
+            SimEvent::Heal { agent } => self.heal(agent),
+            SimEvent::Open { agent, order } => self.open(agent, &order),
             SimEvent::Jump => {
                 let pause = self
                     .rng
@@ -490,7 +532,7 @@ impl Simulation {
         };
         let leads = life.boot == boot && life.leading.is_some_and(|b| b.round == ballot);
         let fake = &mut self.agents[agent];
-        if !leads || fake.ballot > ballot {
+        if !leads || fake.ballot > ballot || fake.is_partitioned {
             return;
         }
         fake.ballot = ballot;
@@ -554,6 +596,20 @@ impl Simulation {
         if ballot != fake.ballot || fake.connected.is_none() {
             return;
         }
+        let order = match order {
+            DriverCommand::Data { order, .. } => {
+                self.judge_news();
+                let live = self.agents[agent].live().cloned().collect();
+                let report = self.disks.obey(&to, order, &live, &self.judge.tables);
+                return self.send(agent, DriverEvent::Data { agent: to, report });
+            }
+            other => other,
+        };
+        let fake = &mut self.agents[agent];
+        let with_data = match &order {
+            DriverCommand::Launch { order, .. } if fake.stores_data => Some(order.clone()),
+            _ => None,
+        };
         let cpus = match &order {
             DriverCommand::Launch { order, .. } => order.resources.cpus.0,
             _ => 0,
@@ -563,8 +619,13 @@ impl Simulation {
             _ => false,
         };
         let (news, begun) = fake.obey(order);
-        if let Some(task) = begun {
+        if let Some(task) = &begun {
             assert!(self.started.insert(task.clone()), "{task} is started twice");
+        }
+        if let Some(order) = with_data.filter(|_| begun.is_some()) {
+            let wait = self.rng.duration(Duration::ZERO, Duration::from_secs(1));
+            self.after(wait, SimEvent::Open { agent, order });
+        } else if let Some(task) = begun {
             let wait = self
                 .rng
                 .duration(Duration::from_millis(50), Duration::from_secs(2));
@@ -598,6 +659,74 @@ impl Simulation {
         }
     }
 
+    /// A task with data fails before it opens its directory, fails after that, or runs.
+    fn open(&mut self, agent: usize, order: &LaunchOrder) {
+        let (fake, task) = (&mut self.agents[agent], order.task.clone());
+        let live: BTreeSet<TaskId> = fake.live().cloned().collect();
+        if !live.contains(&task) {
+            return;
+        }
+        let mut state = TaskState::Failed;
+        if !(self.is_rough && self.rng.one_in(4)) {
+            self.disks.open(&fake.id, order, &live);
+            fake.with_data.insert(task.clone());
+            // The real agent's next report has the flag, even if it repeats an earlier one.
+            fake.tasks.get_mut(&task).unwrap().has_data = true;
+            if !(self.is_rough && self.rng.one_in(5)) {
+                state = TaskState::Running;
+            }
+        }
+        let wait = self.rng.duration(Duration::ZERO, Duration::from_secs(1));
+        if order.job.name() == data::CRON {
+            let (task, state) = (task.clone(), TaskState::Finished);
+            self.after(wait * 60, SimEvent::Progress { agent, task, state });
+        }
+        self.after(wait, SimEvent::Progress { agent, task, state });
+    }
+
+    /// Cuts off hosts with data, and lets leaders give up their tasks, which keep running.
+    fn partition(&mut self) {
+        let agent = AGENTS - 1 - self.rng.index(data::HOSTS);
+        if !self.agents[agent].is_partitioned {
+            if self.rng.one_in(4) {
+                self.agents[agent].is_partitioned = true;
+                self.disconnect(agent);
+                let longest = if self.rng.one_in(8) { 120 } else { 15 };
+                let wait = Duration::from_secs(1 + self.rng.below(longest));
+                self.after(wait, SimEvent::Heal { agent });
+            }
+            return;
+        }
+        // Stands in for the timeouts, which start over with each leader.
+        for machine in 0..self.lives.len() {
+            let now = self.now(machine);
+            let Some(life) = &mut self.lives[machine] else {
+                continue;
+            };
+            for task in self.judge.tables.tasks_on_agent(&self.agents[agent].id) {
+                let lose = Command::Admin(AdminCommand::ForceTaskState {
+                    task: task.id.clone(),
+                    status: ScheduleStatus::Lost,
+                    user: "u".to_owned(),
+                });
+                self.next_token += 1;
+                life.engine
+                    .handle_command(now, self.next_token, None, &lose);
+            }
+        }
+    }
+
+    fn heal(&mut self, agent: usize) {
+        self.agents[agent].is_partitioned = false;
+        for machine in 0..self.lives.len() {
+            if let Some(life) = &self.lives[machine]
+                && let Some(ballot) = life.leading
+            {
+                self.connect(agent, machine, life.boot, ballot.round);
+            }
+        }
+    }
+
     fn progress(&mut self, agent: usize, task: &TaskId, state: TaskState) {
         let known = self.agents[agent].tasks.get(task);
         if known.is_some_and(|report| !report.state.is_terminal()) {
@@ -609,9 +738,13 @@ impl Simulation {
         let at = self.now(0).wall;
         let fake = &mut self.agents[agent];
         let report = fake.note(task, state, at);
-        let (id, connected) = (fake.id.clone(), fake.connected);
-        if let Some((machine, boot)) = connected {
-            let event = Box::new(DriverEvent::Status { agent: id, report });
+        let id = fake.id.clone();
+        self.send(agent, DriverEvent::Status { agent: id, report });
+    }
+
+    fn send(&mut self, agent: usize, event: DriverEvent) {
+        if let Some((machine, boot)) = self.agents[agent].connected {
+            let event = Box::new(event);
             // In order, as on one connection.
             let wait = Duration::from_millis(1);
             self.after(
@@ -649,6 +782,17 @@ impl Simulation {
         if self.is_rough && self.rng.one_in(15) {
             let name = format!("service-{}", self.clients.next);
             self.clients.create(&name, 1 + self.rng.index(3) as u32);
+        }
+        if self.is_rough {
+            self.partition();
+        }
+        if !is_waiting {
+            data::act(
+                &mut self.clients,
+                &self.judge.tables,
+                &mut self.rng,
+                self.is_rough,
+            );
         }
         self.ask_again();
     }
@@ -724,9 +868,19 @@ impl Simulation {
             let up = tasks.filter(|task| task.status == ScheduleStatus::Running);
             up.count() == *instances as usize
         };
+        let has_no_strays = |agent: &Agent| {
+            let is_expected = |id| tables.task(id).is_some_and(|it| it.status.is_assigned());
+            agent.connected.is_some() && agent.live().all(is_expected)
+        };
         self.clients.waiting.is_empty()
             && tables.updates().active().next().is_none()
             && self.clients.services.iter().all(is_up)
+            && data::is_settled(tables)
+            && self
+                .agents
+                .iter()
+                .filter(|it| it.stores_data)
+                .all(has_no_strays)
     }
 
     /// Nothing that was acknowledged is lost, and what runs is what the log says.
@@ -769,6 +923,9 @@ impl Simulation {
                 "{} is {} on {:?}\n",
                 task.id, task.status, task.agent
             ));
+        }
+        for pin in tables.data().iter() {
+            text.push_str(&format!("{pin:?}\n"));
         }
         for agent in &self.agents {
             text.push_str(&format!(

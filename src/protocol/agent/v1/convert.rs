@@ -12,8 +12,8 @@ use aurora_model::{
 impl From<&AgentMessage> for v1::AgentMessage {
     fn from(message: &AgentMessage) -> Self {
         match message {
-            // Version 1 has no routes, so its schedulers never get this message.
-            AgentMessage::BlockedPorts(_) => Self::Heartbeat,
+            // Version 1 cannot request these messages, so its schedulers never get them.
+            AgentMessage::BlockedPorts(_) | AgentMessage::Data(_) => Self::Heartbeat,
             AgentMessage::Heartbeat => Self::Heartbeat,
             AgentMessage::Hello(hello) => {
                 Self::Hello((&profile::embed(Hello::clone(hello))).into())
@@ -156,6 +156,7 @@ impl From<v1::Report> for TaskReport {
             message: report.message,
             at: Timestamp(report.at_ms),
             is_unready: false,
+            has_data: false,
         }
     }
 }
@@ -195,7 +196,7 @@ fn order_to_wire(ballot: u64, order: &Order) -> v1::SchedulerMessage {
             tasks: tasks.iter().map(|t| t.as_str().to_owned()).collect(),
         },
         // Version 1 agents lack the capability.
-        Order::Routes(_) => v1::SchedulerMessage::Heartbeat,
+        Order::Data(_) | Order::Routes(_) => v1::SchedulerMessage::Heartbeat,
     }
 }
 

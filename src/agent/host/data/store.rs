@@ -1,0 +1,299 @@
+//! Creates, lists and deletes data directories. Every method blocks.
+
+use super::super::access_check;
+use super::users::{IsAlive, LastUser, USER_FILE};
+use aurora_base::durable;
+use aurora_base::missing::MissingOk;
+use aurora_base::rng::Rng;
+use aurora_base::sync::Mutex;
+use aurora_executor::confined::remove_tree;
+use aurora_model::{JobKey, is_identifier};
+use aurora_protocol::data::DataKey;
+use aurora_protocol::order::{Identity, Order};
+use nix::unistd::Uid;
+use std::fs::{self, DirBuilder, File, Metadata, Permissions};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, fchown};
+use std::path::{Path, PathBuf};
+use thiserror::Error;
+
+/// A directory that is being created.
+const NEW: &str = ".new";
+/// The prefix of directories that are being deleted.
+const REMOVED: &str = ".removed-";
+/// Levels from the root to the directory of an instance.
+const DEPTH: usize = 4;
+
+/// Why data directories cannot be used.
+#[derive(Debug, Error)]
+pub(super) enum OpenError {
+    #[error("The data directory is still in use by {0}.")]
+    InUse(String),
+    #[error(
+        "Data '{name}' is missing on host {host}: {path} does not exist. Mount or restore it, or stop the job and \
+         run 'aurora data remove' to start with an empty directory."
+    )]
+    Missing {
+        name: String,
+        host: String,
+        path: PathBuf,
+    },
+    #[error("Cannot use data directory {path}: {reason}")]
+    Unusable { path: PathBuf, reason: String },
+}
+
+fn unusable(path: &Path, reason: impl ToString) -> OpenError {
+    OpenError::Unusable {
+        path: path.to_owned(),
+        reason: reason.to_string(),
+    }
+}
+
+pub(super) fn failed(path: &Path) -> impl Fn(io::Error) -> OpenError {
+    move |error| unusable(path, error)
+}
+
+/// The file name for an identifier. A leading dot becomes `+`, which rules out `..` and the agent's own files.
+pub(super) fn escape(identifier: &str) -> String {
+    let rest = identifier.strip_prefix('.');
+    rest.map_or_else(|| identifier.to_owned(), |rest| format!("+{rest}"))
+}
+
+fn unescape(path: &Path) -> Option<String> {
+    let name = path.file_name()?.to_str()?;
+    let identifier = name.replacen('+', ".", 1);
+    (is_identifier(&identifier) && escape(&identifier) == name).then_some(identifier)
+}
+
+fn instance_path(root: &Path, job: [&str; 3], instance: u32) -> PathBuf {
+    let mut path = root.to_owned();
+    path.extend(job.map(escape));
+    path.join(instance.to_string())
+}
+
+/// The parent of an order's directories.
+pub(super) fn instance_of(root: &Path, order: &Order) -> PathBuf {
+    let job = [&*order.role, &*order.environment, &*order.job];
+    instance_path(root, job, order.instance)
+}
+
+fn directory_path(instance: &Path, name: &str) -> Result<PathBuf, OpenError> {
+    let path = is_identifier(name).then(|| instance.join(escape(name)));
+    path.ok_or_else(|| unusable(instance, format!("{name:?} is not a valid name")))
+}
+
+fn metadata(path: &Path) -> Result<Option<Metadata>, OpenError> {
+    path.symlink_metadata().missing_ok().map_err(failed(path))
+}
+
+fn subdirectories(path: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    let entries = fs::read_dir(path).into_iter().flatten().flatten();
+    let entries = entries.filter(|entry| entry.file_type().is_ok_and(|it| it.is_dir()));
+    entries.map(|entry| entry.path())
+}
+
+/// Creates a directory with exactly this mode, and makes it durable.
+fn create(path: &Path, mode: u32, owner: Option<&Identity>) -> io::Result<()> {
+    DirBuilder::new().mode(mode).create(path)?;
+    let directory = File::open(path)?;
+    directory.set_permissions(Permissions::from_mode(mode))?;
+    if let Some(owner) = owner {
+        fchown(&directory, Some(owner.uid), Some(owner.gid))?;
+    }
+    directory.sync_all()?;
+    path.parent().map_or(Ok(()), durable::sync_directory)
+}
+
+/// Rejects a directory that the task could not write to, as after a copy from a host with other user IDs.
+fn check_owner(path: &Path, found: &Metadata, user: &Identity) -> Result<(), OpenError> {
+    if !found.is_dir() {
+        let reason = "it is not a directory. Use a mount point instead of a symlink.";
+        return Err(unusable(path, reason));
+    }
+    if user.is_switched && user.uid != 0 && found.uid() != user.uid {
+        let (owner, name, shown) = (found.uid(), &user.user, path.display());
+        let reason = format!(
+            "it belongs to user ID {owner}, not to '{name}'. If it is a mount point, mount it; otherwise run: \
+             chown -R {}:{} {shown}",
+            user.uid, user.gid
+        );
+        return Err(unusable(path, reason));
+    }
+    Ok(())
+}
+
+/// The data directories of this host.
+#[derive(Debug)]
+pub(in crate::host) struct DataStore {
+    root: PathBuf,
+    /// Makes the check for another user and the change that follows one step.
+    lock: Mutex<()>,
+}
+
+impl DataStore {
+    /// A store at `root`, which is created when a task first needs it.
+    pub(in crate::host) fn new(root: PathBuf) -> Self {
+        let lock = Mutex::new(());
+        Self { root, lock }
+    }
+
+    /// Keeps tasks from opening directories until the result is dropped.
+    pub(in crate::host) fn pause(&self) -> impl Sized {
+        self.lock.lock()
+    }
+
+    /// Creates the new directories of an order, and makes its task the only user of all of them.
+    pub(super) fn open(
+        &self,
+        order: &Order,
+        task_dir: &Path,
+        is_alive: IsAlive<'_>,
+    ) -> Result<(), OpenError> {
+        let _guard = self.lock.lock();
+        let instance = instance_of(&self.root, order);
+        self.check_parents(&instance)?;
+        let (mut paths, mut new) = (Vec::new(), Vec::new());
+        for name in order.runtime.data.iter().map(|it| &it.name) {
+            let path = directory_path(&instance, name)?;
+            match metadata(&path)? {
+                Some(found) => check_owner(&path, &found, &order.identity)?,
+                None if order.existing_data.contains(name) => {
+                    let (name, host) = (name.clone(), order.hostname.clone());
+                    return Err(OpenError::Missing { name, host, path });
+                }
+                None => new.push(path.clone()),
+            }
+            paths.push(path);
+        }
+        let last = LastUser::read(&instance).map_err(failed(&instance))?;
+        if last.as_ref().is_none_or(|last| last.task != order.task) {
+            LastUser::check_gone(last.as_ref(), &paths, is_alive)?;
+        }
+        let missing = instance.ancestors().take_while(|it| !it.exists());
+        for parent in missing.collect::<Vec<_>>().into_iter().rev() {
+            create(parent, 0o755, None).map_err(failed(parent))?;
+        }
+        let owner = Some(&order.identity).filter(|it| it.is_switched);
+        if let Some(user) = owner.filter(|_| !order.container.has_image())
+            && let Some(closed) = access_check::closed(&instance, user)
+        {
+            let (name, closed) = (&user.user, closed.display());
+            let reason = format!("user '{name}' cannot reach it. Run: chmod o+x {closed}");
+            return Err(unusable(&instance, reason));
+        }
+        for path in new {
+            // Renamed, so that a crash cannot leave it with the wrong owner.
+            let temporary = instance.join(NEW);
+            remove_tree(&temporary)
+                .and_then(|()| create(&temporary, 0o700, owner))
+                .and_then(|()| fs::rename(&temporary, &path))
+                .map_err(failed(&path))?;
+        }
+        // Also syncs the renames.
+        let written = LastUser::of(order, task_dir).write(&instance);
+        written.map_err(failed(&instance))
+    }
+
+    /// Rejects parents in which another user could replace a directory with a symlink.
+    fn check_parents(&self, instance: &Path) -> Result<(), OpenError> {
+        if !Uid::effective().is_root() {
+            return Ok(());
+        }
+        let parents: Vec<&Path> = instance.ancestors().take(DEPTH + 1).collect();
+        for parent in parents.into_iter().rev() {
+            // The root is the operator's choice, and may be a symlink.
+            let found = if parent == self.root {
+                parent.metadata().missing_ok().map_err(failed(parent))?
+            } else {
+                metadata(parent)?
+            };
+            if found.is_some_and(|it| !it.is_dir() || it.uid() != 0 || it.mode() & 0o022 != 0) {
+                let shown = parent.display();
+                let reason = format!(
+                    "it must be a directory that only root can write to. Run: chown root: {shown}; chmod 755 {shown}"
+                );
+                return Err(unusable(parent, reason));
+            }
+        }
+        Ok(())
+    }
+
+    /// Durably moves a directory out of the way, unless it is in use. Returns the path to [`purge`](Self::purge).
+    pub(super) fn retire(
+        &self,
+        key: &DataKey,
+        is_alive: IsAlive<'_>,
+    ) -> Result<PathBuf, OpenError> {
+        let _guard = self.lock.lock();
+        let job = [key.job.role(), key.job.environment(), key.job.name()];
+        let instance = instance_path(&self.root, job, key.instance);
+        self.check_parents(&instance)?;
+        let path = directory_path(&instance, &key.name)?;
+        if metadata(&path)?.is_some() {
+            let last = LastUser::read(&instance).map_err(failed(&instance))?;
+            let last = last.filter(|last| last.names.contains(&key.name));
+            LastUser::check_gone(last.as_ref(), std::slice::from_ref(&path), is_alive)?;
+            let removed = instance.join(format!("{REMOVED}{}", Rng::from_os().uuid()));
+            fs::rename(&path, removed)
+                .and_then(|()| durable::sync_directory(&instance))
+                .map_err(failed(&path))?;
+        }
+        Ok(instance)
+    }
+
+    /// Deletes the retired directories of an instance, and then its parents if they are empty.
+    pub(super) fn purge(&self, instance: &Path) -> Result<(), OpenError> {
+        for path in retired(instance) {
+            remove_tree(&path)
+                .map_err(failed(&path))
+                .inspect_err(|error| log::error!("{error}"))?;
+        }
+        let _guard = self.lock.lock();
+        if subdirectories(instance).next().is_none() {
+            fs::remove_file(instance.join(USER_FILE)).unwrap_or_default();
+            // Stops at the first parent that has other entries.
+            let mut parents = instance.ancestors().take(DEPTH);
+            parents.try_for_each(fs::remove_dir).unwrap_or_default();
+        }
+        Ok(())
+    }
+
+    /// Purges every instance that has retired directories.
+    pub(super) fn purge_all(&self) {
+        for instance in self.instances() {
+            if retired(&instance).next().is_some() && self.check_parents(&instance).is_ok() {
+                // The error is logged.
+                self.purge(&instance).unwrap_or_default();
+            }
+        }
+    }
+
+    /// The directories of all instances that have had a task.
+    pub(super) fn list(&self) -> Vec<DataKey> {
+        let key = |path: PathBuf| {
+            let mut parts = path.ancestors().map(unescape);
+            let [name, instance, job, environment, role] = [(); 5].map(|()| parts.next()?);
+            Some(DataKey {
+                job: JobKey::new(&role?, &environment?, &job?).ok()?,
+                instance: instance?.parse().ok()?,
+                name: name?,
+            })
+        };
+        let instances = self.instances().into_iter();
+        let used = instances.filter(|it| it.join(USER_FILE).exists());
+        let paths = used.flat_map(|it| subdirectories(&it));
+        paths.filter_map(key).collect()
+    }
+
+    fn instances(&self) -> Vec<PathBuf> {
+        let descend =
+            |level: Vec<PathBuf>, _| level.iter().flat_map(|it| subdirectories(it)).collect();
+        (0..DEPTH).fold(vec![self.root.clone()], descend)
+    }
+}
+
+fn retired(instance: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    let entries = fs::read_dir(instance).into_iter().flatten().flatten();
+    let entries = entries.filter(|it| it.file_name().to_string_lossy().starts_with(REMOVED));
+    entries.map(|entry| entry.path())
+}

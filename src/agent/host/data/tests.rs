@@ -1,0 +1,169 @@
+use super::add_paths;
+use super::store::{DataStore, OpenError, instance_of};
+use aurora_executor::confined::fixture::stranger;
+use aurora_model::{Container, DataDirectory, JobKey};
+use aurora_protocol::data::DataKey;
+use aurora_protocol::order::Order;
+use aurora_testkit::{require_root, temp_dir};
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use tempfile::TempDir;
+
+struct Fixture {
+    scratch: TempDir,
+    store: DataStore,
+}
+
+impl Fixture {
+    fn new() -> Self {
+        let scratch = temp_dir("data");
+        fs::set_permissions(scratch.path(), Permissions::from_mode(0o755)).unwrap();
+        let store = DataStore::new(scratch.path().join("data"));
+        Self { scratch, store }
+    }
+
+    fn path(&self, below: &str) -> PathBuf {
+        self.scratch.path().join(below)
+    }
+
+    fn open(&self, order: &Order) -> Result<(), OpenError> {
+        self.store.open(order, &self.path(&order.task), &|_| false)
+    }
+}
+
+const PG: &str = "data/shop/prod/db/0/pg";
+
+fn order(task: &str) -> Order {
+    let mut order = Order {
+        task: task.to_owned(),
+        role: "shop".to_owned(),
+        environment: "prod".to_owned(),
+        job: "db".to_owned(),
+        ..Order::default()
+    };
+    order.runtime.data = vec![DataDirectory {
+        name: "pg".to_owned(),
+        path: Some("/var/lib/pg".to_owned()),
+    }];
+    order
+}
+
+fn key() -> DataKey {
+    DataKey {
+        job: JobKey::new("shop", "prod", "db").unwrap(),
+        instance: 0,
+        name: "pg".to_owned(),
+    }
+}
+
+#[test]
+fn mount_point_applies_only_to_images() {
+    let mut plain = order("t");
+    add_paths(&mut plain, Path::new("/data"));
+    assert_eq!(plain.data_paths[0].1, "/data/shop/prod/db/0/pg");
+    assert_eq!(plain.mounts, []);
+    let mut docker = order("t");
+    let (image, parameters) = ("pg".to_owned(), Vec::new());
+    docker.container = Container::Docker { image, parameters };
+    add_paths(&mut docker, Path::new("/data"));
+    assert_eq!(docker.data_paths[0].1, "/var/lib/pg");
+    assert_eq!(docker.mounts[0].host_path, plain.data_paths[0].1);
+}
+
+#[test]
+fn names_with_leading_dots_stay_inside_the_store() {
+    let fixture = Fixture::new();
+    let mut dotted = order("t");
+    (dotted.job, dotted.runtime.data[0].name) = ("..".to_owned(), ".user".to_owned());
+    assert!(instance_of(Path::new("/d"), &dotted).ends_with("prod/+./0"));
+    fixture.open(&dotted).unwrap();
+    let listed = fixture.store.list();
+    assert_eq!((listed[0].job.name(), &*listed[0].name), ("..", ".user"));
+}
+
+#[test]
+fn existing_directory_is_never_created_again() {
+    let fixture = Fixture::new();
+    let mut second = order("second");
+    second.existing_data = vec!["pg".to_owned()];
+    let opened = fixture.open(&second);
+    assert!(matches!(opened, Err(OpenError::Missing { .. })));
+    assert!(!fixture.path("data").exists());
+    fixture.open(&order("first")).unwrap();
+    fixture.open(&second).unwrap();
+}
+
+#[test]
+fn live_task_keeps_other_tasks_and_deletions_out() {
+    let fixture = Fixture::new();
+    fixture.open(&order("first")).unwrap();
+    let (store, task_dir) = (&fixture.store, fixture.path("task"));
+    let second = store.open(&order("second"), &task_dir, &|_| true);
+    assert!(matches!(second, Err(OpenError::InUse(_))));
+    let retired = store.retire(&key(), &|_| true);
+    assert!(matches!(retired, Err(OpenError::InUse(_))));
+    store.open(&order("first"), &task_dir, &|_| true).unwrap();
+}
+
+#[test]
+fn surviving_process_keeps_the_next_task_out() {
+    for directory in ["first/sandbox", PG] {
+        let fixture = Fixture::new();
+        fs::create_dir_all(fixture.path("first/sandbox")).unwrap();
+        fixture.open(&order("first")).unwrap();
+        let mut command = Command::new("setsid");
+        command.args(["sh", "-c", "echo; exec sleep 1000"]);
+        command.stdout(std::process::Stdio::piped());
+        let mut child = command
+            .current_dir(fixture.path(directory))
+            .spawn()
+            .unwrap();
+        std::io::Read::read_exact(child.stdout.as_mut().unwrap(), &mut [0]).unwrap();
+        // As in a reset of the work directory.
+        fs::remove_dir_all(fixture.path("first")).unwrap();
+        let opened = fixture.open(&order("second"));
+        child.kill().unwrap();
+        child.wait().unwrap();
+        let expected = format!("in use by process {}", child.id());
+        assert!(opened.unwrap_err().to_string().contains(&expected));
+        fixture.open(&order("second")).unwrap();
+    }
+}
+
+#[test]
+fn deletion_follows_no_symlink_and_resumes_after_a_restart() {
+    let fixture = Fixture::new();
+    fixture.open(&order("first")).unwrap();
+    fs::create_dir(fixture.path("outside")).unwrap();
+    fs::write(fixture.path("outside/file"), "").unwrap();
+    symlink(fixture.path("outside"), fixture.path(PG).join("link")).unwrap();
+    assert_eq!(fixture.store.list(), [key()]);
+    fixture.store.retire(&key(), &|_| false).unwrap();
+    assert_eq!(fixture.store.list(), []);
+    fixture.store.purge_all();
+    assert_eq!(fs::read_dir(fixture.path("data")).unwrap().count(), 0);
+    assert!(fixture.path("outside/file").exists());
+}
+
+#[test]
+fn role_owns_the_directory_and_root_its_parents() {
+    if !require_root() {
+        return;
+    }
+    let fixture = Fixture::new();
+    let mut order = order("first");
+    order.identity = stranger();
+    fixture.open(&order).unwrap();
+    let found = fixture.path(PG).metadata().unwrap();
+    let uid = order.identity.uid;
+    assert_eq!((found.uid(), found.mode() & 0o7777), (uid, 0o700));
+    chown(fixture.path(PG), Some(uid - 1), None).unwrap();
+    let error = fixture.open(&order).unwrap_err().to_string();
+    assert!(error.contains("chown -R"), "{error}");
+    chown(fixture.path("data/shop"), Some(uid), None).unwrap();
+    let error = fixture.open(&order).unwrap_err().to_string();
+    assert!(error.contains("only root can write"), "{error}");
+    assert!(fixture.store.retire(&key(), &|_| false).is_err());
+}

@@ -1,0 +1,118 @@
+//! Finds the remaining users of a data directory.
+//!
+//! The agent's table covers the tasks that it knows. A search of `/proc` covers the rest: processes that survived
+//! their task, and tasks from before a reset of the work directory. The search ignores processes with a controlling
+//! terminal, so that an operator's shell does not keep a task from starting.
+
+use super::store::{OpenError, failed};
+use aurora_base::durable;
+use aurora_base::missing::MissingOk;
+use aurora_executor::os::proc;
+use aurora_model::TaskId;
+use aurora_protocol::order::Order;
+use serde::{Deserialize, Serialize};
+use std::fs;
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+/// The file with the [`LastUser`] of an instance's directories.
+pub(super) const USER_FILE: &str = ".user";
+
+/// Returns whether a task is known to the agent and has not ended.
+pub(super) type IsAlive<'a> = &'a dyn Fn(&TaskId) -> bool;
+
+/// The last task that opened the directories of an instance.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct LastUser {
+    pub(super) task: String,
+    /// The working directory of its executor, and the parent of its sandbox.
+    task_dir: PathBuf,
+    /// The directories that it declares.
+    pub(super) names: Vec<String>,
+}
+
+impl LastUser {
+    pub(super) fn of(order: &Order, task_dir: &Path) -> Self {
+        let names = order.runtime.data.iter().map(|it| it.name.clone());
+        Self {
+            task: order.task.clone(),
+            task_dir: task_dir.to_owned(),
+            names: names.collect(),
+        }
+    }
+
+    pub(super) fn read(instance: &Path) -> io::Result<Option<Self>> {
+        let bytes = fs::read(instance.join(USER_FILE)).missing_ok()?;
+        let parsed = bytes.map(|it| serde_json::from_slice(&it)).transpose();
+        parsed.map_err(|_| {
+            io::Error::other(format!(
+                "{USER_FILE} is corrupt. Delete that file once no task uses the data."
+            ))
+        })
+    }
+
+    pub(super) fn write(&self, instance: &Path) -> io::Result<()> {
+        durable::write(instance, USER_FILE, &serde_json::to_vec(self)?)
+    }
+
+    /// Fails if anything of the `last` task still runs, or a process of a directory's owner has it open.
+    pub(super) fn check_gone(
+        last: Option<&Self>,
+        directories: &[PathBuf],
+        is_alive: IsAlive<'_>,
+    ) -> Result<(), OpenError> {
+        if let Some(last) = last.filter(|it| is_alive(&TaskId::new(&it.task))) {
+            return Err(OpenError::InUse(format!("task {}", last.task)));
+        }
+        let resolve =
+            |path: &PathBuf| Some((path.canonicalize().ok()?, path.metadata().ok()?.uid()));
+        let directories: Vec<_> = directories.iter().filter_map(resolve).collect();
+        if last.is_none() && directories.is_empty() {
+            return Ok(());
+        }
+        for process in proc::all().map_err(failed(Path::new("/proc")))? {
+            let base = PathBuf::from(format!("/proc/{}", process.pid));
+            let is_leftover = last.is_some_and(|it| points_into(&base.join("cwd"), &it.task_dir));
+            if u32::try_from(process.pid) != Ok(std::process::id())
+                && (is_leftover || has_open(&base, &directories))
+                && !has_terminal(&base)
+            {
+                return Err(OpenError::InUse(format!("process {}", process.pid)));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Whether a link in `/proc` leads into `directory`, even if that was deleted.
+fn points_into(link: &Path, directory: &Path) -> bool {
+    fs::read_link(link).is_ok_and(|target| {
+        let target = target.to_string_lossy();
+        Path::new(target.trim_end_matches(" (deleted)")).starts_with(directory)
+    })
+}
+
+/// Whether a process runs as the owner of a directory, and works in it or has one of its files open.
+fn has_open(process: &Path, directories: &[(PathBuf, u32)]) -> bool {
+    let status = fs::read(process.join("status")).unwrap_or_default();
+    let status = String::from_utf8_lossy(&status);
+    let ids = status.lines().find_map(|line| line.strip_prefix("Uid:"));
+    let uid = ids.and_then(|ids| ids.split_whitespace().next()?.parse().ok());
+    let mut owned = directories.iter().filter(|(_, owner)| Some(*owner) == uid);
+    owned.any(|(directory, _)| {
+        let files = fs::read_dir(process.join("fd")).into_iter().flatten();
+        let files = files.flatten().map(|entry| entry.path());
+        let mut links = files.chain([process.join("cwd")]);
+        links.any(|link| points_into(&link, directory))
+    })
+}
+
+fn has_terminal(process: &Path) -> bool {
+    let stat = fs::read(process.join("stat")).unwrap_or_default();
+    let stat = String::from_utf8_lossy(&stat);
+    // Field 7 of proc_pid_stat(5), the fifth after the command name.
+    let fields = stat.rsplit_once(')').map(|(_, rest)| rest);
+    let terminal = fields.and_then(|it| it.split_whitespace().nth(4));
+    terminal.is_some_and(|it| it != "0")
+}

@@ -1,0 +1,95 @@
+//! Methods that list, remove and move data directories.
+
+use super::respond::{self, Handled, ReadResult, Refusal};
+use super::{Api, Origin};
+use aurora_engine::command::{Command, DataCommand};
+use aurora_model::{InstanceId, TaskConfig};
+use aurora_storage::{DataPin, DataState, Tables};
+use aurora_thrift::api::{DataStatus, DataUsage, ListData, ListDataResult, MoveData, RemoveData};
+use aurora_thrift::convert;
+use std::collections::BTreeSet;
+
+fn usage(tables: &Tables, pin: &DataPin, name: &str, state: &DataState) -> DataUsage {
+    let declares = |config: &TaskConfig| config.runtime.data.iter().any(|it| it.name == name);
+    let task = tables.active_instance(&pin.job, pin.instance);
+    if *state == DataState::Removing {
+        return DataUsage::Removing;
+    }
+    if task.is_some_and(|task| declares(&task.config)) {
+        return DataUsage::InUse;
+    }
+    let is_declared = match tables.cron_job(&pin.job) {
+        Some(cron) => pin.instance < cron.job.instance_count && declares(&cron.job.task),
+        // The instance is stopped, or runs without the directory.
+        None => task.is_none(),
+    };
+    if is_declared {
+        DataUsage::Idle
+    } else {
+        DataUsage::Undeclared
+    }
+}
+
+/// Rejects a negative number: dropping it could leave an empty set, which selects all instances.
+fn instance_id(number: i32) -> Result<InstanceId, Refusal> {
+    InstanceId::try_from(number)
+        .map_err(|_| respond::invalid(format!("Invalid instance {number}.")))
+}
+
+impl Api {
+    pub(super) async fn list_data(&self, args: &ListData) -> ReadResult {
+        let job = args
+            .job
+            .as_ref()
+            .map(|key| respond::asserted_key(Some(key)));
+        let job = job.transpose()?;
+        let tables = self.scheduler.read().await?;
+        let pins: Vec<_> = match &job {
+            Some(job) => tables.data().of_job(job).collect(),
+            None => tables.data().iter().collect(),
+        };
+        let hosts: BTreeSet<&String> = args.hosts.iter().collect();
+        let view = self.scheduler.view();
+        let connected = view.agents.iter().filter(|agent| agent.connected);
+        let connected: BTreeSet<&String> = connected.map(|agent| &agent.host).collect();
+        let mut directories = Vec::new();
+        for pin in pins {
+            if !hosts.is_empty() && !hosts.contains(&pin.host) {
+                continue;
+            }
+            directories.extend(pin.directories.iter().map(|(name, state)| DataStatus {
+                job: Some(convert::job_key_to_wire(&pin.job)),
+                instance: pin.instance.cast_signed(),
+                name: Some(name.clone()),
+                host: Some(pin.host.clone()),
+                is_host_connected: connected.contains(&pin.host),
+                usage: Some(usage(&tables, pin, name, state)),
+                removal_error: match state {
+                    DataState::RemovalFailed(error) => Some(error.clone()),
+                    _ => None,
+                },
+            }));
+        }
+        Ok(respond::found(ListDataResult { directories }))
+    }
+
+    pub(super) async fn remove_data(&self, origin: Origin<'_>, args: RemoveData) -> Handled {
+        let instances = args.instances.into_iter().map(instance_id);
+        let command = DataCommand::Remove {
+            job: respond::asserted_key(args.job.as_ref())?,
+            instances: instances.collect::<Result<_, _>>()?,
+            names: args.names.into_iter().collect(),
+            forget: args.forget,
+        };
+        self.submit(origin, Command::Data(command)).await
+    }
+
+    pub(super) async fn move_data(&self, origin: Origin<'_>, args: MoveData) -> Handled {
+        let command = DataCommand::Move {
+            job: respond::asserted_key(args.job.as_ref())?,
+            instance: instance_id(args.instance)?,
+            host: respond::required(args.host, "host")?,
+        };
+        self.submit(origin, Command::Data(command)).await
+    }
+}

@@ -1,0 +1,301 @@
+//! `aurora data`.
+
+use crate::args::{DataList, DataMove, DataRemove, DataTarget};
+use crate::convert;
+use crate::exit::{CommandError, Exit, Outcome};
+use crate::key::{ClusterJob, PartialKey};
+use crate::names::default_cluster;
+use crate::scheduler::Retry;
+use crate::session::Session;
+use aurora_base::{format, terminal};
+use aurora_model::JobKey;
+use aurora_thrift::api::{DataStatus, DataUsage, ListData, ListDataResult, MoveData, RemoveData};
+use aurora_thrift::service::Request;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::io::IsTerminal;
+use std::time::Duration;
+
+/// How long `remove` waits for the hosts, and how often it polls.
+const REMOVE_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+fn fetch(
+    session: &mut Session<'_, '_>,
+    cluster: &str,
+    query: ListData,
+) -> Result<Vec<DataStatus>, CommandError> {
+    let request = Request::ListData(Box::new(query));
+    let found: Option<ListDataResult> = session.query(cluster, &request)?;
+    Ok(found.unwrap_or_default().directories)
+}
+
+fn job_of(directory: &DataStatus) -> Option<JobKey> {
+    convert::model_key(directory.job.as_ref()?)
+}
+
+fn text(value: &Option<String>) -> &str {
+    value.as_deref().unwrap_or_default()
+}
+
+fn full_key(cluster: &str, directory: &DataStatus) -> String {
+    let job = job_of(directory).map(|job| format!("{cluster}/{job}"));
+    job.unwrap_or_default()
+}
+
+fn table(cluster: &str, directories: &[DataStatus]) -> String {
+    let row = |it: &DataStatus| {
+        let mut state = match it.usage {
+            Some(DataUsage::InUse) => "in use",
+            Some(DataUsage::Idle) | None => "idle",
+            Some(DataUsage::Undeclared) => "no longer declared",
+            Some(DataUsage::Removing) => "removing",
+        }
+        .to_owned();
+        if !it.is_host_connected {
+            state.push_str(", host not connected");
+        }
+        if let Some(error) = &it.removal_error {
+            state.push_str(&format!(", removal failed: {error}"));
+        }
+        let instance = format!("{}/{}", full_key(cluster, it), it.instance);
+        [
+            instance,
+            text(&it.name).into(),
+            text(&it.host).into(),
+            state,
+        ]
+    };
+    let head = ["INSTANCE", "NAME", "HOST", "STATE"].map(str::to_owned);
+    let rows: Vec<_> = [head]
+        .into_iter()
+        .chain(directories.iter().map(row))
+        .collect();
+    format::table(&rows).join("\n")
+}
+
+fn to_json(cluster: &str, directories: &[DataStatus]) -> Value {
+    let one = |it: &DataStatus| {
+        json!({
+            "job": full_key(cluster, it),
+            "instance": it.instance,
+            "name": it.name,
+            "host": it.host,
+            "host_connected": it.is_host_connected,
+            "state": it.usage.map(DataUsage::name),
+            "removal_error": it.removal_error,
+        })
+    };
+    directories.iter().map(one).collect()
+}
+
+/// Lists data directories.
+pub(crate) fn list(session: &mut Session<'_, '_>, args: &DataList) -> Outcome {
+    let filter = args.filter.as_deref().unwrap_or("*");
+    let first = filter.split('/').next().unwrap_or_default();
+    let has_cluster = session.cluster_names().iter().any(|name| name == first);
+    let patterns = if has_cluster || filter.split('/').count() > 3 {
+        vec![filter.to_owned()]
+    } else {
+        let cluster = default_cluster(session)?;
+        let by_name = (filter == first).then(|| format!("{cluster}/*/*/{filter}"));
+        let by_prefix = format!("{cluster}/{filter}");
+        [by_prefix].into_iter().chain(by_name).collect()
+    };
+    let patterns = patterns.iter().map(|it| it.parse::<PartialKey>());
+    let patterns = patterns.collect::<Result<Vec<_>, _>>()?;
+    let cluster = &patterns[0].cluster;
+    let query = ListData {
+        job: None,
+        hosts: args.host.iter().cloned().collect(),
+    };
+    let mut found = fetch(session, cluster, query)?;
+    found.retain(|it| job_of(it).is_some_and(|job| patterns.iter().any(|it| it.matches(&job))));
+    if session.world.json {
+        session
+            .world
+            .answer(&format!("{:#}", to_json(cluster, &found)));
+    } else if found.is_empty() {
+        session.world.print("No data directories.");
+    } else {
+        session.world.print(&table(cluster, &found));
+    }
+    Ok(Exit::Ok)
+}
+
+/// The directories that a command names.
+struct Selection<'a> {
+    key: ClusterJob,
+    instance: Option<i32>,
+    name: Option<&'a String>,
+}
+
+impl<'a> Selection<'a> {
+    /// Resolves a short name among the jobs with data, which may no longer exist as jobs.
+    fn resolve(
+        session: &mut Session<'_, '_>,
+        target: &DataTarget,
+        name: Option<&'a String>,
+    ) -> Result<(Self, Vec<DataStatus>), CommandError> {
+        let key = target.job.resolve_among(session, |session, cluster| {
+            let all = fetch(session, cluster, ListData::default())?;
+            let jobs: BTreeSet<JobKey> = all.iter().filter_map(job_of).collect();
+            if !jobs.iter().any(|job| job.name() == target.job.to_string()) {
+                return Err(not_found(&target.job));
+            }
+            Ok(jobs.into_iter().collect())
+        })?;
+        let selection = Self {
+            key,
+            instance: target.instance,
+            name,
+        };
+        let found = selection.fetch(session)?;
+        if found.is_empty() {
+            return Err(not_found(&selection.key));
+        }
+        Ok((selection, found))
+    }
+
+    fn fetch(&self, session: &mut Session<'_, '_>) -> Result<Vec<DataStatus>, CommandError> {
+        let query = ListData {
+            job: Some(convert::job_key(&self.key.job)),
+            ..ListData::default()
+        };
+        let mut found = fetch(session, &self.key.cluster, query)?;
+        found.retain(|it| {
+            self.instance.is_none_or(|instance| instance == it.instance)
+                && self.name.is_none_or(|name| name == text(&it.name))
+        });
+        Ok(found)
+    }
+}
+
+fn not_found(job: &impl std::fmt::Display) -> CommandError {
+    CommandError::parameter(format!(
+        "Job {job} has no such data. 'aurora data list' shows what exists."
+    ))
+}
+
+fn confirm(session: &mut Session<'_, '_>, question: &str) -> Result<(), CommandError> {
+    if session.world.json || !std::io::stdin().is_terminal() {
+        return Err(CommandError::usage(
+            "Nothing was removed: confirm with --yes",
+        ));
+    }
+    // On stderr, so that the question is visible if stdout is redirected.
+    let question = format!("{} [y/N] ", terminal::escape(question));
+    session.world.write_error(question.as_bytes());
+    let answer = session.world.read_answer().unwrap_or_default();
+    if ["y", "yes"].contains(&answer.to_lowercase().as_str()) {
+        return Ok(());
+    }
+    Err(CommandError::failure("Nothing was removed"))
+}
+
+/// Removes data directories, and waits until their hosts have deleted them.
+pub(crate) fn remove(session: &mut Session<'_, '_>, args: &DataRemove) -> Outcome {
+    let (selection, found) = Selection::resolve(session, &args.target, args.name.as_ref())?;
+    let cluster = &selection.key.cluster;
+    // The scheduler refuses a directory in use, so there is nothing to confirm.
+    let is_in_use = found.iter().any(|it| it.usage == Some(DataUsage::InUse));
+    if !args.yes {
+        if is_in_use {
+            let listed = table(cluster, &found);
+            return Err(CommandError::new(
+                Exit::Api,
+                format!("The data is in use. Stop the job first with 'aurora job stop'.\n{listed}"),
+            ));
+        }
+        let question = if args.forget {
+            "Forget these directories? Their instances will start with empty ones."
+        } else {
+            "Delete these directories with all their content?"
+        };
+        confirm(session, &format!("{}\n{question}", table(cluster, &found)))?;
+    }
+    // Named explicitly, so that an instance that appeared during the question is not included.
+    let instances: BTreeSet<i32> = found.iter().map(|it| it.instance).collect();
+    let names: BTreeSet<String> = found.iter().filter_map(|it| it.name.clone()).collect();
+    let request = Request::RemoveData(Box::new(RemoveData {
+        job: Some(convert::job_key(&selection.key.job)),
+        instances: instances.into_iter().collect(),
+        names: names.into_iter().collect(),
+        forget: args.forget,
+    }));
+    let heading = (Exit::Api, "Cannot remove the data:");
+    session.demand(cluster, &request, Retry::ById, heading)?;
+    let left = wait_for_removal(session, &selection)?;
+    let is_left = |it: &DataStatus| {
+        let mut left = left.iter();
+        left.any(|other| (other.instance, &other.name) == (it.instance, &it.name))
+    };
+    let removed: Vec<_> = found.into_iter().filter(|it| !is_left(it)).collect();
+    let verb = if args.forget { "Forgot" } else { "Deleted" };
+    for it in &removed {
+        let (key, name, host) = (&selection.key, text(&it.name), text(&it.host));
+        let line = format!("{verb} '{name}' of {key}/{} on {host}", it.instance);
+        session.world.print(&line);
+    }
+    session.world.report("removed", to_json(cluster, &removed));
+    session.world.report("remaining", to_json(cluster, &left));
+    if left.is_empty() {
+        return Ok(Exit::Ok);
+    }
+    let mut message = format!("Not deleted yet:\n{}", table(cluster, &left));
+    if left.iter().any(|it| it.usage == Some(DataUsage::Removing)) {
+        message.push_str(
+            "\nThe deletion stays queued until the host confirms it, and the instance cannot start before. If the \
+             host is gone for good, repeat the command with --forget.",
+        );
+    }
+    Err(CommandError::failure(message))
+}
+
+/// Waits for the connected hosts. Returns the directories that are still queued, or whose deletion failed.
+fn wait_for_removal(
+    session: &mut Session<'_, '_>,
+    selection: &Selection<'_>,
+) -> Result<Vec<DataStatus>, CommandError> {
+    let time = session.world.time();
+    let deadline = time.now() + REMOVE_TIMEOUT;
+    let is_queued = |it: &DataStatus| it.usage == Some(DataUsage::Removing);
+    loop {
+        let mut left = selection.fetch(session)?;
+        left.retain(|it| is_queued(it) || it.removal_error.is_some());
+        if time.now() >= deadline || !left.iter().any(|it| is_queued(it) && it.is_host_connected) {
+            return Ok(left);
+        }
+        time.sleep(POLL_INTERVAL);
+    }
+}
+
+/// Pins an instance to another host.
+pub(crate) fn move_to(session: &mut Session<'_, '_>, args: &DataMove) -> Outcome {
+    let (Selection { key, .. }, found) = Selection::resolve(session, &args.target, None)?;
+    let (instance, old, new) = (found[0].instance, text(&found[0].host), &args.host);
+    if found.iter().any(|it| it.instance != instance) {
+        return Err(CommandError::parameter(format!(
+            "Several instances of {key} have data. Name one, as in {key}/{instance}"
+        )));
+    }
+    let request = Request::MoveData(Box::new(MoveData {
+        job: Some(convert::job_key(&key.job)),
+        instance,
+        host: Some(new.clone()),
+    }));
+    let heading = (Exit::Api, "Cannot move the data:");
+    session.demand(&key.cluster, &request, Retry::Always, heading)?;
+    let world = &mut *session.world;
+    world.report("job", key.to_string());
+    world.report("instance", instance);
+    world.report("host", new.as_str());
+    world.report("previous_host", old);
+    world.print(&format!("{key}/{instance} is pinned to {new}."));
+    if old != new {
+        world.print(&format!(
+            "No files were copied or deleted. Once the job runs on {new}, delete the old copy on {old}."
+        ));
+    }
+    Ok(Exit::Ok)
+}

@@ -1,0 +1,104 @@
+//! Removes and moves data directories.
+
+use super::store;
+use crate::command::DataCommand;
+use crate::commands::check_not_updating;
+use crate::step::{Outgoing, Step};
+use aurora_model::{InstanceId, JobKey};
+use aurora_storage::{DataPin, DataState, Reply};
+use std::collections::BTreeSet;
+
+/// Runs a command.
+pub(crate) fn run(step: &mut Step<'_>, command: &DataCommand) -> Result<Reply, Reply> {
+    match command {
+        DataCommand::Move {
+            job,
+            instance,
+            host,
+        } => move_to(step, job, *instance, host),
+        DataCommand::Remove {
+            job,
+            instances,
+            names,
+            forget,
+        } => remove(step, job, instances, names, *forget),
+    }
+}
+
+fn not_found(job: &JobKey) -> Reply {
+    Reply::invalid(format!(
+        "Job {job} has no such data. 'aurora data list' shows what exists."
+    ))
+}
+
+/// Rejects a directory that an active task declares, even a pending one: it expects the content.
+fn check_unused(step: &Step<'_>, pin: &DataPin, name: &str) -> Result<(), Reply> {
+    let task = step.tables.active_instance(&pin.job, pin.instance);
+    match task.filter(|task| task.config.runtime.data.iter().any(|it| it.name == name)) {
+        None => Ok(()),
+        Some(task) => Err(Reply::invalid(format!(
+            "Data '{name}' of {}/{} is in use by a {} task. Stop it first with 'aurora job stop' or \
+             'aurora job kill'.",
+            pin.job, pin.instance, task.status
+        ))),
+    }
+}
+
+fn remove(
+    step: &mut Step<'_>,
+    job: &JobKey,
+    instances: &BTreeSet<InstanceId>,
+    names: &BTreeSet<String>,
+    forget: bool,
+) -> Result<Reply, Reply> {
+    check_not_updating(step, job)?;
+    let pins = step.tables.data().of_job(job);
+    let pins = pins.filter(|pin| instances.is_empty() || instances.contains(&pin.instance));
+    let mut is_found = false;
+    for old in pins.cloned().collect::<Vec<_>>() {
+        let mut pin = DataPin::clone(&old);
+        let selected = old.directories.keys();
+        for name in selected.filter(|name| names.is_empty() || names.contains(*name)) {
+            check_unused(step, &old, name)?;
+            is_found = true;
+            if forget {
+                pin.directories.remove(name);
+            } else {
+                pin.directories.insert(name.clone(), DataState::Removing);
+            }
+        }
+        step.outbox.push(Outgoing::RemoveData(pin.key()));
+        store(step, pin);
+    }
+    is_found.then(Reply::ok).ok_or_else(|| not_found(job))
+}
+
+fn move_to(
+    step: &mut Step<'_>,
+    job: &JobKey,
+    instance: InstanceId,
+    host: &str,
+) -> Result<Reply, Reply> {
+    check_not_updating(step, job)?;
+    let old = step.tables.data().get(job, instance);
+    let old = old.ok_or_else(|| not_found(job))?;
+    let Some(target) = step.tables.host(host) else {
+        return Err(Reply::invalid(format!(
+            "Host {host:?} is unknown. Start its agent first, and use the agent's host name."
+        )));
+    };
+    let mut pin = DataPin::clone(old);
+    (pin.agent, pin.host) = (target.agent.clone(), target.host.clone());
+    for (name, state) in &mut pin.directories {
+        check_unused(step, old, name)?;
+        if *state == DataState::Removing {
+            return Err(Reply::invalid(format!(
+                "Data '{name}' of {job}/{instance} is being removed. Wait for its host, or run \
+                 'aurora data remove --forget'."
+            )));
+        }
+        *state = DataState::Exists;
+    }
+    store(step, pin);
+    Ok(Reply::ok())
+}

@@ -1,0 +1,48 @@
+//! Data directories: pins an instance to the host that stores them.
+//!
+//! The step that first assigns a task also stores the pin, with its directories as
+//! [unconfirmed](DataState::Unconfirmed). The agent's reports about that task decide: either it created them, and
+//! they must exist from then on, or it never will, and they are dropped. A timeout decides nothing.
+//!
+//! A directory that is being removed blocks the tasks that declare it until the agent confirms. Orders to one agent
+//! keep their sequence, so a deletion cannot hit newer data.
+//!
+//! The scheduler cannot know when a lost task has really exited. The agent therefore makes each task wait for the
+//! previous user of its directories.
+
+mod commands;
+mod holds;
+mod placement;
+mod reports;
+
+pub(crate) use commands::run;
+pub(crate) use holds::Holds;
+pub(crate) use placement::{existing, limits_for_unpinned, machine_of, pin};
+pub(crate) use reports::{agent_up, take_report};
+
+use crate::step::Step;
+use aurora_storage::{DataPin, DataState, Op, Tables};
+use std::sync::Arc;
+
+/// Stores a pin if it has changed, or removes it if it has no directory left.
+fn store(step: &mut Step<'_>, pin: DataPin) {
+    let stored = step.tables.data().get(&pin.job, pin.instance);
+    if pin.directories.is_empty() {
+        let DataPin { job, instance, .. } = pin;
+        step.apply(Op::RemoveDataPin { job, instance });
+    } else if stored.is_none_or(|stored| **stored != pin) {
+        step.apply(Op::SetDataPin(Arc::new(pin)));
+    }
+}
+
+/// Marks all directories of a backup as existing. Since the backup, an unconfirmed one may have been created, and
+/// a removed one created again.
+pub(crate) fn restore(backup: &Tables) -> impl Iterator<Item = Op> {
+    backup.data().iter().map(|pin| {
+        let mut pin = DataPin::clone(pin);
+        for state in pin.directories.values_mut() {
+            *state = DataState::Exists;
+        }
+        Op::SetDataPin(Arc::new(pin))
+    })
+}

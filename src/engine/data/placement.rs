@@ -1,0 +1,173 @@
+//! Placement of tasks with data directories.
+
+use super::store;
+use crate::Engine;
+use crate::capacity::{count_limits, is_revocable, needs};
+use crate::pending::Group;
+use crate::step::Step;
+use aurora_base::clock::Now;
+use aurora_domain::placement::{
+    Demand, Limits, Machine, MachineIndex, PendingReason, Refusal, evaluate,
+};
+use aurora_model::{AgentId, ScheduledTask, TaskConfig, TaskId};
+use aurora_storage::{DataPin, DataState, Tables};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// The connected machine of a pin: its agent, or else the agent that took over the host name.
+pub(crate) fn machine_of<'m>(
+    pin: &DataPin,
+    tables: &Tables,
+    machines: &'m MachineIndex,
+) -> Option<&'m Machine> {
+    let connected = |agent: &AgentId| machines.get(agent).filter(|it| it.connected);
+    let successor = || connected(&tables.host(&pin.host)?.agent).filter(|it| *it.host == pin.host);
+    connected(&pin.agent).or_else(successor)
+}
+
+/// Pins the instance of a task that is being assigned, and records the directories that the task may create.
+pub(crate) fn pin(step: &mut Step<'_>, task: &ScheduledTask, agent: &AgentId, host: &str) {
+    let mut pin = match step.tables.pin_of(task) {
+        Some(pin) => DataPin::clone(pin),
+        None => DataPin {
+            job: task.job().clone(),
+            instance: task.instance,
+            agent: agent.clone(),
+            host: host.to_owned(),
+            directories: BTreeMap::new(),
+        },
+    };
+    for directory in &task.config.runtime.data {
+        let state = match pin.directories.get(&directory.name) {
+            None => DataState::Unconfirmed(task.id.clone()),
+            // Also an unconfirmed one: a successor agent cannot tell whether it was created.
+            Some(_) => DataState::Exists,
+        };
+        pin.directories.insert(directory.name.clone(), state);
+    }
+    store(step, pin);
+}
+
+/// The directories that a task must find, and must not create.
+pub(crate) fn existing(tables: &Tables, task: &ScheduledTask) -> BTreeSet<String> {
+    let Some(pin) = tables.pin_of(task) else {
+        return BTreeSet::new();
+    };
+    let own = DataState::Unconfirmed(task.id.clone());
+    let names = task.config.runtime.data.iter().map(|it| &it.name);
+    let existing = names.filter(|name| pin.directories.get(*name) != Some(&own));
+    existing.cloned().collect()
+}
+
+/// The limit counts for a task without a pin. They include the job's pinned instances that are not on their host
+/// now, because the task would otherwise take their place for good.
+pub(crate) fn limits_for_unpinned(tables: &Tables, config: &TaskConfig) -> Option<Limits> {
+    let mut limits = count_limits(Limits::of(config)?, tables, config);
+    if config.runtime.data.is_empty() {
+        return Some(limits);
+    }
+    for pin in tables.data().of_job(&config.job) {
+        let task = tables.active_instance(&config.job, pin.instance);
+        if task.is_none_or(|task| !task.status.is_assigned())
+            && let Some(host) = tables.host(&pin.host)
+        {
+            limits.add(&host.attributes);
+        }
+    }
+    Some(limits)
+}
+
+impl Engine {
+    /// The task of a group and its pin, if it is pinned. A task with data is alone in its group.
+    pub(crate) fn pinned(&self, group: &Group) -> Option<(&Arc<ScheduledTask>, &Arc<DataPin>)> {
+        if group.config.runtime.data.is_empty() {
+            return None;
+        }
+        let task = self.head.task(group.tasks.values().next()?)?;
+        Some((task, self.head.pin_of(task)?))
+    }
+
+    /// The only machine for a pinned group, or why the group has to wait. `None` if it is not pinned.
+    pub(crate) fn place_pinned(
+        &self,
+        now: Now,
+        group: &Group,
+    ) -> Option<Result<&Machine, PendingReason>> {
+        let (task, pin) = self.pinned(group)?;
+        let machine = self.available_machine(now, task, pin);
+        let machine = machine.and_then(|it| self.check_room(task, it).map(|()| it));
+        Some(machine.map_err(|why| {
+            let names: Vec<_> = pin.directories.keys().map(|it| format!("'{it}'")).collect();
+            let (names, host) = (names.join(", "), &pin.host);
+            PendingReason::Text(format!("Data {names} is on host {host}: {why}"))
+        }))
+    }
+
+    /// The machine of a pin, if nothing but its resources and attributes can keep the task off it.
+    pub(crate) fn available_machine(
+        &self,
+        now: Now,
+        task: &ScheduledTask,
+        pin: &DataPin,
+    ) -> Result<&Machine, String> {
+        let Some(machine) = machine_of(pin, &self.head, &self.machines) else {
+            return Err(
+                "its agent is not connected. If the host is gone for good, see 'aurora data move' and \
+                 'aurora data remove --forget'"
+                    .to_owned(),
+            );
+        };
+        let agent = &machine.agent;
+        if self.strays.blocks(agent, task.job()) {
+            return Err("the host is still stopping a lost task".to_owned());
+        }
+        for directory in &task.config.runtime.data {
+            match pin.directories.get(&directory.name) {
+                Some(DataState::Removing) => {
+                    return Err(format!("'{}' is still being removed", directory.name));
+                }
+                Some(DataState::Unconfirmed(earlier)) if self.may_report(agent, pin, earlier) => {
+                    return Err(format!("its agent has not reported on task {earlier} yet"));
+                }
+                _ => {}
+            }
+        }
+        if self.failing.is_closed(agent, &task.config, now) {
+            return Err("the host is paused because it recently lost a task".to_owned());
+        }
+        let group = self.pending.group_of(task).unwrap_or_default();
+        if self.preemption.is_reserved_for_others(agent, group) {
+            return Err("the host is reserved for a task that preempts others".to_owned());
+        }
+        Ok(machine)
+    }
+
+    /// Whether an earlier task was given to this agent, and not to its predecessor or successor.
+    fn may_report(&self, agent: &AgentId, pin: &DataPin, earlier: &TaskId) -> bool {
+        let assigned = self.head.task(earlier).and_then(|it| it.agent.as_ref());
+        *agent == pin.agent && assigned.is_none_or(|assigned| assigned == agent)
+    }
+
+    fn check_room(&self, task: &ScheduledTask, machine: &Machine) -> Result<(), String> {
+        let (config, options) = (&*task.config, &self.context.options);
+        let need = needs(config, options.executor_overhead);
+        let limits = Limits::of(config).map(|limits| count_limits(limits, &self.head, config));
+        let free = || {
+            let left = self.revocable.left(&self.head, machine, options);
+            left.seen_by(is_revocable(config, options), options.revocable)
+                .minus(self.strays.held(&machine.agent, options.executor_overhead))
+                .minus(self.holds.held_against(&machine.agent, task, need))
+        };
+        let demand = Demand { config, need };
+        match evaluate(&demand, &machine.candidate(), limits.as_ref(), free) {
+            None => Ok(()),
+            Some(Refusal::Drained | Refusal::Draining) => Err(
+                "the host is drained for maintenance until 'aurora_admin host_activate'".to_owned(),
+            ),
+            Some(refusal) => {
+                let reasons: Vec<_> = refusal.vetoes().into_iter().map(|it| it.reason).collect();
+                Err(PendingReason::join(&reasons, ", "))
+            }
+        }
+    }
+}

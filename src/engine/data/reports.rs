@@ -1,0 +1,200 @@
+//! Updates pins from the reports of agents, and sends the orders that are due.
+
+use super::{machine_of, store};
+use crate::step::{Outgoing, Step};
+use crate::{Effect, Engine};
+use aurora_base::clock::Now;
+use aurora_domain::placement::Machine;
+use aurora_model::{
+    AgentId, Capability, InstanceKey, RuntimeConfig, TaskId, TaskReport, TaskState,
+};
+use aurora_protocol::data::{DataKey, DataOrder, DataReport};
+use aurora_protocol::driver::DriverCommand;
+use aurora_storage::{DataPin, DataState};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Confirms or drops the directories that the reported task was to create.
+///
+/// An agent forgets a task only after its last report is in the log. So a report that the task is unknown also
+/// proves that it created nothing.
+pub(crate) fn take_report(step: &mut Step<'_>, agent: &AgentId, report: &TaskReport) {
+    let pins = step.tables.data();
+    let has_run = matches!(report.state, TaskState::Running | TaskState::Finished);
+    let has_data = report.has_data || has_run;
+    if pins.is_empty() || !has_data && !report.state.is_terminal() {
+        return;
+    }
+    let unconfirmed = DataState::Unconfirmed(report.task.clone());
+    let task = step.tables.task(&report.task);
+    let pin = match task {
+        Some(task) if task.agent.as_ref() == Some(agent) => step.tables.pin_of(task),
+        Some(_) => None,
+        // The task was pruned while its agent was away.
+        None => pins
+            .on_agent(agent)
+            .find(|pin| pin.names_in(&unconfirmed).next().is_some()),
+    };
+    let Some(mut pin) = pin.map(|pin| DataPin::clone(pin)) else {
+        return;
+    };
+    if has_data {
+        let states = pin.directories.values_mut();
+        for state in states.filter(|state| **state == unconfirmed) {
+            *state = DataState::Exists;
+        }
+        // A successor agent has found the directories.
+        if task.is_some_and(|task| task.status.is_assigned()) {
+            pin.agent = agent.clone();
+        }
+    } else {
+        pin.directories.retain(|_, state| *state != unconfirmed);
+    }
+    store(step, pin);
+}
+
+/// Updates the pins of an agent that has connected, after its task reports were applied.
+pub(crate) fn agent_up(step: &mut Step<'_>, machine: &Machine, reports: &[TaskReport]) {
+    if step.tables.data().is_empty() {
+        return;
+    }
+    let agent = &machine.agent;
+    // After a failover, every agent reports all its tasks. Most have nothing to do with data.
+    let has_pins = step.tables.data().on_agent(agent).next().is_some();
+    let is_relevant = |it: &&TaskReport| has_pins || it.has_data || it.state.is_terminal();
+    for report in reports.iter().filter(is_relevant) {
+        take_report(step, agent, report);
+    }
+    let pins = step.tables.data().on_agent(agent);
+    let pins: Vec<DataPin> = pins.map(|pin| DataPin::clone(pin)).collect();
+    if pins.is_empty() {
+        return;
+    }
+    let reported: BTreeSet<&TaskId> = reports.iter().map(|report| &report.task).collect();
+    for mut pin in pins {
+        pin.host = machine.host.to_string();
+        let unconfirmed = pin.directories.values().filter_map(|state| match state {
+            DataState::Unconfirmed(task) => Some(task),
+            _ => None,
+        });
+        for task in unconfirmed.filter(|task| !reported.contains(task)) {
+            // Its launch may still be on the way. The reply to a kill comes after it, and settles the question.
+            if step
+                .tables
+                .task(task)
+                .is_none_or(|it| !it.status.is_assigned())
+            {
+                let (agent, task) = (agent.clone(), task.clone());
+                step.outbox.push(Outgoing::Kill { agent, task });
+            }
+        }
+        store(step, pin);
+    }
+}
+
+impl Engine {
+    /// Requests the directories of an agent that has connected, and repeats the deletions that wait for it.
+    pub(crate) fn sync_data(&mut self, agent: &AgentId) {
+        let machine = self.machines.get(agent);
+        if self.context.level >= RuntimeConfig::LEVEL && machine.is_some_and(supports_data) {
+            let list = DriverCommand::Data {
+                agent: agent.clone(),
+                order: DataOrder::List,
+            };
+            self.effects.push_back(Effect::Driver(list));
+            self.resume_removals(agent);
+        }
+    }
+
+    /// Sends the deletions that wait for an agent.
+    pub(crate) fn resume_removals(&mut self, agent: &AgentId) {
+        for pin in self.head.data().removing() {
+            let machine = machine_of(pin, &self.head, &self.machines);
+            if machine.is_some_and(|it| it.agent == *agent) {
+                self.open.outbox.push(Outgoing::RemoveData(pin.key()));
+            }
+        }
+    }
+
+    /// The orders to delete the directories of an instance that are still marked for it.
+    pub(crate) fn removal_orders(&self, (job, instance): &InstanceKey) -> Vec<Effect> {
+        let pins = [&self.head, &*self.committed].map(|it| it.data().get(job, *instance));
+        let [Some(pin), Some(committed)] = pins else {
+            return Vec::new();
+        };
+        // A lost task may still use the directories; the order follows when it has exited.
+        let machine = machine_of(pin, &self.head, &self.machines)
+            .filter(|it| supports_data(it) && !self.strays.blocks(&it.agent, job));
+        let Some(machine) = machine else {
+            return Vec::new();
+        };
+        let names = pin.names_in(&DataState::Removing);
+        let names =
+            names.filter(|name| committed.directories.get(*name) == Some(&DataState::Removing));
+        let order = |name: &String| {
+            let (job, instance, name) = (job.clone(), *instance, name.clone());
+            Effect::Driver(DriverCommand::Data {
+                agent: machine.agent.clone(),
+                order: DataOrder::Remove(DataKey {
+                    job,
+                    instance,
+                    name,
+                }),
+            })
+        };
+        names.map(order).collect()
+    }
+
+    /// Takes an agent's reply to a [`DataOrder`].
+    pub(crate) fn data_report(&mut self, now: Now, agent: &AgentId, report: DataReport) {
+        let Some(machine) = self.machines.get(agent) else {
+            return;
+        };
+        let machines = &self.machines;
+        let mut step = Step::new(now, &mut self.context, &self.head);
+        let is_here = |step: &Step<'_>, pin: &DataPin| {
+            machine_of(pin, &step.tables, machines).is_some_and(|it| it.agent == *agent)
+        };
+        match report {
+            // Directories that the log lacks, because it was restored from an older backup or created anew.
+            DataReport::Found(keys) => {
+                for key in keys {
+                    let mut pin = match step.tables.data().get(&key.job, key.instance) {
+                        Some(pin) if is_here(&step, pin) => DataPin::clone(pin),
+                        // The old copy after a move, or the new one before it.
+                        Some(_) => continue,
+                        None => DataPin {
+                            job: key.job,
+                            instance: key.instance,
+                            agent: agent.clone(),
+                            host: machine.host.to_string(),
+                            directories: BTreeMap::new(),
+                        },
+                    };
+                    pin.directories.entry(key.name).or_insert(DataState::Exists);
+                    store(&mut step, pin);
+                }
+            }
+            DataReport::Removed { key, error } => {
+                let pin = step.tables.data().get(&key.job, key.instance);
+                let is_awaited = |pin: &DataPin| {
+                    pin.directories.get(&key.name) == Some(&DataState::Removing)
+                        && is_here(&step, pin)
+                };
+                let pin = pin.map(|pin| DataPin::clone(pin)).filter(is_awaited);
+                if let Some(mut pin) = pin {
+                    match error.map(DataState::RemovalFailed) {
+                        Some(failed) => pin.directories.insert(key.name, failed),
+                        None => pin.directories.remove(&key.name),
+                    };
+                    store(&mut step, pin);
+                }
+            }
+        }
+        let done = step.done();
+        self.apply_step(now, done);
+    }
+}
+
+fn supports_data(machine: &Machine) -> bool {
+    machine.profile.capabilities.has(Capability::Runtime)
+}

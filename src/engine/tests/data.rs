@@ -1,0 +1,382 @@
+//! Instances that are pinned to the host of their data.
+
+use super::maintenance::{drain, run_all};
+use super::updates::{settings, start};
+use super::world::{World, config, create, key, kill};
+use crate::command::{AdminCommand, Command, DataCommand, Restored};
+use aurora_model::{
+    AgentId, Attribute, Capability, Constraint, ConstraintKind, DataDirectory, MilliCpus,
+    ScheduleStatus as S, ScheduledTask, TaskConfig, TaskState, UpdateStatus,
+};
+use aurora_protocol::data::{DataKey, DataOrder, DataReport};
+use aurora_protocol::driver::{DriverCommand, DriverEvent};
+use aurora_storage::{DataState, ReplyCode};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+fn db(cpus: i64) -> TaskConfig {
+    config("db", |c| {
+        c.is_service = true;
+        c.resources.cpus = MilliCpus(cpus);
+        let (name, path) = ("pg".to_owned(), None);
+        c.runtime.data = vec![DataDirectory { name, path }];
+    })
+}
+
+fn connect(world: &mut World, agent: &str, host: &str) {
+    let fake = world.agents.entry(AgentId::new(agent)).or_default();
+    fake.profile.capabilities = [Capability::Runtime].into_iter().collect();
+    fake.host = Some(host.to_owned());
+    fake.attributes = vec![Attribute {
+        name: "host".into(),
+        values: BTreeSet::from([host.to_owned()]),
+    }];
+    world.agent_up(agent);
+}
+
+/// A running instance on host `a`, and an empty host `b`.
+fn pinned() -> World {
+    let mut world = World::new(1);
+    connect(&mut world, "a", "a");
+    world.ask(&create(db(2_000), 1));
+    run_all(&mut world);
+    connect(&mut world, "b", "b");
+    world
+}
+
+fn task(world: &World, instance: u32) -> Arc<ScheduledTask> {
+    let tables = world.tables();
+    Arc::clone(tables.active_instance(&key("db"), instance).unwrap())
+}
+
+fn agent_of(world: &World, instance: u32) -> Option<String> {
+    task(world, instance)
+        .agent
+        .as_ref()
+        .map(|it| it.to_string())
+}
+
+fn reason(world: &World, instance: u32) -> String {
+    world.engine.view().pending_reason(&task(world, instance))
+}
+
+fn state(world: &World) -> Option<DataState> {
+    let tables = world.tables();
+    Some(tables.data().get(&key("db"), 0)?.directories["pg"].clone())
+}
+
+fn wait(world: &mut World, secs: u64) {
+    world.pass(Duration::from_secs(secs));
+    world.calm();
+}
+
+fn remove(forget: bool) -> Command {
+    Command::Data(DataCommand::Remove {
+        job: key("db"),
+        instances: BTreeSet::new(),
+        names: BTreeSet::new(),
+        forget,
+    })
+}
+
+fn pg() -> DataKey {
+    DataKey {
+        job: key("db"),
+        instance: 0,
+        name: "pg".into(),
+    }
+}
+
+fn reply(world: &mut World, agent: &str, report: DataReport) {
+    let agent = AgentId::new(agent);
+    let event = DriverEvent::Data { agent, report };
+    world.engine.handle_driver(world.now, event);
+    world.calm();
+}
+
+fn removals(world: &World) -> usize {
+    let orders = world.agents.values().flat_map(|it| &it.data_orders);
+    orders.filter(|it| **it == DataOrder::Remove(pg())).count()
+}
+
+/// Runs until a launch is on its way, and returns its existing directories.
+fn next_launch(world: &mut World) -> Vec<String> {
+    for _ in 0..1_000 {
+        if let Some(DriverCommand::Launch { order, .. }) = world.orders.front() {
+            return order.existing_data.iter().cloned().collect();
+        }
+        world.deliver();
+        world.learn();
+        world.pass(Duration::from_millis(50));
+        world.turn();
+    }
+    panic!("no launch");
+}
+
+#[test]
+fn instance_waits_for_its_host_without_blocking_others() {
+    let mut world = pinned();
+    world.agent_down("a");
+    wait(&mut world, 80);
+    world.crash(0);
+    connect(&mut world, "b", "b");
+    world.ask(&Command::AddInstances {
+        job: key("db"),
+        instance: 0,
+        count: 1,
+        user: "u".into(),
+    });
+    wait(&mut world, 80);
+    assert_eq!(agent_of(&world, 0), None);
+    assert_eq!(agent_of(&world, 1).unwrap(), "b");
+    let reason = reason(&world, 0);
+    assert!(
+        reason.starts_with("Data 'pg' is on host a: its agent is not connected"),
+        "{reason}"
+    );
+}
+
+#[test]
+fn only_the_first_launch_may_create_the_directory() {
+    let mut world = World::new(1);
+    connect(&mut world, "a", "a");
+    world.command(None, &create(db(100), 1));
+    assert_eq!(next_launch(&mut world), [""; 0]);
+    run_all(&mut world);
+    connect(&mut world, "b", "b");
+    world.ask(&kill("db"));
+    world.calm();
+    world.command(None, &create(db(100), 1));
+    assert_eq!(next_launch(&mut world), ["pg"]);
+    assert_eq!(agent_of(&world, 0).unwrap(), "a");
+}
+
+#[test]
+fn drained_instance_returns_when_its_host_is_active() {
+    let mut world = pinned();
+    world.ask(&drain(&["a"], 0));
+    wait(&mut world, 400);
+    wait(&mut world, 400);
+    assert!(reason(&world, 0).contains("host_activate"));
+    let hosts = BTreeSet::from(["a".to_owned()]);
+    world.ask(&Command::Admin(AdminCommand::EndMaintenance { hosts }));
+    wait(&mut world, 70);
+    assert_eq!(agent_of(&world, 0).unwrap(), "a");
+}
+
+#[test]
+fn pin_is_released_only_when_the_agent_proves_that_nothing_was_created() {
+    for has_data in [false, true] {
+        let mut world = World::new(1);
+        connect(&mut world, "a", "a");
+        world.command(None, &create(db(100), 1));
+        next_launch(&mut world);
+        let first = task(&world, 0).id.clone();
+        world.agent_down("a");
+        connect(&mut world, "b", "b");
+        wait(&mut world, 400);
+        wait(&mut world, 400);
+        assert_eq!(state(&world), Some(DataState::Unconfirmed(first.clone())));
+        assert_eq!(task(&world, 0).status, S::Pending);
+        let a = AgentId::new("a");
+        if has_data {
+            world.report(&a, &first, TaskState::Failed);
+            let reports = &mut world.agents.get_mut(&a).unwrap().tasks;
+            reports.get_mut(&first).unwrap().has_data = true;
+        }
+        connect(&mut world, "a", "a");
+        wait(&mut world, 70);
+        let expected = if has_data {
+            DataState::Exists
+        } else {
+            DataState::Unconfirmed(task(&world, 0).id.clone())
+        };
+        assert_eq!(state(&world), Some(expected));
+    }
+}
+
+#[test]
+fn first_task_that_fails_before_opening_its_data_releases_the_pin() {
+    let mut world = World::new(1);
+    connect(&mut world, "a", "a");
+    world.ask(&create(db(100), 1));
+    world.calm();
+    assert!(state(&world).is_some());
+    world.all_go(TaskState::Starting, TaskState::Failed);
+    world.agent_down("a");
+    world.calm();
+    assert_eq!(state(&world), None);
+}
+
+#[test]
+fn pin_follows_a_renamed_host_and_a_replaced_agent() {
+    let mut world = pinned();
+    world.agent_down("a");
+    connect(&mut world, "a", "renamed");
+    world.ask(&kill("db"));
+    world.calm();
+    world.agent_down("a");
+    connect(&mut world, "stranger", "a");
+    connect(&mut world, "successor", "renamed");
+    world.command(None, &create(db(100), 1));
+    assert_eq!(next_launch(&mut world), ["pg"]);
+    run_all(&mut world);
+    let tables = world.tables();
+    let pin = tables.data().get(&key("db"), 0).unwrap();
+    assert_eq!((pin.agent.as_str(), &*pin.host), ("successor", "renamed"));
+}
+
+#[test]
+fn room_is_held_during_an_update() {
+    let mut world = pinned();
+    world.agent_down("b");
+    let crowd = config("crowd", |c| c.resources.cpus = MilliCpus(1_900));
+    world.ask(&create(crowd, 5));
+    run_all(&mut world);
+    let update = world.started(&start(db(1_950), 1, settings(1)));
+    // The crowd's next attempt comes first.
+    while world.tables().count(S::Killed) == 0 {
+        world.learn();
+        world.deliver();
+    }
+    world.crash(0);
+    connect(&mut world, "a", "a");
+    for _ in 0..4 {
+        run_all(&mut world);
+        wait(&mut world, 22);
+    }
+    assert_eq!(world.state(&update), UpdateStatus::RolledForward);
+    world.ask(&kill("db"));
+    wait(&mut world, 70);
+    assert_eq!(world.tables().count(S::Pending), 3);
+}
+
+#[test]
+fn room_is_held_while_a_failed_instance_is_throttled() {
+    let mut world = pinned();
+    world.agent_down("b");
+    let failed = task(&world, 0).id.clone();
+    world.report(&AgentId::new("a"), &failed, TaskState::Failed);
+    let large = config("large", |c| c.resources.cpus = MilliCpus(3_000));
+    world.ask(&create(large, 1));
+    world.calm();
+    assert_eq!(world.statuses(&key("large")), [S::Pending]);
+    world.ask(&kill("db"));
+    wait(&mut world, 70);
+    assert_eq!(world.statuses(&key("large")), [S::Starting]);
+}
+
+#[test]
+fn new_instance_does_not_take_the_place_of_a_stopped_one() {
+    let mut limited = db(100);
+    limited.constraints = [Constraint {
+        name: "host".into(),
+        kind: ConstraintKind::Limit(1),
+    }]
+    .into();
+    let mut world = World::new(1);
+    connect(&mut world, "a", "a");
+    let second = DataKey {
+        instance: 1,
+        ..pg()
+    };
+    reply(&mut world, "a", DataReport::Found(vec![second]));
+    world.ask(&create(limited, 2));
+    world.calm();
+    assert_eq!(agent_of(&world, 0), None);
+    assert_eq!(agent_of(&world, 1).unwrap(), "a");
+}
+
+#[test]
+fn preemption_makes_room_only_on_the_pinned_host() {
+    let mut world = pinned();
+    world.ask(&kill("db"));
+    let filler = config("filler", |c| c.resources.cpus = MilliCpus(3_000));
+    world.ask(&create(filler, 2));
+    run_all(&mut world);
+    let mut urgent = db(2_000);
+    urgent.priority = 1;
+    world.ask(&create(urgent, 1));
+    for _ in 0..3 {
+        wait(&mut world, 600);
+    }
+    assert_eq!(agent_of(&world, 0).unwrap(), "a");
+    assert_eq!(world.tables().count(S::Killed), 2);
+}
+
+#[test]
+fn queued_removal_blocks_the_instance_until_the_agent_confirms() {
+    let mut world = pinned();
+    assert_eq!(world.ask(&remove(false)).code, ReplyCode::InvalidRequest);
+    world.ask(&kill("db"));
+    world.calm();
+    world.agent_down("a");
+    assert_eq!(world.ask(&remove(false)).code, ReplyCode::Ok);
+    world.ask(&create(db(100), 1));
+    world.crash(0);
+    connect(&mut world, "a", "a");
+    wait(&mut world, 70);
+    assert_eq!(removals(&world), 1);
+    assert!(reason(&world, 0).contains("still being removed"));
+    let (key, error) = (pg(), None);
+    reply(&mut world, "a", DataReport::Removed { key, error });
+    run_all(&mut world);
+    connect(&mut world, "a", "a");
+    world.calm();
+    assert_eq!(
+        (state(&world), removals(&world)),
+        (Some(DataState::Exists), 1)
+    );
+}
+
+#[test]
+fn restored_backup_deletes_nothing() {
+    let mut world = pinned();
+    world.ask(&kill("db"));
+    world.calm();
+    world.ask(&remove(false));
+    let backup = world.tables();
+    world.ask(&Command::Admin(AdminCommand::Restore(Restored(backup))));
+    world.crash(0);
+    assert_eq!(state(&world), Some(DataState::Exists));
+}
+
+#[test]
+fn move_repins_a_stopped_instance_and_ignores_the_old_copy() {
+    let move_to = |host: &str| {
+        Command::Data(DataCommand::Move {
+            job: key("db"),
+            instance: 0,
+            host: host.to_owned(),
+        })
+    };
+    let mut world = pinned();
+    assert_eq!(world.ask(&move_to("b")).code, ReplyCode::InvalidRequest);
+    world.ask(&kill("db"));
+    world.calm();
+    assert_eq!(world.ask(&move_to("c")).code, ReplyCode::InvalidRequest);
+    assert_eq!(world.ask(&move_to("b")).code, ReplyCode::Ok);
+    reply(&mut world, "a", DataReport::Found(vec![pg()]));
+    world.command(None, &create(db(100), 1));
+    assert_eq!(next_launch(&mut world), ["pg"]);
+    assert_eq!(agent_of(&world, 0).unwrap(), "b");
+}
+
+#[test]
+fn forgetting_releases_the_instance_and_deletes_nothing() {
+    let mut world = pinned();
+    world.ask(&kill("db"));
+    world.calm();
+    world.agent_down("a");
+    world.ask(&remove(false));
+    world.ask(&remove(true));
+    world.ask(&create(db(100), 1));
+    run_all(&mut world);
+    connect(&mut world, "a", "a");
+    world.calm();
+    assert_eq!(
+        (agent_of(&world, 0).unwrap(), removals(&world)),
+        ("b".into(), 0)
+    );
+}

@@ -1,0 +1,126 @@
+//! Pins: the host that stores the data directories of an instance.
+
+use aurora_base::{tagged_enum, tagged_struct};
+use aurora_model::{AgentId, InstanceId, InstanceKey, JobKey, TaskId};
+use imbl::{OrdMap, OrdSet};
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::sync::Arc;
+
+/// The data directories of one instance. Tasks that declare data run only on their host.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DataPin {
+    /// The job.
+    pub job: JobKey,
+    /// The instance.
+    pub instance: InstanceId,
+    /// The host's agent. It identifies the host across renames.
+    pub agent: AgentId,
+    /// The host's name. It identifies the host after its agent's work directory was reset.
+    pub host: String,
+    /// The directories by name. Never empty.
+    pub directories: BTreeMap<String, DataState>,
+}
+
+/// What the scheduler knows about a data directory.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum DataState {
+    /// This task may have created it, but its agent has not reported that yet.
+    Unconfirmed(TaskId),
+    /// It was created, and must never be created again.
+    Exists,
+    /// A user removed it, and the agent has not confirmed the deletion yet.
+    Removing,
+    /// The agent could not delete it, for this reason. Otherwise like `Exists`.
+    RemovalFailed(String),
+}
+
+impl DataPin {
+    /// The job and instance.
+    pub fn key(&self) -> InstanceKey {
+        (self.job.clone(), self.instance)
+    }
+
+    /// The names of the directories in this state.
+    pub fn names_in<'a>(&'a self, state: &'a DataState) -> impl Iterator<Item = &'a String> {
+        let matching = self.directories.iter().filter(move |it| it.1 == state);
+        matching.map(|(name, _)| name)
+    }
+}
+
+/// The table of pins.
+#[derive(Clone, Debug, Default)]
+pub struct DataPins {
+    pins: OrdMap<InstanceKey, Arc<DataPin>>,
+    by_agent: OrdMap<AgentId, OrdSet<InstanceKey>>,
+    removing: OrdSet<InstanceKey>,
+}
+
+impl DataPins {
+    /// Whether no instance is pinned.
+    pub fn is_empty(&self) -> bool {
+        self.pins.is_empty()
+    }
+
+    /// The pin of an instance.
+    pub fn get(&self, job: &JobKey, instance: InstanceId) -> Option<&Arc<DataPin>> {
+        self.pins.get(&(job.clone(), instance))
+    }
+
+    /// All pins, ordered by job and instance.
+    pub fn iter(&self) -> impl Iterator<Item = &Arc<DataPin>> {
+        self.pins.values()
+    }
+
+    /// The pins of a job, ordered by instance.
+    pub fn of_job(&self, job: &JobKey) -> impl Iterator<Item = &Arc<DataPin>> {
+        let instances = (job.clone(), 0)..=(job.clone(), InstanceId::MAX);
+        self.pins.range(instances).map(|(_, pin)| pin)
+    }
+
+    /// The pins on an agent.
+    pub fn on_agent(&self, agent: &AgentId) -> impl Iterator<Item = &Arc<DataPin>> {
+        let keys = self.by_agent.get(agent).into_iter().flatten();
+        keys.filter_map(|key| self.pins.get(key))
+    }
+
+    /// The pins with a directory that waits for its deletion.
+    pub fn removing(&self) -> impl Iterator<Item = &Arc<DataPin>> {
+        self.removing.iter().filter_map(|key| self.pins.get(key))
+    }
+
+    pub(crate) fn after(
+        &self,
+        key: Option<InstanceKey>,
+    ) -> impl Iterator<Item = (&InstanceKey, &Arc<DataPin>)> {
+        let from = key.map_or(Bound::Unbounded, Bound::Excluded);
+        self.pins.range((from, Bound::Unbounded))
+    }
+
+    pub(crate) fn set(&mut self, pin: &Arc<DataPin>) {
+        let key = pin.key();
+        self.remove(&key);
+        let on_agent = self.by_agent.entry(pin.agent.clone()).or_default();
+        on_agent.insert(key.clone());
+        if pin.names_in(&DataState::Removing).next().is_some() {
+            self.removing.insert(key.clone());
+        }
+        self.pins.insert(key, Arc::clone(pin));
+    }
+
+    pub(crate) fn remove(&mut self, key: &InstanceKey) {
+        let Some(old) = self.pins.remove(key) else {
+            return;
+        };
+        self.removing.remove(key);
+        if let Some(on_agent) = self.by_agent.get_mut(&old.agent) {
+            on_agent.remove(key);
+            if on_agent.is_empty() {
+                self.by_agent.remove(&old.agent);
+            }
+        }
+    }
+}
+
+tagged_struct!(DataPin { 0 job, 1 instance, 2 agent, 3 host, 4 directories });
+tagged_enum!(DataState { 0 Unconfirmed(task), 1 Exists, 2 Removing, 3 RemovalFailed(reason) });

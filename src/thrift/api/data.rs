@@ -1,0 +1,53 @@
+//! Data directories: the arguments and results of `listData`, `removeData` and `moveData`.
+
+use super::JobKey;
+use crate::describe::{thrift_enum, thrift_struct};
+
+thrift_enum! {
+    /// The state of a data directory.
+    DataUsage {
+        InUse "IN_USE" = 1,
+        Idle "IDLE" = 2,
+        Undeclared "UNDECLARED" = 3,
+        Removing "REMOVING" = 4,
+    }
+}
+
+thrift_struct! {
+    /// One data directory of an instance.
+    DataStatus {
+        1 job "job": opt JobKey,
+        2 instance "instance": plain i32,
+        3 name "name": opt String,
+        4 host "host": opt String,
+        5 is_host_connected "isHostConnected": plain bool,
+        6 usage "usage": opt DataUsage,
+        7 removal_error "removalError": opt String,
+    }
+
+    /// The arguments of `listData`. Without any, it lists all directories.
+    ListData {
+        1 job "job": opt JobKey,
+        2 hosts "hosts": set String,
+    }
+
+    /// Data directories, ordered by job, instance and name.
+    ListDataResult {
+        1 directories "directories": list DataStatus,
+    }
+
+    /// The arguments of `removeData`. An empty set selects all.
+    RemoveData {
+        1 job "job": opt JobKey,
+        2 instances "instances": set i32,
+        3 names "names": set String,
+        4 forget "forget": plain bool,
+    }
+
+    /// The arguments of `moveData`.
+    MoveData {
+        1 job "job": opt JobKey,
+        2 instance "instance": plain i32,
+        3 host "host": opt String,
+    }
+}

@@ -1,0 +1,211 @@
+//! Data directories with the real programs, on two hosts.
+
+use crate::job::{self, status_of};
+use crate::world::{AURORA, World, free_port, role, text, wait};
+use crate::{containers, engine};
+use aurora_thrift::api::ScheduleStatus as S;
+use aurora_thrift::service::{ForceTaskState, Request};
+use serde_json::Value;
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command};
+
+/// Appends a line at each start. A second user at the same time would fail to get the lock.
+const JOB: &str = "
+line = 'cd {{data[pg]}}; exec 9>>lock; flock -n 9 || touch overlap; echo start >> starts; exec sleep 1000'
+jobs = [Job(cluster='local', role='ROLE', environment='prod', name='db', service=True, data=[Data('pg')],
+            task=Task(processes=[Process(name='main', cmdline=line)],
+                      resources=Resources(cpu=0.1, ram=32*MB, disk=16*MB)))]
+";
+
+struct Agent(Child);
+
+impl Drop for Agent {
+    fn drop(&mut self) {
+        self.0.kill().unwrap();
+        self.0.wait().unwrap();
+    }
+}
+
+struct Cluster {
+    world: World,
+    key: String,
+}
+
+impl Cluster {
+    fn start(name: &str) -> Self {
+        let mut world = World::new(name);
+        world.flags = vec!["-flapping_task_threshold=1ms".to_owned()];
+        fs::write(world.path("db.aurora"), JOB.replace("ROLE", &role())).unwrap();
+        world.start_scheduler();
+        world.wait_for_leader();
+        let key = format!("local/{}/prod/db", role());
+        Self { world, key }
+    }
+
+    fn agent(&self, host: &str) -> Agent {
+        let replaced = ["-hostname=", "-observer_port=", "-work_dir="];
+        let mut args = self.world.agent_args();
+        args.retain(|arg| !replaced.iter().any(|flag| arg.starts_with(flag)));
+        args.push(format!("-hostname={host}"));
+        args.push(format!("-observer_port={}", free_port()));
+        args.push(format!("-work_dir={}", self.world.path(host).display()));
+        let agent = Agent(self.world.spawn(Path::new(AURORA), host, &args));
+        wait("the agent to connect", || {
+            let status = self.run(&format!("admin host_status local --hosts={host}"));
+            status.contains("is in state")
+        });
+        agent
+    }
+
+    fn command(&self, line: &str) -> (bool, String) {
+        let file = self.world.path("db.aurora").display().to_string();
+        let line = line.replace("KEY", &self.key).replace("FILE", &file);
+        let output = self.world.client(&line.split(' ').collect::<Vec<_>>());
+        (output.status.success(), text(&output))
+    }
+
+    fn run(&self, line: &str) -> String {
+        let (is_ok, output) = self.command(line);
+        assert!(is_ok, "{line}: {output}");
+        output
+    }
+
+    fn fails(&self, line: &str, expected: &str) {
+        let (is_ok, output) = self.command(line);
+        assert!(!is_ok && output.contains(expected), "{line}: {output}");
+    }
+
+    fn wait_for_status(&self, expected: &str) {
+        wait(expected, || self.run("job status KEY").contains(expected));
+    }
+
+    fn list(&self) -> Value {
+        serde_json::from_str(&self.run("data list db --json")).unwrap()
+    }
+
+    fn directory(&self, host: &str) -> PathBuf {
+        let below = format!("{host}-data/{}/prod/db/0/pg", role());
+        self.world.path(&below)
+    }
+
+    fn wait_for_starts(&self, host: &str, count: usize) {
+        let directory = self.directory(host);
+        wait(&format!("start {count} on {host}"), || {
+            let starts = fs::read_to_string(directory.join("starts")).unwrap_or_default();
+            let tasks = job::tasks(&self.world).unwrap_or_default();
+            starts.lines().count() == count && tasks.iter().any(|it| status_of(it) == S::Running)
+        });
+        assert!(!directory.join("overlap").exists());
+    }
+}
+
+#[test]
+fn data_stays_on_its_host_until_it_is_moved_or_removed() {
+    let cluster = Cluster::start("data-life");
+    let _one = cluster.agent("one");
+    cluster.run("job create KEY FILE");
+    cluster.wait_for_starts("one", 1);
+    let directory = cluster.directory("one");
+    let found = directory.metadata().unwrap();
+    let user = nix::unistd::User::from_name(&role()).unwrap().unwrap();
+    assert_eq!(
+        (found.uid(), found.mode() & 0o7777),
+        (user.uid.as_raw(), 0o700)
+    );
+    let two = cluster.agent("two");
+    cluster.fails("data remove db --yes", "in use");
+    cluster.fails("data move db two", "in use");
+
+    let drained = cluster.run("admin sla_host_drain local --hosts=one --force_drain_timeout=1s");
+    assert!(
+        drained.contains("/db/0 is pinned to one by its data 'pg'"),
+        "{drained}"
+    );
+    cluster.wait_for_status("Data 'pg' is on host one: the host is drained");
+    cluster.run("admin host_activate local --hosts=one");
+    cluster.wait_for_starts("one", 2);
+
+    // Moved before it was copied: the task waits for the directory.
+    cluster.run("job killall KEY");
+    assert_eq!(cluster.list()[0]["state"], "IDLE");
+    cluster.run("data move db two");
+    cluster.run("job create KEY FILE");
+    cluster.wait_for_status("Data 'pg' is missing on host two");
+    let (from, to) = (cluster.world.path("one-data"), cluster.world.path("copy"));
+    let copied = Command::new("cp").arg("-a").args([&from, &to]).status();
+    assert!(copied.unwrap().success());
+    fs::rename(to, cluster.world.path("two-data")).unwrap();
+    cluster.wait_for_starts("two", 3);
+
+    cluster.run("job killall KEY");
+    cluster.fails("data remove db", "--yes");
+    drop(two);
+    wait("the disconnect", || {
+        cluster.list()[0]["host_connected"] == false
+    });
+    cluster.fails("data remove db/0 pg --yes", "stays queued");
+    assert!(cluster.directory("two").exists());
+    let _two = cluster.agent("two");
+    wait("the deletion", || cluster.list()[0].is_null());
+    assert!(!cluster.directory("two").exists());
+    assert!(directory.join("starts").exists());
+    assert!(cluster.world.scheduler_log().contains("removeData"));
+}
+
+#[test]
+fn next_task_waits_for_the_processes_of_a_reset_work_directory() {
+    let cluster = Cluster::start("data-reset");
+    let one = cluster.agent("one");
+    cluster.run("job create KEY FILE");
+    cluster.wait_for_starts("one", 1);
+    let first = job::id_of(&job::tasks_at_last(&cluster.world)[0]);
+    let survivors = crate::world::processes_below(&cluster.world.path("one/tasks"));
+    drop(one);
+    fs::remove_dir_all(cluster.world.path("one")).unwrap();
+    wait("the disconnect", || {
+        cluster.list()[0]["host_connected"] == false
+    });
+    let _one = cluster.agent("one");
+    // Saves the wait for the old agent's timeout.
+    let lose = Request::ForceTaskState(Box::new(ForceTaskState {
+        task_id: Some(first),
+        status: Some(S::Lost),
+    }));
+    job::call(&cluster.world, &lose, None);
+    cluster.wait_for_status("still in use by process");
+    for pid in survivors {
+        let pid = nix::unistd::Pid::from_raw(pid.cast_signed());
+        nix::sys::signal::kill(pid, nix::sys::signal::SIGKILL).unwrap_or_default();
+    }
+    cluster.wait_for_starts("one", 2);
+    cluster.run("job killall KEY");
+    let removed = cluster.run("data remove KEY --yes");
+    assert!(removed.contains("Deleted 'pg'"), "{removed}");
+    assert!(!cluster.directory("one").exists());
+}
+
+#[test]
+fn data_is_mounted_in_containers() {
+    let Some(engine) = engine::start("data") else {
+        return;
+    };
+    let world = containers::world("data-containers", &engine, &[], &[]);
+    let (name, tag) = &engine.image;
+    let data = "data=[Data('a', path='/srv/a'), Data('b')]";
+    let docker = format!("Docker(image='{name}:{tag}'), {data}");
+    let image = format!("Mesos(image=DockerImage(name='{name}', tag='{tag}')), {data}");
+    let jobs = [("docker", docker.as_str()), ("image", image.as_str())];
+    let line = "echo {{data[a]}} > /srv/a/file && echo b > {{data[b]}}/file";
+    let file = containers::job_file(&world, line, &jobs);
+    for (name, _) in jobs {
+        let created = containers::create(&world, &file, name);
+        let task = containers::ended(&world, name);
+        let message = containers::last_words(&task);
+        assert_eq!(status_of(&task), S::Finished, "{created}{message}");
+        let instance = world.path(&format!("agent-data/nobody/devel/{name}/0"));
+        let read = |name: &str| fs::read_to_string(instance.join(name).join("file")).unwrap();
+        assert_eq!((&*read("a"), &*read("b")), ("/srv/a\n", "b\n"));
+    }
+}
