@@ -79,6 +79,7 @@ pub(crate) struct Connection {
     is_draining: bool,
     /// Whether any client data has been read for this backend.
     is_backend_used: bool,
+    is_backend_remote: bool,
 }
 
 impl Connection {
@@ -95,6 +96,7 @@ impl Connection {
             http: is_http.then(Tracker::default),
             is_draining: false,
             is_backend_used: false,
+            is_backend_remote: false,
         }
     }
 
@@ -180,6 +182,7 @@ impl Connection {
             Ok(socket)
         });
         (self.is_draining, self.is_backend_used) = (false, false);
+        self.is_backend_remote = !backend.address.0.ip().is_loopback();
         match socket {
             Ok(socket) => self.enter(State::Connecting(socket, backend), now, CONNECT_TIMEOUT),
             Err(error) => self.note_failure(backend.address, &error, context),
@@ -313,6 +316,10 @@ impl Connection {
             };
             self.is_backend_used = true;
             self.http.take_if(|it| it.observe_request(bytes).is_err());
+            // A request to a dead host must fail, so that it can be retried.
+            backend.set_ack_timeout(
+                self.is_backend_remote && self.http.as_ref().is_some_and(Tracker::is_small),
+            );
             backend.send(bytes, &mut self.to_backend);
         }
         true

@@ -29,6 +29,8 @@ pub(crate) struct Tracker {
     /// All request bytes since the connection was idle, while it is safe to send them again.
     replay: Option<Vec<u8>>,
     retries: u8,
+    /// Request bytes since the connection was idle.
+    request_bytes: usize,
 }
 
 /// The properties of a request that affect its response.
@@ -48,6 +50,11 @@ impl Tracker {
         self.requests.is_at_boundary()
     }
 
+    /// Whether the current requests fit into any receive window.
+    pub(crate) fn is_small(&self) -> bool {
+        self.request_bytes <= REPLAY_BYTES_MAX
+    }
+
     /// Returns the bytes for another backend, if this one has not answered and the requests are idempotent.
     pub(crate) fn retry(&mut self) -> Option<&[u8]> {
         self.retries = self.retries.saturating_add(1);
@@ -59,8 +66,9 @@ impl Tracker {
     /// Observes bytes from the client.
     pub(crate) fn observe_request(&mut self, bytes: &[u8]) -> Result<(), Opaque> {
         if self.is_idle() {
-            (self.replay, self.retries) = (Some(Vec::new()), 0);
+            (self.replay, self.retries, self.request_bytes) = (Some(Vec::new()), 0, 0);
         }
+        self.request_bytes = self.request_bytes.saturating_add(bytes.len());
         self.requests.observe(bytes, |bytes| {
             let mut headers = [const { MaybeUninit::uninit() }; HEADERS_MAX];
             let mut head = httparse::Request::new(&mut []);
@@ -80,7 +88,7 @@ impl Tracker {
             Ok(Some((length, body(head.headers)?.unwrap_or(Part::Head))))
         })?;
         self.replay
-            .take_if(|it| it.len() + bytes.len() > REPLAY_BYTES_MAX);
+            .take_if(|_| self.request_bytes > REPLAY_BYTES_MAX);
         if let Some(replay) = &mut self.replay {
             replay.extend_from_slice(bytes);
         }

@@ -411,8 +411,9 @@ impl Forwarder {
                 let port = slot.connection.port;
                 // Without rebalancing, the last instance of a rolling update would get no keep-alive clients.
                 let pool = self.pools.get(&port).filter(|_| !grown.contains(&port));
-                slot.connection
-                    .drain_unless(|it| pool.is_some_and(|pool| pool.find(it).is_some()));
+                slot.connection.drain_unless(|it| {
+                    pool.is_some_and(|pool| pool.find(it).is_some_and(|it| !it.is_fallback))
+                });
                 self.enqueue(index);
             }
         }

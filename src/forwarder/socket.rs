@@ -14,6 +14,8 @@ const BACKLOG: i32 = 4_096;
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(30);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const KEEPALIVE_PROBES: u32 = 3;
+/// Keepalive does not apply while data is unacknowledged, and the kernel retransmits for 15 minutes.
+const ACK_TIMEOUT_MS: u32 = 10_000;
 
 fn tcp_socket(address: SocketAddr) -> io::Result<OwnedFd> {
     let family = match address {
@@ -71,6 +73,7 @@ pub(crate) struct Socket {
     /// All data has been read.
     pub(crate) is_eof: bool,
     is_shut_down: bool,
+    has_ack_timeout: bool,
 }
 
 impl Socket {
@@ -83,6 +86,7 @@ impl Socket {
             is_broken: false,
             is_eof: false,
             is_shut_down: false,
+            has_ack_timeout: false,
         }
     }
 
@@ -169,6 +173,15 @@ impl Socket {
             }
         }
         written
+    }
+
+    /// Sets whether unacknowledged data breaks the connection. So would a full receive window, so this suits only
+    /// small amounts of data.
+    pub(crate) fn set_ack_timeout(&mut self, is_on: bool) {
+        if std::mem::replace(&mut self.has_ack_timeout, is_on) != is_on {
+            let timeout = if is_on { ACK_TIMEOUT_MS } else { 0 };
+            sockopt::set_tcp_user_timeout(&self.stream, timeout).unwrap_or_default();
+        }
     }
 
     /// Sends FIN, once.

@@ -256,8 +256,11 @@ fn keep_alive_connection_moves_between_two_requests() {
     let second = new.accept();
     expect(&second, POST);
     pass(&second, &client, OK);
-    // An idle connection leaves at once.
-    forwarder.set(&[]);
+    // An idle connection leaves at once, also if the host may be dead.
+    forwarder.set(&[Backend {
+        is_fallback: true,
+        ..new.backend()
+    }]);
     expect_eof(&second);
 }
 
