@@ -44,6 +44,7 @@ mod outage;
 mod partitions;
 mod program;
 mod programs;
+mod readiness;
 mod releases;
 mod secrets;
 mod security;
