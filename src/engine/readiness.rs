@@ -4,11 +4,11 @@
 //! outbox, so they stay in order with the committed tables. Otherwise an agent that returns from a reboot would relist
 //! its lost tasks until their new states are committed.
 
-use super::Engine;
 use super::step::Outgoing;
 use super::timers::Timer;
+use super::{Engine, TaskChange};
 use aurora_base::clock::Now;
-use aurora_model::{AgentId, JobKey, ScheduleStatus, ScheduledTask, TaskId, TaskReport, TaskState};
+use aurora_model::{AgentId, ScheduleStatus, ScheduledTask, TaskId, TaskReport, TaskState};
 use aurora_storage::Tables;
 use imbl::{OrdMap, OrdSet};
 use std::sync::Arc;
@@ -42,13 +42,6 @@ impl Readiness {
         task.status == ScheduleStatus::Running
             && !self.is_unreachable(task)
             && !self.reports.get(&task.id).is_some_and(|it| it.is_unready)
-    }
-
-    /// The number of RUNNING instances of a job that are not ready.
-    pub fn unready_count(&self, tables: &Tables, job: &JobKey) -> usize {
-        let running = tables.active_tasks_of_job(job);
-        let running = running.filter(|task| task.status == ScheduleStatus::Running);
-        running.filter(|task| !self.is_ready(task)).count()
     }
 
     /// The tasks whose readiness may differ between `self` and `other`.
@@ -147,7 +140,7 @@ impl Engine {
     }
 
     /// Follows a committed change of a task.
-    pub(super) fn follow_committed(&mut self, change: &crate::TaskChange) {
+    pub(super) fn follow_committed(&mut self, change: &TaskChange) {
         let Some(task) = change.after.as_ref().or(change.before.as_ref()) else {
             return;
         };

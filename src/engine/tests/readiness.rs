@@ -60,7 +60,8 @@ impl World {
 
     fn unready(&self) -> usize {
         let readiness = self.engine.view().readiness;
-        readiness.unready_count(&self.tables(), &key("web"))
+        let tables = self.tables();
+        tables.tasks().filter(|it| !readiness.is_ready(it)).count()
     }
 
     fn report_readiness(&mut self, is_unready: bool) -> TaskReport {
