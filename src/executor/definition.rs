@@ -126,20 +126,7 @@ impl Definition {
     pub(super) fn parse(order: &Order, logger: Logger) -> Result<Self, OrderDataError> {
         let own_command = own_command(order)?;
         let mut job = job_json(order, own_command.as_deref())?;
-        let (unfilled, _) = JobData::from_value(&job);
-        // A task that expects its own file system must not run in the host's.
-        let is_plain = order.container.is_plain();
-        if let Some(feature) = unfilled.container.feature().filter(|_| is_plain) {
-            return Err(OrderDataError::Unsupported(feature));
-        }
-        let assigned = order.ports.iter().cloned().collect();
-        let ports = unfilled.announce.unwrap_or_default().ports(assigned);
-        let values = values(order, &ports);
-        for section in ["task", "health_check_config", "lifecycle"] {
-            if let Some(section) = job.get_mut(section) {
-                values.fill_json(section)?;
-            }
-        }
+        let (ports, values) = fill_references(order, &mut job)?;
         let (job, errors) = JobData::from_value(&job);
         let health = job.health_check_config;
         let policy = health_policy(&health);
@@ -230,6 +217,28 @@ impl Definition {
         }
         Ok(())
     }
+}
+
+/// Replaces the references in a job. Returns its ports, including aliases, and the values of all references.
+fn fill_references(
+    order: &Order,
+    job: &mut Value,
+) -> Result<(BTreeMap<String, u16>, Values), OrderDataError> {
+    let (unfilled, _) = JobData::from_value(job);
+    // A task that expects its own file system must not run in the host's.
+    let is_plain = order.container.is_plain();
+    if let Some(feature) = unfilled.container.feature().filter(|_| is_plain) {
+        return Err(OrderDataError::Unsupported(feature));
+    }
+    let assigned = order.ports.iter().cloned().collect();
+    let ports = unfilled.announce.unwrap_or_default().ports(assigned);
+    let values = values(order, &ports);
+    for section in ["task", "health_check_config", "lifecycle"] {
+        if let Some(section) = job.get_mut(section) {
+            values.fill_json(section)?;
+        }
+    }
+    Ok((ports, values))
 }
 
 fn seconds(count: u32) -> Duration {
@@ -425,13 +434,7 @@ mod tests {
         let process = |name: &str, cmdline: &str| Process {
             name: name.to_owned(),
             cmdline: cmdline.to_owned(),
-            max_failures: 1,
-            daemon: false,
-            ephemeral: false,
-            min_duration: seconds(5),
-            is_final: false,
-            logger: None,
-            stop_signal: None,
+            ..Process::default()
         };
         let expected = TaskDefinition {
             processes: vec![
