@@ -1,9 +1,10 @@
 //! Derives the route table from the committed tables and readiness.
 
 use super::Engine;
-use super::readiness::Readiness;
+use super::readiness::{Readiness, ReadinessUpdate};
 use super::timers::Timer;
 use aurora_base::clock::Now;
+use aurora_domain::lifecycle::is_presumed_lost;
 use aurora_model::{AgentId, ExposedPort, JobKey, ScheduleStatus, ScheduledTask};
 use aurora_protocol::routes::{Backend, Route, RouteTable};
 use aurora_storage::Tables;
@@ -43,8 +44,18 @@ impl Routes {
 
 impl Engine {
     pub(super) fn begin_routes(&mut self, now: Now) {
-        let tasks = self.committed.exposed_tasks();
-        self.routes.awaited = tasks.filter_map(|task| task.agent.clone()).collect();
+        let tables = Arc::clone(&self.committed);
+        for task in tables.exposed_tasks() {
+            self.routes.awaited.extend(task.agent.clone());
+            // The previous leader gave up on this agent, unless it has running tasks again.
+            let is_running = |task: &Arc<ScheduledTask>| task.status == ScheduleStatus::Running;
+            if let Some(agent) = lost_ancestor(&tables, task).and_then(|it| it.agent.as_ref())
+                && !tables.tasks_on_agent(agent).any(is_running)
+            {
+                self.routes.awaited.insert(agent.clone());
+                self.apply_readiness(ReadinessUpdate::Unreachable(agent.clone()));
+            }
+        }
         if !self.routes.awaited.is_empty() {
             let at = now.mono + FIRST_TABLE_DELAY_MAX;
             self.timers.set(at, Timer::FirstRoutes);
@@ -93,14 +104,25 @@ fn task_routes(tables: &Tables, readiness: &Readiness) -> BTreeMap<u16, Route> {
     });
     let mut by_port = BTreeMap::new();
     for task in tasks {
+        let candidate = lost_ancestor(tables, task).unwrap_or(task);
         for exposed in &task.config.runtime.expose {
             let route = route_of(&mut by_port, task.job(), exposed);
             if route.job == *task.job() {
-                route.backends.extend(backend(task, exposed, readiness));
+                route
+                    .backends
+                    .extend(backend(candidate, exposed, readiness));
             }
         }
     }
     by_port
+}
+
+/// The task that an unplaced one replaces, if it was given up with its agent. It may still be running, and an instance
+/// with data cannot start anywhere else.
+fn lost_ancestor<'a>(tables: &'a Tables, task: &ScheduledTask) -> Option<&'a ScheduledTask> {
+    let ancestor = task.ancestor.as_ref().filter(|_| task.agent.is_none())?;
+    let ancestor = tables.task(ancestor)?;
+    is_presumed_lost(ancestor).then_some(&**ancestor)
 }
 
 /// An update adds the new task of an instance only after the old one has ended. The route must span that gap.
@@ -128,12 +150,15 @@ fn route_of<'a>(
 }
 
 fn backend(task: &ScheduledTask, exposed: &ExposedPort, readiness: &Readiness) -> Option<Backend> {
+    let has_run = || {
+        task.events
+            .iter()
+            .any(|it| it.status == ScheduleStatus::Running)
+    };
     let is_fallback = match task.status {
         ScheduleStatus::Running => readiness.is_unreachable(task),
-        ScheduleStatus::Partitioned => {
-            let mut events = task.events.iter();
-            events.any(|event| event.status == ScheduleStatus::Running)
-        }
+        ScheduleStatus::Partitioned => has_run(),
+        ScheduleStatus::Lost => readiness.is_unreachable(task) && has_run(),
         _ => false,
     };
     if !is_fallback && !readiness.is_ready(task) {

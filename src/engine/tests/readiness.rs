@@ -12,8 +12,8 @@ fn exposed(port: u16, priority: i32) -> TaskConfig {
     config("web", |config| {
         (config.is_service, config.priority) = (true, priority);
         config.partition_policy = Some(PartitionPolicy {
-            reschedule: false,
-            delay_secs: 0,
+            reschedule: true,
+            delay_secs: 60,
         });
         config.runtime.expose = vec![ExposedPort {
             name: "http".to_owned(),
@@ -131,6 +131,30 @@ fn task_of_an_unreachable_agent_is_a_fallback_also_when_partitioned() {
     world.agent_up("a");
     world.calm();
     assert_eq!(world.routes(), Some(vec![(8000, vec![false])]));
+}
+
+#[test]
+fn lost_task_is_a_fallback_while_its_replacement_waits_for_the_agent() {
+    for has_survived in [true, false] {
+        let mut world = World::with_running_exposed_task();
+        world.agent_down("a");
+        for _ in 0..2 {
+            world.wait(world.options.unreachable_agent_grace);
+            world.calm();
+        }
+        assert!(world.statuses(&key("web")).contains(&ScheduleStatus::Lost));
+        assert_eq!(world.routes(), Some(vec![(8000, vec![true])]));
+        world.crash(0);
+        world.calm();
+        assert_eq!(world.routes(), Some(vec![(8000, vec![true])]));
+        if !has_survived {
+            world.all_go(TaskState::Running, TaskState::Lost);
+        }
+        world.agent_up("a");
+        world.calm();
+        let backends = Vec::from_iter(has_survived.then_some(false));
+        assert_eq!(world.routes(), Some(vec![(8000, backends)]));
+    }
 }
 
 #[test]
