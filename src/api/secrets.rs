@@ -14,6 +14,7 @@ use aurora_thrift::api::{
 };
 use aurora_thrift::{Request, convert};
 use std::borrow::Cow;
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -182,13 +183,13 @@ impl Api {
             if !matches(&args.role, scope.0) || !matches(&args.environment, scope.1) {
                 continue;
             }
-            if !permitted.contains_key(&scope) {
+            if let Entry::Vacant(entry) = permitted.entry(scope) {
                 let check = self
                     .access
                     .permits_in(origin.caller, "listSecrets", scope)
                     .await;
                 let is_permitted = check.map_err(|error| respond::transient(error.to_string()))?;
-                permitted.insert(scope, is_permitted);
+                entry.insert(is_permitted);
             }
             found.extend(permitted[&scope].then_some(secret));
         }
