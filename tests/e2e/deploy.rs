@@ -325,7 +325,7 @@ fn hosts_without_the_user_are_skipped_and_named() {
     add_user("only-on-one", 54_321);
     let said = deploy(
         &world,
-        "service('web', role='only-on-one', instances=2, watch=0)",
+        "service('web', role='only-on-one', instances=2, watch=0, data=[Data('d')])",
         &[],
         0,
     );
@@ -334,7 +334,8 @@ fn hosts_without_the_user_are_skipped_and_named() {
         &["does not exist on two", "useradd --create-home only-on-one"],
     );
 
-    let jobs = "job('once', 'true', role='nowhere'), service('web', role='nowhere', watch=0)";
+    // A host that was skipped must not keep the pin of the data directory.
+    let jobs = "job('once', 'true', role='nowhere', data=[Data('d')]), service('web', role='nowhere', watch=0)";
     let said = deploy(&world, jobs, &[], 4);
     assert_has(
         &said,

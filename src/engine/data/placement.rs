@@ -7,7 +7,7 @@ use crate::pending::Group;
 use crate::step::Step;
 use aurora_base::clock::Now;
 use aurora_domain::placement::{
-    Demand, Limits, Machine, MachineIndex, PendingReason, Refusal, evaluate,
+    Demand, Limits, Machine, MachineIndex, PendingReason, Refusal, evaluate, missing_user_reason,
 };
 use aurora_model::{AgentId, ScheduledTask, TaskConfig, TaskId};
 use aurora_storage::{DataPin, DataState, Tables};
@@ -164,6 +164,9 @@ impl Engine {
             Some(Refusal::Drained | Refusal::Draining) => Err(
                 "the host is drained for maintenance until 'aurora_admin host_activate'".to_owned(),
             ),
+            Some(Refusal::MissingUser) => {
+                Err(missing_user_reason(config.job.role(), &machine.host))
+            }
             Some(refusal) => {
                 let reasons: Vec<_> = refusal.vetoes().into_iter().map(|it| it.reason).collect();
                 Err(PendingReason::join(&reasons, ", "))
