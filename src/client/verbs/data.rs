@@ -107,7 +107,7 @@ pub(crate) fn list(session: &mut Session<'_, '_>, args: &DataList) -> Outcome {
     let cluster = &patterns[0].cluster;
     let query = ListData {
         job: None,
-        hosts: args.host.iter().cloned().collect(),
+        hosts: args.host.clone(),
     };
     let mut found = fetch(session, cluster, query)?;
     found.retain(|it| job_of(it).is_some_and(|job| patterns.iter().any(|it| it.matches(&job))));
