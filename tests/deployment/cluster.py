@@ -30,6 +30,8 @@ class Cluster:
         self.tls = None
         # Every order that the application has acknowledged.
         self.orders = set()
+        # Every value that its secret has had.
+        self.secrets = []
 
     def request(self, host, path, body=None):
         return request(host.address, 8081, path, body, self.tls)

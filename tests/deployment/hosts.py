@@ -63,6 +63,7 @@ class Host:
             cp -r ../../packages root/srv/packages
             rm -f root/etc/apt/sources.list root/etc/resolv.conf root/var/lib/dbus/machine-id
             ln -sf /dev/null root/etc/systemd/system/postgresql.service
+            ln -sf /dev/null root/etc/systemd/system/caddy.service
             ip netns add {self.id}
             ip link add {self.id} up master br-{network.name} type veth peer name eth0 netns {self.id}
             """,

@@ -10,6 +10,7 @@ from pathlib import Path
 import operations
 import setup
 import single
+import tutorial
 import upgrade
 from cluster import Cluster
 from hosts import Network, shell
@@ -31,7 +32,34 @@ OPERATE = [
     operations.anonymous_changes_are_rejected,
     operations.cron_job_runs_on_schedule,
 ]
+TUTORIAL = [
+    tutorial.application_is_deployed,
+    tutorial.repeated_deploy_changes_nothing,
+    tutorial.deploy_fails_no_request,
+    tutorial.broken_deploy_is_rolled_back,
+    tutorial.revert_restores_the_code,
+    tutorial.secret_is_rotated,
+    tutorial.daemons_restart_without_failed_requests,
+    tutorial.daily_commands_work,
+    tutorial.secrets_appear_nowhere,
+    tutorial.orders_survive_a_reboot,
+    tutorial.orders_survive_a_restore,
+]
+# More scenarios at once would starve each other on a small machine.
+PARALLEL = 3
 SCENARIOS = {
+    "shop3": [*INSTALL, setup.enable_tls_and_authentication, *TUTORIAL, tutorial.web_host_is_drained],
+    "shop1": [
+        tutorial.install_one_host,
+        tutorial.application_runs_under_quickstart,
+        tutorial.missing_secret_and_user_are_explained,
+        *TUTORIAL,
+        tutorial.packages_are_upgraded,
+        tutorial.caddy_serves_https,
+        tutorial.purge_keeps_the_data,
+    ],
+    "default": [*INSTALL, *OPERATE],
+    "secure": [*INSTALL, setup.enable_tls_and_authentication, *OPERATE],
     "single": [
         single.readme_commands_work_for_root,
         operations.anonymous_changes_are_rejected,
@@ -41,8 +69,6 @@ SCENARIOS = {
         single.privileged_roles_are_rejected_with_the_reason,
     ],
     "upgrade": [upgrade.install_old_release, upgrade.upgrade_is_rolled_back, upgrade.level_is_raised_after_the_upgrade],
-    "default": [*INSTALL, *OPERATE],
-    "secure": [*INSTALL, setup.enable_tls_and_authentication, *OPERATE],
 }
 
 
@@ -72,7 +98,7 @@ def main(work, *names):
     os.umask(0o022)
     shell("mount -t tmpfs tmpfs /run")
     networks = [Network(Path(work), name, number) for number, name in enumerate(names)]
-    with ThreadPoolExecutor(len(SCENARIOS)) as pool:
+    with ThreadPoolExecutor(PARALLEL) as pool:
         sys.exit(0 if all(list(pool.map(run_scenario, networks))) else 1)
 
 

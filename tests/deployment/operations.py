@@ -10,14 +10,14 @@ DAEMONS = ["aurora-scheduler", "aurora-agent"]
 
 
 def deploy_application(cluster):
-    cluster.client(f"aurora job create main/dba/prod/db {JOBS}", "dba")
-    cluster.client(f"aurora job create main/shop/prod/web {JOBS}", "shop")
-    cluster.client(f"aurora cron schedule main/shop/prod/report {JOBS}", "shop")
+    cluster.client(f"aurora job create local/dba/prod/db {JOBS}", "dba")
+    cluster.client(f"aurora job create local/shop/prod/web {JOBS}", "shop")
+    cluster.client(f"aurora cron schedule local/shop/prod/report {JOBS}", "shop")
     cluster.wait_until_serving()
     for program, user in ("postgres", "dba"), ("gunicorn", "shop"):
         assert cluster.hosts[2].run(f"ps -o user= -C {program} | sort -u") == user
-    assert "Listening at" in cluster.client("aurora task logs main/shop/prod/web/0 2>&1", "shop")
-    assert cluster.client("aurora task exec main/dba/prod/db/0 -- id -un", "dba") == "dba"
+    assert "Listening at" in cluster.client("aurora task logs local/shop/prod/web/0 2>&1", "shop")
+    assert cluster.client("aurora task exec local/dba/prod/db/0 -- id -un", "dba") == "dba"
 
 
 def anonymous_changes_are_rejected(cluster):
@@ -27,7 +27,7 @@ def anonymous_changes_are_rejected(cluster):
 
 def users_cannot_kill_other_roles(cluster):
     with cluster.undisturbed():
-        cluster.client("! aurora job killall --no-batching main/dba/prod/db", "shop")
+        cluster.client("! aurora job killall --no-batching local/dba/prod/db", "shop")
 
 
 def audit_log_survives_logrotate(cluster):
@@ -66,7 +66,7 @@ def leader_is_killed(cluster):
     with cluster.undisturbed():
         leader.run(f"kill -KILL {pid}")
         wait_for("a restart", lambda: leader.main_pid("aurora-scheduler") not in (0, pid))
-    cluster.client("aurora cron start main/shop/prod/report", "shop")
+    cluster.client("aurora cron start local/shop/prod/report", "shop")
 
 
 def events_keep_their_actor_after_the_failover(cluster):
@@ -99,20 +99,25 @@ def packages_are_upgraded(cluster):
                 assert host.run(f"/proc/{host.main_pid(daemon)}/exe --version").endswith("99.0.0")
 
 
-def backup_is_restored_onto_new_disks(cluster):
+def restore_onto_new_disks(cluster):
     leader = cluster.leader()
-    leader.run("aurora_admin scheduler_backup_now main")
+    leader.run("aurora_admin scheduler_backup_now local")
     backup = max(leader.path(f"{STATE}/backups").glob("scheduler-backup-*"))
     contents = backup.read_bytes()
+    for host in cluster.hosts:
+        host.run(f"systemctl stop monit; systemctl stop aurora-scheduler; mv {STATE} /root/old-disk")
+    for host in cluster.hosts:
+        host.run(f"install -d -o aurora -g aurora -m 0750 {STATE} {STATE}/backups; cp -p old-disk/*.key {STATE}")
+        host.run(documented("packaging/manual/backup.md", "aurora-log initialize"))
+        host.run("systemctl start --no-block aurora-scheduler monit")
+    cluster.wait_for_members()
+    assert not cluster.services()
+    leader = cluster.leader()
+    leader.path(f"{STATE}/backups/{backup.name}").write_bytes(contents)
+    leader.run(f"aurora_admin scheduler_restore --yes local {backup.name}")
+    cluster.wait_for_members()
+
+
+def backup_is_restored_onto_new_disks(cluster):
     with cluster.undisturbed():
-        for host in cluster.hosts:
-            host.run(f"systemctl stop monit; systemctl stop aurora-scheduler; mv {STATE} /root/old-disk")
-        for host in cluster.hosts:
-            host.run(f"install -d -o aurora -g aurora -m 0750 {STATE} {STATE}/backups; cp -p old-disk/*.key {STATE}")
-            host.run(documented("packaging/manual/backup.md", "aurora-log initialize"))
-            host.run("systemctl start --no-block aurora-scheduler monit")
-        cluster.wait_for_members()
-        assert not cluster.services()
-        leader = cluster.leader()
-        leader.path(f"{STATE}/backups/{backup.name}").write_bytes(contents)
-        leader.run(f"aurora_admin scheduler_restore --yes main {backup.name}")
+        restore_onto_new_disks(cluster)

@@ -12,7 +12,7 @@ USERS = ["dba", "shop"]
 
 def write_clusters_file(host, scheme, **options):
     uris = ",".join(f"{scheme}://{name}:8081" for name in NAMES)
-    host.write("/etc/aurora/clusters.json", json.dumps([{"name": "main", "scheduler_uri": uris, **options}]))
+    host.write("/etc/aurora/clusters.json", json.dumps([{"name": "local", "scheduler_uri": uris, **options}]))
 
 
 def restart_daemons(cluster):

@@ -1,0 +1,68 @@
+"""Continuous load on the example application, through every host's exposed port."""
+
+import contextlib
+import http.client
+import threading
+import time
+import uuid
+
+from hosts import wait_for
+
+PORT = 8000
+
+
+class Client(threading.Thread):
+    """Alternates between reading the home page and placing an order. It never retries."""
+
+    def __init__(self, host, keep_alive, orders):
+        super().__init__(daemon=True)
+        self.host, self.keep_alive, self.orders = host, keep_alive, orders
+        self.connection = http.client.HTTPConnection(host.address, PORT, timeout=60)
+        self.done = threading.Event()
+        self.requests, self.reused, self.failures = 0, 0, []
+
+    def send(self):
+        order = uuid.uuid4().hex if self.requests % 2 else None
+        self.reused += self.connection.sock is not None
+        self.connection.request(*(("POST", "/orders", order) if order else ("GET", "/")))
+        response = self.connection.getresponse()
+        body = response.read()
+        assert response.status == (201 if order else 200), (response.status, body)
+        if order:
+            self.orders.add(order)
+
+    def run(self):
+        while not self.done.wait(0.05):
+            try:
+                self.send()
+            except Exception as error:
+                self.failures.append(f"{time.strftime('%T')} {self.host.name} keep-alive={self.keep_alive}: {error!r}")
+                self.connection.close()
+            self.requests += 1
+            if not self.keep_alive:
+                self.connection.close()
+        self.connection.close()
+
+
+@contextlib.contextmanager
+def load(cluster):
+    """No request may fail while the block runs, with or without keep-alive. Yields the clients."""
+    clients = [Client(host, keep_alive, cluster.orders) for host in cluster.hosts for keep_alive in (False, True)]
+
+    def wait_for_requests():
+        before = [client.requests for client in clients]
+        wait_for("the load", lambda: all(it.requests > count + 4 for it, count in zip(clients, before, strict=True)))
+
+    for client in clients:
+        client.start()
+    try:
+        wait_for_requests()
+        yield clients
+        wait_for_requests()
+    finally:
+        for client in clients:
+            client.done.set()
+        for client in clients:
+            client.join()
+    failures = [failure for client in clients for failure in client.failures]
+    assert not failures, f"{len(failures)} of {sum(it.requests for it in clients)} requests failed: {failures[:5]}"

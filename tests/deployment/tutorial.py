@@ -1,0 +1,261 @@
+"""Steps that deploy the example application as the tutorial describes, and operate it under load."""
+
+import json
+import re
+import uuid
+
+import operations
+from cluster import request
+from hosts import PROJECT, documented, wait_for
+from load import PORT, load
+
+PAGE = "packaging/manual/tutorial.md"
+EXAMPLE = "/usr/share/doc/aurora-tools/examples/shop"
+
+
+def client_host(cluster):
+    return cluster.follower() if cluster.tls else cluster.leader()
+
+
+def shop(cluster, script):
+    """Runs commands as the role's user in its copy of the example, which every host has."""
+    return client_host(cluster).run(f"cd shop; {script}", "shop")
+
+
+def edit(cluster, script):
+    for host in cluster.hosts:
+        host.run(f"cd shop; {script}", "shop")
+
+
+def get(host, path):
+    status, text = request(host.address, PORT, path)
+    assert status == 200, (status, text)
+    return text
+
+
+def host_of(cluster, job):
+    name = min(task["assignedTask"]["slaveHost"] for task in cluster.tasks(job, "RUNNING").values())
+    return next(host for host in cluster.hosts if host.name == name)
+
+
+def check_greeting(cluster, greeting):
+    for host in cluster.hosts:
+        assert {get(host, "/") for _ in range(6)} == {f"{greeting}\n"}
+
+
+def check_orders(cluster):
+    """Waits until every host serves, then checks that no acknowledged order is missing."""
+    wait_for("the services", lambda: len(cluster.services()) == 4)
+    for host in cluster.hosts:
+        stored = wait_for("the orders", lambda host=host: get(host, "/orders"))
+        assert cluster.orders and not cluster.orders - set(stored.split()), "acknowledged orders are missing"
+
+
+def install_one_host(cluster):
+    host = cluster.network.add_host("one")
+    host.boot()
+    host.run("apt install /srv/packages/current/*.deb")
+    host.run("aurora-log initialize --path=/var/lib/aurora/scheduler/db; systemctl restart aurora-scheduler")
+    cluster.wait_for_members()
+
+
+def application_runs_under_quickstart(cluster):
+    [host] = cluster.hosts
+    host.run("useradd --create-home visitor; systemctl stop aurora-agent aurora-scheduler")
+    host.run("aurora quickstart > quickstart.log 2>&1 & echo $! > quickstart.pid", "visitor")
+    wait_for("quickstart", lambda: host.run("grep RUNNING quickstart.log", "visitor"))
+    host.run(f"cp -r {EXAMPLE} .; cd shop; echo trial > password\n{documented(PAGE, 'aurora secret set')}", "visitor")
+    assert host.run(f"curl -fsS -d hat localhost:{PORT}/orders") == "ordered"
+    host.run("kill $(cat quickstart.pid)", "visitor")
+    wait_for("its processes to exit", lambda: host.run("! pgrep -a -u visitor 'aurora|postgres|gunicorn'") == "")
+    host.run("systemctl start aurora-scheduler aurora-agent")
+    cluster.wait_for_members()
+
+
+def missing_secret_and_user_are_explained(cluster):
+    [host] = cluster.hosts
+    deploy = f"aurora deploy {EXAMPLE}/shop.aurora"
+    result = host.attempt(deploy)
+    assert result.returncode != 0 and "aurora secret set" in result.stderr, result
+    host.run("echo unused | aurora secret set local/shop/prod/db")
+    result = host.attempt(deploy)
+    assert result.returncode != 0 and "useradd" in result.stderr, result
+    host.run(documented(PAGE, "useradd").splitlines()[-1])
+
+
+def application_is_deployed(cluster):
+    for host in cluster.hosts:
+        host.run(documented(PAGE, "cp -r"), "shop")
+    cluster.secrets.append(shop(cluster, "cat password"))
+    edit(cluster, f"echo {cluster.secrets[-1]} > password")
+    shop(cluster, documented(PAGE, "aurora secret set"))
+    # No waiting: the deploy has returned, so the application serves.
+    assert "ordered" in shop(cluster, documented(PAGE, "curl -d"))
+    check_greeting(cluster, "Welcome to the shop")
+    wait_for("the worker", lambda: "shipped" in get(cluster.hosts[0], "/orders"))
+    assert len(shop(cluster, "aurora status").splitlines()) == 6
+    assert host_of(cluster, "db").run("ps -o user= -C postgres | sort -u") == "shop"
+
+
+def repeated_deploy_changes_nothing(cluster):
+    services, migrations = cluster.services(), set(cluster.tasks("migrate", "FINISHED"))
+    shop(cluster, "touch app/*; aurora deploy shop.aurora")
+    assert (cluster.services(), set(cluster.tasks("migrate", "FINISHED"))) == (services, migrations)
+
+
+def deploy_fails_no_request(cluster):
+    database = set(cluster.tasks("db", "RUNNING"))
+    # The default workers close every connection. With threads, the following steps have real keep-alive.
+    edit(cluster, "sed -i 's/gunicorn --chdir/gunicorn --threads 4 --keep-alive 60 --chdir/' shop.aurora")
+    with load(cluster):
+        shop(cluster, "aurora deploy shop.aurora web")
+    edit(cluster, documented(PAGE, "sed -i").splitlines()[0])
+    with load(cluster) as clients:
+        shop(cluster, "aurora deploy shop.aurora")
+    assert all(client.reused > client.requests / 2 for client in clients if client.keep_alive)
+    check_greeting(cluster, "Hello again")
+    assert set(cluster.tasks("db", "RUNNING")) == database
+
+
+def broken_deploy_is_rolled_back(cluster):
+    edit(cluster, "echo 'import missing_module' >> app/app.py")
+    with load(cluster):
+        result = client_host(cluster).attempt("aurora deploy shop/shop.aurora", "shop")
+    assert result.returncode != 0 and "missing_module" in result.stderr, result
+    assert len(cluster.tasks("web", "RUNNING")) == 3
+    edit(cluster, "sed -i '$d' app/app.py")
+
+
+def revert_restores_the_code(cluster):
+    with load(cluster):
+        shop(cluster, documented(PAGE, "job revert"))
+    check_greeting(cluster, "Welcome to the shop")
+
+
+def secret_is_rotated(cluster):
+    cluster.secrets.append(uuid.uuid4().hex)
+    edit(cluster, f"echo {cluster.secrets[-1]} > password")
+    with load(cluster):
+        shop(cluster, documented(PAGE, "aurora secret set"))
+    for host in cluster.hosts:
+        host.run("PGPASSWORD=$(cat shop/password) psql -h localhost -c ''", "shop")
+        host.run(f"! PGPASSWORD={cluster.secrets[0]} psql -h localhost -c ''", "shop")
+    assert shop(cluster, "aurora task exec local/shop/prod/web/0 -- psql -Atc 'SELECT user'") == "shop"
+
+
+def web_host_is_drained(cluster):
+    def drain(host):
+        leader = cluster.leader()
+        output = leader.run(f"aurora_admin sla_host_drain local --hosts={host.name} 2>&1")
+        wait_for("the drain", lambda: host.name in cluster.query("/maintenance")["DRAINED"])
+        return output
+
+    def activate(*hosts):
+        cluster.leader().run(f"aurora_admin host_activate local --hosts={','.join(host.name for host in hosts)}")
+
+    database = host_of(cluster, "db")
+    first, second = (host for host in cluster.hosts if host is not database)
+    # All three instances on one host is the worst case.
+    drain(first)
+    cluster.leader().run(f"aurora_admin host_deactivate local --hosts={database.name}")
+    with load(cluster):
+        shop(cluster, "aurora job restart local/shop/prod/web --watch-secs=1")
+        assert {it["assignedTask"]["slaveHost"] for it in cluster.tasks("web", "RUNNING").values()} == {second.name}
+        activate(first, database)
+        drain(second)
+    activate(second)
+    # The database waits for its host instead of starting empty on another.
+    assert "shop/prod/db" in drain(database)
+    wait_for("the reason", lambda: re.search(f"db .*{database.name}", shop(cluster, "aurora status")))
+    activate(database)
+    check_orders(cluster)
+    assert host_of(cluster, "db") is database
+
+
+def daemons_restart_without_failed_requests(cluster):
+    services = cluster.services()
+    with load(cluster):
+        for host in cluster.hosts:
+            host.run("systemctl restart aurora-agent")
+            cluster.wait_for_members()
+        leader = cluster.leader()
+        pid = leader.main_pid("aurora-scheduler")
+        leader.run(f"kill -KILL {pid}")
+        wait_for("a restart", lambda: leader.main_pid("aurora-scheduler") not in (0, pid))
+        cluster.wait_for_members()
+    assert cluster.services() == services
+
+
+def packages_are_upgraded(cluster):
+    with load(cluster):
+        for host in cluster.hosts:
+            host.run("apt install /srv/packages/next/*.deb")
+            cluster.wait_for_members()
+
+
+def daily_commands_work(cluster):
+    shop(cluster, documented(PAGE, "job scale"))
+    assert len(cluster.tasks("web", "RUNNING")) == 2 and len(cluster.tasks("worker", "RUNNING")) == 1
+    shop(cluster, "aurora job scale web 3")
+    wait_for("the dump", lambda: cluster.tasks("backup", "FINISHED"))
+    dumps = "".join(host.run("cat $(find /var/lib -path '*dumps/*.sql') /dev/null") for host in cluster.hosts)
+    assert min(cluster.orders) in dumps
+
+
+def secrets_appear_nowhere(cluster):
+    leader = cluster.leader()
+    leader.run("aurora_admin scheduler_backup_now local")
+    routes = re.findall(r'\.at\("([^":*]+)"\)\s*\.get', (PROJECT / "src/http/routes.rs").read_text())
+    routes += [f"/scheduler/shop/prod/{job}" for job in ("db", "web", "web/0", "backup")]
+    pages = [cluster.request(leader, route)[1] for route in routes]
+    pages.append(json.dumps(cluster.query("/apibeta/getTasksStatus", '{"query": {}}')))
+    assert len(routes) > 20 and "PGPASSWORD" in pages[-1]
+    for host in cluster.hosts:
+        for task in cluster.services():
+            pages += [request(host.address, 1338, f"/{it}/{task}", tls=cluster.tls)[1] for it in ("task", "rawtask")]
+        host.write("/root/patterns", "\n".join(cluster.secrets))
+        places = "/var/lib/aurora* /var/log /run /etc /tmp /proc/[0-9]*/cmdline"
+        assert host.attempt(f"grep -rlsF -D skip -f patterns {places}; journalctl | grep -Ff patterns").stdout == ""
+    assert not any(secret in page for secret in cluster.secrets for page in pages)
+
+
+def orders_survive_a_reboot(cluster):
+    host = host_of(cluster, "db")
+    host.shut_down()
+    host.boot()
+    cluster.wait_for_members()
+    check_orders(cluster)
+    assert host_of(cluster, "db") is host
+    assert "not properly shut down" not in shop(cluster, "aurora task logs local/shop/prod/db 2>&1")
+
+
+def orders_survive_a_restore(cluster):
+    database = host_of(cluster, "db")
+    with load(cluster):
+        operations.restore_onto_new_disks(cluster)
+    # The agents' caches go too, so the files can only come from the backup.
+    for host in cluster.hosts:
+        host.run("systemctl stop aurora-agent; rm -rf /var/lib/aurora/agent/bundles; systemctl start aurora-agent")
+    cluster.wait_for_members()
+    shop(cluster, "aurora job stop db; aurora job start db; aurora job stop web; aurora job start web")
+    check_orders(cluster)
+    assert host_of(cluster, "db") is database
+
+
+def caddy_serves_https(cluster):
+    [host] = cluster.hosts
+    deploy = documented(PAGE, "https.aurora").replace("shop.example.com", "localhost")
+    result = host.attempt(f"cd shop; {deploy}", "shop")
+    assert result.returncode != 0 and "1024" in result.stderr, result
+    host.append("/etc/default/aurora-scheduler", documented(PAGE, "EXTRA_SCHEDULER_ARGS"))
+    host.run("systemctl restart aurora-scheduler")
+    cluster.wait_for_members()
+    shop(cluster, deploy)
+    curl = "curl -fsSL --cacert $(find /var/lib -path '*certificates/*' -name root.crt) http://localhost/up"
+    assert wait_for("the certificate", lambda: host.run(curl)) == "ok"
+
+
+def purge_keeps_the_data(cluster):
+    [host] = cluster.hosts
+    host.run("apt purge 'aurora*'")
+    assert host.run("find /var/lib -path '*/pg/cluster/PG_VERSION'")
