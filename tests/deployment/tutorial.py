@@ -104,6 +104,7 @@ def repeated_deploy_changes_nothing(cluster):
 
 
 def deploy_fails_no_request(cluster):
+    edit(cluster, "sed -i \"s/name='worker',/& update_config=UpdateConfig(watch_secs=2),/\" shop.aurora")
     database = set(cluster.tasks("db", "RUNNING"))
     # The default workers close every connection. With threads, the following steps have real keep-alive.
     edit(cluster, "sed -i 's/gunicorn --chdir/gunicorn --threads 4 --keep-alive 60 --chdir/' shop.aurora")
@@ -233,9 +234,9 @@ def orders_survive_a_restore(cluster):
     database = host_of(cluster, "db")
     with load(cluster):
         operations.restore_onto_new_disks(cluster)
-    # The agents' caches go too, so the files can only come from the backup.
+    # A restart empties an agent's cache, so the files can only come from the backup.
     for host in cluster.hosts:
-        host.run("systemctl stop aurora-agent; rm -rf /var/lib/aurora/agent/bundles; systemctl start aurora-agent")
+        host.run("systemctl restart aurora-agent")
     cluster.wait_for_members()
     shop(cluster, "aurora job stop db; aurora job start db; aurora job stop web; aurora job start web")
     check_orders(cluster)
