@@ -204,6 +204,20 @@ impl Clusters {
         Ok(clusters)
     }
 
+    /// Returns the only cluster. Entries that differ only in their name are one cluster, like the packages' `local`
+    /// and `example`; then `local` is preferred.
+    pub(crate) fn sole(&self) -> Option<&Cluster> {
+        let settings = |cluster: &Cluster| {
+            let mut properties = cluster.properties.clone();
+            properties.remove("name");
+            properties
+        };
+        let first = self.all().min_by_key(|it| it.name != "local")?;
+        self.all()
+            .all(|it| settings(it) == settings(first))
+            .then_some(first)
+    }
+
     fn add(&mut self, path: &Path, text: &str) -> Result<(), ClusterError> {
         let malformed = |reason: String| ClusterError::Malformed {
             path: path.to_owned(),
@@ -308,6 +322,14 @@ mod tests {
         let clusters = load(odd).unwrap();
         assert_eq!(clusters.get("x,]").unwrap().properties["s"], "\",}");
         assert!(load("[,]").is_ok() && load("[1,,2]").is_err());
+    }
+
+    #[test]
+    fn aliases_are_one_cluster() {
+        let packaged = include_str!("../../packaging/clusters.json");
+        assert_eq!(load(packaged).unwrap().sole().unwrap().name, "local");
+        let edited = packaged.replacen("127.0.0.1", "other", 1);
+        assert_eq!(load(&edited).unwrap().sole(), None);
     }
 
     #[test]

@@ -160,8 +160,10 @@ impl fmt::Display for JobName {
 ///
 /// There is none (status 3), or there are several (status 6).
 pub(crate) fn default_cluster(session: &Session<'_, '_>) -> Result<String, CommandError> {
+    if let Some(name) = session.sole_cluster() {
+        return Ok(name);
+    }
     match session.cluster_names().as_slice() {
-        [only] => Ok(only.clone()),
         [] => {
             let files = &session.world.settings.cluster_files;
             let files: Vec<_> = files.iter().map(|it| it.display().to_string()).collect();

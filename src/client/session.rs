@@ -104,6 +104,11 @@ impl<'w, 'a> Session<'w, 'a> {
         self.clusters.all().map(|c| c.name.clone()).collect()
     }
 
+    /// Returns the name of the only cluster: see [`Clusters::sole`].
+    pub(crate) fn sole_cluster(&self) -> Option<String> {
+        self.clusters.sole().map(|it| it.name.clone())
+    }
+
     /// Calls the scheduler of `cluster`.
     ///
     /// # Errors
