@@ -44,7 +44,7 @@ impl TargetState {
 ///
 /// # Errors
 ///
-/// There is no reply, or a refusal (status 10).
+/// There is no reply, a refusal (status 10), or no available host has the role's user.
 pub(crate) fn wait(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
@@ -56,6 +56,7 @@ pub(crate) fn wait(
     let start = time.now();
     let mut pause = Duration::ZERO;
     let mut progress = Progress::new(session.world, limit.is_none());
+    let mut user_missing_since = None;
     loop {
         let tasks = session.tasks(key, &[], instances, Exit::Api)?;
         let states = newest_states(&tasks);
@@ -65,6 +66,21 @@ pub(crate) fn wait(
         let late: BTreeSet<u32> = late.map(|(instance, _)| *instance).collect();
         if late.is_empty() || limit.is_some_and(|limit| time.now().since(start) >= limit) {
             return Ok(late);
+        }
+        match missing_user(&tasks).filter(|_| limit.is_none()) {
+            None => user_missing_since = None,
+            Some(message) => {
+                // Another host may have the user, so give the scheduler time to try it.
+                if time
+                    .now()
+                    .since(*user_missing_since.get_or_insert(time.now()))
+                    >= LAUNCH_TIMEOUT
+                {
+                    return Err(CommandError::failure(format!(
+                        "{key} is still pending. {message}"
+                    )));
+                }
+            }
         }
         let mut text = format!("Waiting: {}", summary(&states));
         let pending = states
