@@ -25,7 +25,7 @@ pub(super) struct Routes {
     /// The version of the tables behind `last`, if it has a route that only an active update keeps.
     provisional: Option<u64>,
     /// Agents that delay the first table.
-    awaited: BTreeSet<AgentId>,
+    expected: BTreeSet<AgentId>,
 }
 
 impl Routes {
@@ -34,11 +34,11 @@ impl Routes {
     }
 
     pub(super) fn stop_awaiting(&mut self, agent: &AgentId) {
-        self.awaited.remove(agent);
+        self.expected.remove(agent);
     }
 
     pub(super) fn stop_awaiting_all(&mut self) {
-        self.awaited.clear();
+        self.expected.clear();
     }
 }
 
@@ -46,17 +46,17 @@ impl Engine {
     pub(super) fn begin_routes(&mut self, now: Now) {
         let tables = Arc::clone(&self.committed);
         for task in tables.exposed_tasks() {
-            self.routes.awaited.extend(task.agent.clone());
+            self.routes.expected.extend(task.agent.clone());
             // The previous leader gave up on this agent, unless it has running tasks again.
             let is_running = |task: &Arc<ScheduledTask>| task.status == ScheduleStatus::Running;
             if let Some(agent) = lost_ancestor(&tables, task).and_then(|it| it.agent.as_ref())
                 && !tables.tasks_on_agent(agent).any(is_running)
             {
-                self.routes.awaited.insert(agent.clone());
+                self.routes.expected.insert(agent.clone());
                 self.apply_readiness(ReadinessUpdate::Unreachable(agent.clone()));
             }
         }
-        if !self.routes.awaited.is_empty() {
+        if !self.routes.expected.is_empty() {
             let at = now.mono + FIRST_TABLE_DELAY_MAX;
             self.timers.set(at, Timer::FirstRoutes);
         }
@@ -65,7 +65,7 @@ impl Engine {
     /// Whether [`Engine::poll_routes`] would build a table.
     pub fn has_stale_routes(&self) -> bool {
         let routes = &self.routes;
-        if !self.is_leading() || self.is_restoring() || !routes.awaited.is_empty() {
+        if !self.is_leading() || self.is_restoring() || !routes.expected.is_empty() {
             return false;
         }
         if routes.last.is_none() {

@@ -185,6 +185,7 @@ fn flags_that_the_manual_names_alone_are_somebodys() {
         "log replica",
         "log status",
         "admin scheduler_restore",
+        "admin sla_host_drain",
         "thermos",
     ] {
         let path: Vec<String> = path.split(' ').map(str::to_owned).collect();

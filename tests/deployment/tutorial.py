@@ -11,6 +11,7 @@ from load import PORT, load
 
 PAGE = "packaging/manual/tutorial.md"
 EXAMPLE = "/usr/share/doc/aurora-tools/examples/shop"
+SHORTEN_WATCH = "sed -i \"s/name='worker',/& update_config=UpdateConfig(watch_secs=2),/\" shop.aurora"
 
 
 def client_host(cluster):
@@ -64,10 +65,11 @@ def application_runs_under_quickstart(cluster):
     host.run("useradd --create-home visitor; systemctl stop aurora-agent aurora-scheduler")
     host.run("aurora quickstart > quickstart.log 2>&1 & echo $! > quickstart.pid", "visitor")
     wait_for("quickstart", lambda: host.run("grep RUNNING quickstart.log", "visitor"))
-    host.run(f"cp -r {EXAMPLE} .; cd shop; echo trial > password\n{documented(PAGE, 'aurora secret set')}", "visitor")
+    deploy = documented(PAGE, "aurora secret set")
+    host.run(f"cp -r {EXAMPLE} .; cd shop; echo trial > password; {SHORTEN_WATCH}\n{deploy}", "visitor")
     assert host.run(f"curl -fsS -d hat localhost:{PORT}/orders") == "ordered"
     host.run("kill $(cat quickstart.pid)", "visitor")
-    wait_for("its processes to exit", lambda: host.run("! pgrep -a -u visitor 'aurora|postgres|gunicorn'") == "")
+    wait_for("its processes to exit", lambda: host.run("! pgrep -af -u visitor 'aurora|postgres|gunicorn'") == "")
     host.run("systemctl start aurora-scheduler aurora-agent")
     cluster.wait_for_members()
 
@@ -104,7 +106,7 @@ def repeated_deploy_changes_nothing(cluster):
 
 
 def deploy_fails_no_request(cluster):
-    edit(cluster, "sed -i \"s/name='worker',/& update_config=UpdateConfig(watch_secs=2),/\" shop.aurora")
+    edit(cluster, SHORTEN_WATCH)
     database = set(cluster.tasks("db", "RUNNING"))
     # The default workers close every connection. With threads, the following steps have real keep-alive.
     edit(cluster, "sed -i 's/gunicorn --chdir/gunicorn --threads 4 --keep-alive 60 --chdir/' shop.aurora")

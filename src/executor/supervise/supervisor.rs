@@ -91,7 +91,7 @@ pub(crate) enum Effect {
     StopChecks,
     /// SIGKILL to the process group of a run whose leader just ended.
     Sweep(Run),
-    /// The stop signal to every child that has not had it: the leaders of runs, and processes that have lost their parent.
+    /// The stop signal to every child that has not had it: the leaders of runs, and orphaned processes.
     Terminate,
     /// SIGTERM to every descendant that was there at the first [`Effect::Terminate`] and has not had it.
     TerminateAll,
