@@ -76,12 +76,19 @@ pub(crate) fn show(session: &mut Session<'_, '_>, args: &CronShow) -> Outcome {
     let jobs: GetJobsResult = session.query(&key.cluster, &request)?.unwrap_or_default();
     let wanted = Some(convert::job_key(&key.job));
     let mut found = jobs.configs.into_iter().filter(|job| job.key == wanted);
-    let Some(schedule) = found.find_map(|job| job.cron_schedule) else {
+    let Some((schedule, zone)) =
+        found.find_map(|job| Some((job.cron_schedule?, job.cron_timezone)))
+    else {
         let message = format!("No cron entry found for job {key}");
         return Err(CommandError::parameter(message));
     };
     session.world.report("job", key.to_string());
     session.world.report("schedule", schedule.as_str());
-    session.world.print(&format!("{key}\t {schedule}"));
+    let mut line = format!("{key}\t {schedule}");
+    if let Some(zone) = zone {
+        line.push_str(&format!(" ({zone})"));
+        session.world.report("timezone", zone);
+    }
+    session.world.print(&line);
     Ok(Exit::Ok)
 }
