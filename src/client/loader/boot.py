@@ -47,8 +47,11 @@ def modules():
     return json.loads(take(int(size)).decode("utf-8"))
 
 
-sys.meta_path.insert(0, Embedded(modules()))
-sys.dont_write_bytecode = True
-from aurora_loader.main import serve  # noqa: E402
+try:
+    sys.meta_path.insert(0, Embedded(modules()))
+    sys.dont_write_bytecode = True
+    from aurora_loader.main import serve
 
-serve()
+    serve()
+except KeyboardInterrupt:
+    sys.exit(130)
