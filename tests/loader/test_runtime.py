@@ -66,6 +66,12 @@ class Syntax(LoaderTest):
         aliased = self.one("announce=Announcer(portmap={'http': 'web'}), " + EXPOSED)
         self.assertEqual((["web"], "web"), (ports(aliased), task(aliased)["runtime"]["expose"][0]["name"]))
 
+    def test_unused_exposed_port_warns(self) -> None:
+        used = "env={'P': '{{thermos.ports[web]}}'}, "
+        for fields, count in ("", 1), (used, 1), (used + "announce=Announcer(portmap={'http': 'web'}), ", 0):
+            warnings = self.load(self.text(fields + EXPOSED))["warnings"]
+            self.assertEqual(count, sum("no cmdline or env uses" in one for one in warnings), fields)
+
     def test_bindings_may_have_the_names_of_attributes(self) -> None:
         bindings = [("port", "81"), ("env", "prod"), ("timeout_secs", "7")]
         fields = "env={'E': '{{env}}'}, expose=[Expose('a', '{{port}}')], timeout_secs='{{timeout_secs}}'"
@@ -88,6 +94,16 @@ class Syntax(LoaderTest):
             job = self.one(fields, before=before)
             self.assertEqual(watch * 1000, job["update"]["Ok"]["minWaitInInstanceRunningMs"], fields)
             self.assertEqual(has_lifecycle, "http" in executor_data(job)["lifecycle"], fields)
+
+    def test_declarations_cannot_be_formatted(self) -> None:
+        for words, value in [
+            ("its own variable", "f'postgres://u:{Secret(\"db\")}@h'"),
+            ("its own variable", "'u:%s' % Secret('db')"),
+            ("{{data[NAME]}}", "'{}/x'.format(Data('pg'))"),
+            ("relative to the sandbox", "str(Files('app'))"),
+            ("{{thermos.ports[NAME]}}", "str(Expose('a', 80))"),
+        ]:
+            self.refused("type", None, words, job="env={'A': %s}" % value)
 
     def test_errors_name_the_field(self) -> None:
         self.refused("unbound", "Job.task.processes[0].cmdline", "add Data('x')", process="cmdline='{{data[x]}}'")

@@ -215,6 +215,14 @@ class Struct(Object, metaclass=StructMeta):
         )
 
 
+_TEXT_REMEDIES = {
+    "Secret": "give it its own variable, as in env={'PASSWORD': Secret('db')}, and use $PASSWORD in the cmdline",
+    "Data": "use {{data[NAME]}} for its path",
+    "Files": "use its path, which is relative to the sandbox",
+    "Expose": "use {{thermos.ports[NAME]}} for the task's port",
+}
+
+
 class ExtensionStruct(Struct):
     """A struct that also takes its attributes by position."""
 
@@ -231,6 +239,11 @@ class ExtensionStruct(Struct):
             if name in kw:
                 raise FieldError("is given both by position and by name", ("." + name,), cls.__name__)
         super()._set((given,), kw)
+
+    def __str__(self) -> str:
+        """Fails, because formatting would silently put the declaration where the user expects its value."""
+        name = type(self).__name__
+        raise FieldError("a %s cannot be part of a string; %s" % (name, _TEXT_REMEDIES[name]))
 
     @classmethod
     def _known_part(cls, data: Any) -> Any:

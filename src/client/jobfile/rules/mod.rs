@@ -237,6 +237,14 @@ impl JobFile {
         let ports = ports::requested(&referenced, &ends);
         let (key, data) = (self.key_of(job), convert::executor_data(&whole));
         let runtime = runtime::config(&whole, &ends).map_err(wrong)?;
+        let passed = ports::requested(&ports::passed(&renderer.open), &ends);
+        for port in runtime
+            .expose
+            .iter()
+            .filter(|it| !passed.contains(&it.name))
+        {
+            warnings.push(format!("{key}: {}", runtime::unused_port_warning(port)));
+        }
         let config = convert::config(&whole, &key, user, &ports, &runtime, &data).map_err(wrong)?;
         sizes::check(&whole, &data).map_err(wrong)?;
         checks::check_announce(&whole, &referenced, &ends, warnings).map_err(wrong)?;

@@ -16,12 +16,17 @@ pub(super) enum PortTarget {
 
 /// Returns the port names that a job's processes, `env` and `expose` use.
 pub(super) fn referenced(job: &Value, open: &[UnboundRef]) -> BTreeSet<String> {
+    let exposed = items(&job["expose"]).filter_map(|it| text(&it["name"]));
+    passed(open).into_iter().chain(exposed).collect()
+}
+
+/// Returns the names of the ports whose numbers reach the job's processes.
+pub(super) fn passed(open: &[UnboundRef]) -> BTreeSet<String> {
     let requests =
         |field: &str| field.starts_with(".task.processes[") || field.starts_with(".env[");
     let open = open.iter().filter(|open| requests(&open.field));
     let named = open.filter_map(|open| open.reference.port().map(str::to_owned));
-    let exposed = items(&job["expose"]).filter_map(|it| text(&it["name"]));
-    named.chain(exposed).collect()
+    named.collect()
 }
 
 /// Follows the chains of a port map to their ends. A circle is an error.

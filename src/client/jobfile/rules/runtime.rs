@@ -108,6 +108,14 @@ pub(super) fn config(
     Ok(config)
 }
 
+/// Explains an `Expose` whose task never learns its port, and so cannot become ready.
+pub(super) fn unused_port_warning(ExposedPort { name, port, .. }: &ExposedPort) -> String {
+    format!(
+        "port {port} is forwarded to {{{{thermos.ports[{name}]}}}}, which no cmdline or env uses. \
+         The task becomes ready only if it listens there, not on {port}."
+    )
+}
+
 fn exposed_port(
     given: &Value,
     aliases: &BTreeMap<String, PortTarget>,
