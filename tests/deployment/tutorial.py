@@ -28,6 +28,13 @@ def edit(cluster, script):
         host.run(f"cd shop; {script}", "shop")
 
 
+def write_password(cluster, password):
+    """Not by a command: the journal records the command line of each login."""
+    cluster.secrets.append(password)
+    for host in cluster.hosts:
+        host.write("/home/shop/shop/password", password + "\n")
+
+
 def get(host, path):
     status, text = request(host.address, PORT, path)
     assert status == 200, (status, text)
@@ -88,8 +95,7 @@ def missing_secret_and_user_are_explained(cluster):
 def application_is_deployed(cluster):
     for host in cluster.hosts:
         host.run(documented(PAGE, "cp -r"), "shop")
-    cluster.secrets.append(shop(cluster, "cat password"))
-    edit(cluster, f"echo {cluster.secrets[-1]} > password")
+    write_password(cluster, shop(cluster, "cat password"))
     shop(cluster, documented(PAGE, "aurora secret set"))
     # No waiting: the deploy has returned, so the application serves.
     assert "ordered" in shop(cluster, documented(PAGE, "curl -d"))
@@ -136,13 +142,13 @@ def revert_restores_the_code(cluster):
 
 
 def secret_is_rotated(cluster):
-    cluster.secrets.append(uuid.uuid4().hex)
-    edit(cluster, f"echo {cluster.secrets[-1]} > password")
+    edit(cluster, "cp password old-password")
+    write_password(cluster, uuid.uuid4().hex)
     with load(cluster):
         shop(cluster, documented(PAGE, "aurora secret set"))
     for host in cluster.hosts:
         host.run("PGPASSWORD=$(cat shop/password) psql -h localhost -c ''", "shop")
-        host.run(f"! PGPASSWORD={cluster.secrets[0]} psql -h localhost -c ''", "shop")
+        host.run("! PGPASSWORD=$(cat shop/old-password) psql -h localhost -c ''", "shop")
     assert shop(cluster, "aurora task exec local/shop/prod/web/0 -- psql -Atc 'SELECT user'") == "shop"
 
 
@@ -218,7 +224,8 @@ def secrets_appear_nowhere(cluster):
             pages += [request(host.address, 1338, f"/{it}/{task}", tls=cluster.tls)[1] for it in ("task", "rawtask")]
         host.write("/root/patterns", "\n".join(cluster.secrets))
         places = "/var/lib/aurora* /var/log /run /etc /tmp /proc/[0-9]*/cmdline"
-        assert host.attempt(f"grep -rlsF -D skip -f patterns {places}; journalctl | grep -Ff patterns").stdout == ""
+        found = host.run(f"grep -rlsF -D skip -f patterns {places} || :; journalctl -o export | grep -aFf patterns || :")
+        assert not found, found
     assert not any(secret in page for secret in cluster.secrets for page in pages)
 
 
