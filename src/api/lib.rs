@@ -220,6 +220,7 @@ impl Api {
     async fn dispatch(&self, by: Origin<'_>, request: Request) -> respond::Handled {
         use Request as R;
         use UpdateChange as To;
+        let change = |to, key, message| self.change_update(by, to, key, message);
         Ok(match request {
             R::GetRoleSummary(_) => self.get_role_summary().await?.into(),
             R::GetJobSummary(args) => self.get_job_summary(&args).await?.into(),
@@ -246,22 +247,10 @@ impl Api {
             R::AddInstances(args) => self.add_instances(by, *args).await?,
             R::ReplaceCronTemplate(args) => self.schedule_cron_job(by, args.config, true).await?,
             R::StartJobUpdate(args) => self.start_job_update(by, *args).await?,
-            R::PauseJobUpdate(it) => {
-                self.change_update(by, To::Pause, it.key, it.message)
-                    .await?
-            }
-            R::ResumeJobUpdate(it) => {
-                self.change_update(by, To::Resume, it.key, it.message)
-                    .await?
-            }
-            R::AbortJobUpdate(it) => {
-                self.change_update(by, To::Abort, it.key, it.message)
-                    .await?
-            }
-            R::RollbackJobUpdate(it) => {
-                let rollback = To::Rollback;
-                self.change_update(by, rollback, it.key, it.message).await?
-            }
+            R::PauseJobUpdate(it) => change(To::Pause, it.key, it.message).await?,
+            R::ResumeJobUpdate(it) => change(To::Resume, it.key, it.message).await?,
+            R::AbortJobUpdate(it) => change(To::Abort, it.key, it.message).await?,
+            R::RollbackJobUpdate(it) => change(To::Rollback, it.key, it.message).await?,
             R::PulseJobUpdate(args) => self.pulse_job_update(by, *args).await?,
             R::GetJobVersions(args) => self.get_job_versions(&args).await?.into(),
             R::GetJobStatuses(args) => self.get_job_statuses(&args).await?.into(),

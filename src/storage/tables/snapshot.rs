@@ -5,6 +5,7 @@
 
 use super::Tables;
 use super::trie::Trie;
+use crate::data::DataPins;
 use crate::op::Op;
 use crate::secrets::{SecretId, Secrets};
 use crate::stored::Chunk;
@@ -127,11 +128,8 @@ impl Snapshot {
         } = &*self.tables;
         match next {
             Next::Leader => {
-                ops.extend(
-                    framework_id
-                        .iter()
-                        .map(|id| Op::SetFrameworkId(id.to_string())),
-                );
+                let framework = framework_id.iter();
+                ops.extend(framework.map(|id| Op::SetFrameworkId(id.to_string())));
                 ops.extend(agent_key.iter().map(|key| Op::SetAgentKey(key.to_string())));
                 ops.extend(leader.iter().map(|it| Op::SetLeader((**it).clone())));
                 Next::Hosts(None)
@@ -141,21 +139,14 @@ impl Snapshot {
                 let rest = rest.map(|it| (&it.host, Op::SetHost(Arc::clone(it))));
                 fill(ops, rest).map_or(Next::Pins(None), |last| Next::Hosts(Some(last)))
             }
-            Next::Pins(after) => {
-                let rest = data.after(after);
-                let rest = rest.map(|(key, pin)| (key, Op::SetDataPin(Arc::clone(pin))));
-                fill(ops, rest).map_or(Next::Roles, |last| Next::Pins(Some(last)))
-            }
+            Next::Pins(after) => take_pins(data, after, ops),
             Next::Roles => {
                 let quotas = quotas.iter().map(|(role, quota)| (role.clone(), *quota));
                 ops.extend(quotas.map(|(role, quota)| Op::SetQuota { role, quota }));
                 ops.extend(cron_jobs.values().cloned().map(Op::SetCronJob));
                 Next::Secrets(None)
             }
-            Next::Secrets(after) => match take_secrets(secrets, after, ops) {
-                Some(last) => Next::Secrets(Some(last)),
-                None => Next::Answers(None),
-            },
+            Next::Secrets(after) => take_secrets(secrets, after, ops),
             Next::Answers(after) => {
                 let from = after.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
                 let rest = answers.range::<_, str>((from, Bound::Unbounded));
@@ -218,6 +209,12 @@ fn take_tasks(
     None
 }
 
+fn take_pins(pins: &DataPins, after: Option<InstanceKey>, ops: &mut Vec<Op>) -> Next {
+    let rest = pins.after(after);
+    let rest = rest.map(|(key, pin)| (key, Op::SetDataPin(Arc::clone(pin))));
+    fill(ops, rest).map_or(Next::Roles, |last| Next::Pins(Some(last)))
+}
+
 fn take_records(records: &Trie<JobRecord>, after: Option<&JobKey>, ops: &mut Vec<Op>) -> Next {
     let mut bytes = 0;
     for record in records.iter_after(after.map(JobKey::sort_key)) {
@@ -233,17 +230,17 @@ fn take_records(records: &Trie<JobRecord>, after: Option<&JobKey>, ops: &mut Vec
     Next::Tasks(None)
 }
 
-/// Like [`fill`], but also limits the size of the values.
-fn take_secrets(secrets: &Secrets, after: Option<SecretId>, ops: &mut Vec<Op>) -> Option<SecretId> {
+/// Adds secrets until the chunk is full by count or by size, and returns the part that follows.
+fn take_secrets(secrets: &Secrets, after: Option<SecretId>, ops: &mut Vec<Op>) -> Next {
     let mut bytes = 0;
     for (id, versions) in secrets.after(after) {
         bytes += versions.iter().map(|it| it.sealed.len()).sum::<usize>();
         ops.extend(versions.iter().cloned().map(Op::SetSecret));
         if ops.len() >= PER_CHUNK || bytes >= CONFIG_BYTES_PER_CHUNK {
-            return Some(id.clone());
+            return Next::Secrets(Some(id.clone()));
         }
     }
-    None
+    Next::Answers(None)
 }
 
 fn take_updates(updates: &Updates, mut cursor: Cursor, ops: &mut Vec<Op>) -> Next {
