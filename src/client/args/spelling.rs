@@ -394,7 +394,8 @@ mod tests {
             (
                 "job",
                 "aurora job: a verb is missing; choose from create, status, list, inspect, kill, \
-                     killall, restart, add, diff, open, plan, history",
+                     killall, restart, add, diff, open, plan, history, versions, revert, \
+                     scale, stop, start",
             ),
             (
                 "job kill c/r/e/n --batchsize=3",
