@@ -2,7 +2,7 @@
 
 use crate::ensemble::Ensemble;
 use crate::world::{AURORA, World, free_port, role, text, wait};
-use aurora_testkit::{require_root, skip};
+use aurora_testkit::require_root;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
@@ -351,9 +351,6 @@ fn hosts_without_the_user_are_skipped_and_named() {
 
 #[test]
 fn quickstart_without_root_runs_any_role() {
-    if Path::new("/etc/aurora/clusters.json").exists() {
-        return skip("an installed cluster file takes precedence over that of quickstart");
-    }
     let world = World::uninitialised("deploy-quickstart");
     // The build directory may be closed to other users.
     for program in [AURORA, env!("CARGO_BIN_EXE_aurora-executor")] {
@@ -393,7 +390,13 @@ fn quickstart_without_root_runs_any_role() {
         format!("{PRELUDE}jobs = [{jobs}]\n"),
     )
     .unwrap();
-    let output = as_user(&["deploy", "app.aurora"]).output().unwrap();
+    let mut client = as_user(&["deploy", "app.aurora"]);
+    // An installed cluster file takes precedence over that of quickstart.
+    if Path::new("/etc/aurora/clusters.json").exists() {
+        let quickstart = world.path(".local/state/aurora/quickstart");
+        client.env("AURORA_CONFIG_ROOT", quickstart);
+    }
+    let output = client.output().unwrap();
     assert!(output.status.success(), "{}", text(&output));
     assert_eq!(read(&world, "who").trim(), user.name);
     let pid = Pid::from_raw(quickstart.id().cast_signed());
