@@ -1,5 +1,7 @@
 //! Records as bytes: there and back, frozen, damaged.
 
+mod level_3;
+
 use super::*;
 use crate::{CachedReply, Leader, Reply, ReplyCode, ReplyResult, UpdateOp};
 use aurora_base::clock::Timestamp;
@@ -465,14 +467,17 @@ fn records_v2() -> Vec<Record> {
 /// Every record with the level to write it at.
 fn all_versions() -> impl Iterator<Item = (Record, u32)> {
     let v1 = records().into_iter().map(|it| (it, 1));
-    v1.chain(records_v2().into_iter().map(|it| (it, 2)))
+    let v2 = records_v2().into_iter().map(|it| (it, 2));
+    let level_3 = level_3::records().into_iter().map(|it| (it, 3));
+    v1.chain(v2).chain(level_3)
 }
 
 #[test]
 fn stored_bytes_are_frozen() {
-    let v1 = include_str!("../../../tests/fixtures/stored_v1.hex");
-    let v2 = include_str!("../../../tests/fixtures/stored_v2.hex");
-    let mut lines = v1.lines().chain(v2.lines());
+    let v1 = include_str!("../../../../tests/fixtures/stored_v1.hex");
+    let v2 = include_str!("../../../../tests/fixtures/stored_v2.hex");
+    let level_3 = include_str!("../../../../tests/fixtures/stored_level_3.hex");
+    let mut lines = v1.lines().chain(v2.lines()).chain(level_3.lines());
     for (record, level) in all_versions() {
         let golden = lines.next().unwrap_or_default();
         assert_eq!(hex::encode(encode(&record, level)), golden, "level {level}");
@@ -554,7 +559,9 @@ fn damaged_payloads_never_panic_even_with_a_right_checksum() {
             let mut framed = Vec::new();
             frame::encode(&bad, &mut framed);
             if let Ok(changed) = decode(&framed) {
-                assert_eq!(decode(&encode(&changed, level_of(&bad))), Ok(changed));
+                // A damaged level may be too low for the record's fields, which encoding would then omit.
+                let level = level_of(&bad).max(level);
+                assert_eq!(decode(&encode(&changed, level)), Ok(changed));
             }
         }
     }
