@@ -224,7 +224,8 @@ def secrets_appear_nowhere(cluster):
             pages += [request(host.address, 1338, f"/{it}/{task}", tls=cluster.tls)[1] for it in ("task", "rawtask")]
         host.write("/root/patterns", "\n".join(cluster.secrets))
         places = "/var/lib/aurora* /var/log /run /etc /tmp /proc/[0-9]*/cmdline"
-        found = host.run(f"grep -rlsF -D skip -f patterns {places} || :; journalctl -o export | grep -aFf patterns || :")
+        journal = "journalctl -o export | grep -aFf patterns"
+        found = host.run(f"grep -rlsF -D skip -f patterns {places} || :; {journal} || :")
         assert not found, found
     assert not any(secret in page for secret in cluster.secrets for page in pages)
 

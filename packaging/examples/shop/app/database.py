@@ -15,9 +15,10 @@ CONNECT_TIMEOUT = 20
 def connect() -> Any:
     """Retries while PostgreSQL starts. During a password rotation, the old password belongs to "previous"."""
     deadline = time.monotonic() + CONNECT_TIMEOUT
-    for user in itertools.cycle([NAME, "previous"]):
+    users = itertools.cycle([NAME, "previous"])
+    while True:
         try:
-            return psycopg2.connect(dbname=NAME, user=user)
+            return psycopg2.connect(dbname=NAME, user=next(users))
         except psycopg2.OperationalError:
             if time.monotonic() > deadline:
                 raise
