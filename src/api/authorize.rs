@@ -1,6 +1,6 @@
 //! Who may make a call.
 
-use super::{Api, Outcome, respond, secrets};
+use super::{Api, Outcome, dry_run, respond, secrets};
 use aurora_access::{AccessError, BAD_REQUESTS, Caller, Requirement};
 use aurora_base::stats;
 use aurora_thrift::Request;
@@ -20,7 +20,7 @@ impl Api {
         }
         let method = request.name();
         let allowed = match request.scope() {
-            Scope::Open => self.access.allow(caller, Requirement::Read).await,
+            Scope::Open => self.allow_read(caller, request).await,
             Scope::Admin => {
                 self.access
                     .allow(caller, Requirement::Admin { method })
@@ -43,6 +43,21 @@ impl Api {
             }
         };
         allowed.map_err(|refusal| refused(&refusal))
+    }
+
+    /// Authorizes a read. A dry run by an authenticated caller also needs the permissions of its submission.
+    async fn allow_read(&self, caller: &Caller, request: &Request) -> Result<(), AccessError> {
+        self.access.allow(caller, Requirement::Read).await?;
+        if let Request::PopulateJobConfig(args) = request
+            && caller.is_known()
+            && let Some((job, methods)) = dry_run::permissions(args)
+        {
+            for method in methods {
+                let need = Requirement::Job { method, job: &job };
+                self.access.allow(caller, need).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Authorizes a call for secrets. Returns `None` for any other call.

@@ -3,6 +3,7 @@
 use super::Api;
 use super::respond::{self, Refusal};
 use aurora_engine::command::{Command, UpdateCommand};
+use aurora_model::TaskConfig;
 use aurora_scheduler::bundles::{BundleError, BundleId, Bundles};
 
 impl Api {
@@ -20,6 +21,11 @@ impl Api {
             Command::Update(UpdateCommand::Start { request, .. }) => &request.config,
             _ => return Ok(()),
         };
+        self.require_files(config).await
+    }
+
+    /// Rejects a configuration that names a bundle that a quorum does not have.
+    pub(super) async fn require_files(&self, config: &TaskConfig) -> Result<(), Refusal> {
         let (Some(bundles), false) = (&self.bundles, config.runtime.files.is_empty()) else {
             return Ok(());
         };

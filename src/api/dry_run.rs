@@ -5,9 +5,11 @@ use super::{Api, validate};
 use aurora_base::clock;
 use aurora_domain::cron::Schedule;
 use aurora_engine::command::{Command, UpdateCommand};
-use aurora_model::UNSECURE;
+use aurora_engine::view::Forecast;
+use aurora_model::{JobKey, UNSECURE};
 use aurora_storage::ReplyCode;
 use aurora_thrift::api::{JobConfiguration, JobUpdateRequest};
+use aurora_thrift::convert;
 use aurora_thrift::service::PopulateJobConfig;
 
 impl Api {
@@ -15,15 +17,16 @@ impl Api {
         let description = respond::required(args.description.as_ref(), "description")?;
         let command = self.submission(without_files(description), args)?;
         let tables = self.scheduler.read().await?;
-        let view = self.scheduler.view();
-        let Some(forecast) = &view.forecast else {
-            return Err(respond::transient("The scheduler is starting."));
-        };
-        let reply = forecast.dry_run(clock::both(), &tables, &command);
+        let reply = self.forecast()?.dry_run(clock::both(), &tables, &command);
         Ok(match reply.code {
             ReplyCode::Ok => respond::replied(aurora_storage::Reply::ok()),
             _ => respond::replied(reply),
         })
+    }
+
+    pub(super) fn forecast(&self) -> Result<Forecast, respond::Refusal> {
+        let forecast = self.scheduler.view().forecast.clone();
+        forecast.ok_or_else(|| respond::transient("The scheduler is starting."))
     }
 
     /// Returns the command that would submit the job.
@@ -55,6 +58,28 @@ impl Api {
             user,
         }))
     }
+}
+
+/// The job of a dry run, and the methods whose permissions its submission needs.
+pub(super) fn permissions(args: &PopulateJobConfig) -> Option<(JobKey, Vec<&'static str>)> {
+    let description = args
+        .description
+        .as_ref()
+        .filter(|_| args.dry_run == Some(true))?;
+    let job = convert::job_key(description.key.as_ref()).ok()?;
+    let mut methods = vec![match (&description.cron_schedule, &args.update_settings) {
+        (Some(_), _) => "scheduleCronJob",
+        (None, Some(_)) => "startJobUpdate",
+        (None, None) => "createJob",
+    }];
+    let runtime = description
+        .task_config
+        .as_ref()
+        .and_then(|it| it.runtime.as_ref());
+    if runtime.is_some_and(|it| !it.files.is_empty()) {
+        methods.push("uploadFiles");
+    }
+    Some((job, methods))
 }
 
 /// Files are uploaded after planning, so their absence must not fail the check.

@@ -1,7 +1,8 @@
 //! Methods that list job versions, and that revert, scale, stop and start jobs.
 
-use super::respond::{self, Handled, ReadResult};
+use super::respond::{self, Handled, ReadResult, Refusal};
 use super::{Api, Origin};
+use aurora_base::clock;
 use aurora_engine::command::{Command, JobAction, JobCommand};
 use aurora_storage::{JobVersion, VersionOutcome};
 use aurora_thrift::api::{self, GetJobVersionsResult, JobArguments, RevertJob, ScaleJob};
@@ -50,7 +51,25 @@ impl Api {
             action,
             user: origin.user(),
         };
-        self.submit(origin, Command::Job(command)).await
+        let command = Command::Job(command);
+        if action != JobAction::Stop {
+            self.check_stored_configs(&command).await?;
+        }
+        self.submit(origin, command).await
+    }
+
+    /// Checks the stored versions that a command would deploy like a submission: a port's permission may have been
+    /// revoked since, and content may have been lost.
+    async fn check_stored_configs(&self, command: &Command) -> Result<(), Refusal> {
+        let tables = self.scheduler.read().await?;
+        let configs = self
+            .forecast()?
+            .submitted_configs(clock::both(), &tables, command);
+        for config in configs {
+            self.check_exposed_ports(&config)?;
+            self.require_files(&config).await?;
+        }
+        Ok(())
     }
 }
 

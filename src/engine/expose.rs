@@ -2,6 +2,7 @@
 
 use aurora_model::TaskConfig;
 use aurora_storage::{Op, Reply, Tables, UpdateOp};
+use std::sync::Arc;
 
 /// Checks that no other job exposes one of these ports with an active task, an active update or a cron template.
 ///
@@ -33,13 +34,17 @@ pub fn check_port_conflicts(tables: &Tables, config: &TaskConfig) -> Result<(), 
 
 /// Checks every configuration that a command has submitted. The API's own check can race with another command.
 pub(super) fn check_ops(tables: &Tables, ops: &[Op]) -> Result<(), Reply> {
-    let mut configs = ops.iter().filter_map(|op| match op {
+    submitted_configs(ops)
+        .try_for_each(|config| check_port_conflicts(tables, config))
+        .map_err(Reply::invalid)
+}
+
+/// The configurations that these changes start, schedule or update to.
+pub(super) fn submitted_configs(ops: &[Op]) -> impl Iterator<Item = &Arc<TaskConfig>> {
+    ops.iter().filter_map(|op| match op {
         Op::AddTasks { config, .. } => Some(config),
         Op::SetCronJob(cron) => Some(&cron.job.task),
         Op::Update(UpdateOp::Start { update, .. }) => Some(&update.desired.as_ref()?.config),
         _ => None,
-    });
-    configs
-        .try_for_each(|config| check_port_conflicts(tables, config))
-        .map_err(Reply::invalid)
+    })
 }

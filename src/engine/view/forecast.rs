@@ -6,13 +6,13 @@ use crate::capacity::{is_revocable, needs};
 use crate::command::Command;
 use crate::revocable::Revocable;
 use crate::step::Step;
-use crate::{Engine, EngineOptions, commands};
+use crate::{Engine, EngineOptions, commands, expose};
 use aurora_base::clock::Now;
 use aurora_base::rng::Rng;
 use aurora_domain::placement::{Demand, Limits, Machine, evaluate};
 use aurora_domain::preemption::VictimFilter;
 use aurora_model::{AgentId, Resources, ScheduleStatus, ScheduledTask, TaskConfig};
-use aurora_storage::{Reply, Tables};
+use aurora_storage::{Op, Reply, ReplyCode, Tables};
 use imbl::OrdMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -67,10 +67,31 @@ impl Forecast {
 
     /// Runs a command on a copy of `tables` and returns its reply. Nothing is stored.
     pub fn dry_run(&self, now: Now, tables: &Tables, command: &Command) -> Reply {
+        self.simulate(now, tables, command).0
+    }
+
+    /// The configurations that a command would start, schedule or update to. Empty if it would be rejected.
+    pub fn submitted_configs(
+        &self,
+        now: Now,
+        tables: &Tables,
+        command: &Command,
+    ) -> Vec<Arc<TaskConfig>> {
+        let (reply, ops) = self.simulate(now, tables, command);
+        if reply.code != ReplyCode::Ok {
+            return Vec::new();
+        }
+        let mut configs: Vec<_> = expose::submitted_configs(&ops).cloned().collect();
+        configs.dedup();
+        configs
+    }
+
+    fn simulate(&self, now: Now, tables: &Tables, command: &Command) -> (Reply, Vec<Op>) {
         let mut engine = Engine::new(EngineOptions::clone(&self.options), Rng::from_seed(0));
         engine.set_level(tables.level());
         let mut step = Step::new(now, &mut engine.context, tables);
-        commands::run_at_level(&mut step, command)
+        let reply = commands::run_at_level(&mut step, command);
+        (reply, std::mem::take(&mut step.ops))
     }
 
     /// Whether a host has not connected to this leader yet, so that nothing is known about its resources.
