@@ -219,6 +219,142 @@ fn a_task_that_cannot_start_is_rolled_back_or_cancelled() {
 }
 
 #[test]
+fn restarts_inside_a_task_are_reported_with_the_failing_process() {
+    let world = started("deploy-restarts");
+    let web = |cmd: &str, process: &str| {
+        format!("service('web', '{cmd}', watch=0, process=dict({process}))")
+    };
+    let steady = deploy(
+        &world,
+        &web("exec sleep 600", "daemon=True, min_duration=1"),
+        &[],
+        0,
+    );
+    assert!(!steady.contains("crash loop"), "{steady}");
+    let looping = web(
+        "echo no flask >&2; exit 1",
+        "max_failures=0, min_duration=1",
+    );
+    let said = deploy(&world, &looping, &[], 0);
+    assert_has(
+        &said,
+        &["process main of instance 0", "crash loop", "| no flask"],
+    );
+    let silent = web("exit 0", "daemon=True, min_duration=1");
+    assert_has(&deploy(&world, &silent, &[], 0), &["crash loop"]);
+
+    let two = "job('two', '')(task=SequentialTask(resources=Resources(cpu=0.1, ram=32*MB, disk=32*MB), processes=[
+                 Process(name='setup', cmdline='echo harmless >&2'), Process(name='main', cmdline='echo fatal; false')]))";
+    let said = deploy(&world, two, &[], 4);
+    assert!(
+        said.contains("| fatal") && !said.contains("| harmless"),
+        "{said}"
+    );
+}
+
+#[test]
+fn the_plan_checks_permissions_and_lists_a_shared_problem_once() {
+    let mut world = World::new("deploy-access");
+    let grant = |what: &str| format!("thrift.AuroraSchedulerManager:{what}");
+    let grants = [
+        grant("*:*:prod:a"),
+        grant("*:*:prod:b"),
+        grant("createJob:*:prod:code"),
+    ];
+    let ini = format!(
+        "[users]\ndev = pw, dev\n[roles]\ndev = {}\n",
+        grants.join(", ")
+    );
+    fs::write(world.path("security.ini"), ini).unwrap();
+    world.flags = vec![
+        "-http_authentication_mechanism=BASIC".into(),
+        "-shiro_realm_modules=INI_AUTHNZ".into(),
+        format!("-shiro_ini_path={}", world.path("security.ini").display()),
+    ];
+    world.start_scheduler();
+    world.wait_for_leader();
+    let jobs = "job('a', 'true', cron_schedule='0 3 * * *'), service('web'), job('once', 'true'),
+                job('tidy', 'true', cron_schedule='0 3 * * *'), job('code', 'true', files=[Files('security.ini')])";
+    deploy(&world, jobs, &["--dry-run"], 0);
+    fs::write(
+        world.path(".netrc"),
+        "machine 127.0.0.1 login dev password pw\n",
+    )
+    .unwrap();
+    for more in [&["--dry-run"][..], &[]] {
+        let said = deploy(&world, jobs, more, 10);
+        assert_has(
+            &said,
+            &[
+                "startJobUpdate:",
+                "createJob:",
+                "scheduleCronJob:",
+                "uploadFiles:",
+            ],
+        );
+        assert!(!said.contains("rejects a:"), "{said}");
+    }
+    assert_has(
+        &deploy(&world, jobs, &["a", "--dry-run"], 0),
+        &["schedule a"],
+    );
+
+    let jobs =
+        "service('a', env={'K': Secret('nope')}), job('b', 'true', env={'K': Secret('nope')})";
+    let said = deploy(&world, jobs, &[], 10);
+    assert_has(&said, &["rejects a, b:"]);
+    assert_eq!(said.matches("aurora secret set").count(), 1, "{said}");
+}
+
+#[test]
+fn revert_and_start_check_ports_and_files_like_a_submission() {
+    let mut world = World::new("deploy-stored");
+    world.flags = vec![format!("-allow_privileged_ports={}:81", role())];
+    // Without an agent, nothing binds the port.
+    world.start_scheduler();
+    world.wait_for_leader();
+    fs::write(world.path("code"), "v1").unwrap();
+    let cron = |name: &str, more: &str| {
+        format!("job('{name}', 'echo {{{{thermos.ports[p]}}}}', cron_schedule='0 3 1 1 *', {more})")
+    };
+    let run = |world: &World, line: &str, status: i32| {
+        let output = world.client(&line.split(' ').collect::<Vec<_>>());
+        assert_eq!(output.status.code(), Some(status), "{}", text(&output));
+        text(&output)
+    };
+    let files = "files=[Files('code')]";
+    deploy(
+        &world,
+        &format!("{}, {}", cron("old", files), cron("stopped", files)),
+        &[],
+        0,
+    );
+    deploy(&world, &cron("old", ""), &[], 0);
+    run(&world, "job stop stopped", 0);
+    let web = "service('web', 'echo {{thermos.ports[p]}}', expose=[Expose('p', 81)])";
+    deploy(&world, web, &["--timeout=1s"], 9);
+    run(&world, "job stop web", 0);
+
+    world.kill_scheduler();
+    fs::remove_dir_all(world.path("db/files")).unwrap();
+    world.flags.clear();
+    world.start_scheduler();
+    world.wait_for_leader();
+    for line in ["job revert old", "job start stopped"] {
+        assert_has(
+            &run(&world, line, 10),
+            &["Files('code')", "is not uploaded"],
+        );
+    }
+    for line in ["job start web", "job scale web 1"] {
+        assert_has(&run(&world, line, 10), &["-allow_privileged_ports"]);
+    }
+    deploy(&world, &cron("other", files), &[], 0);
+    run(&world, "job revert old", 0);
+    run(&world, "job start stopped", 0);
+}
+
+#[test]
 fn a_flapping_service_is_retried_without_its_penalty() {
     let world = started("deploy-flapping");
     let web = "service('web', 'until test -e {{dir}}/broken; do sleep 0.1; done; exit 1', watch=0)";

@@ -7,11 +7,12 @@ mod plan;
 mod ports;
 mod render;
 
-use super::rollout::{DEFAULT_TIMEOUT, batch, service};
+use super::rollout::{DEFAULT_TIMEOUT, batch, restarts, service};
 use crate::args::Deploy;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::files;
-use crate::scheduler::Retry;
+use crate::key::ClusterJob;
+use crate::scheduler::{COMMAND_FAILURE, Retry};
 use crate::session::Session;
 use aurora_base::format;
 use aurora_thrift::service::{Request, ScheduleCronJob};
@@ -44,6 +45,7 @@ pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
         let start = time.now();
         let applied = apply(session, args, step, timeout);
         let applied = applied.and_then(|()| ports::check(session, step));
+        let applied = applied.and_then(|()| check_restarts(session, step));
         let result = applied.as_ref().map_or("failed", |()| render::result(step));
         results.push(result);
         session.world.report("jobs", render::json(&steps, &results));
@@ -71,20 +73,42 @@ fn plan_all(
 ) -> Result<Vec<Step>, CommandError> {
     let (mut steps, mut problems) = (Vec::new(), Vec::new());
     for (key, job) in load::jobs(session, args)? {
-        match Step::plan(session, key, job, timeout) {
+        match Step::plan(session, key.clone(), job, timeout) {
             Ok(step) => steps.push(step),
             Err(error) if matches!(error.exit, Exit::Api | Exit::CommandFailure) => {
-                problems.push(error)
+                problems.push((key, error))
             }
             Err(error) => return Err(error),
         }
     }
-    let Some(first) = problems.first() else {
+    let Some((_, first)) = problems.first() else {
         return Ok(steps);
     };
-    let messages: Vec<&str> = problems.iter().map(|it| it.message.as_str()).collect();
-    let message = format!("{}\nNothing was changed.", messages.join("\n"));
+    let message = format!("{}\nNothing was changed.", describe(&problems));
     Err(CommandError::new(first.exit, message))
+}
+
+/// Lists each distinct problem once. A rejection by the scheduler names all jobs that it applies to.
+fn describe(problems: &[(ClusterJob, CommandError)]) -> String {
+    let mut groups: Vec<(&str, Vec<String>)> = Vec::new();
+    for (key, error) in problems {
+        match groups.iter_mut().find(|(it, _)| *it == error.message) {
+            Some((_, keys)) => keys.push(key.to_string()),
+            None => groups.push((&error.message, vec![key.to_string()])),
+        }
+    }
+    let text = |(message, keys): (&str, Vec<String>)| match message.strip_prefix(COMMAND_FAILURE) {
+        Some(reason) => format!("The scheduler rejects {}:{reason}", keys.join(", ")),
+        None => message.to_owned(),
+    };
+    groups.into_iter().map(text).collect::<Vec<_>>().join("\n")
+}
+
+fn check_restarts(session: &mut Session<'_, '_>, step: &Step) -> Result<(), CommandError> {
+    match &step.job.config.task_config {
+        Some(config) if step.kind == Kind::Service => restarts::check(session, &step.key, config),
+        _ => Ok(()),
+    }
 }
 
 /// Asks whether to apply the plan, if there is a terminal to ask on.

@@ -126,8 +126,7 @@ impl Step {
         job: LoadedJob,
         timeout: Duration,
     ) -> Result<Self, CommandError> {
-        let wanted = populated(session, &key.cluster, job.config.clone());
-        let wanted = wanted.map_err(|error| rejected(&key, &error))?;
+        let wanted = populated(session, &key.cluster, job.config.clone())?;
         let mut step = Self {
             kind: Kind::of(&job.config),
             action: Action::Unchanged,
@@ -215,8 +214,7 @@ impl Step {
         update: Option<JobUpdateKey>,
     ) -> Result<(), CommandError> {
         let key = &self.key;
-        let diff = update_diff(session, &key.cluster, &self.update()?);
-        let diff = diff.map_err(|error| rejected(key, &error))?;
+        let diff = update_diff(session, &key.cluster, &self.update()?)?;
         let existing = [&diff.update, &diff.remove, &diff.unchanged];
         self.current_count = existing.iter().map(|it| instances(it).len()).sum();
         for old in diff.update.iter().filter_map(|group| group.config.as_ref()) {
@@ -362,7 +360,7 @@ impl Step {
         }
     }
 
-    /// Runs the checks that only a submission has: quota, limits, update settings, cron schedule.
+    /// Runs the checks that only a submission has: permissions, quota, limits, update settings, cron schedule.
     fn dry_run(&self, session: &mut Session<'_, '_>) -> Result<(), CommandError> {
         let settings = (self.kind == Kind::Service).then(|| self.update_settings());
         let request = Request::PopulateJobConfig(Box::new(PopulateJobConfig {
@@ -372,17 +370,7 @@ impl Step {
         }));
         let heading = (Exit::Api, COMMAND_FAILURE);
         let result = session.demand(&self.key.cluster, &request, Retry::Always, heading);
-        result.map(|_| ()).map_err(|it| rejected(&self.key, &it))
-    }
-}
-
-/// Names the job in the scheduler's rejection of it.
-fn rejected(key: &ClusterJob, error: &CommandError) -> CommandError {
-    match error.message.strip_prefix(COMMAND_FAILURE) {
-        Some(reason) => {
-            CommandError::new(error.exit, format!("The scheduler rejects {key}:{reason}"))
-        }
-        None => error.clone(),
+        result.map(|_| ())
     }
 }
 

@@ -19,6 +19,14 @@ const LINE_CHARS_MAX: usize = 500;
 /// Most calls for one tail. Each returns a part of one run of each process.
 const READS_MAX: usize = 32;
 
+/// The end of one output of a process.
+#[derive(Default)]
+pub(super) struct Tail {
+    bytes: Vec<u8>,
+    /// The last run that was read, counted from 0.
+    pub(super) run: u32,
+}
+
 /// The cause of a failed rollout.
 pub(super) struct Failure {
     exit: Exit,
@@ -50,8 +58,9 @@ impl Failure {
             _ => "failed",
         };
         let detail = message_of(task).map(|it| format!(": {it}"));
+        let process = message_of(task).and_then(failed_process);
         Self {
-            output: output(session, key, task),
+            output: output(session, key, task, process),
             ..Self::new(format!(
                 "{} {what}{}",
                 label(task),
@@ -80,7 +89,7 @@ impl Failure {
                     cause: format!(
                         "{task_name} is not ready after {timeout}; it is {status}{detail}"
                     ),
-                    output: output(session, key, task),
+                    output: output(session, key, task, None),
                 }
             }
         }
@@ -93,36 +102,55 @@ impl Failure {
     }
 }
 
-/// Formats the end of each process's stderr, or of its stdout if no process wrote to stderr.
-fn output(session: &mut Session<'_, '_>, key: &ClusterJob, task: &ScheduledTask) -> String {
+/// The process that the executor's message names as the only one that failed.
+fn failed_process(message: &str) -> Option<&str> {
+    let (name, rest) = message
+        .strip_prefix("Task failed. Process '")?
+        .split_once("' ")?;
+    (!rest.contains(" more process")).then_some(name)
+}
+
+/// Formats the end of stderr, or of stdout if stderr is empty: of the `culprit` if it has output, else of each process.
+pub(super) fn output(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    task: &ScheduledTask,
+    culprit: Option<&str>,
+) -> String {
     if host_of(task).is_none() {
         return String::new();
     }
-    for (stream, name) in [(Output::Stderr, "stderr"), (Output::Stdout, "stdout")] {
-        let tails = match read_tails(session, key, task, stream) {
-            Ok(tails) if tails.is_empty() => continue,
-            Ok(tails) => tails,
-            Err(reason) => return format!("\nIts logs are not available: {reason}"),
-        };
-        let mut text = String::new();
-        for (process, bytes) in tails {
-            text.push_str(&format!("\nLast lines of {name} of process {process}:"));
-            text.push_str(&quoted(&bytes));
+    for process in culprit.map(Some).into_iter().chain([None]) {
+        for (stream, name) in [(Output::Stderr, "stderr"), (Output::Stdout, "stdout")] {
+            let tails = match read_tails(session, key, task, stream, process) {
+                Ok(tails) => tails,
+                // A process that logs to the console has no log of its own.
+                Err(_) if process.is_some() => break,
+                Err(reason) => return format!("\nIts logs are not available: {reason}"),
+            };
+            let mut text = String::new();
+            for (process, tail) in tails.iter().filter(|(_, it)| !it.bytes.is_empty()) {
+                text.push_str(&format!("\nLast lines of {name} of process {process}:"));
+                text.push_str(&quoted(&tail.bytes));
+            }
+            if !text.is_empty() {
+                let instance = instance_of(task).unwrap_or_default();
+                return format!("{text}\nFull logs: aurora task logs --history {key}/{instance}");
+            }
         }
-        let instance = instance_of(task).unwrap_or_default();
-        return format!("{text}\nFull logs: aurora task logs --history {key}/{instance}");
     }
     String::new()
 }
 
-/// Reads the end of one output of each process that wrote to it.
-fn read_tails(
+/// Reads the end of one output of `process`, or of each process that has run.
+pub(super) fn read_tails(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
     task: &ScheduledTask,
     stream: Output,
-) -> Result<BTreeMap<String, Vec<u8>>, String> {
-    let mut tails: BTreeMap<String, Vec<u8>> = BTreeMap::new();
+    process: Option<&str>,
+) -> Result<BTreeMap<String, Tail>, String> {
+    let mut tails: BTreeMap<String, Tail> = BTreeMap::new();
     let mut from = TaskPosition {
         task: id_of(task).to_owned(),
         positions: Vec::new(),
@@ -134,7 +162,7 @@ fn read_tails(
     for _ in 0..READS_MAX {
         let call = TaskCall::Logs(LogQuery {
             tasks: vec![from.clone()],
-            process: None,
+            process: process.map(str::to_owned),
             output: Some(stream),
             one_by_one: true,
             wait_ms: 0,
@@ -153,7 +181,8 @@ fn read_tails(
         let has_bytes = log.parts.iter().any(|part| !part.bytes.is_empty());
         for part in log.parts {
             let tail = tails.entry(part.end.process.clone()).or_default();
-            tail.extend(part.bytes);
+            tail.bytes.extend(part.bytes);
+            tail.run = part.end.run;
             from.positions.retain(|it| it.process != part.end.process);
             from.positions.push(part.end);
         }
@@ -161,7 +190,6 @@ fn read_tails(
             break;
         }
     }
-    tails.retain(|_, bytes| !bytes.is_empty());
     Ok(tails)
 }
 
@@ -181,6 +209,17 @@ fn quoted(bytes: &[u8]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn failed_process_is_known_only_if_it_is_the_only_one() {
+        let one = "Task failed. Process 'main' failed with status 3";
+        assert_eq!(failed_process(one), Some("main"));
+        assert_eq!(
+            failed_process(&format!("{one}, and one more process failed.")),
+            None
+        );
+        assert_eq!(failed_process("Failed health check!"), None);
+    }
 
     #[test]
     fn output_is_limited_in_lines_and_width() {

@@ -5,6 +5,7 @@
 
 pub(crate) mod batch;
 mod failure;
+pub(crate) mod restarts;
 pub(crate) mod service;
 mod tasks;
 mod watch;
