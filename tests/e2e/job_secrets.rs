@@ -1,5 +1,6 @@
 //! `env` and `Secret`, from `aurora secret set` to the process.
 
+use crate::ensemble::Ensemble;
 use crate::job::{id_of, status_of, tasks_at_last};
 use crate::world::{AURORA, World, exchange, processes_below, role, text, wait};
 use crate::{containers, engine};
@@ -303,6 +304,40 @@ fn secrets_reach_tasks_survive_rotation_and_rollback_and_leak_nowhere() {
             .success()
     });
     assert_eq!(succeed(&world, "secret list", ""), "No secrets.\n");
+}
+
+#[test]
+fn cron_runs_get_the_scheduled_secret_also_after_a_failover() {
+    let mut ensemble = Ensemble::new("job-secrets-cron");
+    ensemble.start_all();
+    wait("three members", || ensemble.all_vote());
+    let world = ensemble.world.view();
+    let uris = world
+        .http_ports
+        .iter()
+        .map(|port| format!("http://127.0.0.1:{port}"));
+    let uris = uris.collect::<Vec<_>>().join(",");
+    let clusters = serde_json::json!([{"name": "local", "scheduler_uri": uris}]);
+    fs::write(world.path("clusters.json"), clusters.to_string()).unwrap();
+    write_job(&world);
+    let job = fs::read_to_string(world.path("web.aurora")).unwrap();
+    let job = job.replace("Service(", "Job(cron_schedule='0 3 1 1 *',");
+    fs::write(world.path("web.aurora"), job).unwrap();
+    let start = format!("cron start {}", key("web"));
+    set(&world, "one");
+    succeed(&world, "deploy web.aurora", "");
+    succeed(&world, &start, "");
+    await_starts(&world, &["one"]);
+
+    // Until it is deployed, the schedule keeps the value it has.
+    set(&world, "two");
+    ensemble.kill(ensemble.wait_for_leader());
+    succeed(&world, &start, "");
+    await_starts(&world, &["one", "one"]);
+    succeed(&world, "deploy web.aurora", "");
+    succeed(&world, &start, "");
+    await_starts(&world, &["one", "one", "two"]);
+    assert_eq!(files_with(&world.dir, MARK), [] as [PathBuf; 0]);
 }
 
 /// Restores the backup into an empty log, and returns the command's output.

@@ -260,7 +260,7 @@ fn task_runs_as_its_role_without_access_to_executor_files() {
 }
 
 #[test]
-fn timeout_stops_a_run_with_its_stop_signal() {
+fn a_run_has_its_env_and_times_out_with_its_stop_signal() {
     let mut world = World::new("mesos-timeout");
     let Some(mesos) = Mesos::start(&world) else {
         return;
@@ -268,7 +268,7 @@ fn timeout_stops_a_run_with_its_stop_signal() {
     start_scheduler(&mut world, &mesos);
     let signals = world.path("signals");
     let cmdline = format!(
-        "trap 'echo INT >> {}; exit' INT; sleep 1000",
+        "trap 'echo $GREETING >> {}; exit' INT; sleep 1000",
         signals.display()
     );
     let mut request = create("slow", 1, false, &cmdline);
@@ -284,6 +284,7 @@ fn timeout_stops_a_run_with_its_stop_signal() {
             .unwrap();
         *data = data.replace(r#""cmdline""#, r#""stop_signal":"INT","cmdline""#);
         task.runtime = Some(RuntimeConfig {
+            env: [("GREETING".into(), "hello {{mesos.instance}}".into())].into(),
             timeout_secs: 3,
             has_stop_signal: true,
             ..RuntimeConfig::default()
@@ -293,5 +294,5 @@ fn timeout_stops_a_run_with_its_stop_signal() {
     wait("the run to fail", || count(&world, "slow", S::Failed) == 1);
     let tasks = format!("{:?}", job::tasks(&world));
     assert!(tasks.contains("timed out after 3s"), "{tasks}");
-    assert_eq!(lines(&world, "signals"), 1);
+    assert_eq!(fs::read_to_string(signals).unwrap(), "hello 0\n");
 }
