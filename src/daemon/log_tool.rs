@@ -38,7 +38,11 @@ pub(crate) fn run(args: &[String], out: &mut dyn Write, err: &mut dyn Write) -> 
         writeln!(err, "aurora-log: {error}").unwrap_or_default();
         return exit::FAILED;
     }
-    let status = tool::main(args.to_vec(), out, err, Bundles::start_on_witness);
+    let files = tool::FileStore {
+        start: Bundles::start_on_witness,
+        missing_copies: Bundles::missing_copies,
+    };
+    let status = tool::main(args.to_vec(), out, err, files);
     logging::flush();
     if status != exit::OK || args.first().map(String::as_str) != Some("initialize") {
         return status;

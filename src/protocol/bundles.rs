@@ -76,6 +76,8 @@ pub enum Request {
     Retain(Vec<BundleId>),
     /// Follows the last `Retain` of a connection: removes the bundles that were unused for this grace period.
     Collect(Duration),
+    /// Makes the leader start the missing copies on all connected schedulers. Returns their `Count`.
+    Sync,
 }
 
 /// A scheduler's response.
@@ -93,7 +95,7 @@ pub enum Response {
     Ready,
     /// The bundle is on disk.
     Stored,
-    /// How many bundles of a `Retain` are missing, or how many remain after a `Collect`.
+    /// How many bundles of a `Retain` or `Sync` are missing, or how many remain after a `Collect`.
     Count(u64),
 }
 

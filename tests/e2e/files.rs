@@ -282,6 +282,50 @@ fn new_members_fetch_referenced_files_and_all_collect_the_rest() {
 }
 
 #[test]
+fn membership_commands_wait_for_the_copies() {
+    let mut ensemble = Ensemble::of("files-add-member", &free_ports::<8>());
+    for index in 0..3 {
+        (
+            ensemble.members[index].named,
+            ensemble.members[index].quorum,
+        ) = (vec![0, 1, 2], 2);
+        ensemble.initialize(index);
+        ensemble.start(index);
+    }
+    wait("three members", || ensemble.votes(3));
+    let app = Archive::new(&ensemble.world, "v1", 4 << 20);
+    app.put(ensemble.members[ensemble.wait_for_leader()].http);
+    submit(&ensemble.world, &app.job(&ensemble.world, "app", 1));
+
+    let obstacle = ensemble.disk(3).join("files");
+    fs::create_dir_all(ensemble.disk(3)).unwrap();
+    fs::write(&obstacle, "").unwrap();
+    (ensemble.members[3].named, ensemble.members[3].quorum) = (vec![0, 1, 2, 3], 3);
+    ensemble.start(3);
+    let change = |command: &str, index: usize, timeout: &str| {
+        let member = format!("--member={}", ensemble.address(index));
+        let peer = format!("--peer={}", ensemble.address(1));
+        let key = format!("--key={}", ensemble.world.path("replica.key").display());
+        text(
+            &ensemble
+                .world
+                .log_tool(&[command, &member, &peer, &key, timeout]),
+        )
+    };
+    wait("the warning", || {
+        change("add-member", 3, "--timeout=2secs")
+            .contains("warning: copies of Files content are missing")
+    });
+    fs::remove_file(obstacle).unwrap();
+    let said = change("remove-member", 0, "--timeout=2mins");
+    assert!(
+        app.is_in(&ensemble.disk(3)) && !said.contains("warning"),
+        "{said}"
+    );
+    assert!(!said.contains(&ensemble.address(0)), "{said}");
+}
+
+#[test]
 fn witness_completes_the_quorum() {
     let mut ensemble = Ensemble::new("files-witness");
     let peers = [0, 1, 2].map(|index| ensemble.address(index)).join(",");

@@ -328,7 +328,7 @@ async fn tool(nodes: &mut [Node], args: &[&str]) -> (u8, String) {
     let running = rt::spawn("tool", async move {
         rt::unblock(move || {
             let (mut out, mut err) = (Vec::new(), Vec::new());
-            let status = crate::tool::main(args, &mut out, &mut err, drop);
+            let status = crate::tool::main(args, &mut out, &mut err, crate::tool::FileStore::NONE);
             out.extend(err);
             (status, String::from_utf8(out).unwrap())
         })
@@ -679,7 +679,7 @@ fn when_a_quorum_is_gone_the_last_resort_makes_a_new_ensemble_of_what_is_left() 
         let path = format!("--path={}", left.path().display());
         let run = |args: Vec<String>| {
             let (mut out, mut err) = (Vec::new(), Vec::new());
-            let status = crate::tool::main(args, &mut out, &mut err, drop);
+            let status = crate::tool::main(args, &mut out, &mut err, crate::tool::FileStore::NONE);
             out.extend(err);
             (status, String::from_utf8(out).unwrap())
         };

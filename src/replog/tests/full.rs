@@ -108,7 +108,7 @@ fn a_benchmark_on_a_full_disk_ends_and_says_why() {
         let args = args.map(str::to_owned).to_vec();
         let (status, said) = in_time(move || {
             let (mut out, mut err) = (Vec::new(), Vec::new());
-            let status = tool::main(args, &mut out, &mut err, drop);
+            let status = tool::main(args, &mut out, &mut err, tool::FileStore::NONE);
             (status, String::from_utf8(err).unwrap())
         });
         assert_eq!(status, 1, "{keep}: {said}");

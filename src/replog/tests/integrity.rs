@@ -99,7 +99,10 @@ fn tools_name_the_corrupt_file_and_the_remedy() {
                 format!("--path={}", scratch.path().display()),
             ];
             let mut error = Vec::new();
-            assert_eq!(tool::main(args, &mut Vec::new(), &mut error, drop), 1);
+            assert_eq!(
+                tool::main(args, &mut Vec::new(), &mut error, tool::FileStore::NONE),
+                1
+            );
             let error = String::from_utf8(error).unwrap();
             assert!(error.contains(file.to_str().unwrap()), "{error}");
             assert!(error.contains(remedy), "{error}");

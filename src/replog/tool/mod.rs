@@ -48,16 +48,27 @@ fn load_key(file: &Path, otherwise: &str) -> Result<SecretKey, Failure> {
     })
 }
 
-/// Runs the tool with the arguments after its name, and returns the exit status. A witness calls `store_files`
-/// once its log is open.
-pub fn main(
-    args: Vec<String>,
-    out: &mut dyn Write,
-    err: &mut dyn Write,
-    store_files: fn(WitnessFiles),
-) -> u8 {
+/// The store for the content of `Files`, which a higher layer implements.
+#[derive(Clone, Copy, Debug)]
+pub struct FileStore {
+    /// Starts the store of a witness, once its log is open.
+    pub start: fn(WitnessFiles),
+    /// Returns how many copies the connected members lack, according to the leader at an address.
+    pub missing_copies: fn(&str, &SecretKey) -> Result<u64, String>,
+}
+
+impl FileStore {
+    /// For a log without files.
+    pub const NONE: Self = Self {
+        start: drop,
+        missing_copies: |_, _| Ok(0),
+    };
+}
+
+/// Runs the tool with the arguments after its name, and returns the exit status.
+pub fn main(args: Vec<String>, out: &mut dyn Write, err: &mut dyn Write, files: FileStore) -> u8 {
     let result = match args::parse(args) {
-        Parsed::Run(command) => run(*command, out, store_files),
+        Parsed::Run(command) => run(*command, out, files),
         Parsed::Help(text) => return say(err, &text, 0),
         Parsed::Usage(text) => return say(err, &text, 1),
     };
@@ -67,21 +78,17 @@ pub fn main(
     }
 }
 
-fn run(
-    command: Command,
-    out: &mut dyn Write,
-    store_files: fn(WitnessFiles),
-) -> Result<(), Failure> {
+fn run(command: Command, out: &mut dyn Write, files: FileStore) -> Result<(), Failure> {
     match command {
-        Command::AddMember(options) => remote::add(options, out),
+        Command::AddMember(options) => remote::add(options, out, files),
         Command::Benchmark(options) => benchmark::run(options, out),
         Command::ForceNewEnsemble(options) => force::run(&options, out),
         Command::Initialize(options) => initialize::run(options),
         Command::RaiseLevel(options) => remote::raise_level(options, out),
         Command::Read(options) => read::run(options, out),
-        Command::RemoveMember(options) => remote::remove(options, out),
-        Command::Replica(options) => replica::run(options, store_files),
-        Command::ReplaceMember(options) => remote::replace(options, out),
+        Command::RemoveMember(options) => remote::remove(options, out, files),
+        Command::Replica(options) => replica::run(options, files.start),
+        Command::ReplaceMember(options) => remote::replace(options, out, files),
         Command::SetQuorum(options) => remote::set_quorum(options, out),
         Command::Status(options) if options.peer.is_some() => remote::status(options, out),
         Command::Status(options) => status::run(&options, out),

@@ -1,7 +1,7 @@
 //! Requests of the tool to a running ensemble: `status --peer`, and the changes.
 
 use super::args::{self, required};
-use super::{Failure, load_key};
+use super::{Failure, FileStore, load_key};
 use crate::wire::{
     CONTROL_BYTES_MAX, Change, MemberStatus, NO_CHANGE, Request, Response, Role, StatusReport,
 };
@@ -26,6 +26,11 @@ const REDIRECTS_MAX: usize = 8;
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(120);
 /// The default timeout of a status request.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long the check for copies of files is retried while it fails, as during an election.
+const COPIES_RETRY: Duration = Duration::from_secs(5);
+/// The feature level that introduced `Files`.
+const FILES_LEVEL: u32 = 3;
 
 /// The running replica to contact, with its key file and the timeout.
 struct PeerTarget {
@@ -139,26 +144,84 @@ fn change(target: &PeerTarget, change: Change, out: &mut dyn Write) -> Result<()
     }
 }
 
+/// Waits until the connected members have the content of all `Files`. A timeout is only a warning, because content
+/// that is lost everywhere must not block the repair of an ensemble.
+fn await_copies(target: &PeerTarget, files: FileStore, out: &mut dyn Write) -> Result<(), Failure> {
+    let key = load(target)?;
+    let start = clock::now();
+    let mut counted_at = None;
+    let problem = loop {
+        let (problem, deadline) = match missing_copies(target, &key, files) {
+            Ok(0) => return Ok(()),
+            Ok(count) => {
+                if counted_at.replace(clock::now()).is_none() {
+                    writeln!(out, "waiting for copies of Files content: {count} missing")?;
+                }
+                let problem = format!("copies of Files content are missing: {count}");
+                (problem, start + target.timeout)
+            }
+            Err(reason) => {
+                let problem = format!("cannot check the copies of Files content: {reason}");
+                let retry = counted_at.unwrap_or(start) + COPIES_RETRY;
+                (problem, retry.min(start + target.timeout))
+            }
+        };
+        if clock::now() >= deadline {
+            break problem;
+        }
+        rt::block_on(rt::sleep(PAUSE));
+    };
+    let advice = "Keep every scheduler's disk until files_missing_copies on the leader is 0";
+    Ok(writeln!(out, "warning: {problem}. {advice}")?)
+}
+
+fn missing_copies(target: &PeerTarget, key: &SecretKey, files: FileStore) -> Result<u64, String> {
+    let status = rt::block_on(ask_until(target, key, &Request::Status));
+    let Response::Status(report) = status.map_err(|Failure(reason)| reason)? else {
+        return Err(format!("unexpected response from {}", target.peer));
+    };
+    if report.feature_level < FILES_LEVEL {
+        return Ok(0);
+    }
+    let leader = report.members.iter().find(|it| it.role == Role::Leader);
+    (files.missing_copies)(&leader.ok_or("there is no leader")?.address, key)
+}
+
 /// `aurora-log add-member`.
-pub(super) fn add(options: args::AddMember, out: &mut dyn Write) -> Result<(), Failure> {
+pub(super) fn add(
+    options: args::AddMember,
+    out: &mut dyn Write,
+    files: FileStore,
+) -> Result<(), Failure> {
     let address = required(options.member.as_ref(), "member")?.to_owned();
     let target = PeerTarget::new(options.peer, options.key, options.timeout, CHANGE_TIMEOUT)?;
-    change(&target, Change::Add { address }, out)
+    change(&target, Change::Add { address }, out)?;
+    await_copies(&target, files, out)
 }
 
 /// `aurora-log remove-member`.
-pub(super) fn remove(options: args::RemoveMember, out: &mut dyn Write) -> Result<(), Failure> {
+pub(super) fn remove(
+    options: args::RemoveMember,
+    out: &mut dyn Write,
+    files: FileStore,
+) -> Result<(), Failure> {
     let member = required(options.member.as_ref(), "member")?.to_owned();
     let target = PeerTarget::new(options.peer, options.key, options.timeout, CHANGE_TIMEOUT)?;
+    await_copies(&target, files, out)?;
     change(&target, Change::Remove { member }, out)
 }
 
 /// `aurora-log replace-member`.
-pub(super) fn replace(options: args::ReplaceMember, out: &mut dyn Write) -> Result<(), Failure> {
+pub(super) fn replace(
+    options: args::ReplaceMember,
+    out: &mut dyn Write,
+    files: FileStore,
+) -> Result<(), Failure> {
     let member = required(options.member.as_ref(), "member")?.to_owned();
     let address = required(options.with.as_ref(), "with")?.to_owned();
     let target = PeerTarget::new(options.peer, options.key, options.timeout, CHANGE_TIMEOUT)?;
-    change(&target, Change::Replace { member, address }, out)
+    change(&target, Change::Replace { member, address }, out)?;
+    await_copies(&target, files, out)
 }
 
 /// `aurora-log set-quorum`.

@@ -16,7 +16,7 @@ struct ToolOutput {
 fn ran(args: &[&str]) -> ToolOutput {
     let (mut out, mut err) = (Vec::new(), Vec::new());
     let args = args.iter().map(|arg| (*arg).to_owned()).collect();
-    let status = main(args, &mut out, &mut err, drop);
+    let status = main(args, &mut out, &mut err, FileStore::NONE);
     ToolOutput {
         status,
         out: String::from_utf8(out).unwrap(),

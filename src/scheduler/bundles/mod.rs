@@ -100,8 +100,9 @@ impl Bundles {
     ) {
         let bundles = self.clone();
         rt::spawn("files", async move {
-            let agents = bundles.accept(agents, Some(agents_key));
-            let replicas = bundles.accept(replicas, bundles.0.replica_key.clone());
+            let agents = bundles.accept(agents, Some(agents_key), None);
+            let replicas =
+                bundles.accept(replicas, bundles.0.replica_key.clone(), Some(&scheduler));
             let serving = async {
                 future::zip(agents, replicas).await;
             };
@@ -121,7 +122,7 @@ impl Bundles {
         };
         let bundles = Self::open(options, witness.log, Some(witness.key.clone()));
         rt::spawn("files", async move {
-            let serving = bundles.accept(witness.connections, Some(witness.key));
+            let serving = bundles.accept(witness.connections, Some(witness.key), None);
             serving.or(bundles.repair()).await;
         })
         .detach();

@@ -2,6 +2,7 @@
 
 use super::link::Link;
 use super::{BundleError, BundleId, Bundles};
+use crate::Handle;
 use async_channel::Receiver;
 use aurora_base::clock;
 use aurora_net::keys::{KeyKind, SecretKey};
@@ -15,12 +16,18 @@ use std::time::Duration;
 const HEARTBEAT: Duration = Duration::from_secs(5);
 
 impl Bundles {
-    /// Serves the connections that authenticate with `key`. Without a key, all are refused.
-    pub(super) async fn accept(&self, connections: Receiver<Incoming>, key: Option<SecretKey>) {
+    /// Serves the connections that authenticate with `key`. Without a key, all are refused. A witness has no `scheduler`.
+    pub(super) async fn accept(
+        &self,
+        connections: Receiver<Incoming>,
+        key: Option<SecretKey>,
+        scheduler: Option<&Handle>,
+    ) {
         while let Ok(incoming) = connections.recv().await {
             let (bundles, Some(key)) = (self.clone(), key.clone()) else {
                 continue;
             };
+            let scheduler = scheduler.cloned();
             rt::spawn("files connection", async move {
                 let peer = incoming.peer();
                 let (connection, _slot) = match incoming.handshake(&key, MESSAGE_BYTES_MAX).await {
@@ -30,7 +37,7 @@ impl Bundles {
                 let mut link = Link(connection);
                 let served = match key.kind() {
                     KeyKind::Agent => bundles.serve_agent(&mut link).await,
-                    KeyKind::Replica => bundles.serve_replica(&mut link).await,
+                    KeyKind::Replica => bundles.serve_replica(&mut link, scheduler.as_ref()).await,
                 };
                 if let Err(error) = served {
                     log::debug!("files connection of {peer}: {error}");
@@ -55,7 +62,11 @@ impl Bundles {
         }
     }
 
-    async fn serve_replica(&self, link: &mut Link) -> Result<(), BundleError> {
+    async fn serve_replica(
+        &self,
+        link: &mut Link,
+        scheduler: Option<&Handle>,
+    ) -> Result<(), BundleError> {
         let connected = clock::now();
         loop {
             let response = match link.request().await? {
@@ -75,6 +86,10 @@ impl Bundles {
                 }
                 Request::Retain(ids) => Response::Count(self.retain(ids).await),
                 Request::Collect(grace) => Response::Count(self.collect(connected, grace).await),
+                Request::Sync => self
+                    .sync_now(scheduler)
+                    .await
+                    .map_or_else(failure, Response::Count),
             };
             link.respond(&response).await?;
         }

@@ -3,12 +3,13 @@
 //! The leader drives both, because only its tables are known to be current. Followers have no timers, and neither
 //! has the leader of a cluster without bundles.
 
-use super::link::rejection;
+use super::link::{Link, rejection};
 use super::{BundleError, BundleId, Bundles, references};
 use crate::Handle;
 use aurora_base::backoff::Backoff;
 use aurora_base::clock::{self, Instant};
 use aurora_base::stats;
+use aurora_net::keys::SecretKey;
 use aurora_net::rt;
 use aurora_protocol::bundles::{BATCH_MAX, Request, Response};
 use futures_lite::FutureExt;
@@ -18,8 +19,10 @@ use std::time::Duration;
 
 /// Interval between syncs, unless the grace period is shorter.
 const SYNC_INTERVAL: Duration = Duration::from_secs(30);
-/// Interval between checks for new members.
+/// Shortest interval between syncs with the same members.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// Interval between checks for new members. A new member votes before it has its copies, so this is short.
+const MEMBERS_INTERVAL: Duration = Duration::from_millis(200);
 /// Interval between verifications of each stored bundle.
 const SCRUB_INTERVAL: Duration = Duration::from_secs(24 * 3_600);
 
@@ -28,6 +31,13 @@ const SCRUB_INTERVAL: Duration = Duration::from_secs(24 * 3_600);
 struct Inventory {
     missing: u64,
     stored: u64,
+}
+
+fn count(response: Response) -> Result<u64, BundleError> {
+    match response {
+        Response::Count(count) => Ok(count),
+        other => Err(rejection(other)),
+    }
 }
 
 fn set_gauge(name: &str, value: u64) {
@@ -105,12 +115,64 @@ impl Bundles {
         };
         let interval = if is_repairing { *retry } else { SYNC_INTERVAL };
         let due = began + interval.min(self.0.options.grace);
+        let due = due.max(clock::now() + POLL_INTERVAL);
+        // A scheduler without `-native_log_peers` has no address and gets no members, so it can stay idle.
+        let is_lone = self
+            .0
+            .log
+            .ensemble()
+            .members
+            .iter()
+            .all(|it| it.address.is_empty());
+        let pause = if is_lone {
+            POLL_INTERVAL
+        } else {
+            MEMBERS_INTERVAL
+        };
         loop {
-            rt::sleep(POLL_INTERVAL).await;
+            rt::sleep(pause).await;
             if clock::now() >= due || self.peers().0 != peers {
                 return true;
             }
         }
+    }
+
+    /// Starts the missing copies here and on the connected members, and returns their number.
+    pub(super) async fn sync_now(&self, scheduler: Option<&Handle>) -> Result<u64, BundleError> {
+        let not_leader = || BundleError::Unavailable("it is not the leader".to_owned());
+        let tables = scheduler
+            .ok_or_else(not_leader)?
+            .read()
+            .await
+            .map_err(|_| not_leader())?;
+        let ids: Vec<BundleId> = references(&tables).await.into_keys().collect();
+        if ids.is_empty() {
+            return Ok(0);
+        }
+        let mut missing = self.retain(ids.clone()).await;
+        for peer in self
+            .peers()
+            .0
+            .iter()
+            .filter(|it| it.is_member && it.is_connected)
+        {
+            let synced = self.sync_peer(&peer.address, &ids, false).await;
+            missing += synced.map_or(ids.len() as u64, |it| it.missing);
+        }
+        Ok(missing)
+    }
+
+    /// Requests a sync from the leader at `address`, and returns the number of missing copies. Blocks.
+    ///
+    /// # Errors
+    ///
+    /// That scheduler is unreachable, or is not the leader.
+    pub fn missing_copies(address: &str, key: &SecretKey) -> Result<u64, String> {
+        let counted = rt::block_on(async {
+            let mut link = Link::dial(address, Some(key)).await?;
+            count(link.call(&Request::Sync).await?)
+        });
+        counted.map_err(|error| error.to_string())
     }
 
     async fn sync_peer(
@@ -119,10 +181,6 @@ impl Bundles {
         ids: &[BundleId],
         collects: bool,
     ) -> Result<Inventory, BundleError> {
-        let count = |response| match response {
-            Response::Count(count) => Ok(count),
-            other => Err(rejection(other)),
-        };
         let mut link = self.dial(address).await?;
         let (mut missing, mut stored) = (0, 0);
         for batch in ids.chunks(BATCH_MAX) {
