@@ -244,7 +244,8 @@ fn restarts_inside_a_task_are_reported_with_the_failing_process() {
     assert_has(&deploy(&world, &silent, &[], 0), &["crash loop"]);
 
     let two = "job('two', '')(task=SequentialTask(resources=Resources(cpu=0.1, ram=32*MB, disk=32*MB), processes=[
-                 Process(name='setup', cmdline='echo harmless >&2'), Process(name='main', cmdline='echo fatal; false')]))";
+                 Process(name='setup', cmdline='echo harmless >&2'),
+                 Process(name='main', cmdline='echo fatal; false')]))";
     let said = deploy(&world, two, &[], 4);
     assert!(
         said.contains("| fatal") && !said.contains("| harmless"),

@@ -16,7 +16,8 @@ use std::time::Duration;
 const HEARTBEAT: Duration = Duration::from_secs(5);
 
 impl Bundles {
-    /// Serves the connections that authenticate with `key`. Without a key, all are refused. A witness has no `scheduler`.
+    /// Serves the connections that authenticate with `key`. Without a key, all are refused.
+    /// `scheduler` is needed only for [`Request::Sync`].
     pub(super) async fn accept(
         &self,
         connections: Receiver<Incoming>,
