@@ -93,6 +93,16 @@ fn an_ensemble_is_upgraded_member_by_member_and_an_old_version_holds_nobody_up()
         ensemble.members[index].program.clone_from(program);
     }
 
+    // A log starts at the level of the program that initializes it.
+    fs::remove_dir_all(ensemble.disk(2)).unwrap();
+    let path = format!("--path={}", ensemble.disk(2).display());
+    let mut initialize = Command::new(&old);
+    let output = initialize
+        .args(["log", "initialize", &path])
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{}", text(&output));
+
     // One that waits for the others is healthy.
     ensemble.start(0);
     let alone = ensemble.members[0].http;
