@@ -369,6 +369,37 @@ fn a_flapping_service_is_retried_without_its_penalty() {
 }
 
 #[test]
+fn concurrent_deploys_run_a_migration_once() {
+    let world = started("deploy-concurrent");
+    let jobs = "job('gate', 'until test -e {{dir}}/go; do sleep 0.1; done'),
+                job('migrate', 'echo run >> {{dir}}/runs'), service('web'),
+                job('backup', 'true', cron_schedule='0 3 * * *', cron_timezone='Asia/Tokyo')";
+    let slow = spawn_deploy(&world, jobs);
+    wait("the gate", || active(&world, "gate") == ["RUNNING"]);
+    deploy(&world, jobs, &["migrate"], 0);
+    let mut other = spawn_deploy(&world, jobs);
+    let mut plan = std::io::BufReader::new(other.stdout.as_mut().unwrap());
+    std::io::BufRead::read_line(&mut plan, &mut String::new()).unwrap();
+    fs::write(world.path("go"), "").unwrap();
+    for child in [slow, other] {
+        let output = child.wait_with_output().unwrap();
+        assert!(output.status.success(), "{}", text(&output));
+    }
+    assert_eq!(read(&world, "runs"), "run\n");
+    let shown = world.client(&["cron", "show", &key("backup")]);
+    assert_has(&text(&shown), &["0 3 * * * (Asia/Tokyo)"]);
+
+    fs::remove_file(world.path("go")).unwrap();
+    let stale = spawn_deploy(&world, &jobs.replace("0.1", "0.2"));
+    wait("the gate", || active(&world, "gate") == ["RUNNING"]);
+    world.client(&["job", "stop", &key("web")]);
+    fs::write(world.path("go"), "").unwrap();
+    let output = stale.wait_with_output().unwrap();
+    assert_eq!(output.status.code(), Some(4), "{}", text(&output));
+    assert_has(&text(&output), &["web was changed after the plan"]);
+}
+
+#[test]
 fn an_interrupted_deploy_is_resumed_across_a_failover() {
     let mut ensemble = Ensemble::new("deploy-resume");
     ensemble.start_all();

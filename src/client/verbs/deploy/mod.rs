@@ -28,7 +28,7 @@ pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
     if timeout.is_zero() {
         return Err(CommandError::parameter("--timeout must be at least 1s"));
     }
-    let steps = plan_all(session, args, timeout)?;
+    let mut steps = plan_all(session, args, timeout)?;
     session.world.report("jobs", render::json(&steps, &[]));
     let plan = render::plan(&steps);
     session.world.print(&plan);
@@ -41,9 +41,10 @@ pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
     }
     let time = session.world.time();
     let mut results = Vec::new();
-    for (at, step) in steps.iter().enumerate() {
+    for at in 0..steps.len() {
         let start = time.now();
-        let applied = apply(session, args, step, timeout);
+        let applied = converge(session, args, &mut steps[at], timeout);
+        let step = &steps[at];
         let applied = applied.and_then(|()| ports::check(session, step));
         let applied = applied.and_then(|()| check_restarts(session, step));
         let result = applied.as_ref().map_or("failed", |()| render::result(step));
@@ -131,6 +132,54 @@ fn confirm(session: &mut Session<'_, '_>, plan: &str) -> Result<(), CommandError
     }
 }
 
+/// Applies a step against the job's present state. The plan is as old as the prompt and all earlier jobs, and
+/// another deploy may have run the same migration since.
+fn converge(
+    session: &mut Session<'_, '_>,
+    args: &Deploy,
+    step: &mut Step,
+    timeout: Duration,
+) -> Result<(), CommandError> {
+    session.hooks.set_job(&step.job, args.read_json);
+    // Also for an unchanged job: this replaces content that the schedulers have lost.
+    files::upload(session, &step.job)?;
+    if matches!(step.action, Action::AwaitUpdate(_) | Action::AwaitRun(_)) {
+        // The outcome counts even if it has ended already.
+        return apply(session, args, step, timeout);
+    }
+    let attempt = replan(session, step, timeout).and_then(|present| {
+        if !present.action.is_change() {
+            *step = present;
+        } else if step.action.is_change() {
+            step.rollback = present.rollback;
+        } else {
+            return Err(CommandError::failure(format!(
+                "{} was changed after the plan was made. Deploy again to see the new plan.",
+                step.key
+            )));
+        }
+        apply(session, args, step, timeout)
+    });
+    match attempt {
+        // A concurrent deploy may have submitted the same change a moment earlier.
+        Err(error) if error.exit == Exit::Api && step.action.is_change() => {
+            let present = replan(session, step, timeout).ok();
+            *step = present.filter(|it| !it.action.is_change()).ok_or(error)?;
+            apply(session, args, step, timeout)
+        }
+        result => result,
+    }
+}
+
+fn replan(
+    session: &mut Session<'_, '_>,
+    step: &Step,
+    timeout: Duration,
+) -> Result<Step, CommandError> {
+    Step::plan(session, step.key.clone(), step.job.clone(), timeout)
+        .map_err(|error| CommandError::new(error.exit, describe(&[(step.key.clone(), error)])))
+}
+
 fn apply(
     session: &mut Session<'_, '_>,
     args: &Deploy,
@@ -138,13 +187,10 @@ fn apply(
     timeout: Duration,
 ) -> Result<(), CommandError> {
     let (key, config) = (&step.key, &step.job.config);
-    session.hooks.set_job(&step.job, args.read_json);
     if let Some(update) = &step.rollback {
         // That update's failure belongs to an earlier deploy.
         service::follow(session, key, update, timeout)?;
     }
-    // Also for an unchanged job: this replaces content that the schedulers have lost.
-    files::upload(session, &step.job)?;
     match &step.action {
         Action::Create | Action::Start | Action::Update | Action::Scale => {
             let message = args.message.as_deref();

@@ -144,13 +144,12 @@ impl Step {
         let current = current_job(session, &step.key)?;
         let updating = update.as_ref().map(|_| Kind::Service);
         step.check_kind(current.as_ref().map(Kind::of).or(updating))?;
-        let versions = versions(session, &step.key)?;
         match step.kind {
             Kind::Service => step.plan_service(session, &wanted, update)?,
-            Kind::Batch => step.plan_batch(session, &wanted, versions.as_ref())?,
+            Kind::Batch => step.plan_batch(session, &wanted)?,
             Kind::Cron => step.plan_cron(current, &wanted),
         }
-        if let Some(versions) = versions.filter(|it| it.is_stopped) {
+        if let Some(versions) = versions(session, &step.key)?.filter(|it| it.is_stopped) {
             step.note_stopped(&versions, &wanted);
         }
         // During a rollback the scheduler would reject the dry run, as it would any update.
@@ -275,7 +274,6 @@ impl Step {
         &mut self,
         session: &mut Session<'_, '_>,
         wanted: &TaskConfig,
-        versions: Option<&GetJobVersionsResult>,
     ) -> Result<(), CommandError> {
         let key = &self.key;
         let query = Some(task_query(&key.job, &[], None));
@@ -283,6 +281,9 @@ impl Step {
         let found: ScheduleStatusResult =
             session.query(&key.cluster, &request)?.unwrap_or_default();
         let (tasks, count) = (found.tasks, self.count());
+        // Read after the tasks: a run that ends in between must appear as active or as succeeded.
+        let versions = versions(session, key)?;
+        let versions = versions.as_ref();
         let is_same =
             |task: &ScheduledTask| config_of(task).is_some_and(|it| is_equivalent(it, wanted));
         let is_finished = |task: &ScheduledTask| task.status == Some(ScheduleStatus::Finished);
