@@ -62,6 +62,11 @@ async function story(name, walk, options = {}) {
 
 async function stories() {
   await story("what is broken is the first thing said", async (page) => {
+    // A crashing job also counts as waiting for a moment before each restart.
+    await wait("a headline with 2 waiting jobs", async () => {
+      await page.reload();
+      return (await text(page, "h1")).includes("2 jobs wait");
+    });
     includes(await text(page, "h1"), "jobs are broken", "2 jobs wait for machines");
     includes(await text(page, "#broken + .scroll"), "www-data/prod/checkout", "instance 3 of 4",
       "Process 'run' failed with status 3.", "backup/prod/import");
