@@ -268,7 +268,8 @@ impl DataStore {
         }
     }
 
-    /// The directories of all instances that have had a task.
+    /// The directories that the last task of each instance declared. Others, such as an operator's copies, must not
+    /// become removable.
     pub(super) fn list(&self) -> Vec<DataKey> {
         let key = |path: PathBuf| {
             let mut parts = path.ancestors().map(unescape);
@@ -279,10 +280,13 @@ impl DataStore {
                 name: name?,
             })
         };
-        let instances = self.instances().into_iter();
-        let used = instances.filter(|it| it.join(USER_FILE).exists());
-        let paths = used.flat_map(|it| subdirectories(&it));
-        paths.filter_map(key).collect()
+        let declared = |instance: PathBuf| {
+            let last = LastUser::read(&instance).ok().flatten();
+            let names = last.map(|it| it.names).unwrap_or_default();
+            let keys = subdirectories(&instance).filter_map(key);
+            keys.filter(move |it| names.contains(&it.name))
+        };
+        self.instances().into_iter().flat_map(declared).collect()
     }
 
     fn instances(&self) -> Vec<PathBuf> {

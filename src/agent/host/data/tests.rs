@@ -139,7 +139,10 @@ fn deletion_follows_no_symlink_and_resumes_after_a_restart() {
     fs::create_dir(fixture.path("outside")).unwrap();
     fs::write(fixture.path("outside/file"), "").unwrap();
     symlink(fixture.path("outside"), fixture.path(PG).join("link")).unwrap();
+    let copy = fixture.path(PG).with_extension("bak");
+    fs::create_dir(&copy).unwrap();
     assert_eq!(fixture.store.list(), [key()]);
+    fs::remove_dir(copy).unwrap();
     fixture.store.retire(&key(), &|_| false).unwrap();
     assert_eq!(fixture.store.list(), []);
     fixture.store.purge_all();
