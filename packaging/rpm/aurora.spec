@@ -1,5 +1,5 @@
 # Run by packaging/build, which says where the tree and the built programs are.
-%{!?aurora_version: %global aurora_version 0.3.0}
+%{!?aurora_version: %global aurora_version 0.4.0}
 %{!?aurora_source: %global aurora_source .}
 %{!?aurora_programs: %global aurora_programs %{aurora_source}/target/packages/programs}
 %global debug_package %{nil}
@@ -287,6 +287,9 @@ fi
 %dir /var/log/thermos
 
 %changelog
+* Sat Dec 26 2026 The Aurora developers <aurora@aurora.invalid> - 0.4.0-1
+- Feature level 4
+
 * Fri Dec 25 2026 The Aurora developers <aurora@aurora.invalid> - 0.3.0-1
 - aurora deploy, aurora status, and job versions with revert, scale, stop and start
 - Job fields env, files, data, expose, cron_timezone and timeout_secs, secrets, and stop_signal (feature level 3)
