@@ -8,6 +8,7 @@ use super::observe::{self, Observer};
 use super::resources::{self, ResourceSpec};
 use super::session::{self, Drain, SessionConfig, SessionStatus, Timing};
 use super::stop;
+use crate::read_policy::StoredReadPolicy;
 use aurora_access::Access;
 use aurora_base::rng::Rng;
 use aurora_model::{AgentSession, Attribute, ObserverPort, Resources};
@@ -109,8 +110,9 @@ pub async fn run(
     if options.drain.is_on() {
         log::warn!("this machine drains: it offers nothing until it is told otherwise by SIGUSR2");
     }
-    let status = SessionStatus::new(options.drain.clone(), host.room(), docker_socket)
+    let mut status = SessionStatus::new(options.drain.clone(), host.room(), docker_socket)
         .with_missing_users(host.missing_users());
+    status.read_policy = StoredReadPolicy::open(&work_dir);
     bundles.follow(&status);
     let (trigger, shutdown) = Shutdown::new();
     let pages = options.observer.map(|address| {

@@ -16,6 +16,7 @@ mod init;
 pub mod limits;
 pub mod observe;
 mod os;
+mod read_policy;
 pub mod resources;
 mod runner;
 mod secrets;

@@ -77,7 +77,7 @@ impl FakeAgent {
         }));
         writer.send(&hello.encode(Version::V2)?).await.ok()?;
         match SchedulerMessage::decode(&reader.receive().await.ok()?).ok()? {
-            SchedulerMessage::Welcome { term } => self.term = term,
+            SchedulerMessage::Welcome { term, .. } => self.term = term,
             _ => return None,
         }
         let all: Vec<TaskReport> = self.tasks.values().cloned().collect();

@@ -11,6 +11,7 @@ use crate::runner::TaskRunner;
 use async_channel::{Receiver, Sender};
 use aurora_base::backoff::Backoff;
 use aurora_base::rng::Rng;
+use aurora_model::ReadPolicy;
 use aurora_net::Protocol;
 use aurora_net::frames::{self, Connection, ConnectionError};
 use aurora_net::rt;
@@ -32,6 +33,7 @@ const UNANSWERED_MAX: u32 = 3;
 pub(super) struct LeaderConnection {
     pub(super) scheduler: String,
     pub(super) term: u64,
+    pub(super) read_policy: Option<ReadPolicy>,
     pub(super) connection: Connection,
     pub(super) version: Version,
     /// The offer that it was sent.
@@ -164,7 +166,7 @@ impl<R: TaskRunner> Dialer<R> {
                     refusal = Some(reason.clone());
                     drop(self.news.send(self.refused(reason, leader)).await);
                 }
-                SchedulerMessage::Welcome { term } => {
+                SchedulerMessage::Welcome { term, read_policy } => {
                     let highest = self.runner.highest_term();
                     if term < highest {
                         return Err(LinkError::Deposed { term, highest });
@@ -172,6 +174,7 @@ impl<R: TaskRunner> Dialer<R> {
                     return Ok(LeaderConnection {
                         scheduler: self.scheduler.clone(),
                         term,
+                        read_policy,
                         connection,
                         version,
                         told,

@@ -26,6 +26,7 @@ mod wire;
 
 use super::host::{DiskSpaceMonitor, MissingUsers};
 use super::runner::TaskRunner;
+use crate::read_policy::StoredReadPolicy;
 use async_channel::Receiver;
 use aurora_base::backoff::Backoff;
 use aurora_base::rng::Rng;
@@ -121,6 +122,7 @@ pub struct SessionStatus {
     missing_users: MissingUsers,
     docker_socket: Option<PathBuf>,
     pub(crate) routing: Routing,
+    pub(crate) read_policy: StoredReadPolicy,
 }
 
 /// The part of the agent's profile that changes at run time.
@@ -253,6 +255,10 @@ async fn serve_for_ever<R: TaskRunner>(
             drop(welcomed);
             search.resume(&scheduler, Duration::ZERO);
             continue;
+        }
+        // An older leader in a mixed ensemble must not lift the restriction.
+        if let Some(policy) = welcomed.read_policy {
+            status.read_policy.set(policy).await;
         }
         log::info!("connected to scheduler {scheduler}, which leads in term {term}");
         status.set(Some(&scheduler));

@@ -118,7 +118,10 @@ async fn greet(
         }
         let refusal = match admitted {
             Ok(term) => {
-                let welcome = SchedulerMessage::Welcome { term: term.number };
+                let welcome = SchedulerMessage::Welcome {
+                    term: term.number,
+                    read_policy: Some(shared.options.read_policy),
+                };
                 send(&mut connection.writer, &welcome, version, timeout).await?;
                 return Ok(Some(AcceptedAgent {
                     hello,

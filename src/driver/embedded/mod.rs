@@ -17,6 +17,7 @@ mod registry;
 mod routes;
 
 use async_channel::Receiver;
+use aurora_model::ReadPolicy;
 use aurora_net::Throttle;
 use aurora_net::keys::SecretKey;
 use aurora_net::listener::Incoming;
@@ -41,6 +42,8 @@ pub struct EmbeddedOptions {
     pub events: usize,
     /// How many orders wait for one agent at most; its connection is dropped when it is full.
     pub orders: usize,
+    /// The policy that agents apply to their observers.
+    pub read_policy: ReadPolicy,
 }
 
 impl Default for EmbeddedOptions {
@@ -50,6 +53,7 @@ impl Default for EmbeddedOptions {
             timeout: Duration::from_secs(10),
             events: 1_024,
             orders: 4_096,
+            read_policy: ReadPolicy::default(),
         }
     }
 }

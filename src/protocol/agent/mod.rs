@@ -25,8 +25,8 @@ use crate::routes::{BlockedPort, RouteTable};
 use aurora_base::tagged::{DecodeError, Decoder, Encoder};
 use aurora_base::{tagged_enum, tagged_struct};
 use aurora_model::{
-    AgentId, AgentProfile, AgentSession, Attribute, LaunchOrder, Ports, Resources, TaskId,
-    TaskReport,
+    AgentId, AgentProfile, AgentSession, Attribute, LaunchOrder, Ports, ReadPolicy, Resources,
+    TaskId, TaskReport,
 };
 use thiserror::Error;
 
@@ -140,7 +140,19 @@ pub enum SchedulerMessage {
     Welcome {
         /// The leader's term.
         term: u64,
+        /// Who may read the observer's pages; `None` before release 0.4.0.
+        read_policy: Option<ReadPolicy>,
     },
+}
+
+impl SchedulerMessage {
+    /// A [`SchedulerMessage::Welcome`] with only the term, as older schedulers send it.
+    pub fn welcome(term: u64) -> Self {
+        Self::Welcome {
+            term,
+            read_policy: None,
+        }
+    }
 }
 
 /// Order from a scheduler.
@@ -195,7 +207,7 @@ tagged_enum! {
         0 Heartbeat,
         1 Order { 0 term, 1 order },
         2 Refuse { 0 leader, 1 reason },
-        3 Welcome { 0 term },
+        3 Welcome { 0 term, 6 read_policy },
     }
     Order {
         0 Acknowledge { 0 sequence, 1 task },

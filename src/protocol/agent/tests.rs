@@ -91,7 +91,7 @@ fn scheduler_messages() -> Vec<SchedulerMessage> {
         secret_values: Default::default(),
     };
     vec![
-        SchedulerMessage::Welcome { term: 300 },
+        SchedulerMessage::welcome(300),
         SchedulerMessage::Refuse {
             leader: Some("h:8083".to_owned()),
             reason: "not leading".to_owned(),

@@ -47,7 +47,7 @@ fn an_order_of_a_lower_term_ends_the_connection_and_is_not_obeyed() {
         assert!(
             matches!(scheduler.hear().await, Ok(AgentMessage::Hello(h)) if h.highest_term == 0)
         );
-        scheduler.say(SchedulerMessage::Welcome { term: 5 }).await;
+        scheduler.say(SchedulerMessage::welcome(5)).await;
         assert!(matches!(
             scheduler.hear().await,
             Ok(AgentMessage::Tasks { last: true, .. })
@@ -86,7 +86,7 @@ fn an_order_of_a_lower_term_ends_the_connection_and_is_not_obeyed() {
         assert!(
             matches!(scheduler.hear().await, Ok(AgentMessage::Hello(h)) if h.highest_term == 6)
         );
-        scheduler.say(SchedulerMessage::Welcome { term: 5 }).await;
+        scheduler.say(SchedulerMessage::welcome(5)).await;
         assert!(scheduler.hear().await.is_err());
         assert!(!agent.fake.disk().starts.contains_key(&task(1)));
     });
@@ -211,7 +211,7 @@ fn a_scheduler_that_goes_silent_is_left_within_its_time() {
         let agent = agent(&Arc::default(), impatient);
         let mut mute = Raw::accept(&listener).await;
         mute.hear().await.unwrap();
-        mute.say(SchedulerMessage::Welcome { term: 1 }).await;
+        mute.say(SchedulerMessage::welcome(1)).await;
         let mut next = soon("another attempt", Raw::accept(&listener)).await;
         assert!(matches!(next.hear().await, Ok(AgentMessage::Hello(_))));
         assert_eq!(agent.status.scheduler(), None);

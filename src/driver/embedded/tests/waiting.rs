@@ -16,7 +16,7 @@ fn patient(schedulers: &[SocketAddr]) -> SessionConfig {
 async fn mute(listener: &TcpListener, term: u64) -> Raw {
     let mut leader = Raw::accept(listener).await;
     assert!(matches!(leader.hear().await, Ok(AgentMessage::Hello(_))));
-    leader.say(SchedulerMessage::Welcome { term }).await;
+    leader.say(SchedulerMessage::welcome(term)).await;
     let tasks = leader.hear().await;
     assert!(matches!(tasks, Ok(AgentMessage::Tasks { last: true, .. })));
     leader
@@ -152,7 +152,7 @@ fn only_an_agent_that_waits_is_kept_waiting() {
             assert_eq!(answer, SchedulerMessage::Heartbeat);
             side.driver.lead(3);
             let welcome = hear(&mut connection).await.unwrap();
-            assert_eq!(welcome, SchedulerMessage::Welcome { term: 3 });
+            assert!(matches!(welcome, SchedulerMessage::Welcome { term: 3, .. }));
         }
     });
 }

@@ -170,7 +170,7 @@ impl From<&SchedulerMessage> for v1::SchedulerMessage {
                 leader: leader.clone(),
                 reason: reason.clone(),
             },
-            SchedulerMessage::Welcome { term } => Self::Welcome { ballot: *term },
+            SchedulerMessage::Welcome { term, .. } => Self::Welcome { ballot: *term },
         }
     }
 }
@@ -205,7 +205,7 @@ impl TryFrom<v1::SchedulerMessage> for SchedulerMessage {
     fn try_from(message: v1::SchedulerMessage) -> Result<Self, ProtoError> {
         let (term, order) = match message {
             v1::SchedulerMessage::Heartbeat => return Ok(Self::Heartbeat),
-            v1::SchedulerMessage::Welcome { ballot: term } => return Ok(Self::Welcome { term }),
+            v1::SchedulerMessage::Welcome { ballot: term } => return Ok(Self::welcome(term)),
             v1::SchedulerMessage::Refuse { leader, reason } => {
                 return Ok(Self::Refuse { leader, reason });
             }
