@@ -3,6 +3,7 @@
 
 use super::{Access, AccessOptions, Mechanism, RealmSource};
 use aurora_base::base64;
+use aurora_model::ReadPolicy;
 use std::fs;
 use std::sync::Arc;
 
@@ -19,12 +20,21 @@ webapp = thrift.AuroraSchedulerManager:*:webapp
 
 /// Logins by name and password, with the three users above.
 pub fn basic(protects_reads: bool) -> Arc<Access> {
+    basic_under(if protects_reads {
+        ReadPolicy::Authenticated
+    } else {
+        ReadPolicy::Public
+    })
+}
+
+/// Like [`basic`], with any read policy.
+pub fn basic_under(read_policy: ReadPolicy) -> Arc<Access> {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, USERS).unwrap();
     let access = Access::open(&AccessOptions {
         mechanism: Mechanism::Basic,
         realms: vec![RealmSource::File(file.path().to_owned())],
-        protects_reads,
+        read_policy,
         ..AccessOptions::default()
     });
     Arc::new(access.unwrap())

@@ -19,6 +19,7 @@ mod local_users;
 mod password;
 mod permission;
 mod program;
+mod reads;
 mod security_file;
 #[cfg(test)]
 mod tests;
@@ -28,7 +29,7 @@ pub use caller::{Caller, Claim};
 pub use password::hash_password;
 
 use aurora_base::stats;
-use aurora_model::JobKey;
+use aurora_model::{JobKey, ReadPolicy};
 use aurora_net::gssapi::{self, Acceptor, ServerKey};
 use aurora_net::http1::Response;
 use aurora_net::rt::{self, Shutdown};
@@ -60,9 +61,14 @@ pub const BAD_REQUESTS: &str = "shiro_bad_requests";
 pub enum Requirement<'a> {
     /// Nothing: probes.
     Nothing,
-    /// To see pages, tables and variables.
+    /// To read metrics, endpoints, and the states of jobs and hosts.
     Read,
-    /// To see what a job's processes print, and their sandboxes. Where reading takes a login, it also takes the
+    /// To read the daemon's flags, threads and other internals. Unless reads are public, this needs authentication.
+    Internals,
+    /// To read a job's configuration and event messages. Unless reads are public, this needs the permission to
+    /// deploy the job or to read its output.
+    Config(&'a JobKey),
+    /// To read a job's output and sandboxes. Unless reads are public, this needs the
     /// permission `thrift.AuroraSchedulerManager:taskOutput:ROLE:ENVIRONMENT:NAME`.
     Output(&'a JobKey),
     /// To change a job, by the permission `thrift.AuroraSchedulerManager:METHOD:ROLE:ENVIRONMENT:NAME`.
@@ -87,6 +93,15 @@ pub enum Requirement<'a> {
         /// The method.
         method: &'static str,
     },
+}
+
+impl Requirement<'_> {
+    fn is_read(self) -> bool {
+        matches!(
+            self,
+            Self::Read | Self::Internals | Self::Config(_) | Self::Output(_)
+        )
+    }
 }
 
 /// The reason why somebody may not do something.
@@ -170,8 +185,8 @@ pub struct AccessOptions {
     pub realms: Vec<RealmSource>,
     /// The key that checks Kerberos tickets, for [`Mechanism::Negotiate`].
     pub kerberos: Option<ServerKey>,
-    /// Whether reading takes a login too.
-    pub protects_reads: bool,
+    /// Who may read what. Must be public with [`Mechanism::Open`].
+    pub read_policy: ReadPolicy,
     /// Where the audit log goes, besides memory.
     pub audit: Option<AuditTarget>,
 }
@@ -182,7 +197,7 @@ pub struct Access {
     mechanism: Mechanism,
     realms: Vec<Realm>,
     kerberos: Option<Acceptor>,
-    protects_reads: bool,
+    read_policy: ReadPolicy,
     local_users: LocalUsers,
     known: CredentialCache,
     guesses: RateLimiter,
@@ -197,7 +212,7 @@ impl Default for Access {
             mechanism: Mechanism::Open,
             realms: Vec::new(),
             kerberos: None,
-            protects_reads: false,
+            read_policy: ReadPolicy::Public,
             local_users: LocalUsers::default(),
             known: CredentialCache::default(),
             guesses: RateLimiter::default(),
@@ -239,7 +254,7 @@ impl Access {
             mechanism: options.mechanism,
             kerberos: kerberos.map_err(|error| error.to_string())?,
             realms,
-            protects_reads: options.protects_reads,
+            read_policy: options.read_policy,
             audit,
             ..Self::default()
         })
@@ -301,23 +316,31 @@ impl Access {
     ///
     /// The reason why not.
     pub async fn allow(&self, caller: &Caller, need: Requirement<'_>) -> Result<(), AccessError> {
-        if self.is_open() {
-            return Ok(());
-        }
-        let of_job = |method: &str, job: &JobKey| {
-            let (role, environment, name) = (job.role(), job.environment(), job.name());
-            format!("thrift.AuroraSchedulerManager:{method}:{role}:{environment}:{name}")
-        };
+        self.allow_under(ReadPolicy::Public, caller, need).await
+    }
+
+    /// Like [`Access::allow`], with `policy` if that is stricter than this process's own. An observer without users
+    /// of its own denies a restricted read to every caller.
+    ///
+    /// # Errors
+    ///
+    /// The reason for the denial.
+    pub async fn allow_under(
+        &self,
+        policy: ReadPolicy,
+        caller: &Caller,
+        need: Requirement<'_>,
+    ) -> Result<(), AccessError> {
+        let policy = policy.max(self.read_policy);
         match need {
             Requirement::Nothing => Ok(()),
-            Requirement::Read | Requirement::Output(_) if !self.protects_reads => Ok(()),
-            Requirement::Read => self.require_login(caller),
-            Requirement::Output(job) => {
-                let wanted = of_job("taskOutput", job);
-                self.permit(caller, &wanted, Some(job.role())).await
-            }
+            Requirement::Read if policy < ReadPolicy::Authenticated => Ok(()),
+            _ if policy == ReadPolicy::Public && (self.is_open() || need.is_read()) => Ok(()),
+            Requirement::Read | Requirement::Internals => self.require_reader(caller),
+            Requirement::Config(job) => self.allow_config(caller, job).await,
+            Requirement::Output(job) => self.allow_output(caller, job).await,
             Requirement::Job { method, job } => {
-                let wanted = of_job(method, job);
+                let wanted = job_permission(method, job);
                 self.permit(caller, &wanted, Some(job.role())).await
             }
             Requirement::Environment {
@@ -405,18 +428,28 @@ impl Access {
         if self.has_permission(caller, wanted, role).await? {
             return Ok(());
         }
+        Err(self.deny(caller, wanted, role.is_some()))
+    }
+
+    fn deny(&self, caller: &Caller, wanted: &str, is_for_job: bool) -> AccessError {
         stats::global().counter(FAILURES).increment();
         let user = caller.name();
         // COMPAT: upstream says it in two ways, and scripts look for them.
-        let mut text = match role {
-            Some(_) => format!("Subject {user} is not permitted to {wanted}."),
-            None => format!("Subject {user} lacks permission {wanted}"),
+        let mut text = if is_for_job {
+            format!("Subject {user} is not permitted to {wanted}.")
+        } else {
+            format!("Subject {user} lacks permission {wanted}")
         };
         if self.mechanism == Mechanism::Local {
             text.push_str(" (On this machine, you may change jobs of the role of your own name, and root all.)");
         }
-        Err(AccessError::Forbidden(text))
+        AccessError::Forbidden(text)
     }
+}
+
+fn job_permission(method: &str, job: &JobKey) -> String {
+    let (role, environment, name) = (job.role(), job.environment(), job.name());
+    format!("thrift.AuroraSchedulerManager:{method}:{role}:{environment}:{name}")
 }
 
 fn environment_permission(method: &str, role: &str, environment: &str) -> String {

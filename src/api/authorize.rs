@@ -4,7 +4,7 @@ use super::{Api, Outcome, dry_run, respond, secrets};
 use aurora_access::{AccessError, BAD_REQUESTS, Caller, Requirement};
 use aurora_base::stats;
 use aurora_thrift::Request;
-use aurora_thrift::api::{JobConfiguration, JobKey, ResponseCode};
+use aurora_thrift::api::{JobConfiguration, JobKey, JobUpdateRequest, ResponseCode};
 use aurora_thrift::convert;
 use aurora_thrift::service::Scope;
 
@@ -57,7 +57,20 @@ impl Api {
                 self.access.allow(caller, need).await?;
             }
         }
-        Ok(())
+        let key = match request {
+            Request::GetConfigSummary(args) => args.job.as_ref(),
+            Request::GetJobVersions(args) => args.job.as_ref(),
+            Request::PopulateJobConfig(args) => described(&args.description),
+            Request::GetJobUpdateDiff(args) => updated(&args.request),
+            // Clients that authenticate only when challenged would take a redacted configuration for the real one.
+            Request::GetTasksStatus(_) if self.access.challenge().is_some() => None,
+            Request::ListData(_) => None,
+            _ => return Ok(()),
+        };
+        match convert::job_key(key) {
+            Ok(job) => self.access.allow(caller, Requirement::Config(&job)).await,
+            Err(_) => self.access.allow(caller, Requirement::Internals).await,
+        }
     }
 
     /// Authorizes a call for secrets. Returns `None` for any other call.
@@ -100,6 +113,10 @@ fn described(description: &Option<JobConfiguration>) -> Option<&JobKey> {
     description.as_ref()?.key.as_ref()
 }
 
+fn updated(request: &Option<JobUpdateRequest>) -> Option<&JobKey> {
+    request.as_ref()?.task_config.as_ref()?.job.as_ref()
+}
+
 /// The job that a call wants to change.
 pub(super) fn job_key(request: &Request) -> Option<&JobKey> {
     match request {
@@ -116,10 +133,7 @@ pub(super) fn job_key(request: &Request) -> Option<&JobKey> {
         Request::ScaleJob(args) => args.job.as_ref(),
         Request::StopJob(args) | Request::StartJob(args) => args.job.as_ref(),
         Request::AddInstances(args) => args.key.as_ref()?.job_key.as_ref(),
-        Request::StartJobUpdate(args) => {
-            let config = args.request.as_ref()?.task_config.as_ref()?;
-            config.job.as_ref()
-        }
+        Request::StartJobUpdate(args) => updated(&args.request),
         Request::PauseJobUpdate(args) => args.key.as_ref()?.job.as_ref(),
         Request::ResumeJobUpdate(args) => args.key.as_ref()?.job.as_ref(),
         Request::AbortJobUpdate(args) => args.key.as_ref()?.job.as_ref(),

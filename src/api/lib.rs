@@ -19,6 +19,7 @@ mod media;
 mod query;
 mod read;
 mod recovery;
+mod redact;
 mod respond;
 mod secrets;
 mod status;
@@ -223,19 +224,22 @@ impl Api {
         let change = |to, key, message| self.change_update(by, to, key, message);
         Ok(match request {
             R::GetRoleSummary(_) => self.get_role_summary().await?.into(),
-            R::GetJobSummary(args) => self.get_job_summary(&args).await?.into(),
-            R::GetTasksStatus(args) => self.get_tasks_status(&args).await?.into(),
-            R::GetTasksWithoutConfigs(args) => self.get_tasks_without_configs(&args).await?.into(),
+            R::GetJobSummary(args) => self.get_job_summary(by.caller, &args).await?.into(),
+            R::GetTasksStatus(args) => self.get_tasks_status(by.caller, &args).await?.into(),
+            R::GetTasksWithoutConfigs(args) => self
+                .get_tasks_without_configs(by.caller, &args)
+                .await?
+                .into(),
             R::GetPendingReason(args) => self.get_pending_reason(&args).await?.into(),
             R::GetConfigSummary(args) => self.get_config_summary(&args).await?.into(),
-            R::GetJobs(args) => self.get_jobs(&args).await?.into(),
+            R::GetJobs(args) => self.get_jobs(by.caller, &args).await?.into(),
             R::GetQuota(args) => self.get_quota(&args).await?.into(),
             R::PopulateJobConfig(args) if args.dry_run == Some(true) => {
                 self.dry_run(&args).await?.into()
             }
             R::PopulateJobConfig(args) => self.populate_job_config(&args).await?.into(),
             R::GetJobUpdateSummaries(args) => self.get_job_update_summaries(&args).await?.into(),
-            R::GetJobUpdateDetails(args) => self.get_job_update_details(&args).await?,
+            R::GetJobUpdateDetails(args) => self.get_job_update_details(by.caller, &args).await?,
             R::GetJobUpdateDiff(args) => self.get_job_update_diff(&args).await?.into(),
             R::GetTierConfigs(_) => self.get_tier_configs().into(),
             R::CreateJob(args) => self.create_job(by, *args).await?,
@@ -253,7 +257,7 @@ impl Api {
             R::RollbackJobUpdate(it) => change(To::Rollback, it.key, it.message).await?,
             R::PulseJobUpdate(args) => self.pulse_job_update(by, *args).await?,
             R::GetJobVersions(args) => self.get_job_versions(&args).await?.into(),
-            R::GetJobStatuses(args) => self.get_job_statuses(&args).await?.into(),
+            R::GetJobStatuses(args) => self.get_job_statuses(by.caller, &args).await?.into(),
             R::RevertJob(args) => self.revert_job(by, *args).await?,
             R::ScaleJob(args) => self.scale_job(by, *args).await?,
             R::StopJob(args) => self.control_job(by, args.job, JobAction::Stop).await?,

@@ -2,7 +2,8 @@
 
 use super::query::{fetch, show, task_query};
 use super::respond::{self, Listing, ReadResult};
-use super::{Api, validate};
+use super::{Api, redact, validate};
+use aurora_access::Caller;
 use aurora_model::{Quota, ScheduleStatus, ScheduledTask};
 use aurora_thrift::api::*;
 use aurora_thrift::convert::{quota_to_wire, scheduled_task_to_wire, task_config_to_wire};
@@ -13,22 +14,38 @@ use aurora_thrift::stream::Rows;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-fn tasks(rows: Rows) -> Listing {
-    let empty = ScheduleStatusResult::default();
-    Ok((ResponseResult::ScheduleStatusResult(empty), rows))
-}
-
 impl Api {
-    pub(super) async fn get_tasks_status(&self, args: &GetTasksStatus) -> Listing {
-        let query = task_query(args.query.as_ref())?;
-        let found = fetch(&query, &*self.scheduler.read().await?);
-        tasks(Rows::new(found, |task| scheduled_task_to_wire(task)))
+    async fn list_tasks(
+        &self,
+        caller: &Caller,
+        query: Option<&TaskQuery>,
+        to_wire: fn(&ScheduledTask) -> aurora_thrift::api::ScheduledTask,
+    ) -> Listing {
+        let found = fetch(&task_query(query)?, &*self.scheduler.read().await?);
+        let hidden = self.hidden(caller, found.iter().map(job_of)).await?;
+        let rows = Rows::new(found, move |task| {
+            let mut wire = to_wire(task);
+            if hidden.contains(&task.config.job) {
+                redact::task(&mut wire);
+            }
+            wire
+        });
+        let empty = ScheduleStatusResult::default();
+        Ok((ResponseResult::ScheduleStatusResult(empty), rows))
     }
 
-    pub(super) async fn get_tasks_without_configs(&self, args: &GetTasksWithoutConfigs) -> Listing {
-        let query = task_query(args.query.as_ref())?;
-        let found = fetch(&query, &*self.scheduler.read().await?);
-        tasks(Rows::new(found, |task| without_data(task)))
+    pub(super) async fn get_tasks_status(&self, caller: &Caller, args: &GetTasksStatus) -> Listing {
+        self.list_tasks(caller, args.query.as_ref(), scheduled_task_to_wire)
+            .await
+    }
+
+    pub(super) async fn get_tasks_without_configs(
+        &self,
+        caller: &Caller,
+        args: &GetTasksWithoutConfigs,
+    ) -> Listing {
+        self.list_tasks(caller, args.query.as_ref(), without_data)
+            .await
     }
 
     pub(super) async fn get_pending_reason(&self, args: &GetPendingReason) -> Listing {
@@ -117,6 +134,10 @@ impl Api {
             task_config: Some(task_config_to_wire(&job.task)),
         }))
     }
+}
+
+fn job_of(task: &Arc<ScheduledTask>) -> &aurora_model::JobKey {
+    &task.config.job
 }
 
 fn without_data(task: &ScheduledTask) -> aurora_thrift::api::ScheduledTask {

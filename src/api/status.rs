@@ -3,7 +3,9 @@
 use super::Api;
 use super::expose::blocked_port;
 use super::health::{self, is_failure};
+use super::redact::Hidden;
 use super::respond::{self, ReadResult};
+use aurora_access::Caller;
 use aurora_base::clock::{self, Timestamp};
 use aurora_domain::cron;
 use aurora_engine::view::{PendingReasons, View};
@@ -22,15 +24,12 @@ const ROLLBACK_SHOWN_MS: i64 = 24 * 3_600_000;
 const MESSAGE_MAX: usize = 300;
 
 impl Api {
-    pub(super) async fn get_job_statuses(&self, args: &GetJobStatuses) -> ReadResult {
+    pub(super) async fn get_job_statuses(
+        &self,
+        caller: &Caller,
+        args: &GetJobStatuses,
+    ) -> ReadResult {
         let tables = self.scheduler.read().await?;
-        let view = self.scheduler.view();
-        let context = Context {
-            tables: &tables,
-            view: &view,
-            pending: view.pending_reasons(),
-            now: clock::wall(),
-        };
         let is = |wanted: &Option<String>, part| wanted.as_deref().is_none_or(|it| it == part);
         let keys: BTreeSet<&JobKey> = (tables.jobs())
             .chain(tables.cron_jobs().map(|cron| &cron.job.key))
@@ -39,6 +38,15 @@ impl Api {
             .filter(|key| is(&args.role, key.role()) && is(&args.environment, key.environment()))
             .filter(|key| is(&args.name, key.name()))
             .collect();
+        let hidden = self.hidden(caller, keys.clone()).await?;
+        let view = self.scheduler.view();
+        let context = Context {
+            tables: &tables,
+            view: &view,
+            pending: view.pending_reasons(),
+            now: clock::wall(),
+            hidden,
+        };
         let records = keys.into_iter().filter_map(|key| tables.job_record(key));
         let statuses = records.map(|record| context.status(&record)).collect();
         Ok(respond::found(GetJobStatusesResult { statuses }))
@@ -50,6 +58,7 @@ struct Context<'a> {
     view: &'a View,
     pending: PendingReasons<'a>,
     now: Timestamp,
+    hidden: Hidden,
 }
 
 fn count(number: usize) -> i32 {
@@ -72,11 +81,12 @@ fn with_detail(text: String, detail: Option<&str>) -> String {
     }
 }
 
-fn last_message(task: &ScheduledTask) -> Option<&str> {
-    task.events.last()?.message.as_deref()
-}
-
 impl Context<'_> {
+    fn last_message<'a>(&self, task: &'a ScheduledTask) -> Option<&'a str> {
+        let message = task.events.last()?.message.as_deref();
+        message.filter(|_| !self.hidden.contains(&task.config.job))
+    }
+
     fn status(&self, record: &JobRecord) -> api::JobStatus {
         let (tables, key, current) = (self.tables, record.key(), record.current());
         let tasks: Vec<_> = tables.active_tasks_of_job(key).collect();
@@ -184,7 +194,7 @@ impl Context<'_> {
         let last = last.and_then(|(_, id)| tables.task(id));
         let detail = last
             .filter(|it| is_failure(it))
-            .and_then(|it| last_message(it));
+            .and_then(|it| self.last_message(it));
         let message = with_detail(text.to_owned(), detail);
         Some(problem(JobProblemKind::RunFailed, &message))
     }
@@ -200,7 +210,8 @@ impl Context<'_> {
             1 => "restarted after a failure",
             _ => "crash loop",
         };
-        let message = with_detail(text.to_owned(), job.last.as_deref().and_then(last_message));
+        let detail = job.last.as_deref().and_then(|it| self.last_message(it));
+        let message = with_detail(text.to_owned(), detail);
         Some(problem(JobProblemKind::CrashLoop, &message))
     }
 

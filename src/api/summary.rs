@@ -1,7 +1,8 @@
 //! Methods that sum up tasks by job and by role.
 
-use super::Api;
 use super::respond::{self, ReadResult};
+use super::{Api, redact};
+use aurora_access::Caller;
 use aurora_base::clock;
 use aurora_domain::cron;
 use aurora_domain::update::by_description;
@@ -15,7 +16,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 impl Api {
-    pub(super) async fn get_jobs(&self, args: &GetJobs) -> ReadResult {
+    pub(super) async fn get_jobs(&self, caller: &Caller, args: &GetJobs) -> ReadResult {
         let tables = self.scheduler.read().await?;
         let role = restriction(args.owner_role.as_ref());
         let mut configs = BTreeMap::new();
@@ -29,12 +30,19 @@ impl Api {
             let config = convert::job_configuration_to_wire(&cron.job);
             configs.insert(cron.job.key.clone(), config);
         }
+        for job in self.hidden(caller, configs.keys()).await? {
+            configs.entry(job).and_modify(redact::job);
+        }
         Ok(respond::found(GetJobsResult {
             configs: configs.into_values().collect(),
         }))
     }
 
-    pub(super) async fn get_job_summary(&self, args: &GetJobSummary) -> ReadResult {
+    pub(super) async fn get_job_summary(
+        &self,
+        caller: &Caller,
+        args: &GetJobSummary,
+    ) -> ReadResult {
         let tables = self.scheduler.read().await?;
         let role = restriction(args.role.as_ref());
         let now = clock::wall();
@@ -57,6 +65,10 @@ impl Api {
                 });
             summary.job = Some(convert::job_configuration_to_wire(&cron.job));
             summary.next_cron_run_ms = cron::next_run(cron, now).map(|at| at.as_ms());
+        }
+        for job in self.hidden(caller, summaries.keys()).await? {
+            let summary = summaries.get_mut(&job).and_then(|it| it.job.as_mut());
+            summary.into_iter().for_each(redact::job);
         }
         Ok(respond::found(JobSummaryResult {
             summaries: summaries.into_values().collect(),

@@ -1,8 +1,10 @@
 //! Methods that read job updates.
 
+use super::redact::{self, Hidden};
 use super::respond::Handled;
 use super::respond::{self, Listing, ReadResult, Refusal};
 use super::{Api, Outcome};
+use aurora_access::Caller;
 use aurora_base::{clock, stats};
 use aurora_domain::update::{diff, group};
 use aurora_model::{InstanceConfig, InstanceId, JobKey, TaskConfig, UpdateKey, UpdateStatus};
@@ -86,10 +88,10 @@ fn summary(record: &UpdateRecord) -> JobUpdateSummary {
     }
 }
 
-fn details(record: &UpdateRecord) -> JobUpdateDetails {
+fn details(record: &UpdateRecord, hidden: &Hidden) -> JobUpdateDetails {
     let events = record.events().iter();
     let instance_events = record.instance_events().iter();
-    JobUpdateDetails {
+    let mut details = JobUpdateDetails {
         update: Some(JobUpdate {
             summary: Some(summary(record)),
             instructions: Some(convert::update_instructions_to_wire(record.update())),
@@ -98,7 +100,11 @@ fn details(record: &UpdateRecord) -> JobUpdateDetails {
         instance_events: instance_events
             .map(convert::instance_event_to_wire)
             .collect(),
+    };
+    if hidden.contains(&record.key().job) {
+        redact::update(&mut details);
     }
+    details
 }
 
 impl Api {
@@ -115,21 +121,37 @@ impl Api {
         }))
     }
 
-    pub(super) async fn get_job_update_details(&self, args: &GetJobUpdateDetails) -> Handled {
+    pub(super) async fn get_job_update_details(
+        &self,
+        caller: &Caller,
+        args: &GetJobUpdateDetails,
+    ) -> Handled {
         match &args.query {
-            Some(query) => self.update_details_by_query(query).await.map(Outcome::from),
-            None => self.update_details_by_key(args).await.map(Outcome::from),
+            Some(query) => self
+                .update_details_by_query(caller, query)
+                .await
+                .map(Outcome::from),
+            None => self
+                .update_details_by_key(caller, args)
+                .await
+                .map(Outcome::from),
         }
     }
 
-    async fn update_details_by_query(&self, query: &JobUpdateQuery) -> Listing {
+    async fn update_details_by_query(&self, caller: &Caller, query: &JobUpdateQuery) -> Listing {
         let found = Query::new(query)?.run(&*self.scheduler.read().await?);
-        let rows = Rows::new(found, |record| details(record));
+        let jobs: Vec<&JobKey> = found.iter().map(|record| &record.key().job).collect();
+        let hidden = self.hidden(caller, jobs).await?;
+        let rows = Rows::new(found, move |record| details(record, &hidden));
         let empty = GetJobUpdateDetailsResult::default();
         Ok((ResponseResult::GetJobUpdateDetailsResult(empty), rows))
     }
 
-    async fn update_details_by_key(&self, args: &GetJobUpdateDetails) -> ReadResult {
+    async fn update_details_by_key(
+        &self,
+        caller: &Caller,
+        args: &GetJobUpdateDetails,
+    ) -> ReadResult {
         if args.key.is_none() {
             return Err(respond::error("Either key or query must be set."));
         }
@@ -138,8 +160,9 @@ impl Api {
         let Some(record) = tables.updates().get(&key) else {
             return Err(respond::invalid(format!("Invalid update: {key}")));
         };
+        let hidden = self.hidden(caller, [&key.job]).await?;
         let result = GetJobUpdateDetailsResult {
-            details: Some(details(record)),
+            details: Some(details(record, &hidden)),
             details_list: Vec::new(),
         };
         let warning = "The key argument is deprecated, use the query argument instead";

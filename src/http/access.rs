@@ -1,7 +1,7 @@
 //! Who asks for a route, and whether they may have it. Each entry of the table of routes names its [`RouteGuard`].
 
 use super::state::Shared;
-use super::{extensions, origin};
+use super::{extensions, origin, path};
 use aurora_access::{Access, AccessError, Caller, Claim, Entry, Requirement};
 use tide::{Endpoint, Request, Response};
 
@@ -15,6 +15,8 @@ pub(super) enum RouteGuard {
     Free,
     /// To be allowed to read.
     Read,
+    /// To be allowed to read internals.
+    Internals,
     /// The permission for this method of operators.
     Operate(&'static str),
     /// The endpoint asks, by [`require`] or by `Api::call`, as only it knows the job or the method.
@@ -33,7 +35,10 @@ pub(super) async fn guard(
     }
     let need = match guard {
         RouteGuard::Free => return endpoint.call(request).await,
+        // A browser sends credentials only after a challenge.
+        RouteGuard::Read if path::query(&request, "login").is_some() => Requirement::Internals,
         RouteGuard::Read => Requirement::Read,
+        RouteGuard::Internals => Requirement::Internals,
         RouteGuard::Operate(method) => Requirement::Admin { method },
         RouteGuard::Inside => Requirement::Nothing,
     };
@@ -81,7 +86,11 @@ pub(super) async fn require(
     let (access, caller) = (&request.state().config.access, caller(request));
     let allowed = access.allow(&caller, need).await;
     let changed = match need {
-        Requirement::Nothing | Requirement::Read | Requirement::Output(_) => None,
+        Requirement::Nothing
+        | Requirement::Read
+        | Requirement::Internals
+        | Requirement::Config(_)
+        | Requirement::Output(_) => None,
         Requirement::Job { method, job } => Some((method, Some(job.to_string()))),
         Requirement::Admin { method } | Requirement::Environment { method, .. } => {
             Some((method, None))

@@ -50,7 +50,9 @@ fn every_route_asks_those_who_come() {
                     RouteGuard::Free => None,
                     _ if is_wrong => Some(401),
                     RouteGuard::Inside => None,
-                    RouteGuard::Read => (protects_reads && who.is_none()).then_some(401),
+                    RouteGuard::Read | RouteGuard::Internals => {
+                        (protects_reads && who.is_none()).then_some(401)
+                    }
                     RouteGuard::Operate(_) => match who {
                         None => Some(401),
                         Some("sally:apple") => None,

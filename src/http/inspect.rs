@@ -1,10 +1,10 @@
 //! Stored tasks for programs: `/state` and `/mname`.
 
-use super::path;
 use super::probe::plain;
 use super::probe::redirect;
 use super::state::Shared;
 use super::vars::json_response;
+use super::{access, path};
 use aurora_base::frame;
 use aurora_model::{JobKey, ScheduledTask, TaskConfig};
 use aurora_thrift::Value as Thrift;
@@ -32,15 +32,24 @@ fn config_name(config: &TaskConfig) -> (String, Value) {
     (format!("{}-{hash:08x}", config.job), json_of(&wire))
 }
 
-/// Lists the tasks of each agent, with their configurations.
+/// Lists the tasks of each agent, with their configurations. Jobs that the caller may not read are left out.
 pub(super) async fn state(request: Request<Shared>) -> tide::Result {
     let tables = request.state().config.source.tables();
+    let (rules, caller) = (&request.state().config.access, access::caller(&request));
+    let jobs: Vec<&JobKey> = tables.jobs().collect();
+    let hidden = match rules.hidden_jobs(&caller, jobs).await {
+        Ok(hidden) => hidden,
+        Err(error) => return Ok(access::refused(rules, &error)),
+    };
     let mut configs = Map::new();
     let mut agents: BTreeMap<String, Vec<Value>> = BTreeMap::new();
     // Tasks of a job share their configuration, so that it is listed once.
     let mut last: Option<(*const TaskConfig, String)> = None;
     for task in tables.tasks().filter(|task| task.status.is_assigned()) {
         let Some(agent) = &task.agent else { continue };
+        if hidden.contains(&task.config.job) {
+            continue;
+        }
         let at = std::sync::Arc::as_ptr(&task.config);
         let name = match &last {
             Some((known, name)) if *known == at => name.clone(),

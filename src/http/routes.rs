@@ -1,6 +1,6 @@
 //! The table of routes.
 
-use super::access::RouteGuard::{Free, Inside, Operate};
+use super::access::RouteGuard::{Free, Inside, Internals, Operate};
 use super::access::{self, RouteGuard};
 use super::probe::redirect;
 use super::state::Shared;
@@ -177,12 +177,16 @@ pub(super) fn routes(app: Shared) -> Routes {
     server.at("/graphdata").get(graph::data);
     server.at("/graphview").get(graph::view);
     server.at("/graphview/index.html").get(graph::view);
-    server.at("/services").get(threads::services);
-    server.at("/threads").get(threads::threads);
-    server.at("/contention").get(threads::contention);
+    server
+        .guarded("/services", Internals)
+        .get(threads::services);
+    server.guarded("/threads", Internals).get(threads::threads);
+    server
+        .guarded("/contention", Internals)
+        .get(threads::contention);
     inspecting(&mut server);
     discovery(&mut server);
-    server.at("/offers").get(tables::offers);
+    server.guarded("/offers", Internals).get(tables::offers);
     server.at("/pendingtasks").get(tables::pending);
     server.at("/quotas").get(tables::quotas);
     server.guarded("/tasks", Inside).post(tasks::call);
@@ -253,7 +257,9 @@ fn operating(server: &mut Routes) {
     server
         .guarded("/abortabortabort", Operate("abortabortabort"))
         .post(operate::abort);
-    server.at("/logconfig").get(operate::log_levels);
+    server
+        .guarded("/logconfig", Internals)
+        .get(operate::log_levels);
     server
         .guarded("/logconfig", Operate("logconfig"))
         .post(operate::set_log_level);
@@ -281,11 +287,13 @@ fn calling(server: &mut Routes) {
 
 /// Adds the routes that show what is stored.
 fn inspecting(server: &mut Routes) {
-    server.at("/state").get(inspect::state);
+    server.guarded("/state", Internals).get(inspect::state);
     server.at("/structdump").get(pages::struct_usage);
-    server.at("/structdump/task/:task").get(pages::struct_task);
     server
-        .at("/structdump/cron/:role/:environment/:job")
+        .guarded("/structdump/task/:task", Internals)
+        .get(pages::struct_task);
+    server
+        .guarded("/structdump/cron/:role/:environment/:job", Internals)
         .get(pages::struct_cron);
     server.at("/utilization").get(pages::utilization);
     server

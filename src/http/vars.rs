@@ -2,6 +2,7 @@
 
 use super::probe::{uncached, with_body};
 use super::state::Shared;
+use aurora_access::Requirement;
 use aurora_base::clock;
 use aurora_base::stats::Value;
 use aurora_engine::view::{Lifecycle, View};
@@ -67,8 +68,25 @@ fn show_view(view: &View, out: &mut BTreeMap<String, Value>) {
     }
 }
 
+/// The variables that the caller may read. Flags are configuration, not metrics.
+async fn readable(request: &Request<Shared>) -> BTreeMap<String, Value> {
+    let (app, caller) = (request.state(), super::access::caller(request));
+    let mut vars = collect(app);
+    if app
+        .config
+        .access
+        .allow(&caller, Requirement::Internals)
+        .await
+        .is_err()
+    {
+        vars.retain(|name, _| !name.starts_with("flag_"));
+    }
+    vars
+}
+
 pub(super) async fn text(request: Request<Shared>) -> tide::Result {
-    let mut lines: Vec<String> = collect(request.state())
+    let mut lines: Vec<String> = readable(&request)
+        .await
         .into_iter()
         .map(|(name, value)| format!("{name} {}", one_line(&value)))
         .collect();
@@ -81,7 +99,8 @@ fn one_line(value: &Value) -> String {
 }
 
 pub(super) async fn json(request: Request<Shared>) -> tide::Result {
-    let vars: Map<String, serde_json::Value> = collect(request.state())
+    let vars: Map<String, serde_json::Value> = readable(&request)
+        .await
         .into_iter()
         .map(|(name, value)| (name, json_of(value)))
         .collect();

@@ -44,6 +44,7 @@ mod outage;
 mod partitions;
 mod program;
 mod programs;
+mod read_policy;
 mod readiness;
 mod releases;
 mod secrets;

@@ -25,7 +25,7 @@ fn security_ini(role: &str) -> String {
 }
 
 /// Status and body, as curl gets them.
-fn curl(args: &[&str]) -> (u16, String) {
+pub(crate) fn curl(args: &[&str]) -> (u16, String) {
     let output = Command::new("curl")
         .args(["-s", "--max-time", "30", "-w", "\n%{http_code}"])
         .args(args)
@@ -59,17 +59,20 @@ fn start(world: &World, flags: &[String]) -> Child {
 }
 
 fn with_logins(world: &World) -> Child {
+    with_logins_and(world, &[])
+}
+
+pub(crate) fn with_logins_and(world: &World, flags: &[&str]) -> Child {
     let ini = world.path("security.ini");
     fs::write(&ini, security_ini(&role())).unwrap();
-    start(
-        world,
-        &[
-            "-http_authentication_mechanism=BASIC".to_owned(),
-            "-shiro_realm_modules=INI_AUTHNZ".to_owned(),
-            format!("-shiro_ini_path={}", ini.display()),
-            format!("-audit_log={}", world.path("audit.log").display()),
-        ],
-    )
+    let mut all = vec![
+        "-http_authentication_mechanism=BASIC".to_owned(),
+        "-shiro_realm_modules=INI_AUTHNZ".to_owned(),
+        format!("-shiro_ini_path={}", ini.display()),
+        format!("-audit_log={}", world.path("audit.log").display()),
+    ];
+    all.extend(flags.iter().map(|&flag| flag.to_owned()));
+    start(world, &all)
 }
 
 fn audit(world: &World) -> Vec<Value> {
@@ -80,7 +83,7 @@ fn audit(world: &World) -> Vec<Value> {
 }
 
 /// Our client, with a login in its `.netrc` if there is one.
-fn client(world: &World, login: Option<(&str, &str)>, args: &[&str]) -> Output {
+pub(crate) fn client(world: &World, login: Option<(&str, &str)>, args: &[&str]) -> Output {
     let netrc = world.path("netrc");
     let line = login
         .map(|(user, password)| format!("machine 127.0.0.1\nlogin {user}\npassword {password}\n"));

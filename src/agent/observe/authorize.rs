@@ -1,74 +1,110 @@
-//! Who may see which page: the same rules as the scheduler's.
+//! Authorizes requests by the agent's own flags and by the scheduler's read policy, whichever is stricter.
 
 use super::Inner;
 use super::target::Target;
 use super::tasks;
+use crate::read_policy;
 use aurora_access::{Access, AccessError, Claim, Requirement};
-use aurora_model::JobKey;
+use aurora_model::{JobKey, ReadPolicy};
 use aurora_net::http1::{Request, Response};
 use aurora_net::rt;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Pages that are not about one task, by the first part of their paths. Every other one shows what a task's processes
-/// print, or its files.
-const ABOUT_ALL: [&str; 8] = [
-    "main",
-    "j",
-    "vars",
-    "vars.json",
-    "threads",
-    "profile",
-    "assets",
-    "favicon.ico",
-];
+/// What a route reveals.
+enum Content {
+    /// Monitors read these, also where only the scheduler has users.
+    Metrics,
+    States,
+    Internals,
+    /// The configuration, output or files of these tasks.
+    Tasks(Vec<String>),
+}
 
-/// The answer to those who may not see what they ask for. Sets `final_token` after Kerberos authentication.
+/// Classifies a route; `None` for the health check.
+fn content(target: &Target) -> Option<Content> {
+    let parts: Vec<&str> = target.parts.iter().map(String::as_str).collect();
+    let listed = |ids: &str| {
+        let ids = ids.split(',').take(super::route::IDS_MAX);
+        Content::Tasks(ids.map(str::to_owned).collect())
+    };
+    Some(match parts.as_slice() {
+        ["health"] => return None,
+        ["vars" | "vars.json" | "assets" | "favicon.ico", ..] => Content::Metrics,
+        [] | ["main", ..] | ["j", "task_ids" | "task_id_count", ..] => Content::States,
+        ["j", "task", ids] => listed(ids),
+        ["j", _] => listed(target.query("task_id").unwrap_or_default()),
+        ["j", _, id, ..] | [_, id, ..] => Content::Tasks(vec![(*id).to_owned()]),
+        [_] => Content::Internals,
+    })
+}
+
+/// The response to an unauthorized request. Sets `final_token` after Kerberos authentication.
 pub(super) async fn refusal(
     access: &Access,
     inner: &Arc<Inner>,
     request: &Request,
     final_token: &mut Option<String>,
 ) -> Option<Response> {
-    if access.is_open() {
-        return None;
-    }
-    // A path that makes no sense is refused by its route.
-    let target = Target::parse(request.path(), request.query())?;
-    let first = target.parts.first().map_or("main", String::as_str);
-    if first == "health" {
-        return None;
-    }
+    // Its route rejects a malformed path.
+    let content = content(&Target::parse(request.path(), request.query())?)?;
     let claim = Claim {
         peer: request.peer,
         authorization: request.headers.first("authorization"),
         acts_for: None,
         path: request.path(),
     };
-    let task = target.parts.get(1).filter(|_| !ABOUT_ALL.contains(&first));
-    let refusal = check(access, inner, claim, task, final_token).await.err()?;
-    Some(access.refuse(&refusal))
+    match check(access, inner, claim, content, final_token).await {
+        Ok(true) => None,
+        Ok(false) => Some(Response::text(404, "no such task\n")),
+        Err(refusal) => Some(access.refuse(&refusal)),
+    }
 }
 
+/// Returns `false` if the request names a task whose job is unknown, so that it cannot be authorized.
 async fn check(
     access: &Access,
     inner: &Arc<Inner>,
     claim: Claim<'_>,
-    task: Option<&String>,
+    content: Content,
     final_token: &mut Option<String>,
-) -> Result<(), AccessError> {
+) -> Result<bool, AccessError> {
     let caller = access.identify(claim).await?;
     final_token.clone_from(&caller.final_token);
-    access.allow(&caller, Requirement::Read).await?;
-    if let Some(id) = task {
-        let (inner, id) = (Arc::clone(inner), id.clone());
-        if let Some(job) = rt::unblock(move || job_of(&inner, &id)).await {
-            access.allow(&caller, Requirement::Output(&job)).await?;
+    let policy = schedulers_policy(inner).await.max(access.read_policy());
+    let allow = |need| access.allow_under(policy, &caller, need);
+    let ids = match content {
+        _ if policy == ReadPolicy::Public => return Ok(true),
+        Content::Metrics => {
+            return access
+                .allow(&caller, Requirement::Read)
+                .await
+                .map(|()| true);
         }
+        Content::States => return allow(Requirement::Read).await.map(|()| true),
+        Content::Internals => return allow(Requirement::Internals).await.map(|()| true),
+        Content::Tasks(ids) => ids,
+    };
+    allow(Requirement::Internals).await?;
+    let inner = Arc::clone(inner);
+    let find = move || ids.iter().map(|id| job_of(&inner, id)).collect();
+    let jobs: Option<BTreeSet<JobKey>> = rt::unblock(find).await;
+    for job in jobs.iter().flatten() {
+        let need = Requirement::Output(job);
+        access.allow_under(policy, &caller, need).await?;
     }
-    Ok(())
+    Ok(jobs.is_some())
 }
 
-/// The job of a task of this machine.
+async fn schedulers_policy(inner: &Arc<Inner>) -> ReadPolicy {
+    if let Some(session) = &inner.session {
+        return session.read_policy.get();
+    }
+    let inner = Arc::clone(inner);
+    rt::unblock(move || read_policy::load(&inner.work_dir())).await
+}
+
+/// The job of a task on this host.
 fn job_of(inner: &Inner, id: &str) -> Option<JobKey> {
     let order = tasks::one(&inner.work_dir(), id)?.order;
     JobKey::new(&order.role, &order.environment, &order.job).ok()

@@ -15,7 +15,7 @@ use std::io;
 const PAGE: usize = 20;
 
 /// Maximum number of task ids in a request.
-const IDS_MAX: usize = 200;
+pub(super) const IDS_MAX: usize = 200;
 
 /// Answers one request. Blocks, as it reads files.
 pub(super) fn respond(inner: &Inner, request: &Request) -> Response {

@@ -348,10 +348,15 @@ fn where_reading_takes_a_login_output_is_for_those_of_the_role() {
         "/filedata/t1/.logs",
         "/rawtask/t1",
         "//file/t1/link",
+        "/j/task/t1",
+        "/j/task?task_id=t1",
+        "/j/processes?task_id=t1",
+        "/j/process/t1/later",
     ] {
         assert_eq!(ask(&observer, target, "steve:password"), 403, "{target}");
     }
     assert_eq!(ask(&observer, output, "sally:apple"), 200);
+    assert_eq!(ask(&observer, "/j/task/t1", "sally:apple"), 200);
     assert_eq!(get(&protected(&other, false), output).0, 200);
 }
 

@@ -3,6 +3,7 @@
 use super::Values;
 use crate::daemon::exit::Failure;
 use aurora_access::{Access, AccessOptions, AuditTarget, Mechanism, RealmSource};
+use aurora_model::ReadPolicy;
 use aurora_net::gssapi::ServerKey;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -44,13 +45,25 @@ pub(crate) fn access(flags: &Values) -> Result<AccessOptions, Failure> {
         mechanism,
         realms,
         kerberos: server_key(flags, mechanism)?,
-        protects_reads,
+        read_policy: read_policy(flags, mechanism),
         audit: if flags.has("audit_log") {
             audit(flags)?
         } else {
             None
         },
     })
+}
+
+fn read_policy(flags: &Values, mechanism: Mechanism) -> ReadPolicy {
+    let is_private = flags.has("public_reads") && !flags.is_on("public_reads");
+    if flags.is_on("require_login_to_read") {
+        ReadPolicy::Authenticated
+    } else if is_private && mechanism != Mechanism::Open {
+        // An open scheduler lets anonymous callers run commands in tasks, so there is nothing to hide from them.
+        ReadPolicy::Private
+    } else {
+        ReadPolicy::Public
+    }
 }
 
 fn mechanism(flags: &Values) -> Result<Mechanism, Failure> {

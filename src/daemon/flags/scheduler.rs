@@ -221,6 +221,8 @@ table! {
         "The interval between such searches";
     protected_mode: Bool = "false", works,
         "Without logins, takes changes by -local_socket only: from each user for the role of that name, from root for all";
+    public_reads: Bool = "true", works,
+        "Lets anonymous callers read configuration, output and sandboxes; if false, only health, metrics, endpoints and job states. New packages set it to false";
     receive_revocable_resources: Bool = "false", works,
         "Uses what agents offer by -revocable_resources; without it tasks of revocable tiers wait";
     reconciliation_explicit_batch_interval: Time = "5secs" [> 0], works,

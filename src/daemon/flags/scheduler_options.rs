@@ -125,7 +125,10 @@ impl SchedulerPlan {
             group,
             replica_key,
             agents_key: agents_key(flags, &path)?,
-            driver: driver_options(flags),
+            driver: EmbeddedOptions {
+                read_policy: access.read_policy,
+                ..driver_options(flags)
+            },
             api,
             hostname,
             sla_metrics: (

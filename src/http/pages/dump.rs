@@ -1,11 +1,13 @@
 //! `/structdump`: the stored record of a task or a cron job. Also the help of `/structdump` and `/mname`.
 
+use super::super::access;
 use super::super::inspect::{dump_of, job_key};
 use super::super::path;
 use super::super::state::Shared;
 use super::layout::{Page, render};
+use aurora_access::Requirement;
 use aurora_base::secret::hide;
-use aurora_model::TaskId;
+use aurora_model::{JobKey, TaskId};
 use aurora_thrift::convert::{job_configuration_to_wire, scheduled_task_to_wire};
 use maud::{Markup, html};
 use serde_json::Value;
@@ -55,7 +57,12 @@ pub(crate) async fn struct_task(request: Request<Shared>) -> tide::Result {
     let id = TaskId::new(&name);
     let tables = request.state().config.source.tables();
     let task = tables.task(&id);
-    let found = task.map(|task| dump_of(&scheduled_task_to_wire(task)));
+    let found = task.map(|task| {
+        (
+            task.config.job.clone(),
+            dump_of(&scheduled_task_to_wire(task)),
+        )
+    });
     dump(request, format!("Task {name}"), found).await
 }
 
@@ -69,16 +76,30 @@ pub(crate) async fn struct_cron(request: Request<Shared>) -> tide::Result {
     );
     let tables = request.state().config.source.tables();
     let cron = job_key(&request)?.and_then(|key| tables.cron_job(&key).cloned());
-    let found = cron.map(|cron| dump_of(&job_configuration_to_wire(&cron.job)));
+    let found = cron.map(|cron| {
+        (
+            cron.job.key.clone(),
+            dump_of(&job_configuration_to_wire(&cron.job)),
+        )
+    });
     dump(request, format!("Cron job {name}"), found).await
 }
 
-async fn dump(request: Request<Shared>, title: String, found: Option<Value>) -> tide::Result {
+async fn dump(
+    request: Request<Shared>,
+    title: String,
+    found: Option<(JobKey, Value)>,
+) -> tide::Result {
+    if let Some((job, _)) = &found
+        && let Err(refused) = access::require(&request, Requirement::Config(job), |_| {}).await
+    {
+        return Ok(refused);
+    }
     let build = move |_: &_| {
         let body = html! {
             h1 { (title) }
             @match &found {
-                Some(value) => { pre { (hide(&format!("{value:#}"))) } },
+                Some((_, value)) => { pre { (hide(&format!("{value:#}"))) } },
                 None => { p { "Entity not found" } },
             }
         };

@@ -48,7 +48,7 @@ fn rows(
         if looked_at >= SCANNED || rows.len() >= ROWS {
             return (rows, Some(*at));
         }
-        let said = tasks::last_message(task);
+        let said = tasks::last_message(context, task);
         let index = *known
             .entry((task.instance, task.status, said))
             .or_insert(rows.len());
@@ -116,7 +116,7 @@ pub(super) fn section(context: &Context, key: &JobKey) -> Markup {
 
 fn history_row(context: &Context, key: &JobKey, row: &Row) -> Markup {
     let task = &row.latest;
-    let (state, said) = tasks::end(task);
+    let (state, said) = tasks::end(context, task);
     html! {
         tr data-key={ "ended " (task.instance) " " (task.status) " " (text::cut(said, 80)) } {
             th scope="row" { a href={ (job_path(key)) "/" (task.instance) } { (task.instance) } }

@@ -56,7 +56,8 @@ fn job_page(context: &Context, key: &JobKey) -> Page {
         let text = "No such job, and no task of it in the history.";
         let page = missing(text, crumbs(key, None));
         // Whoever misses a job wants to know who killed it.
-        let body = html! { (page.body) (changes::of_job(context, key)) };
+        let body =
+            html! { (page.body) @if context.shows_config(key) { (changes::of_job(context, key)) } };
         return Page { body, ..page };
     }
     let broken = health::of_job(tables, key, context.now).unwrap_or_default();
@@ -75,8 +76,10 @@ fn job_page(context: &Context, key: &JobKey) -> Page {
         (instances(context, &active, &broken))
         (update_list::of_job(context, key))
         (history::section(context, key))
-        (changes::of_job(context, key))
-        (config::section(&active, cron.map(|cron| &cron.job.task)))
+        (context.private(key, || html! {
+            (changes::of_job(context, key))
+            (config::section(&active, cron.map(|cron| &cron.job.task)))
+        }))
     };
     Page::new(key.to_string(), body).with_crumbs(crumbs(key, None))
 }
@@ -283,7 +286,7 @@ fn instance_page(context: &Context, key: &JobKey, number: InstanceId) -> Page {
         h2 { "What ran here" small { (text::count(lives.len(), "task", "tasks")) " in the history" } }
         (tasks::lives(context, shown))
         h2 { "Configuration" }
-        div.card { (config::facts(&newest.config)) }
+        (context.private(key, || html! { div.card { (config::facts(&newest.config)) } }))
     };
     Page::new(format!("{key}/{number}"), body).with_crumbs(crumbs(key, Some(number.to_string())))
 }

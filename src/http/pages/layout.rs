@@ -1,5 +1,6 @@
 //! The frame of all pages: header, search, warnings, footer.
 
+use super::super::access;
 use super::super::extensions;
 use super::super::path;
 use super::super::state::is_serving;
@@ -9,14 +10,17 @@ use super::pending::MaxResources;
 use super::text;
 use super::version::tag_of;
 use crate::probe::with_body;
+use aurora_access::Caller;
 use aurora_base::clock::{self, Timestamp};
 use aurora_base::version;
 use aurora_engine::view::{OUTDATED, View};
 use aurora_html::{SCRIPT, STYLE};
-use aurora_model::TaskId;
+use aurora_model::{JobKey, TaskId};
 use aurora_net::rt;
 use aurora_storage::Tables;
 use maud::{DOCTYPE, Markup, html};
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use tide::{Request, Response};
 
@@ -49,6 +53,9 @@ pub(super) struct Context {
     pub(super) query: String,
     /// The amounts of the largest machine, once a reason needed them.
     pub(super) most: OnceLock<MaxResources>,
+    pub(super) caller: Caller,
+    /// Cached results of [`Context::shows_config`].
+    pub(super) shown_jobs: RefCell<BTreeMap<JobKey, bool>>,
     refresh: Option<u32>,
     reach: ObserverLinks,
 }
@@ -86,7 +93,12 @@ pub(super) async fn render(
     build: impl FnOnce(&Context) -> Page + Send + 'static,
 ) -> tide::Result {
     let context = Context::new(&request);
-    let tag = tag_of(&context.tables, &context.view, context.now);
+    let tag = tag_of(
+        &context.tables,
+        &context.view,
+        context.now,
+        context.caller.name(),
+    );
     let known = extensions::incoming(&request);
     if known.headers.first("if-none-match") == Some(&tag) {
         let mut response = Response::new(304);
@@ -118,6 +130,7 @@ impl Context {
         Self {
             query: request.url().query().unwrap_or_default().to_owned(),
             refresh: refresh.map(|secs: u32| secs.max(REFRESH_MIN)),
+            caller: access::caller(request),
             ..Self::at(request.state(), request.url().path())
         }
     }
@@ -134,6 +147,8 @@ impl Context {
             here: here.to_owned(),
             query: String::new(),
             most: OnceLock::new(),
+            caller: Caller::default(),
+            shown_jobs: RefCell::default(),
             refresh: None,
         }
     }

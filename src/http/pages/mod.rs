@@ -31,6 +31,7 @@ mod update;
 mod update_list;
 mod utilization;
 mod version;
+mod viewer;
 
 pub(super) use actions::act;
 pub(super) use apiclient::{file, to_documentation};

@@ -153,7 +153,7 @@ fn broken_row(context: &Context, key: &JobKey, job: &UnhealthyJob, active: usize
             td data-label="Instances" { span.count.bad { (which) } }
             td.number data-label="Failures in the last hour" { (job.failures) }
             td data-label="Last reason" {
-                (reason(last))
+                (reason(context, last))
                 span.under {
                     (context.ago(job.at)) " ago"
                     @if let Some(host) = last.and_then(|task| task.host.as_deref()) { " on " (context.host_link(host)) }
@@ -170,8 +170,8 @@ fn broken_row(context: &Context, key: &JobKey, job: &UnhealthyJob, active: usize
 }
 
 /// What was said of a task's end.
-fn reason(task: Option<&aurora_model::ScheduledTask>) -> String {
-    let said = task.and_then(|task| task.events.last()?.message.as_deref());
+fn reason(context: &Context, task: Option<&aurora_model::ScheduledTask>) -> String {
+    let said = task.and_then(|task| super::tasks::last_message(context, task));
     let said = said.unwrap_or("Nothing was said of it.");
     text::cut(said, 300)
 }

@@ -54,7 +54,7 @@ fn why(context: &Context, task: &ScheduledTask) -> Markup {
     } else {
         String::new()
     };
-    let said = last_message(task);
+    let said = last_message(context, task);
     // Of a healthy task this is a formality.
     let said = said.filter(|_| waits.is_empty() && task.status != ScheduleStatus::Running);
     html! {
@@ -65,7 +65,7 @@ fn why(context: &Context, task: &ScheduledTask) -> Markup {
             span.under {
                 "The one before failed "
                 @if let Some(event) = last { (context.ago(event.at)) " ago" }
-                @if let Some(message) = last.and_then(|it| it.message.as_deref()) { ": " (text::cut(message, CHARS)) }
+                @if let Some(message) = last_message(context, before) { ": " (text::cut(message, CHARS)) }
                 @if let Some(host) = &before.host { " " (context.looks(host, &before.id)) }
             }
         }
@@ -95,7 +95,7 @@ pub(super) fn lives(context: &Context, tasks: &[Arc<ScheduledTask>]) -> Markup {
                     td data-label="Last change" { @if let Some(event) = last { (context.ago(event.at)) " ago" } }
                     td data-label="Machine" { @if let Some(host) = &task.host { (context.host_link(host)) } }
                     td data-label="Reason" {
-                        (last.and_then(|event| event.message.as_deref()).unwrap_or(""))
+                        (last_message(context, task).unwrap_or(""))
                         (details(context, task))
                     }
                     td data-label="Look" { @if let Some(host) = &task.host { (context.looks(host, &task.id)) } }
@@ -109,7 +109,7 @@ fn details(context: &Context, task: &ScheduledTask) -> Markup {
     html! {
         details {
             summary { (text::count(task.events.len(), "event", "events")) }
-            (timeline(context, &task.events))
+            (timeline(context, task))
             p.soft { "Task " code { (task.id) } }
             @if !task.ports.is_empty() {
                 p.soft { "Ports " @for (name, port) in &task.ports { code { (name) "=" (port) } " " } }
@@ -120,7 +120,8 @@ fn details(context: &Context, task: &ScheduledTask) -> Markup {
 }
 
 /// Events, newest first.
-fn timeline(context: &Context, events: &[TaskEvent]) -> Markup {
+fn timeline(context: &Context, task: &ScheduledTask) -> Markup {
+    let (events, shows_messages) = (&task.events, context.shows_config(&task.config.job));
     html! {
         ol.timeline {
             @for (index, event) in events.iter().enumerate().rev() {
@@ -129,7 +130,7 @@ fn timeline(context: &Context, events: &[TaskEvent]) -> Markup {
                     b class=(Severity::of(event.status).class()) { (event.status) } " "
                     time { (text::stamp(event.at)) }
                     span.soft { " for " (text::age(until, event.at)) }
-                    @if let Some(message) = &event.message { " \u{b7} " (message) }
+                    @if let Some(message) = event.message.as_ref().filter(|_| shows_messages) { " \u{b7} " (message) }
                     @if let Some(scheduler) = &event.scheduler { span.soft { " \u{b7} by " (scheduler) } }
                 }
             }
@@ -138,12 +139,14 @@ fn timeline(context: &Context, events: &[TaskEvent]) -> Markup {
 }
 
 /// A task that has ended, as a state and a reason.
-pub(super) fn end(task: &ScheduledTask) -> (Markup, &str) {
-    let said = last_message(task);
+pub(super) fn end<'a>(context: &Context, task: &'a ScheduledTask) -> (Markup, &'a str) {
+    let said = last_message(context, task);
     (chip(task.status), said.unwrap_or(""))
 }
 
-/// The message of a task's last event.
-pub(super) fn last_message(task: &ScheduledTask) -> Option<&str> {
-    task.events.last()?.message.as_deref()
+/// The message of a task's last event, if the caller may read it: it can quote a command and its output.
+pub(super) fn last_message<'a>(context: &Context, task: &'a ScheduledTask) -> Option<&'a str> {
+    let message = task.events.last()?.message.as_deref()?;
+    let is_shown = context.shows_config(&task.config.job);
+    Some(if is_shown { message } else { "(private)" })
 }

@@ -9,6 +9,7 @@ use super::layout::{Context, Page, missing, render};
 use super::links::crumbs;
 use super::links::job_of;
 use super::links::job_path;
+use super::tasks::last_message;
 use super::update_list::{Progress, chip, status_severity};
 use super::{actions, text};
 use aurora_api::health::is_failure;
@@ -53,6 +54,7 @@ fn page(context: &Context, record: &UpdateRecord) -> Page {
     let progress = Progress::of(record);
 
     let message = record.events().front().and_then(|it| it.message.as_deref());
+    let message = message.filter(|_| context.shows_config(&key.job));
     let body = html! {
         h1 { "Update of " (key.job.name()) " " (chip(record)) }
         p.lead { (progress.words(record.status().is_active())) }
@@ -65,9 +67,7 @@ fn page(context: &Context, record: &UpdateRecord) -> Page {
         }
         (failures(context, record))
         (instances(record))
-        (differences(record))
-        (settings(record))
-        (events(record))
+        (context.private(&key.job, || html! { (differences(record)) (settings(record)) (events(record)) }))
     };
     let crumbs = crumbs(&key.job, Some("update".to_owned()));
     Page::new(format!("Update of {}", key.job), body).with_crumbs(crumbs)
@@ -117,7 +117,7 @@ fn failures(context: &Context, record: &UpdateRecord) -> Markup {
                             @if !said(instance) { span.under { "after its update" } }
                         }
                         td data-label="Reason" {
-                            (last.and_then(|event| event.message.as_deref())
+                            (task.and_then(|task| last_message(context, task))
                                 .unwrap_or("It did not come up in time, or its task is forgotten."))
                         }
                         td data-label="When" { @if let Some(event) = last { (context.ago(event.at)) " ago" } }

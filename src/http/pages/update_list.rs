@@ -200,7 +200,8 @@ pub(super) fn table(context: &Context, records: &[Arc<UpdateRecord>], with_job: 
                         a href=(update_path(record.key())) {
                             @if with_job { (record.key().job) } @else { (text::stamp(record.created())) }
                         }
-                        @if let Some(message) = record.events().front().and_then(|event| event.message.as_deref()) {
+                        @let message = record.events().front().and_then(|event| event.message.as_deref());
+                        @if let Some(message) = message.filter(|_| context.shows_config(&record.key().job)) {
                             span.under { (text::cut(message, 120)) }
                         }
                     }

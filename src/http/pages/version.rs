@@ -9,11 +9,11 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 /// Ages grow in the browser, but what counts as lately changes with the clock.
 const BUCKET_MS: i64 = 60_000;
 
-/// The tag of all pages made from this state.
-pub(super) fn tag_of(tables: &Tables, view: &View, now: Timestamp) -> String {
+/// The tag of all pages made from this state for `user`.
+pub(super) fn tag_of(tables: &Tables, view: &View, now: Timestamp, user: &str) -> String {
     let mut hasher = DefaultHasher::new();
     let out = &mut hasher;
-    (version::version(), now.as_ms() / BUCKET_MS).hash(out);
+    (version::version(), now.as_ms() / BUCKET_MS, user).hash(out);
     (view.lifecycle, view.replica, &view.obstacle, &view.leader).hash(out);
     for group in &view.pending {
         (&group.config.job, group.tasks.len(), &group.reasons).hash(out);
@@ -39,7 +39,7 @@ mod tests {
     fn a_tag_changes_with_what_is_shown_and_else_stays_for_a_minute() {
         let view = View::default();
         let tables = Tables::default();
-        let tag = |tables: &Tables, view: &View, ms| tag_of(tables, view, Timestamp(ms));
+        let tag = |tables: &Tables, view: &View, ms| tag_of(tables, view, Timestamp(ms), "sally");
         let first = tag(&tables, &view, 60_000);
         assert_eq!(first, tag(&tables, &view.clone(), 119_999));
         assert_ne!(first, tag(&tables, &view, 120_000));

@@ -1,0 +1,113 @@
+//! Authorization of reads, by the [`ReadPolicy`].
+
+use super::{Access, AccessError, Caller, Mechanism, job_permission};
+use aurora_model::{JobKey, ReadPolicy};
+use std::collections::BTreeSet;
+
+/// The permission to read a job's output.
+const OUTPUT: &str = "taskOutput";
+
+/// The permission that a denied read of a configuration names.
+const UPDATE: &str = "startJobUpdate";
+
+/// Permission for any of these reveals a job's configuration. Clients read the configuration to plan a change, so
+/// those who may deploy must never get a redacted one.
+const REVEALING: [&str; 5] = [
+    OUTPUT,
+    UPDATE,
+    "createJob",
+    "scheduleCronJob",
+    "replaceCronTemplate",
+];
+
+impl Access {
+    /// The read policy in effect.
+    pub fn read_policy(&self) -> ReadPolicy {
+        self.read_policy
+    }
+
+    pub(super) fn require_reader(&self, caller: &Caller) -> Result<(), AccessError> {
+        let reason = match self.mechanism {
+            Mechanism::Open => {
+                "the scheduler restricts who may read this. Use its web UI (`aurora ui`) or `aurora task logs`"
+            }
+            _ if caller.is_known() => return Ok(()),
+            Mechanism::Basic | Mechanism::Negotiate => return Err(AccessError::Login),
+            Mechanism::Local => {
+                "anonymous callers may read only health, metrics, endpoints and job states. Use `aurora ui` or \
+                 the client, on a scheduler's host or through ssh://, or start the scheduler with -public_reads=true"
+            }
+        };
+        Err(AccessError::Forbidden(reason.to_owned()))
+    }
+
+    pub(super) async fn allow_output(
+        &self,
+        caller: &Caller,
+        job: &JobKey,
+    ) -> Result<(), AccessError> {
+        self.require_reader(caller)?;
+        let wanted = job_permission(OUTPUT, job);
+        self.permit(caller, &wanted, Some(job.role())).await
+    }
+
+    pub(super) async fn allow_config(
+        &self,
+        caller: &Caller,
+        job: &JobKey,
+    ) -> Result<(), AccessError> {
+        self.require_reader(caller)?;
+        if self.reveals(caller, job).await? {
+            return Ok(());
+        }
+        Err(self.deny(caller, &job_permission(UPDATE, job), true))
+    }
+
+    async fn reveals(&self, caller: &Caller, job: &JobKey) -> Result<bool, AccessError> {
+        for method in REVEALING {
+            let wanted = job_permission(method, job);
+            if self
+                .has_permission(caller, &wanted, Some(job.role()))
+                .await?
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn shows_everything(&self, caller: &Caller) -> bool {
+        self.read_policy == ReadPolicy::Public || caller.is_root()
+    }
+
+    /// Whether `caller` meets [`Requirement::Config`](crate::Requirement::Config). For filtering: a denial does not count as a failure.
+    ///
+    /// # Errors
+    ///
+    /// A realm is unavailable.
+    pub async fn shows_config(&self, caller: &Caller, job: &JobKey) -> Result<bool, AccessError> {
+        Ok(self.shows_everything(caller) || caller.is_known() && self.reveals(caller, job).await?)
+    }
+
+    /// Those of `jobs` whose configuration must be redacted for `caller`.
+    ///
+    /// # Errors
+    ///
+    /// A realm is unavailable.
+    pub async fn hidden_jobs<'a>(
+        &self,
+        caller: &Caller,
+        jobs: impl IntoIterator<Item = &'a JobKey>,
+    ) -> Result<BTreeSet<JobKey>, AccessError> {
+        let mut hidden = BTreeSet::new();
+        if self.shows_everything(caller) {
+            return Ok(hidden);
+        }
+        for job in jobs.into_iter().collect::<BTreeSet<_>>() {
+            if !self.shows_config(caller, job).await? {
+                hidden.insert(job.clone());
+            }
+        }
+        Ok(hidden)
+    }
+}

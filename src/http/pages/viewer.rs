@@ -1,0 +1,33 @@
+//! What a page may show to its caller.
+
+use super::layout::Context;
+use aurora_model::JobKey;
+use maud::{Markup, html};
+
+impl Context {
+    /// Whether the caller may read the configuration of `job`. Blocks while a realm program answers.
+    pub(super) fn shows_config(&self, job: &JobKey) -> bool {
+        if let Some(known) = self.shown_jobs.borrow().get(job) {
+            return *known;
+        }
+        let check = self.app.config.access.shows_config(&self.caller, job);
+        let shows = futures_lite::future::block_on(check).unwrap_or(false);
+        self.shown_jobs.borrow_mut().insert(job.clone(), shows);
+        shows
+    }
+
+    /// The result of `section`, or a note on how to get access to the configuration of `job`.
+    pub(super) fn private(&self, job: &JobKey, section: impl FnOnce() -> Markup) -> Markup {
+        if self.shows_config(job) {
+            return section();
+        }
+        html! {
+            p.soft {
+                "The configuration, messages and output of this job are private. "
+                @if self.caller.is_known() { "Your user has no permission for it." }
+                @else if self.app.config.access.challenge().is_some() { a href="?login=true" { "Log in" } " to see them." }
+                @else { "Run " code { "aurora ui" } " to see them." }
+            }
+        }
+    }
+}
