@@ -250,6 +250,7 @@ fi
 %doc /usr/share/doc/aurora-scheduler/README.md
 %config(noreplace) /etc/sysconfig/aurora-scheduler
 %config(noreplace) /etc/logrotate.d/aurora-scheduler
+%ghost %attr(0644, root, root) /etc/aurora/public-reads
 %ghost %attr(0644, root, root) /etc/aurora/unprotected
 /etc/init.d/aurora-scheduler
 /usr/bin/aurora-scheduler-startup
@@ -258,6 +259,7 @@ fi
 %{lib_dir}/sysusers.d/aurora-scheduler.conf
 %{lib_dir}/tmpfiles.d/aurora-scheduler.conf
 /usr/share/aurora/monit/aurora-scheduler
+/usr/share/aurora/private-by-default
 /usr/share/aurora/protected-by-default
 /usr/share/aurora/supervisor/aurora-scheduler.conf
 /usr/share/aurora/supervisor/health.py

@@ -394,6 +394,16 @@ check "$family: the exception is a file in /etc" rm "$exception"
 must "$family: version change after the exception was deleted" to_version "$first"
 check "$family: it is protected again" until_ok 30 by_port
 
+# --- the read policy across upgrades
+
+check "$family: anonymous reads are restricted after upgrades of a new installation" until_ok 30 answers /state 403
+rm "$root/usr/share/aurora/private-by-default"
+must "$family: upgrade of an installation with public reads" to_version "$second"
+check "$family: its reads stay public" until_ok 30 answers /state 200
+check "$family: that exception is a file in /etc" rm "$root/etc/aurora/public-reads"
+must "$family: version change after that exception was deleted" to_version "$first"
+check "$family: reads are restricted again" until_ok 30 answers /state 403
+
 # --- a log that only the newer version reads
 
 # The new version takes its time before it writes what the old one cannot read, unless it is told not to.
