@@ -207,7 +207,7 @@ tagged_enum! {
         0 Heartbeat,
         1 Order { 0 term, 1 order },
         2 Refuse { 0 leader, 1 reason },
-        3 Welcome { 0 term, 6 read_policy },
+        3 Welcome { 0 term, 1 read_policy },
     }
     Order {
         0 Acknowledge { 0 sequence, 1 task },
