@@ -16,6 +16,8 @@ pub enum Protocol {
     Calls,
     /// A command line tool to a scheduler's replica, with the replicas' key.
     Control,
+    /// A scheduler that forwards HTTP requests to the leader, with the replicas' key.
+    Forward,
     /// A replica of the log to another, with the replicas' key.
     Replica,
     /// A scheduler that replicates the content of `Files` to another, with the replicas' key.
@@ -24,11 +26,12 @@ pub enum Protocol {
 
 impl Protocol {
     /// All protocols.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::Agent,
         Self::AgentFiles,
         Self::Calls,
         Self::Control,
+        Self::Forward,
         Self::Replica,
         Self::ReplicaFiles,
     ];
@@ -40,6 +43,7 @@ impl Protocol {
             Self::AgentFiles => b"AURORA1 files  \n",
             Self::Calls => b"AURORA1 calls  \n",
             Self::Control => b"AURORA1 control\n",
+            Self::Forward => b"AURORA1 forward\n",
             Self::Replica => b"AURORA1 replica\n",
             Self::ReplicaFiles => b"AURORA1 rfiles \n",
         }
@@ -54,7 +58,7 @@ impl Protocol {
     pub(crate) const fn key_kind(self) -> KeyKind {
         match self {
             Self::Agent | Self::AgentFiles | Self::Calls => KeyKind::Agent,
-            Self::Control | Self::Replica | Self::ReplicaFiles => KeyKind::Replica,
+            Self::Control | Self::Forward | Self::Replica | Self::ReplicaFiles => KeyKind::Replica,
         }
     }
 }

@@ -79,7 +79,7 @@ where
             shutdown: shutdown.clone(),
             out: Vec::new(),
             answered: Instant::ZERO,
-            disconnect: DisconnectWatcher::new(),
+            disconnect: DisconnectWatcher::default(),
             is_probe_only: false,
         }
     }

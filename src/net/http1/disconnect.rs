@@ -23,22 +23,26 @@ impl Disconnect {
 }
 
 /// The connection's side of a [`Disconnect`].
-pub(super) struct DisconnectWatcher {
-    pub(super) signal: Disconnect,
+#[derive(Debug)]
+pub struct DisconnectWatcher {
+    /// The handler's side.
+    pub signal: Disconnect,
     waiters: Receiver<Sender<()>>,
 }
 
-impl DisconnectWatcher {
-    pub(super) fn new() -> Self {
+impl Default for DisconnectWatcher {
+    fn default() -> Self {
         let (sender, waiters) = bounded(1);
         let signal = Disconnect(Some(sender));
         Self { signal, waiters }
     }
+}
 
+impl DisconnectWatcher {
     /// Releases all waiters once `closed` completes. Never returns.
     ///
     /// `closed` is not polled until a handler waits, so ordinary requests cost no extra system calls.
-    pub(super) async fn watch<T>(&self, closed: impl Future<Output = ()>) -> T {
+    pub async fn watch<T>(&self, closed: impl Future<Output = ()>) -> T {
         let first = self.waiters.recv().await;
         closed.await;
         drop(first);

@@ -45,7 +45,7 @@ mod pipe;
 #[cfg(test)]
 mod server_tests;
 
-pub use disconnect::Disconnect;
+pub use disconnect::{Disconnect, DisconnectWatcher};
 pub use encode::{EncodeError, reason};
 pub use limits::Limits;
 pub use listen::Listeners;
@@ -53,4 +53,4 @@ pub use message::{Body, Handler, HandlerOutcome, Headers, Method, Request, Respo
 pub use peer::Peer;
 pub use server::{Drained, serve};
 pub use socket::Socket;
-pub use upload::Upload;
+pub use upload::{Upload, UploadDemand};

@@ -11,16 +11,23 @@ use std::io;
 pub(super) const CONTINUE: &[u8] = b"HTTP/1.1 100 Continue\r\n\r\n";
 const CHUNK_BYTES: u64 = 64 << 10;
 
-type Demand = Sender<io::Result<Vec<u8>>>;
+/// One pending [`Upload::read`], which returns what is sent here.
+pub type UploadDemand = Sender<io::Result<Vec<u8>>>;
 
 /// A request body that stays in the socket until the handler reads it; see [`super::Handler::is_upload`].
 #[derive(Clone, Debug)]
 pub struct Upload {
     length: u64,
-    demands: Sender<Demand>,
+    demands: Sender<UploadDemand>,
 }
 
 impl Upload {
+    /// Creates an upload of `length` bytes, and the receiver of its reads.
+    pub fn channel(length: u64) -> (Self, Receiver<UploadDemand>) {
+        let (demands, receiver) = bounded(1);
+        (Self { length, demands }, receiver)
+    }
+
     /// The Content-Length.
     pub fn length(&self) -> u64 {
         self.length
@@ -42,18 +49,14 @@ impl Upload {
 
 /// The connection's side of an [`Upload`].
 pub(super) struct UploadSource {
-    demands: Receiver<Demand>,
+    demands: Receiver<UploadDemand>,
     remaining: u64,
     expects_continue: bool,
 }
 
 impl UploadSource {
     pub(super) fn new(length: u64, expects_continue: bool) -> (Upload, Self) {
-        let (sender, demands) = bounded(1);
-        let upload = Upload {
-            length,
-            demands: sender,
-        };
+        let (upload, demands) = Upload::channel(length);
         let source = Self {
             demands,
             remaining: length,

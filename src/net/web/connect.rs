@@ -77,7 +77,7 @@ impl Connector for Connect {
         _: Option<()>,
     ) -> Result<Option<Connection>, Error> {
         if let Some(socket) = &self.web.socket {
-            return Ok(Some(Box::new(Socket::open(socket, details)?)));
+            return Ok(Some(Box::new(Socket::open(&**socket, details)?)));
         }
         let connection = match self.web.proxies.find(details.uri)? {
             None => self.line.open(details),

@@ -14,10 +14,12 @@ mod tests;
 mod tls;
 mod trust;
 
+pub use socket::Dialer;
+
 use connect::{Connect, ProxyAwareResolver};
 use futures_rustls::rustls;
 use proxies::Proxies;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use trust::{Trust, TrustError};
 use ureq::config::ConfigBuilder;
@@ -28,8 +30,8 @@ use ureq::typestate::AgentScope;
 pub struct Web {
     proxies: Proxies,
     trust: Trust,
-    /// A Unix socket that all requests go to.
-    socket: Option<PathBuf>,
+    /// Replaces the network for all requests.
+    socket: Option<Arc<dyn Dialer>>,
 }
 
 impl Web {
@@ -58,9 +60,14 @@ impl Web {
 
     /// Sends every request to the Unix socket at `path`, in plain HTTP, whatever its address says.
     pub fn over(path: &Path) -> Self {
+        Self::through(Arc::new(path.to_owned()))
+    }
+
+    /// Like [`Self::over`], with the streams of `dialer`.
+    pub fn through(dialer: Arc<dyn Dialer>) -> Self {
         let nothing = |_: &str| None;
         Self {
-            socket: Some(path.to_owned()),
+            socket: Some(dialer),
             ..Self::new(nothing)
         }
     }

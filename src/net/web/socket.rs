@@ -2,11 +2,28 @@
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::net::UnixStream;
-use std::path::Path;
+use std::path::PathBuf;
 use ureq::unversioned::transport::{
     Buffers, ConnectionDetails, LazyBuffers, NextTimeout, Transport,
 };
 use ureq::{Error, Timeout};
+
+/// A source of Unix streams that lead to an HTTP server.
+pub trait Dialer: std::fmt::Debug + Send + Sync + 'static {
+    /// Opens a stream for one request.
+    ///
+    /// # Errors
+    ///
+    /// Becomes the error of the request.
+    fn dial(&self) -> Result<UnixStream, Error>;
+}
+
+impl Dialer for PathBuf {
+    /// Fails with [`Error::ConnectionFailed`] alone: nothing was sent then.
+    fn dial(&self) -> Result<UnixStream, Error> {
+        UnixStream::connect(self).map_err(|_| Error::ConnectionFailed)
+    }
+}
 
 /// A connection to a Unix socket, for one request.
 #[derive(Debug)]
@@ -16,9 +33,11 @@ pub(super) struct Socket {
 }
 
 impl Socket {
-    /// Connects. Fails with [`Error::ConnectionFailed`] alone: nothing was sent then.
-    pub(super) fn open(path: &Path, details: &ConnectionDetails<'_>) -> Result<Self, Error> {
-        let stream = UnixStream::connect(path).map_err(|_| Error::ConnectionFailed)?;
+    pub(super) fn open(
+        dialer: &dyn Dialer,
+        details: &ConnectionDetails<'_>,
+    ) -> Result<Self, Error> {
+        let stream = dialer.dial()?;
         let config = details.config;
         let sizes = (config.input_buffer_size(), config.output_buffer_size());
         let buffers = LazyBuffers::new(sizes.0, sizes.1);
