@@ -18,6 +18,7 @@ pub mod gssapi;
 pub mod http1;
 pub mod keys;
 pub mod listener;
+pub mod network;
 pub mod noise;
 mod preamble;
 pub mod rt;

@@ -119,6 +119,20 @@ impl Headers {
     }
 }
 
+impl<'a> FromIterator<(&'a str, &'a str)> for Headers {
+    fn from_iter<I: IntoIterator<Item = (&'a str, &'a str)>>(pairs: I) -> Self {
+        let mut headers = Self::default();
+        for (name, value) in pairs {
+            let start = headers.text.len();
+            let middle = start + name.len();
+            headers.text.extend([name, value]);
+            let entry = (start..middle, middle..headers.text.len());
+            headers.entries.push(entry);
+        }
+        headers
+    }
+}
+
 impl fmt::Debug for Headers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_map().entries(self.iter()).finish()

@@ -26,6 +26,8 @@ impl From<SocketAddr> for Peer {
 impl fmt::Display for Peer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (self.address, self.uid) {
+            // A reverse proxy does not report its client's port.
+            (Some(address), _) if address.port() == 0 => address.ip().fmt(f),
             (Some(address), _) => address.fmt(f),
             (None, Some(uid)) => write!(f, "local user {uid}"),
             (None, None) => f.write_str("unknown"),

@@ -1,5 +1,6 @@
 //! `no_proxy`: servers that are asked without a proxy.
 
+use crate::network::IpNetwork;
 use aurora_base::address::{HostPort, strip_brackets};
 use std::net::IpAddr;
 
@@ -39,7 +40,7 @@ fn is_covered(host: &str, entry: &str) -> bool {
         return match bits.map(str::parse) {
             // For curl, `/0` means the address alone.
             None | Some(Ok(0)) => network == address,
-            Some(Ok(bits)) => is_in_network(address, network, bits),
+            Some(Ok(bits)) => IpNetwork::new(network, bits).is_some_and(|it| it.contains(address)),
             Some(Err(_)) => false,
         };
     }
@@ -51,16 +52,6 @@ fn is_covered(host: &str, entry: &str) -> bool {
         Some(rest) => !entry.is_empty() && (rest.is_empty() || rest.ends_with('.')),
         None => false,
     }
-}
-
-fn is_in_network(address: IpAddr, network: IpAddr, bits: u32) -> bool {
-    let (address, network, all) = match (address, network) {
-        (IpAddr::V4(a), IpAddr::V4(n)) => (a.to_bits().into(), n.to_bits().into(), 32),
-        (IpAddr::V6(a), IpAddr::V6(n)) => (a.to_bits(), n.to_bits(), 128),
-        _ => return false,
-    };
-    let differing: u128 = address ^ network;
-    bits <= all && differing.checked_shr(all - bits).unwrap_or(0) == 0
 }
 
 #[cfg(test)]
