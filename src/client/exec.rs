@@ -156,7 +156,9 @@ fn news_of(answer: TaskResponse) -> Result<CommandProgress, String> {
     match answer {
         TaskResponse::Command(news) => Ok(news),
         TaskResponse::Away(why) | TaskResponse::Refused(why) => Err(why),
-        TaskResponse::Logs(_) => Err("the scheduler has answered another question".to_owned()),
+        TaskResponse::Logs(_) | TaskResponse::Observed(_) => {
+            Err("the scheduler has answered another question".to_owned())
+        }
     }
 }
 

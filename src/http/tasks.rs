@@ -76,6 +76,7 @@ async fn authorize_and_forward(
             }
             Err(why) => TaskResponse::Refused(why),
         },
+        TaskCall::Observe(_) => return Err(plain(400, "only schedulers send this call\n")),
     })
 }
 
@@ -170,6 +171,7 @@ fn is_long_poll(call: &TaskCall) -> bool {
                 && call.input.is_none()
                 && call.signal.is_none()
         }
+        TaskCall::Observe(_) => false,
     }
 }
 
@@ -211,7 +213,9 @@ async fn ask_logs(app: &App, agent: AgentId, query: LogQuery) -> Vec<TaskLog> {
             return logs;
         }
         TaskResponse::Away(why) | TaskResponse::Refused(why) => why,
-        TaskResponse::Command(_) => "its agent has answered another question".to_owned(),
+        TaskResponse::Command(_) | TaskResponse::Observed(_) => {
+            "its agent has answered another question".to_owned()
+        }
     };
     let away = |task: &String| TaskLog::without_parts(task, LogState::Away(why.clone()));
     tasks.iter().map(away).collect()

@@ -14,6 +14,8 @@ pub enum Capability {
     Images = 1,
     /// Implements [`RuntimeConfig`](crate::RuntimeConfig).
     Runtime = 2,
+    /// Serves task pages and sandbox files through the scheduler. No task requires it.
+    ObserverRelay = 3,
 }
 
 impl Capability {
@@ -28,6 +30,9 @@ impl Capability {
             }
             Self::Runtime => {
                 "Agent does not support env, files, data, expose, stop_signal or timeout_secs: upgrade it"
+            }
+            Self::ObserverRelay => {
+                "Agent cannot serve task pages through the scheduler: upgrade it"
             }
         }
     }

@@ -6,6 +6,7 @@ pub mod bundles;
 pub mod data;
 pub mod driver;
 mod metadata_v1;
+pub mod observer;
 pub mod order;
 pub mod routes;
 pub mod task_calls;

@@ -7,6 +7,7 @@
 //! Both are postcard in a versioned envelope. The types are frozen, and new calls are new variants at the end: a side
 //! that does not know one says so.
 
+use crate::observer::{ObserverCall, ObserverReply};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -47,6 +48,8 @@ pub enum TaskCall {
     Logs(LogQuery),
     /// Begin a command beside a task's processes, or go on with one.
     Command(CommandCall),
+    /// Read a page or a file of a task for the web UI. Only schedulers send it.
+    Observe(ObserverCall),
 }
 
 /// The answer to a [`TaskCall`].
@@ -60,6 +63,8 @@ pub enum TaskResponse {
     Command(CommandProgress),
     /// The call did not reach the task's machine, for this reason. It may later.
     Away(String),
+    /// The observer's reply.
+    Observed(ObserverReply),
 }
 
 /// One of the two outputs of a process.
@@ -275,7 +280,7 @@ impl TaskLog {
 }
 
 /// Bytes as a whole, not one by one: the same on the wire, and far faster.
-mod bytes {
+pub(crate) mod bytes {
     use serde::de::{Deserializer, Error, Visitor};
     use serde::ser::Serializer;
 
@@ -293,11 +298,11 @@ mod bytes {
         }
     }
 
-    pub(super) fn serialize<S: Serializer>(bytes: &[u8], to: S) -> Result<S::Ok, S::Error> {
+    pub(crate) fn serialize<S: Serializer>(bytes: &[u8], to: S) -> Result<S::Ok, S::Error> {
         to.serialize_bytes(bytes)
     }
 
-    pub(super) fn deserialize<'d, D: Deserializer<'d>>(from: D) -> Result<Vec<u8>, D::Error> {
+    pub(crate) fn deserialize<'d, D: Deserializer<'d>>(from: D) -> Result<Vec<u8>, D::Error> {
         from.deserialize_bytes(BytesVisitor)
     }
 }

@@ -17,6 +17,7 @@ mod streams;
 mod timestamp;
 
 use crate::host::TaskHost;
+use crate::observe::Relay;
 use aurora_protocol::task_calls::{TaskCall, TaskResponse};
 use commands::Commands;
 pub(super) use link::run;
@@ -31,6 +32,7 @@ const ANSWERS_MAX: usize = 8;
 struct CallHandler {
     host: TaskHost,
     commands: Commands,
+    relay: Relay,
     answers: Arc<Semaphore>,
 }
 
@@ -42,7 +44,9 @@ struct CallResponse {
 
 impl CallHandler {
     fn new(host: TaskHost) -> Self {
+        let work_dir = host.tasks_dir().parent().unwrap_or(host.tasks_dir());
         Self {
+            relay: Relay::new(work_dir.to_owned()),
             host,
             commands: Commands::default(),
             answers: Arc::new(Semaphore::new(ANSWERS_MAX)),
@@ -57,6 +61,10 @@ impl CallHandler {
             }
             Ok(TaskCall::Command(call)) => {
                 let answer = self.commands.step(&self.host, call).await;
+                (answer, self.answers.acquire_arc().await)
+            }
+            Ok(TaskCall::Observe(call)) => {
+                let (answer, _permit) = self.relay.serve(call).await;
                 (answer, self.answers.acquire_arc().await)
             }
             Err(unknown) => {

@@ -109,6 +109,22 @@ pub(super) fn after(root: &Path, path: &str, place: LogOffset) -> io::Result<Par
     })
 }
 
+/// Opens `path`, or the file with this `inode` if rotation has renamed it since.
+pub(super) fn reopen(root: &Path, path: &str, inode: Option<u64>) -> io::Result<File> {
+    let Some(inode) = inode else {
+        return open_file(root, path);
+    };
+    let (stem, _) = (path.rsplit_once('.'))
+        .filter(|(_, number)| number.parse::<u32>().is_ok())
+        .unwrap_or((path, ""));
+    let rotated = (1..=ROTATED_MAX).map(|number| format!("{stem}.{number}"));
+    std::iter::once(path.to_owned())
+        .chain(rotated)
+        .filter_map(|name| open_file(root, &name).ok())
+        .find(|file| file.metadata().is_ok_and(|meta| meta.ino() == inode))
+        .ok_or_else(|| io::ErrorKind::NotFound.into())
+}
+
 fn part_of(file: &File, offset: u64) -> io::Result<Part> {
     let mut bytes = read_part(file, offset, Some(CHUNK))?;
     bytes.truncate(whole(&bytes));

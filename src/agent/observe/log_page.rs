@@ -1,11 +1,11 @@
 //! The page of a log: its end, and what follows as it is written.
 
 use super::follow::{self, CHUNK, LogOffset, Part};
-use super::pages::{PageRequest, badge, below, link, result, show};
+use super::pages::{badge, link, result};
 use super::sandbox::open_file;
 use super::target::Target;
 use super::tasks::{Process, Run, RunState, TaskView};
-use aurora_net::http1::Response;
+use aurora_protocol::observer::{ObserverReply, PageContent};
 use maud::{Markup, html};
 use serde_json::json;
 
@@ -63,21 +63,18 @@ pub(super) fn most_telling(task: &TaskView) -> Option<String> {
 }
 
 /// What was written after a place, for the page's script.
-pub(super) fn after(task: &TaskView, path: &str, target: &Target) -> Response {
+pub(super) fn after(task: &TaskView, path: &str, target: &Target) -> Option<ObserverReply> {
     let Some(place) = target.query("after").and_then(LogOffset::parse) else {
-        return Response::text(400, "after is a place that an earlier answer has named\n");
+        let reason = "after must be the position from an earlier response";
+        return Some(ObserverReply::Invalid(reason.to_owned()));
     };
-    match follow::after(&task.sandbox, path, place) {
-        Ok(part) => {
-            let answer = json!({"text": part.text, "next": part.next.text(), "gap": part.has_gap});
-            Response::bytes(200, "application/json", answer.to_string())
-        }
-        Err(_) => Response::text(404, "the file is not there\n"),
-    }
+    let part = follow::after(&task.sandbox, path, place).ok()?;
+    let answer = json!({"text": part.text, "next": part.next.text(), "gap": part.has_gap});
+    Some(ObserverReply::Json(answer.to_string()))
 }
 
 /// The page of a file. `None` if it is not there, unless it is a stream that may still come.
-pub(super) fn page(visit: &PageRequest<'_>, task: &TaskView, path: &str) -> Option<Response> {
+pub(super) fn page(task: &TaskView, path: &str) -> Option<ObserverReply> {
     let stream = Stream::of(path);
     let part = follow::end(&task.sandbox, path).ok();
     if part.is_none() && stream.is_none() {
@@ -90,9 +87,12 @@ pub(super) fn page(visit: &PageRequest<'_>, task: &TaskView, path: &str) -> Opti
     let content = html! {
         @if let Some(stream) = stream { (switches(task, stream)) }
         (log(task, path, part.as_ref()))
-        script src="/assets/tail.js" defer {}
     };
-    Some(show(visit, &title, &below(visit, task), &content))
+    Some(ObserverReply::Page(PageContent {
+        title,
+        html: content.into_string(),
+        has_tail: true,
+    }))
 }
 
 /// The state of the run, and links to the other stream, the other runs and the other processes.

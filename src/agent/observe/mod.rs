@@ -11,6 +11,7 @@
 //! - `follow` reads a log across its rotations, and `log_page` shows it.
 //! - `scheduler_url` finds the way back to the scheduler's pages.
 //! - `authorize` says who may see what.
+//! - `relay` serves the pages of one task to the scheduler's UI.
 //! - `target` parses requests, `route` answers them, and `json` and `pages` render the answers.
 
 mod authorize;
@@ -19,6 +20,7 @@ mod json;
 mod log_page;
 mod mesos_root;
 mod pages;
+mod relay;
 pub mod report;
 mod route;
 pub(crate) mod sandbox;
@@ -34,6 +36,7 @@ use aurora_net::http1::{
     Handler, HandlerOutcome, Limits, Listeners, Request, Response, serve as serve_http,
 };
 use aurora_net::rt::{self, Shutdown};
+pub(crate) use relay::Relay;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -2,18 +2,21 @@
 
 use super::sandbox::Entry;
 use super::scheduler_url::SchedulerUrl;
+use super::target::Target;
 use super::tasks::{Process, Run, RunState, TaskView};
 use super::usage::Usage;
 use super::{Inner, json};
 use aurora_base::format::bytes as size;
 use aurora_base::percent::encode;
-use aurora_html::{SCRIPT, STYLE};
+use aurora_html::{SCRIPT, STYLE, TAIL};
 use aurora_net::http1::Response;
+use aurora_protocol::observer::{ObserverReply, PageContent};
 use jiff::Timestamp;
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Markup, PreEscaped, html};
 use std::os::unix::fs::MetadataExt;
 
-const TAIL: &str = include_str!("assets/tail.js");
+/// Rows per page of a directory or of the runs of a process.
+const ROWS: usize = 1000;
 
 /// A static file.
 pub(super) fn asset(name: &str) -> Option<Response> {
@@ -84,12 +87,7 @@ pub(super) fn badge(state: &str) -> Markup {
 }
 
 /// The whole document. `title` is text; `heading` may be more.
-pub(super) fn show(
-    visit: &PageRequest<'_>,
-    title: &str,
-    crumbs: &Markup,
-    content: &Markup,
-) -> Response {
+fn show(visit: &PageRequest<'_>, title: &str, crumbs: &Markup, content: &Markup) -> Response {
     let hostname = &visit.inner.hostname;
     let page = html! {
         (DOCTYPE)
@@ -128,6 +126,49 @@ pub(super) fn show(
         Some(cookie) => response.with("set-cookie", cookie.clone()),
         None => response,
     }
+}
+
+/// Frames the page that `route` produced for a task.
+pub(super) fn frame(
+    visit: &PageRequest<'_>,
+    route: &str,
+    task: &TaskView,
+    page: &PageContent,
+) -> Response {
+    let crumbs = html! {
+        a href="/" { "Tasks" } " / " (visit.job(task))
+        @if route != "task" { " / " a href=(link("task", task, "")) { "task" } }
+    };
+    let content = html! {
+        (PreEscaped(&page.html))
+        @if page.has_tail { script src="/assets/tail.js" defer {} }
+    };
+    show(visit, &page.title, &crumbs, &content)
+}
+
+fn unframed(title: &str, content: Markup) -> ObserverReply {
+    ObserverReply::Page(PageContent {
+        title: title.to_owned(),
+        html: content.into_string(),
+        has_tail: false,
+    })
+}
+
+/// The rows that the query's `from` selects, and links to the neighboring pages.
+fn paginate<'a, T>(rows: &'a [T], target: &Target) -> (&'a [T], Markup) {
+    let from = target.query("from").and_then(|it| it.parse().ok());
+    let from = from.unwrap_or(0).min(rows.len());
+    let to = rows.len().min(from + ROWS);
+    let pager = html! {
+        @if to - from < rows.len() {
+            p.pager {
+                @if from > 0 { a href={ "?from=" (from.saturating_sub(ROWS)) } rel="prev" { "Previous" } }
+                span { (to.min(from + 1)) " to " (to) " of " (rows.len()) }
+                @if to < rows.len() { a href={ "?from=" (to) } rel="next" { "Next" } }
+            }
+        }
+    };
+    (&rows[from..to], pager)
 }
 
 fn agent_status(inner: &Inner) -> Markup {
@@ -314,7 +355,7 @@ fn facts(visit: &PageRequest<'_>, task: &TaskView) -> Markup {
 }
 
 /// One task.
-pub(super) fn task(visit: &PageRequest<'_>, task: &TaskView) -> Response {
+pub(super) fn task(visit: &PageRequest<'_>, task: &TaskView) -> ObserverReply {
     let inner = visit.inner;
     let content = html! {
         (facts(visit, task))
@@ -341,17 +382,7 @@ pub(super) fn task(visit: &PageRequest<'_>, task: &TaskView) -> Response {
             }
         }
     };
-    show(visit, &task.order.task, &above(visit, task), &content)
-}
-
-/// The way to a task.
-fn above(visit: &PageRequest<'_>, task: &TaskView) -> Markup {
-    html! { a href="/" { "Tasks" } " / " (visit.job(task)) }
-}
-
-/// The way to what is below a task.
-pub(super) fn below(visit: &PageRequest<'_>, task: &TaskView) -> Markup {
-    html! { (above(visit, task)) " / " a href=(link("task", task, "")) { "task" } }
+    unframed(&task.order.task, content)
 }
 
 /// One process with all its runs.
@@ -360,15 +391,18 @@ pub(super) fn process(
     task: &TaskView,
     name: &str,
     process: &Process,
-) -> Response {
+    target: &Target,
+) -> ObserverReply {
+    let (runs, pager) = paginate(&process.runs, target);
     let content = html! {
         pre.card { (process.cmdline) }
         div.scroll { table.stack {
             (run_head())
-            tbody { (run_rows(visit.inner, task, name, &process.runs)) }
+            tbody { (run_rows(visit.inner, task, name, runs)) }
         } }
+        (pager)
     };
-    show(visit, name, &below(visit, task), &content)
+    unframed(name, content)
 }
 
 fn mode(entry: &Entry) -> String {
@@ -385,11 +419,12 @@ fn mode(entry: &Entry) -> String {
 
 /// A directory of the sandbox.
 pub(super) fn browse(
-    visit: &PageRequest<'_>,
     task: &TaskView,
     path: &str,
     entries: &[Entry],
-) -> Response {
+    target: &Target,
+) -> ObserverReply {
+    let (entries, pager) = paginate(entries, target);
     let at = |name: &str| format!("{path}/{name}");
     let up = path.rsplit_once('/').map_or("", |(up, _)| up);
     let content = html! {
@@ -426,8 +461,9 @@ pub(super) fn browse(
             }
         } }
         @if entries.is_empty() { p.soft { "Nothing here." } }
+        (pager)
     };
-    show(visit, &format!("/{path}"), &below(visit, task), &content)
+    unframed(&format!("/{path}"), content)
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use super::target::Target;
 use super::tasks::{self, TaskView};
 use super::{Inner, json, log_page, pages, threads};
 use aurora_net::http1::{Body, Method, Request, Response};
+use aurora_protocol::observer::ObserverReply;
 use serde_json::{Map, Value, json as value};
 use std::fs::File;
 use std::io;
@@ -105,35 +106,54 @@ fn task_route(
     target: &Target,
 ) -> Option<Response> {
     let path = rest.join("/");
-    match (route, rest) {
-        ("task", []) => Some(pages::task(visit, task)),
-        ("rawtask", []) => Some(pretty(&json::raw(task))),
-        ("process", [name]) => {
-            let process = task.processes.get(*name)?;
-            Some(pages::process(visit, task, name, process))
-        }
-        ("browse", _) => match sandbox::open_below(&task.sandbox, &path).ok()? {
-            Opened::Directory(entries) => Some(pages::browse(visit, task, &path, &entries)),
-            Opened::File(_) => Some(found_elsewhere("file", task, &path)),
-        },
-        ("file", [_, ..]) => log_page::page(visit, task, &path),
-        ("follow", [_, ..]) => Some(log_page::after(task, &path, target)),
-        ("filedata", [_, ..]) => Some(file_data(task, &path, target)),
-        ("download", [_, .., name]) => download(task, &path, name),
-        ("download", [name]) => download(task, &path, name),
-        ("logs", []) => {
-            let place = log_page::most_telling(task);
-            let place = place.unwrap_or_else(|| pages::link("task", task, ""));
-            Some(Response::empty(302).with("location", place))
-        }
-        ("logs", [_, _, _]) => log_page::page(visit, task, &log_path(task, rest)?),
-        ("logdata", [_, _, _]) => Some(file_data(task, &log_path(task, rest)?, target)),
-        _ => None,
+    let reply = match (route, rest) {
+        ("filedata", [_, ..]) => return Some(file_data(task, &path, target)),
+        ("logdata", [_, _, _]) => return Some(file_data(task, &log_path(task, rest)?, target)),
+        ("download", [.., name]) => return download(task, &path, name),
+        _ => task_reply(visit, route, task, rest, target)?,
+    };
+    match reply {
+        ObserverReply::Page(page) => Some(pages::frame(visit, route, task, &page)),
+        ObserverReply::Json(text) => Some(Response::bytes(200, "application/json", text)),
+        ObserverReply::Redirect(path) => Some(Response::empty(302).with("location", path)),
+        ObserverReply::Invalid(reason) => Some(Response::text(400, reason + "\n")),
+        ObserverReply::Chunk(_)
+        | ObserverReply::Identity { .. }
+        | ObserverReply::NoSandbox
+        | ObserverReply::NotFound => None,
     }
 }
 
-fn found_elsewhere(route: &str, task: &TaskView, path: &str) -> Response {
-    Response::empty(302).with("location", pages::link(route, task, path))
+/// The routes of one task that the scheduler's UI serves too. `None` if there is no such page or file.
+pub(super) fn task_reply(
+    visit: &PageRequest<'_>,
+    route: &str,
+    task: &TaskView,
+    rest: &[&str],
+    target: &Target,
+) -> Option<ObserverReply> {
+    let path = rest.join("/");
+    match (route, rest) {
+        ("task", []) => Some(pages::task(visit, task)),
+        ("rawtask", []) => Some(ObserverReply::Json(format!("{:#}\n", json::raw(task)))),
+        ("process", [name]) => {
+            let process = task.processes.get(*name)?;
+            Some(pages::process(visit, task, name, process, target))
+        }
+        ("browse", _) => Some(match sandbox::open_below(&task.sandbox, &path).ok()? {
+            Opened::Directory(entries) => pages::browse(task, &path, &entries, target),
+            Opened::File(_) => ObserverReply::Redirect(pages::link("file", task, &path)),
+        }),
+        ("file", [_, ..]) => log_page::page(task, &path),
+        ("follow", [_, ..]) => log_page::after(task, &path, target),
+        ("logs", []) => {
+            let place = log_page::most_telling(task);
+            let place = place.unwrap_or_else(|| pages::link("task", task, ""));
+            Some(ObserverReply::Redirect(place))
+        }
+        ("logs", [_, _, _]) => log_page::page(task, &log_path(task, rest)?),
+        _ => None,
+    }
 }
 
 /// The path of a process's output, from `process/run/stdout|stderr`. Run -1 is the latest.
@@ -171,14 +191,6 @@ fn file_data(task: &TaskView, path: &str, target: &Target) -> Response {
 
 fn download(task: &TaskView, path: &str, name: &str) -> Option<Response> {
     let file = sandbox::open_file(&task.sandbox, path).ok()?;
-    let safe = |c: char| {
-        if c.is_ascii_alphanumeric() || "._-".contains(c) {
-            c
-        } else {
-            '_'
-        }
-    };
-    let name: String = name.chars().map(safe).collect();
     let size = file.metadata().ok()?.len();
     let body = if size <= CHUNK_BYTES_MAX {
         Body::Bytes(sandbox::read_part(&file, 0, None).ok()?)
@@ -187,10 +199,7 @@ fn download(task: &TaskView, path: &str, name: &str) -> Option<Response> {
     };
     let mut answer = Response::empty(200)
         .with("content-type", "application/octet-stream")
-        .with(
-            "content-disposition",
-            format!("attachment; filename=\"{name}\""),
-        );
+        .with("content-disposition", aurora_html::attachment(name));
     answer.body = body;
     Some(answer)
 }
@@ -293,8 +302,4 @@ fn vars_text(inner: &Inner) -> String {
 
 fn json_answer(value: &Value) -> Response {
     Response::bytes(200, "application/json", value.to_string())
-}
-
-fn pretty(value: &Value) -> Response {
-    Response::bytes(200, "application/json", format!("{value:#}\n"))
 }

@@ -5,7 +5,9 @@ use aurora_executor::checkpoint::{
 };
 use aurora_executor::paths;
 use aurora_net::http1::{Body, Headers, Method, Peer, Version};
+use aurora_protocol::observer::{ObserverCall, ObserverReply, ObserverRequest};
 use aurora_protocol::order::{Identity, Order};
+use aurora_protocol::task_calls::TaskResponse;
 use aurora_testkit::{TempDir, temp_dir};
 use futures_lite::AsyncReadExt;
 use serde_json::{Value, json};
@@ -375,4 +377,85 @@ fn tasks_of_a_mesos_agent_are_found_in_its_layout() {
     assert_eq!(tasks::all(&work_dir).len(), 1);
     assert!(tasks::one(&work_dir, "t1").is_some());
     assert!(tasks::one(&work_dir, "1").is_none());
+}
+
+fn relayed(temp: &TempDir, task: &str, request: ObserverRequest) -> ObserverReply {
+    let (relay, task) = (Relay::new(temp.path().join("agent")), task.to_owned());
+    match rt::block_on(relay.serve(ObserverCall { task, request })).0 {
+        TaskResponse::Observed(reply) => reply,
+        other => panic!("{other:?}"),
+    }
+}
+
+fn relayed_get(temp: &TempDir, route: &str, path: &str, query: &str) -> ObserverReply {
+    let [route, path, query] = [route, path, query].map(str::to_owned);
+    relayed(temp, "t1", ObserverRequest::Get { route, path, query })
+}
+
+#[test]
+fn relay_is_confined_to_the_named_task() {
+    let temp = temp_dir("relay");
+    observer(&temp);
+    let log = relayed_get(&temp, "logs", "run%20%3Cit%3E/-1/stdout", "");
+    assert!(matches!(log, ObserverReply::Page(it) if it.has_tail && it.html.contains("a&lt;b")));
+    for (route, path) in [
+        ("main", ""),
+        ("j", "task/t2"),
+        ("file", "link"),
+        ("browse", "..%2F..%2Ft2"),
+    ] {
+        let reply = relayed_get(&temp, route, path, "");
+        assert_eq!(reply, ObserverReply::NotFound, "{route} {path}");
+    }
+    let unknown = relayed(&temp, "../tasks/t1", ObserverRequest::Identify);
+    assert_eq!(unknown, ObserverReply::NoSandbox);
+}
+
+#[test]
+fn relayed_read_follows_a_rotated_file_and_rejects_a_replaced_one() {
+    let temp = temp_dir("relay");
+    observer(&temp);
+    let sandbox = temp.path().join("agent/tasks/t1").join(paths::SANDBOX);
+    let read = |inode, offset| {
+        let path = "log".to_owned();
+        relayed(
+            &temp,
+            "t1",
+            ObserverRequest::Read {
+                path,
+                inode,
+                offset,
+            },
+        )
+    };
+    fs::write(sandbox.join("log"), "first").unwrap();
+    let ObserverReply::Chunk(first) = read(None, 0) else {
+        panic!("no chunk");
+    };
+    fs::rename(sandbox.join("log"), sandbox.join("log.1")).unwrap();
+    fs::write(sandbox.join("log"), "second").unwrap();
+    assert!(matches!(read(Some(first.inode), 2), ObserverReply::Chunk(it) if it.bytes == b"rst"));
+    fs::remove_file(sandbox.join("log.1")).unwrap();
+    assert_eq!(read(Some(first.inode), 2), ObserverReply::NotFound);
+}
+
+#[test]
+fn large_directories_are_paginated() {
+    let temp = temp_dir("relay");
+    observer(&temp);
+    let directory = temp
+        .path()
+        .join("agent/tasks/t1")
+        .join(paths::SANDBOX)
+        .join("many");
+    fs::create_dir(&directory).unwrap();
+    for number in 0..1001 {
+        fs::write(directory.join(format!("f{number:04}")), "").unwrap();
+    }
+    let page = |query| match relayed_get(&temp, "browse", "many", query) {
+        ObserverReply::Page(page) => page.html,
+        other => panic!("{other:?}"),
+    };
+    assert!(page("").contains("?from=1000") && !page("").contains("f1000"));
+    assert!(page("from=1000").contains("f1000") && !page("from=1000").contains("f0999"));
 }

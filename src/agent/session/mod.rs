@@ -312,7 +312,8 @@ pub fn hello<R: TaskRunner>(runner: &R, config: &SessionConfig, offering: &Offer
         highest_term: runner.highest_term(),
         profile: AgentProfile {
             capabilities: Capabilities::from_iter(docker.into_iter().chain(images))
-                .with(Capability::Runtime),
+                .with(Capability::Runtime)
+                .with(Capability::ObserverRelay),
             state,
             revocable: config.revocable,
             observer: config.observer,

@@ -480,7 +480,7 @@ fn ask(
         TaskResponse::Away(why) | TaskResponse::Refused(why) => {
             Err(CommandError::new(Exit::Api, why))
         }
-        TaskResponse::Command(_) => {
+        TaskResponse::Command(_) | TaskResponse::Observed(_) => {
             let message = "The scheduler has answered another question";
             Err(CommandError::new(Exit::Unknown, message))
         }

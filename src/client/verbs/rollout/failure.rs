@@ -171,7 +171,7 @@ pub(super) fn read_tails(
         let log = match session.ask_tasks(&key.cluster, &call) {
             Ok(TaskResponse::Logs(mut logs)) => logs.pop(),
             Ok(TaskResponse::Away(reason) | TaskResponse::Refused(reason)) => return Err(reason),
-            Ok(TaskResponse::Command(_)) => None,
+            Ok(TaskResponse::Command(_) | TaskResponse::Observed(_)) => None,
             Err(error) => return Err(error.message),
         };
         let Some(log) = log else { break };
