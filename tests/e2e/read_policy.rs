@@ -68,7 +68,15 @@ impl Cluster {
         for args in [
             ["job", "create", &path("sick"), file].as_slice(),
             &["cron", "schedule", &path("nightly"), file],
-            &["update", "start", "--wait", &path("web"), file],
+            &[
+                "update",
+                "start",
+                "--wait",
+                "-m",
+                MARKER,
+                &path("web"),
+                file,
+            ],
         ] {
             let output = client(&cluster.world, OWNER.split_once(':'), args);
             assert!(output.status.success(), "{}", text(&output));
