@@ -98,7 +98,7 @@ async fn authorize_command(
             None,
         ),
         // Only the client that started the command knows its id, so either permission suffices.
-        Work::GoOn => {
+        Work::GoOn | Work::KeepAlive | Work::Close => {
             let caller = access::caller(request);
             let allows = |need| request.state().config.access.allow(&caller, need);
             // Raced first: a permission from the security file must not wait for a realm program.
@@ -167,7 +167,7 @@ fn is_long_poll(call: &TaskCall) -> bool {
         TaskCall::Logs(query) => query.wait_ms > 0,
         TaskCall::Command(call) => {
             call.wait_ms > 0
-                && call.work == Work::GoOn
+                && matches!(call.work, Work::GoOn | Work::KeepAlive)
                 && call.input.is_none()
                 && call.signal.is_none()
         }
@@ -237,8 +237,9 @@ async fn command(
     place: TaskLocation,
     call: CommandCall,
 ) -> TaskResponse {
-    if call.work != Work::GoOn {
-        if !place.is_active {
+    if call.work.is_start() {
+        // The sandbox outlives the task, so its files remain readable.
+        if !place.is_active && !matches!(call.work, Work::Pack(_)) {
             return TaskResponse::Refused("it has ended".to_owned());
         }
         let what = describe(&call.work);
@@ -256,7 +257,7 @@ async fn command(
 /// Says in the log what a command does.
 fn describe(work: &Work) -> String {
     match work {
-        Work::GoOn => "goes on".to_owned(),
+        Work::GoOn | Work::KeepAlive | Work::Close => "goes on".to_owned(),
         Work::Pack(path) => format!("{path:?} is copied from it"),
         // Its arguments may be secret.
         Work::Run(command) => match command.first() {

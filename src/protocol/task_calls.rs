@@ -197,10 +197,22 @@ pub enum Work {
     GoOn,
     /// Run a program with its arguments, or a shell if there are none.
     Run(Vec<String>),
-    /// Write a file or directory of the task as a tar archive.
+    /// Write a file or directory of the task as a tar archive. The task may have terminated.
     Pack(String),
-    /// Read a tar archive with a single file or directory, called `new`, and put it at this path.
+    /// Read a tar archive with a single file or directory, and copy that to this path as `cp -r` does.
     Unpack(String),
+    /// Report that the client is alive, and wait for `wait_ms`. Cancelling the call reports that it may be gone. Before
+    /// 0.4.0, schedulers and agents reject this variant and the next; the client then uses [`Work::GoOn`].
+    KeepAlive,
+    /// Terminate the command and discard its output. Waits up to `wait_ms` for its processes to exit.
+    Close,
+}
+
+impl Work {
+    /// Whether it starts a command, as opposed to addressing a running one.
+    pub fn is_start(&self) -> bool {
+        matches!(self, Self::Run(_) | Self::Pack(_) | Self::Unpack(_))
+    }
 }
 
 /// A terminal.
@@ -459,12 +471,16 @@ mod tests {
             Work::GoOn,
             Work::Pack(String::new()),
             Work::Unpack(String::new()),
+            Work::KeepAlive,
+            Work::Close,
         ] {
             let number = match work {
                 Work::GoOn => 0,
                 Work::Run(_) => 1,
                 Work::Pack(_) => 2,
                 Work::Unpack(_) => 3,
+                Work::KeepAlive => 4,
+                Work::Close => 5,
             };
             assert_eq!(encode(work)[1], number);
         }

@@ -82,7 +82,7 @@ impl Commands {
         if let Some(slot) = all.get(&key(call)) {
             return Ok(Arc::clone(slot));
         }
-        if call.work == Work::GoOn {
+        if !call.work.is_start() {
             let why =
                 "the command is gone: its agent was restarted, or has heard nothing for too long";
             return Err(why.to_owned());
@@ -130,7 +130,7 @@ fn words(work: &Work) -> Vec<String> {
             .to_vec()
     };
     match work {
-        Work::GoOn => Vec::new(),
+        Work::GoOn | Work::KeepAlive | Work::Close => Vec::new(),
         Work::Pack(path) => script(PACK, path),
         Work::Run(command) => command.clone(),
         Work::Unpack(path) => script(UNPACK, path),
