@@ -76,7 +76,8 @@ impl Caller {
         self.user.is_some()
     }
 
-    pub(super) fn is_root(&self) -> bool {
+    /// Whether this is root on a scheduler's host.
+    pub fn is_root(&self) -> bool {
         self.is_root
     }
 

@@ -50,6 +50,8 @@ fn subject(request: &Request) -> Option<String> {
             let instance = some_of(args.job.as_ref()?, [&args.instance]);
             Some(format!("{instance} to {}", args.host.as_ref()?))
         }
+        Request::InviteHost(args) if args.is_scheduler => Some("scheduler".to_owned()),
+        Request::InviteHost(_) => Some("worker".to_owned()),
         Request::SetQuota(args) => args.owner_role.clone(),
         Request::ForceTaskState(args) => {
             let status = args.status.map_or("nothing", |status| status.name());

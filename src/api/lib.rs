@@ -15,6 +15,7 @@ mod dry_run;
 mod entry;
 mod expose;
 pub mod health;
+mod invitations;
 mod media;
 mod query;
 mod read;
@@ -32,6 +33,7 @@ mod versions;
 
 pub use entry::ApiReply;
 pub use expose::ExposeRules;
+pub use invitations::TokenIssuer;
 pub use media::BINARY;
 #[cfg(test)]
 pub(crate) use media::COMPACT;
@@ -78,6 +80,7 @@ pub struct Api {
     bundles: Option<aurora_scheduler::bundles::Bundles>,
     access: Arc<Access>,
     secret_cipher: Option<Arc<SecretCipher>>,
+    token_issuer: Option<TokenIssuer>,
 }
 
 /// Where a call comes from.
@@ -137,6 +140,7 @@ impl Api {
             bundles: None,
             access: Arc::default(),
             secret_cipher: None,
+            token_issuer: None,
         }
     }
 
@@ -283,6 +287,7 @@ impl Api {
             R::TriggerExplicitTaskReconciliation(args) => self.reconcile(by, *args).await?,
             R::TriggerImplicitTaskReconciliation(_) => self.reconcile_implicitly(by).await?,
             R::PruneTasks(args) => self.prune_tasks(by, *args).await?,
+            R::InviteHost(args) => self.invite_host(by, &args).await?,
             R::ListData(args) => self.list_data(&args).await?.into(),
             R::RemoveData(args) => self.remove_data(by, *args).await?,
             R::MoveData(args) => self.move_data(by, *args).await?,

@@ -2,7 +2,7 @@
 
 use super::step::{Outgoing, Reason, Step};
 use super::timers::Timer;
-use super::{Effect, Engine, maintenance};
+use super::{Effect, Engine, invitations, maintenance};
 use crate::command::AdminCommand;
 use aurora_base::clock::Now;
 use aurora_domain::quota;
@@ -20,6 +20,7 @@ pub(super) const RECONCILE_AT_ONCE: usize = 1_000;
 /// Carries out a command that changes the tables.
 pub(super) fn run(step: &mut Step<'_>, command: &AdminCommand) -> Result<Reply, Reply> {
     match command {
+        AdminCommand::ClaimInvitation { id, claim } => invitations::claim(step, *id, claim)?,
         AdminCommand::DrainHosts {
             hosts,
             default_policy,
@@ -30,6 +31,7 @@ pub(super) fn run(step: &mut Step<'_>, command: &AdminCommand) -> Result<Reply, 
             let why = format!("Transition forced by {user}");
             step.transition(task, *status, Reason::new(Cause::Forced, why).by(user));
         }
+        AdminCommand::Invite(invitation) => invitations::create(step, invitation)?,
         AdminCommand::PruneTasks { query } => prune(step, query)?,
         AdminCommand::SetQuota { role, quota } => set_quota(step, role, *quota)?,
         AdminCommand::StartMaintenance { hosts } => maintenance::start(step, hosts),
@@ -94,6 +96,8 @@ impl Engine {
             | AdminCommand::PruneTasks { .. }
             | AdminCommand::Restore(_)
             | AdminCommand::SetQuota { .. }
+            | AdminCommand::ClaimInvitation { .. }
+            | AdminCommand::Invite(_)
             | AdminCommand::StartMaintenance { .. } => return false,
         }
         self.open.outbox.push(Outgoing::reply(token, Reply::ok()));

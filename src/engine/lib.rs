@@ -30,6 +30,7 @@ mod expose;
 mod failing;
 mod framework;
 mod history;
+mod invitations;
 mod job_counters;
 mod maintenance;
 mod options;

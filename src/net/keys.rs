@@ -34,6 +34,8 @@ pub enum KeyKind {
     Agent,
     /// The replicas of a log. Never leaves the schedulers' machines.
     Replica,
+    /// A joining host and the schedulers: see [`crate::token`]. Never stored in a file.
+    Token,
 }
 
 impl KeyKind {
@@ -44,6 +46,7 @@ impl KeyKind {
         match self {
             Self::Agent => "aurora-agent-key-1",
             Self::Replica => "aurora-replica-key-1",
+            Self::Token => "aurora-token-1",
         }
     }
 
@@ -52,6 +55,7 @@ impl KeyKind {
         match self {
             Self::Agent => "agent key",
             Self::Replica => "replica key",
+            Self::Token => "token",
         }
     }
 }
@@ -67,19 +71,27 @@ impl fmt::Display for KeyKind {
 pub struct SecretKey {
     kind: KeyKind,
     bytes: [u8; KEY_BYTES],
+    /// Sent in the clear before the handshake, if the acceptor has to select one of many keys.
+    pub(super) id: Option<u64>,
 }
 
 impl SecretKey {
     /// Makes a key of these bytes.
     pub fn from_bytes(kind: KeyKind, bytes: [u8; KEY_BYTES]) -> Self {
-        Self { kind, bytes }
+        let id = None;
+        Self { kind, bytes, id }
+    }
+
+    pub(super) fn with_id(self, id: u64) -> Self {
+        let id = Some(id);
+        Self { id, ..self }
     }
 
     /// Makes a new key from the operating system's entropy.
     pub fn random(kind: KeyKind) -> Self {
         let mut bytes = [0; KEY_BYTES];
         secret_bytes(&mut bytes);
-        Self { kind, bytes }
+        Self::from_bytes(kind, bytes)
     }
 
     /// Returns which programs share it.
@@ -87,7 +99,8 @@ impl SecretKey {
         self.kind
     }
 
-    pub(super) fn bytes(&self) -> &[u8; KEY_BYTES] {
+    /// The secret itself.
+    pub fn bytes(&self) -> &[u8; KEY_BYTES] {
         &self.bytes
     }
 
@@ -305,7 +318,7 @@ pub fn load(path: &Path, wanted: KeyKind) -> Result<SecretKey, KeyError> {
         });
     }
     let bytes = hex::FromHex::from_hex(digits).map_err(|_| malformed())?;
-    Ok(SecretKey { kind: found, bytes })
+    Ok(SecretKey::from_bytes(found, bytes))
 }
 
 #[cfg(test)]

@@ -24,6 +24,7 @@ mod preamble;
 pub mod rt;
 mod throttle;
 pub mod tls;
+pub mod token;
 pub mod web;
 
 #[cfg(test)]

@@ -199,6 +199,18 @@ impl Incoming {
         self.stream.local_addr().ok()
     }
 
+    /// Reads the ID that follows the preamble of [`Protocol::Join`].
+    ///
+    /// # Errors
+    ///
+    /// A slow dialer or a failing connection.
+    pub async fn read_token_id(&mut self) -> Result<u64, ConnectionError> {
+        let mut id = [0; 8];
+        let read = async { Ok(self.stream.read_exact(&mut id).await?) };
+        self.pending.guard(read).await?;
+        Ok(u64::from_be_bytes(id))
+    }
+
     /// Runs the handshake. The connection refuses frames over `limit` bytes.
     ///
     /// Keep the slot as long as the connection: it counts the connection.

@@ -141,6 +141,7 @@ pub async fn dial<S: AsyncRead + AsyncWrite + Unpin>(
         .write_message(&[], &mut message)
         .expect("96 bytes hold a first message");
     let mut first = protocol.preamble().to_vec();
+    first.extend(key.id.into_iter().flat_map(u64::to_be_bytes));
     push_record(&message[..length], &mut first);
     stream.write_all(&first).await?;
     stream.flush().await?;

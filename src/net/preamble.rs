@@ -18,6 +18,8 @@ pub enum Protocol {
     Control,
     /// A scheduler that forwards HTTP requests to the leader, with the replicas' key.
     Forward,
+    /// A new host to a scheduler, with a [token](crate::token). The token's ID follows the preamble.
+    Join,
     /// A replica of the log to another, with the replicas' key.
     Replica,
     /// A scheduler that replicates the content of `Files` to another, with the replicas' key.
@@ -26,12 +28,13 @@ pub enum Protocol {
 
 impl Protocol {
     /// All protocols.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Agent,
         Self::AgentFiles,
         Self::Calls,
         Self::Control,
         Self::Forward,
+        Self::Join,
         Self::Replica,
         Self::ReplicaFiles,
     ];
@@ -44,6 +47,7 @@ impl Protocol {
             Self::Calls => b"AURORA1 calls  \n",
             Self::Control => b"AURORA1 control\n",
             Self::Forward => b"AURORA1 forward\n",
+            Self::Join => b"AURORA1 join   \n",
             Self::Replica => b"AURORA1 replica\n",
             Self::ReplicaFiles => b"AURORA1 rfiles \n",
         }
@@ -59,6 +63,7 @@ impl Protocol {
         match self {
             Self::Agent | Self::AgentFiles | Self::Calls => KeyKind::Agent,
             Self::Control | Self::Forward | Self::Replica | Self::ReplicaFiles => KeyKind::Replica,
+            Self::Join => KeyKind::Token,
         }
     }
 }

@@ -7,6 +7,7 @@
 //! PATH/files/              not the log's: the scheduler keeps the content of `Files` here
 //! PATH/.initializing/      an initialisation that was cut short: worth nothing
 //! PATH/replica.unproven/   a replica that could not prove what it held: for people to look at
+//! PATH/set-aside/N/        what the path held before its host joined a cluster
 //! ```
 //!
 //! `replica` appears by one rename, after everything in it is durable: there is no half of a
@@ -30,6 +31,7 @@ use std::path::{Path, PathBuf};
 const REPLICA: &str = "replica";
 const UNFINISHED: &str = ".initializing";
 const ASIDE: &str = "replica.unproven";
+pub(crate) const SET_ASIDE: &str = "set-aside";
 /// The directory in the log's path that is left to the scheduler.
 pub const FILES_DIRECTORY: &str = "files";
 /// The evidence file in a replica directory.
@@ -71,7 +73,7 @@ pub(crate) fn inspect(path: &Path) -> io::Result<PathContent> {
         match name.as_str() {
             REPLICA => return Ok(PathContent::Replica),
             // The root of a file system may be given as the path.
-            UNFINISHED | ASIDE | FILES_DIRECTORY | "lost+found" => {}
+            UNFINISHED | ASIDE | SET_ASIDE | FILES_DIRECTORY | "lost+found" => {}
             _ => foreign = Some(name),
         }
     }

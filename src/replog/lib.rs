@@ -22,6 +22,7 @@ mod handle;
 mod integrity;
 mod keyspace;
 mod layout;
+pub mod offline;
 mod open;
 mod peer_list;
 mod peers;

@@ -7,6 +7,7 @@
 
 pub mod backup;
 mod data;
+mod invitation;
 mod op;
 mod query;
 mod replay;
@@ -19,6 +20,7 @@ mod usage;
 mod versions;
 
 pub use data::{DataPin, DataPins, DataState};
+pub use invitation::{Invitation, InvitationClaim};
 pub use op::{ApplyError, Leader, Op};
 pub use query::TaskQuery;
 pub use replay::{Replay, ReplayError};

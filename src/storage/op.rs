@@ -1,6 +1,7 @@
 //! Operations: every change of the tables, as data.
 
 use super::data::DataPin;
+use super::invitation::Invitation;
 use super::reply::CachedReply;
 use super::secrets::{SecretId, StoredSecret};
 use super::updates::UpdateOp;
@@ -133,6 +134,13 @@ pub enum Op {
         /// Its name.
         host: String,
     },
+    /// Stores an invitation of a new host.
+    SetInvitation(Invitation),
+    /// Removes an invitation.
+    RemoveInvitation {
+        /// Its ID.
+        id: u64,
+    },
     /// Stores a version of a secret.
     SetSecret(Arc<StoredSecret>),
     /// Removes a version of a secret.
@@ -210,6 +218,8 @@ tagged_enum! {
         24 Version(op) since 3,
         28 SetDataPin(pin) since 3,
         29 RemoveDataPin { 0 job, 1 instance } since 3,
+        36 SetInvitation(invitation) since 4,
+        37 RemoveInvitation { 0 id } since 4,
     }
 }
 tagged_struct!(Leader { 0 term, 1 http, 2 agents });

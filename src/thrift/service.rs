@@ -381,4 +381,5 @@ service! {
     ListData(ListData) "listData" Open,
     RemoveData(RemoveData) "removeData" Job,
     MoveData(MoveData) "moveData" Job,
+    InviteHost(InviteHost) "inviteHost" Admin,
 }

@@ -1,7 +1,7 @@
 //! Commands of operators, apart from the work on jobs.
 
 use aurora_model::{Quota, ScheduleStatus, ScheduledTask, SlaPolicy, TaskId};
-use aurora_storage::{Tables, TaskQuery};
+use aurora_storage::{Invitation, InvitationClaim, Tables, TaskQuery};
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
@@ -9,6 +9,13 @@ use std::sync::Arc;
 /// A command of an operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AdminCommand {
+    /// Binds an invitation to the host that uses it.
+    ClaimInvitation {
+        /// The invitation.
+        id: u64,
+        /// The host.
+        claim: InvitationClaim,
+    },
     /// Moves all tasks away from machines. Machines that are not known are left out.
     DrainHosts {
         /// The machines' names.
@@ -32,6 +39,8 @@ pub enum AdminCommand {
         /// Who asks.
         user: String,
     },
+    /// Stores an invitation of a new host.
+    Invite(Invitation),
     /// Removes ended tasks.
     PruneTasks {
         /// Which; it must name ended states only.

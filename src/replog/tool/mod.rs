@@ -15,6 +15,7 @@ mod setup;
 mod status;
 mod verify;
 
+pub(crate) use read::pending;
 pub use setup::WitnessFiles;
 
 use args::{Command, Parsed};

@@ -68,7 +68,7 @@ fn print_learned(
 }
 
 /// Returns the entries that are accepted and not known to be learned.
-pub(super) fn pending(recovered: &Recovered) -> BTreeMap<Position, Entry> {
+pub(crate) fn pending(recovered: &Recovered) -> BTreeMap<Position, Entry> {
     let mut pending: BTreeMap<Position, Entry> = BTreeMap::new();
     for run in &recovered.accepted {
         for entry in run.entries().filter(|e| e.position > recovered.learned) {

@@ -39,6 +39,7 @@ impl Bundles {
                 let served = match key.kind() {
                     KeyKind::Agent => bundles.serve_agent(&mut link).await,
                     KeyKind::Replica => bundles.serve_replica(&mut link, scheduler.as_ref()).await,
+                    KeyKind::Token => return,
                 };
                 if let Err(error) = served {
                     log::debug!("files connection of {peer}: {error}");

@@ -85,6 +85,8 @@ impl Tables {
             Op::RemoveHost { host } => {
                 self.hosts.remove(host);
             }
+            Op::SetInvitation(it) => drop(self.invitations.insert(it.id, it.clone())),
+            Op::RemoveInvitation { id } => drop(self.invitations.remove(id)),
             Op::SetDataPin(pin) => self.data.set(pin),
             Op::RemoveDataPin { job, instance } => self.data.remove(&(job.clone(), *instance)),
             Op::SetLeader(leader) => self.leader = Some(Arc::new(leader.clone())),

@@ -21,6 +21,7 @@ pub(super) use load::Loader;
 pub use snapshot::Snapshot;
 
 use super::data::{DataPin, DataPins};
+use super::invitation::Invitation;
 use super::op::Leader;
 use super::reply::CachedReply;
 use super::secrets::Secrets;
@@ -70,6 +71,7 @@ pub struct Tables {
     secrets: Secrets,
     records: Trie<JobRecord>,
     data: DataPins,
+    invitations: OrdMap<u64, Invitation>,
 }
 
 impl Keyed for ScheduledTask {
@@ -286,6 +288,16 @@ impl Tables {
     /// The active tasks that expose a port.
     pub fn exposed_tasks(&self) -> impl Iterator<Item = &Arc<ScheduledTask>> {
         self.exposed.iter().filter_map(|id| self.task(id))
+    }
+
+    /// The invitation with this ID.
+    pub fn invitation(&self, id: u64) -> Option<&Invitation> {
+        self.invitations.get(&id)
+    }
+
+    /// All invitations of new hosts.
+    pub fn invitations(&self) -> impl Iterator<Item = &Invitation> {
+        self.invitations.values()
     }
 
     /// Returns whether no job of any kind is stored, not even one that ended.

@@ -32,7 +32,7 @@ enum Next {
     Hosts(Option<String>),
     /// The data pins after this one.
     Pins(Option<InstanceKey>),
-    /// Quotas and cron jobs.
+    /// Quotas, cron jobs and invitations.
     Roles,
     /// The secrets after this one.
     Secrets(Option<SecretId>),
@@ -114,6 +114,7 @@ impl Snapshot {
             secrets,
             records,
             data,
+            invitations,
             // In the header of every record.
             version: _,
             level: _,
@@ -144,6 +145,7 @@ impl Snapshot {
                 let quotas = quotas.iter().map(|(role, quota)| (role.clone(), *quota));
                 ops.extend(quotas.map(|(role, quota)| Op::SetQuota { role, quota }));
                 ops.extend(cron_jobs.values().cloned().map(Op::SetCronJob));
+                ops.extend(invitations.values().cloned().map(Op::SetInvitation));
                 Next::Secrets(None)
             }
             Next::Secrets(after) => take_secrets(secrets, after, ops),

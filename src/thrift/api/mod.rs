@@ -4,6 +4,7 @@
 
 mod data;
 mod enums;
+mod invitation;
 mod job;
 mod response;
 mod runtime;
@@ -14,6 +15,7 @@ mod versions;
 
 pub use data::*;
 pub use enums::*;
+pub use invitation::*;
 pub use job::*;
 pub use response::*;
 pub use runtime::*;

@@ -144,6 +144,7 @@ thrift_union! {
         105 GetJobVersionsResult "getJobVersionsResult": GetJobVersionsResult,
         106 GetJobStatusesResult "getJobStatusesResult": GetJobStatusesResult,
         110 ListDataResult "listDataResult": ListDataResult,
+        130 InviteHostResult "inviteHostResult": InviteHostResult,
     }
 }
 

@@ -1,6 +1,7 @@
 //! Records as bytes: there and back, frozen, damaged.
 
 mod level_3;
+mod level_4;
 
 use super::*;
 use crate::{CachedReply, Leader, Reply, ReplyCode, ReplyResult, UpdateOp};
@@ -469,7 +470,8 @@ fn all_versions() -> impl Iterator<Item = (Record, u32)> {
     let v1 = records().into_iter().map(|it| (it, 1));
     let v2 = records_v2().into_iter().map(|it| (it, 2));
     let level_3 = level_3::records().into_iter().map(|it| (it, 3));
-    v1.chain(v2).chain(level_3)
+    let level_4 = level_4::records().into_iter().map(|it| (it, 4));
+    v1.chain(v2).chain(level_3).chain(level_4)
 }
 
 #[test]
@@ -477,7 +479,8 @@ fn stored_bytes_are_frozen() {
     let v1 = include_str!("../../../../tests/fixtures/stored_v1.hex");
     let v2 = include_str!("../../../../tests/fixtures/stored_v2.hex");
     let level_3 = include_str!("../../../../tests/fixtures/stored_level_3.hex");
-    let mut lines = v1.lines().chain(v2.lines()).chain(level_3.lines());
+    let level_4 = include_str!("../../../../tests/fixtures/stored_level_4.hex");
+    let mut lines = [v1, v2, level_3, level_4].into_iter().flat_map(str::lines);
     for (record, level) in all_versions() {
         let golden = lines.next().unwrap_or_default();
         assert_eq!(hex::encode(encode(&record, level)), golden, "level {level}");

@@ -1,0 +1,35 @@
+//! Records with every operation, field and variant that feature level 4 added.
+
+use super::*;
+use crate::{Invitation, InvitationClaim};
+
+fn invitation_ops() -> Vec<Op> {
+    let invitation = Invitation {
+        id: 7,
+        is_scheduler: true,
+        expires: Timestamp(1_000),
+        claim: Some(InvitationClaim {
+            digest: "ab12".into(),
+            host: "host".into(),
+        }),
+    };
+    vec![
+        Op::SetInvitation(invitation),
+        Op::RemoveInvitation { id: 7 },
+    ]
+}
+
+fn groups() -> Vec<Vec<Op>> {
+    vec![invitation_ops()]
+}
+
+pub(super) fn records() -> Vec<Record> {
+    groups().into_iter().map(batch).collect()
+}
+
+#[test]
+fn every_operation_requires_level_4() {
+    for op in groups().concat() {
+        assert_eq!(required_level(std::slice::from_ref(&op)), 4, "{op:?}");
+    }
+}
