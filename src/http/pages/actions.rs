@@ -14,6 +14,7 @@ use aurora_access::Requirement;
 use aurora_base::rng::Rng;
 use aurora_model::{InstanceId, JobKey, UpdateKey, UpdateStatus};
 use aurora_storage::Tables;
+use futures_lite::future::block_on;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 use tide::{Request, Response};
@@ -202,16 +203,39 @@ impl Plan {
     }
 }
 
-/// A link to a question.
-pub(super) fn ask(action: JobAction, job: &JobKey, instance: Option<InstanceId>) -> Markup {
-    let instance = instance.map(|number| format!("&instance={number}"));
+/// Buttons for those of `actions` that the caller can use. `target` is added to their query.
+fn buttons(context: &Context, job: &JobKey, actions: &[JobAction], target: &str) -> Markup {
+    let (access, caller) = (&context.app.config.access, &context.caller);
+    // Pages are rendered on a blocking thread.
+    let is_offered = |it: &&JobAction| block_on(access.offers(caller, it.method(), job));
+    let offered: Vec<_> = actions.iter().filter(is_offered).collect();
     html! {
-        a.button href={ (job_path(job)) "?do=" (action.name()) (instance.unwrap_or_default()) } { (action.title()) }
+        @if !offered.is_empty() {
+            p.actions { @for action in offered {
+                a.button href={ (job_path(job)) "?do=" (action.name()) (target) } { (action.title()) } " "
+            } }
+        } @else if !actions.is_empty() {
+            p.soft {
+                @if caller.is_known() { "User " (caller.name()) " has no permission to change this job." }
+                @else { "To change this job from the browser, open the web UI with " code { "aurora ui" } "." }
+            }
+        }
     }
 }
 
-/// Links to what can be done to an update in its state.
-pub(super) fn ask_about(key: &UpdateKey, status: UpdateStatus) -> Markup {
+/// Buttons for a job, or for one of its instances.
+pub(super) fn for_job(
+    context: &Context,
+    job: &JobKey,
+    actions: &[JobAction],
+    instance: Option<InstanceId>,
+) -> Markup {
+    let target = instance.map(|number| format!("&instance={number}"));
+    buttons(context, job, actions, &target.unwrap_or_default())
+}
+
+/// Buttons for an update in its state.
+pub(super) fn for_update(context: &Context, key: &UpdateKey, status: UpdateStatus) -> Markup {
     let actions: &[JobAction] = match status {
         _ if !status.is_active() => &[],
         UpdateStatus::RollingBack | UpdateStatus::RollBackAwaitingPulse => {
@@ -223,15 +247,8 @@ pub(super) fn ask_about(key: &UpdateKey, status: UpdateStatus) -> Markup {
         }
         _ => &[JobAction::Pause, JobAction::RollBack, JobAction::Abort],
     };
-    html! {
-        @if !actions.is_empty() {
-            p.actions { @for action in actions {
-                a.button href={ (job_path(&key.job)) "?do=" (action.name()) "&update=" (path::encode(&key.id)) } {
-                    (action.title())
-                } " "
-            } }
-        }
-    }
+    let target = format!("&update={}", path::encode(&key.id));
+    buttons(context, &key.job, actions, &target)
 }
 
 /// The question, for an address that asks for one; `None` for others.

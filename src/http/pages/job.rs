@@ -61,15 +61,14 @@ fn job_page(context: &Context, key: &JobKey) -> Page {
         return Page { body, ..page };
     }
     let broken = health::of_job(tables, key, context.now).unwrap_or_default();
+    let mut available = Vec::from_iter(cron.map(|_| JobAction::Run));
+    if !active.is_empty() {
+        available.extend([JobAction::Restart, JobAction::Kill]);
+    }
     let body = html! {
         h1 { (key.name()) small { (Kind::of(tables, key).name()) } }
         p.lead { (state_of(&active, &broken)) }
-        p.actions {
-            @if cron.is_some() { (actions::ask(JobAction::Run, key, None)) " " }
-            @if !active.is_empty() {
-                (actions::ask(JobAction::Restart, key, None)) " " (actions::ask(JobAction::Kill, key, None))
-            }
-        }
+        (actions::for_job(context, key, &available, None))
         (update_banner(context, key))
         @if let Some(cron) = cron { (schedule::section(context, cron)) }
         (overview(key, &active, &broken))
@@ -278,9 +277,7 @@ fn instance_page(context: &Context, key: &JobKey, number: InstanceId) -> Page {
     let body = html! {
         h1 { (key.name()) " / " (number) }
         @if newest.status.is_active() {
-            p.actions {
-                (actions::ask(JobAction::Restart, key, Some(number))) " " (actions::ask(JobAction::Kill, key, Some(number)))
-            }
+            (actions::for_job(context, key, &[JobAction::Restart, JobAction::Kill], Some(number)))
             (tasks::active(context, now, false))
         }
         h2 { "What ran here" small { (text::count(lives.len(), "task", "tasks")) " in the history" } }

@@ -59,7 +59,7 @@ fn page(context: &Context, record: &UpdateRecord) -> Page {
         h1 { "Update of " (key.job.name()) " " (chip(record)) }
         p.lead { (progress.words(record.status().is_active())) }
         (progress.bar())
-        (actions::ask_about(key, record.status()))
+        (actions::for_update(context, key, record.status()))
         p {
             "Started by " b { (update.user) } " " (context.ago(record.created())) " ago"
             "; last change " (context.ago(record.modified())) " ago."
