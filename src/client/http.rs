@@ -50,6 +50,8 @@ pub struct HttpTransport {
     endpoints: Vec<String>,
     /// Index of the endpoint that was used last.
     current: usize,
+    /// Index of the endpoint on this host, which the socket serves.
+    home: Option<usize>,
     settings: Settings,
     sequence: i32,
     /// The reason if no call can be made over the network.
@@ -73,14 +75,18 @@ impl HttpTransport {
     pub fn new(uri: &str, settings: &Settings) -> Self {
         let (web, unusable) = web(settings);
         let socket = Some(&settings.scheduler_socket).filter(|it| it.exists());
+        let endpoints: Vec<String> = uri.split(',').map(str::to_owned).collect();
+        let home = socket.filter(|_| endpoints.len() > 1);
+        let home = home.and_then(|_| endpoints.iter().position(|it| local::is_here(it)));
         Self {
             // Each call opens a new connection: if the scheduler had closed an idle one, we could
             // not tell whether it received the call.
             agent: web.agent(config()),
             lasting: None,
             local: socket.map(|it| Web::over(it).agent(config())),
-            endpoints: uri.split(',').map(str::to_owned).collect(),
-            current: 0,
+            endpoints,
+            current: home.unwrap_or(0),
+            home,
             settings: settings.clone(),
             sequence: 0,
             unusable,
@@ -382,7 +388,17 @@ fn is_denied(message: &HttpRequest<'_>, result: &Result<HttpResponse, TransportE
 impl HttpTransport {
     /// Sends a message, and retries it with the [`DefaultCredentials`] if it was denied without.
     fn send(&mut self, message: &HttpRequest<'_>) -> Result<HttpResponse, TransportError> {
-        let first = self.send_to_any(message);
+        let mut first = self.send_to_any(message);
+        // After a failover the current scheduler may be one that does not know the Unix user.
+        if let Some(home) = self.home.filter(|it| *it != self.current)
+            && is_denied(message, &first)
+        {
+            let elsewhere = std::mem::replace(&mut self.current, home);
+            match self.follow(message) {
+                Err(TransportError::NotSent(_)) => self.current = elsewhere,
+                result => first = result,
+            }
+        }
         if self.default_login != DefaultCredentials::Withheld || !is_denied(message, &first) {
             return first;
         }
