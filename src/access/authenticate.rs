@@ -1,6 +1,6 @@
 //! Authentication: from the credentials of a request to its [`Caller`].
 
-use super::{Access, AccessError, Caller, Claim, Entry, Mechanism, Realm, is_name};
+use super::{Access, AccessError, Caller, Claim, Entry, Identity, Mechanism, Realm, is_name};
 use aurora_base::{base64, clock};
 use aurora_net::gssapi::{Acceptor, Refused};
 use aurora_net::http1::Peer;
@@ -23,6 +23,7 @@ impl Access {
     pub async fn identify(&self, claim: Claim<'_>) -> Result<Caller, AccessError> {
         let (refusal, mut entry) = match self.authenticate(claim).await {
             Ok(caller) => {
+                let caller = caller.through(claim.forwarded);
                 let Some(user) = claim.acts_for.filter(|_| !self.is_open()) else {
                     return Ok(caller);
                 };
@@ -34,8 +35,8 @@ impl Access {
                 (refusal, entry)
             }
             Err(refusal) => {
-                let mut entry =
-                    Entry::rejected(&Caller::anonymous(claim.peer), "authenticate", &refusal);
+                let caller = Caller::anonymous(claim.peer).through(claim.forwarded);
+                let mut entry = Entry::rejected(&caller, "authenticate", &refusal);
                 let credentials = basic_token(claim).and_then(decode_basic);
                 entry.claimed_user = credentials.map(|(user, _)| user);
                 (refusal, entry)
@@ -48,14 +49,23 @@ impl Access {
 
     async fn authenticate(&self, claim: Claim<'_>) -> Result<Caller, AccessError> {
         let peer = claim.peer;
+        let identity = claim.forwarded.and_then(|it| it.identity.as_ref());
         if let (Some(kerberos), Some(header)) = (&self.kerberos, claim.authorization) {
-            return negotiate(kerberos, peer, header).await;
+            return match identity {
+                Some(Identity::Kerberos { user }) => Ok(Caller::named(user, peer)),
+                _ => negotiate(kerberos, peer, header).await,
+            };
         }
         let token = basic_token(claim).filter(|_| self.mechanism == Mechanism::Basic);
-        Ok(match (token, peer.uid) {
-            (Some(token), _) => Caller::logged_in(self.log_in(peer, token).await?, peer),
-            (None, Some(uid)) => Caller::local(self.local_users.name(uid).await, peer),
-            (None, None) => Caller::anonymous(peer),
+        // The uid of a forwarded request belongs to another host.
+        let uid = peer.uid.filter(|_| claim.forwarded.is_none());
+        Ok(match (token, identity, uid) {
+            (Some(token), ..) => Caller::logged_in(self.log_in(peer, token).await?, peer),
+            (None, Some(Identity::Local { user, is_root }), _) => {
+                Caller::local(Arc::clone(user), *is_root, peer)
+            }
+            (None, _, Some(uid)) => Caller::local(self.local_users.name(uid).await, uid == 0, peer),
+            (None, _, None) => Caller::anonymous(peer),
         })
     }
 

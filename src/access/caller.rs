@@ -1,5 +1,6 @@
 //! The other end of a request, as somebody with a name.
 
+use super::Forwarded;
 use aurora_model::UNSECURE;
 use aurora_net::http1::Peer;
 use std::sync::Arc;
@@ -15,6 +16,8 @@ pub struct Claim<'a> {
     pub acts_for: Option<&'a str>,
     /// The path of the request, for the audit log.
     pub path: &'a str,
+    /// Set if another scheduler forwarded the request.
+    pub forwarded: Option<&'a Forwarded>,
 }
 
 /// Somebody who asks for something.
@@ -25,6 +28,8 @@ pub struct Caller {
     by: Option<Arc<str>>,
     is_root: bool,
     peer: Peer,
+    /// The scheduler that forwarded the request.
+    pub(super) via: Option<Arc<str>>,
     /// The `WWW-Authenticate` value that the response must carry after Kerberos authentication.
     pub final_token: Option<String>,
 }
@@ -50,10 +55,17 @@ impl Caller {
         }
     }
 
-    /// A user of this machine, on the kernel's word.
-    pub(super) fn local(user: Arc<str>, peer: Peer) -> Self {
+    /// Records the scheduler that forwarded the request, if any.
+    #[must_use]
+    pub fn through(self, forwarded: Option<&Forwarded>) -> Self {
+        let via = forwarded.map(|it| Arc::clone(&it.member));
+        Self { via, ..self }
+    }
+
+    /// A user of a scheduler's local socket.
+    pub(super) fn local(user: Arc<str>, is_root: bool, peer: Peer) -> Self {
         Self {
-            is_root: peer.uid == Some(0),
+            is_root,
             ..Self::logged_in(user, peer)
         }
     }
@@ -61,6 +73,7 @@ impl Caller {
     pub(super) fn acting_for(self, user: &str) -> Self {
         Self {
             by: self.user,
+            via: self.via,
             final_token: self.final_token,
             ..Self::named(user, self.peer)
         }

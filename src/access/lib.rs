@@ -14,6 +14,7 @@ mod caller;
 mod file;
 #[cfg(any(test, feature = "testing"))]
 pub mod fixture;
+mod forwarded;
 mod ini;
 mod local_users;
 mod password;
@@ -26,6 +27,7 @@ mod tests;
 
 pub use audit::{AuditLog, AuditTarget, Entry};
 pub use caller::{Caller, Claim};
+pub use forwarded::{Forwarded, Identity};
 pub use password::hash_password;
 
 use aurora_base::stats;
@@ -390,6 +392,16 @@ impl Access {
     ) -> Result<bool, AccessError> {
         let wanted = environment_permission(method, role, environment);
         Ok(self.is_open() || self.has_permission(caller, &wanted, Some(role)).await?)
+    }
+
+    /// Whether to offer `method` on `job` in the web UI: `caller` is permitted, or can still authenticate. A denial
+    /// does not count as a failure.
+    pub async fn offers(&self, caller: &Caller, method: &str, job: &JobKey) -> bool {
+        if self.is_open() || !caller.is_known() && self.challenge().is_some() {
+            return true;
+        }
+        let wanted = job_permission(method, job);
+        self.has_permission(caller, &wanted, Some(job.role())).await == Ok(true)
     }
 
     async fn has_permission(

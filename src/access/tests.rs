@@ -146,6 +146,7 @@ fn who_may_acts_for_others_and_both_are_known() {
             authorization: Some(&header),
             acts_for: Some(user),
             path: "/api",
+            forwarded: None,
         }))
     };
     let caller = act("sally:apple", "becky").unwrap();

@@ -16,15 +16,16 @@ use aurora_discovery::endpoints::EndpointRegistry;
 use aurora_discovery::webhook::{Counters, Webhook};
 use aurora_driver::embedded::{EmbeddedDriver, TaskCalls};
 use aurora_driver::mesos::{self, MesosDriver, MesosOptions};
-use aurora_http::{HttpState, LogLevels, Operator, TaskPeers};
+use aurora_http::{ForwardOptions, HttpState, LogLevels, Operator, TaskPeers};
 use aurora_model::AgentId;
 use aurora_net::Protocol;
 use aurora_net::http1::{Drained, Limits, Listeners};
+use aurora_net::keys::SecretKey;
 use aurora_net::listener::PeerListener;
 use aurora_net::rt::{self, Fiber, Shutdown, ShutdownTrigger};
 use aurora_net::tls::ServerTls;
 use aurora_protocol::driver::{Driver, DriverEvent};
-use aurora_replog::{LogEvent, LogHandle, NetworkSetup};
+use aurora_replog::{LogEvent, LogHandle, NetworkSetup, Role};
 use aurora_scheduler::backups::Backups;
 use aurora_scheduler::bundles::Bundles;
 use aurora_scheduler::coordinator;
@@ -159,6 +160,7 @@ async fn serve(mut plan: SchedulerPlan, signals: Receiver<Signal>) -> Result<(),
     let reading = format!("Reading and proving the log at {}", plan.log.path.display());
     let opening = open_log(listeners(&http, local.as_ref(), &plan)?, &plan, reach);
     let (log, log_events) = notifier.during(&reading, opening).await?;
+    let forwarding = forwarding(&plan, replica_key.clone(), &mut peers, &log);
     let bundles = Bundles::open(plan.bundles.clone(), log.clone(), replica_key);
     let backups = plan.backups.start(&bundles)?;
     let (trigger, shutdown) = Shutdown::new();
@@ -195,7 +197,7 @@ async fn serve(mut plan: SchedulerPlan, signals: Receiver<Signal>) -> Result<(),
     log::info!("serving {scheme}://{address}, agents on {}", plan.peers);
     let stores = (backups, bundles);
     let mut state = http_state(&plan, advertised.http, handle, stores, &access, &trigger);
-    state.live = live;
+    (state.live, state.forwarding) = (live, forwarding);
     state.tasks = Arc::new(Peers(calls));
     let http = Listeners::tcp(http, plan.tls.clone()).and_unix(local);
     let pages = serve_http(http, state, shutdown);
@@ -207,6 +209,25 @@ async fn serve(mut plan: SchedulerPlan, signals: Receiver<Signal>) -> Result<(),
     let group = plan.group.take();
     finish(pages, advertising, &log, access, group).await;
     ended.or_else(|error| outcome(&error, &plan))
+}
+
+/// Forwards to the leader's address in the log: unlike its `-hostname`, every member is known to reach that.
+fn forwarding(
+    plan: &SchedulerPlan,
+    replica_key: Option<SecretKey>,
+    peers: &mut PeerListener,
+    log: &LogHandle,
+) -> Option<ForwardOptions> {
+    let log = log.clone();
+    Some(ForwardOptions {
+        key: replica_key?,
+        incoming: peers.route(Protocol::Forward),
+        leader_address: Arc::new(move || {
+            let mut members = log.ensemble().members.into_iter();
+            Some(members.find(|it| it.role == Role::Leader)?.address)
+        }),
+        includes_api_clients: plan.forwards_api_requests,
+    })
 }
 
 /// Serves clients and pages until `shutdown`, and keeps up with the security file.

@@ -113,7 +113,8 @@ pub(super) async fn require(
 /// Who asks, as [`guard`] has found out.
 pub(super) fn caller(request: &Request<Shared>) -> Caller {
     let known = request.ext::<Caller>().cloned();
-    known.unwrap_or_else(|| Caller::anonymous(extensions::incoming(request).peer))
+    let anonymous = || Caller::anonymous(extensions::incoming(request).peer);
+    known.unwrap_or_else(|| anonymous().through(request.ext()))
 }
 
 async fn identify(request: &Request<Shared>) -> Result<Caller, Response> {
@@ -124,6 +125,7 @@ async fn identify(request: &Request<Shared>) -> Result<Caller, Response> {
         authorization: incoming.headers.first("authorization"),
         acts_for: incoming.headers.first(ACTS_FOR),
         path: incoming.path(),
+        forwarded: request.ext(),
     };
     let caller = access.identify(claim).await;
     caller.map_err(|refusal| refused(access, &refusal))

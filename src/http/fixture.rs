@@ -236,7 +236,7 @@ pub(super) fn site_with(source: Fixed, change: impl FnOnce(&mut HttpState)) -> T
     state.live.renew(state.source.tables().tasks());
     change(&mut state);
     TestRoutes {
-        adapter: TideAdapter::new(App::new(state)),
+        adapter: TideAdapter::new(App::new(state), &Default::default()),
         shutdown,
     }
 }

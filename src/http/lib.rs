@@ -17,6 +17,7 @@ mod cron;
 mod endpoints;
 mod extensions;
 mod formula;
+mod forward;
 mod graph;
 mod gzip;
 mod inspect;
@@ -49,6 +50,7 @@ mod routes_tests;
 
 pub use api_service::{ApiCall, ApiService, BoxFuture};
 pub use aurora_api::ApiReply;
+pub use forward::ForwardOptions;
 pub use startup::serve_opening;
 pub use state::{HttpState, LogLevels, Operator, Source, TaskPeers};
 pub use tide_adapter::serve;

@@ -1,6 +1,7 @@
 //! The routes' interface to the rest of the program.
 
 use super::api_service::ApiService;
+use super::forward::ForwardOptions;
 use super::process::ProcessClock;
 use super::series::Series;
 use aurora_access::Access;
@@ -130,6 +131,8 @@ pub struct HttpState {
     pub tasks: Arc<dyn TaskPeers>,
     /// Stores uploaded `Files`.
     pub bundles: Option<Bundles>,
+    /// Forwarding to and from other schedulers; `None` without a replica key.
+    pub forwarding: Option<ForwardOptions>,
     /// Levels of the log.
     pub log_levels: Arc<dyn LogLevels>,
     /// Counters and gauges.
@@ -165,6 +168,7 @@ impl HttpState {
             operator,
             tasks: Arc::new(NoTaskPeers),
             bundles: None,
+            forwarding: None,
             log_levels: Arc::new(NoLogLevels),
             stats: stats::global(),
             cors_origin: None,

@@ -2,12 +2,12 @@
 
 use super::path;
 use super::state::Shared;
-use async_channel::{Receiver, bounded};
+use async_channel::bounded;
 use aurora_net::http1::Body;
-use aurora_net::rt::{Fiber, Worker};
+use aurora_net::rt::Worker;
 use aurora_thrift::stream::CHUNK_BYTES;
 use futures_lite::future::yield_now;
-use futures_lite::{AsyncRead, Stream};
+use futures_lite::{AsyncRead, Stream, StreamExt};
 use serde_json::Value;
 use std::io::{self, Cursor, Read};
 use std::iter;
@@ -30,12 +30,22 @@ impl LazyBody {
                 yield_now().await;
             }
         });
-        Body::Stream(Box::pin(ChunkReader {
-            chunks: Box::pin(chunks),
-            current: Cursor::default(),
-            _producer: producer,
+        from_chunks(chunks.map(move |chunk| {
+            // Cancelled when the connection drops the body.
+            let _running = &producer;
+            Ok(chunk)
         }))
     }
+}
+
+/// A streamed body. An error cuts the connection.
+pub(super) fn from_chunks(
+    chunks: impl Stream<Item = io::Result<Vec<u8>>> + Send + 'static,
+) -> Body {
+    Body::Stream(Box::pin(ChunkReader {
+        chunks: Box::pin(chunks),
+        current: Cursor::default(),
+    }))
 }
 
 /// Sets the body to `first`, followed by `rest`. Without a rest it is sent with a `Content-Length`.
@@ -90,10 +100,8 @@ pub(super) fn json_array(
 }
 
 struct ChunkReader {
-    chunks: Pin<Box<Receiver<Vec<u8>>>>,
+    chunks: Pin<Box<dyn Stream<Item = io::Result<Vec<u8>>> + Send>>,
     current: Cursor<Vec<u8>>,
-    /// Cancelled when the connection drops the body.
-    _producer: Fiber<()>,
 }
 
 impl AsyncRead for ChunkReader {
@@ -104,7 +112,7 @@ impl AsyncRead for ChunkReader {
     ) -> Poll<io::Result<usize>> {
         while self.current.position() == self.current.get_ref().len() as u64 {
             match ready!(self.chunks.as_mut().poll_next(cx)) {
-                Some(chunk) => self.current = Cursor::new(chunk),
+                Some(chunk) => self.current = Cursor::new(chunk?),
                 None => break,
             }
         }

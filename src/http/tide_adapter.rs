@@ -1,10 +1,12 @@
 //! The adapter between the HTTP codec and tide. Only here are requests and responses converted.
 
 use super::extensions::{CloseConnection, Incoming};
+use super::forward::{self, Follower};
 use super::routes::{self, Routes};
 use super::state::{App, HttpState, Leadership, Shared};
 use super::stream::LazyBody;
 use super::{bundles, gzip, probe, series, vars};
+use aurora_access::Forwarded;
 use aurora_base::address::HostPort;
 use aurora_base::clock::{self, Instant};
 use aurora_base::stats::{Registry, Sliding};
@@ -64,7 +66,16 @@ pub async fn serve(
             rt::sleep(SAMPLE_INTERVAL).await;
         }
     });
-    let drained = http1::serve(listeners, Arc::new(TideAdapter::new(app)), limits, shutdown).await;
+    let adapter = Arc::new(TideAdapter::new(Arc::clone(&app), &limits));
+    let followers = app.config.forwarding.clone().map(|options| {
+        let (adapter, shutdown) = (Arc::clone(&adapter), shutdown.clone());
+        let serving = forward::serve(options, adapter, limits.drain_timeout, shutdown);
+        rt::spawn("forwarded requests", serving)
+    });
+    let drained = http1::serve(listeners, adapter, limits, shutdown).await;
+    if let (Ok(_), Some(followers)) = (&drained, followers) {
+        followers.join().await;
+    }
     sampling.cancel().await;
     drained
 }
@@ -86,7 +97,8 @@ fn within_files(mut limits: Limits) -> Limits {
 
 /// The codec's handler, which routes requests with tide.
 pub(super) struct TideAdapter {
-    app: Shared,
+    pub(super) app: Shared,
+    follower: Option<Arc<Follower>>,
     pub(super) routes: Arc<Routes>,
     statuses: Statuses,
     /// The thread for requests that may take long.
@@ -94,9 +106,11 @@ pub(super) struct TideAdapter {
 }
 
 impl TideAdapter {
-    pub(super) fn new(app: Shared) -> Self {
+    pub(super) fn new(app: Shared, limits: &Limits) -> Self {
+        let follower = |options| Follower::new(Arc::clone(&app), options, limits.connections_max);
         let statuses = Statuses::new(app.config.stats);
         Self {
+            follower: app.config.forwarding.clone().map(follower),
             routes: Arc::new(routes::routes(Arc::clone(&app))),
             app,
             statuses,
@@ -115,10 +129,6 @@ impl TideAdapter {
 
     /// Answers requests that must not reach a route.
     fn turn_away(&self, request: &http1::Request) -> Option<http1::Response> {
-        if self.is_misdirected(request) {
-            let why = "another port than this scheduler's was meant\n";
-            return Some(http1::Response::text(421, why));
-        }
         if request.headers.first("bypass-leader-redirect").is_none()
             && routes::is_leader_only(request.path())
         {
@@ -137,13 +147,13 @@ impl TideAdapter {
         }
         None
     }
-}
 
-impl Handler for TideAdapter {
-    async fn handle(&self, request: http1::Request) -> HandlerOutcome {
-        if let Some(response) = probe::health_at_once(&self.app, &request) {
-            return response.into();
-        }
+    /// Runs a request on this scheduler, without forwarding it.
+    pub(super) async fn route(
+        &self,
+        request: http1::Request,
+        forwarded: Option<Forwarded>,
+    ) -> HandlerOutcome {
         if let Some(response) = self.turn_away(&request) {
             return response.into();
         }
@@ -153,15 +163,35 @@ impl Handler for TideAdapter {
         // Monitors give up after two seconds, so that they do not wait behind others.
         let is_probe = routes::is_probe(request.path());
         let request: Incoming = Arc::new(request);
-        let Some(inner) = inner_request(&request) else {
+        let Some(mut inner) = inner_request(&request) else {
             return http1::Response::text(400, "malformed target\n").into();
         };
+        if let Some(forwarded) = forwarded {
+            inner.ext_mut().insert(forwarded);
+        }
         let (routes, worker) = (Arc::clone(&self.routes), self.worker.clone());
         let answer = respond(routes, worker, request, inner, takes_gzip);
         if is_probe {
             return answer.await;
         }
         self.worker.spawn("http answer", answer).join().await
+    }
+}
+
+impl Handler for TideAdapter {
+    async fn handle(&self, request: http1::Request) -> HandlerOutcome {
+        if let Some(response) = probe::health_at_once(&self.app, &request) {
+            return response.into();
+        }
+        if self.is_misdirected(&request) {
+            let why = "another port than this scheduler's was meant\n";
+            return http1::Response::text(421, why).into();
+        }
+        match self.follower.as_ref().filter(|it| it.accepts(&request)) {
+            // Boxed, so that the fibers of other connections stay small.
+            Some(follower) => Box::pin(follower.forward(self, request)).await,
+            None => self.route(request, None).await,
+        }
     }
 
     fn is_probe(&self, path: &str) -> bool {

@@ -46,6 +46,9 @@ pub struct Entry {
     pub claimed_user: Option<String>,
     /// Where they were.
     pub address: String,
+    /// The scheduler that forwarded the request, if it did not come directly.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub via: Option<String>,
     /// The method.
     pub method: String,
     /// The job, if it was about one.
@@ -86,6 +89,7 @@ impl Entry {
             user: caller.name().to_owned(),
             by: caller.acts_by().map(str::to_owned),
             address: caller.peer().to_string(),
+            via: caller.via.as_deref().map(str::to_owned),
             method: method.to_owned(),
             job,
             result: result.0.to_owned(),
@@ -112,6 +116,7 @@ impl Entry {
             by,
             claimed_user,
             address,
+            via,
             method,
             job,
             instance: _,
@@ -121,7 +126,9 @@ impl Entry {
             result,
             message,
         } = self;
-        let optional = [by, claimed_user, job, program, path].into_iter().flatten();
+        let optional = [by, claimed_user, via, job, program, path]
+            .into_iter()
+            .flatten();
         for field in optional.chain([time, user, address, method, subject, result, message]) {
             if field.len() > FIELD_MAX {
                 // Keep both ends: padding must not hide the file name at the end of a path.

@@ -51,8 +51,8 @@ pub(super) async fn refusal(
     let claim = Claim {
         peer: request.peer,
         authorization: request.headers.first("authorization"),
-        acts_for: None,
         path: request.path(),
+        ..Claim::default()
     };
     match check(access, inner, claim, content, final_token).await {
         Ok(true) => None,

@@ -81,6 +81,8 @@ table! {
         "The delay before a new task is first placed";
     flapping_task_threshold: Time = "5mins", works,
         "A task that ends sooner than this is flapping, and waits before it is started again";
+    forward_api_requests: Bool = "false", works,
+        "Followers forward API requests to the leader instead of redirecting them, for use behind a load balancer";
     framework_announce_principal: Bool = "false", works,
         "Tells the Mesos master the principal";
     framework_authentication_file: Text = "", works,

@@ -61,6 +61,7 @@ pub(crate) struct SchedulerPlan {
     /// The socket for people on this machine.
     pub local_socket: Option<PathBuf>,
     pub cors_origin: Option<String>,
+    pub forwards_api_requests: bool,
     pub coordinator_timeout: Duration,
     pub sla_metrics: (MetricSelection, Duration),
     /// The intervals at which consumption and empty slots are counted.
@@ -146,6 +147,7 @@ impl SchedulerPlan {
             access,
             local_socket: local_socket(flags)?,
             cors_origin: flags.text("enable_cors_for").map(str::to_owned),
+            forwards_api_requests: flags.is_on("forward_api_requests"),
             max_leading: flags.time("max_leading_duration"),
             mesos,
             backups: backup_plan(flags, &path)?,

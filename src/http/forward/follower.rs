@@ -1,0 +1,416 @@
+//! The follower's side: finds the leader, relays the exchange, and decides what may be retried.
+
+use super::ForwardOptions;
+use super::link::{self, Frame, Message, RequestHead, ResponseHead};
+use crate::state::{Leadership, Shared};
+use crate::stream;
+use crate::tide_adapter::TideAdapter;
+use aurora_access::{Claim, Forwarded};
+use aurora_base::clock::{self, Instant};
+use aurora_base::sync::Mutex;
+use aurora_net::frames::{self, Connection, ConnectionError, FrameWriter};
+use aurora_net::http1::{Body, HandlerOutcome, Method, Request, Response};
+use aurora_net::noise::HandshakeError;
+use aurora_net::{Protocol, rt};
+use futures_lite::FutureExt;
+use smol::lock::{Semaphore, SemaphoreGuardArc};
+use smol::net::TcpStream;
+use std::future::pending;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long a request waits for a reachable leader.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(4);
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+/// Timeout for connecting to the leader and receiving `Ready`.
+const READY_TIMEOUT: Duration = Duration::from_secs(10);
+/// Interval between leadership checks while the leader is silent.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// How long a silent leader may still respond after another is known, and while none is known.
+const REPLACED_TIMEOUT: Duration = Duration::from_secs(1);
+const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often a request that may have run is sent again.
+const RESENDS_MAX: u32 = 2;
+const IDLE_LINKS_MAX: usize = 32;
+
+/// Why an attempt returned no response.
+enum Failure {
+    /// The request did not run.
+    NotSent(io::Error),
+    /// The leader closed the connection during the handshake, as versions before 0.4.0 do.
+    Unsupported,
+    /// The request may have run.
+    Unknown,
+}
+
+struct IdleLink {
+    leader: String,
+    link: Connection,
+    since: Instant,
+}
+
+/// Forwards requests to the leader.
+pub(crate) struct Follower {
+    app: Shared,
+    options: ForwardOptions,
+    idle: Mutex<Vec<IdleLink>>,
+    /// Requests in flight, each of which holds a link. Network clients cannot exhaust those of the local socket.
+    network_slots: Arc<Semaphore>,
+    local_slots: Arc<Semaphore>,
+}
+
+impl Follower {
+    pub(crate) fn new(app: Shared, options: ForwardOptions, connections_max: usize) -> Arc<Self> {
+        Arc::new(Self {
+            app,
+            options,
+            idle: Mutex::default(),
+            network_slots: Arc::new(Semaphore::new(connections_max.div_ceil(4))),
+            local_slots: Arc::new(Semaphore::new(connections_max.div_ceil(16))),
+        })
+    }
+
+    /// Whether to call [`Follower::forward`] for `request`.
+    pub(crate) fn accepts(&self, request: &Request) -> bool {
+        self.options.applies_to(request) && self.app.leadership() != Leadership::Here
+    }
+
+    /// Forwards a request. It goes to `local` if this scheduler wins an election, or must redirect or reject it.
+    pub(crate) async fn forward(
+        self: &Arc<Self>,
+        local: &TideAdapter,
+        request: Request,
+    ) -> HandlerOutcome {
+        if !self.await_other_leader().await {
+            return local.route(request, None).await;
+        }
+        let slots = match request.peer.address {
+            Some(_) => &self.network_slots,
+            None => &self.local_slots,
+        };
+        let Some(slot) = slots.try_acquire_arc() else {
+            return unavailable("too many forwarded requests; retry later or use the leader");
+        };
+        let access = &self.app.config.access;
+        let claim = Claim {
+            peer: request.peer,
+            authorization: request.headers.first("authorization"),
+            path: request.path(),
+            ..Claim::default()
+        };
+        let (identity, final_token) = match access.identity_to_forward(claim).await {
+            Ok(resolved) => resolved,
+            Err(refusal) => return access.refuse(&refusal).into(),
+        };
+        let member = self.app.config.advertised.as_str().into();
+        let forwarded = Forwarded { member, identity };
+        let head = RequestHead::new(&request, forwarded.clone());
+        let mut outcome = match self.deliver(&request, head, &Arc::new(slot)).await {
+            Some(outcome) => outcome,
+            // With the identity, because Kerberos accepts a token only once.
+            None => local.route(request, Some(forwarded)).await,
+        };
+        if let (HandlerOutcome::Reply(response), Some(token)) = (&mut outcome, final_token) {
+            let header = ("www-authenticate".into(), token.into());
+            response.headers.push(header);
+        }
+        outcome
+    }
+
+    /// Waits for an election to end, and returns whether another scheduler leads.
+    async fn await_other_leader(&self) -> bool {
+        let deadline = clock::now() + LEADER_TIMEOUT;
+        loop {
+            match self.app.leadership() {
+                Leadership::Other(_) => return true,
+                Leadership::Nobody if clock::now() < deadline && self.expects_leader() => {
+                    rt::sleep(RETRY_INTERVAL).await;
+                }
+                Leadership::Here | Leadership::Nobody => return false,
+            }
+        }
+    }
+
+    fn expects_leader(&self) -> bool {
+        self.app.config.source.view().replica != "EMPTY"
+    }
+
+    /// Returns `None` if this scheduler must respond itself.
+    async fn deliver(
+        self: &Arc<Self>,
+        request: &Request,
+        head: RequestHead,
+        slot: &Arc<SemaphoreGuardArc>,
+    ) -> Option<HandlerOutcome> {
+        let head = Message::Request(Box::new(head));
+        let mut deadline = clock::now() + LEADER_TIMEOUT;
+        let (mut resends, mut was_unsupported, mut tried) = (0, false, None);
+        let result = loop {
+            let mut reason = None;
+            match self.app.leadership() {
+                Leadership::Here => return None,
+                Leadership::Nobody => {}
+                Leadership::Other(leader) => {
+                    match self.attempt(&leader, request, &head, slot).await {
+                        Ok(outcome) => return Some(outcome),
+                        Err(Failure::NotSent(error)) => reason = Some(error),
+                        // A leader that crashes also closes connections, but then refuses the next one.
+                        Err(Failure::Unsupported) if was_unsupported => break None,
+                        Err(Failure::Unsupported) => was_unsupported = true,
+                        Err(Failure::Unknown) if resends < RESENDS_MAX && can_resend(request) => {
+                            resends += 1;
+                            tried = None;
+                        }
+                        Err(Failure::Unknown) => return Some(HandlerOutcome::Hangup),
+                    }
+                    // The first failure at a leader may be the start of an election.
+                    if tried.replace(leader.clone()).as_ref() != Some(&leader) {
+                        deadline = clock::now() + LEADER_TIMEOUT;
+                    }
+                }
+            }
+            if clock::now() >= deadline {
+                break reason.zip(tried).map(|(error, leader)| {
+                    unavailable(&format!("cannot forward the request to {leader}: {error}"))
+                });
+            }
+            rt::sleep(RETRY_INTERVAL).await;
+        };
+        // Any of these results would claim that nothing was done.
+        if resends > 0 && !is_read(request) {
+            return Some(HandlerOutcome::Hangup);
+        }
+        result
+    }
+
+    async fn attempt(
+        self: &Arc<Self>,
+        leader: &str,
+        request: &Request,
+        head: &Message,
+        slot: &Arc<SemaphoreGuardArc>,
+    ) -> Result<HandlerOutcome, Failure> {
+        let given_up = async { Err(Failure::NotSent(self.lost(leader).await)) };
+        let opening = rt::timeout(READY_TIMEOUT, self.open(leader, head).or(given_up)).await;
+        let mut link = opening.map_err(|late| Failure::NotSent(io::Error::other(late)))??;
+        let mut is_reusable = true;
+        let given_up = async { Err(self.lost(leader).await) };
+        let reply = run(&mut link, request, &mut is_reusable).or(given_up).await;
+        let unknown = |error: io::Error| {
+            log::info!("a request forwarded to {leader} was interrupted: {error}");
+            Failure::Unknown
+        };
+        let head = match reply.map_err(unknown)? {
+            Message::Response(head) => head,
+            Message::Hangup => return Ok(HandlerOutcome::Hangup),
+            Message::NotLeader => return Err(not_leader()),
+            _ => return Err(unknown(link::unexpected())),
+        };
+        let body = ResponseBody {
+            follower: Arc::clone(self),
+            leader: leader.to_owned(),
+            link,
+            is_reusable,
+            _slot: Arc::clone(slot),
+        };
+        Ok(body.into_response(head).await.map_err(unknown)?.into())
+    }
+
+    /// Returns a link on which the leader is ready to run the request.
+    async fn open(&self, leader: &str, head: &Message) -> Result<Connection, Failure> {
+        let mut link = match self.take_idle(leader) {
+            Some(link) => link,
+            None => self.dial().await?,
+        };
+        let reply = async {
+            link::send(&mut link.writer, head).await?;
+            link::receive(&mut link.reader).await
+        };
+        match reply.await {
+            Ok(Frame::Message(Message::Ready)) => Ok(link),
+            Ok(Frame::Message(Message::NotLeader)) => {
+                self.put_idle(leader, link);
+                Err(not_leader())
+            }
+            other => {
+                // The other links are probably stale too.
+                self.idle.lock().clear();
+                Err(Failure::NotSent(
+                    other.err().unwrap_or_else(link::unexpected),
+                ))
+            }
+        }
+    }
+
+    async fn dial(&self) -> Result<Connection, Failure> {
+        let address = (self.options.leader_address)();
+        let unknown = || Failure::NotSent(io::Error::other("its peer address is unknown"));
+        let address = address.ok_or_else(unknown)?;
+        let failed = |error: &dyn std::fmt::Display| {
+            Failure::NotSent(io::Error::other(format!("{address}: {error}")))
+        };
+        let stream = TcpStream::connect(&*address).await;
+        let stream = stream.map_err(|error| failed(&error))?;
+        let (key, limit) = (&self.options.key, link::FRAME_BYTES_MAX);
+        let link = frames::dial(stream, Protocol::Forward, key, limit, READY_TIMEOUT).await;
+        link.map_err(|error| match error {
+            ConnectionError::Handshake(HandshakeError::Closed | HandshakeError::Io(_)) => {
+                Failure::Unsupported
+            }
+            other => failed(&other),
+        })
+    }
+
+    fn take_idle(&self, leader: &str) -> Option<Connection> {
+        let (mut idle, now) = (self.idle.lock(), clock::now());
+        idle.retain(|it| it.leader == leader && now.since(it.since) < link::IDLE_TIMEOUT / 2);
+        idle.pop().map(|it| it.link)
+    }
+
+    fn put_idle(&self, leader: &str, link: Connection) {
+        let mut idle = self.idle.lock();
+        if idle.len() < IDLE_LINKS_MAX {
+            idle.push(IdleLink {
+                leader: leader.to_owned(),
+                link,
+                since: clock::now(),
+            });
+        }
+    }
+
+    /// Completes when `leader` is no longer worth waiting for. A frozen process keeps its connections open.
+    async fn lost(&self, leader: &str) -> io::Error {
+        let mut confirmed = clock::now();
+        loop {
+            rt::sleep(CHECK_INTERVAL).await;
+            let timeout = match self.app.leadership() {
+                Leadership::Other(current) if current == leader => {
+                    confirmed = clock::now();
+                    continue;
+                }
+                Leadership::Here | Leadership::Other(_) => REPLACED_TIMEOUT,
+                Leadership::Nobody => LEADERLESS_TIMEOUT,
+            };
+            if clock::now().since(confirmed) >= timeout {
+                return io::Error::other("it stopped responding and no longer leads");
+            }
+        }
+    }
+}
+
+fn not_leader() -> Failure {
+    Failure::NotSent(io::Error::other("it no longer leads"))
+}
+
+fn unavailable(reason: &str) -> HandlerOutcome {
+    let response = Response::text(503, format!("{reason}\n"));
+    response.with("retry-after", "1").into()
+}
+
+/// `/api` also executes the body of a GET.
+fn is_read(request: &Request) -> bool {
+    matches!(request.method, Method::Get | Method::Head | Method::Options)
+        && request.body.is_empty()
+}
+
+/// Whether running `request` twice has the effect of running it once.
+fn can_resend(request: &Request) -> bool {
+    let id = request.headers.first("x-aurora-request-id");
+    is_read(request) || request.path().starts_with("/api") && id.is_some_and(|it| !it.is_empty())
+}
+
+/// Starts the request and returns the leader's verdict. Clears `is_reusable` if the link may hold a partial frame.
+async fn run(
+    Connection { reader, writer, .. }: &mut Connection,
+    request: &Request,
+    is_reusable: &mut bool,
+) -> io::Result<Message> {
+    link::send_data(writer, &request.body).await?;
+    let mut next = async || match link::receive(reader).await? {
+        Frame::Message(message) => Ok(message),
+        Frame::Data(_) => Err(link::unexpected()),
+    };
+    if request.upload.is_some() {
+        match next().await? {
+            Message::Continue => {}
+            early => return Ok(early),
+        }
+    }
+    let sending = async {
+        send_rest(writer, request, is_reusable).await?;
+        pending().await
+    };
+    next().or(sending).await
+}
+
+/// Relays the body of an upload, or the disconnect of any other request's client.
+async fn send_rest(
+    writer: &mut FrameWriter,
+    request: &Request,
+    is_reusable: &mut bool,
+) -> io::Result<()> {
+    let Some(upload) = &request.upload else {
+        request.disconnect.wait().await;
+        *is_reusable = false;
+        return link::send(writer, &Message::Disconnected).await;
+    };
+    *is_reusable = false;
+    loop {
+        let chunk = upload.read().await?;
+        if chunk.is_empty() {
+            *is_reusable = true;
+            return Ok(());
+        }
+        link::send_data(writer, &chunk).await?;
+    }
+}
+
+/// The unread body of a response. Its link returns to the pool at the end.
+struct ResponseBody {
+    follower: Arc<Follower>,
+    leader: String,
+    link: Connection,
+    is_reusable: bool,
+    _slot: Arc<SemaphoreGuardArc>,
+}
+
+impl ResponseBody {
+    async fn into_response(mut self, head: ResponseHead) -> io::Result<Response> {
+        let body = if head.is_streamed {
+            let next = async |mut body: Self| match body.next().await? {
+                Some(chunk) => Ok(Some((chunk, body))),
+                None => {
+                    body.finish();
+                    Ok(None)
+                }
+            };
+            stream::from_chunks(futures_lite::stream::try_unfold(self, next))
+        } else {
+            let bytes = self.next().await?.ok_or_else(link::unexpected)?;
+            self.finish();
+            Body::Bytes(bytes)
+        };
+        let headers = head.headers.into_iter();
+        Ok(Response {
+            headers: headers.map(|(k, v)| (k.into(), v.into())).collect(),
+            body,
+            ..Response::empty(head.status)
+        })
+    }
+
+    async fn next(&mut self) -> io::Result<Option<Vec<u8>>> {
+        let given_up = async { Err(self.follower.lost(&self.leader).await) };
+        match link::receive(&mut self.link.reader).or(given_up).await? {
+            Frame::Data(chunk) => Ok(Some(chunk)),
+            Frame::Message(Message::End) => Ok(None),
+            Frame::Message(_) => Err(link::unexpected()),
+        }
+    }
+
+    fn finish(self) {
+        if self.is_reusable {
+            self.follower.put_idle(&self.leader, self.link);
+        }
+    }
+}

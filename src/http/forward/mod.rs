@@ -1,0 +1,71 @@
+//! Forwarding of requests from a follower to the leader, over the peer port with the replica key.
+//!
+//! A link carries one exchange at a time, and is reused:
+//!
+//! ```text
+//! follower                               leader
+//!    Request (head, caller)   ─────▶
+//!                             ◀─────     Ready | NotLeader
+//!    Data (the body)          ─────▶     the request runs from here on
+//!                             ◀─────     Continue, when an upload is first read
+//!    Data ... | Disconnected  ─────▶
+//!                             ◀─────     Response, Data ..., End | Hangup | NotLeader
+//! ```
+//!
+//! The leader runs nothing before the body arrives. Up to there any request can be retried, so a stale link or a frozen leader
+//! never makes its outcome unknown. The leader never forwards, so there are no loops, and it runs the same routes as
+//! for direct requests, which keeps reads linearizable and request IDs deduplicated.
+
+mod follower;
+mod leader;
+mod link;
+#[cfg(test)]
+mod tests;
+
+pub(super) use follower::Follower;
+pub(super) use leader::serve;
+
+use super::{pages, routes};
+use async_channel::Receiver;
+use aurora_net::http1::Request;
+use aurora_net::keys::SecretKey;
+use aurora_net::listener::Incoming;
+use std::sync::Arc;
+
+/// Configuration of forwarding, in both directions.
+#[derive(Clone)]
+pub struct ForwardOptions {
+    /// The replica key.
+    pub key: SecretKey,
+    /// Connections from followers.
+    pub incoming: Receiver<Incoming>,
+    /// Returns the leader's peer address, if it is known.
+    pub leader_address: Arc<dyn Fn() -> Option<String> + Send + Sync>,
+    /// Whether API clients on the network are forwarded instead of redirected.
+    pub includes_api_clients: bool,
+}
+
+impl ForwardOptions {
+    /// Whether a follower forwards `request`.
+    fn applies_to(&self, request: &Request) -> bool {
+        let path = request.path();
+        // Pages of a leader with another version refer to that version's assets.
+        let is_foreign_asset = path.starts_with("/assets/")
+            && ![pages::STYLE_PATH, pages::SCRIPT_PATH].contains(&path);
+        let is_task_page = path
+            .strip_prefix("/agents/")
+            .is_some_and(|rest| rest.trim_end_matches('/').contains('/'));
+        let is_local = request.peer.address.is_none();
+        (routes::is_leader_only(path) || is_foreign_asset)
+            && request.headers.first("bypass-leader-redirect").is_none()
+            && (self.includes_api_clients || is_local || is_task_page || is_browser(request))
+    }
+}
+
+fn is_browser(request: &Request) -> bool {
+    let header = |name| request.headers.first(name);
+    // Over plain HTTP, requests of scripts have neither of the first two.
+    header("sec-fetch-site").is_some()
+        || header("accept").is_some_and(|it| it.contains("text/html"))
+        || header("user-agent").is_some_and(|it| it.starts_with("Mozilla/"))
+}
