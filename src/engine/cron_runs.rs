@@ -52,6 +52,7 @@ pub(super) fn trigger(
         trigger,
         at,
         decided: step.now.wall,
+        unplaced: 0,
         outcome,
     };
     note(step, &cron, run, cursor);
@@ -72,6 +73,7 @@ pub(super) fn miss(step: &mut Step<'_>, cron: &CronJob, missed: Missed) {
         trigger: CronTrigger::Schedule,
         at: missed.last,
         decided: step.now.wall,
+        unplaced: 0,
         outcome: CronOutcome::Missed {
             first: missed.first,
             count: missed.count,

@@ -41,6 +41,13 @@ pub struct CronRun {
     pub decided: Timestamp,
     /// Its outcome.
     pub outcome: CronOutcome,
+    /// How many of its instances were still waiting for a host when the next run replaced it.
+    pub unplaced: u32,
+}
+
+impl CronRun {
+    /// The feature level from which `unplaced` is stored.
+    pub const UNPLACED_LEVEL: u32 = 4;
 }
 
 /// The reason for a run.
@@ -145,7 +152,7 @@ impl CronJob {
 
 tagged_struct! {
     CronJob { 0 job, 1 zone, 2 version, 3 cursor, 4 runs }
-    CronRun { 0 number, 1 trigger, 2 at, 3 decided, 4 outcome }
+    CronRun { 0 number, 1 trigger, 2 at, 3 decided, 4 outcome, 5 unplaced since 4 }
 }
 tagged_enum! {
     CronTrigger { 0 Schedule, 1 User(user) }

@@ -40,6 +40,12 @@ impl TaskEvent {
             exit: None,
         }
     }
+
+    /// Whether its cause is one of [`Cause::REJECTIONS`]. Those are stored only at levels that store causes, so all
+    /// replicas agree on this.
+    pub fn is_rejection(&self) -> bool {
+        self.cause.is_some_and(|it| Cause::REJECTIONS.contains(&it))
+    }
 }
 
 /// The trigger of a [`TaskEvent`].
@@ -67,6 +73,8 @@ pub enum Cause {
     Kill,
     /// The host does not have the role's user, so the task never started.
     MissingUser,
+    /// A port of the task was not available on its host, so the task never started.
+    PortConflict,
     /// Its resources are needed elsewhere.
     Preemption,
     /// The task replaces one that terminated.
@@ -80,6 +88,12 @@ pub enum Cause {
 }
 
 impl Cause {
+    /// The feature level from which [`Cause::PortConflict`] is stored.
+    pub const PORT_CONFLICT_LEVEL: u32 = 4;
+
+    /// The causes with which a host rejects a task before it starts. They do not count as failures of the job.
+    pub const REJECTIONS: [Self; 2] = [Self::MissingUser, Self::PortConflict];
+
     /// Its name in the API.
     pub fn name(self) -> &'static str {
         match self {
@@ -94,6 +108,7 @@ impl Cause {
             Self::Forced => "FORCED",
             Self::Kill => "KILL",
             Self::MissingUser => "MISSING_USER",
+            Self::PortConflict => "PORT_CONFLICT",
             Self::Preemption => "PREEMPTION",
             Self::Reschedule => "RESCHEDULE",
             Self::Restart => "RESTART",
@@ -135,7 +150,7 @@ tagged_enum! {
     Cause {
         0 AddInstances, 1 AgentLost, 2 AgentReconnected, 3 AgentReport, 4 CreateJob, 5 CronCollision,
         6 CronRun, 7 Drain, 8 Forced, 9 Kill, 10 Preemption, 11 Reschedule, 12 Restart, 13 Timeout,
-        14 Update, 15 MissingUser since 3,
+        14 Update, 15 MissingUser since 3, 16 PortConflict since 4,
     }
     Exit { 0 Status(status), 1 Signal(signal) }
 }

@@ -106,6 +106,8 @@ pub struct TaskReport {
     /// Whether the task has opened its data directories. A terminal report without it proves that the task never
     /// used any.
     pub has_data: bool,
+    /// Whether a lost task never started because another program held one of its ports.
+    pub has_port_conflict: bool,
 }
 
 tagged_struct! {
@@ -115,6 +117,9 @@ tagged_struct! {
         15 existing_data,
     }
     ExecutorSetup { 0 flags, 1 path, 2 resources, 3 mounts }
-    TaskReport { 0 task, 1 sequence, 2 state, 3 message, 4 at, 5 exit, 6 is_unready, 7 has_data }
+    TaskReport {
+        0 task, 1 sequence, 2 state, 3 message, 4 at, 5 exit, 6 is_unready, 7 has_data,
+        8 has_port_conflict,
+    }
 }
 tagged_enum!(TaskState { 0 Failed, 1 Finished, 2 Killed, 3 Lost, 4 Running, 5 Starting });

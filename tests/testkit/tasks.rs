@@ -48,6 +48,7 @@ pub fn report(task: TaskId, sequence: u64, state: TaskState, at: Timestamp) -> T
         exit: None,
         is_unready: false,
         has_data: false,
+        has_port_conflict: false,
     }
 }
 

@@ -47,6 +47,7 @@ pub(super) async fn report(task: &LocalTask, order: &Order, message: String) {
             exit: None,
             is_unready: false,
             has_data: false,
+            has_port_conflict: false,
         };
         task.shared.publish(report).await;
     }

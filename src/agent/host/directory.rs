@@ -114,6 +114,7 @@ pub(super) fn to_report(task: &TaskId, record: &TaskRecord) -> TaskReport {
         exit: record.exit,
         is_unready: false,
         has_data: false,
+        has_port_conflict: false,
     }
 }
 

@@ -184,6 +184,7 @@ impl Shared {
             at,
             is_unready: false,
             has_data: false,
+            has_port_conflict: false,
         };
         let entry = Entry {
             directory: directory.clone(),

@@ -162,6 +162,7 @@ impl<R: TaskRunner> OrderHandler<'_, R> {
             exit: None,
             is_unready: false,
             has_data: false,
+            has_port_conflict: false,
         })
         .await
     }

@@ -485,6 +485,7 @@ impl Registration<'_> {
             exit: None,
             is_unready: false,
             has_data: false,
+            has_port_conflict: false,
         };
         self.emit(Some(DriverEvent::Status {
             agent: self.agent.clone(),

@@ -310,6 +310,7 @@ impl Cluster {
             exit,
             is_unready: false,
             has_data: false,
+            has_port_conflict: false,
         };
         let agent = agent.clone();
         self.outbox

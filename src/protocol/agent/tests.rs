@@ -27,6 +27,7 @@ fn report() -> TaskReport {
         exit: None,
         is_unready: false,
         has_data: false,
+        has_port_conflict: false,
     }
 }
 

@@ -157,6 +157,7 @@ impl From<v1::Report> for TaskReport {
             at: Timestamp(report.at_ms),
             is_unready: false,
             has_data: false,
+            has_port_conflict: false,
         }
     }
 }

@@ -265,6 +265,7 @@ fn cron_run(number: u64, outcome: CronOutcome) -> CronRun {
         at: Timestamp(1_700_000_000_000),
         decided: Timestamp(1_700_000_000_123),
         outcome,
+        unplaced: 0,
     }
 }
 

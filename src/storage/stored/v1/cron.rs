@@ -142,6 +142,7 @@ impl CronRunV1 {
             trigger: self.user.map_or(CronTrigger::Schedule, CronTrigger::User),
             at: Timestamp(self.at_ms),
             decided: Timestamp(self.decided_ms),
+            unplaced: 0,
             outcome: match self.outcome {
                 OutcomeV1::Cancelled => CronOutcome::Cancelled,
                 OutcomeV1::Ended {
