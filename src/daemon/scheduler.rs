@@ -453,6 +453,8 @@ fn http_state(
     state.scheme = ServerTls::scheme(plan.tls.as_ref());
     state.access = Arc::clone(access);
     state.cors_origin = plan.cors_origin.clone();
+    state.trusted_proxies = plan.trusted_proxies.clone();
+    state.uses_mesos = plan.mesos.is_some();
     state.tiers = plan.api.rules.tiers.clone();
     state
 }

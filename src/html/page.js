@@ -78,7 +78,7 @@
   }
 
   async function refresh() {
-    const headers = tag ? { "If-None-Match": tag } : {};
+    const headers = { Accept: "text/html", ...(tag && { "If-None-Match": tag }) };
     const signal = AbortSignal.timeout(TIMEOUT);
     const answer = await fetch(location.href, { headers, signal, cache: "no-store", redirect: "manual" });
     if (answer.type === "opaqueredirect") {
@@ -89,6 +89,13 @@
     if (answer.status !== 304) {
       if (!(answer.headers.get("content-type") || "").startsWith("text/html")) throw new Error(answer.statusText);
       const page = new DOMParser().parseFromString(await answer.text(), "text/html");
+      // Keep the content if an agent is unreachable, or if a proxy responds with its own error page.
+      if (answer.status >= 500 || !page.getElementById("stale")) throw new Error(answer.statusText);
+      if (page.scripts.length !== document.scripts.length) {
+        // A script that is patched in does not run.
+        location.reload();
+        return;
+      }
       tag = answer.headers.get("etag");
       document.title = page.title;
       patchChildren(document.body, page.body);

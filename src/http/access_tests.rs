@@ -180,6 +180,7 @@ fn what_changes_something_is_never_open_by_default() {
         "/api",
         crate::pages::STYLE_PATH,
         crate::pages::SCRIPT_PATH,
+        crate::pages::TAIL_PATH,
         "/favicon.ico",
         "/health",
         "/leaderhealth",

@@ -28,6 +28,8 @@ mod pages;
 mod path;
 mod probe;
 mod process;
+mod proxy;
+mod relay;
 mod routes;
 mod series;
 mod startup;
@@ -46,11 +48,16 @@ mod endpoints_tests;
 #[cfg(test)]
 mod fixture;
 #[cfg(test)]
+mod proxy_tests;
+#[cfg(test)]
+mod relay_tests;
+#[cfg(test)]
 mod routes_tests;
 
 pub use api_service::{ApiCall, ApiService, BoxFuture};
 pub use aurora_api::ApiReply;
 pub use forward::ForwardOptions;
+pub use proxy::TrustedProxies;
 pub use startup::serve_opening;
 pub use state::{HttpState, LogLevels, Operator, Source, TaskPeers};
 pub use tide_adapter::serve;

@@ -5,8 +5,8 @@ use super::access::{self, RouteGuard};
 use super::probe::redirect;
 use super::state::Shared;
 use super::{
-    api, bundles, cron, endpoints, graph, inspect, metrics, operate, pages, probe, tables, tasks,
-    threads, vars,
+    api, bundles, cron, endpoints, graph, inspect, metrics, operate, pages, probe, relay, tables,
+    tasks, threads, vars,
 };
 use std::sync::Arc;
 use tide::http::Method;
@@ -197,6 +197,10 @@ pub(super) fn routes(app: Shared) -> Routes {
     server.at("/agents").get(pages::machines);
     server.at("/slaves").get(pages::machines);
     server.at("/agents/:host").get(pages::machine);
+    server.at("/agents/:host/:route/:task").get(relay::serve);
+    server
+        .at("/agents/:host/:route/:task/*path")
+        .get(relay::serve);
     server.at("/jobs").get(pages::jobs);
     server.at("/search").get(pages::search);
     server.at("/scheduler").get(pages::now);
@@ -215,6 +219,7 @@ pub(super) fn routes(app: Shared) -> Routes {
     server.at("/updates").get(pages::updates);
     server.guarded(pages::STYLE_PATH, Free).get(pages::style);
     server.guarded(pages::SCRIPT_PATH, Free).get(pages::script);
+    server.guarded(pages::TAIL_PATH, Free).get(pages::tail);
     server.guarded("/favicon.ico", Free).get(pages::icon);
     server
 }

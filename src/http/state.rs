@@ -3,6 +3,7 @@
 use super::api_service::ApiService;
 use super::forward::ForwardOptions;
 use super::process::ProcessClock;
+use super::proxy::TrustedProxies;
 use super::series::Series;
 use aurora_access::Access;
 use aurora_base::clock::Instant;
@@ -143,6 +144,10 @@ pub struct HttpState {
     pub tiers: Tiers,
     /// The port of the agents' pages, for links; upstream's is 1338.
     pub observer_port: u16,
+    /// Whether tasks run on Mesos, whose agents cannot relay their pages.
+    pub uses_mesos: bool,
+    /// The reverse proxies in front of this scheduler.
+    pub trusted_proxies: TrustedProxies,
     /// Time without an iteration after which `/health` reports the scheduler's loop as stuck. It iterates at
     /// least once a second.
     pub stuck_after: Duration,
@@ -174,6 +179,8 @@ impl HttpState {
             cors_origin: None,
             tiers: Tiers::default(),
             observer_port: 1338,
+            uses_mesos: false,
+            trusted_proxies: TrustedProxies::default(),
             stuck_after: Duration::from_secs(30),
         }
     }

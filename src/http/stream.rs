@@ -3,6 +3,7 @@
 use super::path;
 use super::state::Shared;
 use async_channel::bounded;
+use aurora_base::sync::Mutex;
 use aurora_net::http1::Body;
 use aurora_net::rt::Worker;
 use aurora_thrift::stream::CHUNK_BYTES;
@@ -35,6 +36,19 @@ impl LazyBody {
             let _running = &producer;
             Ok(chunk)
         }))
+    }
+}
+
+/// A response extension that replaces the body with an asynchronous stream. tide requires `Sync`, hence the mutex.
+pub(super) struct StreamedBody(Mutex<Body>);
+
+impl StreamedBody {
+    pub(super) fn new(chunks: impl Stream<Item = io::Result<Vec<u8>>> + Send + 'static) -> Self {
+        Self(Mutex::new(from_chunks(chunks)))
+    }
+
+    pub(super) fn into_body(self) -> Body {
+        std::mem::replace(&mut self.0.lock(), Body::Bytes(Vec::new()))
     }
 }
 

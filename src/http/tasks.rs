@@ -268,7 +268,12 @@ fn describe(work: &Work) -> String {
     }
 }
 
-async fn ask(app: &App, agent: AgentId, call: &TaskCall, limit: Duration) -> TaskResponse {
+pub(super) async fn ask(
+    app: &App,
+    agent: AgentId,
+    call: &TaskCall,
+    limit: Duration,
+) -> TaskResponse {
     let answer = app.config.tasks.call(agent, call.encode(), limit).await;
     let answer = answer.map(|bytes| TaskResponse::decode(&bytes));
     match answer {

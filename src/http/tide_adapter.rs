@@ -4,8 +4,8 @@ use super::extensions::{CloseConnection, Incoming};
 use super::forward::{self, Follower};
 use super::routes::{self, Routes};
 use super::state::{App, HttpState, Leadership, Shared};
-use super::stream::LazyBody;
-use super::{bundles, gzip, probe, series, vars};
+use super::stream::{LazyBody, StreamedBody};
+use super::{bundles, gzip, probe, proxy, series, vars};
 use aurora_access::Forwarded;
 use aurora_base::address::HostPort;
 use aurora_base::clock::{self, Instant};
@@ -179,7 +179,7 @@ impl TideAdapter {
 }
 
 impl Handler for TideAdapter {
-    async fn handle(&self, request: http1::Request) -> HandlerOutcome {
+    async fn handle(&self, mut request: http1::Request) -> HandlerOutcome {
         if let Some(response) = probe::health_at_once(&self.app, &request) {
             return response.into();
         }
@@ -187,6 +187,8 @@ impl Handler for TideAdapter {
             let why = "another port than this scheduler's was meant\n";
             return http1::Response::text(421, why).into();
         }
+        // ORDER: before forwarding, so that the leader sees the client and not the proxy.
+        self.app.config.trusted_proxies.resolve(&mut request);
         match self.follower.as_ref().filter(|it| it.accepts(&request)) {
             // Boxed, so that the fibers of other connections stay small.
             Some(follower) => Box::pin(follower.forward(self, request)).await,
@@ -226,10 +228,14 @@ async fn respond(
         }
     };
     let lazy = routed.ext_mut().remove::<LazyBody>();
+    let streamed = routed.ext_mut().remove::<StreamedBody>();
     let HandlerOutcome::Reply(mut response) = outer_response(routed).await else {
         return HandlerOutcome::Hangup;
     };
-    if let Some(mut body) = lazy {
+    proxy::apply_prefix(&request, &mut response);
+    if let Some(body) = streamed {
+        response.body = body.into_body();
+    } else if let Some(mut body) = lazy {
         if takes_gzip {
             body = gzip::pack_lazy(&mut response, body);
         }

@@ -303,6 +303,8 @@ table! {
         "The private key of -tls_certificate_file, in PEM";
     transient_task_state_timeout: Time = "5mins" [> 0], works,
         "A task that stays ASSIGNED, KILLING, RESTARTING, PREEMPTING or DRAINING for this long is LOST";
+    trusted_proxies: Text = "", works,
+        "Addresses or networks of reverse proxies whose X-Forwarded-* headers are trusted: 127.0.0.1,10.0.0.0/8";
     unavailability_threshold: Time = "6mins", works,
         "Machines that a Mesos master announces as unavailable within this time are drained";
     unreachable_agent_grace: Time = "75secs", works,

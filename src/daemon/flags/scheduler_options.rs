@@ -24,9 +24,11 @@ use aurora_driver::mesos::MesosOptions;
 use aurora_engine::EngineOptions;
 use aurora_engine::RevocableRules;
 use aurora_executor::flags::ExecutorFlags;
+use aurora_http::TrustedProxies;
 use aurora_model::tier::Tiers;
 use aurora_model::{ExecutorSetup, MilliCpus, Resources};
 use aurora_net::keys::SecretKey;
+use aurora_net::network::IpNetwork;
 use aurora_net::tls::ServerTls;
 use aurora_replog::{FILES_DIRECTORY, LogOptions, Peers};
 use aurora_scheduler::AgentsKey;
@@ -62,6 +64,8 @@ pub(crate) struct SchedulerPlan {
     pub local_socket: Option<PathBuf>,
     pub cors_origin: Option<String>,
     pub forwards_api_requests: bool,
+    /// The reverse proxies whose `X-Forwarded-*` headers are believed.
+    pub trusted_proxies: TrustedProxies,
     pub coordinator_timeout: Duration,
     pub sla_metrics: (MetricSelection, Duration),
     /// The intervals at which consumption and empty slots are counted.
@@ -148,6 +152,7 @@ impl SchedulerPlan {
             local_socket: local_socket(flags)?,
             cors_origin: flags.text("enable_cors_for").map(str::to_owned),
             forwards_api_requests: flags.is_on("forward_api_requests"),
+            trusted_proxies: trusted_proxies(flags)?,
             max_leading: flags.time("max_leading_duration"),
             mesos,
             backups: backup_plan(flags, &path)?,
@@ -159,6 +164,18 @@ impl SchedulerPlan {
             warnings,
         })
     }
+}
+
+fn trusted_proxies(flags: &Values) -> Result<TrustedProxies, Failure> {
+    let parse = |entry: &str| {
+        IpNetwork::parse(entry).ok_or_else(|| {
+            Failure::new(format!(
+                "-trusted_proxies={entry}: expected an IP address or a network such as 10.0.0.0/8"
+            ))
+        })
+    };
+    let networks = flags.list("trusted_proxies").map(parse);
+    Ok(TrustedProxies(networks.collect::<Result<_, _>>()?))
 }
 
 fn webhook(flags: &Values) -> Result<Option<WebhookConfig>, Failure> {

@@ -5,6 +5,7 @@ use super::super::extensions;
 use super::super::path;
 use super::super::state::is_serving;
 use super::super::state::{Leadership, Shared};
+use super::links::observer_root;
 use super::observer_links::ObserverLinks;
 use super::pending::MaxResources;
 use super::text;
@@ -56,6 +57,8 @@ pub(super) struct Context {
     pub(super) caller: Caller,
     /// Cached results of [`Context::shows_config`].
     pub(super) shown_jobs: RefCell<BTreeMap<JobKey, bool>>,
+    /// Whether the header has its search form.
+    pub(super) has_search: bool,
     refresh: Option<u32>,
     reach: ObserverLinks,
 }
@@ -125,7 +128,7 @@ pub(crate) async fn simple(
 }
 
 impl Context {
-    fn new(request: &Request<Shared>) -> Self {
+    pub(super) fn new(request: &Request<Shared>) -> Self {
         let refresh = path::query(request, "refresh").and_then(|secs| secs.parse().ok());
         Self {
             query: request.url().query().unwrap_or_default().to_owned(),
@@ -140,7 +143,7 @@ impl Context {
         let view = app.config.source.view();
         Self {
             app: Arc::clone(app),
-            reach: ObserverLinks::new(&view, app.config.observer_port),
+            reach: ObserverLinks::new(&view, &app.config),
             view,
             tables: app.config.source.tables(),
             now: clock::wall(),
@@ -149,6 +152,7 @@ impl Context {
             most: OnceLock::new(),
             caller: Caller::default(),
             shown_jobs: RefCell::default(),
+            has_search: true,
             refresh: None,
         }
     }
@@ -196,7 +200,16 @@ impl Context {
         html! { a href={ "/agents/" (path::encode(host)) } { (host) } }
     }
 
-    /// The address of a path among the pages of a machine's agent; `None` if nobody answers there.
+    /// The URL of one of a task's observer pages; `None` if it cannot be reached.
+    pub(super) fn task_page(&self, host: &str, route: &str, task: &TaskId) -> Option<String> {
+        let path = format!("/{route}/{}", path::encode(task.as_str()));
+        if self.reach.is_relayed(host) {
+            return Some(format!("{}{path}", observer_root(host)));
+        }
+        self.on_machine(host, &path)
+    }
+
+    /// The URL of a path on a host's observer port, for hosts that cannot relay.
     pub(super) fn on_machine(&self, host: &str, path: &str) -> Option<String> {
         let port = self.reach.port_of(host)?;
         let scheme = self.app.config.scheme;
@@ -210,13 +223,13 @@ impl Context {
 
     /// Links to what a task has printed and to its files, or why there are none.
     pub(super) fn looks(&self, host: &str, task: &TaskId) -> Markup {
-        let id = path::encode(task.as_str());
+        let page = |route| self.task_page(host, route, task);
         html! {
-            @match self.on_machine(host, &format!("/logs/{id}")) {
+            @match page("logs") {
                 Some(output) => {
                     a href=(output) { "output" } " "
-                    a href=(self.on_machine(host, &format!("/task/{id}")).unwrap_or_default()) { "processes" } " "
-                    a href=(self.on_machine(host, &format!("/browse/{id}")).unwrap_or_default()) { "files" }
+                    a href=(page("task").unwrap_or_default()) { "processes" } " "
+                    a href=(page("browse").unwrap_or_default()) { "files" }
                 },
                 None if self.is_away(host) => { span.soft { "machine is away" } },
                 None => { span.soft { "its agent shows no pages" } },
@@ -293,9 +306,11 @@ fn header(context: &Context) -> Markup {
                     a href=(own) aria-current=[here(own, below).then_some("page")] { (title) }
                 }
             }
-            form role="search" action="/search" {
-                input #search type="search" name="q" value=(asked) maxlength="1100" autocomplete="off"
-                    aria-label="Find a job, task, role or machine" placeholder="Job, task, role, machine   /";
+            @if context.has_search {
+                form role="search" action="/search" {
+                    input #search type="search" name="q" value=(asked) maxlength="1100" autocomplete="off"
+                        aria-label="Find a job, task, role or machine" placeholder="Job, task, role, machine   /";
+                }
             }
             @if !is_serving(context.view.lifecycle) {
                 span.chip.waiting title="the scheduler's state" { (context.view.lifecycle.name()) }

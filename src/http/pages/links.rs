@@ -19,6 +19,11 @@ pub(super) fn role_path(role: &str) -> String {
     format!("/scheduler/{}", path::encode(role))
 }
 
+/// The path of a host's page, below which its observer's task pages are relayed.
+pub(crate) fn observer_root(host: &str) -> String {
+    format!("/agents/{}", path::encode(host))
+}
+
 pub(super) fn update_path(key: &UpdateKey) -> String {
     format!("{}/update/{}", job_path(&key.job), path::encode(&key.id))
 }

@@ -2,7 +2,7 @@
 //! without the script.
 //!
 //! Each page is a function from the committed tables and the published view to markup. maud escapes
-//! every text; nothing is ever inserted raw.
+//! every text; only `relayed` inserts raw markup, under a stricter content security policy.
 
 mod actions;
 mod apiclient;
@@ -24,6 +24,7 @@ mod observer_links;
 mod overview;
 mod parts;
 mod pending;
+mod relayed;
 mod search;
 mod tasks;
 mod text;
@@ -41,8 +42,10 @@ pub(super) use job::{instance, job};
 pub(super) use jobs::{environment, jobs, role};
 pub(super) use layout::{SCRIPT_PATH, STYLE_PATH, icon, script, simple, style};
 pub(super) use levels::log_levels;
+pub(super) use links::observer_root;
 pub(super) use machines::{machine, machines};
 pub(super) use overview::now;
+pub(super) use relayed::{RelayedPage, TAIL_PATH, tail};
 pub(super) use search::search;
 pub(super) use update::update;
 pub(super) use update_list::updates;

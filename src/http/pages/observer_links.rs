@@ -1,7 +1,8 @@
 //! Where the pages of each machine's agent are.
 
+use crate::HttpState;
 use aurora_engine::view::View;
-use aurora_model::ObserverPort;
+use aurora_model::{Capability, ObserverPort};
 use std::collections::HashMap;
 
 /// How to reach one machine's pages.
@@ -10,21 +11,28 @@ enum ObserverAddress {
     Away,
     At(u16),
     Off,
+    /// Through the scheduler.
+    Relayed,
 }
 
 /// Machines by name.
 #[derive(Debug)]
 pub(super) struct ObserverLinks {
     machines: HashMap<String, ObserverAddress>,
-    usual: u16,
+    /// For hosts that the leader has not seen.
+    unknown: ObserverAddress,
 }
 
 impl ObserverLinks {
-    pub(super) fn new(view: &View, usual: u16) -> Self {
+    pub(super) fn new(view: &View, config: &HttpState) -> Self {
+        let usual = config.observer_port;
         let mut machines = HashMap::new();
         for agent in view.agents.iter() {
             let pages = match agent.profile.observer {
                 _ if !agent.connected => ObserverAddress::Away,
+                _ if agent.profile.capabilities.has(Capability::ObserverRelay) => {
+                    ObserverAddress::Relayed
+                }
                 ObserverPort::Default => ObserverAddress::At(usual),
                 ObserverPort::At(port) => ObserverAddress::At(port),
                 ObserverPort::Disabled => ObserverAddress::Off,
@@ -34,15 +42,27 @@ impl ObserverLinks {
                 machines.insert(agent.host.clone(), pages);
             }
         }
-        Self { machines, usual }
+        let unknown = if config.uses_mesos {
+            ObserverAddress::At(usual)
+        } else {
+            ObserverAddress::Relayed
+        };
+        Self { machines, unknown }
     }
 
-    /// The port of a machine's pages. A machine that only another framework's master knows has the usual one.
+    fn address(&self, host: &str) -> ObserverAddress {
+        self.machines.get(host).copied().unwrap_or(self.unknown)
+    }
+
+    pub(super) fn is_relayed(&self, host: &str) -> bool {
+        self.address(host) == ObserverAddress::Relayed
+    }
+
+    /// The observer port of a host that cannot relay.
     pub(super) fn port_of(&self, host: &str) -> Option<u16> {
-        match self.machines.get(host) {
-            Some(ObserverAddress::At(port)) => Some(*port),
-            Some(ObserverAddress::Away | ObserverAddress::Off) => None,
-            None => Some(self.usual),
+        match self.address(host) {
+            ObserverAddress::At(port) => Some(port),
+            ObserverAddress::Away | ObserverAddress::Off | ObserverAddress::Relayed => None,
         }
     }
 

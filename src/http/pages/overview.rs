@@ -1,6 +1,5 @@
 //! `/scheduler`, the first page: what is broken, what waits, what changes, which machines are away.
 
-use super::super::path;
 use super::super::state::Shared;
 use super::super::state::is_serving;
 use super::job_summary::{Jobs, RoleRow, roles};
@@ -134,10 +133,7 @@ fn broken_row(context: &Context, key: &JobKey, job: &UnhealthyJob, active: usize
         (Some(only), 1) => format!("instance {only} of {active}"),
         (Some(_), number) => format!("{number} of {active}"),
     };
-    let output = last.and_then(|task| {
-        let path = format!("/logs/{}", path::encode(task.id.as_str()));
-        context.on_machine(task.host.as_deref()?, &path)
-    });
+    let output = last.and_then(|task| context.task_page(task.host.as_deref()?, "logs", &task.id));
     let deployed = update_list::latest_of(context, key);
     html! {
         tr data-key={ "broken " (key) } {
