@@ -259,6 +259,8 @@ fi
 %{lib_dir}/sysusers.d/aurora-scheduler.conf
 %{lib_dir}/tmpfiles.d/aurora-scheduler.conf
 /usr/share/aurora/monit/aurora-scheduler
+%dir /usr/share/aurora/nginx
+/usr/share/aurora/nginx/aurora.conf
 /usr/share/aurora/private-by-default
 /usr/share/aurora/protected-by-default
 /usr/share/aurora/supervisor/aurora-scheduler.conf

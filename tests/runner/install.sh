@@ -63,6 +63,21 @@ provide_docker() {
     PATH=$PATH:$docker/usr/sbin:$docker/usr/bin:$docker/bin
 }
 
+# nginx is unpacked below $work. Installing it would start a service on port 80.
+provide_nginx() {
+    nginx=$PWD/$work/nginx
+    PATH=$PATH:/usr/sbin:$nginx/usr/sbin
+    if lacks nginx && may_use_apt; then
+        mkdir -p "$nginx"
+        (
+            cd "$nginx" || exit
+            locked_apt update
+            locked_apt download nginx && dpkg -x nginx_*.deb .
+            rm -f ./*.deb
+        ) > "$nginx.log" 2>&1
+    fi
+}
+
 # ZooKeeper with its Python client, and Apache Thrift as the reference for the wire formats.
 provide_apache() {
     provide java:default-jre-headless /usr/share/java/zookeeper.jar:zookeeper

@@ -142,8 +142,9 @@ stage_web() {
     modules=$PWD/$work/web/node_modules
     require_download "$modules/html-validate" "npm packages"
     provide node:nodejs chromium:chromium
-    provide npm:npm
-    require node chromium
+    provide npm:npm openssl:openssl
+    provide_nginx
+    require node chromium openssl nginx
     if [ ! -e "$modules/html-validate" ]; then
         require npm
         mkdir -p "$work/web"

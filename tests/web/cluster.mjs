@@ -22,7 +22,7 @@ export async function wait(what, done) {
   }
 }
 
-async function freePorts(count) {
+export async function freePorts(count) {
   const servers = [];
   for (let n = 0; n < count; n += 1) {
     const server = createServer();
@@ -46,9 +46,9 @@ export class Cluster {
     return join(this.directory, name);
   }
 
-  start(name, args) {
+  start(name, args, program = aurora) {
     const log = openSync(this.path(`${name}.log`), "a");
-    const child = spawn(aurora, args, { stdio: ["ignore", "ignore", log] });
+    const child = spawn(program, args, { stdio: ["ignore", "ignore", log] });
     this.running.set(name, child);
   }
 
@@ -66,10 +66,18 @@ export class Cluster {
     return stdout;
   }
 
+  initialize(name) {
+    this.client("log", "initialize", `--path=${this.path(`${name}.db`)}`);
+  }
+
   startScheduler(...more) {
-    this.start("scheduler", [
+    this.startMember("scheduler", this.http, this.peers, more);
+  }
+
+  startMember(name, http, peer, more) {
+    this.start(name, [
       "scheduler", "-cluster_name=local", "-ip=127.0.0.1", "-hostname=localhost",
-      `-http_port=${this.http}`, `-peer_port=${this.peers}`, `-native_log_file_path=${this.path("db")}`,
+      `-http_port=${http}`, `-peer_port=${peer}`, `-native_log_file_path=${this.path(`${name}.db`)}`,
       `-agent_key_file=${this.path("agent.key")}`, "-exit_with_parent=true", "-max_tasks_per_job=10000",
       "-initial_flapping_task_delay=1secs", "-max_flapping_task_delay=2secs", "-unreachable_agent_grace=1hrs", ...more,
     ]);
@@ -90,7 +98,7 @@ export class Cluster {
   startAgent(name, port, cores) {
     this.start(name, [
       "agent", `-hostname=${name}.localhost`, "-ip=127.0.0.1", `-observer_port=${port}`,
-      `-scheduler=127.0.0.1:${this.peers}`, `-work_dir=${this.path(name)}`,
+      `-scheduler=${this.schedulers}`, `-work_dir=${this.path(name)}`,
       `-agent_key_file=${this.path("agent.key")}`, "-exit_with_parent=true",
       `-resources=cpus:${cores};mem:4096;disk:4096`, `-attributes=rack:${name}`,
     ]);
@@ -112,8 +120,8 @@ export class Cluster {
     this.url = `http://localhost:${this.http}`;
     const clusters = [{ name: "local", scheduler_uri: `http://127.0.0.1:${this.http}` }];
     writeFileSync(this.path("clusters.json"), JSON.stringify(clusters));
-    const made = spawnSync(aurora, ["log", "initialize", `--path=${this.path("db")}`], { encoding: "utf8" });
-    if (made.status !== 0) throw new Error(made.stderr);
+    this.schedulers = `127.0.0.1:${this.peers}`;
+    this.initialize("scheduler");
     this.startScheduler();
     this.startAgent("rack-1", this.first, 8);
     this.startAgent("rack-2", this.second, 6);
@@ -122,6 +130,29 @@ export class Cluster {
       const offers = await (await this.get("/offers"))?.json();
       return offers?.length === 3;
     });
+  }
+
+  /** Starts three schedulers and an agent without an observer port. Returns the schedulers' HTTP ports. */
+  async openEnsemble(...flags) {
+    const ports = await freePorts(6);
+    const [http, peers] = [ports.slice(0, 3), ports.slice(3)];
+    this.schedulers = peers.map((port) => `localhost:${port}`).join();
+    for (const index of http.keys()) this.initialize(`scheduler-${index}`);
+    for (const index of http.keys()) {
+      this.startMember(`scheduler-${index}`, http[index], peers[index], [
+        `-native_log_peers=${this.schedulers}`, "-native_log_quorum_size=2",
+        `-audit_log=${this.path(`audit-${index}`)}`, ...flags,
+      ]);
+    }
+    this.leader = -1;
+    await wait("a leader", () => {
+      this.leader = (this.leader + 1) % 3;
+      this.url = `http://localhost:${http[this.leader]}`;
+      return this.get("/leaderhealth");
+    });
+    this.startAgent("worker", -1, 2);
+    await wait("the agent", async () => (await (await this.get("/offers"))?.json())?.length === 1);
+    return http;
   }
 
   /** Creates the jobs and brings them into trouble. */

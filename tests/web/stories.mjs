@@ -1,64 +1,16 @@
 // What people want from the pages, walked in a real Chromium on a cluster in trouble.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
-import { createRequire } from "node:module";
-import { join, resolve } from "node:path";
+import { click, includes, require, run, story as browserStory, text } from "./browser.mjs";
 import { Cluster, wait } from "./cluster.mjs";
+import { onePortStories } from "./one_port.mjs";
 
-const require = createRequire(join(resolve(process.env.AURORA_NODE_MODULES), "/"));
-const puppeteer = require("puppeteer-core");
 const axe = readFileSync(require.resolve("axe-core/axe.min.js"), "utf8");
 const { HtmlValidate } = require("html-validate");
 
-const only = process.argv[2] ?? "";
-const failures = [];
-let passed = 0;
-
-const cluster = new Cluster();
-const browser = await puppeteer.launch({
-  executablePath: process.env.AURORA_CHROMIUM ?? "/usr/bin/chromium",
-  args: ["--no-sandbox", "--disable-gpu"],
-});
-
-const text = (page, selector = "main") => page.$eval(selector, (element) => element.innerText);
-const includes = (found, ...parts) => {
-  for (const part of parts) assert.ok(found.includes(part), `no ${JSON.stringify(part)} in: ${found}`);
-};
-
-/** Follows the link or button with this text, in the table row that has `row` in it, if that is given. */
-async function click(page, name, row = "") {
-  const handle = await page.evaluateHandle((name, row) => {
-    const scope = row ? [...document.querySelectorAll("tr")].find((tr) => tr.innerText.includes(row)) : document;
-    return [...scope.querySelectorAll("a, button")].find((link) => link.innerText.trim() === name);
-  }, name, row);
-  assert.ok(handle.asElement(), `nothing to click is called ${name} ${row}`);
-  await Promise.all([page.waitForNavigation(), handle.asElement().click()]);
-}
-
-async function story(name, walk, options = {}) {
-  if (!name.includes(only)) return;
-  // The browser remembers a login for all pages of a context.
-  const context = await browser.createBrowserContext();
-  const page = await context.newPage();
-  const surprises = [];
-  page.on("pageerror", (error) => surprises.push(error.message));
-  page.on("dialog", (dialog) => surprises.push(`a dialog: ${dialog.message()}`) && dialog.dismiss());
-  try {
-    await page.setViewport({ width: 1280, height: 900 });
-    if (options.script === false) await page.setJavaScriptEnabled(false);
-    if (options.login) await page.authenticate(options.login);
-    await page.goto(cluster.url + (options.start ?? "/scheduler"));
-    await walk(page);
-    assert.deepEqual(surprises, []);
-    passed += 1;
-    console.log(`ok ${name}`);
-  } catch (error) {
-    failures.push(name);
-    console.log(`FAILED: ${name}: ${error.message}\n  at ${page.url()}`);
-  } finally {
-    await context.close();
-  }
-}
+let cluster;
+const story = (name, walk, options = {}) =>
+  browserStory(name, walk, { ...options, start: cluster.url + (options.start ?? "/scheduler") });
 
 async function stories() {
   await story("what is broken is the first thing said", async (page) => {
@@ -77,7 +29,7 @@ async function stories() {
     includes(await text(page), "stderr of run", "FATAL: password authentication failed for user checkout");
     await click(page, "stdout");
     includes(await text(page), "connecting to db-7:5432");
-    await click(page, "www-data/prod/checkout/3");
+    await click(page, "3");
     assert.ok(page.url().startsWith(`${cluster.url}/scheduler/www-data/prod/checkout/3`), page.url());
     includes(await text(page), "What ran here", "FAILED");
   });
@@ -232,7 +184,11 @@ async function addresses(page) {
     "/scheduler/www-data/devel/evil", "/scheduler/backup/prod/verify", "/scheduler/nobody", "/logconfig",
     "/scheduler/www-data/prod/checkout?do=kill", "/graphview", "/graphview?query=task_store_RUNNING", "/utilization", "/apihelp/index.html", "/apiclient/api.html",
   ].map((path) => cluster.url + path);
-  return [...own, ...updates, output, task, task.replace("/task/", "/browse/"), new URL("/", task).href];
+  const relayed = [output, task, task.replace("/task/", "/browse/"), `${task}-unknown`];
+  const [, host, id] = /agents\/(.*)\/task\/(.*)/.exec(task);
+  const port = { "rack-1.localhost": cluster.first, "rack-2.localhost": cluster.second }[host] ?? cluster.third;
+  const observer = ["/", `/logs/${id}`].map((path) => `http://${host}:${port}${path}`);
+  return [...own, ...updates, ...relayed, ...observer];
 }
 
 async function check(page) {
@@ -268,7 +224,7 @@ async function losses() {
     includes(await text(page, "h1"), "1 machine is out of service");
     await click(page, "rack-2.localhost", "AWAY");
     includes(await text(page), "MACHINE AWAY", "machine is away");
-    assert.equal((await page.$$("a[href*='rack-2.localhost:']")).length, 0);
+    assert.equal((await page.$$("a[href*='rack-2.localhost/logs/']")).length, 0);
   });
 
   await story("a page says when it is stale, and recovers", async (page) => {
@@ -309,18 +265,17 @@ async function logins() {
   }, { login: { username: "sally", password: "apple" } });
 }
 
-try {
-  await cluster.open();
-  await cluster.fill();
-  await stories();
-  await losses();
-  await logins();
-} catch (error) {
-  failures.push("the cluster");
-  console.log(`FAILED: the cluster: ${error.stack}`);
-} finally {
-  await browser.close();
-  await cluster.close();
+async function troubleStories() {
+  cluster = new Cluster();
+  try {
+    await cluster.open();
+    await cluster.fill();
+    await stories();
+    await losses();
+    await logins();
+  } finally {
+    await cluster.close();
+  }
 }
-console.log(`web: ${passed} passed, ${failures.length} failed`);
-process.exitCode = failures.length === 0 ? 0 : 1;
+
+await run({ trouble: troubleStories, "one port": onePortStories });

@@ -1,0 +1,75 @@
+// Chromium, and the runner of stories. The argument selects stories by a part of their names, or a whole group.
+import assert from "node:assert/strict";
+import { createRequire } from "node:module";
+import { join, resolve } from "node:path";
+
+export const require = createRequire(join(resolve(process.env.AURORA_NODE_MODULES), "/"));
+const puppeteer = require("puppeteer-core");
+
+let only = process.argv[2] ?? "";
+const failures = [];
+let passed = 0;
+
+const browser = await puppeteer.launch({
+  executablePath: process.env.AURORA_CHROMIUM ?? "/usr/bin/chromium",
+  args: ["--no-sandbox", "--disable-gpu"],
+  acceptInsecureCerts: true,
+});
+
+export const text = (page, selector = "main") => page.$eval(selector, (element) => element.innerText);
+export const includes = (found, ...parts) => {
+  for (const part of parts) assert.ok(found.includes(part), `no ${JSON.stringify(part)} in: ${found}`);
+};
+
+/** Follows the link or button with this text, in the table row that has `row` in it, if that is given. */
+export async function click(page, name, row = "") {
+  const handle = await page.evaluateHandle((name, row) => {
+    const scope = row ? [...document.querySelectorAll("tr")].find((tr) => tr.innerText.includes(row)) : document;
+    return [...scope.querySelectorAll("a, button")].find((link) => link.innerText.trim() === name);
+  }, name, row);
+  assert.ok(handle.asElement(), `nothing to click is called ${name} ${row}`);
+  await Promise.all([page.waitForNavigation(), handle.asElement().click()]);
+}
+
+export async function story(name, walk, options = {}) {
+  if (!name.includes(only)) return;
+  // The browser remembers a login for all pages of a context.
+  const downloadBehavior = options.downloads && { policy: "allow", downloadPath: options.downloads };
+  const context = await browser.createBrowserContext({ downloadBehavior });
+  const page = await context.newPage();
+  const surprises = [];
+  page.on("pageerror", (error) => surprises.push(error.message));
+  page.on("dialog", (dialog) => surprises.push(`a dialog: ${dialog.message()}`) && dialog.dismiss());
+  try {
+    await page.setViewport({ width: 1280, height: 900 });
+    if (options.script === false) await page.setJavaScriptEnabled(false);
+    if (options.login) await page.authenticate(options.login);
+    if (options.start) await page.goto(options.start);
+    await walk(page);
+    assert.deepEqual(surprises, []);
+    passed += 1;
+    console.log(`ok ${name}`);
+  } catch (error) {
+    failures.push(name);
+    console.log(`FAILED: ${name}: ${error.message}\n  at ${page.url()}`);
+  } finally {
+    await context.close();
+  }
+}
+
+/** Runs groups of stories, each with its own cluster, and reports the result. */
+export async function run(groups) {
+  const selected = only in groups ? [only] : Object.keys(groups);
+  if (only in groups) only = "";
+  for (const name of selected) {
+    try {
+      await groups[name]();
+    } catch (error) {
+      failures.push(name);
+      console.log(`FAILED: the cluster for ${name}: ${error.stack}`);
+    }
+  }
+  await browser.close();
+  console.log(`web: ${passed} passed, ${failures.length} failed`);
+  process.exitCode = failures.length === 0 ? 0 : 1;
+}
