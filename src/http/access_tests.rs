@@ -117,6 +117,7 @@ fn work_inside_of_tasks_asks_those_who_come() {
         one_by_one: false,
         wait_ms: 0,
         bytes_max: 1,
+        options: Default::default(),
     });
     let works = [
         Work::Run(vec!["id".to_owned()]),

@@ -5,6 +5,7 @@ pub mod agent;
 pub mod bundles;
 pub mod data;
 pub mod driver;
+pub mod log_details;
 mod metadata_v1;
 pub mod observer;
 pub mod order;

@@ -7,6 +7,7 @@
 //! Both are postcard in a versioned envelope. The types are frozen, and new calls are new variants at the end: a side
 //! that does not know one says so.
 
+use crate::log_details::{self, LogOptions, PartDetails};
 use crate::observer::{ObserverCall, ObserverReply};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -85,12 +86,16 @@ pub struct LogQuery {
     pub process: Option<String>,
     /// The only output to read; both if there is none.
     pub output: Option<Output>,
-    /// Whether each log is read to its end before the next one begins.
+    /// Whether the caller reads to the end instead of following, and so takes unfinished lines. Before 0.4.0, agents
+    /// then read each log to its end before the next one.
     pub one_by_one: bool,
     /// How long to wait for something new, in milliseconds.
     pub wait_ms: u32,
     /// The most bytes of logs in the answer.
     pub bytes_max: u32,
+    /// Sent in the trailer.
+    #[serde(skip)]
+    pub options: LogOptions,
 }
 
 /// How far the logs of a task have been read.
@@ -109,8 +114,7 @@ pub struct TaskPosition {
 pub struct LogStart {
     /// With so many of its last lines, or at its start.
     pub last_lines: Option<u32>,
-    /// No earlier than this, in milliseconds since the epoch: by the times in its lines, if they have any, and by
-    /// those of its files.
+    /// No earlier than this, in milliseconds since the epoch.
     pub since_ms: Option<i64>,
 }
 
@@ -134,7 +138,7 @@ pub struct LogPosition {
 pub struct TaskLog {
     /// The task's id.
     pub task: String,
-    /// What is new.
+    /// What is new, in the order in which it was written.
     pub parts: Vec<LogPart>,
     /// Whether more will come.
     pub state: LogState,
@@ -165,6 +169,9 @@ pub struct LogPart {
     pub end: LogPosition,
     /// Whether something before it was lost, as it was rotated away.
     pub is_torn: bool,
+    /// Sent in the trailer.
+    #[serde(skip)]
+    pub details: PartDetails,
 }
 
 /// A step of a command that runs beside a task's processes.
@@ -323,15 +330,20 @@ fn encode<T: Serialize>(value: T) -> Vec<u8> {
     postcard::to_stdvec(&Envelope::V1(value)).expect("plain values serialize into memory")
 }
 
-fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
-    let Envelope::V1(value) = postcard::from_bytes(bytes).map_err(DecodeError)?;
-    Ok(value)
+/// Returns the message and its trailer.
+fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, &[u8]), DecodeError> {
+    let (Envelope::V1(value), trailer) = postcard::take_from_bytes(bytes).map_err(DecodeError)?;
+    Ok((value, trailer))
 }
 
 impl TaskCall {
     /// The call as bytes.
     pub fn encode(&self) -> Vec<u8> {
-        encode(self)
+        let mut bytes = encode(self);
+        if let Self::Logs(query) = self {
+            log_details::append_options(&mut bytes, query.options);
+        }
+        bytes
     }
 
     /// Reads a call.
@@ -340,7 +352,11 @@ impl TaskCall {
     ///
     /// It is of a later version, or malformed.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        decode(bytes)
+        let (mut call, trailer) = decode(bytes)?;
+        if let Self::Logs(query) = &mut call {
+            query.options = log_details::read_options(trailer);
+        }
+        Ok(call)
     }
 }
 
@@ -356,14 +372,18 @@ impl CallMessage {
     ///
     /// It is of a later version, or malformed.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        decode(bytes)
+        Ok(decode(bytes)?.0)
     }
 }
 
 impl TaskResponse {
     /// The answer as bytes.
     pub fn encode(&self) -> Vec<u8> {
-        encode(self)
+        let mut bytes = encode(self);
+        if let Self::Logs(logs) = self {
+            log_details::append_details(&mut bytes, logs);
+        }
+        bytes
     }
 
     /// Reads an answer.
@@ -372,7 +392,11 @@ impl TaskResponse {
     ///
     /// It is of a later version, or malformed.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        decode(bytes)
+        let (mut response, trailer) = decode(bytes)?;
+        if let Self::Logs(logs) = &mut response {
+            log_details::read_details(trailer, logs);
+        }
+        Ok(response)
     }
 }
 
@@ -403,6 +427,7 @@ mod tests {
             one_by_one: true,
             wait_ms: 6,
             bytes_max: 7,
+            options: LogOptions::default(),
         });
         let bytes = call.encode();
         let expected = [
@@ -416,6 +441,7 @@ mod tests {
                 bytes: b"x".to_vec(),
                 end: position,
                 is_torn: true,
+                details: PartDetails::default(),
             }],
             state: LogState::Missing("m".to_owned()),
         };
@@ -428,6 +454,27 @@ mod tests {
         assert_eq!(TaskResponse::decode(&bytes), Ok(answer));
         let refused = TaskResponse::Refused("r".to_owned());
         assert_eq!(refused.encode(), [0, 1, 1, b'r']);
+    }
+
+    #[test]
+    fn log_trailers_are_frozen_and_optional() {
+        let call = [0, 0, 0, 0, 0, 1, 6, 7, /* trailer */ 0, 1, 0];
+        let Ok(TaskCall::Logs(query)) = TaskCall::decode(&call) else {
+            panic!("a log query");
+        };
+        assert!(query.options.partial_lines && !query.options.times);
+        assert_eq!(TaskCall::Logs(query).encode(), call);
+        let future = [&call[..8], &[9, 9]].concat();
+        assert_eq!(TaskCall::decode(&future), TaskCall::decode(&call[..8]));
+        let message = [0, 0, 1, 1, b't', 1, 1, b'x', 1, b'p', 1, 2, 3, 4, 1, 1];
+        let response = [&message[..], &[0, 1, 1, 0, 2, 0, 1, 10, 4, 0]].concat();
+        let Ok(TaskResponse::Logs(logs)) = TaskResponse::decode(&response) else {
+            panic!("logs");
+        };
+        let details = &logs[0].parts[0].details;
+        assert!(details.is_unterminated && !details.is_caught_up);
+        assert_eq!([3, 4].map(|at| details.time_at(at)), [Some(5), None]);
+        assert_eq!(TaskResponse::Logs(logs).encode(), response);
     }
 
     #[test]

@@ -107,6 +107,7 @@ fn log_poll_ends_on_disconnect() {
             one_by_one: false,
             wait_ms,
             bytes_max: 1024,
+            options: Default::default(),
         });
         let body = call.encode();
         let head = format!(

@@ -243,6 +243,7 @@ mod tests {
                     offset: 0,
                 },
                 is_torn: false,
+                details: Default::default(),
             };
             assert!(printer.print(&mut world, instance, &part));
         }
@@ -258,6 +259,7 @@ mod tests {
                 offset: 0,
             },
             is_torn: false,
+            details: Default::default(),
         };
         assert!(printer.print(&mut world, 7, &part));
         let expected = " 0 web | 1\n 0 web | 22\n 0 web | 3\n12 b   | 4\n 0 web | 3\n 1 console | 5\n\

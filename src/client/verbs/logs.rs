@@ -282,6 +282,7 @@ impl<'a> Reader<'a> {
             one_by_one: !self.args.follow,
             wait_ms: if self.args.follow { WAIT_MS } else { 0 },
             bytes_max: LOG_BYTES_MAX,
+            options: Default::default(),
         }
     }
 

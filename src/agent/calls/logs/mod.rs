@@ -297,6 +297,7 @@ impl Log {
                     bytes: read.bytes,
                     end,
                     is_torn,
+                    details: Default::default(),
                 };
                 return Ok(Read {
                     part: is_news.then_some(part),

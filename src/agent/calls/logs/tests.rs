@@ -93,6 +93,7 @@ impl Follower {
                 one_by_one: false,
                 wait_ms: 0,
                 bytes_max: 256 << 10,
+                options: Default::default(),
             },
             text: BTreeMap::new(),
             is_torn: false,

@@ -167,6 +167,7 @@ pub(super) fn read_tails(
             one_by_one: true,
             wait_ms: 0,
             bytes_max: LOG_BYTES_MAX,
+            options: Default::default(),
         });
         let log = match session.ask_tasks(&key.cluster, &call) {
             Ok(TaskResponse::Logs(mut logs)) => logs.pop(),
