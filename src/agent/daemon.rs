@@ -6,14 +6,13 @@ use super::forwarder::Supervisor;
 use super::host::{HostConfig, HostError, TaskHost};
 use super::observe::{self, Observer};
 use super::resources::{self, ResourceSpec};
-use super::session::{self, Drain, SessionConfig, SessionStatus, Timing};
+use super::session::{self, AgentKey, Drain, SessionConfig, SessionStatus, Timing};
 use super::stop;
 use crate::read_policy::StoredReadPolicy;
 use aurora_access::Access;
 use aurora_base::rng::Rng;
 use aurora_model::{AgentSession, Attribute, ObserverPort, Resources};
 use aurora_net::http1::Listeners;
-use aurora_net::keys::SecretKey;
 use aurora_net::rt::{self, Shutdown};
 use aurora_net::tls::ServerTls;
 use futures_lite::{FutureExt, future};
@@ -43,7 +42,7 @@ pub struct AgentOptions {
     /// The schedulers' peer addresses, `host:port`; never empty.
     pub schedulers: Vec<String>,
     /// The agents' key.
-    pub key: SecretKey,
+    pub key: AgentKey,
     /// Resources for tasks; those that are not set are detected.
     pub resources: ResourceSpec,
     /// CPU and memory for revocable tasks, in addition to `resources`.
@@ -86,7 +85,7 @@ fn with_cause(error: &HostError) -> String {
 }
 
 /// Runs an agent until `exit`. Its tasks keep running, unless the host shuts down or the options require otherwise.
-/// Calls `ready` with a status line once the agent knows its tasks and takes orders.
+/// Calls `report` with a status line once the agent knows its tasks, and whenever its connection changes.
 ///
 /// # Errors
 ///
@@ -94,7 +93,7 @@ fn with_cause(error: &HostError) -> String {
 pub async fn run(
     mut options: AgentOptions,
     exit: Shutdown,
-    ready: impl FnOnce(&str),
+    mut report: impl FnMut(&str),
 ) -> Result<(), AgentError> {
     let work_dir = options.host.work_dir.clone();
     let hostname = options.host.hostname.clone();
@@ -113,6 +112,7 @@ pub async fn run(
     let mut status = SessionStatus::new(options.drain.clone(), host.room(), docker_socket)
         .with_missing_users(host.missing_users());
     status.read_policy = StoredReadPolicy::open(&work_dir);
+    status.work_dir = Some(work_dir.clone());
     bundles.follow(&status);
     let (trigger, shutdown) = Shutdown::new();
     let pages = options.observer.map(|address| {
@@ -133,12 +133,13 @@ pub async fn run(
     );
     let answering = rt::spawn("task calls", answering);
     let running = host.reports().len();
-    ready(&format!("Taking orders; {running} tasks found"));
+    report(&format!("Connecting; {running} tasks found"));
+    let reporting = report_status(status.clone(), exit.clone(), report);
     let routing = status.routing.clone();
     let session = session::run(host.clone(), reports.clone(), config, status, shutdown);
     let stopping = stop::before_exit(exit, &options.drain, &host, kill_limit, trigger);
     let forwarding = async { match forwarder.run(&routing).await {} };
-    future::zip(session, stopping).or(forwarding).await;
+    future::zip(session, stopping).or(forwarding).or(reporting).await;
     answering.join().await;
     if options.kill_tasks_on_exit {
         let discard = async { while reports.recv().await.is_ok() {} };
@@ -154,10 +155,29 @@ pub async fn run(
     Ok(())
 }
 
+/// Reports every change of the connection until `exit`. Never returns.
+async fn report_status<T>(status: SessionStatus, exit: Shutdown, mut report: impl FnMut(&str)) -> T {
+    let reporting = async {
+        loop {
+            let change = status.summary_change();
+            let summary = status.summary();
+            if !summary.is_empty() {
+                report(&summary);
+            }
+            change.await;
+        }
+    };
+    exit.wait().or(reporting).await;
+    future::pending().await
+}
+
 /// Detects and logs what this machine offers.
 fn session_config(options: &AgentOptions, host: &TaskHost) -> Result<SessionConfig, AgentError> {
     let (work_dir, hostname) = (&options.host.work_dir, &options.host.hostname);
     let (total, ports) = resources::detect(&options.resources, work_dir);
+    if let (_, Some(error)) = options.key.candidates() {
+        log::error!("{error}; waiting for a copy of the scheduler's agent.key at -agent_key_file");
+    }
     let session = AgentSession(Rng::from_os().next_u64());
     log::info!(
         "agent {} on {hostname} offers {} cpus, {} MB ram, {} MB disk, {} ports",

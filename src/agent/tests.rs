@@ -26,7 +26,7 @@ fn options(work_dir: &Path, scheduler: SocketAddr, observer: SocketAddr) -> Agen
     AgentOptions {
         host: HostConfig::new(work_dir.to_owned(), PathBuf::from("/bin/false"), "h1"),
         schedulers: vec![scheduler.to_string()],
-        key: key(),
+        key: key().into(),
         resources: parse_resources("cpus:2;mem:512;disk:100;ports:[31000-31009]").unwrap(),
         attributes: parse_attributes("rack:r1").unwrap(),
         observer: Some(observer),

@@ -78,8 +78,14 @@ pub(crate) fn run(args: &[String], out: &mut dyn Write) -> Result<(), Failure> {
         }
     })
     .detach();
+    // Ready without a scheduler: the agent supervises its tasks, and the scheduler may start later.
+    let mut is_ready = false;
     let result = rt::block_on(aurora_agent::run(options, shutdown, |text| {
-        notifier.ready(text)
+        if std::mem::replace(&mut is_ready, true) {
+            notifier.status(text);
+        } else {
+            notifier.ready(text);
+        }
     }));
     logging::flush();
     result.map_err(|e| Failure::new(e.to_string()))

@@ -117,6 +117,8 @@ pub struct AgentProfile {
     pub observer: ObserverPort,
     /// Roles whose user does not exist on its host. The agent finds them when it is ordered to launch their tasks.
     pub missing_users: BTreeSet<String>,
+    /// The version of its program; empty before release 0.4.0.
+    pub version: String,
 }
 
 impl AgentProfile {
@@ -131,4 +133,4 @@ tagged_enum! {
     AgentState { 0 Ready, 1 Draining, 2 DiskPressure(reason) }
     ObserverPort { 0 Default, 1 At(port), 2 Disabled }
 }
-tagged_struct!(AgentProfile { 0 capabilities, 1 state, 2 revocable, 3 observer, 4 missing_users });
+tagged_struct!(AgentProfile { 0 capabilities, 1 state, 2 revocable, 3 observer, 4 missing_users, 5 version });

@@ -94,7 +94,7 @@ impl Machines {
         for index in 0..count {
             let config = SessionConfig {
                 schedulers: schedulers.to_vec(),
-                key: key.clone(),
+                key: key.clone().into(),
                 session: AgentSession(1),
                 place: format!("place{index}"),
                 host: format!("host{index:05}.example.com"),

@@ -60,6 +60,7 @@ impl FakeAgent {
         let hello = AgentMessage::Hello(Box::new(Hello {
             profile: Default::default(),
             waits_for_leader: false,
+            accepts_membership: false,
             agent: self.id.clone(),
             session: AgentSession(1),
             place: self.id.as_str().to_owned(),

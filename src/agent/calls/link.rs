@@ -2,7 +2,7 @@
 
 use super::CallHandler;
 use crate::host::TaskHost;
-use crate::session::{SessionStatus, Timing};
+use crate::session::{AgentKey, SessionStatus, Timing};
 use async_channel::{Receiver, Sender};
 use aurora_base::backoff::Backoff;
 use aurora_base::rng::Rng;
@@ -44,7 +44,7 @@ enum LinkError {
 /// Answers the calls of whichever scheduler the agent obeys, until `shutdown`.
 pub(crate) async fn run(
     host: TaskHost,
-    key: SecretKey,
+    key: AgentKey,
     timing: Timing,
     status: SessionStatus,
     shutdown: Shutdown,
@@ -57,7 +57,7 @@ pub(crate) async fn run(
         loop {
             // ORDER: before the question, so that no change is missed.
             let change = status.change();
-            let Some(scheduler) = status.scheduler() else {
+            let Some((scheduler, key)) = status.scheduler().zip(key.accepted()) else {
                 change.await;
                 pause = Duration::ZERO;
                 continue;

@@ -5,13 +5,12 @@ use super::cache::{Cache, Key, Lookup};
 use super::error::{Cause, FetchError};
 use super::extract::Guard;
 use super::sandbox::{Budget, FetchJob};
-use crate::session::SessionStatus;
+use crate::session::{AgentKey, SessionStatus};
 use aurora_base::backoff::Backoff;
 use aurora_executor::confined::{Root, as_user};
 use aurora_model::Bundle;
 use aurora_net::Protocol;
 use aurora_net::frames::{self, Connection};
-use aurora_net::keys::SecretKey;
 use aurora_net::rt;
 use aurora_protocol::bundles::{
     BundleId, FRAME_TIMEOUT, MESSAGE_BYTES_MAX, Request, Response, decode, encode,
@@ -33,13 +32,13 @@ const ATTEMPTS_MAX: u32 = 30;
 /// The way to the leading scheduler. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct BundleSource {
-    key: SecretKey,
+    key: AgentKey,
     /// Set later, because adopted tasks resume before the session starts.
     session: Arc<OnceLock<SessionStatus>>,
 }
 
 impl BundleSource {
-    pub(crate) fn new(key: SecretKey) -> Self {
+    pub(crate) fn new(key: AgentKey) -> Self {
         let session = Arc::default();
         Self { key, session }
     }
@@ -81,7 +80,9 @@ impl BundleSource {
     ) -> Result<(Connection, u64), Cause> {
         let stream = self.step(leader, TcpStream::connect(leader))?;
         let (protocol, limit) = (Protocol::AgentFiles, MESSAGE_BYTES_MAX);
-        let dialing = frames::dial(stream, protocol, &self.key, limit, CONNECT_TIMEOUT);
+        let key = self.key.accepted();
+        let key = key.ok_or_else(|| io::Error::other("no scheduler has accepted the agent key"))?;
+        let dialing = frames::dial(stream, protocol, &key, limit, CONNECT_TIMEOUT);
         let mut connection = self.step(leader, dialing)?;
         let request = encode(&Request::Get(id.clone()));
         self.step(leader, connection.writer.send(&request))?;

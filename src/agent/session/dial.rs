@@ -14,8 +14,10 @@ use aurora_base::rng::Rng;
 use aurora_model::ReadPolicy;
 use aurora_net::Protocol;
 use aurora_net::frames::{self, Connection, ConnectionError};
+use aurora_net::keys::SecretKey;
+use aurora_net::noise::HandshakeError;
 use aurora_net::rt;
-use aurora_protocol::agent::{AgentMessage, MESSAGE_BYTES_MAX, SchedulerMessage, Version};
+use aurora_protocol::agent::{AgentMessage, MESSAGE_BYTES_MAX, Membership, SchedulerMessage, Version};
 use futures_lite::FutureExt;
 use smol::net::TcpStream;
 use std::sync::Arc;
@@ -34,6 +36,9 @@ pub(super) struct LeaderConnection {
     pub(super) scheduler: String,
     pub(super) term: u64,
     pub(super) read_policy: Option<ReadPolicy>,
+    pub(super) membership: Option<Membership>,
+    /// Whether it leads another cluster, which the agent only visits: see [`super::search`].
+    pub(super) is_guest: bool,
     pub(super) connection: Connection,
     pub(super) version: Version,
     /// The offer that it was sent.
@@ -43,12 +48,20 @@ pub(super) struct LeaderConnection {
 /// News from a scheduler.
 #[derive(Debug)]
 pub(super) enum DialEvent {
-    /// This one does not serve the machine, or cannot be reached.
+    /// This one cannot be reached, or has closed the connection.
+    Failed {
+        scheduler: String,
+        reason: String,
+    },
+    /// This one responds, but does not serve the agent.
     Refused {
         scheduler: String,
         reason: String,
         leader: Option<String>,
+        membership: Option<Membership>,
     },
+    /// The serving leader's membership has changed.
+    Updated(Membership),
     Welcomed(Box<LeaderConnection>),
 }
 
@@ -86,7 +99,7 @@ impl<R: TaskRunner> Dialer<R> {
             let mut has_waited = false;
             let news = match self.negotiate(&mut has_waited).await {
                 Ok(welcomed) => DialEvent::Welcomed(Box::new(welcomed)),
-                Err(why) => self.refused(why.to_string(), None),
+                Err(why) => DialEvent::Failed { scheduler: self.scheduler.clone(), reason: why.to_string() },
             };
             let is_over = matches!(news, DialEvent::Welcomed(_));
             if self.news.send(news).await.is_err() || is_over {
@@ -103,12 +116,14 @@ impl<R: TaskRunner> Dialer<R> {
         }
     }
 
-    fn refused(&self, reason: String, leader: Option<String>) -> DialEvent {
-        DialEvent::Refused {
+    async fn report_refusal(&self, reason: &str, leader: Option<String>, membership: Option<&Membership>) {
+        let event = DialEvent::Refused {
             scheduler: self.scheduler.clone(),
-            reason,
+            reason: reason.to_owned(),
             leader,
-        }
+            membership: membership.cloned(),
+        };
+        drop(self.news.send(event).await);
     }
 
     /// Tries version 2 of the protocol, then version 1. Nothing is cached: the scheduler may have been upgraded.
@@ -136,7 +151,7 @@ impl<R: TaskRunner> Dialer<R> {
             |writer: &mut frames::FrameWriter| frames.iter().for_each(|it| writer.feed(it));
         flush_in_time(&mut connection.writer, timeout, greeting).await?;
         let mut refusal: Option<String> = None;
-        let mut unanswered = 0;
+        let (mut unanswered, mut membership) = (0, None);
         loop {
             let limit = match refusal {
                 Some(_) => self.config.timing.heartbeat * WAITING_FACTOR,
@@ -163,8 +178,14 @@ impl<R: TaskRunner> Dialer<R> {
                     unanswered = 0;
                 }
                 SchedulerMessage::Refuse { leader, reason } => {
-                    refusal = Some(reason.clone());
-                    drop(self.news.send(self.refused(reason, leader)).await);
+                    self.report_refusal(&reason, leader, membership.as_ref()).await;
+                    refusal = Some(reason);
+                }
+                SchedulerMessage::Membership(new) => {
+                    membership = Some(*new);
+                    if let Some(reason) = &refusal {
+                        self.report_refusal(reason, None, membership.as_ref()).await;
+                    }
                 }
                 SchedulerMessage::Welcome { term, read_policy } => {
                     let highest = self.runner.highest_term();
@@ -175,6 +196,8 @@ impl<R: TaskRunner> Dialer<R> {
                         scheduler: self.scheduler.clone(),
                         term,
                         read_policy,
+                        membership,
+                        is_guest: false,
                         connection,
                         version,
                         told,
@@ -188,6 +211,22 @@ impl<R: TaskRunner> Dialer<R> {
     }
 
     async fn connect(&self) -> Result<Connection, LinkError> {
+        let (keys, file_error) = self.config.key.candidates();
+        let wrong_key = HandshakeError::WrongKey(aurora_net::keys::KeyKind::Agent);
+        for key in keys {
+            match self.connect_with(&key).await {
+                Ok(connection) => {
+                    self.config.key.set_accepted(key);
+                    return Ok(connection);
+                }
+                Err(ConnectionError::Handshake(HandshakeError::WrongKey(_))) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Err(file_error.map_or(ConnectionError::from(wrong_key).into(), LinkError::Key))
+    }
+
+    async fn connect_with(&self, key: &SecretKey) -> Result<Connection, ConnectionError> {
         let timeout = self.config.timing.connect;
         let stream = rt::timeout(timeout, TcpStream::connect(&self.scheduler))
             .await
@@ -196,7 +235,6 @@ impl<R: TaskRunner> Dialer<R> {
                 limit: timeout,
             })?
             .map_err(ConnectionError::Io)?;
-        let (key, limit) = (&self.config.key, MESSAGE_BYTES_MAX);
-        Ok(frames::dial(stream, Protocol::Agent, key, limit, timeout).await?)
+        frames::dial(stream, Protocol::Agent, key, MESSAGE_BYTES_MAX, timeout).await
     }
 }

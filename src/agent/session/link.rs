@@ -7,12 +7,12 @@ use super::report_forwarder::ReportForwarder;
 use super::wire::{LinkError, flush_in_time, receive};
 use super::{Routing, SessionConfig, Timing};
 use crate::runner::TaskRunner;
-use async_channel::Receiver;
+use async_channel::{Receiver, Sender};
 use aurora_base::clock;
 use aurora_model::TaskReport;
 use aurora_net::frames::{Connection, FrameReader, FrameWriter};
 use aurora_net::rt;
-use aurora_protocol::agent::{AgentMessage, REPORTS_PER_MESSAGE, SchedulerMessage, Version};
+use aurora_protocol::agent::{AgentMessage, Membership, Order, REPORTS_PER_MESSAGE, SchedulerMessage, Version};
 use futures_lite::{FutureExt, future};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -30,6 +30,8 @@ const LAST_WORDS: Duration = Duration::from_secs(1);
 /// Reason to leave a working connection.
 #[derive(Debug)]
 pub(super) enum Change {
+    /// The log that the agent visits as a guest now has jobs.
+    Adopted,
     /// Another scheduler leads now.
     Leader(Box<LeaderConnection>),
     /// The machine's offer has changed, and the scheduler has to be told in a new connection.
@@ -49,11 +51,12 @@ pub(super) async fn serve<R: TaskRunner>(
     runner: &R,
     forwarder: &ReportForwarder,
     config: &SessionConfig,
-    routing: &Routing,
+    (routing, updates): (&Routing, Sender<Membership>),
     welcomed: LeaderConnection,
     change: impl Future<Output = Change>,
 ) -> CloseReason {
-    if let Err(error) = order_handler::check_fence(runner, welcomed.term).await {
+    let is_guest = welcomed.is_guest;
+    if !is_guest && let Err(error) = order_handler::check_fence(runner, welcomed.term).await {
         return CloseReason::Lost(error.into());
     }
     let Connection {
@@ -102,7 +105,7 @@ pub(super) async fn serve<R: TaskRunner>(
         hangup.hang_up();
         future::pending().await
     };
-    let listening = listen(reader, &handler, config.timing);
+    let listening = listen(reader, &handler, config.timing, updates, is_guest);
     let why = listening
         .or(leaving)
         .or(handler.report_blocked_ports())
@@ -118,6 +121,8 @@ async fn listen<R: TaskRunner>(
     mut reader: FrameReader,
     handler: &OrderHandler<'_, R>,
     timing: Timing,
+    updates: Sender<Membership>,
+    is_guest: bool,
 ) -> LinkError {
     loop {
         let message = match receive(&mut reader, timing.dead_after).await {
@@ -126,6 +131,15 @@ async fn listen<R: TaskRunner>(
         };
         let handled = match message {
             SchedulerMessage::Heartbeat => Ok(()),
+            SchedulerMessage::Membership(membership) => {
+                drop(updates.force_send(*membership));
+                Ok(())
+            }
+            // A guest keeps the routes and the fence of its own cluster.
+            SchedulerMessage::Order { order: Order::Routes(_), .. } if is_guest => Ok(()),
+            SchedulerMessage::Order { order, .. } if is_guest => {
+                handler.handle_order(handler.runner.highest_term(), order).await
+            }
             SchedulerMessage::Order { term, order } => handler.handle_order(term, order).await,
             SchedulerMessage::Refuse { reason, .. } => return LinkError::Dismissed(reason),
             SchedulerMessage::Welcome { .. } => return LinkError::Unexpected("a second welcome"),

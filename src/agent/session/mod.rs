@@ -1,11 +1,12 @@
 //! The agent's side of its connection to the leading scheduler.
 //!
-//! [`run`] asks all configured schedulers until one welcomes it, reports what runs here, and obeys. The others are
+//! [`run`] asks all known schedulers until one welcomes it, reports what runs here, and obeys. The others are
 //! still asked: whichever becomes the leader says so at once, and is obeyed from then on. Tasks run on without a
 //! connection, and everything that was not acknowledged is sent again on the next one.
 //!
 //!
 //! - `search` finds the scheduler that leads; `dial` talks to one of them, from dialing to its welcome.
+//! - `members` stores the schedulers that the agent has learned; `key` reads the key file.
 //! - `link` is the connection to the leader: first all tasks, then a reading and a writing half.
 //! - `wire` sends and receives single messages.
 //! - `order_handler` carries out orders, except those of a deposed leader.
@@ -16,8 +17,10 @@
 
 mod dial;
 mod drain;
+mod key;
 mod ledger;
 mod link;
+mod members;
 mod order_handler;
 mod report_forwarder;
 mod routing;
@@ -35,12 +38,13 @@ use aurora_model::{
     AgentProfile, AgentSession, AgentState, Attribute, Capabilities, Capability, ObserverPort,
     Ports, Resources, TaskReport,
 };
-use aurora_net::keys::SecretKey;
+use aurora_base::version;
 use aurora_net::rt::{self, Notified, Notify, Shutdown};
 use aurora_protocol::agent::Hello;
 use dial::LeaderConnection;
 pub use drain::Drain;
 use futures_lite::FutureExt;
+pub use key::AgentKey;
 use link::{Change, CloseReason};
 use nix::unistd::Uid;
 use report_forwarder::ReportForwarder;
@@ -90,7 +94,7 @@ pub struct SessionConfig {
     /// The schedulers' peer addresses, `host:port`; never empty.
     pub schedulers: Vec<String>,
     /// The agents' key.
-    pub key: SecretKey,
+    pub key: AgentKey,
     /// This run of the agent.
     pub session: AgentSession,
     /// Identifies this copy of the work directory.
@@ -117,6 +121,10 @@ pub struct SessionStatus {
     scheduler: Arc<Mutex<Option<String>>>,
     /// Rung when another scheduler is connected, or none.
     change: Arc<Notify>,
+    /// The state of the connection in one line, and what rings when that changes.
+    summary: Arc<(Mutex<String>, Notify)>,
+    /// Where the learned schedulers are stored, if anywhere.
+    pub(crate) work_dir: Option<PathBuf>,
     drain: Drain,
     room: DiskSpaceMonitor,
     missing_users: MissingUsers,
@@ -201,6 +209,23 @@ impl SessionStatus {
         self.change.listen()
     }
 
+    /// Whether the agent is connected and to whom, or why not.
+    pub fn summary(&self) -> String {
+        self.summary.0.lock().clone()
+    }
+
+    /// Returns what rings when [`SessionStatus::summary`] changes.
+    pub(crate) fn summary_change(&self) -> Notified {
+        self.summary.1.listen()
+    }
+
+    fn set_summary(&self, summary: String) {
+        if self.summary() != summary {
+            *self.summary.0.lock() = summary;
+            self.summary.1.ring();
+        }
+    }
+
     fn set(&self, scheduler: Option<&str>) {
         *self.scheduler.lock() = scheduler.map(str::to_owned);
         self.change.ring();
@@ -257,7 +282,7 @@ async fn serve_for_ever<R: TaskRunner>(
             continue;
         }
         // An older leader in a mixed ensemble must not lift the restriction.
-        if let Some(policy) = welcomed.read_policy {
+        if let Some(policy) = welcomed.read_policy.filter(|_| !welcomed.is_guest) {
             status.read_policy.set(policy).await;
         }
         log::info!("connected to scheduler {scheduler}, which leads in term {term}");
@@ -267,9 +292,9 @@ async fn serve_for_ever<R: TaskRunner>(
             status.differs_from(&told).await;
             Change::Offer
         };
-        let leader = async { Change::Leader(Box::new(search.next(Some(term)).await)) };
-        let change = other.or(leader);
-        let end = link::serve(runner, forwarder, config, &status.routing, welcomed, change).await;
+        let sinks = (&status.routing, search.updates());
+        let change = other.or(search.next());
+        let end = link::serve(runner, forwarder, config, sinks, welcomed, change).await;
         status.set(None);
         let mut pause = Duration::ZERO;
         match end {
@@ -279,6 +304,9 @@ async fn serve_for_ever<R: TaskRunner>(
                     welcomed.scheduler
                 );
                 successor = Some(welcomed);
+            }
+            CloseReason::Left(Change::Adopted) => {
+                log::info!("scheduler {scheduler} now has jobs; reconnecting as its agent");
             }
             CloseReason::Left(Change::Offer) => {
                 log::info!("scheduler {scheduler} is told anew what this machine offers");
@@ -318,7 +346,9 @@ pub fn hello<R: TaskRunner>(runner: &R, config: &SessionConfig, offering: &Offer
             revocable: config.revocable,
             observer: config.observer,
             missing_users: offering.missing_users.clone(),
+            version: version::version().to_owned(),
         },
         waits_for_leader: true,
+        accepts_membership: true,
     }
 }

@@ -1,175 +1,335 @@
-//! Finds the leading scheduler: all are asked at the same time, and those that do not lead are asked again.
+//! Finds the leader: dials all known schedulers at once, and learns further ones from them.
+//!
+//! A scheduler that was initialized by mistake has the agent key and a higher term, so the cluster ID decides. The
+//! leader of another cluster is accepted only while the agent's own cluster has no leader for it, and only if:
+//!
+//! - its log has jobs and knows this agent, as after a restore; or
+//! - no scheduler of the own cluster responds, and it cannot kill a task: the agent has none, or its log is blank.
+//!
+//! A blank log may be waiting for a restore. The agent is its *guest*: it keeps its member list, fence and routes, and
+//! returns as soon as its own cluster has a leader.
 
 use super::dial::{DialEvent, Dialer, LeaderConnection};
+use super::link::Change;
+use super::members::{self, KnownMembers};
 use super::{SessionConfig, SessionStatus};
 use crate::runner::TaskRunner;
 use async_channel::{Receiver, Sender};
 use aurora_base::clock;
 use aurora_net::rt::{self, Fiber};
+use aurora_protocol::agent::Membership;
+use futures_lite::FutureExt;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Most news that wait to be read.
-const NEWS_MAX: usize = 64;
-/// Length of a search that is not worth a log line: a fail-over, or a machine that has just started.
+/// Most events that wait to be read.
+const EVENTS_MAX: usize = 64;
+/// Length of a search that is not worth a log line: a failover, or a host that has just started.
 const QUIET: Duration = Duration::from_secs(5);
 /// Interval between log lines about one search.
-const TELL_AGAIN: Duration = Duration::from_secs(300);
+const LOG_INTERVAL: Duration = Duration::from_secs(300);
 
-/// A scheduler that is being asked, until this is dropped.
-struct DialHandle {
+/// A scheduler that is dialed until this is dropped.
+struct Contact {
     wake: Sender<()>,
-    _asking: Fiber<()>,
+    _dialing: Fiber<()>,
+    /// Why it does not serve the agent.
+    reason: Option<String>,
+    /// Whether the last attempt has failed.
+    is_unreachable: bool,
+    /// Its last report.
+    membership: Option<Membership>,
 }
 
-/// Asks the schedulers that the agent was told of, and the one that they name as their leader.
+/// The leader that accepted the agent last, unless the connection was lost.
+struct Serving {
+    scheduler: String,
+    term: u64,
+    is_guest: bool,
+    /// Its latest report, which overrides those of followers.
+    membership: Option<Membership>,
+}
+
+/// Dials the configured and learned schedulers, and the one that they name as their leader.
 pub(super) struct Search<R> {
     runner: R,
     config: Arc<SessionConfig>,
     status: SessionStatus,
-    contacts: BTreeMap<String, DialHandle>,
+    members: KnownMembers,
+    contacts: BTreeMap<String, Contact>,
     /// The leader that a scheduler named last.
     hint: Option<String>,
-    /// The one that welcomed the agent last, unless it was lost.
-    serving: Option<String>,
-    /// Other addresses of that one.
+    serving: Option<Serving>,
+    /// Other addresses of the serving leader.
     aliases: BTreeSet<String>,
-    /// The last refusal of each scheduler.
-    reasons: BTreeMap<String, String>,
-    news: Receiver<DialEvent>,
-    sender: Sender<DialEvent>,
+    events: (Sender<DialEvent>, Receiver<DialEvent>),
+    /// The latest membership on the connection to the leader.
+    updates: (Sender<Membership>, Receiver<Membership>),
 }
 
 impl<R: TaskRunner> Search<R> {
     pub(super) fn start(runner: &R, config: &Arc<SessionConfig>, status: &SessionStatus) -> Self {
-        let (sender, news) = async_channel::bounded(NEWS_MAX);
         let mut search = Self {
             runner: runner.clone(),
             config: Arc::clone(config),
             status: status.clone(),
+            members: KnownMembers::open(status.work_dir.as_deref(), &config.schedulers),
             contacts: BTreeMap::new(),
             hint: None,
             serving: None,
             aliases: BTreeSet::new(),
-            reasons: BTreeMap::new(),
-            news,
-            sender,
+            events: async_channel::bounded(EVENTS_MAX),
+            updates: async_channel::bounded(1),
         };
-        search.ask_all();
+        search.sync();
         search
     }
 
-    /// Waits for a scheduler that leads, and logs it if that takes long.
+    /// Where the connection to the leader delivers changes of the membership.
+    pub(super) fn updates(&self) -> Sender<Membership> {
+        self.updates.0.clone()
+    }
+
+    /// Waits for a leader, and logs it if that takes long.
     pub(super) async fn find(&mut self) -> LeaderConnection {
         let since = clock::now();
         let mut timeout = QUIET;
         loop {
-            if let Ok(found) = rt::timeout(timeout, self.next(None)).await {
-                return found;
+            if let Ok(Change::Leader(found)) = rt::timeout(timeout, self.next()).await {
+                return *found;
             }
-            let said = |(scheduler, reason): (&String, &String)| format!("{scheduler}: {reason}");
-            let said: Vec<String> = self.reasons.iter().map(said).collect();
             log::warn!(
-                "no scheduler has served this machine for {} s; tasks run on. {}",
+                "disconnected from all schedulers for {}s; tasks keep running. {}",
                 clock::now().since(since).as_secs(),
-                said.join("; ")
+                self.reasons()
             );
-            timeout = TELL_AGAIN;
+            timeout = LOG_INTERVAL;
         }
     }
 
-    /// Waits for a scheduler that leads with a higher term than `above`.
+    /// Waits for a reason to use another connection than the current one.
     ///
     /// # Cancellation
     ///
     /// Nothing is lost.
-    pub(super) async fn next(&mut self, above: Option<u64>) -> LeaderConnection {
+    pub(super) async fn next(&mut self) -> Change {
         loop {
-            let Ok(news) = self.news.recv().await else {
-                // Never: this side holds a sender too.
+            let update = async { self.updates.1.recv().await.map(DialEvent::Updated) };
+            let Ok(event) = update.or(self.events.1.recv()).await else {
+                // Unreachable: this side holds the senders too.
                 return std::future::pending().await;
             };
-            match news {
+            let change = match event {
                 DialEvent::Refused {
                     scheduler,
                     reason,
                     leader,
+                    membership,
                 } => {
-                    log::debug!("scheduler {scheduler}: {reason}");
-                    self.reasons.insert(scheduler, reason);
-                    if let Some(leader) = leader {
-                        self.follow(leader);
-                    }
+                    self.handle_refused(&scheduler, reason, leader, membership.as_ref());
+                    None
                 }
-                DialEvent::Welcomed(found) => {
-                    self.contacts.remove(&found.scheduler);
-                    if above.is_none_or(|above| found.term > above) {
-                        self.reasons.clear();
-                        self.aliases.clear();
-                        self.serving = Some(found.scheduler.clone());
-                        return *found;
+                DialEvent::Failed { scheduler, reason } => {
+                    if let Some(contact) = self.set_reason(&scheduler, reason, None) {
+                        contact.is_unreachable = true;
                     }
-                    self.aliases.insert(found.scheduler);
+                    None
                 }
+                DialEvent::Updated(membership) => self.handle_updated(membership),
+                DialEvent::Welcomed(found) => self.handle_welcomed(found),
+            };
+            self.sync();
+            if let Some(change) = change {
+                return change;
             }
         }
     }
 
-    /// Asks everybody again after the connection to the scheduler `lost` has ended: that one after `pause`, all
-    /// others now.
+    fn set_reason(&mut self, scheduler: &str, reason: String, membership: Option<&Membership>) -> Option<&mut Contact> {
+        log::debug!("scheduler {scheduler}: {reason}");
+        let contact = self.contacts.get_mut(scheduler)?;
+        (contact.reason, contact.membership) = (Some(reason), membership.cloned());
+        contact.is_unreachable = false;
+        Some(contact)
+    }
+
+    fn handle_refused(
+        &mut self,
+        scheduler: &str,
+        reason: String,
+        leader: Option<String>,
+        membership: Option<&Membership>,
+    ) {
+        let is_foreign = self.members.is_foreign(membership);
+        self.set_reason(scheduler, reason, membership);
+        let is_settled = |it: &Serving| !it.is_guest && it.membership.is_some();
+        let is_settled = self.serving.as_ref().is_some_and(is_settled);
+        match membership {
+            Some(it) if is_foreign || is_settled => self.members.identify(scheduler, it),
+            Some(it) => self.members.extend(scheduler, it),
+            None => {}
+        }
+        // After a restore, only followers of the new cluster may know where its leader is.
+        if let Some(leader) = leader.filter(|_| !(is_foreign && is_settled))
+            && !self.is_serving(&leader)
+        {
+            self.hint = Some(leader.clone());
+            self.dial(leader, Duration::ZERO);
+        }
+    }
+
+    fn handle_updated(&mut self, membership: Membership) -> Option<Change> {
+        let serving = self.serving.as_mut()?;
+        if serving.is_guest {
+            return (!membership.is_blank).then_some(Change::Adopted);
+        }
+        self.members.replace(&serving.scheduler, &membership);
+        let was_removed = serving.membership.as_ref();
+        if membership.is_agent_removed && !was_removed.is_some_and(|it| it.is_agent_removed) {
+            log::warn!("this host was removed from the cluster; 'aurora host join' adds it again");
+        }
+        serving.membership = Some(membership);
+        // A leader that was named before may since have been removed.
+        self.hint = None;
+        None
+    }
+
+    fn handle_welcomed(&mut self, mut found: Box<LeaderConnection>) -> Option<Change> {
+        let scheduler = found.scheduler.clone();
+        let membership = found.membership.take();
+        self.contacts.remove(&scheduler);
+        let is_foreign = self.members.is_foreign(membership.as_ref());
+        if let Some(it) = membership.as_ref().filter(|_| is_foreign) {
+            found.is_guest = it.is_blank;
+            if !self.may_switch_to(it) {
+                self.reject(scheduler, it);
+                return None;
+            }
+        }
+        let is_better = |it: &Serving| found.term > it.term || it.is_guest && !found.is_guest;
+        if !self.serving.as_ref().is_none_or(is_better) {
+            if let Some(it) = &membership {
+                self.members.identify(&scheduler, it);
+            }
+            self.aliases.insert(scheduler);
+            return None;
+        }
+        if is_foreign && !found.is_guest {
+            log::warn!("scheduler {scheduler} leads a new cluster; this agent now belongs to it");
+        }
+        self.aliases.clear();
+        // It would come from the previous leader.
+        drop(self.updates.1.try_recv());
+        self.serving = Some(Serving {
+            scheduler,
+            term: found.term,
+            is_guest: found.is_guest,
+            membership: None,
+        });
+        membership.and_then(|it| self.handle_updated(it));
+        Some(Change::Leader(found))
+    }
+
+    /// Whether the leader of another cluster may serve this agent: see the module's documentation.
+    fn may_switch_to(&self, other: &Membership) -> bool {
+        if self.serving.as_ref().is_some_and(|it| !it.is_guest) {
+            return false;
+        }
+        let is_idle = || self.runner.reports().iter().all(|it| it.state.is_terminal());
+        let is_absent = |it: &Contact| it.is_unreachable || self.members.is_foreign(it.membership.as_ref());
+        let is_own_absent = self.contacts.values().all(is_absent);
+        !other.is_blank && other.knows_agent || is_own_absent && (other.is_blank || is_idle())
+    }
+
+    fn reject(&mut self, scheduler: String, other: &Membership) {
+        self.members.identify(&scheduler, other);
+        let reason = format!(
+            "it leads another cluster; to move this agent there, which kills its tasks, delete the file '{}' in its \
+             work directory and restart it",
+            members::FILE
+        );
+        self.dial(scheduler.clone(), self.config.timing.pause_max);
+        self.set_reason(&scheduler, reason, Some(other));
+    }
+
+    /// Dials everybody again after the connection to `lost` has ended: that one after `pause`, all others now.
     pub(super) fn resume(&mut self, lost: &str, pause: Duration) {
         self.aliases.clear();
-        if self.serving.as_deref() == Some(lost) {
-            self.serving = None;
-            self.ask(lost.to_owned(), pause);
+        for contact in self.contacts.values_mut() {
+            contact.is_unreachable = false;
+            contact.wake.try_send(()).unwrap_or_default();
         }
-        self.ask_all();
+        if self.serving.take_if(|it| it.scheduler == lost).is_some() {
+            // It may be known from a hint only.
+            self.hint.get_or_insert_with(|| lost.to_owned());
+            self.dial(lost.to_owned(), pause);
+        }
+        self.sync();
     }
 
-    fn ask_all(&mut self) {
-        let all = self.config.schedulers.iter().chain(&self.hint);
-        for scheduler in all.cloned().collect::<BTreeSet<_>>() {
-            if self.serving.as_ref() != Some(&scheduler) {
-                self.ask(scheduler, Duration::ZERO);
-            }
+    fn is_serving(&self, scheduler: &str) -> bool {
+        let serving = self.serving.as_ref();
+        serving.is_some_and(|it| it.scheduler == scheduler) || self.aliases.contains(scheduler)
+    }
+
+    /// Dials exactly the schedulers that are known now, and publishes the state.
+    fn sync(&mut self) {
+        let mut wanted = self.members.addresses();
+        wanted.extend(self.hint.clone());
+        wanted.retain(|it| !self.is_serving(it));
+        self.contacts.retain(|it, _| wanted.contains(it));
+        wanted.retain(|it| !self.contacts.contains_key(it));
+        for scheduler in wanted {
+            self.dial(scheduler, Duration::ZERO);
+        }
+        self.status.set_summary(self.summary());
+    }
+
+    fn reasons(&self) -> String {
+        let line = |(scheduler, contact): (&String, &Contact)| {
+            let reason = contact.reason.as_deref().unwrap_or("connecting");
+            format!("{scheduler}: {reason}")
+        };
+        let lines: Vec<String> = self.contacts.iter().map(line).collect();
+        lines.join("; ")
+    }
+
+    fn summary(&self) -> String {
+        let Some(serving) = &self.serving else {
+            return format!("Not connected; tasks keep running. {}", self.reasons());
+        };
+        let (scheduler, membership) = (&serving.scheduler, serving.membership.as_ref());
+        if serving.is_guest {
+            format!("Connected to {scheduler}, which leads another cluster without jobs")
+        } else if membership.is_some_and(|it| it.is_agent_removed) {
+            format!("Removed from the cluster of {scheduler}; 'aurora host join' adds this host again")
+        } else {
+            format!("Connected to scheduler {scheduler}")
         }
     }
 
-    /// Asks a scheduler that was named as the leader.
-    fn follow(&mut self, leader: String) {
-        if self.serving.as_ref() == Some(&leader) || self.aliases.contains(&leader) {
-            return;
-        }
-        let before = self.hint.replace(leader.clone());
-        if let Some(before) = before.filter(|it| *it != leader)
-            && !self.config.schedulers.contains(&before)
-        {
-            self.contacts.remove(&before);
-            self.reasons.remove(&before);
-        }
-        self.ask(leader, Duration::ZERO);
-    }
-
-    fn ask(&mut self, scheduler: String, pause: Duration) {
+    fn dial(&mut self, scheduler: String, pause: Duration) {
         if let Some(contact) = self.contacts.get(&scheduler) {
-            if pause.is_zero() {
-                // A full channel hurries too.
-                contact.wake.try_send(()).unwrap_or_default();
-            }
-            return;
+            // A full channel wakes it too.
+            return contact.wake.try_send(()).unwrap_or_default();
         }
         let (wake, woken) = async_channel::bounded(1);
-        let asker = Dialer {
+        let dialer = Dialer {
             scheduler: scheduler.clone(),
             runner: self.runner.clone(),
             config: Arc::clone(&self.config),
             status: self.status.clone(),
-            news: self.sender.clone(),
+            news: self.events.0.clone(),
             wake: woken,
         };
-        let _asking = rt::spawn("scheduler", asker.run(pause));
-        self.contacts
-            .insert(scheduler, DialHandle { wake, _asking });
+        let contact = Contact {
+            wake,
+            _dialing: rt::spawn("scheduler", dialer.run(pause)),
+            reason: None,
+            is_unreachable: false,
+            membership: None,
+        };
+        self.contacts.insert(scheduler, contact);
     }
 }

@@ -3,6 +3,7 @@
 use super::order_handler::OrderError;
 use crate::host::HostError;
 use aurora_net::frames::{ConnectionError, FrameReader, FrameWriter};
+use aurora_net::keys::KeyError;
 use aurora_net::rt;
 use aurora_protocol::agent::{ProtoError, SchedulerMessage};
 use std::time::Duration;
@@ -17,6 +18,8 @@ pub(super) enum LinkError {
     Deposed { term: u64, highest: u64 },
     #[error("cannot store its term: {0}")]
     Fence(#[from] HostError),
+    #[error("{0}; -agent_key_file must name a copy of the scheduler's agent.key")]
+    Key(#[from] KeyError),
     #[error("it dismissed this agent: {0}")]
     Dismissed(String),
     #[error("it has been silent for {0:?}")]

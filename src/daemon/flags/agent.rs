@@ -10,10 +10,9 @@ use aurora_agent::containers::ContainerConfig;
 use aurora_agent::host::HostConfig;
 use aurora_agent::limits::LimitConfig;
 use aurora_agent::resources;
-use aurora_agent::session::{Drain, Timing};
+use aurora_agent::session::{AgentKey, Drain, Timing};
 use aurora_base::missing::MissingOk;
 use aurora_model::{Attribute, Resources};
-use aurora_net::keys::{self, KeyKind};
 use log::LevelFilter;
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -127,7 +126,7 @@ pub(crate) struct AgentPlan {
 }
 
 impl AgentPlan {
-    /// Reads the flags, and the key.
+    /// Reads the flags.
     ///
     /// # Errors
     ///
@@ -147,11 +146,7 @@ fn options(flags: &Values) -> Result<AgentOptions, Failure> {
     let executor = executor(flags, &work_dir)?;
     let mut host = host_config(flags, HostConfig::new(work_dir, executor, &hostname))?;
     let key_file = flags.text("agent_key_file").unwrap_or(DEFAULT_KEY);
-    let key = keys::load(Path::new(key_file), KeyKind::Agent).map_err(|e| {
-        Failure::new(format!(
-            "{e}; name the scheduler's key with -agent_key_file=FILE"
-        ))
-    })?;
+    let key = AgentKey::from_file(std::path::absolute(key_file)?);
     if !flags.is_on("allow_key_access_tasks") {
         host.protected_keys = key_files(Path::new(key_file))?;
     }

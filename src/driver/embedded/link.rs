@@ -9,7 +9,7 @@ use aurora_net::frames::{Connection, ConnectionError, FrameReader, FrameWriter, 
 use aurora_net::listener::Incoming;
 use aurora_net::rt::{self, Alarm};
 use aurora_protocol::agent::{
-    AgentMessage, Hello, MESSAGE_BYTES_MAX, Order, ProtoError, SchedulerMessage,
+    AgentMessage, Hello, MESSAGE_BYTES_MAX, Membership, Order, ProtoError, SchedulerMessage,
     UNKNOWN_TASK_SEQUENCE, Version,
 };
 use aurora_protocol::driver::DriverEvent;
@@ -94,6 +94,23 @@ struct AcceptedAgent {
     hello: Hello,
     term: Term,
     version: Version,
+    membership: MembershipFeed,
+}
+
+/// Tracks which membership an agent has received.
+#[derive(Default)]
+struct MembershipFeed {
+    sent: Option<Membership>,
+}
+
+impl MembershipFeed {
+    /// The message to send, if the membership has changed.
+    fn poll(&mut self, shared: &Shared, hello: &Hello) -> Option<SchedulerMessage> {
+        let current = shared.registry.membership_for(hello);
+        let changed = current.filter(|it| self.sent.as_ref() != Some(it))?;
+        self.sent = Some(changed.clone());
+        Some(SchedulerMessage::Membership(Box::new(changed)))
+    }
 }
 
 /// Receives the hello and answers it. `None` if the agent was refused.
@@ -107,7 +124,7 @@ async fn greet(
 ) -> Result<Option<AcceptedAgent>, LinkError> {
     let timeout = shared.options.timeout;
     let (hello, version) = receive_hello(&mut connection.reader, timeout).await?;
-    let mut told = None;
+    let (mut told, mut membership) = (None, MembershipFeed::default());
     loop {
         // ORDER: before the question, so that no answer to it is missed.
         let news = shared.registry.news();
@@ -115,6 +132,9 @@ async fn greet(
         // A copy of an agent must not take over the address of the original.
         if !admitted.as_ref().is_err_and(|refusal| refusal.alarming) {
             shared.registry.set_address(&hello.agent, peer);
+        }
+        if let Some(message) = membership.poll(shared, &hello) {
+            send(&mut connection.writer, &message, version, timeout).await?;
         }
         let refusal = match admitted {
             Ok(term) => {
@@ -127,6 +147,7 @@ async fn greet(
                     hello,
                     term,
                     version,
+                    membership,
                 }));
             }
             Err(refusal) if refusal.alarming || !hello.waits_for_leader => {
@@ -229,6 +250,7 @@ async fn serve_agent(
         hello,
         term,
         version,
+        membership,
     } = greeted;
     let (hello, term) = (&hello, &term);
     let Connection {
@@ -270,7 +292,8 @@ async fn serve_agent(
         needs_routes: link.needs_routes.as_deref(),
         local,
     };
-    let why = seat.converse(reader, writer, orders, &hangup).await;
+    let conversation = seat.converse(reader, writer, orders, &hangup);
+    let why = conversation.or(send_memberships(shared, hello, membership, &link)).await;
     hangup.hang_up();
     if let Some(heard) = shared.registry.handle_lost(term, agent, number) {
         let timeout = shared.options.agent_timeout;
@@ -280,6 +303,20 @@ async fn serve_agent(
         );
         rt::sleep_until(heard + timeout).await;
         seat.give_up(&hello.host).await;
+    }
+}
+
+/// Queues every change of the membership for a connected agent.
+async fn send_memberships(shared: &Shared, hello: &Hello, mut feed: MembershipFeed, link: &Link) -> LinkError {
+    loop {
+        // ORDER: before the poll, so that no change is missed.
+        let news = shared.registry.news();
+        if let Some(message) = feed.poll(shared, hello)
+            && link.outbox.try_send(vec![message]).is_err()
+        {
+            return LinkError::Stuck;
+        }
+        news.recv().await.unwrap_or_default();
     }
 }
 

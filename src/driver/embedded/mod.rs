@@ -4,6 +4,7 @@
 //!   as one step (an agent is up, an order goes to its connection) happens under its lock, and nothing
 //!   under that lock waits.
 //! - `link` is one connection: handshake, hello, tasks, then a reading and a writing half.
+//! - `cluster` is the membership that agents learn.
 //! - `routes` holds the route table and completes it for each agent.
 //! - `calls` passes calls into tasks on to agents, over another connection of each; `pending_calls` tracks them.
 //!
@@ -11,6 +12,7 @@
 //! middle: when it comes back, the scheduler reconciles.
 
 mod calls;
+mod cluster;
 mod link;
 mod pending_calls;
 mod registry;
@@ -25,11 +27,16 @@ use aurora_net::rt::{self, Shutdown, Worker};
 use aurora_protocol::driver::{Driver, DriverCommand, DriverEvent};
 use aurora_protocol::routes::RouteTable;
 pub use calls::TaskCalls;
+pub use cluster::ClusterSource;
+use cluster::ClusterState;
 use futures_lite::FutureExt;
 pub use pending_calls::CallError;
 use registry::Registry;
 use std::sync::Arc;
 use std::time::Duration;
+
+/// Interval between checks for a changed membership.
+const MEMBERSHIP_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How the driver treats agents.
 #[derive(Clone, Copy, Debug)]
@@ -103,6 +110,20 @@ impl EmbeddedDriver {
         (Self { shared }, events)
     }
 
+    /// Reports the membership from `source` to agents, until `shutdown`.
+    pub fn follow_cluster(&self, source: Arc<dyn ClusterSource>, shutdown: Shutdown) {
+        let shared = Arc::clone(&self.shared);
+        shared.registry.set_cluster(ClusterState::read(source));
+        let following = async move {
+            loop {
+                rt::sleep(MEMBERSHIP_INTERVAL).await;
+                shared.registry.refresh_cluster();
+            }
+        };
+        let following = async move { following.or(shutdown.wait()).await };
+        rt::spawn("membership", following).detach();
+    }
+
     /// How many agents are connected.
     pub fn connected(&self) -> usize {
         self.shared.registry.connected()
@@ -115,6 +136,8 @@ impl Driver for EmbeddedDriver {
     }
 
     fn lead(&self, term: u64) {
+        // ORDER: agents judge a leader by its cluster ID, which a new log has only from now on.
+        self.shared.registry.refresh_cluster();
         self.shared.registry.lead(term, self.shared.options.orders);
     }
 

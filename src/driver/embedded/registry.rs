@@ -1,5 +1,6 @@
 //! The term of leadership and the connected agents, under one lock. Nothing waits while it is held.
 
+use super::cluster::ClusterState;
 use super::routes::Routing;
 use async_channel::{Receiver, Sender, TrySendError};
 use aurora_base::clock::{self, Instant};
@@ -7,7 +8,7 @@ use aurora_base::sync::Mutex;
 use aurora_model::{AgentId, AgentSession, TaskReport};
 use aurora_net::frames::Hangup;
 use aurora_net::rt::QueueSender;
-use aurora_protocol::agent::{Hello, Order, SchedulerMessage, TASKS_PER_RECONCILE};
+use aurora_protocol::agent::{Hello, Membership, Order, SchedulerMessage, TASKS_PER_RECONCILE};
 use aurora_protocol::driver::{AgentOffer, DriverCommand, DriverEvent};
 use aurora_protocol::routes::RouteTable;
 use std::collections::BTreeMap;
@@ -100,7 +101,8 @@ struct State {
     leader: Option<String>,
     agents: BTreeMap<AgentId, Entry>,
     routing: Routing,
-    /// Closed, and replaced, when somebody else leads.
+    cluster: Option<Arc<ClusterState>>,
+    /// Closed, and replaced, when the leader or the membership changes.
     news: (Sender<()>, Receiver<()>),
 }
 
@@ -135,6 +137,7 @@ impl Registry {
                 leader: None,
                 agents: BTreeMap::new(),
                 routing: Routing::default(),
+                cluster: None,
                 news: async_channel::bounded(1),
             }),
             events,
@@ -150,9 +153,44 @@ impl Registry {
         }
     }
 
-    /// Ends, without a value, when another scheduler leads than now, or none.
+    /// Ends, without a value, when the leader or the membership changes.
     pub(super) fn news(&self) -> Receiver<()> {
         self.state.lock().news.1.clone()
+    }
+
+    pub(super) fn set_cluster(&self, cluster: ClusterState) {
+        self.update_cluster(|_| Some(cluster));
+    }
+
+    pub(super) fn refresh_cluster(&self) {
+        self.update_cluster(|old| old.map(ClusterState::reread));
+    }
+
+    /// Reads under the lock, so that an older reading cannot replace a newer one.
+    fn update_cluster(&self, read: impl FnOnce(Option<&ClusterState>) -> Option<ClusterState>) {
+        let mut state = self.state.lock();
+        let old = state.cluster.clone();
+        let Some(new) = read(old.as_deref()) else {
+            return;
+        };
+        let is_same = |it: &ClusterState| it.membership == new.membership && it.retired == new.retired;
+        if old.as_deref().is_some_and(is_same) {
+            return;
+        }
+        // The scheduler has ignored a retired agent's offer, so a readmitted one must connect again.
+        for agent in old.iter().flat_map(|it| it.retired.difference(&new.retired)) {
+            if let Some(link) = state.agents.get(agent).and_then(|it| it.link.as_ref()) {
+                link.hangup.hang_up();
+            }
+        }
+        state.cluster = Some(Arc::new(new));
+        state.tell();
+    }
+
+    /// The membership to send to an agent, if it accepts one.
+    pub(super) fn membership_for(&self, hello: &Hello) -> Option<Membership> {
+        let cluster = self.state.lock().cluster.clone();
+        cluster?.for_agent(hello)
     }
 
     pub(super) fn set_routes(&self, table: Arc<RouteTable>) {

@@ -1,7 +1,7 @@
 //! Validates received messages of every version, and truncates the texts of outgoing ones.
 
 use super::{
-    AgentMessage, Hello, Order, ProtoError, REPORTS_PER_MESSAGE, SchedulerMessage,
+    AgentMessage, Hello, Membership, Order, ProtoError, REPORTS_PER_MESSAGE, SchedulerMessage,
     TASKS_PER_RECONCILE, TEXT_BYTES_MAX,
 };
 use crate::data::{DIRECTORIES_PER_REPORT, DataKey, DataOrder, DataReport};
@@ -68,6 +68,7 @@ fn hello(hello: &mut Hello) -> Checked {
     name(hello.agent.as_str(), "agent id")?;
     name(&hello.host, "host name")?;
     name(&hello.place, "place")?;
+    check(hello.profile.version.len() <= NAME_BYTES_MAX, "version")?;
     let ranges = &hello.ports.0;
     check(ranges.len() <= ITEMS_MAX, "number of port ranges")?;
     let is_sorted = ranges.is_sorted_by(|a, b| a.last < b.first);
@@ -119,6 +120,13 @@ pub(super) fn agent_message(message: &mut AgentMessage) -> Checked {
 pub(super) fn scheduler_message(message: &SchedulerMessage) -> Checked {
     match message {
         SchedulerMessage::Heartbeat | SchedulerMessage::Welcome { .. } => Ok(()),
+        SchedulerMessage::Membership(it) => {
+            check(it.cluster.len() <= NAME_BYTES_MAX, "cluster ID")?;
+            let is_valid = it.addresses.len() <= Membership::ADDRESSES_MAX;
+            check(is_valid, "number of members")?;
+            let mut addresses = it.addresses.iter().chain(&it.sender);
+            addresses.try_for_each(|address| name(address, "member address"))
+        }
         SchedulerMessage::Refuse { leader, reason } => {
             leader.iter().try_for_each(|it| name(it, "leader"))?;
             check(reason.len() <= TEXT_BYTES_MAX, "length of a reason")

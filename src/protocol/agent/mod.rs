@@ -9,6 +9,9 @@
 //! [`SchedulerMessage::Refuse`] whenever it learns of another leader, answers each heartbeat, and sends
 //! [`SchedulerMessage::Welcome`] once it leads itself.
 //!
+//! An agent with [`Hello::accepts_membership`] gets [`SchedulerMessage::Membership`] before the first reply, and
+//! whenever it changes.
+//!
 //! Every order carries the leader's term. An agent that has stored a higher one refuses it, so a leader that was
 //! deposed without noticing cannot start or kill anything.
 //!
@@ -18,6 +21,7 @@
 //! that an agent must not ignore needs a [`Capability`](aurora_model::Capability).
 
 mod check;
+mod membership;
 mod v1;
 
 use crate::data::{DataOrder, DataReport};
@@ -28,6 +32,7 @@ use aurora_model::{
     AgentId, AgentProfile, AgentSession, Attribute, LaunchOrder, Ports, ReadPolicy, Resources,
     TaskId, TaskReport,
 };
+pub use membership::Membership;
 use thiserror::Error;
 
 /// A version of the protocol. Its number is the first byte of every message.
@@ -92,6 +97,8 @@ pub struct Hello {
     pub profile: AgentProfile,
     /// Whether it stays connected to a scheduler that does not lead.
     pub waits_for_leader: bool,
+    /// Whether it understands [`SchedulerMessage::Membership`].
+    pub accepts_membership: bool,
 }
 
 /// Message from an agent.
@@ -122,6 +129,8 @@ pub enum AgentMessage {
 pub enum SchedulerMessage {
     /// I am still here.
     Heartbeat,
+    /// The cluster and its schedulers.
+    Membership(Box<Membership>),
     /// Something to do.
     Order {
         /// The leader's term.
@@ -191,7 +200,7 @@ pub enum Order {
 tagged_struct! {
     Hello {
         0 agent, 1 session, 2 place, 3 host, 4 total, 5 ports, 6 attributes, 7 highest_term, 8 profile,
-        9 waits_for_leader,
+        9 waits_for_leader, 10 accepts_membership,
     }
 }
 tagged_enum! {
@@ -208,6 +217,7 @@ tagged_enum! {
         1 Order { 0 term, 1 order },
         2 Refuse { 0 leader, 1 reason },
         3 Welcome { 0 term, 1 read_policy },
+        4 Membership(membership),
     }
     Order {
         0 Acknowledge { 0 sequence, 1 task },

@@ -50,6 +50,7 @@ fn agent_messages() -> Vec<AgentMessage> {
             highest_term: 9,
             profile: AgentProfile::default(),
             waits_for_leader: false,
+            accepts_membership: false,
         })),
         AgentMessage::Tasks {
             last: true,

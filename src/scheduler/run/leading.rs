@@ -67,6 +67,8 @@ impl<L: LogPort> Loop<L> {
         });
         self.metrics.leads(now.mono);
         self.enter(Lifecycle::LeaderAwaitingRegistration);
+        // ORDER: the driver reads the tables when it accepts agents.
+        self.publish_tables(Arc::clone(self.engine.tables()));
         self.begin_term(ballot.round);
         let tables = self.engine.tables();
         log::info!(
@@ -74,7 +76,6 @@ impl<L: LogPort> Loop<L> {
             ballot.round,
             tables.task_count()
         );
-        self.publish_tables(Arc::clone(tables));
         self.handle.set_ready(true);
         self.handle.subscribers().wake();
         Ok(())

@@ -209,7 +209,7 @@ fn timing() -> Timing {
 fn config(schedulers: &[SocketAddr], session: u64) -> SessionConfig {
     SessionConfig {
         schedulers: schedulers.iter().map(ToString::to_string).collect(),
-        key: key(1),
+        key: key(1).into(),
         session: AgentSession(session),
         place: "here".to_owned(),
         host: "h1".to_owned(),

@@ -90,6 +90,7 @@ impl From<v1::Hello> for Hello {
             highest_term: hello.highest_ballot,
             profile: AgentProfile::default(),
             waits_for_leader: false,
+            accepts_membership: false,
         }
     }
 }
@@ -165,7 +166,8 @@ impl From<v1::Report> for TaskReport {
 impl From<&SchedulerMessage> for v1::SchedulerMessage {
     fn from(message: &SchedulerMessage) -> Self {
         match message {
-            SchedulerMessage::Heartbeat => Self::Heartbeat,
+            // Version 1 agents do not accept a membership.
+            SchedulerMessage::Heartbeat | SchedulerMessage::Membership(_) => Self::Heartbeat,
             SchedulerMessage::Order { term, order } => order_to_wire(*term, order),
             SchedulerMessage::Refuse { leader, reason } => Self::Refuse {
                 leader: leader.clone(),

@@ -1,0 +1,165 @@
+//! The cluster that this agent belongs to and its schedulers, as stored in the work directory.
+
+use aurora_base::durable;
+use aurora_base::missing::MissingOk;
+use aurora_protocol::agent::Membership;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// The name of the file.
+pub(super) const FILE: &str = "schedulers";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+struct Stored {
+    /// Empty until a leader has reported it.
+    cluster: String,
+    members: BTreeSet<String>,
+    /// The addresses of `-scheduler`, each with the member that last responded there.
+    configured: BTreeMap<String, Option<String>>,
+}
+
+/// The configured and the learned schedulers.
+#[derive(Debug)]
+pub(super) struct KnownMembers {
+    work_dir: Option<PathBuf>,
+    state: Stored,
+    saved: Stored,
+}
+
+fn read(work_dir: &Path) -> io::Result<Stored> {
+    match std::fs::read(work_dir.join(FILE)).missing_ok()? {
+        Some(bytes) => Ok(serde_json::from_slice(&bytes)?),
+        None => Ok(Stored::default()),
+    }
+}
+
+impl KnownMembers {
+    /// Reads the stored list. It is discarded if an address has left `configured`: the operator may have pointed
+    /// the agent at another cluster.
+    pub(super) fn open(work_dir: Option<&Path>, configured: &[String]) -> Self {
+        let saved = work_dir.map(read).transpose().unwrap_or_else(|error| {
+            log::warn!("ignoring the file '{FILE}' in the work directory: {error}");
+            None
+        });
+        let saved = saved.unwrap_or_default();
+        let mut state = saved.clone();
+        if !state.configured.keys().all(|it| configured.contains(it)) {
+            log::info!("-scheduler has changed; forgetting the learned schedulers");
+            state = Stored::default();
+        }
+        for address in configured {
+            state.configured.entry(address.clone()).or_default();
+        }
+        let mut known = Self {
+            work_dir: work_dir.map(Path::to_owned),
+            state,
+            saved,
+        };
+        known.save();
+        known
+    }
+
+    /// The addresses to dial. A member with a configured address is dialed only there, because the operator may
+    /// have chosen that network.
+    pub(super) fn addresses(&self) -> BTreeSet<String> {
+        let configured = &self.state.configured;
+        let is_configured = |member: &String| configured.values().flatten().any(|it| it == member);
+        let learned = self.state.members.iter().filter(|it| !is_configured(it));
+        configured.keys().chain(learned).cloned().collect()
+    }
+
+    /// Whether a scheduler belongs to another cluster. Older schedulers report none, and are trusted.
+    pub(super) fn is_foreign(&self, membership: Option<&Membership>) -> bool {
+        let own = &self.state.cluster;
+        membership.is_some_and(|it| !own.is_empty() && !it.cluster.is_empty() && it.cluster != *own)
+    }
+
+    /// Replaces the list with that of the leader at `scheduler`.
+    pub(super) fn replace(&mut self, scheduler: &str, membership: &Membership) {
+        if membership.cluster.is_empty() {
+            return;
+        }
+        self.state.cluster.clone_from(&membership.cluster);
+        self.state.members.clear();
+        self.extend(scheduler, membership);
+    }
+
+    /// Adds the members that the follower at `scheduler` knows. Its list may be stale, so it removes none.
+    pub(super) fn extend(&mut self, scheduler: &str, membership: &Membership) {
+        let members = &mut self.state.members;
+        let room = Membership::ADDRESSES_MAX.saturating_sub(members.len());
+        members.extend(membership.addresses.iter().take(room).cloned());
+        self.identify(scheduler, membership);
+    }
+
+    /// Records which member responds at a configured address.
+    pub(super) fn identify(&mut self, scheduler: &str, membership: &Membership) {
+        let is_foreign = self.is_foreign(Some(membership));
+        if let Some(member) = self.state.configured.get_mut(scheduler) {
+            *member = membership.sender.clone().filter(|_| !is_foreign);
+        }
+        self.save();
+    }
+
+    /// Writes the file if it is out of date. After a failure, the next report of a scheduler retries.
+    fn save(&mut self) {
+        let Some(work_dir) = self.work_dir.as_ref().filter(|_| self.state != self.saved) else {
+            return;
+        };
+        let text = serde_json::to_string_pretty(&self.state).map_err(io::Error::from);
+        match text.and_then(|text| durable::write(work_dir, FILE, (text + "\n").as_bytes())) {
+            Ok(()) => self.saved = self.state.clone(),
+            Err(error) => log::warn!("cannot write {}: {error}", work_dir.join(FILE).display()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn strings(all: &[&str]) -> Vec<String> {
+        all.iter().map(|it| (*it).to_owned()).collect()
+    }
+
+    fn membership(cluster: &str, addresses: &[&str]) -> Membership {
+        Membership {
+            cluster: cluster.to_owned(),
+            addresses: strings(addresses),
+            sender: Some(addresses[0].to_owned()),
+            ..Membership::default()
+        }
+    }
+
+    fn addresses(known: &KnownMembers) -> Vec<String> {
+        known.addresses().into_iter().collect()
+    }
+
+    #[test]
+    fn followers_add_members_and_only_the_leader_removes_them() {
+        let mut known = KnownMembers::open(None, &strings(&["local:1"]));
+        known.replace("local:1", &membership("x", &["a:1", "b:1"]));
+        assert_eq!(addresses(&known), ["b:1", "local:1"]);
+        known.extend("b:1", &membership("x", &["c:1"]));
+        assert_eq!(addresses(&known), ["b:1", "c:1", "local:1"]);
+        known.replace("c:1", &membership("x", &["c:1"]));
+        assert_eq!(addresses(&known), ["c:1", "local:1"]);
+    }
+
+    #[test]
+    fn stored_list_survives_until_the_agent_is_pointed_elsewhere() {
+        let dir = aurora_testkit::temp_dir("members");
+        let open = |configured| KnownMembers::open(Some(dir.path()), &strings(configured));
+        let other = membership("y", &["z:1"]);
+        open(&["a:1"]).replace("a:1", &membership("x", &["a:1", "b:1"]));
+        assert_eq!(addresses(&open(&["a:1"])), ["a:1", "b:1"]);
+        assert!(open(&["a:1", "c:1"]).is_foreign(Some(&other)));
+        assert_eq!(addresses(&open(&["z:1"])), ["z:1"]);
+        assert!(!open(&["a:1"]).is_foreign(Some(&other)));
+        std::fs::write(dir.path().join(FILE), "{").unwrap();
+        assert_eq!(addresses(&open(&["a:1"])), ["a:1"]);
+    }
+}

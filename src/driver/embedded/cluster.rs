@@ -1,0 +1,55 @@
+//! The cluster's membership on its way to agents.
+
+use aurora_model::AgentId;
+use aurora_protocol::agent::{Hello, Membership};
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::Arc;
+
+/// The driver's source of membership. Its methods must not block.
+pub trait ClusterSource: Send + Sync + 'static {
+    /// The current membership, without the fields about an agent.
+    fn membership(&self) -> Membership;
+
+    /// The agents of removed hosts.
+    fn retired_agents(&self) -> BTreeSet<AgentId>;
+
+    /// Whether the log has a record of this agent.
+    fn knows(&self, agent: &AgentId, host: &str) -> bool;
+}
+
+/// The membership at one moment.
+pub(super) struct ClusterState {
+    source: Arc<dyn ClusterSource>,
+    pub(super) membership: Membership,
+    pub(super) retired: BTreeSet<AgentId>,
+}
+
+impl fmt::Debug for ClusterState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.membership.fmt(f)
+    }
+}
+
+impl ClusterState {
+    pub(super) fn read(source: Arc<dyn ClusterSource>) -> Self {
+        Self {
+            membership: source.membership(),
+            retired: source.retired_agents(),
+            source,
+        }
+    }
+
+    pub(super) fn reread(&self) -> Self {
+        Self::read(Arc::clone(&self.source))
+    }
+
+    /// The message for an agent; `None` for an older one, which would reject it.
+    pub(super) fn for_agent(&self, hello: &Hello) -> Option<Membership> {
+        hello.accepts_membership.then(|| Membership {
+            knows_agent: self.source.knows(&hello.agent, &hello.host),
+            is_agent_removed: self.retired.contains(&hello.agent),
+            ..self.membership.clone()
+        })
+    }
+}

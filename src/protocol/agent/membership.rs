@@ -1,0 +1,29 @@
+//! What a scheduler reports to agents about its cluster.
+
+use aurora_base::tagged_struct;
+
+/// A scheduler's view of its cluster, and of one agent's place in it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Membership {
+    /// The ID of the log; empty until it has one. A restore and a forced new ensemble change it.
+    pub cluster: String,
+    /// The peer addresses of all members, `host:port`.
+    pub addresses: Vec<String>,
+    /// The sender's own entry in `addresses`.
+    pub sender: Option<String>,
+    /// Whether the log has no jobs.
+    pub is_blank: bool,
+    /// Whether the log has a record of this agent.
+    pub knows_agent: bool,
+    /// Whether an operator has removed the agent's host.
+    pub is_agent_removed: bool,
+}
+
+impl Membership {
+    /// Most entries of `addresses`.
+    pub const ADDRESSES_MAX: usize = 256;
+}
+
+tagged_struct! {
+    Membership { 0 cluster, 1 addresses, 2 sender, 3 is_blank, 4 knows_agent, 5 is_agent_removed }
+}
