@@ -139,7 +139,10 @@ pub async fn run(
     let session = session::run(host.clone(), reports.clone(), config, status, shutdown);
     let stopping = stop::before_exit(exit, &options.drain, &host, kill_limit, trigger);
     let forwarding = async { match forwarder.run(&routing).await {} };
-    future::zip(session, stopping).or(forwarding).or(reporting).await;
+    future::zip(session, stopping)
+        .or(forwarding)
+        .or(reporting)
+        .await;
     answering.join().await;
     if options.kill_tasks_on_exit {
         let discard = async { while reports.recv().await.is_ok() {} };
@@ -156,7 +159,11 @@ pub async fn run(
 }
 
 /// Reports every change of the connection until `exit`. Never returns.
-async fn report_status<T>(status: SessionStatus, exit: Shutdown, mut report: impl FnMut(&str)) -> T {
+async fn report_status<T>(
+    status: SessionStatus,
+    exit: Shutdown,
+    mut report: impl FnMut(&str),
+) -> T {
     let reporting = async {
         loop {
             let change = status.summary_change();

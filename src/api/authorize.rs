@@ -64,7 +64,7 @@ impl Api {
             Request::GetJobUpdateDiff(args) => updated(&args.request),
             // Clients that authenticate only when challenged would take a redacted configuration for the real one.
             Request::GetTasksStatus(_) if self.access.challenge().is_some() => None,
-            Request::ListData(_) => None,
+            Request::ListData(_) | Request::ListHosts(_) => None,
             _ => return Ok(()),
         };
         match convert::job_key(key) {

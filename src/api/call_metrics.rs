@@ -52,6 +52,14 @@ fn subject(request: &Request) -> Option<String> {
         }
         Request::InviteHost(args) if args.is_scheduler => Some("scheduler".to_owned()),
         Request::InviteHost(_) => Some("worker".to_owned()),
+        Request::RemoveHost(args) => {
+            let forget = if args.forget_data {
+                " (forget data)"
+            } else {
+                ""
+            };
+            Some(format!("{}{forget}", args.host.as_ref()?))
+        }
         Request::SetQuota(args) => args.owner_role.clone(),
         Request::ForceTaskState(args) => {
             let status = args.status.map_or("nothing", |status| status.name());

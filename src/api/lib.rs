@@ -15,6 +15,7 @@ mod dry_run;
 mod entry;
 mod expose;
 pub mod health;
+mod hosts;
 mod invitations;
 mod media;
 mod query;
@@ -33,6 +34,7 @@ mod versions;
 
 pub use entry::ApiReply;
 pub use expose::ExposeRules;
+pub use hosts::{LogMembers, MemberRemoval, MemberRemovalError};
 pub use invitations::TokenIssuer;
 pub use media::BINARY;
 #[cfg(test)]
@@ -81,6 +83,7 @@ pub struct Api {
     access: Arc<Access>,
     secret_cipher: Option<Arc<SecretCipher>>,
     token_issuer: Option<TokenIssuer>,
+    members: Option<Arc<dyn LogMembers>>,
 }
 
 /// Where a call comes from.
@@ -141,6 +144,7 @@ impl Api {
             access: Arc::default(),
             secret_cipher: None,
             token_issuer: None,
+            members: None,
         }
     }
 
@@ -287,6 +291,8 @@ impl Api {
             R::TriggerExplicitTaskReconciliation(args) => self.reconcile(by, *args).await?,
             R::TriggerImplicitTaskReconciliation(_) => self.reconcile_implicitly(by).await?,
             R::PruneTasks(args) => self.prune_tasks(by, *args).await?,
+            R::ListHosts(args) => self.list_hosts(&args).await?.into(),
+            R::RemoveHost(args) => self.remove_host(by, *args).await?,
             R::InviteHost(args) => self.invite_host(by, &args).await?,
             R::ListData(args) => self.list_data(&args).await?.into(),
             R::RemoveData(args) => self.remove_data(by, *args).await?,

@@ -2,7 +2,7 @@
 
 use super::step::{Outgoing, Reason, Step};
 use super::timers::Timer;
-use super::{Effect, Engine, invitations, maintenance};
+use super::{Effect, Engine, hosts, invitations, maintenance};
 use crate::command::AdminCommand;
 use aurora_base::clock::Now;
 use aurora_domain::quota;
@@ -33,6 +33,7 @@ pub(super) fn run(step: &mut Step<'_>, command: &AdminCommand) -> Result<Reply, 
         }
         AdminCommand::Invite(invitation) => invitations::create(step, invitation)?,
         AdminCommand::PruneTasks { query } => prune(step, query)?,
+        AdminCommand::RemoveHost(removal) => return hosts::remove(step, removal),
         AdminCommand::SetQuota { role, quota } => set_quota(step, role, *quota)?,
         AdminCommand::StartMaintenance { hosts } => maintenance::start(step, hosts),
         // These change no table: [`Engine::operate`] has carried them out.
@@ -94,6 +95,7 @@ impl Engine {
             | AdminCommand::EndMaintenance { .. }
             | AdminCommand::ForceTaskState { .. }
             | AdminCommand::PruneTasks { .. }
+            | AdminCommand::RemoveHost(_)
             | AdminCommand::Restore(_)
             | AdminCommand::SetQuota { .. }
             | AdminCommand::ClaimInvitation { .. }

@@ -33,6 +33,9 @@ impl Engine {
             if let Op::SetHost(host) = op {
                 self.machines.set_mode(&host.host, host.mode);
             }
+            if let Op::SetRemovedHost(record) = op {
+                self.retire_agents(record);
+            }
             if matches!(op, Op::SetDataPin(_) | Op::RemoveDataPin { .. }) {
                 self.room_was_made(now);
             }

@@ -31,6 +31,7 @@ pub(super) fn claim(step: &mut Step<'_>, id: u64, claim: &InvitationClaim) -> Re
     let now = step.now.wall;
     let found = Invitation::check(step.tables.invitation(id), &claim.digest, now);
     let invitation = found.map_err(Reply::invalid)?.clone();
+    crate::hosts::readmit(step, &claim.host);
     // Only the first claim extends it, or a host could keep its token valid forever.
     if invitation.claim.is_none() {
         step.apply(Op::SetInvitation(Invitation {

@@ -30,6 +30,7 @@ mod expose;
 mod failing;
 mod framework;
 mod history;
+mod hosts;
 mod invitations;
 mod job_counters;
 mod maintenance;
@@ -210,6 +211,8 @@ pub struct Engine {
     last_retry_soon: Instant,
     /// When the term began, or an agent last disconnected.
     disconnected_at: Instant,
+    /// When the term began.
+    leading_since: Instant,
     timers: Timers,
     updates: ActiveUpdates,
     snapshot: Option<(Snapshot, u64)>,
@@ -271,6 +274,7 @@ impl Engine {
             resuming: None,
             last_retry_soon: Instant::ZERO,
             disconnected_at: Instant::ZERO,
+            leading_since: Instant::ZERO,
             timers: Timers::default(),
             updates: ActiveUpdates::default(),
             snapshot: None,
@@ -335,6 +339,7 @@ impl Engine {
         self.effects
             .push_back(Effect::Publish(Arc::clone(&self.committed)));
         self.disconnected_at = now.mono;
+        self.leading_since = now.mono;
         self.holds = data::Holds::of(&self.head, self.context.options.executor_overhead);
         self.begin(now);
         Ok(())
@@ -515,6 +520,11 @@ impl Engine {
         }
         match event {
             DriverEvent::AgentDown { agent, session } => self.agent_down(now, &agent, session),
+            DriverEvent::AgentOffers(offer) if self.is_retired(&offer.agent) => {}
+            DriverEvent::AgentUp { offer, tasks } if self.is_retired(&offer.agent) => {
+                self.retired_agent_up(now, &offer.agent, &tasks);
+            }
+            DriverEvent::BlockedPorts { agent, .. } if self.is_retired(&agent) => {}
             DriverEvent::AgentOffers(offer) => self.agent_offers(now, offer),
             DriverEvent::AgentUp { offer, tasks } => self.agent_up(now, offer, &tasks),
             DriverEvent::BlockedPorts { agent, ports } => {

@@ -2,6 +2,7 @@
 
 use super::data::DataPin;
 use super::invitation::Invitation;
+use super::removed_hosts::RemovedHost;
 use super::reply::CachedReply;
 use super::secrets::{SecretId, StoredSecret};
 use super::updates::UpdateOp;
@@ -134,6 +135,13 @@ pub enum Op {
         /// Its name.
         host: String,
     },
+    /// Records the removal of a host, and retires its agents.
+    SetRemovedHost(Arc<RemovedHost>),
+    /// Deletes the record of a host's removal.
+    ReadmitHost {
+        /// Its name.
+        host: String,
+    },
     /// Stores an invitation of a new host.
     SetInvitation(Invitation),
     /// Removes an invitation.
@@ -220,6 +228,8 @@ tagged_enum! {
         29 RemoveDataPin { 0 job, 1 instance } since 3,
         36 SetInvitation(invitation) since 4,
         37 RemoveInvitation { 0 id } since 4,
+        40 SetRemovedHost(host) since 4,
+        41 ReadmitHost { 0 host } since 4,
     }
 }
 tagged_struct!(Leader { 0 term, 1 http, 2 agents });

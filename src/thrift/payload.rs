@@ -30,5 +30,5 @@ payloads! {
     GetJobVersionsResult GetJobsResult GetPendingReasonResult GetQuotaResult GetTierConfigResult
     JobSummaryResult ListBackupsResult MaintenanceStatusResult PopulateJobResult
     PulseJobUpdateResult QueryRecoveryResult RoleSummaryResult ScheduleStatusResult
-    StartJobUpdateResult StartMaintenanceResult ListDataResult InviteHostResult
+    StartJobUpdateResult StartMaintenanceResult ListDataResult ListHostsResult InviteHostResult
 }

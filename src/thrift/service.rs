@@ -382,4 +382,6 @@ service! {
     RemoveData(RemoveData) "removeData" Job,
     MoveData(MoveData) "moveData" Job,
     InviteHost(InviteHost) "inviteHost" Admin,
+    ListHosts(ListHosts) "listHosts" Open,
+    RemoveHost(RemoveHost) "removeHost" Admin,
 }

@@ -17,7 +17,9 @@ use aurora_net::frames::{self, Connection, ConnectionError};
 use aurora_net::keys::SecretKey;
 use aurora_net::noise::HandshakeError;
 use aurora_net::rt;
-use aurora_protocol::agent::{AgentMessage, MESSAGE_BYTES_MAX, Membership, SchedulerMessage, Version};
+use aurora_protocol::agent::{
+    AgentMessage, MESSAGE_BYTES_MAX, Membership, SchedulerMessage, Version,
+};
 use futures_lite::FutureExt;
 use smol::net::TcpStream;
 use std::sync::Arc;
@@ -99,7 +101,10 @@ impl<R: TaskRunner> Dialer<R> {
             let mut has_waited = false;
             let news = match self.negotiate(&mut has_waited).await {
                 Ok(welcomed) => DialEvent::Welcomed(Box::new(welcomed)),
-                Err(why) => DialEvent::Failed { scheduler: self.scheduler.clone(), reason: why.to_string() },
+                Err(why) => DialEvent::Failed {
+                    scheduler: self.scheduler.clone(),
+                    reason: why.to_string(),
+                },
             };
             let is_over = matches!(news, DialEvent::Welcomed(_));
             if self.news.send(news).await.is_err() || is_over {
@@ -116,7 +121,12 @@ impl<R: TaskRunner> Dialer<R> {
         }
     }
 
-    async fn report_refusal(&self, reason: &str, leader: Option<String>, membership: Option<&Membership>) {
+    async fn report_refusal(
+        &self,
+        reason: &str,
+        leader: Option<String>,
+        membership: Option<&Membership>,
+    ) {
         let event = DialEvent::Refused {
             scheduler: self.scheduler.clone(),
             reason: reason.to_owned(),
@@ -178,7 +188,8 @@ impl<R: TaskRunner> Dialer<R> {
                     unanswered = 0;
                 }
                 SchedulerMessage::Refuse { leader, reason } => {
-                    self.report_refusal(&reason, leader, membership.as_ref()).await;
+                    self.report_refusal(&reason, leader, membership.as_ref())
+                        .await;
                     refusal = Some(reason);
                 }
                 SchedulerMessage::Membership(new) => {

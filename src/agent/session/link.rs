@@ -12,7 +12,9 @@ use aurora_base::clock;
 use aurora_model::TaskReport;
 use aurora_net::frames::{Connection, FrameReader, FrameWriter};
 use aurora_net::rt;
-use aurora_protocol::agent::{AgentMessage, Membership, Order, REPORTS_PER_MESSAGE, SchedulerMessage, Version};
+use aurora_protocol::agent::{
+    AgentMessage, Membership, Order, REPORTS_PER_MESSAGE, SchedulerMessage, Version,
+};
 use futures_lite::{FutureExt, future};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -136,9 +138,14 @@ async fn listen<R: TaskRunner>(
                 Ok(())
             }
             // A guest keeps the routes and the fence of its own cluster.
-            SchedulerMessage::Order { order: Order::Routes(_), .. } if is_guest => Ok(()),
+            SchedulerMessage::Order {
+                order: Order::Routes(_),
+                ..
+            } if is_guest => Ok(()),
             SchedulerMessage::Order { order, .. } if is_guest => {
-                handler.handle_order(handler.runner.highest_term(), order).await
+                handler
+                    .handle_order(handler.runner.highest_term(), order)
+                    .await
             }
             SchedulerMessage::Order { term, order } => handler.handle_order(term, order).await,
             SchedulerMessage::Refuse { reason, .. } => return LinkError::Dismissed(reason),

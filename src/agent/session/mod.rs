@@ -34,11 +34,11 @@ use async_channel::Receiver;
 use aurora_base::backoff::Backoff;
 use aurora_base::rng::Rng;
 use aurora_base::sync::Mutex;
+use aurora_base::version;
 use aurora_model::{
     AgentProfile, AgentSession, AgentState, Attribute, Capabilities, Capability, ObserverPort,
     Ports, Resources, TaskReport,
 };
-use aurora_base::version;
 use aurora_net::rt::{self, Notified, Notify, Shutdown};
 use aurora_protocol::agent::Hello;
 use dial::LeaderConnection;

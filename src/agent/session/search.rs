@@ -146,7 +146,12 @@ impl<R: TaskRunner> Search<R> {
         }
     }
 
-    fn set_reason(&mut self, scheduler: &str, reason: String, membership: Option<&Membership>) -> Option<&mut Contact> {
+    fn set_reason(
+        &mut self,
+        scheduler: &str,
+        reason: String,
+        membership: Option<&Membership>,
+    ) -> Option<&mut Contact> {
         log::debug!("scheduler {scheduler}: {reason}");
         let contact = self.contacts.get_mut(scheduler)?;
         (contact.reason, contact.membership) = (Some(reason), membership.cloned());
@@ -236,8 +241,14 @@ impl<R: TaskRunner> Search<R> {
         if self.serving.as_ref().is_some_and(|it| !it.is_guest) {
             return false;
         }
-        let is_idle = || self.runner.reports().iter().all(|it| it.state.is_terminal());
-        let is_absent = |it: &Contact| it.is_unreachable || self.members.is_foreign(it.membership.as_ref());
+        let is_idle = || {
+            self.runner
+                .reports()
+                .iter()
+                .all(|it| it.state.is_terminal())
+        };
+        let is_absent =
+            |it: &Contact| it.is_unreachable || self.members.is_foreign(it.membership.as_ref());
         let is_own_absent = self.contacts.values().all(is_absent);
         !other.is_blank && other.knows_agent || is_own_absent && (other.is_blank || is_idle())
     }
@@ -303,7 +314,9 @@ impl<R: TaskRunner> Search<R> {
         if serving.is_guest {
             format!("Connected to {scheduler}, which leads another cluster without jobs")
         } else if membership.is_some_and(|it| it.is_agent_removed) {
-            format!("Removed from the cluster of {scheduler}; 'aurora host join' adds this host again")
+            format!(
+                "Removed from the cluster of {scheduler}; 'aurora host join' adds this host again"
+            )
         } else {
             format!("Connected to scheduler {scheduler}")
         }

@@ -38,7 +38,7 @@ fn names(hosts: Option<&Hosts>) -> Result<BTreeSet<String>, Refusal> {
     Ok(names.cloned().collect())
 }
 
-fn wire_mode(mode: MaintenanceMode) -> aurora_thrift::api::MaintenanceMode {
+pub(super) fn wire_mode(mode: MaintenanceMode) -> aurora_thrift::api::MaintenanceMode {
     use aurora_thrift::api::MaintenanceMode as Wire;
     match mode {
         MaintenanceMode::None => Wire::None,

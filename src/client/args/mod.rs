@@ -3,6 +3,7 @@
 mod cron;
 mod data;
 mod deploy;
+mod host;
 mod job;
 mod noun;
 mod secret;
@@ -16,6 +17,7 @@ mod versions;
 pub(crate) use cron::{CronDeschedule, CronHistory, CronSchedule, CronShow, CronStart, CronVerb};
 pub(crate) use data::{DataList, DataMove, DataRemove, DataTarget, DataVerb};
 pub(crate) use deploy::Deploy;
+pub(crate) use host::{HostActivate, HostDrain, HostList, HostRemove, HostVerb};
 pub(crate) use job::{
     Add, Create, Diff, Inspect, JobHistory, JobPlan, JobVerb, Kill, KillAll, List, Open, Restart,
     Status, WaitUntil,

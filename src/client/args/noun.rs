@@ -3,6 +3,7 @@
 use super::cron::Cron;
 use super::data::Data;
 use super::deploy::Deploy;
+use super::host::Host;
 use super::job::Job;
 use super::secret::Secret;
 use super::sla::Sla;
@@ -44,6 +45,7 @@ pub(crate) enum Noun {
     Sla(Sla),
     Secret(Secret),
     Data(Data),
+    Host(Host),
 }
 
 /// Look at configuration files.

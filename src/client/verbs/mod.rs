@@ -10,6 +10,7 @@ mod deploy;
 mod diff;
 mod exec;
 mod history;
+mod host;
 mod inspect;
 mod kill;
 mod listing;
@@ -83,6 +84,7 @@ pub(crate) fn run(session: &mut Session<'_, '_>, noun: &Noun) -> Outcome {
             DataVerb::Move(args) => data::move_to(session, args),
             DataVerb::Remove(args) => data::remove(session, args),
         },
+        Noun::Host(noun) => host::run(session, &noun.verb),
         Noun::Quota(quota) => match &quota.verb {
             QuotaVerb::Get(args) => quota::get(session, args),
         },

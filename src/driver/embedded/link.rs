@@ -293,7 +293,9 @@ async fn serve_agent(
         local,
     };
     let conversation = seat.converse(reader, writer, orders, &hangup);
-    let why = conversation.or(send_memberships(shared, hello, membership, &link)).await;
+    let why = conversation
+        .or(send_memberships(shared, hello, membership, &link))
+        .await;
     hangup.hang_up();
     if let Some(heard) = shared.registry.handle_lost(term, agent, number) {
         let timeout = shared.options.agent_timeout;
@@ -307,7 +309,12 @@ async fn serve_agent(
 }
 
 /// Queues every change of the membership for a connected agent.
-async fn send_memberships(shared: &Shared, hello: &Hello, mut feed: MembershipFeed, link: &Link) -> LinkError {
+async fn send_memberships(
+    shared: &Shared,
+    hello: &Hello,
+    mut feed: MembershipFeed,
+    link: &Link,
+) -> LinkError {
     loop {
         // ORDER: before the poll, so that no change is missed.
         let news = shared.registry.news();

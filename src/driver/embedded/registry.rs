@@ -173,12 +173,16 @@ impl Registry {
         let Some(new) = read(old.as_deref()) else {
             return;
         };
-        let is_same = |it: &ClusterState| it.membership == new.membership && it.retired == new.retired;
+        let is_same =
+            |it: &ClusterState| it.membership == new.membership && it.retired == new.retired;
         if old.as_deref().is_some_and(is_same) {
             return;
         }
         // The scheduler has ignored a retired agent's offer, so a readmitted one must connect again.
-        for agent in old.iter().flat_map(|it| it.retired.difference(&new.retired)) {
+        for agent in old
+            .iter()
+            .flat_map(|it| it.retired.difference(&new.retired))
+        {
             if let Some(link) = state.agents.get(agent).and_then(|it| it.link.as_ref()) {
                 link.hangup.hang_up();
             }

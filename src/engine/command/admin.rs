@@ -1,6 +1,6 @@
 //! Commands of operators, apart from the work on jobs.
 
-use aurora_model::{Quota, ScheduleStatus, ScheduledTask, SlaPolicy, TaskId};
+use aurora_model::{AgentId, Quota, ScheduleStatus, ScheduledTask, SlaPolicy, TaskId};
 use aurora_storage::{Invitation, InvitationClaim, Tables, TaskQuery};
 use std::collections::BTreeSet;
 use std::fmt;
@@ -53,6 +53,8 @@ pub enum AdminCommand {
     },
     /// Asks agents to report all that they have.
     ReconcileImplicitly,
+    /// Forgets a host, reschedules its tasks and retires its agents.
+    RemoveHost(HostRemoval),
     /// Replaces all stored data by the tables of a backup. The reply comes when the log has learned
     /// all of it; then the scheduler ends.
     Restore(Restored),
@@ -70,6 +72,19 @@ pub enum AdminCommand {
         /// The machines' names.
         hosts: BTreeSet<String>,
     },
+}
+
+/// The removal of a host.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct HostRemoval {
+    /// The host's name.
+    pub host: String,
+    /// Its connected agents; empty if it is dead.
+    pub connected: BTreeSet<AgentId>,
+    /// Whether to drop the pins of its data instead of refusing.
+    pub forget_data: bool,
+    /// Who asks.
+    pub user: String,
 }
 
 /// The tables of a backup that is to be restored.

@@ -5,7 +5,7 @@ mod data;
 mod job;
 mod update;
 
-pub use admin::{AdminCommand, Restored, SlaDecision, SlaReply, SlaRequest};
+pub use admin::{AdminCommand, HostRemoval, Restored, SlaDecision, SlaReply, SlaRequest};
 pub use data::DataCommand;
 pub use job::{JobAction, JobCommand};
 pub use update::{UpdateChange, UpdateCommand, UpdateRequest};

@@ -1,6 +1,7 @@
 //! The engine's part of the published view.
 
 use crate::Engine;
+use crate::expiry::OFFERS;
 use crate::pending::Group;
 use crate::updates;
 use crate::view::AgentViews;
@@ -25,7 +26,9 @@ impl Engine {
             penalty: group.penalty,
             reasons: self.reasons(group, self.seen_at),
         });
+        let reconnect_timeout = self.context.options.agent_reconnect_timeout;
         View {
+            reconnect_deadline: self.leading_since + reconnect_timeout.unwrap_or(OFFERS * 2),
             pending: pending.collect(),
             agents: self.agent_views(),
             forecast: Some(self.forecast()),
@@ -41,7 +44,11 @@ impl Engine {
         let (machines, revocable) = (self.machines.frozen(), self.revocable.clone());
         let (tables, options) = (self.head.clone(), Arc::clone(&self.context.options));
         AgentViews::lazy(self.machines.connected(), move || {
-            let views = machines.values().map(|machine| {
+            let removed = tables.removed_hosts();
+            let current = machines
+                .values()
+                .filter(|it| !removed.is_retired(&it.agent));
+            let views = current.map(|machine| {
                 let left = revocable.left(&tables, machine, &options);
                 AgentView {
                     agent: machine.agent.clone(),

@@ -7,6 +7,7 @@ mod forecast;
 pub use agents::AgentViews;
 pub use forecast::Forecast;
 
+use aurora_base::clock::Instant;
 use aurora_domain::placement::PendingReason;
 use aurora_model::{
     AgentId, AgentProfile, AgentSession, Attribute, JobKey, MaintenanceMode, Ports, Resources,
@@ -132,6 +133,8 @@ pub struct View {
     pub pending: Vec<PendingGroup>,
     /// All machines that this leader has seen.
     pub agents: AgentViews,
+    /// Until then, an agent that is missing from `agents` may still be reconnecting after a failover.
+    pub reconnect_deadline: Instant,
     /// Exposed ports that agents cannot serve, as they last reported.
     pub blocked_ports: BTreeMap<AgentId, Vec<BlockedPort>>,
     /// Predicts placements and the replies to commands; `None` before the first view of the engine.

@@ -85,6 +85,8 @@ impl Tables {
             Op::RemoveHost { host } => {
                 self.hosts.remove(host);
             }
+            Op::SetRemovedHost(record) => self.removed_hosts.set(record),
+            Op::ReadmitHost { host } => self.removed_hosts.remove(host),
             Op::SetInvitation(it) => drop(self.invitations.insert(it.id, it.clone())),
             Op::RemoveInvitation { id } => drop(self.invitations.remove(id)),
             Op::SetDataPin(pin) => self.data.set(pin),

@@ -23,6 +23,7 @@ pub use snapshot::Snapshot;
 use super::data::{DataPin, DataPins};
 use super::invitation::Invitation;
 use super::op::Leader;
+use super::removed_hosts::RemovedHosts;
 use super::reply::CachedReply;
 use super::secrets::Secrets;
 use super::updates::Updates;
@@ -71,6 +72,7 @@ pub struct Tables {
     secrets: Secrets,
     records: Trie<JobRecord>,
     data: DataPins,
+    removed_hosts: RemovedHosts,
     invitations: OrdMap<u64, Invitation>,
 }
 
@@ -462,6 +464,11 @@ impl Tables {
     /// All machines, by name.
     pub fn hosts(&self) -> impl Iterator<Item = &Arc<HostAttributes>> {
         self.hosts.iter()
+    }
+
+    /// The hosts that operators have removed.
+    pub fn removed_hosts(&self) -> &RemovedHosts {
+        &self.removed_hosts
     }
 
     /// The order to drain a machine; there is one exactly as long as the machine is DRAINING.

@@ -7,6 +7,7 @@ use super::Tables;
 use super::trie::Trie;
 use crate::data::DataPins;
 use crate::op::Op;
+use crate::removed_hosts::RemovedHosts;
 use crate::secrets::{SecretId, Secrets};
 use crate::stored::Chunk;
 use crate::updates::{Cursor, Updates};
@@ -30,6 +31,8 @@ enum Next {
     Leader,
     /// The machines after this one.
     Hosts(Option<String>),
+    /// The removed hosts after this one.
+    RemovedHosts(Option<String>),
     /// The data pins after this one.
     Pins(Option<InstanceKey>),
     /// Quotas, cron jobs and invitations.
@@ -114,6 +117,7 @@ impl Snapshot {
             secrets,
             records,
             data,
+            removed_hosts,
             invitations,
             // In the header of every record.
             version: _,
@@ -138,8 +142,9 @@ impl Snapshot {
             Next::Hosts(after) => {
                 let rest = hosts.iter_after(after.as_deref());
                 let rest = rest.map(|it| (&it.host, Op::SetHost(Arc::clone(it))));
-                fill(ops, rest).map_or(Next::Pins(None), |last| Next::Hosts(Some(last)))
+                fill(ops, rest).map_or(Next::RemovedHosts(None), |last| Next::Hosts(Some(last)))
             }
+            Next::RemovedHosts(after) => take_removed_hosts(removed_hosts, after, ops),
             Next::Pins(after) => take_pins(data, after, ops),
             Next::Roles => {
                 let quotas = quotas.iter().map(|(role, quota)| (role.clone(), *quota));
@@ -209,6 +214,12 @@ fn take_tasks(
         }
     }
     None
+}
+
+fn take_removed_hosts(hosts: &RemovedHosts, after: Option<String>, ops: &mut Vec<Op>) -> Next {
+    let rest = hosts.after(after);
+    let rest = rest.map(|(host, record)| (host, Op::SetRemovedHost(Arc::clone(record))));
+    fill(ops, rest).map_or(Next::Pins(None), |last| Next::RemovedHosts(Some(last)))
 }
 
 fn take_pins(pins: &DataPins, after: Option<InstanceKey>, ops: &mut Vec<Op>) -> Next {

@@ -4,6 +4,7 @@
 
 mod data;
 mod enums;
+mod hosts;
 mod invitation;
 mod job;
 mod response;
@@ -15,6 +16,7 @@ mod versions;
 
 pub use data::*;
 pub use enums::*;
+pub use hosts::*;
 pub use invitation::*;
 pub use job::*;
 pub use response::*;

@@ -145,6 +145,7 @@ thrift_union! {
         106 GetJobStatusesResult "getJobStatusesResult": GetJobStatusesResult,
         110 ListDataResult "listDataResult": ListDataResult,
         130 InviteHostResult "inviteHostResult": InviteHostResult,
+        135 ListHostsResult "listHostsResult": ListHostsResult,
     }
 }
 

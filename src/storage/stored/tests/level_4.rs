@@ -1,7 +1,7 @@
 //! Records with every operation, field and variant that feature level 4 added.
 
 use super::*;
-use crate::{Invitation, InvitationClaim};
+use crate::{Invitation, InvitationClaim, RemovedHost};
 
 fn invitation_ops() -> Vec<Op> {
     let invitation = Invitation {
@@ -19,8 +19,20 @@ fn invitation_ops() -> Vec<Op> {
     ]
 }
 
+fn removed_host_ops() -> Vec<Op> {
+    let record = RemovedHost {
+        host: "host".into(),
+        agents: [AgentId::new("agent")].into(),
+    };
+    let host = record.host.clone();
+    vec![
+        Op::SetRemovedHost(Arc::new(record)),
+        Op::ReadmitHost { host },
+    ]
+}
+
 fn groups() -> Vec<Vec<Op>> {
-    vec![invitation_ops()]
+    vec![invitation_ops(), removed_host_ops()]
 }
 
 pub(super) fn records() -> Vec<Record> {

@@ -1,0 +1,80 @@
+//! Explains what the instances of a draining or drained host wait for.
+
+use super::connection;
+use aurora_engine::view::View;
+use aurora_model::{HostAttributes, MaintenanceMode, ScheduleStatus, ScheduledTask};
+use aurora_storage::Tables;
+use aurora_thrift::api::{AgentConnection, DrainWait, DrainingInstance};
+use aurora_thrift::convert;
+
+/// The tasks that are still on the host, then the replacements that do not run yet.
+pub(super) fn instances(
+    tables: &Tables,
+    view: &View,
+    record: &HostAttributes,
+) -> Vec<DrainingInstance> {
+    if !matches!(
+        record.mode,
+        MaintenanceMode::Draining | MaintenanceMode::Drained
+    ) {
+        return Vec::new();
+    }
+    let is_connected = connection(view, record) == AgentConnection::Connected;
+    let request = tables.maintenance(&record.host);
+    let respects_sla = request.is_some_and(|it| it.timeout_secs > 0);
+    let reasons = view.pending_reasons();
+    let remaining = |task: &ScheduledTask| match task.status {
+        _ if !is_connected => DrainWait::Agent,
+        ScheduleStatus::Running if respects_sla && task.config.sla_policy.is_some() => {
+            DrainWait::Sla
+        }
+        ScheduleStatus::Running => DrainWait::Turn,
+        _ => DrainWait::Stopping,
+    };
+    let mut all = Vec::new();
+    for task in tables.tasks_on_host(&record.host) {
+        if task.status.is_assigned() {
+            all.push(instance(task, remaining(task), None));
+            continue;
+        }
+        let replacement = tables.active_instance(task.job(), task.instance);
+        let Some(replacement) = replacement.filter(|it| it.ancestor.as_ref() == Some(&task.id))
+        else {
+            continue;
+        };
+        let pin = tables.pin_of(replacement);
+        let (waits_for, reason) = match replacement.status {
+            _ if pin.is_some_and(|pin| pin.host == record.host)
+                && !replacement.status.is_assigned() =>
+            {
+                (DrainWait::Data, None)
+            }
+            ScheduleStatus::Pending => match reasons.of(replacement) {
+                reason if reason.is_empty() => (DrainWait::Starting, None),
+                reason => (DrainWait::Placement, Some(reason)),
+            },
+            ScheduleStatus::Throttled | ScheduleStatus::Assigned | ScheduleStatus::Starting
+                if replacement.host.as_deref() != Some(&record.host) =>
+            {
+                (DrainWait::Starting, None)
+            }
+            _ => continue,
+        };
+        all.push(instance(replacement, waits_for, reason));
+    }
+    all.sort_by_key(|it| it.waits_for);
+    all
+}
+
+fn instance(
+    task: &ScheduledTask,
+    waits_for: DrainWait,
+    pending_reason: Option<String>,
+) -> DrainingInstance {
+    DrainingInstance {
+        job: Some(convert::job_key_to_wire(task.job())),
+        instance: task.instance.cast_signed(),
+        waits_for: Some(waits_for),
+        pending_reason,
+    }
+}

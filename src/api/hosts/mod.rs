@@ -1,0 +1,253 @@
+//! Methods that list and remove hosts. A host is a member of the log, an agent, or both under one name.
+
+mod draining;
+mod merge;
+
+use super::respond::{self, Handled, ReadResult, Refusal};
+use super::{Api, Origin, Outcome};
+use aurora_base::address::HostPort;
+use aurora_base::{clock, version};
+use aurora_engine::command::{AdminCommand, Command, HostRemoval};
+use aurora_engine::view::{AgentView, Lifecycle, View};
+use aurora_model::{AgentState, HostAttributes, Resources};
+use aurora_storage::{AgentLoad, RemovedHost, Tables};
+use aurora_thrift::api::{
+    AgentConnection, AgentSummary, HostResources, HostSummary, ListHosts, ListHostsResult,
+    MemberRole, MemberSummary, RemoveHost, ResponseCode, ResponseDetail,
+};
+use merge::Host;
+use std::fmt::Debug;
+use std::pin::Pin;
+use std::sync::Arc;
+
+/// Most hosts that an error lists.
+const LISTED_MAX: usize = 30;
+
+/// Why a member of the log was not removed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MemberRemovalError {
+    /// The removal is unsafe or impossible.
+    Refused(String),
+    /// A retry may succeed.
+    Unavailable(String),
+}
+
+/// The result of [`LogMembers::remove`]: a summary for the operator.
+pub type MemberRemoval<'a> =
+    Pin<Box<dyn Future<Output = Result<String, MemberRemovalError>> + Send + 'a>>;
+
+/// The members of the replicated log.
+pub trait LogMembers: Debug + Send + Sync {
+    /// Voters and learners, as this scheduler sees them.
+    fn list(&self) -> Vec<MemberSummary>;
+
+    /// The number of voters that a change needs.
+    fn quorum(&self) -> u32;
+
+    /// The feature level of the log.
+    fn feature_level(&self) -> u32;
+
+    /// Removes a member, unless that breaks the quorum.
+    fn remove<'a>(&'a self, address: &'a str) -> MemberRemoval<'a>;
+}
+
+fn resources(it: Resources) -> HostResources {
+    HostResources {
+        cpus: it.cpus.as_cores(),
+        ram_mb: it.ram_mb,
+        disk_mb: it.disk_mb,
+    }
+}
+
+fn live_agent<'v>(view: &'v View, record: &HostAttributes) -> Option<&'v AgentView> {
+    let index = view
+        .agents
+        .binary_search_by(|it| it.agent.cmp(&record.agent));
+    view.agents.get(index.ok()?)
+}
+
+fn connection(view: &View, record: &HostAttributes) -> AgentConnection {
+    let is_settled = view.lifecycle == Lifecycle::Active && clock::now() >= view.reconnect_deadline;
+    match live_agent(view, record) {
+        Some(agent) if agent.connected => AgentConnection::Connected,
+        None if !is_settled => AgentConnection::Unknown,
+        _ => AgentConnection::Disconnected,
+    }
+}
+
+fn agent_summary(tables: &Tables, view: &View, record: &HostAttributes) -> AgentSummary {
+    let (live, load) = (live_agent(view, record), tables.load(&record.agent));
+    // An agent that accepts no tasks offers no resources.
+    let offering = live.filter(|it| it.profile.state == AgentState::Ready);
+    let used = offering.map(|it| it.total.minus(it.free));
+    let tasks = load.map_or(0, AgentLoad::task_count);
+    AgentSummary {
+        id: Some(record.agent.to_string()),
+        version: live
+            .map(|it| it.profile.version.clone())
+            .filter(|it| !it.is_empty()),
+        connection: Some(connection(view, record)),
+        mode: Some(crate::admin::wire_mode(record.mode)),
+        problem: live.and_then(|it| match it.profile.state {
+            AgentState::Ready => None,
+            AgentState::Draining => Some("agent stopping or paused by SIGUSR1".to_owned()),
+            AgentState::DiskPressure(_) => Some("disk full".to_owned()),
+        }),
+        used: Some(resources(
+            used.or(load.map(AgentLoad::used)).unwrap_or_default(),
+        )),
+        total: offering.map(|it| resources(it.total)),
+        tasks: i32::try_from(tasks).unwrap_or(i32::MAX),
+    }
+}
+
+/// The record of a host that was removed under this name or member address.
+fn removal_record<'t>(tables: &'t Tables, name: &str) -> Option<&'t Arc<RemovedHost>> {
+    let removed = tables.removed_hosts();
+    let by_address = || removed.get(HostPort::parse_with_port(name)?.host);
+    removed.get(name).or_else(by_address)
+}
+
+fn unknown_host(tables: &Tables, hosts: &[Host<'_>], name: &str) -> Refusal {
+    if removal_record(tables, name).is_some() {
+        return respond::invalid(format!(
+            "{name} was removed from the cluster. 'aurora host invite' prints the command that adds it again."
+        ));
+    }
+    let names = hosts.iter().take(LISTED_MAX).map(|it| it.name.as_str());
+    let mut known = names.collect::<Vec<_>>().join(", ");
+    if hosts.len() > LISTED_MAX {
+        known.push_str(&format!(" and {} more", hosts.len() - LISTED_MAX));
+    }
+    let shown: String = name.chars().take(300).collect();
+    respond::invalid(format!("Unknown host '{shown}'. The hosts are: {known}"))
+}
+
+impl Api {
+    /// Adds the members of the log to `listHosts` and `removeHost`.
+    #[must_use]
+    pub fn with_members(mut self, members: Arc<dyn LogMembers>) -> Self {
+        self.members = Some(members);
+        self
+    }
+
+    fn log_members(&self) -> Vec<MemberSummary> {
+        self.members.iter().flat_map(|it| it.list()).collect()
+    }
+
+    pub(super) async fn list_hosts(&self, args: &ListHosts) -> ReadResult {
+        let read = self.scheduler.read().await;
+        let (has_leader, view, members) = (read.is_ok(), self.scheduler.view(), self.log_members());
+        // Without a quorum the list matters most, so a member responds with what it knows.
+        let tables = match read {
+            Err(_) if members.len() > 1 => self.scheduler.tables(),
+            read => read?,
+        };
+        let mut hosts = merge::merge(&tables, members);
+        let named = args.host.as_deref().filter(|_| has_leader);
+        if let Some(name) = named {
+            let index = hosts.iter().position(|it| it.is_named(name));
+            let index = index.ok_or_else(|| unknown_host(&tables, &hosts, name))?;
+            hosts = vec![hosts.swap_remove(index)];
+        }
+        let summary = |host: Host<'_>| HostSummary {
+            name: Some(host.name),
+            member: host.member,
+            agent: host.record.map(|it| agent_summary(&tables, &view, it)),
+            draining: match host.record {
+                Some(record) if named.is_some() => draining::instances(&tables, &view, record),
+                _ => Vec::new(),
+            },
+        };
+        Ok(respond::found(ListHostsResult {
+            hosts: hosts.into_iter().map(summary).collect(),
+            has_leader,
+            quorum: self
+                .members
+                .as_ref()
+                .map_or(1, |it| it.quorum().cast_signed()),
+        }))
+    }
+
+    /// Checks the agent's side of a removal, before the log's side makes it irreversible.
+    fn plan_removal(
+        &self,
+        tables: &Tables,
+        host: &Host<'_>,
+        mut removal: HostRemoval,
+    ) -> Result<HostRemoval, Refusal> {
+        let view = self.scheduler.view();
+        let is_undecided = |it: &HostAttributes| {
+            tables.load(&it.agent).is_some() && connection(&view, it) == AgentConnection::Unknown
+        };
+        if host.record.is_some_and(is_undecided) {
+            let message = format!(
+                "the agent on {} may still reconnect after a failover",
+                host.name
+            );
+            return Err(respond::transient(message));
+        }
+        removal.host.clone_from(&host.name);
+        let agents = view
+            .agents
+            .iter()
+            .filter(|it| it.connected && it.host == host.name);
+        removal.connected = agents.map(|it| it.agent.clone()).collect();
+        let level = self.members.as_ref().map(|it| it.feature_level());
+        let level = level.unwrap_or_else(version::feature_level);
+        removal.check(tables, level).map_err(respond::invalid)?;
+        Ok(removal)
+    }
+
+    /// Removes the member first, because only the log can tell whether the quorum survives. Both steps are
+    /// idempotent, so a retry completes an interrupted removal.
+    pub(super) async fn remove_host(&self, origin: Origin<'_>, args: RemoveHost) -> Handled {
+        let name = respond::required(args.host, "host")?;
+        let tables = self.scheduler.read().await?;
+        let hosts = merge::merge(&tables, self.log_members());
+        let Some(host) = hosts.iter().find(|it| it.is_named(&name)) else {
+            removal_record(&tables, &name).ok_or_else(|| unknown_host(&tables, &hosts, &name))?;
+            return Ok(respond::with(ResponseCode::Ok, [format!("{name} is removed.")]).into());
+        };
+        let removal = HostRemoval {
+            forget_data: args.forget_data,
+            user: origin.user(),
+            ..HostRemoval::default()
+        };
+        let removal = self.plan_removal(&tables, host, removal)?;
+        let command = Command::Admin(AdminCommand::RemoveHost(removal));
+        // A cached reply could hide that the second step is still due.
+        let origin = Origin {
+            request_id: None,
+            ..origin
+        };
+        let mut notes = Vec::new();
+        if let Some((members, member)) = self.members.as_ref().zip(host.member.as_ref()) {
+            if host.record.is_none() {
+                // With the member, the last trace of the name would be gone before a retry arrives.
+                self.submit(origin, command.clone()).await?;
+            }
+            let address = member.address.as_deref().unwrap_or_default();
+            notes.push(members.remove(address).await.map_err(|error| match error {
+                MemberRemovalError::Refused(why) => respond::invalid(why),
+                MemberRemovalError::Unavailable(why) => respond::transient(why),
+            })?);
+            if member.role == Some(MemberRole::Leader) {
+                return Err(respond::transient(
+                    "it has left the log; the next leader completes the removal",
+                ));
+            }
+        }
+        let mut outcome = self.submit(origin, command).await?;
+        let is_ok = outcome.is_ok();
+        if let Outcome::Answer(response) = &mut outcome {
+            notes.extend(is_ok.then(|| format!("{} is removed.", host.name)));
+            let details = notes
+                .into_iter()
+                .map(Some)
+                .map(|message| ResponseDetail { message });
+            response.details.extend(details);
+        }
+        Ok(outcome)
+    }
+}
