@@ -28,6 +28,14 @@ pub enum Change {
         /// Its new address.
         address: Arc<str>,
     },
+    /// Make learners voters in one entry, so that one member grows to three without ever depending
+    /// on both of two. Unlike `Add`, it fails instead of waiting for a learner that is not ready.
+    Promote {
+        /// The learners, with their addresses.
+        learners: Vec<(Member, Arc<str>)>,
+        /// A member that the same entry removes.
+        replaces: Option<ReplicaId>,
+    },
     /// Set the quorum size.
     Quorum {
         /// At least a majority, at most all.
@@ -121,18 +129,27 @@ pub enum ChangeError {
 }
 
 impl Change {
-    /// The replica that gets a seat by this change.
-    pub(super) fn newcomer(&self, present: &Configuration) -> Option<Member> {
+    /// Whether the change waits for a newcomer to start and catch up.
+    pub(super) fn awaits_newcomer(&self) -> bool {
+        matches!(
+            self,
+            Self::Add { .. } | Self::Rejoin { .. } | Self::Replace { .. }
+        )
+    }
+
+    /// The replicas that get a seat by this change.
+    pub(super) fn newcomers(&self) -> Vec<Member> {
         match self {
-            Self::Add { member, .. } | Self::Replace { member, .. } => Some(*member),
-            Self::Rejoin { id, incarnation } => present.members.get(id).map(|_| Member {
+            Self::Add { member, .. } | Self::Replace { member, .. } => vec![*member],
+            Self::Promote { learners, .. } => learners.iter().map(|(member, _)| *member).collect(),
+            Self::Rejoin { id, incarnation } => vec![Member {
                 id: *id,
                 incarnation: *incarnation,
-            }),
+            }],
             Self::FeatureLevel { .. }
             | Self::Move { .. }
             | Self::Quorum { .. }
-            | Self::Remove { .. } => None,
+            | Self::Remove { .. } => Vec::new(),
         }
     }
 
@@ -155,6 +172,14 @@ impl Change {
                 let seat = next.members.get_mut(id);
                 let seat = seat.ok_or(ChangeError::NotMember(*id))?;
                 seat.address = Arc::clone(address);
+            }
+            Self::Promote { learners, replaces } => {
+                for (member, address) in learners {
+                    next.seat(*member, address)?;
+                }
+                if let Some(old) = replaces {
+                    next.unseat(*old)?;
+                }
             }
             Self::Quorum { size } => next.quorum = *size,
             Self::Rejoin { id, incarnation } => {

@@ -4,7 +4,7 @@
 //! appended behind it until it is learned. It is chosen when quorums of the old and of the new
 //! configuration have accepted it, each member of them holding everything before it. So whoever
 //! stands for election under either meets it, and begins again under the newer
-//! ([`super::coordinator`]).
+//! ([`super::coordinator`]). This does not depend on how many members the entry changes.
 //!
 //! **Incarnations.** What a member has acknowledged before it lost its state must not be counted
 //! once it has come back: it would be counted for entries that it does not hold. The entry that
@@ -170,6 +170,14 @@ impl Replica {
         asked
     }
 
+    /// Whether this leader has a requested change that is not in force yet.
+    pub fn is_changing(&self) -> bool {
+        let Role::Leader(leader) = &self.role else {
+            return false;
+        };
+        leader.change.as_ref().is_some_and(|it| !it.is_own) || !leader.unlearned.is_empty()
+    }
+
     fn ask_for_change(
         &mut self,
         now: Instant,
@@ -193,7 +201,7 @@ impl Replica {
             return Err(ChangeError::Busy);
         }
         check_feature_level(leader, self.me.id, self.options.feature_level, &next)?;
-        if change.newcomer(&self.configured.configuration).is_none() {
+        if !change.awaits_newcomer() {
             self.check_ready(now, &change, &next)?;
         }
         if let Role::Leader(leader) = &mut self.role {
@@ -219,7 +227,7 @@ impl Replica {
         };
         let timeout = self.options.timing.election * 2;
         let is_up = |peer: &Peer| now.since(peer.heard) < timeout && peer.learned.is_some();
-        if let Some(newcomer) = change.newcomer(&self.configured.configuration) {
+        for newcomer in change.newcomers() {
             let peer = leader.peers.get(&newcomer.id);
             // A member that comes back votes once it is seated, a new one before.
             let may_wait = matches!(change, Change::Rejoin { .. });
@@ -232,6 +240,8 @@ impl Replica {
             if !is_ready {
                 return Err(ChangeError::NotReady(newcomer.id));
             }
+            // Its level may have been unknown when the change was requested.
+            check_feature_level(leader, self.me.id, self.options.feature_level, next)?;
         }
         for configuration in [&self.configured.configuration, next] {
             let votes = |(id, seat): &(&ReplicaId, &super::entry::MemberSlot)| {
@@ -277,7 +287,9 @@ impl Replica {
         }
         match self.check_ready(now, &change, &next) {
             Ok(()) => {}
-            Err(ChangeError::NotReady(_)) if !drains && now < until => return,
+            Err(ChangeError::NotReady(_)) if change.awaits_newcomer() && !drains && now < until => {
+                return;
+            }
             Err(error) => return self.give_up_change(is_own, error),
         }
         let position = self.configured.position;
@@ -512,9 +524,8 @@ impl Replica {
         peer.says(join.status, join.learned, learned);
         peer.progressed(join.learned, learned);
         self.offer_seat(now, from, &join.address);
-        if self.deadline == Instant::NEVER {
-            self.deadline = self.next_tick(now);
-        }
+        // A leader without peers ticks rarely or never.
+        self.deadline = self.deadline.min(self.next_tick(now));
         self.stream(from.id);
     }
 

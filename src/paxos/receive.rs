@@ -56,11 +56,13 @@ impl Replica {
     pub const ROUNDS_BEGIN_BELOW: u64 = 1 << 44;
 
     /// Whether every configuration in a run may follow the present one. Entries of another ensemble
-    /// would replace this one's.
+    /// would replace this one's. Those before the present one are never applied.
     fn is_of_this_ensemble(&self, run: &Run) -> bool {
-        run.values.iter().all(|value| match value {
+        let mut entries = run.values.iter().zip(run.first.0..);
+        entries.all(|(value, at)| match value {
             Value::Configure(configuration) => {
-                let is_own = configuration.cluster == self.configuration().cluster;
+                let is_own = configuration.cluster == self.configuration().cluster
+                    || Position(at) < self.configured.position;
                 configuration.is_sound() && (is_own || !self.is_bound())
             }
             Value::Append(_) | Value::Nop | Value::Truncate { .. } => true,
@@ -283,6 +285,14 @@ impl Replica {
                 return;
             };
             self.skip(first_kept, configured);
+        } else if let Some(configured) = configured
+            && !self.is_bound()
+            && runs.iter().any(|run| names_other_cluster(run, &configured))
+        {
+            // The log of a forced ensemble begins with its predecessor's configurations. A
+            // newcomer that bound itself to those would be refused as foreign.
+            let record = self.adopt(configured);
+            self.persist(vec![record]);
         }
         let (learned, new) = self.acceptor.learn_chosen(&runs);
         let records: Vec<Record> = new.into_iter().map(Record::Run).collect();
@@ -309,14 +319,19 @@ impl Replica {
         self.effects.push_back(Effect::Skipped { first });
         let mut records = vec![Record::First(first)];
         if configured.position > self.configured.position {
-            self.restarts |= *self.configured.configuration != *configured.configuration;
-            self.configured = configured.clone();
-            self.effects
-                .push_back(Effect::Configured(configured.clone()));
-            records.push(Record::Configuration(configured));
+            records.push(self.adopt(configured));
         }
         self.take_seat(Ballot::ZERO);
         self.persist(records);
+    }
+
+    /// Adopts a chosen configuration before its entry is learned, and returns the record for it.
+    fn adopt(&mut self, configured: Configured) -> Record {
+        self.restarts |= *self.configured.configuration != *configured.configuration;
+        self.configured = configured.clone();
+        self.effects
+            .push_back(Effect::Configured(configured.clone()));
+        Record::Configuration(configured)
     }
 
     pub(super) fn refuse(&mut self, to: Member, ballot: Ballot, refusal: Refusal) {
@@ -354,4 +369,10 @@ impl Replica {
             self.effects.push_back(Effect::Learned(run));
         }
     }
+}
+
+fn names_other_cluster(run: &Run, configured: &Configured) -> bool {
+    let cluster = configured.configuration.cluster;
+    let mut values = run.values.iter();
+    values.any(|value| matches!(value, Value::Configure(it) if it.cluster != cluster))
 }
