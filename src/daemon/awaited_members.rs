@@ -6,49 +6,75 @@
 //! ensemble. Waiting for the others is no fault of this machine, so its start counts as done.
 
 use aurora_net::rt::{self, Shutdown};
-use aurora_replog::{EnsembleStatus, LogHandle, MemberStatus, ReplicaStatus, Role};
+use aurora_replog::{
+    EnsembleStatus, LogHandle, LogOptions, MemberStatus, ReplicaStatus, Role, Standing,
+};
 use futures_lite::FutureExt;
 use std::time::Duration;
 
 /// The time without a leader before the log mentions it, and between two mentions.
 const SILENCE: Duration = Duration::from_secs(60);
 
+const REMOVED: &str =
+    "Removed from the cluster: stop this service, or join the cluster again with an empty log";
+
 /// The members that this scheduler may have to wait for.
 #[derive(Clone, Debug)]
 pub(crate) struct AwaitedMembers {
     log: LogHandle,
-    /// The members that the flags name, this scheduler among them; empty if it is alone.
+    /// `-native_log_peers`.
     named: Vec<String>,
+    /// `-native_log_join`.
+    join: Vec<String>,
 }
 
 impl AwaitedMembers {
-    /// The members of this log, `named` by the flags.
-    pub(crate) fn new(log: LogHandle, named: Vec<String>) -> Self {
-        Self { log, named }
+    /// The members of the log that was opened with `options`.
+    pub(crate) fn new(log: LogHandle, options: &LogOptions) -> Self {
+        Self {
+            log,
+            named: options.peers.clone(),
+            join: options.join.clone(),
+        }
     }
 
-    /// Whether this scheduler is one of several.
+    /// Whether this scheduler is one of several: by the stored members, or else by the flags.
     pub(crate) fn has_peers(&self) -> bool {
-        self.named.len() > 1
+        let is_unformed = self.log.standing() == Standing::Joining;
+        self.log.has_other_voters() || (is_unformed && self.named.len() > 1)
     }
 
-    /// The members that this scheduler waits for, in words; `None` if there is a leader or it is alone.
+    /// Why this scheduler does not vote or has no leader; `None` if neither applies.
     pub(crate) fn reason(&self) -> Option<String> {
         let is_led = self.log.leader().is_some();
-        (self.has_peers() && !is_led).then(|| reason(&self.log.ensemble(), &self.named))
+        let is_empty = self.log.status() == ReplicaStatus::Empty;
+        match self.log.standing() {
+            Standing::Removed => Some(REMOVED.to_owned()),
+            Standing::Learner if is_led => Some("Learner: does not vote yet".to_owned()),
+            Standing::Joining if is_empty && !self.join.is_empty() => Some(self.joining()),
+            Standing::Joining | Standing::Learner | Standing::Voter => {
+                let waits = self.has_peers() && !is_led && !is_empty;
+                waits.then(|| reason(&self.log.ensemble(), &self.named))
+            }
+        }
+    }
+
+    fn joining(&self) -> String {
+        let obstacle = self.log.members().into_iter().find_map(|it| it.obstacle);
+        let check =
+            "check that the cluster has a leader, is reachable and has the same replica.key";
+        let advice = obstacle.as_deref().unwrap_or(check);
+        format!("Waiting to join through {}: {advice}", self.join.join(", "))
     }
 
     /// Logs the reason for as long as it lasts. Runs until `shutdown`.
     pub(crate) async fn tell(self, shutdown: Shutdown) {
-        if !self.has_peers() {
-            return;
-        }
         let telling = async {
             loop {
                 rt::sleep(SILENCE).await;
-                // An ensemble that is not formed yet logs that itself.
-                let is_silent = self.log.ensemble().is_formed;
-                if let Some(reason) = self.reason().filter(|_| is_silent) {
+                // The log itself reports forming, joining and removal.
+                let is_voter = self.log.standing() == Standing::Voter;
+                if let Some(reason) = self.reason().filter(|_| is_voter) {
                     log::warn!("{reason}; tasks run on, and nothing is decided meanwhile");
                 }
             }

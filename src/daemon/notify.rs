@@ -269,7 +269,7 @@ impl Report {
             _ if view.replica == "EMPTY" => {
                 let advice = self.advice.for_empty();
                 let text = format!("Waiting: Replica in EMPTY status. {advice}");
-                (true, text)
+                (true, waits_for.unwrap_or(text))
             }
             Lifecycle::Idle | Lifecycle::PreparingStorage | Lifecycle::StoragePrepared => {
                 self.standby(now, view, waits_for)
@@ -282,7 +282,8 @@ impl Report {
             return (true, format!("Must not lead: {obstacle}"));
         }
         if let Some(leader) = &view.leader {
-            return (true, format!("Following {leader}"));
+            let note = waits_for.map(|it| format!(". {it}")).unwrap_or_default();
+            return (true, format!("Following {leader}{note}"));
         }
         if view.replica == OUTDATED {
             let text = "Waiting: a newer version has written the log. Install that version again; until then \

@@ -25,7 +25,7 @@ use aurora_net::listener::PeerListener;
 use aurora_net::rt::{self, Fiber, Shutdown, ShutdownTrigger};
 use aurora_net::tls::ServerTls;
 use aurora_protocol::driver::{Driver, DriverEvent};
-use aurora_replog::{LogEvent, LogHandle, NetworkSetup, Role};
+use aurora_replog::{LogEvent, LogHandle, NetworkSetup, Role, Standing};
 use aurora_scheduler::backups::Backups;
 use aurora_scheduler::bundles::Bundles;
 use aurora_scheduler::coordinator;
@@ -146,6 +146,9 @@ async fn serve(mut plan: SchedulerPlan, signals: Receiver<Signal>) -> Result<(),
         http: format!("{}:{}", plan.hostname, http.local_addr()?.port()),
         agents: format!("{}:{}", plan.hostname, peers.local_addr()?.port()),
     };
+    if plan.log.address.is_empty() {
+        plan.log.address.clone_from(&advertised.agents);
+    }
     announce(&plan);
     let access = super::flags::open_access(&plan.access)?;
     let local = local_socket::open(plan.local_socket.as_deref())?;
@@ -208,7 +211,7 @@ async fn serve(mut plan: SchedulerPlan, signals: Receiver<Signal>) -> Result<(),
     last_orders.fire();
     let group = plan.group.take();
     finish(pages, advertising, &log, access, group).await;
-    ended.or_else(|error| outcome(&error, &plan))
+    ended.or_else(|error| outcome(&error, &plan, &log))
 }
 
 /// Forwards to the leader's address in the log: unlike its `-hostname`, every member is known to reach that.
@@ -318,13 +321,17 @@ async fn open_log(
     let (opened, is_opened) = Shutdown::new();
     let alive = aurora_http::serve_opening(port, is_opened);
     let alive = rt::spawn("http while opening", alive);
-    let options = plan.log.clone();
+    let (options, has_key) = (plan.log.clone(), reach.is_some());
     let open = || aurora_replog::open(options, reach, Rng::from_os());
     let log = match rt::unblock(move || catch_unwind(AssertUnwindSafe(open))).await {
         Ok(Ok(log)) => log,
         Ok(Err(error)) => return Err(plan.backups.refusal(&error)),
         Err(panic) => return Err(plan.backups.gave_up(&*panic)),
     };
+    if !has_key && log.0.has_other_voters() {
+        // Fails with the advice for a missing key.
+        super::replica_key::load(None, &plan.log.path, true)?;
+    }
     opened.fire();
     alive.join().await?;
     Ok(log)
@@ -381,7 +388,7 @@ fn watch(
     stats::global().text("agent_key_fingerprint", &agents_key.fingerprint);
     let comparing = agents_key::compare(key, agents_key, handle.clone(), shutdown.clone());
     rt::spawn("agents' key", comparing).detach();
-    let waiting = AwaitedMembers::new(log.clone(), plan.log.peers.clone());
+    let waiting = AwaitedMembers::new(log.clone(), &plan.log);
     rt::spawn("waiting", waiting.clone().tell(shutdown.clone())).detach();
     let advice = Advice::new(plan.log.path.clone(), waiting.has_peers());
     let following = notifier.follow(handle.clone(), advice, waiting, shutdown.clone());
@@ -460,15 +467,14 @@ fn http_state(
 }
 
 /// The outcome of the program when the scheduler's loop has ended with `error`.
-fn outcome(error: &RunError, plan: &SchedulerPlan) -> Result<(), Failure> {
+fn outcome(error: &RunError, plan: &SchedulerPlan, log: &LogHandle) -> Result<(), Failure> {
     let status = match error {
         RunError::Restored => {
             log::warn!("a recovery was committed: start the scheduler again to go on with it");
             return Ok(());
         }
         RunError::Replay(_) => {
-            let has_peers = plan.log.peers.len() > 1;
-            return Err(plan.backups.not_replayed(error, has_peers));
+            return Err(plan.backups.not_replayed(error, log.has_other_voters()));
         }
         RunError::Poisoned(_) => exit::LOG_POISONED,
         RunError::Refused(_) => exit::LOG_REFUSED,
@@ -501,6 +507,10 @@ async fn publish_log(log: LogHandle) {
                 .gauge(name)
                 .set(i64::try_from(value).unwrap_or(i64::MAX));
         };
+        let is = |standing| u64::from(log.standing() == standing);
+        show("scheduler_log_voter", is(Standing::Voter));
+        show("scheduler_log_learner", is(Standing::Learner));
+        show("scheduler_log_removed", is(Standing::Removed));
         show("scheduler_log_entries_written", stats.appends);
         show("scheduler_log_bytes_written", stats.append_bytes);
         let kept = stats.learned.saturating_sub(stats.first);

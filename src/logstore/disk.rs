@@ -206,10 +206,10 @@ impl Disk {
         Ok((disk, recovered))
     }
 
-    /// Whether a replica that is not proven was the only member of its ensemble, as far as can be
-    /// told. Its store tells, if that can be read; or the evidence, if that is of a later commit: a
+    /// The number of members that the ensemble of an unproven replica had, if that can be
+    /// determined. Its store tells, if that can be read; or the evidence, if that is of a later commit: a
     /// store that lost its newest commits may be from a time when there were no other members yet.
-    pub fn was_alone(store: Option<&dyn Store>, evidence: Option<Evidence>) -> bool {
+    pub fn member_count(store: Option<&dyn Store>, evidence: Option<Evidence>) -> Option<usize> {
         let stored = store.and_then(|store| store.value(META_KEY).ok()?);
         let meta = stored.and_then(|value| Meta::decode(&value).ok());
         let told = meta.map(|meta| (meta.sequence, meta.configuration.members.len()));
@@ -218,7 +218,7 @@ impl Disk {
         told.into_iter()
             .chain(attested)
             .max_by_key(|(sequence, _)| *sequence)
-            .is_some_and(|(_, members)| members == 1)
+            .map(|(_, members)| members)
     }
 
     /// The number of the last commit.

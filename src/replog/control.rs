@@ -1,4 +1,4 @@
-//! Answers the operators' tool on the peer port.
+//! The control protocol on the peer port, used by `aurora-log` and by the leader's probes.
 
 use super::handle::{Command, Shared};
 use super::peers::Network;
@@ -6,16 +6,20 @@ use super::report::report;
 use super::wire::{CONTROL_BYTES_MAX, Request, Response};
 use async_channel::{Receiver, WeakSender};
 use aurora_base::clock;
-use aurora_net::frames::Connection;
+use aurora_net::Protocol;
+use aurora_net::frames::{self, Connection};
 use aurora_net::keys::SecretKey;
 use aurora_net::listener::Incoming;
 use aurora_net::rt;
+use smol::net::TcpStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 /// Most connections of operators at once.
 const OPERATORS_MAX: usize = 16;
+/// How long connecting may take.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long an idle connection is kept.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -97,4 +101,34 @@ impl Control {
         drop(commands);
         answered.recv().await.unwrap_or_else(|_| closed())
     }
+}
+
+async fn connect(address: &str, key: &SecretKey) -> Result<Connection, String> {
+    let stream = rt::timeout(CONNECT_TIMEOUT, TcpStream::connect(address))
+        .await
+        .map_err(|late| late.to_string())?
+        .map_err(|error| error.to_string())?;
+    frames::dial(
+        stream,
+        Protocol::Control,
+        key,
+        CONTROL_BYTES_MAX,
+        CONNECT_TIMEOUT,
+    )
+    .await
+    .map_err(|error| error.to_string())
+}
+
+/// Sends one request to the replica at `address`.
+pub(super) async fn ask(
+    address: &str,
+    key: &SecretKey,
+    request: &Request,
+) -> Result<Response, String> {
+    let mut connection = connect(address, key).await?;
+    let sent = connection.writer.send(&request.encode()).await;
+    sent.map_err(|error| error.to_string())?;
+    let received = connection.reader.receive().await;
+    let bytes = received.map_err(|error| error.to_string())?;
+    Response::decode(&bytes).map_err(|error| error.to_string())
 }

@@ -1,13 +1,15 @@
 //! The log as others hold it: a handle to append with, and the events that come back.
 
 use super::ENTRY_BYTES_MAX;
+use super::cluster::Owner;
 use super::error::AppendError;
 use super::peers::Network;
 use super::wire::{Change, Response};
 use async_channel::{Receiver, Sender};
 use aurora_base::clock;
 use aurora_base::sync::Mutex;
-use aurora_paxos::{Ballot, Configuration, Member, Position};
+use aurora_paxos::{Ballot, Configuration, Member, Position, ReplicaId};
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
@@ -177,6 +179,7 @@ pub(super) struct PublishedState {
     pub(super) stands_aside: bool,
     pub(super) stats: LogStats,
     pub(super) ensemble: Ensemble,
+    pub(super) owner: Option<Arc<dyn Owner>>,
 }
 
 impl PublishedState {
@@ -185,6 +188,8 @@ impl PublishedState {
         self.leading = None;
         self.leader = None;
         self.is_alone = false;
+        // The owner holds a handle, which would be a cycle.
+        self.owner = None;
     }
 }
 
@@ -196,6 +201,9 @@ pub(super) struct Ensemble {
     pub(super) configuration: Option<Arc<Configuration>>,
     pub(super) is_formed: bool,
     pub(super) promised: Ballot,
+    pub(super) removed: BTreeSet<ReplicaId>,
+    /// Why learners cannot vote, or why this replica cannot join.
+    pub(super) obstacles: BTreeMap<ReplicaId, String>,
 }
 
 #[derive(Debug)]
@@ -211,6 +219,7 @@ impl Shared {
             stands_aside: false,
             stats: LogStats::default(),
             ensemble: Ensemble::default(),
+            owner: None,
         }))
     }
 

@@ -16,6 +16,7 @@
 //! This module must not know what an entry means.
 #![forbid(unsafe_code)]
 
+mod cluster;
 mod control;
 mod error;
 mod handle;
@@ -27,6 +28,7 @@ mod open;
 mod peer_list;
 mod peers;
 mod reinstate;
+mod removals;
 mod report;
 mod run;
 pub mod tool;
@@ -35,10 +37,11 @@ mod wire;
 mod writer;
 
 pub use aurora_paxos::{Ballot, Position};
+pub use cluster::{MemberInfo, Owner, Removal, RemoveError, Standing};
 pub use error::{AppendError, InitializeError, OpenError};
 pub use handle::{EnsembleStatus, LogEvent, LogHandle, LogStats, ReplicaStatus};
 pub use layout::{FILES_DIRECTORY, initialize};
-pub use open::{LogOptions, NetworkSetup, open};
+pub use open::{LogOptions, NetworkSetup, is_initialized, open};
 pub use peer_list::Peers;
 pub use wire::{MemberStatus, Role};
 

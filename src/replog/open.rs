@@ -7,6 +7,7 @@ use super::keyspace::FjallStore;
 use super::layout::{self, PathContent};
 use super::peers::{Network, NetworkOptions};
 use super::reinstate::reinstate;
+use super::removals::Removals;
 use super::run::{Empty, Members, Receivers, Runner, Transport};
 use super::torn::Torn;
 use super::wire::Hello;
@@ -22,7 +23,7 @@ use aurora_logstore::wal::{self, WalStore};
 use aurora_net::keys::SecretKey;
 use aurora_net::listener::Incoming;
 use aurora_net::rt::Worker;
-use aurora_paxos::{Incarnation, Member, Options, Recovered, ReplicaId, Timing};
+use aurora_paxos::{Incarnation, Member, Options, Position, Recovered, ReplicaId, Status, Timing};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,7 +44,9 @@ pub struct LogOptions {
     pub empty_notice_interval: Duration,
     /// `-native_log_peers`: all replicas by `host:port`, this one among them. Empty on a lone node.
     pub peers: Vec<String>,
-    /// This one among them. Empty on a lone node.
+    /// `-native_log_join`: members that an empty replica asks to admit it.
+    pub join: Vec<String>,
+    /// The address at which peers reach this replica. Without one it cannot get peers.
     pub address: String,
     /// `-feature_level_delay`: how long a term lasts before it raises the log's feature level.
     pub feature_level_delay: Duration,
@@ -60,6 +63,11 @@ pub struct NetworkSetup {
     pub replicas: Receiver<Incoming>,
     /// Connections for `Protocol::Control`.
     pub operators: Receiver<Incoming>,
+}
+
+/// Whether `path` holds a replica.
+pub fn is_initialized(path: &Path) -> bool {
+    layout::replica_path(path).is_dir()
 }
 
 /// Opens the replica in `options.path`; never makes one, but in a place that an ensemble keeps for
@@ -87,8 +95,9 @@ pub fn open(
         Ok(PathContent::NotADirectory) => return Err(OpenError::NotADirectory { path }),
         Ok(PathContent::Replica) => match open_disk(&path) {
             Ok(opened) => Some(reinstate(&path, opened)?),
-            Err(OpenError::Unproven { cause, .. }) if options.peers.len() > 1 => {
-                recover_from_peers(&path, cause)?
+            Err(OpenError::Unproven { cause, .. }) => {
+                let names_peers = options.peers.len() > 1 || !options.join.is_empty();
+                recover_from_peers(&path, cause, names_peers)?
             }
             Err(error) => return Err(error),
         },
@@ -101,14 +110,22 @@ pub fn open(
 pub(super) fn start(
     options: LogOptions,
     reach: Option<NetworkSetup>,
-    found: Option<(Disk, Recovered)>,
+    mut found: Option<(Disk, Recovered)>,
     rng: Rng,
 ) -> Result<(LogHandle, Receiver<LogEvent>), OpenError> {
     let path = options.path.clone();
-    if let Some((_, recovered)) = &found {
-        check_quorum(&options, recovered)?;
+    let removals = Removals::load(&path);
+    if let Some((_, recovered)) = &mut found {
+        check_quorum(&options, recovered, &removals)?;
+        // A new lone log stores its address with its first entry.
+        let members = &mut recovered.configuration.members;
+        if recovered.configured == Position::ZERO && members.len() == 1 {
+            for seat in members.values_mut() {
+                seat.address = options.address.as_str().into();
+            }
+        }
     }
-    let opening = OpenContext::new(options, reach);
+    let opening = OpenContext::new(options, removals, reach);
     let opened = match found {
         Some((disk, recovered)) => opening.start(disk, recovered, rng),
         None => Ok(opening.wait(rng)),
@@ -120,10 +137,12 @@ pub(super) fn start(
 /// everything, to recover from its peers as a new incarnation. `None` if not even its identity is
 /// left: then a new replica may join at its address.
 ///
-/// A replica without other members is refused: nobody else holds what it has lost.
+/// A replica without other members is refused: nobody else holds what it has lost. If the number of
+/// members is unreadable too, `names_peers` decides: whether the flags name any.
 pub(super) fn recover_from_peers(
     path: &Path,
     cause: DiskError,
+    names_peers: bool,
 ) -> Result<Option<(Disk, Recovered)>, OpenError> {
     let io = |cause| OpenError::Io {
         path: path.to_path_buf(),
@@ -139,7 +158,9 @@ pub(super) fn recover_from_peers(
         }
         Err(EvidenceOpenError::Io(_)) => None,
     };
-    if was_alone(path, newest) {
+    // Opening the database may change it, so that is avoided for a replica that is plainly alone.
+    let is_lone = !names_peers && newest.is_some_and(|it| it.members.unwrap_or(1) == 1);
+    if is_lone || !member_count(path, newest).map_or(names_peers, |count| count > 1) {
         return Err(OpenError::Unproven {
             path: path.to_path_buf(),
             cause,
@@ -165,11 +186,13 @@ pub(super) fn recover_from_peers(
     }
 }
 
-/// Whether what can still be read of a replica says that its ensemble has no other members.
-fn was_alone(path: &Path, evidence: Option<Evidence>) -> bool {
-    let database = FjallStore::open(&layout::store_path(path)).ok();
+/// The number of members according to what can still be read of a replica.
+fn member_count(path: &Path, evidence: Option<Evidence>) -> Option<usize> {
+    // fjall would create a missing database.
+    let store_path = Some(layout::store_path(path)).filter(|it| it.is_dir());
+    let database = store_path.and_then(|it| FjallStore::open(&it).ok());
     let store = database.and_then(|it| put_ahead(path, &layout::replica_path(path), it).ok());
-    Disk::was_alone(store.as_ref().map(|store| store as &dyn Store), evidence)
+    Disk::member_count(store.as_ref().map(|store| store as &dyn Store), evidence)
 }
 
 /// Makes a replica at an empty path that has to learn everything before it votes, and opens it.
@@ -274,14 +297,25 @@ fn put_ahead(path: &Path, directory: &Path, database: FjallStore) -> Result<WalS
     )
 }
 
-fn check_quorum(options: &LogOptions, recovered: &Recovered) -> Result<(), OpenError> {
-    let is_formed = recovered.configured > aurora_paxos::Position::ZERO;
+/// Refuses a quorum size that promises something else than the log does. Flags that are merely
+/// older than the last change of the members are accepted: the stored quorum applies in any case.
+fn check_quorum(
+    options: &LogOptions,
+    recovered: &Recovered,
+    removals: &Removals,
+) -> Result<(), OpenError> {
+    let is_formed = recovered.configured > Position::ZERO;
     let (given, stored) = (options.quorum_size, recovered.configuration.quorum);
-    let members = recovered.configuration.members.len();
-    let largest = members.max(options.peers.len());
-    let is_open = !is_formed && members == 1 && options.peers.len() > 1;
+    let (members, named) = (recovered.configuration.members.len(), options.peers.len());
+    let is_lone = members == 1
+        && recovered.status == Status::Voting
+        && recovered.configuration.counts(recovered.me)
+        && removals.is_empty();
+    let fits_peers = (named / 2 + 1..=named).contains(&(given as usize));
+    let fits_log = (stored as usize..=members.max(named)).contains(&(given as usize));
     // A replica that waits to be formed follows the flags, which were checked against each other.
-    if is_open || (stored as usize..=largest).contains(&(given as usize)) {
+    let is_open = !is_formed && members == 1 && named > 1;
+    if is_open || fits_peers || fits_log || (named == 0 && given > 0 && !is_lone) {
         return Ok(());
     }
     Err(OpenError::Quorum {
@@ -309,21 +343,14 @@ struct OpenContext {
 }
 
 impl OpenContext {
-    fn new(options: LogOptions, reach: Option<NetworkSetup>) -> Self {
+    fn new(options: LogOptions, removals: Removals, reach: Option<NetworkSetup>) -> Self {
         let (commands, asked) = async_channel::bounded(COMMANDS_MAX);
         let (events, heard) = async_channel::bounded(EVENTS_MAX);
-        let address: Arc<str> = options.address.into();
+        let address: Arc<str> = options.address.as_str().into();
         let has_peers = options.peers.len() > 1;
-        let peers = options.peers.into_iter().map(Arc::from).collect();
         // A nonce has to differ between processes, whatever seed a test gives.
         let mut boot_rng = Rng::from_os();
-        let members = Members::new(
-            Arc::clone(&address),
-            peers,
-            options.quorum_size,
-            version::feature_level(),
-            &mut boot_rng,
-        );
+        let members = Members::new(&options, removals, &mut boot_rng);
         Self {
             path: options.path,
             interval: options.empty_notice_interval,
@@ -348,6 +375,8 @@ impl OpenContext {
     /// Connects the loop with the handles and the peers.
     fn connect(&mut self, hello: Hello, status: ReplicaStatus) -> (LogHandle, Receivers) {
         let shared = Arc::new(Shared::new(status));
+        shared.lock().ensemble.me = hello.member;
+        shared.lock().ensemble.address = Arc::clone(&hello.address);
         let mut transport = None;
         let mut network = None;
         if let Some(reach) = self.reach.take() {
@@ -355,6 +384,7 @@ impl OpenContext {
                 key: reach.key.clone(),
                 key_file: reach.key_file,
                 hello,
+                shared: Arc::clone(&shared),
                 rng: Rng::from_seed(self.boot_rng.next_u64()),
                 worker: self.worker.clone(),
             });
@@ -398,6 +428,10 @@ impl OpenContext {
     ) -> std::io::Result<(LogHandle, Receiver<LogEvent>)> {
         let hello = self.members.first_hello(&disk, &recovered);
         let (handle, inlets) = self.connect(hello, ReplicaStatus::Recovering);
+        let mut shown = handle.shared.lock();
+        shown.ensemble.configuration = Some(Arc::new(recovered.configuration.clone()));
+        shown.ensemble.is_formed = recovered.configured > Position::ZERO;
+        drop(shown);
         let heard = self.heard;
         let runner = Runner::new(disk, recovered, self.options, inlets, self.members, rng)?;
         self.worker.spawn("replicated log", runner.run()).detach();
@@ -412,8 +446,6 @@ impl OpenContext {
         };
         let hello = Empty::hello(&self.members, member);
         let (handle, inlets) = self.connect(hello, ReplicaStatus::Empty);
-        handle.shared.lock().ensemble.me = member;
-        handle.shared.lock().ensemble.address = Arc::clone(self.members.address());
         let empty = Empty {
             path: self.path,
             interval: self.interval,

@@ -23,6 +23,31 @@ impl Peers {
     /// A list that is malformed, names one twice, or does not name this replica.
     pub fn parse(text: &str, hostname: &str, port: u16) -> Result<Self, String> {
         let wrong = |why: String| format!("{text}: {why}");
+        let addresses = Self::parse_addresses(text)?;
+        if addresses.is_empty() {
+            return Ok(Self::default());
+        }
+        let named = format!("{hostname}:{port}");
+        let own = match addresses.iter().find(|address| **address == named) {
+            Some(own) => own.clone(),
+            None => own_of(&addresses, port).map_err(|why| {
+                wrong(format!(
+                    "{why}; the list has to be the same on every scheduler and to name each of \
+                     them once, this one as '{named}' (-hostname and -peer_port) or by an address \
+                     of this machine"
+                ))
+            })?,
+        };
+        Ok(Self { addresses, own })
+    }
+
+    /// Reads a comma-separated list of `host:port`.
+    ///
+    /// # Errors
+    ///
+    /// A list that is malformed, or names an address twice.
+    pub fn parse_addresses(text: &str) -> Result<Vec<String>, String> {
+        let wrong = |why: String| format!("{text}: {why}");
         let addresses: Vec<String> = text
             .split(',')
             .map(str::trim)
@@ -41,21 +66,7 @@ impl Peers {
                 return Err(wrong(format!("'{address}' is named twice")));
             }
         }
-        if addresses.is_empty() {
-            return Ok(Self::default());
-        }
-        let named = format!("{hostname}:{port}");
-        let own = match addresses.iter().find(|address| **address == named) {
-            Some(own) => own.clone(),
-            None => own_of(&addresses, port).map_err(|why| {
-                wrong(format!(
-                    "{why}; the list has to be the same on every scheduler and to name each of \
-                     them once, this one as '{named}' (-hostname and -peer_port) or by an address \
-                     of this machine"
-                ))
-            })?,
-        };
-        Ok(Self { addresses, own })
+        Ok(addresses)
     }
 
     /// Checks `-native_log_quorum_size` against the number of replicas.

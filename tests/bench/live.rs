@@ -108,6 +108,7 @@ fn log_options(path: &Path) -> LogOptions {
         empty_notice_interval: Duration::from_secs(60),
         feature_level_delay: Duration::ZERO,
         peers: Vec::new(),
+        join: Vec::new(),
         address: String::new(),
     }
 }

@@ -108,6 +108,7 @@ fn start(path: &Path) -> (Handle, LogHandle, ShutdownTrigger) {
         feature_level_delay: Duration::from_secs(3_600),
         empty_notice_interval: Duration::from_secs(60),
         peers: Vec::new(),
+        join: Vec::new(),
         address: String::new(),
     };
     let (log, log_events) = aurora_replog::open(options, None, Rng::from_os()).unwrap();

@@ -179,6 +179,8 @@ table! {
         "The limit on an election";
     native_log_file_path: Text = "", works,
         "The directory of the replicated log";
+    native_log_join: Text = "", works,
+        "Schedulers of a running cluster, as HOST:PORT of their -peer_port, through which an uninitialized log joins it";
     native_log_peers: Text = "", works,
         "All replicas of the log as HOST:PORT of their -peer_port, this one among them";
     native_log_quorum_size: Int = "1", works,

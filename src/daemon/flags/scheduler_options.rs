@@ -102,7 +102,7 @@ impl SchedulerPlan {
         let peers = group.as_ref().map(|group| group.peers.as_str());
         let peers = peers.or(flags.text("native_log_peers")).unwrap_or_default();
         let log = log_options(flags, &path, &hostname, peer_port, peers)?;
-        let has_peers = log.peers.len() > 1;
+        let has_peers = log.peers.len() > 1 || !log.join.is_empty();
         let replica_key = replica_key::load(flags.text("replica_key_file"), &path, has_peers)?;
         let (executor, mut warnings) = executor_setup(flags)?;
         let tiers = tiers(flags)?;
@@ -218,14 +218,21 @@ fn log_options(
     let quorum_size: u32 = flags.count("native_log_quorum_size")?;
     let replicas = Peers::parse(named, hostname, peer_port)
         .map_err(|why| Failure::new(format!("-native_log_peers={why}")))?;
-    replicas
-        .check_quorum(quorum_size)
-        .map_err(|why| Failure::new(format!("-native_log_quorum_size: {why}")))?;
+    let join = Peers::parse_addresses(flags.text("native_log_join").unwrap_or_default())
+        .map_err(|why| Failure::new(format!("-native_log_join={why}")))?;
+    // Without a list, the size is checked against the members that the log stores.
+    let has_stored_members = !join.is_empty() || aurora_replog::is_initialized(path);
+    if !replicas.addresses.is_empty() || !has_stored_members {
+        replicas
+            .check_quorum(quorum_size)
+            .map_err(|why| Failure::new(format!("-native_log_quorum_size: {why}")))?;
+    }
     Ok(LogOptions {
         path: path.to_owned(),
         quorum_size,
         empty_notice_interval: flags.time("empty_notice_interval"),
         peers: replicas.addresses,
+        join,
         address: replicas.own,
         feature_level_delay: flags.time("feature_level_delay"),
     })

@@ -1,8 +1,8 @@
 //! The beginning of connections: dialing, accepting, greeting.
 
-use super::link;
 use super::network::Inner;
-use crate::wire::{FRAME_BYTES_MAX, Frame, Hello, Refusal, WireError};
+use super::{foreign, link};
+use crate::wire::{Claim, FRAME_BYTES_MAX, Frame, Hello, Refusal, WireError};
 use async_channel::Receiver;
 use aurora_base::backoff::Backoff;
 use aurora_base::clock;
@@ -12,6 +12,7 @@ use aurora_net::frames::{self, Connection, ConnectionError};
 use aurora_net::listener::Incoming;
 use aurora_net::noise::HandshakeError;
 use aurora_net::rt;
+use aurora_paxos::ReplicaId;
 use smol::net::TcpStream;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,6 +31,8 @@ const LOG_INTERVAL: Duration = Duration::from_secs(30);
 enum DialError {
     #[error("{0}")]
     Connection(#[from] ConnectionError),
+    #[error("it belongs to another cluster")]
+    Foreign,
     #[error("it greets with something else")]
     Greeting,
     #[error("{0}")]
@@ -56,7 +59,9 @@ pub(super) async fn keep_connected(inner: Arc<Inner>, address: Arc<str>, mut rng
     loop {
         inner.until_missing(&address).await;
         match dial(&inner, &address).await {
-            Ok(()) => {
+            Ok(id) => {
+                // By its ID: `address` may be an alias of the one that it advertises.
+                inner.until_closed(id).await;
                 pause = Duration::ZERO;
                 said = None;
             }
@@ -88,13 +93,13 @@ fn explain(inner: &Inner, address: &str, error: &DialError) {
             );
         }
         // The refusal is told where it matters.
-        DialError::Refused(_) => log::debug!("{address}: {error}"),
+        DialError::Foreign | DialError::Refused(_) => log::debug!("{address}: {error}"),
         error => log::info!("the replica at {address} is not connected: {error}"),
     }
 }
 
-/// Connects, greets, and runs the connection to its end.
-async fn dial(inner: &Arc<Inner>, address: &Arc<str>) -> Result<(), DialError> {
+/// Connects and greets. Returns the ID of the replica at `address`.
+async fn dial(inner: &Arc<Inner>, address: &Arc<str>) -> Result<ReplicaId, DialError> {
     let stream = rt::timeout(TIMEOUT, TcpStream::connect(&**address)).await??;
     let connection = frames::dial(
         stream,
@@ -111,14 +116,22 @@ async fn dial(inner: &Arc<Inner>, address: &Arc<str>) -> Result<(), DialError> {
             link::tell_refused(inner, address, refusal.clone()).await;
             return Err(DialError::Refused(refusal));
         }
-        Frame::Message(_) | Frame::Pulse(_) => return Err(DialError::Greeting),
+        Frame::Claim(claim) => {
+            inner.report_foreign(claim).await;
+            send(&mut connection, &Frame::Claim(inner.claim())).await?;
+            return Err(DialError::Foreign);
+        }
+        Frame::Message(_) | Frame::Profile(_) | Frame::Pulse(_) => return Err(DialError::Greeting),
     };
     establish(inner, connection, hello, true).await
 }
 
 async fn greet(inner: &Arc<Inner>, connection: &mut Connection) -> Result<(), DialError> {
-    let hello = Frame::Hello(inner.hello()).encode();
-    rt::timeout(TIMEOUT, connection.writer.send(&hello)).await??;
+    send(connection, &Frame::Hello(inner.hello())).await
+}
+
+async fn send(connection: &mut Connection, frame: &Frame) -> Result<(), DialError> {
+    rt::timeout(TIMEOUT, connection.writer.send(&frame.encode())).await??;
     Ok(())
 }
 
@@ -126,21 +139,24 @@ async fn greeting(connection: &mut Connection) -> Result<Frame, DialError> {
     Ok(Frame::decode(&connection.reader.receive().await?)?)
 }
 
-/// Takes a connection whose other side has greeted, answers it if that side has dialed, and runs
+/// Takes a connection whose other side has greeted, answers it if that side has dialed, and starts
 /// it.
 async fn establish(
     inner: &Arc<Inner>,
     mut connection: Connection,
     hello: Hello,
     is_dialed_here: bool,
-) -> Result<(), DialError> {
+) -> Result<ReplicaId, DialError> {
     let hangup = connection.hangup.clone();
-    let established = match inner.admit(hello, is_dialed_here, hangup) {
+    let established = match inner.admit(hello.clone(), is_dialed_here, hangup) {
         Ok(established) => established,
+        Err(refusal @ Refusal::Foreign(_)) => {
+            refuse_foreign(inner, &mut connection, hello, refusal).await?;
+            return Err(DialError::Foreign);
+        }
         Err(refusal) => {
             inner.say_refused(&refusal);
-            let refused = Frame::Refused(refusal.clone()).encode();
-            rt::timeout(TIMEOUT, connection.writer.send(&refused)).await??;
+            send(&mut connection, &Frame::Refused(refusal.clone())).await?;
             return Err(DialError::Refused(refusal));
         }
     };
@@ -148,8 +164,40 @@ async fn establish(
         inner.forget(&established);
         return Err(error);
     }
-    inner.serve(connection, established).await;
-    Ok(())
+    // A fiber of its own: a dialer is canceled when its address is not needed any more.
+    let owner = Arc::clone(inner);
+    let serving = async move { owner.serve(connection, established).await };
+    inner.worker.spawn("replica link", serving).detach();
+    Ok(hello.member.id)
+}
+
+/// Exchanges claims with a scheduler of another cluster, so that each can decide whether to exit.
+async fn refuse_foreign(
+    inner: &Arc<Inner>,
+    connection: &mut Connection,
+    hello: Hello,
+    refusal: Refusal,
+) -> Result<(), DialError> {
+    let mine = inner.claim();
+    if hello.supports_join() {
+        send(connection, &Frame::Claim(mine)).await?;
+        if let Frame::Claim(theirs) = rt::timeout(TIMEOUT, greeting(connection)).await?? {
+            inner.report_foreign(theirs).await;
+        }
+        return Ok(());
+    }
+    let response = if foreign::may_stop_old_release(&mine.hello, &hello) {
+        Frame::Refused(refusal)
+    } else {
+        Frame::Hello(mine.hello)
+    };
+    let theirs = Claim {
+        hello,
+        has_jobs: None,
+        is_joiner: false,
+    };
+    inner.report_foreign(theirs).await;
+    send(connection, &response).await
 }
 
 /// Takes connections until the listener is gone.
@@ -184,10 +232,18 @@ async fn accept(inner: Arc<Inner>, incoming: Incoming) {
     };
     let outcome = match greeted {
         Ok(Frame::Hello(hello)) => establish(&inner, connection, hello, false).await,
-        Ok(Frame::Message(_) | Frame::Pulse(_) | Frame::Refused(_)) => Err(DialError::Greeting),
+        Ok(
+            Frame::Claim(_)
+            | Frame::Message(_)
+            | Frame::Profile(_)
+            | Frame::Pulse(_)
+            | Frame::Refused(_),
+        ) => Err(DialError::Greeting),
         Err(error) => Err(error),
     };
-    if let Err(error) = outcome {
-        log::debug!("{peer}: {error}");
+    match outcome {
+        // Holds the listener's slot for as long as the replica is connected.
+        Ok(id) => inner.until_closed(id).await,
+        Err(error) => log::debug!("{peer}: {error}"),
     }
 }

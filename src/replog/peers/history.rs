@@ -48,8 +48,9 @@ impl PeerHistory {
             return Err(Refusal::Yourself);
         }
         if them.member.id == me.member.id {
-            // The one that has run for longer stays, and tells the other.
-            return Err(if them.uptime_ms <= me.uptime_ms {
+            // The original stays, and refuses the copy.
+            let stays = is_original(me, me, them).unwrap_or(them.uptime_ms <= me.uptime_ms);
+            return Err(if stays {
                 Refusal::Twice(twice(them, &me.address))
             } else {
                 Refusal::Duplicate
@@ -57,11 +58,11 @@ impl PeerHistory {
         }
         if me.is_formed && them.is_formed && me.cluster != them.cluster {
             return Err(Refusal::Foreign(format!(
-                "the replica {} at {} belongs to the ensemble {:032x}, and the replica {} at {} to \
-                 another one, {:032x}. If its -native_log_peers is right, it holds the log of another \
-                 cluster: stop it, move its -native_log_file_path away and start it again; it then \
-                 joins by itself, or by: aurora-log add-member",
-                me.member.id, me.address, me.cluster, them.member.id, them.address, them.cluster
+                "the scheduler at {} belongs to cluster {:032x} and the one at {} to another cluster, \
+                 {:032x}, so they ignore each other. If one of them is meant to join the other, stop \
+                 the new one, move its -native_log_file_path away and start it again without \
+                 initializing it, or run aurora host join there",
+                me.address, me.cluster, them.address, them.cluster
             )));
         }
         // A replica that does not vote has no promise to keep. Words of one process on two
@@ -88,6 +89,22 @@ impl PeerHistory {
     }
 }
 
+/// Of two processes with one ID, whether `first` is the original: it has the address that `me`
+/// stores for that ID. `None` if both or neither have it.
+pub(super) fn is_original(me: &Hello, first: &Hello, second: &Hello) -> Option<bool> {
+    let stored = me.address_of(first.member.id);
+    let [first, second] = [first, second].map(|it| stored == Some(&it.address));
+    (first != second).then_some(first)
+}
+
+/// The message for a newcomer with the address of a running member.
+pub(super) fn address_in_use(address: &str) -> String {
+    format!(
+        "a running member of the cluster already has the address {address}. Give the new scheduler \
+         its own -hostname or -peer_port, or stop the old one if the new one replaces it"
+    )
+}
+
 /// The promise that a replica has really given. The mark where the rounds of its own log begin was
 /// promised to nobody, and a first real promise may be lower.
 fn given(pulse: &Keepalive) -> Ballot {
@@ -108,11 +125,11 @@ pub(crate) fn twice(them: &Hello, elsewhere: &str) -> String {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
     use aurora_paxos::{Incarnation, Position, ReplicaId};
 
-    fn hello(id: u64, boot: u64) -> Hello {
+    pub(crate) fn hello(id: u64, boot: u64) -> Hello {
         Hello {
             cluster: 7,
             is_formed: true,
@@ -196,6 +213,21 @@ mod tests {
         assert!(matches!(foreign, Err(Refusal::Foreign(_))));
         other.is_formed = false;
         assert_eq!(memory.judge(&me, &other), Ok(()));
+    }
+
+    #[test]
+    fn a_copy_at_another_address_is_refused_even_if_it_started_first() {
+        let (mut original, mut copy) = (hello(1, 2), hello(1, 1));
+        original.seats = vec![crate::wire::MemberSlot {
+            member: original.member,
+            address: original.address.clone(),
+        }];
+        copy.seats.clone_from(&original.seats);
+        copy.address = "copy:1".into();
+        let memory = PeerHistory::default();
+        let refused = memory.judge(&original, &copy);
+        assert!(matches!(refused, Err(Refusal::Twice(_))));
+        assert_eq!(memory.judge(&copy, &original), Err(Refusal::Duplicate));
     }
 
     #[test]

@@ -30,8 +30,6 @@ pub(super) struct Established {
     /// The greeting of the other side.
     pub(super) hello: Arc<Hello>,
     pub(super) queue: Arc<Queue>,
-    /// The version of what the other side was told.
-    pub(super) version: u64,
     /// Dropped when the connection is over.
     pub(super) _ended: Sender<()>,
 }
@@ -68,7 +66,8 @@ pub(super) async fn run(
     let sender = LinkWriter {
         inner: Arc::clone(inner),
         queue: Arc::clone(&established.queue),
-        version: established.version,
+        version: None,
+        sends_profile: established.hello.supports_join(),
         heard,
     };
     let sending = sender.run(writer, hangup.clone());
@@ -112,7 +111,16 @@ async fn receive_all(
                 if !inner.renew(established, &hello) {
                     return "it says of itself what cannot be".to_owned();
                 }
-                inner.events.send(PeerEvent::Hello(hello)).await.is_ok()
+                inner.events.send(PeerEvent::Hello).await.is_ok()
+            }
+            Ok(Frame::Profile(profile)) => {
+                let profile = Arc::new(profile);
+                inner.note_profile(established, &profile);
+                inner.events.send(PeerEvent::Profile(profile)).await.is_ok()
+            }
+            Ok(Frame::Claim(claim)) => {
+                inner.report_foreign(claim).await;
+                return "it belongs to another cluster".to_owned();
             }
             Ok(Frame::Refused(refusal)) => {
                 tell_refused(inner, &established.hello.address, refusal).await;
@@ -141,7 +149,9 @@ pub(super) async fn tell_refused(inner: &Arc<Inner>, address: &Arc<str>, refusal
 struct LinkWriter {
     inner: Arc<Inner>,
     queue: Arc<Queue>,
-    version: u64,
+    /// The version of the last greeting sent. The handshake's may be outdated already.
+    version: Option<u64>,
+    sends_profile: bool,
     heard: ActivityCounters,
 }
 
@@ -166,9 +176,11 @@ impl LinkWriter {
                 hangup.hang_up();
                 return Some("nothing has been heard for a second".to_owned());
             }
-            if version != self.version {
-                self.version = version;
+            if self.version.replace(version) != Some(version) {
                 writer.feed(&Frame::Hello(self.inner.hello()).encode());
+                if self.sends_profile {
+                    writer.feed(&Frame::Profile(self.inner.profile()).encode());
+                }
             } else if now >= due || (!batch.is_empty() && sequence != pulse.sequence) {
                 writer.feed(&Frame::Pulse(pulse).encode());
             }

@@ -17,10 +17,12 @@
 //! This module must not know what a message means, only which ones are long, and which repeat (`pace`).
 
 mod dial;
+mod foreign;
 mod history;
 mod link;
 mod network;
 mod pace;
 mod queue;
 
+pub(crate) use foreign::must_yield;
 pub(crate) use network::{Network, NetworkOptions, PeerEvent, PeerInfo};

@@ -4,7 +4,8 @@ use super::dial;
 use super::history::{self, PeerHistory};
 use super::link::{self, Established};
 use super::queue::Queue;
-use crate::wire::{Hello, Keepalive, MEMBERS_MAX, Refusal};
+use crate::handle::Shared;
+use crate::wire::{Claim, Hello, Keepalive, MEMBERS_MAX, Profile, Refusal};
 use async_channel::{Receiver, Sender};
 use aurora_base::clock::{self, Instant};
 use aurora_base::rng::Rng;
@@ -36,6 +37,8 @@ pub(crate) struct NetworkOptions {
     pub key_file: PathBuf,
     /// The greeting of this replica.
     pub hello: Hello,
+    /// The state of this replica.
+    pub shared: Arc<Shared>,
     /// Randomness for pauses.
     pub rng: Rng,
     /// The thread that its fibers run on.
@@ -45,12 +48,16 @@ pub(crate) struct NetworkOptions {
 /// News of the peers.
 #[derive(Debug)]
 pub(crate) enum PeerEvent {
+    /// A scheduler of another cluster has made contact.
+    Foreign(Box<Claim>),
     /// The connection to a replica is over.
     Gone(ReplicaId),
     /// A replica is connected, or says something new of itself.
-    Hello(Arc<Hello>),
+    Hello,
     /// A message without entries.
     Message(Message),
+    /// The profile of a connected replica.
+    Profile(Arc<Profile>),
     /// A peer refuses to talk with this replica.
     Refused {
         /// The address of that peer.
@@ -67,6 +74,8 @@ pub(crate) enum PeerEvent {
 pub(crate) struct PeerInfo {
     /// Its last greeting.
     pub hello: Arc<Hello>,
+    /// Its last profile, unless it runs an older release.
+    pub profile: Option<Arc<Profile>>,
     /// Its last pulse.
     pub pulse: Keepalive,
     /// When it was last heard.
@@ -85,6 +94,7 @@ pub(super) struct Inner {
     pub(super) key: SecretKey,
     pub(super) key_file: PathBuf,
     pub(super) worker: Worker,
+    shared: Arc<Shared>,
     started: Instant,
     pub(super) events: Sender<PeerEvent>,
     pub(super) entries: Sender<Message>,
@@ -96,7 +106,9 @@ pub(super) struct Inner {
 #[derive(Debug)]
 struct State {
     me: Hello,
-    /// Rises when anything in `me` but the pulse changes.
+    profile: Profile,
+    is_joiner: bool,
+    /// Rises when the profile changes, or anything in `me` but the pulse.
     version: u64,
     links: BTreeMap<ReplicaId, Link>,
     known: BTreeMap<ReplicaId, PeerInfo>,
@@ -129,6 +141,7 @@ impl Network {
             key: options.key,
             key_file: options.key_file,
             worker: options.worker,
+            shared: options.shared,
             started: clock::now(),
             events,
             entries,
@@ -136,6 +149,11 @@ impl Network {
             refused: Throttle::new(LOG_INTERVAL),
             state: Mutex::new(State {
                 me: options.hello,
+                profile: Profile {
+                    version: aurora_base::version::version().into(),
+                    ..Profile::default()
+                },
+                is_joiner: false,
                 version: 0,
                 links: BTreeMap::new(),
                 known: BTreeMap::new(),
@@ -204,10 +222,32 @@ impl Network {
             return;
         }
         state.me = hello;
-        state.version += 1;
-        let queues: Vec<_> = state.links.values().map(|l| Arc::clone(&l.queue)).collect();
-        drop(state);
-        queues.iter().for_each(|queue| queue.wake());
+        announce(state);
+    }
+
+    /// Updates the profile, and sends it to all peers if it has changed.
+    pub(crate) fn update_profile(&self, update: impl FnOnce(&mut Profile)) {
+        let mut state = self.0.lock();
+        let before = state.profile.clone();
+        update(&mut state.profile);
+        if state.profile != before {
+            announce(state);
+        }
+    }
+
+    /// Sets [`Claim::is_joiner`].
+    pub(crate) fn set_joiner(&self, is_joiner: bool) {
+        self.0.lock().is_joiner = is_joiner;
+    }
+
+    /// This replica's response to a scheduler of another cluster.
+    pub(crate) fn claim(&self) -> Claim {
+        self.0.claim()
+    }
+
+    /// The key that all replicas share.
+    pub(crate) fn key(&self) -> &SecretKey {
+        &self.0.key
     }
 
     /// The greetings of the connected replicas.
@@ -244,6 +284,14 @@ impl Network {
     }
 }
 
+/// Makes every connection send the greeting and the profile again.
+fn announce(mut state: MutexGuard<'_, State>) {
+    state.version += 1;
+    let queues: Vec<_> = state.links.values().map(|l| Arc::clone(&l.queue)).collect();
+    drop(state);
+    queues.iter().for_each(|queue| queue.wake());
+}
+
 impl Inner {
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock()
@@ -257,10 +305,43 @@ impl Inner {
         hello
     }
 
+    pub(super) fn profile(&self) -> Profile {
+        self.lock().profile.clone()
+    }
+
+    pub(super) fn claim(&self) -> Claim {
+        let owner = self.shared.lock().owner.clone();
+        let is_joiner = self.lock().is_joiner;
+        Claim {
+            hello: self.hello(),
+            has_jobs: owner.and_then(|owner| owner.has_jobs()),
+            is_joiner,
+        }
+    }
+
+    /// Reports contact with a scheduler of another cluster.
+    pub(super) async fn report_foreign(&self, claim: Claim) {
+        if let Err(refusal) = PeerHistory::default().judge(&self.hello(), &claim.hello) {
+            self.say_refused(&refusal);
+        }
+        let event = PeerEvent::Foreign(Box::new(claim));
+        if self.events.send(event).await.is_err() {
+            log::debug!("the log is closed");
+        }
+    }
+
     /// The pulse, and the version of the rest of the greeting.
     pub(super) fn pulse(&self) -> (Keepalive, u64) {
         let state = self.lock();
         (state.me.pulse, state.version)
+    }
+
+    /// Waits until the current connection to a replica is over.
+    pub(super) async fn until_closed(&self, id: ReplicaId) {
+        let closed = self.lock().links.get(&id).map(|link| link.closed.clone());
+        if let Some(closed) = closed {
+            while closed.recv().await.is_ok() {}
+        }
     }
 
     /// Waits until no replica that listens at `address` is connected.
@@ -300,11 +381,12 @@ impl Inner {
             return Err(Refusal::Duplicate);
         }
         state.memory.judge(&me, &hello)?;
+        state.check_address(&me, &hello)?;
         if let Some(link) = state.links.get(&hello.member.id) {
             let ran_ms = u64::try_from(now.since(link.since).as_millis()).unwrap_or(u64::MAX);
             if link.hello.boot != hello.boot {
-                // The one that has run for longer stays.
-                if hello.uptime_ms <= link.hello.uptime_ms.saturating_add(ran_ms) {
+                let is_older = hello.uptime_ms <= link.hello.uptime_ms.saturating_add(ran_ms);
+                if history::is_original(&me, &link.hello, &hello).unwrap_or(is_older) {
                     return Err(Refusal::Twice(history::twice(&hello, &link.hello.address)));
                 }
             } else if link.is_dialed_here != is_dialed_here {
@@ -331,14 +413,12 @@ impl Inner {
             closed,
         };
         state.links.insert(hello.member.id, link);
-        let version = state.version;
         state.remember(&hello, hello.pulse, now);
         drop(state);
         Ok(Established {
             number,
             hello,
             queue,
-            version,
             _ended: ended,
         })
     }
@@ -361,6 +441,13 @@ impl Inner {
         }
         state.remember(hello, hello.pulse, clock::now());
         true
+    }
+
+    /// Notes the profile of a connected replica.
+    pub(super) fn note_profile(&self, established: &Established, profile: &Arc<Profile>) {
+        if let Some(known) = self.lock().known.get_mut(&established.hello.member.id) {
+            known.profile = Some(Arc::clone(profile));
+        }
     }
 
     /// Notes a pulse.
@@ -409,12 +496,7 @@ impl Inner {
         let hello = Arc::clone(&established.hello);
         let id = hello.member.id;
         log::info!("replica {id} at {} is connected", hello.address);
-        if self
-            .events
-            .send(PeerEvent::Hello(Arc::clone(&hello)))
-            .await
-            .is_err()
-        {
+        if self.events.send(PeerEvent::Hello).await.is_err() {
             return;
         }
         let why = link::run(self, connection, &established).await;
@@ -431,10 +513,32 @@ impl Inner {
 }
 
 impl State {
+    /// Keeps out a newcomer with the address of a connected member: it would take that member's
+    /// seat at its next restart.
+    fn check_address(&self, me: &Hello, them: &Hello) -> Result<(), Refusal> {
+        let is_member = |hello: &Hello| me.address_of(hello.member.id).is_some();
+        if !is_member(me) || them.address.is_empty() {
+            return Ok(());
+        }
+        let mut rivals = self.links.values().filter(|link| {
+            link.hello.address == them.address && link.hello.member.id != them.member.id
+        });
+        if is_member(them) {
+            let newcomers = rivals.filter(|link| !is_member(&link.hello));
+            newcomers.for_each(|link| link.hangup.hang_up());
+        } else if me.address == them.address || rivals.any(|link| is_member(&link.hello)) {
+            return Err(Refusal::Twice(history::address_in_use(&them.address)));
+        }
+        Ok(())
+    }
+
     fn remember(&mut self, hello: &Arc<Hello>, pulse: Keepalive, now: Instant) {
         self.memory.note(hello, &pulse);
+        let before = self.known.get(&hello.member.id);
+        let before = before.filter(|it| it.hello.boot == hello.boot);
         let known = PeerInfo {
             hello: Arc::clone(hello),
+            profile: before.and_then(|it| it.profile.clone()),
             pulse,
             heard: now,
             is_connected: true,

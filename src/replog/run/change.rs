@@ -2,7 +2,7 @@
 
 use crate::peers::PeerInfo;
 use crate::wire::Change;
-use aurora_paxos::{Configuration, ReplicaId, Status};
+use aurora_paxos::{ChangeError, Configuration, Member, ReplicaId, Status};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -58,6 +58,37 @@ pub(super) fn describe(configuration: &Configuration) -> String {
         seats.join(", "),
         configuration.quorum
     )
+}
+
+/// Returns the change that removes the voter `id`, with `substitute` in its place if that keeps the
+/// number of voters odd.
+///
+/// # Errors
+///
+/// If the remaining voters that are up are no quorum. The core checks that too, but notices a
+/// closed connection only after a timeout.
+pub(super) fn removal(
+    configuration: &Configuration,
+    id: ReplicaId,
+    substitute: Option<(Member, Arc<str>)>,
+    is_up: impl Fn(&ReplicaId) -> bool,
+) -> Result<aurora_paxos::Change, ChangeError> {
+    let change = match substitute.filter(|_| configuration.members.len() % 2 == 1) {
+        Some(learner) => aurora_paxos::Change::Promote {
+            learners: vec![learner],
+            replaces: Some(id),
+        },
+        None => aurora_paxos::Change::Remove { id },
+    };
+    let next = change.apply(configuration)?;
+    let (up, needed) = (
+        next.members.keys().filter(|id| is_up(id)).count(),
+        next.quorum,
+    );
+    if up < needed as usize {
+        return Err(ChangeError::NoQuorum { up, needed });
+    }
+    Ok(change)
 }
 
 /// Returns the pending change in the core's words, or the reason why it has to wait.

@@ -7,7 +7,7 @@ use crate::wire::Keepalive;
 use crate::writer::{Done, Job};
 use aurora_base::clock;
 use aurora_net::rt;
-use aurora_paxos::{Effect, Position, Record, Run, Value};
+use aurora_paxos::{Effect, Message, Position, Record, Run, Value};
 use std::sync::Arc;
 use std::sync::mpsc::TrySendError;
 use std::time::Duration;
@@ -20,13 +20,7 @@ impl Runner {
     pub(super) async fn carry_out(&mut self) -> Option<ExitReason> {
         while let Some(effect) = self.core.poll_effect() {
             match effect {
-                Effect::Broadcast { message } => {
-                    if let Some(transport) = &self.transport {
-                        for peer in transport.network.connected() {
-                            transport.network.send(peer.member.id, message.clone());
-                        }
-                    }
-                }
+                Effect::Broadcast { message } => self.broadcast(&message),
                 Effect::ChangeFailed { error } => self.change_failed(&error),
                 Effect::Configured(configured) => self.configured(&configured),
                 Effect::Persist { ticket, records } => {
@@ -69,7 +63,7 @@ impl Runner {
                         transport.network.send(to, message);
                     }
                 }
-                Effect::Settled { .. } => self.settled(),
+                Effect::Settled { position } => self.settled(position),
                 Effect::Skipped { first } => {
                     if let Some(replay) = &mut self.replay {
                         replay.skip(first);
@@ -86,6 +80,25 @@ impl Runner {
         }
         self.read_wanted();
         None
+    }
+
+    /// Sends a request to join to the peers of one cluster. The leaders of two would both feed this
+    /// replica, and mix their logs.
+    fn broadcast(&mut self, message: &Message) {
+        let Some(transport) = &self.transport else {
+            return;
+        };
+        let peers = transport.network.connected();
+        let cluster = if self.core.is_bound() {
+            Some(self.core.configuration().cluster)
+        } else {
+            self.members.choose_home(&peers)
+        };
+        for peer in peers {
+            if !peer.is_formed || Some(peer.cluster) == cluster {
+                transport.network.send(peer.member.id, message.clone());
+            }
+        }
     }
 
     /// Notes a read for a peer, in place of the one it wanted before.

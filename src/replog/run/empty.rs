@@ -1,20 +1,25 @@
-//! A replica that was never initialised. It says so, and takes a seat that an ensemble keeps for
-//! it.
+//! A replica that was never initialised. It joins an ensemble that keeps a seat for it, or the one
+//! that `-native_log_join` names.
 
 use super::members::{self, Members};
 use super::{Receivers, Runner};
 use crate::error::OpenError;
 use crate::handle::{Command, LogEvent, ReplicaStatus};
 use crate::open;
-use crate::peers::PeerEvent;
+use crate::peers::{PeerEvent, PeerInfo};
 use crate::wire::{Hello, Keepalive, Refusal, Response};
 use async_channel::TrySendError;
+use aurora_base::clock::{self, Instant};
 use aurora_base::rng::Rng;
 use aurora_net::rt;
 use aurora_paxos::{Ballot, Configuration, Member, Options, Position, Status};
 use futures_lite::FutureExt;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
+
+/// The interval at which connected peers are checked for a leader.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A replica without a disk of its own.
 pub(crate) struct Empty {
@@ -66,38 +71,81 @@ impl Empty {
     pub(crate) async fn run(self) {
         if let Some(transport) = &self.inlets.transport {
             transport.network.listen(transport.incoming.clone());
-            transport.network.dial(self.members.peers());
         }
-        let mut is_due = true;
+        let mut notice = Instant::ZERO;
         loop {
-            if std::mem::take(&mut is_due) && !self.say() {
-                return;
+            let now = clock::now();
+            if now >= notice {
+                notice = now + self.interval;
+                if !self.say() {
+                    return;
+                }
             }
-            match self.input().await {
-                Input::Due => is_due = true,
+            let peers = self.dial();
+            if let Some(peer) = peers.iter().find(|peer| self.admits(peer)) {
+                return self.take_place(&peer.hello).await;
+            }
+            if let Some(old) = peers.iter().find(|peer| peer.pulse.is_leading)
+                && !self.members.join.is_empty()
+            {
+                self.report(format!(
+                    "the leader at {} runs a release before 0.4.0; upgrade the cluster first",
+                    old.hello.address
+                ));
+            }
+            // Only a pulse shows that a peer has become the leader, and pulses are no events.
+            let poll = (!peers.is_empty()).then(|| now + POLL_INTERVAL);
+            match self.input(notice.min(poll.unwrap_or(Instant::NEVER))).await {
                 Input::Command(None | Some(Command::Close { .. })) => return self.close(),
                 Input::Command(Some(Command::Change { answer, .. })) => {
                     let text = "this replica is not initialised, and leads nothing".to_owned();
                     members::tell(&answer, Response::Failed { text });
                 }
                 Input::Command(Some(command)) => members::refuse(command),
-                Input::News(PeerEvent::Hello(hello)) if self.has_place(&hello) => {
-                    return self.take_place(&hello).await;
-                }
                 Input::News(PeerEvent::Refused { address, refusal }) => match refusal {
                     Refusal::Foreign(why) | Refusal::RolledBack(why) | Refusal::Twice(why) => {
-                        log::warn!("the replica at {address} refuses this one: {why}");
+                        self.report(format!("refused by {address}: {why}"));
                     }
                     Refusal::Duplicate | Refusal::Yourself => {}
                 },
-                // Only the greeting of an ensemble matters here.
-                Input::News(
-                    PeerEvent::Gone(_)
-                    | PeerEvent::Hello(_)
+                Input::Due
+                | Input::News(
+                    PeerEvent::Foreign(_)
+                    | PeerEvent::Gone(_)
+                    | PeerEvent::Hello
                     | PeerEvent::Message(_)
+                    | PeerEvent::Profile(_)
                     | PeerEvent::Room,
                 ) => {}
             }
+        }
+    }
+
+    /// Dials the peers that the flags name, and their members to find the leader. Returns the
+    /// connected peers that belong to an ensemble.
+    fn dial(&self) -> Vec<PeerInfo> {
+        let Some(transport) = &self.inlets.transport else {
+            return Vec::new();
+        };
+        let mut peers: Vec<PeerInfo> = transport.network.known().into_values().collect();
+        peers.retain(|peer| peer.is_connected && peer.hello.is_formed);
+        let mut addresses = self.members.peers() | &self.members.join;
+        if !self.members.join.is_empty() {
+            let voters = peers.iter().flat_map(|peer| peer.hello.voters());
+            addresses.extend(voters.map(|seat| Arc::clone(&seat.address)));
+        }
+        addresses.retain(|address| !address.is_empty());
+        transport.network.dial(&addresses);
+        peers
+    }
+
+    /// Logs and publishes why this replica cannot join, if the reason is new.
+    fn report(&self, obstacle: String) {
+        let mut shown = self.inlets.shared.lock();
+        let obstacles = &mut shown.ensemble.obstacles;
+        if obstacles.values().all(|known| *known != obstacle) {
+            log::warn!("cannot join the cluster: {obstacle}");
+            obstacles.insert(self.member.id, obstacle);
         }
     }
 
@@ -113,10 +161,18 @@ impl Empty {
         } else {
             "Stop this scheduler, run".to_owned()
         };
-        log::info!(
-            "Replica in EMPTY status: the replicated log in {path} has not been initialized. {before}: \
-             aurora-log initialize --path={path} (as the user it runs as, or as root), and start it again"
-        );
+        if self.members.join.is_empty() {
+            log::info!(
+                "Replica in EMPTY status: the replicated log in {path} has not been initialized. {before}: \
+                 aurora-log initialize --path={path} (as the user it runs as, or as root), and start it again"
+            );
+        } else {
+            let join: Vec<&str> = self.members.join.iter().map(|it| &**it).collect();
+            log::info!(
+                "Replica in EMPTY status: waiting to join through {}",
+                join.join(", ")
+            );
+        }
         let status = LogEvent::Status(ReplicaStatus::Empty);
         match self.inlets.events.try_send(status) {
             Err(TrySendError::Closed(_)) => {
@@ -127,10 +183,10 @@ impl Empty {
         }
     }
 
-    async fn input(&self) -> Input {
+    async fn input(&self, due: Instant) -> Input {
         let command = async { Input::Command(self.inlets.commands.recv().await.ok()) };
         let due = async {
-            rt::sleep(self.interval).await;
+            rt::sleep(due.since(clock::now())).await;
             Input::Due
         };
         let news = self.inlets.transport.as_ref().map(|it| &it.news);
@@ -138,21 +194,25 @@ impl Empty {
         command.or(news).or(due).await
     }
 
-    /// Whether an ensemble keeps a seat for the replica at this address.
-    fn has_place(&self, hello: &Hello) -> bool {
+    /// Whether the ensemble of `peer` keeps a seat at this address, or takes it as a learner.
+    fn admits(&self, peer: &PeerInfo) -> bool {
         let address = self.members.address();
-        let mut seats = hello.seats.iter();
-        hello.is_formed && !address.is_empty() && seats.any(|seat| seat.address == *address)
+        let has_seat = peer.hello.seats.iter().any(|seat| seat.address == *address);
+        let may_join = !self.members.join.is_empty() && peer.hello.supports_join();
+        // Without peers it may be waiting for a restore, which a leftover learner must not prevent.
+        let is_trusted = peer.pulse.is_leading || (has_seat && self.members.peers().len() > 1);
+        !address.is_empty() && is_trusted && (has_seat || may_join)
     }
 
     /// Makes a disk, and becomes a replica that has to learn everything before it votes.
-    async fn take_place(self, hello: &Hello) {
+    async fn take_place(mut self, hello: &Hello) {
         log::info!(
-            "the ensemble {:032x} keeps a place for this replica, which has lost its state or never \
-             had one: it joins as {}",
+            "joining the ensemble {:032x} of {} as replica {}",
             hello.cluster,
+            hello.address,
             self.member.id
         );
+        self.members.home = Some(hello.cluster);
         let (path, member) = (self.path.clone(), self.member);
         let opened = rt::unblock(move || open::make_joining(&path, member)).await;
         let events = self.inlets.events.clone();
@@ -175,6 +235,7 @@ impl Empty {
     }
 
     fn close(&self) {
+        self.inlets.shared.lock().retire();
         if let Some(transport) = &self.inlets.transport {
             transport.network.close();
         }

@@ -1,16 +1,20 @@
-//! The care of the ensemble: forming it, inviting and changing members, and ending when refused.
+//! The care of the ensemble: greeting peers, inviting and changing members, and exiting when refused.
 
-use super::change::{core_change, describe, is_done, is_seated, member_named};
+use super::change::{core_change, describe, is_done, is_seated, member_named, removal};
 use super::{ExitReason, Runner};
 use crate::handle::{Command, LogEvent};
+use crate::open::LogOptions;
 use crate::peers::{PeerEvent, PeerInfo};
+use crate::removals::Removals;
 use crate::wire::{Change, Hello, Keepalive, MemberSlot, NO_CHANGE, Refusal, Response};
 use async_channel::{Sender, TrySendError};
 use aurora_base::clock::Instant;
 use aurora_base::rng::Rng;
+use aurora_base::version;
 use aurora_logstore::disk::Disk;
-use aurora_paxos::{Ballot, ChangeError, Configuration, Configured, Position, ReplicaId, Status};
+use aurora_paxos::{Ballot, ChangeError, Configuration, Configured, Position, ReplicaId};
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,26 +26,41 @@ const REST_INTERVAL: Duration = Duration::from_secs(1);
 const ASK_INTERVAL: Duration = Duration::from_secs(1);
 /// The time that a change may wait for a newcomer to come up and catch up.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long the removal of a voter waits for a learner to become ready to take its place.
+const SUBSTITUTE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time that another process may be taken for this one: old connections of this one may linger.
 const TWICE_TIMEOUT: Duration = Duration::from_secs(4);
 /// The limit for a hand-over.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Most replicas remembered as new.
 const NEWCOMERS_MAX: usize = 64;
+/// Most learners that a greeting lists.
+const LEARNERS_ADVERTISED_MAX: usize = 16;
 /// The interval at which the log says what forming waits for.
 const SAY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The ensemble as this replica was told of it, and the changes that it is about to make.
 pub(crate) struct Members {
+    /// The log's directory.
+    pub(super) path: PathBuf,
     /// The address of this replica, as its peers name it.
     address: Arc<str>,
     /// All replicas that the flags name, this one among them.
     peers: BTreeSet<Arc<str>>,
+    /// `-native_log_join`.
+    pub(super) join: BTreeSet<Arc<str>>,
     /// The quorum size that the flag sets.
-    quorum: u32,
+    pub(super) quorum: u32,
     /// Drawn when the process started.
     boot: u64,
-    feature_level: u32,
+    pub(super) feature_level: u32,
+    /// The cluster that this replica is joining, until it has learned a configuration.
+    pub(super) home: Option<u128>,
+    pub(super) removals: Removals,
+    /// The removals that are in force.
+    pub(super) removed: BTreeSet<ReplicaId>,
+    /// The members of the last configuration that was learned.
+    voters: BTreeSet<ReplicaId>,
     /// The addresses that may become members.
     invited: BTreeSet<Arc<str>>,
     /// Replicas that were of no ensemble when they were first seen.
@@ -51,10 +70,8 @@ pub(crate) struct Members {
     pending: Option<Pending>,
     /// The time since when other replicas say that this one runs elsewhere, and their words.
     twice: Option<(Instant, String)>,
-    /// Peers that belong to another ensemble, with their words.
-    foreign: BTreeMap<Arc<str>, String>,
     /// The reason why this replica has to end.
-    refused: Option<String>,
+    pub(super) refused: Option<String>,
     due: Instant,
     said: Option<(Instant, String)>,
     /// A configuration that came into force at this time, and has not been logged.
@@ -117,26 +134,26 @@ pub(super) fn tell<T>(to: &Sender<T>, answer: T) {
 }
 
 impl Members {
-    /// Takes what the flags say. `boot` tells this process from every other one.
-    pub(crate) fn new(
-        address: Arc<str>,
-        peers: BTreeSet<Arc<str>>,
-        quorum: u32,
-        feature_level: u32,
-        rng: &mut Rng,
-    ) -> Self {
+    /// Takes the flags, and the stored removals.
+    pub(crate) fn new(options: &LogOptions, removals: Removals, rng: &mut Rng) -> Self {
+        let addresses = |list: &[String]| list.iter().map(|it| it.as_str().into()).collect();
         Self {
-            address,
-            peers,
-            quorum,
+            path: options.path.clone(),
+            address: options.address.as_str().into(),
+            peers: addresses(&options.peers),
+            join: addresses(&options.join),
+            quorum: options.quorum_size,
             boot: rng.next_u64(),
-            feature_level,
+            feature_level: version::feature_level(),
+            home: None,
+            removals,
+            removed: BTreeSet::new(),
+            voters: BTreeSet::new(),
             invited: BTreeSet::new(),
             newcomers: BTreeSet::new(),
             seated: BTreeSet::new(),
             pending: None,
             twice: None,
-            foreign: BTreeMap::new(),
             refused: None,
             due: Instant::NEVER,
             said: None,
@@ -162,6 +179,32 @@ impl Members {
     /// The addresses that the flags name.
     pub(crate) fn peers(&self) -> &BTreeSet<Arc<str>> {
         &self.peers
+    }
+
+    pub(super) fn is_removed(&self, id: ReplicaId) -> bool {
+        self.removed.contains(&id)
+    }
+
+    pub(super) fn has_pending_change(&self) -> bool {
+        self.pending.is_some()
+    }
+
+    pub(super) fn is_removing(&self) -> bool {
+        let change = self.pending.as_ref().map(|it| &it.change);
+        matches!(change, Some(Change::Remove { .. }))
+    }
+
+    /// Chooses the cluster to join among those of the connected peers, preferring one with a seat
+    /// at this address. The choice holds while a peer of that cluster is connected.
+    pub(super) fn choose_home(&mut self, peers: &[Arc<Hello>]) -> Option<u128> {
+        let formed = peers.iter().filter(|it| it.is_formed);
+        let best = formed.max_by_key(|it| {
+            let has_seat = it.seats.iter().any(|seat| seat.address == self.address);
+            let age = std::cmp::Reverse(it.pulse.promised);
+            (Some(it.cluster) == self.home, has_seat, it.seats.len(), age)
+        });
+        self.home = best.map(|it| it.cluster).or(self.home);
+        self.home
     }
 
     /// The first greeting of a replica that has just been opened.
@@ -202,6 +245,10 @@ impl Members {
                 address: Arc::clone(address),
             }));
         }
+        // With `-native_log_peers` alone, an operator adds the replica.
+        let asks_to_join = (!self.join.is_empty() || self.peers.is_empty())
+            && !self.is_removed(member.id)
+            && !(is_formed && configuration.members.contains_key(&member.id));
         Hello {
             cluster: configuration.cluster,
             is_formed,
@@ -210,7 +257,11 @@ impl Members {
             boot: self.boot,
             uptime_ms: 0,
             peers: self.peers.clone(),
-            quorum: self.quorum,
+            quorum: if asks_to_join {
+                Hello::JOINING_QUORUM
+            } else {
+                self.quorum
+            },
             feature_level: self.feature_level,
             seats,
             pulse,
@@ -221,9 +272,8 @@ impl Members {
     pub(super) fn refused_by(&mut self, now: Instant, by: &Arc<str>, refusal: Refusal) {
         match refusal {
             Refusal::Duplicate | Refusal::Yourself => {}
-            Refusal::Foreign(why) => {
-                self.foreign.insert(Arc::clone(by), why);
-            }
+            // From an older release, which does not report which side is the newcomer.
+            Refusal::Foreign(why) => self.say(now, format!("refused by {by}: {why}")),
             Refusal::RolledBack(why) => self.refused = Some(why),
             Refusal::Twice(why) => {
                 self.twice.get_or_insert((now, why));
@@ -237,21 +287,17 @@ impl Members {
     }
 
     /// Returns the reason why this replica must not go on, if there is one.
-    fn verdict(&self, now: Instant, shares_cluster: bool) -> Option<String> {
+    fn verdict(&self, now: Instant) -> Option<String> {
         if let Some((since, why)) = &self.twice
             && now.since(*since) > TWICE_TIMEOUT
         {
             return Some(why.clone());
         }
-        let others = self.peers.len().saturating_sub(1);
-        if !shares_cluster && others > 0 && self.foreign.len() * 2 >= others {
-            return self.foreign.values().next().cloned();
-        }
         self.refused.clone()
     }
 
     /// Logs what is waited for, once an interval.
-    fn say(&mut self, now: Instant, text: String) {
+    pub(super) fn say(&mut self, now: Instant, text: String) {
         let is_new = self
             .said
             .as_ref()
@@ -266,6 +312,7 @@ impl Members {
 impl Runner {
     /// Begins to talk with the other replicas.
     pub(super) fn join_network(&mut self) {
+        self.publish_removals();
         self.renew_hello();
         if let Some(transport) = &self.transport {
             transport.network.listen(transport.incoming.clone());
@@ -273,10 +320,13 @@ impl Runner {
         }
         let configuration = Arc::new(self.core.configuration().clone());
         self.members.note_seats(&configuration);
+        if self.core.is_formed() {
+            self.members.voters = configuration.members.keys().copied().collect();
+        }
         let mut shown = self.shared.lock();
         shown.ensemble.configuration = Some(configuration);
         shown.ensemble.is_formed = self.core.is_formed();
-        shown.ensemble.address = Arc::clone(&self.members.address);
+        shown.ensemble.obstacles.clear();
     }
 
     /// Tells the peers what has changed in the greeting of this replica, and dials those it should.
@@ -287,11 +337,26 @@ impl Runner {
         let configuration = self.core.configuration();
         let is_formed = self.core.is_bound();
         let pulse = self.pulse();
-        let hello = self
+        let mut hello = self
             .members
             .hello(self.core.me(), configuration, is_formed, pulse);
-        transport.network.set_hello(hello);
+        let learners = self.admission.addresses().take(LEARNERS_ADVERTISED_MAX);
+        hello.seats.extend(learners.map(|address| MemberSlot {
+            member: aurora_paxos::Member::default(),
+            address: Arc::clone(address),
+        }));
         let mut addresses = self.members.peers.clone();
+        let is_learner = hello.asks_to_join();
+        if is_learner || self.is_joiner() {
+            addresses.extend(self.members.join.iter().cloned());
+        }
+        if is_learner {
+            // The leader and the other learners, which its own configuration may not list.
+            let peers = transport.network.connected();
+            let seats = peers.iter().flat_map(|peer| &peer.seats);
+            addresses.extend(seats.map(|seat| Arc::clone(&seat.address)));
+        }
+        transport.network.set_hello(hello);
         if is_formed {
             let seats = configuration.members.values();
             addresses.extend(seats.map(|seat| Arc::clone(&seat.address)));
@@ -312,8 +377,12 @@ impl Runner {
                 self.core.handle_disconnected(now, id, &mut self.rng);
                 self.members.due = now;
             }
-            PeerEvent::Hello(hello) => {
-                self.members.foreign.remove(&hello.address);
+            PeerEvent::Foreign(claim) => {
+                self.meet_foreign(&claim);
+                self.members.due = now;
+            }
+            PeerEvent::Profile(profile) => self.merge_profile(&profile),
+            PeerEvent::Hello => {
                 self.members.twice = None;
                 self.members.due = now;
             }
@@ -339,11 +408,7 @@ impl Runner {
         known.retain(|_, known| known.is_connected);
         let rests = known.is_empty() && self.handing_over.is_none() && self.members.rest();
         self.members.due = now + if rests { REST_INTERVAL } else { LOOK_INTERVAL };
-        let cluster = self.core.configuration().cluster;
-        let shares_cluster = known
-            .values()
-            .any(|known| known.hello.is_formed && known.hello.cluster == cluster);
-        if let Some(why) = self.members.verdict(now, shares_cluster) {
+        if let Some(why) = self.members.verdict(now) {
             log::error!("{why}");
             return Some(ExitReason::Refused(why));
         }
@@ -362,80 +427,15 @@ impl Runner {
         if self.core.leading().is_some() {
             self.members
                 .look_for_newcomers(self.core.configuration(), &known, now);
-            self.go_on_with_change(now, &known);
             self.readdress(now, &known);
+            self.admit_learners(now, &network, &known);
+            self.go_on_with_change(now, &known);
         } else {
+            self.forget_learners();
             self.give_up_change("this replica does not lead any more");
         }
         self.renew_hello();
         None
-    }
-
-    /// Forms the ensemble if everybody is there and agrees, and this replica has the lowest id.
-    fn try_to_form(&mut self, now: Instant, known: &BTreeMap<ReplicaId, PeerInfo>) {
-        let me = self.core.me();
-        let peers = self.members.peers.clone();
-        if peers.len() < 2 || self.core.status() != Status::Starting {
-            return;
-        }
-        let mut members = vec![(me, Arc::clone(&self.members.address))];
-        let mut missing = Vec::new();
-        for address in &peers {
-            if *address == self.members.address {
-                continue;
-            }
-            let at = known.values().find(|known| known.hello.address == *address);
-            let Some(known) = at else {
-                missing.push(format!("the replica at {address}"));
-                continue;
-            };
-            let hello = &known.hello;
-            if hello.is_formed {
-                // This may be the ensemble that this replica is to join.
-                return;
-            }
-            let why = if known.pulse.status == Status::Empty {
-                "to be initialised: run aurora-log initialize there, and start it again"
-            } else if hello.peers != peers {
-                "to have the same -native_log_peers as this one"
-            } else if hello.quorum != self.members.quorum {
-                "to have the same -native_log_quorum_size as this one"
-            } else {
-                members.push((hello.member, Arc::clone(address)));
-                continue;
-            };
-            missing.push(format!("the replica at {address} {why}"));
-        }
-        if !missing.is_empty() {
-            let missing = missing.join("; for ");
-            let text = format!("forming the ensemble waits for {missing}");
-            return self.members.say(now, text);
-        }
-        if members.iter().any(|(member, _)| member.id < me.id) {
-            return;
-        }
-        let cluster = self.core.configuration().cluster;
-        log::info!(
-            "forming the ensemble {cluster:032x} of {} replicas",
-            members.len()
-        );
-        // A new ensemble has nothing to roll back to, so it starts at the highest common level.
-        let levels = members.iter().filter_map(|(it, _)| known.get(&it.id));
-        let levels = levels.map(|known| known.hello.feature_level);
-        let feature_level = levels.fold(self.members.feature_level, u32::min);
-        let seats = members.into_iter().map(|(member, address)| {
-            let seat = aurora_paxos::MemberSlot {
-                incarnation: member.incarnation,
-                address,
-            };
-            (member.id, seat)
-        });
-        let configuration = Configuration {
-            quorum: self.members.quorum,
-            feature_level,
-            ..Configuration::majority(cluster, seats)
-        };
-        self.core.form(now, configuration, &mut self.rng);
     }
 
     /// Notes that another configuration is in force.
@@ -453,6 +453,10 @@ impl Runner {
             .invited
             .retain(|address| !is_seated(configuration, address));
         self.members.note_seats(configuration);
+        let voters: BTreeSet<ReplicaId> = configuration.members.keys().copied().collect();
+        let before = std::mem::replace(&mut self.members.voters, voters.clone());
+        let removed = before.difference(&voters);
+        self.record_removals(removed.map(|id| (*id, configured.position)));
         self.members.due = Instant::ZERO;
         self.renew_hello();
     }
@@ -472,30 +476,25 @@ impl Runner {
             describe(configuration)
         );
         let me = self.core.me().id;
-        if configured.position == Position::ZERO || configuration.members.contains_key(&me) {
-            return;
-        }
-        if self.members.seated.contains(&me) {
-            log::warn!(
-                "this replica is no member of the ensemble any more: it follows, but does not vote"
-            );
-        } else {
-            log::info!(
-                "this replica is no member of the ensemble yet: it follows, but does not vote"
-            );
+        let is_voter = configuration.members.contains_key(&me);
+        if configured.position > Position::ZERO && !is_voter && !self.members.is_removed(me) {
+            log::info!("this replica is a learner: it follows the log, but does not vote yet");
         }
     }
 
     /// Notes that the configuration in force is settled: removed members may be switched off.
-    pub(super) fn settled(&mut self) {
+    pub(super) fn settled(&mut self, position: Position) {
         self.members.due = Instant::ZERO;
-        self.answer_change_if_done();
+        // Not `is_settled`: a leader that has removed itself has stepped down by now.
+        if position == self.core.configured() {
+            self.answer_change_if_done();
+        }
     }
 
+    /// Responds to the pending change if it is in force. The configuration must be settled.
     fn answer_change_if_done(&mut self) {
         let configuration = self.core.configuration();
         if let Some(pending) = &self.members.pending
-            && self.core.is_settled()
             && is_done(configuration, &pending.change)
         {
             let text = describe(configuration);
@@ -539,13 +538,26 @@ impl Runner {
 
     /// Handles an operator's request to change the ensemble.
     pub(super) fn asked_to_change(&mut self, change: Change, answer: Sender<Response>) {
-        let configuration = self.core.configuration();
         if self.core.leading().is_none() {
             return tell(&answer, self.redirection());
         }
+        // A promotion may be under way.
+        if self.members.pending.is_none() && self.core.is_changing() {
+            let text = ChangeError::Busy.to_string();
+            return tell(&answer, Response::Later { text });
+        }
+        let was_learner = match &change {
+            Change::Remove { member } => self.remove_learners(member),
+            Change::Add { .. }
+            | Change::FeatureLevel { .. }
+            | Change::Quorum { .. }
+            | Change::Replace { .. } => false,
+        };
+        let configuration = self.core.configuration();
         let has_happened = is_done(configuration, &change);
         if has_happened && self.core.is_settled() {
-            let text = format!("{NO_CHANGE}{}", describe(configuration));
+            let prefix = if was_learner { "" } else { NO_CHANGE };
+            let text = format!("{prefix}{}", describe(configuration));
             return tell(&answer, Response::Done { text });
         }
         if let Change::Remove { member } | Change::Replace { member, .. } = &change
@@ -585,8 +597,9 @@ impl Runner {
         }
     }
 
-    /// Corrects the address of a seat whose replica listens elsewhere by now. The seat of a lone
-    /// node has no address at first.
+    /// Corrects the address of a seat whose replica listens elsewhere by now. Releases before 0.4.0
+    /// stored none for a lone scheduler. A stored one changes only once a peer is connected, because
+    /// it distinguishes a lone scheduler from a copy of its disk.
     fn readdress(&mut self, now: Instant, known: &BTreeMap<ReplicaId, PeerInfo>) {
         let Some(ballot) = self.core.leading() else {
             return;
@@ -598,8 +611,11 @@ impl Runner {
         let own = (me, &self.members.address);
         let others = known.iter().map(|(id, known)| (*id, &known.hello.address));
         let moved = std::iter::once(own).chain(others).find(|(id, address)| {
-            let seat = self.core.configuration().members.get(id);
-            !address.is_empty() && seat.is_some_and(|seat| seat.address != **address)
+            let configuration = self.core.configuration();
+            let seat = configuration.members.get(id);
+            !address.is_empty()
+                && !is_seated(configuration, address)
+                && seat.is_some_and(|seat| seat.address.is_empty() || !known.is_empty())
         });
         if let Some((id, address)) = moved {
             let address = Arc::clone(address);
@@ -612,7 +628,9 @@ impl Runner {
 
     /// Asks the core for the pending change as soon as that is possible.
     fn go_on_with_change(&mut self, now: Instant, known: &BTreeMap<ReplicaId, PeerInfo>) {
-        self.answer_change_if_done();
+        if self.core.is_settled() {
+            self.answer_change_if_done();
+        }
         let configuration = self.core.configuration();
         let Some(pending) = &mut self.members.pending else {
             return;
@@ -633,7 +651,19 @@ impl Runner {
         let Some(ballot) = self.core.leading() else {
             return;
         };
-        let asked = match core_change(configuration, &pending.change, self.core.me().id, known) {
+        let me = self.core.me().id;
+        let asked = match core_change(configuration, &pending.change, me, known) {
+            Ok(aurora_paxos::Change::Remove { id }) => {
+                let substitute = self.admission.one_ready(now);
+                let may_wait = now + CHANGE_TIMEOUT < pending.deadline + SUBSTITUTE_TIMEOUT;
+                if substitute.is_none() && may_wait && !self.admission.is_empty() {
+                    return;
+                }
+                pending.asked = Some(now);
+                let is_up = |id: &ReplicaId| *id == me || known.contains_key(id);
+                removal(configuration, id, substitute, is_up)
+                    .and_then(|change| self.core.change(now, ballot, change, &mut self.rng))
+            }
             Ok(change) => {
                 pending.asked = Some(now);
                 self.core.change(now, ballot, change, &mut self.rng)
@@ -763,7 +793,8 @@ impl Members {
             let is_new = !configuration.members.contains_key(id)
                 && !address.is_empty()
                 && !is_seated(configuration, address);
-            let is_fresh = self.newcomers.contains(id) && !self.seated.contains(id);
+            let is_fresh =
+                self.newcomers.contains(id) && !self.seated.contains(id) && !self.is_removed(*id);
             if is_new && is_fresh && self.is_prepared_for(configuration, &newcomer.hello) {
                 log::info!("the replica {id} at {address} has come up and becomes a member");
                 let address = address.to_string();

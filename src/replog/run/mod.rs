@@ -1,12 +1,16 @@
 //! The loop: feeds the core, carries out what it asks for, and passes events on.
 //!
-//! `effects` carries out, `inputs` waits and feeds, `members` looks after the ensemble: forming it,
-//! inviting and changing its members, ending when the other replicas refuse this one. `replay` gives the
-//! owner again, at the start, what was learned before, and what it has fallen behind with.
+//! `effects` carries out, `inputs` waits and feeds, `members` looks after the ensemble, with
+//! `form` for a new one, `admission` for learners and `departures` for removed and foreign replicas.
+//! `replay` gives the owner again, at the start, what was learned before, and what it has fallen
+//! behind with.
 
+mod admission;
 mod change;
+mod departures;
 mod effects;
 mod empty;
+mod form;
 mod inputs;
 mod members;
 mod replay;
@@ -141,6 +145,7 @@ pub(crate) struct Runner {
     cursors: BTreeMap<Option<ReplicaId>, Cursor>,
     reads: (Sender<ReadDone>, Receiver<ReadDone>),
     members: Members,
+    admission: admission::Admission,
     /// The hand-over under way.
     handing_over: Option<members::PendingHandOver>,
 }
@@ -192,6 +197,7 @@ impl Runner {
             cursors: BTreeMap::new(),
             reads: async_channel::bounded(READS_MAX),
             members,
+            admission: admission::Admission::default(),
             handing_over: None,
         })
     }

@@ -182,6 +182,7 @@ impl Runner {
         }
         let is_warm = self.replay.is_none()
             && !self.shared.lock().stands_aside
+            && !self.members.is_removed(self.core.me().id)
             && (self.core.is_alone() || self.outbox.len() + self.events.len() <= WARM_EVENTS);
         self.core.set_warm(clock::now(), is_warm, &mut self.rng);
         goes_on

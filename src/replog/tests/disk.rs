@@ -14,7 +14,7 @@ use aurora_paxos::{
     Ballot, Configuration, Incarnation, Member, MemberSlot, Options, Position, Record, ReplicaId,
     Run, Status, Value,
 };
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::{Bound, ControlFlow};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -552,7 +552,8 @@ fn made(scratch: &Scratch, store: &Arc<Memory>) -> (super::Opened, Runner) {
             transport: None,
             worker: Worker::start("log under test"),
         };
-        let members = Members::new("".into(), BTreeSet::new(), 1, 1, &mut Rng::from_seed(4));
+        let options = super::options("unused".as_ref());
+        let members = Members::new(&options, Default::default(), &mut Rng::from_seed(4));
         Runner::new(disk, recovered, Options::default(), inlets, members, rng).unwrap()
     };
     ((handle, heard), runner)
@@ -633,24 +634,24 @@ fn whether_there_were_others_is_told_by_the_newest_that_is_left() {
     drop(disk);
     let evidence = newest();
     assert_eq!(evidence.members, Some(2));
-    assert!(!Disk::was_alone(Some(store.as_ref()), None));
-    assert!(!Disk::was_alone(Some(store.as_ref()), Some(evidence)));
+    assert!(!was_alone(Some(store.as_ref()), None));
+    assert!(!was_alone(Some(store.as_ref()), Some(evidence)));
     // The store is back at a commit from before it grew: the evidence knows better.
     *store.map.lock().unwrap() = before;
-    assert!(!Disk::was_alone(Some(store.as_ref()), Some(evidence)));
-    assert!(Disk::was_alone(Some(store.as_ref()), None));
+    assert!(!was_alone(Some(store.as_ref()), Some(evidence)));
+    assert!(was_alone(Some(store.as_ref()), None));
     // One of the first version does not say.
     let silent = Evidence {
         members: None,
         ..evidence
     };
-    assert!(Disk::was_alone(Some(store.as_ref()), Some(silent)));
+    assert!(was_alone(Some(store.as_ref()), Some(silent)));
     // Nor is an older one believed: what the store has is newer.
     let older = Evidence {
         sequence: 0,
         ..evidence
     };
-    assert!(Disk::was_alone(Some(store.as_ref()), Some(older)));
+    assert!(was_alone(Some(store.as_ref()), Some(older)));
     // Nothing is left but the evidence.
     store.map.lock().unwrap().clear();
     let alone = Evidence {
@@ -658,9 +659,9 @@ fn whether_there_were_others_is_told_by_the_newest_that_is_left() {
         ..evidence
     };
     for store in [Some(store.as_ref() as &dyn Store), None] {
-        assert!(!Disk::was_alone(store, Some(evidence)));
-        assert!(Disk::was_alone(store, Some(alone)));
-        assert!(!Disk::was_alone(store, None));
+        assert!(!was_alone(store, Some(evidence)));
+        assert!(was_alone(store, Some(alone)));
+        assert!(!was_alone(store, None));
     }
 }
 
@@ -702,4 +703,8 @@ fn the_newest_evidence_is_never_the_one_that_is_overwritten() {
         assert_eq!(held, [before, sequence]);
         before = sequence;
     }
+}
+
+fn was_alone(store: Option<&dyn Store>, evidence: Option<Evidence>) -> bool {
+    Disk::member_count(store, evidence) == Some(1)
 }

@@ -28,6 +28,10 @@ pub(super) struct Node {
     pub(super) ended: Option<LogEvent>,
     /// Its owner takes no events: it does not come to the end of its replay.
     pub(super) is_deaf: bool,
+    /// `-native_log_join`.
+    pub(super) join: Vec<String>,
+    /// The address that it advertises, if not its own.
+    pub(super) advertised: Option<String>,
 }
 
 struct Running {
@@ -83,6 +87,8 @@ impl Node {
             leading: None,
             ended: None,
             is_deaf: false,
+            join: Vec::new(),
+            advertised: None,
         }
     }
 
@@ -145,11 +151,8 @@ impl Node {
             empty_notice_interval: Duration::from_secs(3600),
             feature_level_delay: Duration::ZERO,
             peers: peers.to_vec(),
-            address: if peers.is_empty() {
-                String::new()
-            } else {
-                self.address()
-            },
+            join: self.join.clone(),
+            address: self.advertised.clone().unwrap_or_else(|| self.address()),
         };
         let opened = rt::unblock(move || open(options, Some(reach), Rng::from_os())).await;
         let (log, events) = opened?;
@@ -349,7 +352,7 @@ async fn tool(nodes: &mut [Node], args: &[&str]) -> (u8, String) {
     result.unwrap()
 }
 
-async fn done(nodes: &mut [Node], args: &[&str]) -> String {
+pub(super) async fn done(nodes: &mut [Node], args: &[&str]) -> String {
     let (status, text) = tool(nodes, args).await;
     assert_eq!(status, 0, "{args:?}: {text}");
     text

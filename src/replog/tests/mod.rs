@@ -60,6 +60,7 @@ pub(super) fn options(path: &Path) -> LogOptions {
         empty_notice_interval: Duration::from_secs(3600),
         feature_level_delay: Duration::ZERO,
         peers: Vec::new(),
+        join: Vec::new(),
         address: String::new(),
     }
 }

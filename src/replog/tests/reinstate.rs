@@ -18,7 +18,7 @@ fn crash_and_downgrade(path: &Path) -> Ballot {
     let promise = recovered.promised.above(recovered.me.id);
     disk.commit([Record::Promise(promise)]).unwrap();
     drop(disk);
-    recover_from_peers(path, open_as_version_1(path).unwrap_err()).unwrap();
+    recover_from_peers(path, open_as_version_1(path).unwrap_err(), true).unwrap();
     fs::remove_file(path.join("replica/ahead")).unwrap();
     promise
 }

@@ -214,7 +214,7 @@ fn answer(path: &Path, is_member: bool) -> String {
             format!("held {sequence} {}", payloads.join(","))
         }
         Err(OpenError::Unproven { cause, .. }) if is_member => {
-            match recover_from_peers(path, cause) {
+            match recover_from_peers(path, cause, true) {
                 Ok(Some((_, recovered))) => {
                     assert!(recovered.needs_incarnation, "{recovered:?}");
                     assert_eq!(recovered.status, Status::Recovering);

@@ -2,22 +2,16 @@
 
 use super::args::{self, required};
 use super::{Failure, FileStore, load_key};
-use crate::wire::{
-    CONTROL_BYTES_MAX, Change, MemberStatus, NO_CHANGE, Request, Response, Role, StatusReport,
-};
+use crate::control::ask;
+use crate::wire::{Change, MemberStatus, NO_CHANGE, Request, Response, Role, StatusReport};
 use aurora_base::{clock, format, version};
-use aurora_net::Protocol;
-use aurora_net::frames::{self, Connection};
 use aurora_net::keys::SecretKey;
 use aurora_net::rt;
 use aurora_paxos::Status;
-use smol::net::TcpStream;
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// How long connecting may take.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause between two requests.
 const PAUSE: Duration = Duration::from_millis(300);
 /// Most leaders that one request is sent on to.
@@ -52,31 +46,6 @@ impl PeerTarget {
             timeout: args::timeout(timeout.as_ref())?.unwrap_or(default),
         })
     }
-}
-
-async fn connect(address: &str, key: &SecretKey) -> Result<Connection, String> {
-    let stream = rt::timeout(CONNECT_TIMEOUT, TcpStream::connect(address))
-        .await
-        .map_err(|late| late.to_string())?
-        .map_err(|error| error.to_string())?;
-    frames::dial(
-        stream,
-        Protocol::Control,
-        key,
-        CONTROL_BYTES_MAX,
-        CONNECT_TIMEOUT,
-    )
-    .await
-    .map_err(|error| error.to_string())
-}
-
-async fn ask(address: &str, key: &SecretKey, request: &Request) -> Result<Response, String> {
-    let mut connection = connect(address, key).await?;
-    let sent = connection.writer.send(&request.encode()).await;
-    sent.map_err(|error| error.to_string())?;
-    let received = connection.reader.receive().await;
-    let bytes = received.map_err(|error| error.to_string())?;
-    Response::decode(&bytes).map_err(|error| error.to_string())
 }
 
 fn load(target: &PeerTarget) -> Result<SecretKey, Failure> {

@@ -31,6 +31,7 @@ pub(super) fn run(options: args::Replica, store_files: fn(WitnessFiles)) -> Resu
 
 async fn serve(place: ReplicaSetup, store_files: fn(WitnessFiles)) -> Result<(), Failure> {
     let running = place.open().await?;
+    running.log.mark_witness();
     if let Some(files) = running.files {
         store_files(files);
     }

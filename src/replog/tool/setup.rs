@@ -126,6 +126,7 @@ impl ReplicaSetup {
             empty_notice_interval: EMPTY_NOTICE,
             feature_level_delay: FEATURE_LEVEL_DELAY,
             peers: peers.addresses,
+            join: Vec::new(),
             address: peers.own,
         };
         let (trigger, shutdown) = Shutdown::new();

@@ -4,14 +4,18 @@ use super::bounded;
 use super::message::MessageV1;
 use super::values::{self, BallotV1, MemberSlotV1, MemberV1};
 use super::{MEMBERS_MAX, WireError};
+use crate::removals::Removals;
 use aurora_logstore::append;
-use aurora_paxos::{Ballot, Member, Message, Position, Status};
+use aurora_paxos::{Ballot, Member, Message, Position, ReplicaId, Status};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Longest text of a refusal.
 const REASON_BYTES_MAX: usize = 2048;
+
+/// Longest version.
+const VERSION_CHARS_MAX: usize = 64;
 
 /// The greeting of a replica, sent when a connection begins and again when it changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,7 +34,7 @@ pub(crate) struct Hello {
     pub uptime_ms: u64,
     /// The addresses that its flag names, its own among them.
     pub peers: BTreeSet<Arc<str>>,
-    /// The quorum size that its flag sets.
+    /// The quorum size that its flag sets, or [`Hello::JOINING_QUORUM`].
     pub quorum: u32,
     /// The newest feature level that it can read.
     pub feature_level: u32,
@@ -39,6 +43,57 @@ pub(crate) struct Hello {
     pub seats: Vec<MemberSlot>,
     /// Its state at this time.
     pub pulse: Keepalive,
+}
+
+impl Hello {
+    /// The quorum size of a replica that asks to join. The greeting's format is frozen; no release
+    /// accepts this size as a flag, so older ones ignore such a replica.
+    pub(crate) const JOINING_QUORUM: u32 = 0;
+
+    /// Whether it asks to be promoted from learner to voter.
+    pub(crate) fn asks_to_join(&self) -> bool {
+        self.quorum == Self::JOINING_QUORUM
+    }
+
+    /// Whether it can decode [`Frame::Profile`] and [`Frame::Claim`], and promotes learners.
+    pub(crate) fn supports_join(&self) -> bool {
+        self.feature_level >= 4
+    }
+
+    /// The members of its ensemble.
+    pub(crate) fn voters(&self) -> impl Iterator<Item = &MemberSlot> {
+        self.seats.iter().filter(|it| it.member.id.0 != 0)
+    }
+
+    /// The address that its configuration stores for a member.
+    pub(crate) fn address_of(&self, id: ReplicaId) -> Option<&Arc<str>> {
+        let seat = self.voters().find(|it| it.member.id == id)?;
+        Some(&seat.address)
+    }
+}
+
+/// The addition to a greeting since feature level 4.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Profile {
+    /// The cluster that `removals` belong to.
+    pub cluster: u128,
+    /// The sender's release.
+    pub version: Arc<str>,
+    /// Whether the sender is `aurora-log replica`.
+    pub is_witness: bool,
+    /// The removals that the sender knows of.
+    pub removals: Removals,
+}
+
+/// The response to a greeting from another cluster, since feature level 4.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Claim {
+    /// The sender's greeting.
+    pub hello: Hello,
+    /// Whether its cluster has jobs, if it knows.
+    pub has_jobs: Option<bool>,
+    /// Whether it has `-native_log_join`, and yet is a cluster of its own.
+    pub is_joiner: bool,
 }
 
 /// A place in an ensemble.
@@ -87,10 +142,14 @@ pub(crate) enum Refusal {
 /// One frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Frame {
+    /// The end of a connection between two clusters.
+    Claim(Claim),
     /// A greeting.
     Hello(Hello),
     /// A message between cores.
     Message(Message),
+    /// Follows a greeting.
+    Profile(Profile),
     /// The state of the sender.
     Pulse(Keepalive),
     /// The end, with the reason.
@@ -108,6 +167,19 @@ enum FrameV1<'a> {
     Refused(#[serde(borrow)] RefusalV1<'a>),
     Pulse(KeepaliveV1),
     Message(#[serde(borrow)] MessageV1<'a>),
+    Profile {
+        cluster: u128,
+        version: &'a str,
+        is_witness: bool,
+        #[serde(deserialize_with = "bounded::list::<_, _, MEMBERS_MAX>")]
+        removals: Vec<(u64, u64)>,
+    },
+    Claim {
+        #[serde(borrow)]
+        hello: HelloV1<'a>,
+        has_jobs: Option<bool>,
+        is_joiner: bool,
+    },
 }
 
 #[derive(Serialize, Deserialize)]
@@ -275,6 +347,17 @@ impl Frame {
     /// Appends the bytes to send to `out`.
     pub(crate) fn encode_behind(&self, out: &mut Vec<u8>) {
         let envelope = Envelope::V1(match self {
+            Self::Claim(claim) => FrameV1::Claim {
+                hello: (&claim.hello).into(),
+                has_jobs: claim.has_jobs,
+                is_joiner: claim.is_joiner,
+            },
+            Self::Profile(it) => FrameV1::Profile {
+                cluster: it.cluster,
+                version: &it.version,
+                is_witness: it.is_witness,
+                removals: it.removals.iter().map(|(id, at)| (id.0, at.0)).collect(),
+            },
             Self::Hello(hello) => FrameV1::Hello(hello.into()),
             Self::Message(message) => FrameV1::Message(message.into()),
             Self::Pulse(pulse) => FrameV1::Pulse((*pulse).into()),
@@ -295,6 +378,32 @@ impl Frame {
         };
         let Envelope::V1(frame) = super::decode(bytes)?;
         Ok(match frame {
+            FrameV1::Claim {
+                hello,
+                has_jobs,
+                is_joiner,
+            } => Self::Claim(Claim {
+                hello: hello.try_into().map_err(malformed)?,
+                has_jobs,
+                is_joiner,
+            }),
+            FrameV1::Profile {
+                cluster,
+                version,
+                is_witness,
+                removals,
+            } => {
+                let version: String = printable(version).chars().take(VERSION_CHARS_MAX).collect();
+                let removals = removals.into_iter();
+                Self::Profile(Profile {
+                    cluster,
+                    version: version.into(),
+                    is_witness,
+                    removals: removals
+                        .map(|(id, at)| (ReplicaId(id), Position(at)))
+                        .collect(),
+                })
+            }
             FrameV1::Hello(hello) => Self::Hello(hello.try_into().map_err(malformed)?),
             FrameV1::Message(message) => Self::Message(message.try_into().map_err(malformed)?),
             FrameV1::Pulse(pulse) => Self::Pulse(pulse.try_into().map_err(malformed)?),

@@ -16,7 +16,7 @@ mod values;
 
 pub(crate) use control::{Change, Request, Response};
 pub use control::{MemberStatus, Role, StatusReport};
-pub(crate) use frame::{Frame, Hello, Keepalive, MemberSlot, Refusal};
+pub(crate) use frame::{Claim, Frame, Hello, Keepalive, MemberSlot, Profile, Refusal};
 
 use serde::{Deserialize, Serialize};
 use thiserror::Error;

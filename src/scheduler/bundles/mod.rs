@@ -3,6 +3,7 @@
 //! - `store` is the directory; `link` and `serve` transfer bundles to other schedulers and to agents.
 //! - `replicate` copies a bundle to a quorum, and fetches one that is missing here.
 //! - `sync` is the leader's periodic pass that repairs and collects on all schedulers.
+//! - `owner` completes the copies before a learner votes or a voter leaves.
 //!
 //! **Durability.** An upload, and again the submission of a job, succeeds only when a quorum of the current members
 //! has the bundle. The sync then brings it to all others, including future members.
@@ -13,6 +14,7 @@
 
 mod error;
 mod link;
+mod owner;
 mod replicate;
 mod serve;
 pub(crate) mod store;
@@ -98,6 +100,10 @@ impl Bundles {
         replicas: Receiver<Incoming>,
         shutdown: Shutdown,
     ) {
+        self.0.log.set_owner(Arc::new(owner::LogOwner {
+            bundles: self.clone(),
+            scheduler: scheduler.clone(),
+        }));
         let bundles = self.clone();
         rt::spawn("files", async move {
             let agents = bundles.accept(agents, Some(agents_key), None);

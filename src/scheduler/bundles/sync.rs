@@ -21,15 +21,15 @@ use std::time::Duration;
 const SYNC_INTERVAL: Duration = Duration::from_secs(30);
 /// Shortest interval between syncs with the same members.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// Interval between checks for new members. A new member votes before it has its copies, so this is short.
+/// Interval between checks for new members. A member added by hand votes before it has its copies, so this is short.
 const MEMBERS_INTERVAL: Duration = Duration::from_millis(200);
 /// Interval between verifications of each stored bundle.
 const SCRUB_INTERVAL: Duration = Duration::from_secs(24 * 3_600);
 
 /// One scheduler's state after a sync.
 #[derive(Clone, Copy, Debug)]
-struct Inventory {
-    missing: u64,
+pub(super) struct Inventory {
+    pub(super) missing: u64,
     stored: u64,
 }
 
@@ -116,15 +116,8 @@ impl Bundles {
         let interval = if is_repairing { *retry } else { SYNC_INTERVAL };
         let due = began + interval.min(self.0.options.grace);
         let due = due.max(clock::now() + POLL_INTERVAL);
-        // A scheduler without `-native_log_peers` has no address and gets no members, so it can stay idle.
-        let is_lone = self
-            .0
-            .log
-            .ensemble()
-            .members
-            .iter()
-            .all(|it| it.address.is_empty());
-        let pause = if is_lone {
+        // A lone scheduler stays idle: learners get their copies when they are admitted.
+        let pause = if peers.is_empty() {
             POLL_INTERVAL
         } else {
             MEMBERS_INTERVAL
@@ -175,7 +168,7 @@ impl Bundles {
         counted.map_err(|error| error.to_string())
     }
 
-    async fn sync_peer(
+    pub(super) async fn sync_peer(
         &self,
         address: &str,
         ids: &[BundleId],

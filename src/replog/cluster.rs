@@ -1,0 +1,240 @@
+//! The owner's view of the membership: listing and removing schedulers.
+
+use super::handle::{Command, LogHandle, PublishedState};
+use super::peers::{Network, PeerInfo};
+use super::wire::{Change, NO_CHANGE, Response};
+use aurora_base::{clock, version};
+use aurora_net::rt;
+use aurora_paxos::{ReplicaId, Status};
+use futures_lite::future::Boxed;
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::sync::Arc;
+use std::time::Duration;
+use thiserror::Error;
+
+/// How long a removal waits for the remaining voters to copy the owner's data.
+const COPY_TIMEOUT: Duration = Duration::from_secs(20);
+const COPY_RETRY: Duration = Duration::from_millis(200);
+
+/// What membership decisions need to know from the owner of a leading replica.
+pub trait Owner: Debug + Send + Sync {
+    /// Whether the cluster has any job. `None` unless the owner leads.
+    fn has_jobs(&self) -> Option<bool>;
+
+    /// Starts copying the data that is stored outside the log to the replica at `address`, which
+    /// may be this one. Fails with the reason until the copy is complete.
+    fn copy_to(&self, address: &str) -> Boxed<Result<(), String>>;
+}
+
+/// The relation of a replica to its ensemble.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Standing {
+    /// It belongs to no ensemble yet.
+    Joining,
+    /// It follows the log, and does not vote yet.
+    Learner,
+    /// It votes.
+    Voter,
+    /// It was removed, and does not vote again by itself.
+    Removed,
+}
+
+/// A voter or learner, as this replica sees it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MemberInfo {
+    /// `host:port` of its peer port.
+    pub address: String,
+    /// False for a learner.
+    pub is_voter: bool,
+    /// Whether it leads.
+    pub is_leader: bool,
+    /// Whether it is `aurora-log replica`. False if that is unknown.
+    pub is_witness: bool,
+    /// Whether it is this replica.
+    pub is_local: bool,
+    /// Whether it is connected to this replica, or is this replica.
+    pub is_reachable: bool,
+    /// Entries that it is behind, if it has connected since this process started.
+    pub lag: Option<u64>,
+    /// Its release. Releases before 0.4.0 do not report it.
+    pub version: Option<String>,
+    /// The newest feature level that it supports.
+    pub feature_level: Option<u32>,
+    /// Why a learner cannot vote, apart from an even number of voters. Known on the leader, and on
+    /// a replica that is still joining.
+    pub obstacle: Option<String>,
+}
+
+/// The result of a removal.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Removal {
+    /// False if no voter or learner had the address.
+    pub was_member: bool,
+    /// The remaining voters and their quorum, for the operator.
+    pub summary: String,
+}
+
+/// The reason why a member was not removed.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum RemoveError {
+    /// The removal would leave no working quorum.
+    #[error("{0}")]
+    Refused(String),
+    /// A retry at the leader may succeed, or find that the member is already removed.
+    #[error("{0}")]
+    Unavailable(String),
+}
+
+impl LogHandle {
+    /// Registers the owner, until the log closes.
+    pub fn set_owner(&self, owner: Arc<dyn Owner>) {
+        self.shared.lock().owner = Some(owner);
+    }
+
+    /// Reports to the peers that this replica has no scheduler.
+    pub(super) fn mark_witness(&self) {
+        if let Some(network) = &self.network {
+            network.update_profile(|profile| profile.is_witness = true);
+        }
+    }
+
+    /// The cluster's ID, once it is formed. A restore and `force-new-ensemble` change it.
+    pub fn cluster_id(&self) -> Option<u128> {
+        let shown = self.shared.lock();
+        let configuration = shown.ensemble.configuration.as_ref()?;
+        shown.ensemble.is_formed.then_some(configuration.cluster)
+    }
+
+    /// This replica's relation to its ensemble.
+    pub fn standing(&self) -> Standing {
+        let shown = self.shared.lock();
+        let ensemble = &shown.ensemble;
+        match &ensemble.configuration {
+            _ if ensemble.removed.contains(&ensemble.me.id) => Standing::Removed,
+            Some(it) if ensemble.is_formed && it.counts(ensemble.me) => Standing::Voter,
+            Some(_) if ensemble.is_formed => Standing::Learner,
+            Some(_) | None => Standing::Joining,
+        }
+    }
+
+    /// Whether the stored membership has a voter other than this replica.
+    pub fn has_other_voters(&self) -> bool {
+        let shown = self.shared.lock();
+        let configuration = shown.ensemble.configuration.as_ref();
+        configuration.is_some_and(|it| it.members.keys().any(|id| *id != shown.ensemble.me.id))
+    }
+
+    /// The voters and learners, sorted by address. Removed replicas are omitted, and so are
+    /// learners that have not connected since this process started.
+    pub fn members(&self) -> Vec<MemberInfo> {
+        let shown = self.shared.lock().clone();
+        let known = self.network.as_ref().map(Network::known);
+        members(&shown, &known.unwrap_or_default())
+    }
+
+    /// Removes the voter or learner at `address`. A learner that is ready takes a voter's place in
+    /// the same entry. Only the leader can do this; its term ends if it removes itself.
+    ///
+    /// # Errors
+    ///
+    /// See [`RemoveError`].
+    ///
+    /// # Cancellation
+    ///
+    /// The removal may still happen.
+    pub async fn remove_member(&self, address: &str) -> Result<Removal, RemoveError> {
+        let unavailable = |why: &str| RemoveError::Unavailable(why.to_owned());
+        let not_leader = || unavailable("this scheduler is not the leader");
+        self.leading().ok_or_else(not_leader)?;
+        self.await_copies(address).await?;
+        let member = address.to_owned();
+        let (answer, answered) = async_channel::bounded(1);
+        let change = Change::Remove { member };
+        let sent = self.commands.send(Command::Change { change, answer }).await;
+        sent.map_err(|_| unavailable("the log is closed"))?;
+        match answered.recv().await {
+            Ok(Response::Done { text }) => Ok(Removal {
+                was_member: !text.starts_with(NO_CHANGE),
+                summary: text.trim_start_matches(NO_CHANGE).to_owned(),
+            }),
+            Ok(Response::Failed { text }) => Err(RemoveError::Refused(text)),
+            Ok(Response::Later { text }) => Err(RemoveError::Unavailable(text)),
+            Ok(Response::Redirect { .. } | Response::Status(_)) | Err(_) => Err(not_leader()),
+        }
+    }
+
+    /// Waits until the other voters have the data that only the voter at `leaving` may hold.
+    async fn await_copies(&self, leaving: &str) -> Result<(), RemoveError> {
+        let mut voters = self.members();
+        voters.retain(|it| it.is_voter && it.is_reachable);
+        let owner = self.shared.lock().owner.clone();
+        let Some(owner) = owner.filter(|_| voters.iter().any(|it| it.address == leaving)) else {
+            return Ok(());
+        };
+        let deadline = clock::now() + COPY_TIMEOUT;
+        for voter in voters.iter().filter(|it| it.address != leaving) {
+            while let Err(why) = owner.copy_to(&voter.address).await {
+                if clock::now() >= deadline || self.leading().is_none() {
+                    let address = &voter.address;
+                    return Err(RemoveError::Unavailable(format!("{address}: {why}")));
+                }
+                rt::sleep(COPY_RETRY).await;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn members(shown: &PublishedState, known: &BTreeMap<ReplicaId, PeerInfo>) -> Vec<MemberInfo> {
+    let ensemble = &shown.ensemble;
+    let me = ensemble.me.id;
+    let configuration = ensemble.configuration.as_ref();
+    let seats = configuration.filter(|_| shown.status != Status::Empty);
+    let seats = seats.filter(|it| ensemble.is_formed || it.members.len() > 1);
+    let seats = seats.map(|it| &it.members);
+    let connected = known.values().filter(|it| it.is_connected);
+    let newest = connected.fold(shown.stats.learned, |at, it| at.max(it.pulse.learned.0));
+    let describe = |id: ReplicaId| {
+        let peer = known.get(&id);
+        let profile = peer.and_then(|it| it.profile.as_ref());
+        let seat = seats.and_then(|seats| seats.get(&id));
+        let stored = seat.map(|it| &it.address).filter(|it| !it.is_empty());
+        let address = stored.or(peer.map(|it| &it.hello.address));
+        let mut member = MemberInfo {
+            address: address.map(ToString::to_string).unwrap_or_default(),
+            is_voter: seat.is_some(),
+            is_leader: shown.leader.is_some_and(|ballot| ballot.replica == id),
+            is_witness: profile.is_some_and(|it| it.is_witness),
+            is_local: id == me,
+            is_reachable: id == me || peer.is_some_and(|it| it.is_connected),
+            lag: peer.map(|it| newest.saturating_sub(it.pulse.learned.0)),
+            version: profile.map(|it| it.version.to_string()),
+            feature_level: peer.map(|it| it.hello.feature_level),
+            obstacle: ensemble.obstacles.get(&id).cloned(),
+        };
+        if id == me {
+            member.address = ensemble.address.to_string();
+            member.lag = Some(newest - shown.stats.learned);
+            member.version = Some(version::version().to_owned());
+            member.feature_level = Some(version::feature_level());
+        }
+        member
+    };
+    let mut others: Vec<_> = known.iter().collect();
+    others.retain(|(_, it)| it.is_connected || it.hello.asks_to_join());
+    others.sort_by_key(|(_, it)| std::cmp::Reverse((it.is_connected, it.heard)));
+    let voters = seats.into_iter().flat_map(|seats| seats.keys().copied());
+    let ids = voters.chain([me]).chain(others.iter().map(|(id, _)| **id));
+    // A reinstalled host has a new ID at its old address: the voter, or else the newest, is listed.
+    let mut members = BTreeMap::new();
+    for member in ids
+        .filter(|id| !ensemble.removed.contains(id))
+        .map(describe)
+    {
+        if member.is_local || member.is_voter || !member.address.is_empty() {
+            members.entry(member.address.clone()).or_insert(member);
+        }
+    }
+    members.into_values().collect()
+}
