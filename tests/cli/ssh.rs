@@ -1,18 +1,17 @@
 //! `task run`, `ssh` and `scp` with a real sshd on the loopback.
 
 use crate::Bench;
-use aurora_testkit::require_program;
+use aurora_testkit::sshd::Sshd;
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 /// Two tasks of a job whose role is the user of the test, on a machine with an sshd.
 struct Machine {
+    _sshd: Sshd,
     bench: Bench,
-    server: Child,
     key: String,
     sandboxes: [PathBuf; 2],
     options: String,
@@ -36,46 +35,17 @@ fn connect(port: u16) -> TcpStream {
 impl Machine {
     /// Starts it; `None` where there is no sshd.
     fn start() -> Option<Self> {
-        let sshd = require_program("sshd")?;
         let bench = Bench::new();
-        let folder = bench.folder.0.path().to_owned();
-        for name in ["host", "user"] {
-            let made = Command::new("ssh-keygen")
-                .args(["-q", "-t", "ed25519", "-N", "", "-f"])
-                .arg(folder.join(name))
-                .status();
-            assert!(made.unwrap().success());
-        }
-        let port = free_port();
-        let place = folder.display();
-        let config = format!(
-            "ListenAddress 127.0.0.1:{port}\nHostKey {place}/host\nAuthorizedKeysFile {place}/user.pub\n\
-             StrictModes no\nUsePAM no\nPidFile none\nPermitRootLogin yes\nSubsystem sftp internal-sftp\n"
-        );
-        let config = bench.folder.file("sshd_config", &config);
-        // sshd wants this folder if root starts it.
-        fs::create_dir_all("/run/sshd").ok();
-        let server = Command::new(sshd)
-            .args(["-D", "-e", "-f", &config])
-            .stdin(Stdio::null())
-            .stderr(fs::File::create(folder.join("sshd.log")).unwrap())
-            .spawn()
-            .unwrap();
-        connect(port);
-        let config = format!(
-            "Host *\nPort {port}\nIdentityFile {place}/user\nIdentitiesOnly yes\n\
-             StrictHostKeyChecking no\nUserKnownHostsFile /dev/null\nLogLevel ERROR\n"
-        );
-        let config = bench.folder.file("ssh_config", &config);
+        let sshd = Sshd::start(bench.folder.0.path(), "Subsystem sftp internal-sftp")?;
         let user = nix::unistd::User::from_uid(nix::unistd::getuid());
         let user = user.unwrap().unwrap().name;
         let (key, sandboxes) = Self::tasks(&bench, &user);
         Some(Self {
             bench,
-            server,
             key,
             sandboxes,
-            options: format!("-F {config}"),
+            options: format!("-F {}", sshd.client_config.display()),
+            _sshd: sshd,
         })
     }
 
@@ -111,13 +81,6 @@ impl Machine {
         };
         let all = [&["task", verb, option, &self.options], args].concat();
         self.bench.execute(&all, "")
-    }
-}
-
-impl Drop for Machine {
-    fn drop(&mut self) {
-        self.server.kill().unwrap();
-        self.server.wait().unwrap();
     }
 }
 

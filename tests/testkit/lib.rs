@@ -4,6 +4,7 @@
 
 pub mod agents;
 mod skip;
+pub mod sshd;
 pub mod tasks;
 
 pub use skip::{require_program, require_root, skip};
