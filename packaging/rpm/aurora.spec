@@ -32,6 +32,7 @@ Summary:        Programs of the Aurora job scheduler
 Group:          Applications/System
 Recommends:     python3
 Suggests:       krb5-libs
+Suggests:       openssh-clients
 
 %description tools
 The client, the operators' client, the tool for the replicated log, and what

@@ -1,6 +1,7 @@
 //! The clusters that the client knows: `clusters.json`.
 
 use super::context::Settings;
+use super::tunnel::{self, Destination};
 use super::zookeeper;
 use aurora_base::address::{HostPort, UrlParts};
 use aurora_base::config_file::{self, Json};
@@ -10,6 +11,9 @@ use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use thiserror::Error;
+
+/// The default `-http_port`, for links to the pages of an `ssh://` cluster without a `proxy_url`.
+const HTTP_PORT: u16 = 8081;
 
 /// Errors in cluster files, or an unknown cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -92,10 +96,17 @@ impl Cluster {
             return Err(self.wrong("neither scheduler_uri nor zk is given".to_owned()));
         };
         let mut uris = Vec::new();
+        let is_ssh = uri
+            .split(',')
+            .any(|it| it.trim().starts_with(tunnel::SCHEME));
         for uri in uri.split(',').map(str::trim) {
-            if !uri.starts_with("http://") && !uri.starts_with("https://") {
+            if is_ssh {
+                let invalid = |why| self.wrong(format!("scheduler_uri '{}' {why}", hide(uri)));
+                Destination::parse(uri).map_err(invalid)?;
+            } else if !uri.starts_with("http://") && !uri.starts_with("https://") {
                 let shown = hide(uri);
-                let reason = format!("scheduler_uri '{shown}' must begin with http:// or https://");
+                let reason =
+                    format!("scheduler_uri '{shown}' must begin with http://, https:// or ssh://");
                 return Err(self.wrong(reason));
             }
             if has_wrong_port(uri) {
@@ -158,7 +169,11 @@ impl Cluster {
             Some(url) => Ok(format!("{}/", url.trim_end_matches('/'))),
             None => {
                 let uris = zookeeper::pages(self.scheduler_uri()?);
-                Ok(uris.split(',').next().unwrap_or_default().to_owned())
+                let first = uris.split(',').next().unwrap_or_default();
+                Ok(match Destination::parse(first) {
+                    Ok(ssh) => format!("http://{}/", HostPort::new(&ssh.host, HTTP_PORT)),
+                    Err(_) => first.to_owned(),
+                })
             }
         }
     }

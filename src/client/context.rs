@@ -96,7 +96,8 @@ impl Settings {
                 .into_iter()
                 .find_map(var)
                 .map(PathBuf::from),
-            scheduler_socket: local::SOCKET.into(),
+            scheduler_socket: var("AURORA_SCHEDULER_SOCKET")
+                .map_or(local::SOCKET.into(), PathBuf::from),
             is_kerberos: false,
             bypass_leader_redirect: false,
             interactive: std::io::IsTerminal::is_terminal(&std::io::stderr()),

@@ -4,6 +4,7 @@ use super::auth::Authentication;
 use super::context::Settings;
 use super::local;
 use super::scheduler::{BundleStatus, Reply, Transport, TransportError, Upload};
+use super::tunnel::{self, Tunnel, TunnelError};
 use aurora_base::address::UrlParts;
 use aurora_base::secret::hide;
 use aurora_net::web::{self, Web};
@@ -46,6 +47,8 @@ pub struct HttpTransport {
     lasting: Option<ureq::Agent>,
     /// Sends to the socket of this machine's scheduler, if it has one.
     local: Option<ureq::Agent>,
+    /// For an `ssh://` address: the counterparts of `agent` and `lasting`.
+    tunnel: Option<[ureq::Agent; 2]>,
     /// Addresses of the schedulers; each ends in a slash.
     endpoints: Vec<String>,
     /// Index of the endpoint that was used last.
@@ -74,7 +77,12 @@ impl HttpTransport {
     /// yet.
     pub fn new(uri: &str, settings: &Settings) -> Self {
         let (web, unusable) = web(settings);
-        let socket = Some(&settings.scheduler_socket).filter(|it| it.exists());
+        let tunnel = Tunnel::of(uri).map(|tunnel| {
+            let web = || Web::through(tunnel.clone());
+            [web().agent(config()), web().lasting_agent(config())]
+        });
+        let uri = if tunnel.is_some() { tunnel::URL } else { uri };
+        let socket = Some(&settings.scheduler_socket).filter(|it| tunnel.is_none() && it.exists());
         let endpoints: Vec<String> = uri.split(',').map(str::to_owned).collect();
         let home = socket.filter(|_| endpoints.len() > 1);
         let home = home.and_then(|_| endpoints.iter().position(|it| local::is_here(it)));
@@ -84,6 +92,7 @@ impl HttpTransport {
             agent: web.agent(config()),
             lasting: None,
             local: socket.map(|it| Web::over(it).agent(config())),
+            tunnel,
             endpoints,
             current: home.unwrap_or(0),
             home,
@@ -103,6 +112,15 @@ impl HttpTransport {
     ) -> Result<http::Response<ureq::Body>, TransportError> {
         self.last_url = Some(url.to_owned());
         let trusted = self.settings.ca_bundle.as_deref();
+        if let Some([agent, lasting]) = self.tunnel_to(url) {
+            let agent = if message.is_repeatable {
+                lasting
+            } else {
+                agent
+            };
+            let result = self.post_by(agent, url, login, message);
+            return result.map_err(|error| classify(&error, None));
+        }
         if let Some(local) = &self.local
             && local::is_here(url)
         {
@@ -134,6 +152,13 @@ impl HttpTransport {
         let lasting = self.lasting.as_ref().filter(|_| message.is_repeatable);
         let result = self.post_by(lasting.unwrap_or(&self.agent), url, login, message);
         result.map_err(|error| classify(&error, trusted))
+    }
+
+    /// The redirect of a leader that is too old for forwarding leads out of the tunnel.
+    fn tunnel_to(&self, url: &str) -> Option<&[ureq::Agent; 2]> {
+        self.tunnel
+            .as_ref()
+            .filter(|_| url.starts_with(tunnel::URL))
     }
 
     fn post_by(
@@ -355,7 +380,7 @@ fn web(settings: &Settings) -> (Web, Option<String>) {
     (web, unusable)
 }
 
-fn config() -> ConfigBuilder<AgentScope> {
+pub(crate) fn config() -> ConfigBuilder<AgentScope> {
     ureq::Agent::config_builder()
         .http_status_as_error(false)
         .max_redirects(0)
@@ -435,7 +460,10 @@ impl HttpTransport {
         let mut url = format!("{}{}", self.endpoints[self.current], message.path);
         for _ in 0..=MAX_REDIRECTS {
             let host = host_of(&url).unwrap_or_default();
-            let login = Authentication::find(&self.settings, &host);
+            let login = match self.tunnel_to(&url) {
+                Some(_) => Authentication::Nobody,
+                None => Authentication::find(&self.settings, &host),
+            };
             let mut response = self.post(&url, &login, message)?;
             let status = response.status();
             if status.is_redirection() {
@@ -510,6 +538,15 @@ fn redirect(from: &str, location: Option<&HeaderValue>) -> Result<String, Transp
 /// trusted authorities, if there is one.
 fn classify(error: &ureq::Error, trusted: Option<&Path>) -> TransportError {
     let text = plain(error, trusted);
+    if let ureq::Error::Other(other) = error
+        && let Some(tunnel) = other.downcast_ref::<TunnelError>()
+    {
+        return if tunnel.is_permanent {
+            TransportError::Ssh(text)
+        } else {
+            TransportError::NotSent(text)
+        };
+    }
     match error {
         _ if web::is_certificate_error(error) => TransportError::Certificate(text),
         ureq::Error::Io(io) if is_lookup(io) && !is_temporary_lookup(io) => {

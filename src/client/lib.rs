@@ -33,6 +33,7 @@ mod secret_input;
 pub mod session;
 mod support;
 mod tty;
+mod tunnel;
 mod uptime;
 mod verbs;
 mod wait;
@@ -49,7 +50,9 @@ use std::io::Write;
 /// name; everything else comes from the environment.
 pub fn main(args: &[String], out: &mut dyn Write, err: &mut dyn Write) -> u8 {
     let mut world = Context::new(out, err, &RealTime, Settings::from_env());
-    run(args, &mut world, &zookeeper::transport)
+    let status = run(args, &mut world, &zookeeper::transport);
+    tunnel::close_all();
+    status
 }
 
 /// Runs the client in a given world and returns its exit status.
@@ -70,9 +73,13 @@ pub fn run(args: &[String], world: &mut Context<'_>, connect: Connect<'_>) -> u8
 }
 
 fn command(args: &[String], world: &mut Context<'_>, connect: Connect<'_>) -> Outcome {
+    if let Some(outcome) = tunnel::run_hidden(args, &world.settings) {
+        return outcome;
+    }
     if let [option, rest @ ..] = args
         && option == complete::WORD
     {
+        tunnel::disable_prompts();
         let word = rest.last().map_or("", String::as_str);
         for word in complete::words(word, world.settings.clone()) {
             world.print(&word);

@@ -60,6 +60,9 @@ pub enum TransportError {
     /// The server's certificate could not be verified.
     #[error("{0}")]
     Certificate(String),
+    /// ssh did not connect to any host of an `ssh://` address.
+    #[error("{0}")]
+    Ssh(String),
 }
 
 impl TransportError {
@@ -67,7 +70,11 @@ impl TransportError {
     pub(crate) fn is_permanent(&self) -> bool {
         matches!(
             self,
-            Self::Denied(_) | Self::Refused(_) | Self::NotFound(_) | Self::Certificate(_)
+            Self::Denied(_)
+                | Self::Refused(_)
+                | Self::NotFound(_)
+                | Self::Certificate(_)
+                | Self::Ssh(_)
         )
     }
 }
@@ -410,6 +417,10 @@ impl Scheduler {
                     "The scheduler at {uri} is too old for this command: it has no method {method}. \
                      Upgrade it to the version of this client."
                 ),
+            )),
+            TransportError::Ssh(reason) => Err(CommandError::new(
+                Exit::Network,
+                format!("Cannot reach the scheduler: {reason}"),
             )),
             TransportError::Certificate(reason) => Err(CommandError::new(
                 Exit::Unknown,

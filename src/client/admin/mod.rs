@@ -40,7 +40,9 @@ fn fail(message: impl Into<String>) -> CommandError {
 /// name; everything else comes from the environment.
 pub fn main(args: &[String], out: &mut dyn Write, err: &mut dyn Write) -> u8 {
     let mut world = Context::new(out, err, &RealTime, Settings::from_env());
-    run(args, &mut world, &zookeeper::transport)
+    let status = run(args, &mut world, &zookeeper::transport);
+    super::tunnel::close_all();
+    status
 }
 
 /// Runs the tool in a given world and returns its exit status.

@@ -11,6 +11,7 @@ mod sla;
 mod spelling;
 mod ssh;
 mod task;
+mod ui;
 mod update;
 mod versions;
 
@@ -28,6 +29,7 @@ pub(crate) use sla::{JobUptime, SlaVerb, TaskUpCount};
 pub(crate) use spelling::{Invocation, read};
 pub(crate) use ssh::{TaskRun, TaskScp, TaskSsh};
 pub(crate) use task::{CopyLocation, Lines, Since, TaskCp, TaskExec, TaskLogs, TaskVerb};
+pub(crate) use ui::Ui;
 pub(crate) use update::{
     UpdateInfo, UpdateList, UpdateRollback, UpdateStart, UpdateVerb, UpdateWait,
 };

@@ -8,6 +8,7 @@ use super::job::Job;
 use super::secret::Secret;
 use super::sla::Sla;
 use super::task::Task;
+use super::ui::Ui;
 use super::update::Update;
 use super::versions::Overview;
 use crate::key::{Binding, RoleKey};
@@ -36,6 +37,7 @@ pub(crate) struct Aurora {
 pub(crate) enum Noun {
     Deploy(Deploy),
     Status(Overview),
+    Ui(Ui),
     Job(Job),
     Config(Config),
     Quota(Quota),

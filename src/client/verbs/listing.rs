@@ -1,12 +1,13 @@
 //! `aurora job list`, `status` and `open`: jobs by patterns.
 
-use crate::args::{List, Open, Status};
+use crate::args::{List, Open, Status, Ui};
 use crate::convert::model_key;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::key::{ClusterJob, PartialKey};
 use crate::pending;
 use crate::render::status::{self, JobTasks};
 use crate::session::Session;
+use crate::tunnel;
 use aurora_thrift::api::GetJobsResult;
 use aurora_thrift::service::{GetJobs, Request};
 use serde_json::json;
@@ -69,6 +70,17 @@ pub(crate) fn status(session: &mut Session<'_, '_>, args: &Status) -> Outcome {
 
 /// Opens a page.
 pub(crate) fn open(session: &mut Session<'_, '_>, args: &Open) -> Outcome {
+    let cluster = session.cluster(&args.page.cluster)?;
+    // The scheduler's port may not be reachable from here.
+    if cluster.text("proxy_url")?.is_none() && cluster.scheduler_uri()?.starts_with(tunnel::SCHEME)
+    {
+        let args = Ui {
+            page: Some(args.page.clone()),
+            port: None,
+            no_browser: false,
+        };
+        return super::ui::ui(session, &args);
+    }
     let path: Vec<&str> = args.page.path.iter().map(String::as_str).collect();
     let url = session.page(&args.page.cluster, &path)?;
     session.world.report("url", url.as_str());

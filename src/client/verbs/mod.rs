@@ -23,6 +23,7 @@ mod rollout;
 mod secret;
 mod sla;
 mod ssh;
+mod ui;
 mod update;
 mod versions;
 
@@ -50,6 +51,7 @@ pub(crate) fn run(session: &mut Session<'_, '_>, noun: &Noun) -> Outcome {
     match noun {
         Noun::Deploy(args) => deploy::deploy(session, args),
         Noun::Status(args) => overview::status(session, args),
+        Noun::Ui(args) => ui::ui(session, args),
         Noun::Job(job) => match &job.verb {
             JobVerb::Create(args) => create::create(session, args),
             JobVerb::Status(args) => listing::status(session, args),

@@ -1,6 +1,9 @@
 //! Requests over a Unix socket.
 
+use nix::errno::Errno;
+use nix::sys::socket::{MsgFlags, recv};
 use std::io::{self, ErrorKind, Read, Write};
+use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use ureq::unversioned::transport::{
@@ -10,7 +13,7 @@ use ureq::{Error, Timeout};
 
 /// A source of Unix streams that lead to an HTTP server.
 pub trait Dialer: std::fmt::Debug + Send + Sync + 'static {
-    /// Opens a stream for one request.
+    /// Opens a stream.
     ///
     /// # Errors
     ///
@@ -25,7 +28,7 @@ impl Dialer for PathBuf {
     }
 }
 
-/// A connection to a Unix socket, for one request.
+/// A connection to a Unix socket.
 #[derive(Debug)]
 pub(super) struct Socket {
     stream: UnixStream,
@@ -79,9 +82,9 @@ impl Transport for Socket {
         Ok(count > 0)
     }
 
-    /// Asked only of connections that are kept for another request, which these are not.
     fn is_open(&mut self) -> bool {
-        false
+        let flags = MsgFlags::MSG_PEEK | MsgFlags::MSG_DONTWAIT;
+        recv(self.stream.as_raw_fd(), &mut [0], flags) == Err(Errno::EAGAIN)
     }
 
     /// `ureq` requires this for `https://` addresses. The data never leaves the kernel, so it is as private as TLS.

@@ -1,0 +1,19 @@
+//! `aurora ui`.
+
+use crate::key::PageKey;
+use argh::{ArgsInfo, FromArgs};
+
+/// Open the web UI as your user, through ssh or the local socket.
+#[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
+#[argh(subcommand, name = "ui")]
+pub(crate) struct Ui {
+    /// the first page, as CLUSTER[/ROLE[/ENV[/NAME]]]
+    #[argh(positional, arg_name = "key")]
+    pub page: Option<PageKey>,
+    /// the port on 127.0.0.1 (default: a free one)
+    #[argh(option, arg_name = "port")]
+    pub port: Option<u16>,
+    /// only print the URL
+    #[argh(switch)]
+    pub no_browser: bool,
+}

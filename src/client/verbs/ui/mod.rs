@@ -1,0 +1,87 @@
+//! `aurora ui`: a loopback proxy to the scheduler's local socket, which identifies the user.
+
+mod guard;
+mod owner;
+mod proxy;
+
+use crate::args::Ui;
+use crate::exit::{CommandError, Exit, Outcome};
+use crate::session::Session;
+use crate::tunnel::{self, Tunnel};
+use crate::{local, names};
+use aurora_net::http1::{self, Limits};
+use aurora_net::rt::{self, Shutdown};
+use aurora_net::web::Web;
+use guard::Guard;
+use proxy::Proxy;
+use std::net::{Ipv4Addr, TcpListener};
+use std::sync::Arc;
+
+/// Serves the web UI until the process is interrupted.
+pub(crate) fn ui(session: &mut Session<'_, '_>, args: &Ui) -> Outcome {
+    let (cluster, path) = match &args.page {
+        Some(page) => (page.cluster.clone(), page.path.as_slice()),
+        None => (names::default_cluster(session)?, &[][..]),
+    };
+    let path: Vec<&str> = path.iter().map(String::as_str).collect();
+    let Some((web, upstream)) = upstream(session, &cluster)? else {
+        session.world.warn(&format!(
+            "Cluster {cluster} has no local socket on this host, so the browser connects directly. \
+             To act as your user, set scheduler_uri to ssh://USER@HOST."
+        ));
+        let url = session.page(&cluster, &path)?;
+        announce(session, args, &url, &url);
+        return Ok(Exit::Ok);
+    };
+    // Shows ssh's prompts and errors before the browser opens.
+    session.read_page(&cluster, "health")?;
+    let port = args.port.unwrap_or(0);
+    let failed = |error: std::io::Error| {
+        let message = format!("Cannot listen on 127.0.0.1:{port}: {error}; choose another --port");
+        CommandError::new(Exit::Failure, message)
+    };
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).map_err(failed)?;
+    let page = [&["/scheduler"], path.as_slice()].concat().join("/");
+    let guard = Guard::new(listener.local_addr().map_err(failed)?.port(), page);
+    announce(session, args, &guard.url(), &guard.single_use_url());
+    session
+        .world
+        .info("Serving the web UI; press Ctrl-C to stop.");
+    let proxy = Arc::new(Proxy::new(guard, web, &upstream));
+    let (_running, shutdown) = Shutdown::new();
+    rt::block_on(http1::serve(listener, proxy, Limits::default(), shutdown)).map_err(failed)?;
+    Ok(Exit::Ok)
+}
+
+/// The way to a socket of `cluster`, and the base URL of requests to it.
+fn upstream(
+    session: &Session<'_, '_>,
+    cluster: &str,
+) -> Result<Option<(Web, String)>, CommandError> {
+    let (uri, settings) = session.address(cluster)?;
+    if let Some(tunnel) = Tunnel::of(&uri) {
+        return Ok(Some((Web::through(tunnel), tunnel::URL.to_owned())));
+    }
+    let socket = &settings.scheduler_socket;
+    let here = uri
+        .split(',')
+        .find(|it| socket.exists() && local::is_here(it));
+    Ok(here.map(|url| (Web::over(socket), url.to_owned())))
+}
+
+/// Prints `url`, and opens `browser_url` if there is a browser.
+fn announce(session: &mut Session<'_, '_>, args: &Ui, url: &str, browser_url: &str) {
+    if session.world.json {
+        session
+            .world
+            .answer(&serde_json::json!({ "url": url }).to_string());
+    } else {
+        session.world.print(url);
+    }
+    let is_set = |name| std::env::var_os(name).is_some_and(|it| !it.is_empty());
+    let has_browser =
+        session.world.settings.browser.is_some() || is_set("DISPLAY") || is_set("WAYLAND_DISPLAY");
+    if has_browser && !args.no_browser {
+        session.open_browser(browser_url);
+    }
+}

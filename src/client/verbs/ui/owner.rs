@@ -1,0 +1,67 @@
+//! The user at the other end of a loopback connection.
+//!
+//! A browser sends its cookie to every port of 127.0.0.1, including one of another local user. This check makes a
+//! leaked cookie or token useless to that user.
+
+use std::fs;
+use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
+
+/// The kernel's table is not a snapshot, so a read can miss a socket.
+const ATTEMPTS: usize = 3;
+
+/// Whether the connection from `peer` to `port` belongs to this user or root. Blocks.
+pub(super) fn is_trusted(peer: Option<SocketAddr>, port: u16) -> bool {
+    let Some(SocketAddr::V4(peer)) = peer else {
+        return false;
+    };
+    let server = SocketAddrV4::new(Ipv4Addr::LOCALHOST, port);
+    let find = |local, remote| {
+        let mut tables = ["/proc/net/tcp", "/proc/net/tcp6"]
+            .iter()
+            .cycle()
+            .take(2 * ATTEMPTS);
+        tables.find_map(|it| owner(&fs::read_to_string(it).ok()?, local, remote))
+    };
+    match find(peer, server) {
+        Some(uid) => uid == 0 || uid == nix::unistd::geteuid().as_raw(),
+        // Where even the listener is not listed, as on WSL 1, the token is the only protection.
+        None => find(server, SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 0)).is_none(),
+    }
+}
+
+/// Finds the uid of a socket in a table in the format of `/proc/net/tcp`.
+fn owner(table: &str, local: SocketAddrV4, remote: SocketAddrV4) -> Option<u32> {
+    let [local, remote] = [local, remote].map(|it| {
+        format!(
+            "{:08X}:{:04X}",
+            u32::from_ne_bytes(it.ip().octets()),
+            it.port()
+        )
+    });
+    table.lines().find_map(|line| {
+        let fields: Vec<&str> = line.split_whitespace().collect();
+        let [_, from, to, _, _, _, _, uid, _, inode, ..] = fields[..] else {
+            return None;
+        };
+        // A closed socket has no inode, and is listed as root's.
+        let is_match = from.ends_with(&local) && to.ends_with(&remote) && inode != "0";
+        is_match.then(|| uid.parse().ok())?
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::net::{TcpListener, TcpStream};
+
+    #[test]
+    fn only_an_open_socket_has_an_owner() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap();
+        let client = TcpStream::connect(address).unwrap();
+        let (_served, peer) = listener.accept().unwrap();
+        assert!(is_trusted(Some(peer), address.port()));
+        drop(client);
+        assert!(!is_trusted(Some(peer), address.port()));
+    }
+}
