@@ -1,5 +1,6 @@
 //! Logins by Kerberos, as the manual sets them up, with a realm of the test's own.
 
+use crate::ensemble::Ensemble;
 use crate::world::{AURORA, World, free_port, text, wait};
 use aurora_testkit::require_program;
 use std::fs;
@@ -52,16 +53,14 @@ fn run(world: &World, program: &str, args: &[&str]) -> Output {
     command.output().unwrap()
 }
 
-fn start_daemons(world: &mut World) -> Daemon {
+/// Writes the security file, and returns the daemons' flags.
+fn configure(world: &World) -> [String; 5] {
     fs::write(
         world.path("security.ini"),
         "[users]\nsally = _, admin\n[roles]\nadmin = *\n",
     )
     .unwrap();
-    // The library reads its configuration from the environment.
-    let environment = format!("KRB5_CONFIG={}", world.path("krb5.conf").display());
-    let program = [environment, AURORA.to_owned()];
-    let flags = [
+    [
         "-http_authentication_mechanism=NEGOTIATE".to_owned(),
         "-shiro_realm_modules=KERBEROS5_AUTHN,INI_AUTHNZ".to_owned(),
         "-kerberos_server_principal=HTTP/localhost@EXAMPLE.COM".to_owned(),
@@ -70,7 +69,13 @@ fn start_daemons(world: &mut World) -> Daemon {
             world.path("http.keytab").display()
         ),
         format!("-shiro_ini_path={}", world.path("security.ini").display()),
-    ];
+    ]
+}
+
+fn start_daemons(world: &mut World) -> Daemon {
+    // The library reads its configuration from the environment.
+    let environment = format!("KRB5_CONFIG={}", world.path("krb5.conf").display());
+    let (program, flags) = ([environment, AURORA.to_owned()], configure(world));
     let args = [&program[..], &world.scheduler_args(), &flags].concat();
     world.start_scheduler_by(Path::new("/usr/bin/env"), &args);
     world.wait_for_leader();
@@ -144,4 +149,21 @@ fn a_ticket_lets_its_owner_change_things() {
     let known = run(&world, "curl", &[&status[..], &known].concat());
     assert_eq!(known.stdout, b"200", "{}", text(&known));
     assert_eq!(world.join_scheduler(), 0);
+}
+
+/// The members share a replay cache, so the leader would reject a token that the follower has verified.
+#[test]
+fn a_follower_verifies_the_ticket_of_a_forwarded_request() {
+    if !is_installed() {
+        return;
+    }
+    let mut ensemble = Ensemble::new("kerberos-follower");
+    let _kdc = start_realm(&ensemble.world);
+    ensemble.flags = configure(&ensemble.world).into();
+    ensemble.flags.push("-forward_api_requests=true".to_owned());
+    (0..3).for_each(|index| ensemble.start(index));
+    let follower = &ensemble.members[(ensemble.wait_for_leader() + 1) % 3];
+    let keytab = ensemble.world.path("sally.keytab").display().to_string();
+    run(&ensemble.world, "kinit", &["-k", "-t", &keytab, "sally"]);
+    assert_final_token(&ensemble.world, follower.http, "POST", "/apibeta/snapshot");
 }

@@ -8,7 +8,7 @@ import { dirname, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 
 const here = dirname(fileURLToPath(import.meta.url));
-const aurora = resolve(here, process.env.AURORA_PROGRAM ?? "../../target/debug/aurora");
+export const aurora = resolve(here, process.env.AURORA_PROGRAM ?? "../../target/debug/aurora");
 const patience = 60_000;
 
 /** Looks again until `done` gives something, or fails. */
@@ -59,8 +59,12 @@ export class Cluster {
     await new Promise((done) => child.once("exit", done) && child.kill("SIGKILL"));
   }
 
+  environment() {
+    return { AURORA_CONFIG_ROOT: this.directory, AURORA_SCHEDULER_SOCKET: this.path("socket") };
+  }
+
   client(...args) {
-    const env = { ...process.env, AURORA_CONFIG_ROOT: this.directory };
+    const env = { ...process.env, ...this.environment() };
     const { status, stdout, stderr } = spawnSync(aurora, args, { env, encoding: "utf8" });
     if (status !== 0) throw new Error(`${args.join(" ")}: status ${status}\n${stdout}${stderr}`);
     return stdout;

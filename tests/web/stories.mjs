@@ -4,6 +4,7 @@ import { readFileSync } from "node:fs";
 import { click, includes, require, run, story as browserStory, text } from "./browser.mjs";
 import { Cluster, wait } from "./cluster.mjs";
 import { onePortStories } from "./one_port.mjs";
+import { uiCommandStories } from "./ui_command.mjs";
 
 const axe = readFileSync(require.resolve("axe-core/axe.min.js"), "utf8");
 const { HtmlValidate } = require("html-validate");
@@ -248,9 +249,11 @@ async function logins() {
     assert.equal(await answer.text(), "a login is needed, or the one that was given is wrong\n");
   }, { start: "/livez" });
 
-  await story("who may only read learns so before the question", async (page) => {
+  await story("a reader is offered no buttons, and is refused before the question", async (page) => {
     await page.goto(job);
-    await click(page, "Restart");
+    includes(await text(page), "User jim has no permission to change this job.");
+    assert.equal((await page.$$("a[href*='?do=']")).length, 0);
+    await page.goto(`${job}?do=restart`);
     includes(await text(page), "This was not done", "jim", "restartShards");
   }, { login: { username: "jim", password: "123456" } });
 
@@ -278,4 +281,4 @@ async function troubleStories() {
   }
 }
 
-await run({ trouble: troubleStories, "one port": onePortStories });
+await run({ trouble: troubleStories, "one port": onePortStories, "ui command": uiCommandStories });
