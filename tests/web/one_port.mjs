@@ -18,7 +18,8 @@ function confinedStory(name, base, walk, options = {}) {
     page.on("request", (it) => urls.push(it.url()));
     await page.goto(`${base}/scheduler/${JOB}`);
     await walk(page);
-    assert.deepEqual(urls.filter((url) => !url.startsWith(`${base}/`)), []);
+    // Chromium loads the icon of a date field from a data: URL.
+    assert.deepEqual(urls.filter((url) => !url.startsWith(`${base}/`) && !url.startsWith("data:")), []);
   }, options);
 }
 
