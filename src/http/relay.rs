@@ -36,9 +36,7 @@ pub(super) enum RelayError {
     NotFound,
     #[error("Invalid request: {0}.")]
     Invalid(String),
-    #[error(
-        "Cannot reach the task's agent: {0}. Check `systemctl status aurora-agent` on its host."
-    )]
+    #[error("Cannot read the sandbox: {0}. Check the aurora-agent service on the host.")]
     Unreachable(String),
     #[error("The task's agent cannot serve this page: {0}.")]
     Refused(String),

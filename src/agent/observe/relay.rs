@@ -88,7 +88,7 @@ fn respond(inner: &Inner, call: ObserverCall) -> TaskResponse {
         _ => 0,
     };
     if size > PAGE_BYTES_MAX {
-        let reason = "the page exceeds 4 MB; use `aurora task cp` or `aurora task exec`";
+        let reason = "the page exceeds 4 MB; use aurora task cp or aurora task exec";
         return TaskResponse::Refused(reason.to_owned());
     }
     TaskResponse::Observed(reply.unwrap_or(ObserverReply::NotFound))
