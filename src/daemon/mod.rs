@@ -7,6 +7,7 @@ mod agent;
 mod agents_key;
 mod awaited_members;
 mod backups;
+mod cluster_source;
 mod discovery;
 mod exit;
 mod flags;

@@ -2,6 +2,7 @@
 
 use super::advertise::{advertise, declare};
 use super::awaited_members::AwaitedMembers;
+use super::cluster_source::LogCluster;
 use super::exit::{self, Failure};
 use super::flags::{SCHEDULER_FLAGS, SchedulerPlan, Values, help};
 use super::log_group::Group;
@@ -179,8 +180,7 @@ async fn serve(mut plan: SchedulerPlan, signals: Receiver<Signal>) -> Result<(),
     let mesos = plan.mesos.clone();
     let scheme = ServerTls::scheme(plan.tls.as_ref());
     let mesos = mesos.map(|(it, _)| MesosDriver::new(known_as(it, scheme, &advertised.http)));
-    let (driver, driver_events) = choose_driver(mesos.as_ref(), own);
-    rt::spawn("peer listener", peers.run(shutdown.clone())).detach();
+    let (driver, driver_events) = choose_driver(mesos.as_ref(), own.clone());
     let (handle, running) = aurora_scheduler::start(
         loop_options(&plan, &advertised, &backups),
         log.clone(),
@@ -189,6 +189,11 @@ async fn serve(mut plan: SchedulerPlan, signals: Receiver<Signal>) -> Result<(),
         driver_events,
         shutdown.clone(),
     );
+    let cluster = Arc::new(LogCluster::new(&log, &handle));
+    // ORDER: agents trust a scheduler that reports no cluster ID.
+    own.0
+        .follow_cluster(Arc::clone(&cluster) as _, shutdown.clone());
+    rt::spawn("peer listener", peers.run(shutdown.clone())).detach();
     if let Some((mesos, _)) = &mesos {
         mesos.set_confirm(confirm(&handle));
     }
@@ -198,7 +203,7 @@ async fn serve(mut plan: SchedulerPlan, signals: Receiver<Signal>) -> Result<(),
     publish(&plan, &handle, &log);
     let address = http.local_addr()?;
     log::info!("serving {scheme}://{address}, agents on {}", plan.peers);
-    let stores = (backups, bundles);
+    let stores = (backups, bundles, cluster);
     let mut state = http_state(&plan, advertised.http, handle, stores, &access, &trigger);
     (state.live, state.forwarding) = (live, forwarding);
     state.tasks = Arc::new(Peers(calls));
@@ -439,11 +444,12 @@ fn http_state(
     plan: &SchedulerPlan,
     advertised: String,
     handle: Handle,
-    (backups, bundles): (Backups, Bundles),
+    (backups, bundles, cluster): (Backups, Bundles, Arc<LogCluster>),
     access: &Arc<Access>,
     trigger: &ShutdownTrigger,
 ) -> HttpState {
     let api = Api::new(handle.clone(), plan.api.clone())
+        .with_members(cluster)
         .with_backups(backups)
         .with_bundles(bundles.clone())
         .with_secret_cipher(plan.engine.secret_cipher.clone())

@@ -68,7 +68,7 @@ impl HostRemoval {
         if is_live && level < RemovedHost::LEVEL {
             problems.push(format!(
                 "Removing a connected host needs feature level {}, and the cluster is at level {level}. Finish the \
-                 upgrade, or stop the agent on {host} first.",
+                 upgrade with 'aurora-log raise-level', or stop the agent on {host} first.",
                 RemovedHost::LEVEL
             ));
         }

@@ -26,6 +26,7 @@ mod expose;
 mod failing;
 mod files;
 mod forward;
+mod hosts;
 mod https;
 mod job;
 mod job_files;

@@ -61,6 +61,8 @@ pub(super) struct Search<R> {
     /// The leader that a scheduler named last.
     hint: Option<String>,
     serving: Option<Serving>,
+    /// The cluster of which the agent has been a guest since its own last served it.
+    visited: Option<String>,
     /// Other addresses of the serving leader.
     aliases: BTreeSet<String>,
     events: (Sender<DialEvent>, Receiver<DialEvent>),
@@ -78,6 +80,7 @@ impl<R: TaskRunner> Search<R> {
             contacts: BTreeMap::new(),
             hint: None,
             serving: None,
+            visited: None,
             aliases: BTreeSet::new(),
             events: async_channel::bounded(EVENTS_MAX),
             updates: async_channel::bounded(1),
@@ -223,6 +226,8 @@ impl<R: TaskRunner> Search<R> {
         if is_foreign && !found.is_guest {
             log::warn!("scheduler {scheduler} leads a new cluster; this agent now belongs to it");
         }
+        let visited = membership.as_ref().filter(|_| found.is_guest);
+        self.visited = visited.map(|it| it.cluster.clone());
         self.aliases.clear();
         // It would come from the previous leader.
         drop(self.updates.1.try_recv());
@@ -250,7 +255,10 @@ impl<R: TaskRunner> Search<R> {
         let is_absent =
             |it: &Contact| it.is_unreachable || self.members.is_foreign(it.membership.as_ref());
         let is_own_absent = self.contacts.values().all(is_absent);
-        !other.is_blank && other.knows_agent || is_own_absent && (other.is_blank || is_idle())
+        // The restored backup may be older than this agent.
+        let was_guest = self.visited.as_ref() == Some(&other.cluster);
+        let is_successor = !other.is_blank && other.knows_agent;
+        is_successor || is_own_absent && (other.is_blank || was_guest || is_idle())
     }
 
     fn reject(&mut self, scheduler: String, other: &Membership) {

@@ -229,7 +229,9 @@ impl Api {
             }
             let address = member.address.as_deref().unwrap_or_default();
             notes.push(members.remove(address).await.map_err(|error| match error {
-                MemberRemovalError::Refused(why) => respond::invalid(why),
+                MemberRemovalError::Refused(why) => {
+                    respond::invalid(format!("The quorum needs its scheduler: {why}"))
+                }
                 MemberRemovalError::Unavailable(why) => respond::transient(why),
             })?);
             if member.role == Some(MemberRole::Leader) {

@@ -12,6 +12,7 @@ mod deploy;
 mod disruptions;
 mod failing;
 mod history;
+mod hosts;
 mod levels;
 mod maintenance;
 mod messages;

@@ -3,6 +3,7 @@
 mod calls;
 mod cut;
 mod hostile;
+mod members;
 mod routes;
 mod waiting;
 

@@ -1,0 +1,94 @@
+//! The cluster's membership, from the log and the tables, for agents and for the API.
+
+use aurora_api::{LogMembers, MemberRemoval, MemberRemovalError};
+use aurora_driver::embedded::ClusterSource;
+use aurora_model::AgentId;
+use aurora_protocol::agent::Membership;
+use aurora_replog::{LogHandle, MemberInfo, RemoveError};
+use aurora_scheduler::Handle;
+use aurora_thrift::api::{MemberRole, MemberSummary};
+use std::collections::BTreeSet;
+
+#[derive(Debug)]
+pub(super) struct LogCluster {
+    log: LogHandle,
+    scheduler: Handle,
+}
+
+impl LogCluster {
+    pub(super) fn new(log: &LogHandle, scheduler: &Handle) -> Self {
+        let (log, scheduler) = (log.clone(), scheduler.clone());
+        Self { log, scheduler }
+    }
+}
+
+impl ClusterSource for LogCluster {
+    fn membership(&self) -> Membership {
+        let mut members = self.log.members();
+        members.truncate(Membership::ADDRESSES_MAX);
+        members.retain(|it| !it.is_witness && !it.address.is_empty());
+        let sender = members.iter().find(|it| it.is_local);
+        let cluster = self.log.cluster_id().map(|id| format!("{id:032x}"));
+        Membership {
+            cluster: cluster.unwrap_or_default(),
+            sender: sender.map(|it| it.address.clone()),
+            addresses: members.into_iter().map(|it| it.address).collect(),
+            is_blank: self.scheduler.tables().is_blank(),
+            ..Membership::default()
+        }
+    }
+
+    fn retired_agents(&self) -> BTreeSet<AgentId> {
+        let tables = self.scheduler.tables();
+        tables.removed_hosts().retired_agents().cloned().collect()
+    }
+
+    fn knows(&self, agent: &AgentId, host: &str) -> bool {
+        let tables = self.scheduler.tables();
+        tables.host(host).is_some_and(|it| it.agent == *agent) || tables.load(agent).is_some()
+    }
+}
+
+fn summary(member: MemberInfo) -> MemberSummary {
+    let role = if member.is_leader {
+        MemberRole::Leader
+    } else if !member.is_voter {
+        MemberRole::Learner
+    } else if member.is_witness {
+        MemberRole::Witness
+    } else {
+        MemberRole::Follower
+    };
+    MemberSummary {
+        address: Some(member.address),
+        role: Some(role),
+        version: member.version,
+        is_reachable: member.is_reachable,
+        lag: member.lag.and_then(|lag| i64::try_from(lag).ok()),
+        problem: member.obstacle,
+    }
+}
+
+impl LogMembers for LogCluster {
+    fn list(&self) -> Vec<MemberSummary> {
+        self.log.members().into_iter().map(summary).collect()
+    }
+
+    fn quorum(&self) -> u32 {
+        self.log.ensemble().quorum
+    }
+
+    fn feature_level(&self) -> u32 {
+        self.log.feature_level()
+    }
+
+    fn remove<'a>(&'a self, address: &'a str) -> MemberRemoval<'a> {
+        Box::pin(async move {
+            match self.log.remove_member(address).await {
+                Ok(removal) => Ok(removal.summary),
+                Err(RemoveError::Refused(why)) => Err(MemberRemovalError::Refused(why)),
+                Err(RemoveError::Unavailable(why)) => Err(MemberRemovalError::Unavailable(why)),
+            }
+        })
+    }
+}

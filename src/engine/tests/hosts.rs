@@ -1,0 +1,107 @@
+//! The removal of hosts.
+
+use super::maintenance::{drain, on, run_all};
+use super::world::{World, config, create, key};
+use crate::command::{AdminCommand, Command, HostRemoval};
+use aurora_model::{AgentId, Capability, DataDirectory, ScheduleStatus as S, TaskConfig};
+use aurora_storage::ReplyCode;
+use std::time::Duration;
+
+fn remove(host: &str, change: impl FnOnce(&mut HostRemoval)) -> Command {
+    let mut removal = HostRemoval {
+        host: host.to_owned(),
+        ..HostRemoval::default()
+    };
+    change(&mut removal);
+    Command::Admin(AdminCommand::RemoveHost(removal))
+}
+
+fn live(removal: &mut HostRemoval) {
+    removal.connected.insert(AgentId::new(&removal.host));
+}
+
+/// A service that runs on host `a`, and an empty host `b`.
+fn world(change: impl FnOnce(&mut TaskConfig)) -> World {
+    let mut world = World::new(1);
+    for name in ["a", "b"] {
+        let agent = world.agents.entry(AgentId::new(name)).or_default();
+        agent.profile.capabilities = [Capability::Runtime].into_iter().collect();
+    }
+    world.agent_up("a");
+    let mut config = config("j", change);
+    config.is_service = true;
+    world.ask(&create(config, 1));
+    run_all(&mut world);
+    world.agent_up("b");
+    world
+}
+
+fn settle(world: &mut World) {
+    world.pass(Duration::from_secs(60));
+    run_all(world);
+}
+
+#[test]
+fn dead_host_is_forgotten_and_its_returning_agent_is_emptied() {
+    let mut world = world(|_| {});
+    world.agent_down("a");
+    world.ask(&drain(&["a"], 0));
+    for _ in 0..2 {
+        assert_eq!(world.ask(&remove("a", |_| {})).code, ReplyCode::Ok);
+    }
+    settle(&mut world);
+    assert_eq!((on(&world, "a"), on(&world, "b")), (0, 1));
+    assert!(world.tables().maintenance("a").is_none());
+    world.ask(&Command::Admin(AdminCommand::Snapshot));
+    world.crash(0);
+    world.agent_up("a");
+    world.ask(&create(config("other", |_| {}), 1));
+    settle(&mut world);
+    assert!(world.agents[&AgentId::new("a")].tasks.is_empty());
+    assert!(world.tables().host("a").is_none());
+    assert_eq!(world.statuses(&key("other")), [S::Pending]);
+}
+
+#[test]
+fn live_host_must_be_empty_and_gets_no_tasks_until_readmitted() {
+    let mut world = world(|_| {});
+    let refusal = world.ask(&remove("a", live));
+    assert!(refusal.messages[0].contains("aurora host drain a"));
+    assert_eq!(world.ask(&remove("b", live)).code, ReplyCode::Ok);
+    world.ask(&drain(&["a"], 0));
+    settle(&mut world);
+    assert_eq!(on(&world, "b"), 0);
+    assert_eq!(world.engine.view().agents.len(), 1);
+    let now = world.now;
+    world
+        .engine
+        .run_step(now, |step| crate::hosts::readmit(step, "b"));
+    world.agent_up("b");
+    settle(&mut world);
+    assert_eq!(on(&world, "b"), 1);
+}
+
+#[test]
+fn pinned_data_is_named_and_forgotten_only_on_request() {
+    let (name, path) = ("pg".to_owned(), None);
+    let mut world = world(|it| it.runtime.data = vec![DataDirectory { name, path }]);
+    world.agent_down("a");
+    let refusal = world.ask(&remove("a", |_| {}));
+    assert_eq!(refusal.code, ReplyCode::InvalidRequest);
+    assert!(refusal.messages[0].contains("/j/0: pg"), "{refusal:?}");
+    let reply = world.ask(&remove("a", |it| it.forget_data = true));
+    assert!(reply.messages[0].contains("/j/0: pg"), "{reply:?}");
+    settle(&mut world);
+    assert_eq!(world.tables().data().get(&key("j"), 0).unwrap().host, "b");
+}
+
+#[test]
+fn only_a_dead_host_can_be_removed_below_level_4() {
+    let mut world = world(|_| {});
+    world.engine.set_level(3);
+    let refusal = world.ask(&remove("b", live));
+    assert!(refusal.messages[0].contains("feature level 4"));
+    world.agent_down("b");
+    assert_eq!(world.ask(&remove("b", |_| {})).code, ReplyCode::Ok);
+    assert!(world.tables().host("b").is_none());
+}
