@@ -24,8 +24,7 @@ pub(super) struct Capture {
 
 impl Capture {
     pub(super) fn new(spawned: Spawned) -> io::Result<Self> {
-        let pipe = spawned.pipes.into_iter().next();
-        let pipe = pipe.ok_or_else(|| io::Error::other("no pipe"))?;
+        let pipe = spawned.pipe.ok_or_else(|| io::Error::other("no pipe"))?;
         fcntl(&pipe, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
         Ok(Self {
             pid: spawned.pid,

@@ -27,7 +27,7 @@ mod http;
 mod journal;
 mod listener;
 pub mod log_dirs;
-mod log_file;
+pub mod log_index;
 mod logger;
 mod logs;
 pub mod memory;

@@ -2,7 +2,7 @@
 
 use super::definition::Definition;
 use super::flags::ExecutorFlags;
-use super::logger::Destination;
+use super::logger::{Destination, Logger};
 use super::paths;
 use aurora_protocol::order::Order;
 
@@ -50,4 +50,28 @@ pub fn folders(order: &Order, process: Option<&str>) -> Result<Vec<String>, Stri
         found.push(paths::CONSOLE.to_owned());
     }
     Ok(found)
+}
+
+/// A process and how its own log files are kept.
+#[derive(Debug)]
+pub struct ProcessLog {
+    /// The process, which is also its folder below [`paths::LOGS`].
+    pub name: String,
+    /// Whether the files are rotated.
+    pub is_rotated: bool,
+}
+
+/// Returns the processes of a task.
+pub fn processes(order: &Order) -> Vec<ProcessLog> {
+    let flags = ExecutorFlags::of_text(&order.flags).unwrap_or_default();
+    let log = |(name, logger): (String, Logger)| ProcessLog {
+        name,
+        is_rotated: logger.rotates,
+    };
+    let Ok(Definition { task, loggers, .. }) = Definition::parse(order, flags.logger) else {
+        // The command of an image is the only process, named after the job.
+        return vec![log((order.job.clone(), flags.logger))];
+    };
+    let names = task.processes.into_iter().map(|process| process.name);
+    names.zip(loggers).map(log).collect()
 }

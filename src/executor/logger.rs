@@ -1,6 +1,5 @@
 //! How a process logs: where to, and when its files are rotated.
 
-use super::log_file::Rotation;
 use crate::supervise::limits::MB;
 pub(crate) use aurora_model::job_data::Destination;
 use aurora_model::job_data::{LogMode, LogSettings};
@@ -12,8 +11,66 @@ const BACKUPS_MAX: u64 = 1_000;
 const COPY_PART: u64 = 10;
 /// They take at most a quarter if they are the only logs of some processes.
 const ONLY_LOG_PART: u64 = 4;
-/// The smallest size of a shared log, however little disk there is.
-const SHARED_BYTES_MIN: u64 = 4 << 10;
+/// A small disk does not reduce the size of a file below this.
+const FILE_BYTES_MIN: u64 = 4 << 10;
+/// All rotated logs of a task together take at most this fraction of its disk.
+const CAP_PART: u64 = 2;
+/// A log that the cap limits is divided into this many files at most, unless the task has many logs.
+const CAPPED_FILES: u64 = 8;
+
+/// When a file is rotated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Rotation {
+    /// The size in bytes, above zero.
+    pub(super) log_bytes: u64,
+    /// How many old files are kept.
+    pub(super) backups: u32,
+}
+
+impl Rotation {
+    fn files(self) -> u64 {
+        u64::from(self.backups) + 1
+    }
+}
+
+/// The rotation of all logs of a task, fitted to its disk.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct RotationPlan {
+    /// By process, for those whose own files are rotated.
+    pub(super) processes: Vec<Option<Rotation>>,
+    /// For the files that processes share, which are always rotated.
+    pub(super) console: Option<Rotation>,
+    /// The limit on all of them together, if the task has a disk limit.
+    pub(super) cap_bytes: Option<u64>,
+}
+
+impl RotationPlan {
+    pub(super) fn new(loggers: &[Logger], disk_mb: i64) -> Self {
+        let limit_mb = u64::try_from(disk_mb).ok().filter(|disk| *disk > 0);
+        let has_console = loggers.iter().any(|logger| logger.uses_console());
+        let mut plan = Self {
+            processes: loggers.iter().map(|logger| logger.rotation()).collect(),
+            console: has_console.then(|| Logger::shared_rotation(loggers, disk_mb)),
+            cap_bytes: limit_mb.map(|disk| disk.saturating_mul(MB) / CAP_PART),
+        };
+        let all = plan.processes.iter_mut().chain([&mut plan.console]);
+        let all: Vec<&mut Rotation> = all.flatten().collect();
+        let requested = all
+            .iter()
+            .map(|it| it.log_bytes.saturating_mul(2 * it.files()));
+        let requested = requested.fold(0, u64::saturating_add);
+        if let Some(cap_bytes) = plan.cap_bytes.filter(|cap| requested > *cap) {
+            // Space is freed by whole files. With room for two per stream, the newest one survives.
+            let files_min = 4 * all.len() as u64;
+            for rotation in all {
+                let files = rotation.files().min(CAPPED_FILES).max(files_min);
+                let limit = (cap_bytes / files).max(FILE_BYTES_MIN);
+                rotation.log_bytes = rotation.log_bytes.min(limit);
+            }
+        }
+        plan
+    }
+}
 
 /// How a process logs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,29 +103,23 @@ impl From<&LogSettings> for Logger {
 }
 
 impl Logger {
-    /// Whether the executor has to copy the output; otherwise the process writes to its files itself, or nowhere.
-    pub(super) fn is_piped(self) -> bool {
-        match self.destination {
-            Destination::Both | Destination::Console => true,
-            Destination::File => self.rotates,
-            Destination::None => false,
-        }
+    fn uses_console(self) -> bool {
+        matches!(self.destination, Destination::Both | Destination::Console)
     }
 
-    /// When its files are rotated, if they are.
-    pub(super) fn rotation(self) -> Rotation {
-        Rotation {
+    /// The rotation of its own files, if it has any and they are rotated.
+    pub(super) fn rotation(self) -> Option<Rotation> {
+        let has_files = matches!(self.destination, Destination::Both | Destination::File);
+        (has_files && self.rotates).then_some(Rotation {
             log_bytes: self.log_bytes,
             backups: self.backups,
-        }
+        })
     }
 
     /// The rotation of the files that processes with these loggers share: that of the largest, and no more than a
     /// part of the task's disk, if its size is known.
-    pub(super) fn shared_rotation(loggers: &[Self], disk_mb: i64) -> Rotation {
-        let shared = loggers
-            .iter()
-            .filter(|it| matches!(it.destination, Destination::Both | Destination::Console));
+    fn shared_rotation(loggers: &[Self], disk_mb: i64) -> Rotation {
+        let shared = loggers.iter().filter(|it| it.uses_console());
         let mut rotation = Rotation {
             log_bytes: 1,
             backups: 1,
@@ -83,9 +134,9 @@ impl Logger {
         }
         if let Some(disk) = u64::try_from(disk_mb).ok().filter(|disk| *disk > 0) {
             // Two streams, each with its old files.
-            let files = 2 * (u64::from(rotation.backups) + 1);
+            let files = 2 * rotation.files();
             let most = disk.saturating_mul(MB) / part / files;
-            rotation.log_bytes = rotation.log_bytes.min(most).max(SHARED_BYTES_MIN);
+            rotation.log_bytes = rotation.log_bytes.min(most).max(FILE_BYTES_MIN);
         }
         rotation
     }
@@ -94,6 +145,26 @@ impl Logger {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn files_shrink_only_if_the_policies_exceed_the_cap() {
+        let file_mb = |log_mb: u64, backups, processes, disk_mb| {
+            let logger = Logger {
+                rotates: true,
+                log_bytes: log_mb.saturating_mul(MB),
+                backups,
+                ..Logger::default()
+            };
+            let plan = RotationPlan::new(&vec![logger; processes], disk_mb);
+            plan.processes[0].unwrap().log_bytes / MB
+        };
+        assert_eq!(file_mb(100, 5, 1, 2_400), 100);
+        assert_eq!(file_mb(100, 5, 1, 0), 100);
+        assert_eq!(file_mb(100, 5, 1, 120), 10);
+        assert_eq!(file_mb(100, 5, 3, 120), 5);
+        assert_eq!(file_mb(u64::MAX, 1_000, 1, 160), 10);
+        assert_eq!(RotationPlan::new(&[Logger::default()], 1).processes, [None]);
+    }
 
     #[test]
     fn what_processes_share_stays_a_part_of_the_disk() {

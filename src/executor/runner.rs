@@ -10,7 +10,6 @@ use super::environment::Environment;
 use super::http::{Call, Method};
 use super::journal;
 use super::listener::Listener;
-use super::logger::{Destination, Logger};
 use super::logs::Logs;
 use super::memory::MemoryGroup;
 use super::mesos::{AgentLink, AgentOrder};
@@ -30,7 +29,7 @@ use nix::sys::signal::Signal;
 use nix::sys::signalfd::SignalFd;
 use std::collections::BTreeMap;
 use std::os::fd::AsFd;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 /// How long a shutdown endpoint may take to answer.
@@ -101,14 +100,13 @@ impl Runner {
     ///
     /// They cannot be written: nothing may be started.
     pub(super) fn begin(start: Start) -> std::io::Result<Self> {
-        let shared = Logger::shared_rotation(&start.definition.loggers, start.order.disk_mb);
         let directory = start.sandbox.join(LOGS);
         let definition = &start.definition;
         let has_readiness = definition.task.is_announced || !definition.probes.is_empty();
         let readiness = (has_readiness && start.link.is_none()).then(ReadinessWriter::create);
         let mut new = Self {
             readiness: readiness.transpose()?,
-            logs: Logs::new(directory, &start.order.identity, shared),
+            logs: Logs::new(&directory, &start.order, definition)?,
             sequence: start.order.reserved_sequence,
             start,
             runs: BTreeMap::new(),
@@ -238,7 +236,7 @@ impl Runner {
         ];
         let mut fds = vec![PollFd::new(self.start.signals.as_fd(), PollFlags::POLLIN)];
         let control = self.start.listener.fds();
-        let read = control.chain(self.logs.fds());
+        let read = control.chain(self.logs.fd());
         fds.extend(read.map(|fd| PollFd::new(fd, PollFlags::POLLIN)));
         let link = self.start.link.iter().flat_map(AgentLink::fds);
         let call = self.call.iter().map(|call| (call.fd(), call.wants_write()));
@@ -477,18 +475,8 @@ impl Runner {
     fn start_run(&mut self, run: Run) {
         let process = &self.start.definition.task.processes[run.process];
         let cmdline = process.cmdline.clone();
-        let logger = self.start.definition.loggers[run.process];
-        let output = output(&self.start.sandbox.join(LOGS), &process.name, run, logger);
-        let mut started = self.spawn(&cmdline, output).start();
-        if let Ok(spawned) = &mut started
-            && !spawned.pipes.is_empty()
-        {
-            let name = &self.start.definition.task.processes[run.process].name;
-            let pipes = std::mem::take(&mut spawned.pipes);
-            if let Err(error) = self.logs.add(run, name, logger, pipes) {
-                journal::note(format_args!("the output of '{name}' is lost: {error}"));
-            }
-        }
+        let output = self.logs.open(run);
+        let started = output.and_then(|output| self.spawn(&cmdline, output).start());
         let now = clock::now();
         match started {
             Ok(spawned) => {
@@ -608,16 +596,4 @@ fn ends_task(effect: &Effect) -> bool {
 /// How soon the kernel kills the processes of a task when memory is short: at least this.
 pub(super) fn oom_score(order: &Order) -> i32 {
     if order.is_revocable { FIRST_TO_GO } else { 0 }
-}
-
-fn output(logs: &Path, process: &str, run: Run, logger: Logger) -> Output {
-    if logger.is_piped() {
-        return Output::Pipes;
-    }
-    if logger.destination == Destination::None {
-        return Output::Nothing;
-    }
-    let of_process = logs.join(process);
-    let of_run = of_process.join(run.number.to_string());
-    Output::Logs(vec![logs.to_owned(), of_process, of_run])
 }

@@ -79,7 +79,8 @@ fn a_killed_task_ends_and_leaves_nothing() {
 #[test]
 fn a_log_that_its_process_empties_goes_on_at_its_beginning() {
     let directory = Directory::new("emptied");
-    let script = "echo one; : > .logs/main/0/stdout; echo two";
+    let script = "echo one; until [ -s .logs/main/0/stdout ]; do sleep 0.01; done; \
+                  : > .logs/main/0/stdout; echo two";
     let mut task = Task::run(&directory.0, &one(script), |_| {});
     task.wait_for(TaskStateRecord::Finished);
     assert_eq!(task.log("main", 0, "stdout"), "two\n");
@@ -352,12 +353,16 @@ fn a_link_in_place_of_a_log_directory_is_not_followed_with_more_rights() {
     let more = r#", "max_failures": 1, "min_duration": 0"#;
     let processes = [
         ("first", "ln -s /proc/self .logs/second", ""),
-        ("second", "echo never", more),
+        ("second", "echo dropped", more),
     ];
     let order = r#", "constraints": [{"order": ["first", "second"]}]"#;
     let mut task = Task::run(&directory.0, &many(&processes, order), |_| {});
-    task.wait_for(TaskStateRecord::Failed);
-    task.wait_for_event("second", |it| matches!(it, ProcessEvent::NotStarted { .. }));
+    task.wait_for(TaskStateRecord::Finished);
+    assert!(
+        task.journal().contains("cannot write"),
+        "{}",
+        task.journal()
+    );
 }
 
 #[test]

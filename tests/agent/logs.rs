@@ -26,6 +26,7 @@ fn names(directory: &Path) -> Vec<String> {
     let entries = fs::read_dir(directory).unwrap();
     let name = |entry: std::io::Result<fs::DirEntry>| entry.unwrap().file_name().into_string();
     let mut names: Vec<String> = entries.map(|entry| name(entry).unwrap()).collect();
+    names.retain(|name| !name.ends_with(".times"));
     names.sort();
     names
 }
@@ -49,6 +50,54 @@ fn rotated_logs_hold_whole_lines_and_the_last_of_them() {
     let all: String = (first..=2000).map(|i| format!("line {i}\n")).collect();
     assert!(text == all);
     assert_eq!(task.log("main", 0, "stderr"), "bad\n");
+}
+
+#[test]
+fn streams_can_be_reopened_by_name_with_every_logger() {
+    let directory = Directory::new("reopen");
+    let script = "echo 1 >&2; echo 2 >/dev/stderr; echo 3 1<>/proc/self/fd/2; echo a; \
+                  echo b >/dev/stdout; echo 4 >&2";
+    for (mode, destination, folder) in [
+        ("standard", "file", "main/0"),
+        ("rotate", "file", "main/0"),
+        ("standard", "both", "main/0"),
+        ("standard", "console", ".console"),
+    ] {
+        let root = directory.0.join(format!("{mode}-{destination}"));
+        fs::create_dir(&root).unwrap();
+        let logger = format!(r#", "logger": {{"mode": "{mode}", "destination": "{destination}"}}"#);
+        let mut task = Task::run(&root, &one(script, &logger), |_| {});
+        task.wait_for(TaskStateRecord::Finished);
+        let logs = task.sandbox().join(".logs").join(folder);
+        let read = |name| fs::read_to_string(logs.join(name)).unwrap();
+        assert_eq!([read("stderr"), read("stdout")], ["1\n2\n3\n4\n", "a\nb\n"]);
+    }
+}
+
+#[test]
+fn streams_can_be_reopened_after_a_user_switch() {
+    if !aurora_testkit::require_root() || aurora_testkit::require_program("setpriv").is_none() {
+        return;
+    }
+    let directory = Directory::new("switch");
+    let script = "setpriv --reuid=41001 --regid=41001 --clear-groups sh -c 'echo x >/dev/stderr'";
+    let mut task = Task::run(&directory.0, &one(script, ""), |order| {
+        order.identity.is_switched = false;
+    });
+    task.wait_for(TaskStateRecord::Finished);
+    assert_eq!(task.log("main", 0, "stderr"), "x\n");
+}
+
+#[test]
+fn daemonized_child_keeps_logging_after_its_process_has_exited() {
+    let directory = Directory::new("daemon");
+    let data = r#"{"task": {"processes": [
+        {"name": "start", "cmdline": "setsid sh -c 'touch up; until [ -e go ]; do sleep 0.01; done; echo late; touch done' & until [ -e up ]; do sleep 0.01; done"},
+        {"name": "wait", "cmdline": "touch go; until [ -e done ]; do sleep 0.01; done"}],
+        "constraints": [{"order": ["start", "wait"]}]}}"#;
+    let mut task = Task::run(&directory.0, data, |_| {});
+    task.wait_for(TaskStateRecord::Finished);
+    assert_eq!(task.log("start", 0, "stdout"), "late\n");
 }
 
 #[test]

@@ -131,8 +131,12 @@ fn one_that_fills_its_sandbox_with_junk_where_logs_belong_only_hurts_itself() {
         {"name": "second", "cmdline": "true", "min_duration": 0}],
         "constraints": [{"order": ["first", "second"]}]}}"#;
     let mut task = Task::run(&directory.0, data, |_| {});
-    task.wait_for(TaskStateRecord::Failed);
-    task.wait_for_event("second", |it| matches!(it, ProcessEvent::NotStarted { .. }));
+    task.wait_for(TaskStateRecord::Finished);
+    assert!(
+        task.journal().contains("cannot write"),
+        "{}",
+        task.journal()
+    );
     task.assert_nothing_is_left();
 }
 
@@ -156,8 +160,11 @@ fn one_that_puts_a_pipe_or_a_link_where_a_log_belongs_only_hurts_itself() {
     let mut task = Task::run(&directory.0, &data, |_| {});
     task.wait_for(TaskStateRecord::Finished);
     for name in ["silent", "read", "link"] {
-        task.wait_for_event(name, |it| matches!(it, ProcessEvent::NotStarted { .. }));
-        assert!(!task.sandbox().join(format!("{name}-ran")).exists());
+        assert!(
+            task.journal()
+                .contains(&format!("{name}/0/stdout, the task goes on"))
+        );
+        assert!(task.sandbox().join(format!("{name}-ran")).exists());
     }
     assert!(!task.sandbox().join("elsewhere").exists());
     task.assert_nothing_is_left();

@@ -4,6 +4,7 @@
     reason = "forking and waiting have no safe interface that does all that is needed"
 )]
 
+mod buffer;
 mod connections;
 mod detach;
 mod exec;
@@ -15,6 +16,7 @@ mod signals;
 mod spawn;
 mod wait;
 
+pub(super) use buffer::MappedBuffer;
 pub(super) use connections::has_connections;
 pub(super) use detach::{Detached, Isolation, Ready, detach};
 pub(super) use exec::{ExecContext, Namespaces, become_visitor, take_streams};

@@ -1,15 +1,15 @@
-//! Starts the shell of one process: own session, own user, own log files.
+//! Starts the shell of one process: own session, own user, own streams.
 
+use super::reopenable_pipe;
 use crate::confined::as_user;
 use aurora_protocol::order::Identity;
-use nix::fcntl::{FcntlArg, OFlag, fcntl, open};
 use nix::sys::prctl::set_pdeathsig;
 use nix::sys::signal::{SigHandler, SigSet, SigmaskHow, Signal, signal, sigprocmask};
 use nix::sys::stat::{Mode, umask};
-use nix::unistd::{Gid, Pid, Uid, dup2_stderr, dup2_stdout, getppid, setgroups, setresgid};
-use nix::unistd::{mkdir, setresuid, setsid};
+use nix::unistd::{Gid, Pid, Uid, getppid, setgroups, setresgid};
+use nix::unistd::{setresuid, setsid};
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, PipeWriter};
 use std::os::fd::OwnedFd;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -17,14 +17,15 @@ use std::process::Command;
 
 /// Where a process writes.
 pub(crate) enum Output {
-    /// To `stdout` and `stderr` in the last of these directories, each of which is made if missing.
-    Logs(Vec<PathBuf>),
     /// Nowhere.
     Nothing,
     /// Both streams to one pipe that the caller reads.
     Pipe,
-    /// Each stream to a pipe of its own that the caller reads.
-    Pipes,
+    /// Each stream to its own pipe.
+    Streams {
+        stdout: PipeWriter,
+        stderr: PipeWriter,
+    },
 }
 
 /// What a process runs.
@@ -67,8 +68,8 @@ pub(crate) struct Spawn<'a> {
 /// A shell that was started.
 pub(crate) struct Spawned {
     pub(crate) pid: i32,
-    /// The reading ends: one for [`Output::Pipe`], for [`Output::Pipes`] those of stdout and stderr.
-    pub(crate) pipes: Vec<OwnedFd>,
+    /// The reading end of [`Output::Pipe`].
+    pub(crate) pipe: Option<OwnedFd>,
 }
 
 /// The child's preparations before it becomes the shell.
@@ -77,24 +78,16 @@ struct Preparation {
     directory: PathBuf,
     oom_score: i32,
     user: Option<(Vec<Gid>, Gid, Uid)>,
-    logs: Option<Vec<PathBuf>>,
 }
 
 impl Spawn<'_> {
     /// Starts the shell.
-    ///
-    /// The directories and files of the logs are made by the child after it has become the user: nothing that
-    /// the user may have put in their place is followed with more rights than the user has.
     pub(crate) fn start(self) -> io::Result<Spawned> {
         let preparation = Preparation {
             parent: nix::unistd::getpid(),
             directory: self.directory.to_owned(),
             oom_score: self.oom_score,
             user: self.identity.is_switched.then(|| switch(self.identity)),
-            logs: match &self.output {
-                Output::Logs(directories) => Some(directories.clone()),
-                Output::Nothing | Output::Pipe | Output::Pipes => None,
-            },
         };
         // A Docker image can replace /dev with a volume.
         let null = as_user(self.identity, || {
@@ -105,20 +98,19 @@ impl Spawn<'_> {
             .env_clear()
             .envs(self.environment)
             .stdin(null.try_clone()?);
-        let pipes = match self.output {
-            Output::Logs(_) | Output::Nothing => {
+        let pipe = match self.output {
+            Output::Nothing => {
                 command.stdout(null.try_clone()?).stderr(null);
-                Vec::new()
+                None
             }
             Output::Pipe => {
-                let (reader, writer) = io::pipe()?;
+                let (reader, writer) = reopenable_pipe()?;
                 command.stdout(writer.try_clone()?).stderr(writer);
-                vec![OwnedFd::from(reader)]
+                Some(OwnedFd::from(reader))
             }
-            Output::Pipes => {
-                let (stdout, stderr) = (io::pipe()?, io::pipe()?);
-                command.stdout(stdout.1).stderr(stderr.1);
-                vec![OwnedFd::from(stdout.0), OwnedFd::from(stderr.0)]
+            Output::Streams { stdout, stderr } => {
+                command.stdout(stdout).stderr(stderr);
+                None
             }
         };
         // SAFETY: the program has one thread, so that the child finds every lock free and may allocate.
@@ -126,7 +118,7 @@ impl Spawn<'_> {
         let child = command.spawn()?;
         Ok(Spawned {
             pid: i32::try_from(child.id()).map_err(io::Error::other)?,
-            pipes,
+            pipe,
         })
     }
 }
@@ -182,34 +174,6 @@ impl Preparation {
         umask(Mode::from_bits_truncate(0o022));
         default_signals()?;
         sigprocmask(SigmaskHow::SIG_SETMASK, Some(&SigSet::empty()), None)?;
-        let Some(directories) = &self.logs else {
-            return Ok(());
-        };
-        for directory in directories {
-            match mkdir(directory, Mode::from_bits_truncate(0o755)) {
-                Ok(()) | Err(nix::errno::Errno::EEXIST) => {}
-                Err(error) => return Err(error.into()),
-            }
-        }
-        let Some(last) = directories.last() else {
-            return Ok(());
-        };
-        dup2_stdout(open_log(&last.join("stdout"))?)?;
-        dup2_stderr(open_log(&last.join("stderr"))?)?;
         Ok(())
     }
-}
-
-/// Opens a log without waiting. If the user has put a pipe there, the executor would hang, as it waits until this
-/// child runs its program.
-fn open_log(path: &Path) -> io::Result<OwnedFd> {
-    let flags = OFlag::O_WRONLY | OFlag::O_CREAT | OFlag::O_APPEND | OFlag::O_CLOEXEC;
-    let careful = OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK;
-    let mode = Mode::from_bits_truncate(0o644);
-    let file = File::from(open(path, flags | careful, mode)?);
-    if !file.metadata()?.is_file() {
-        return Err(io::Error::other("its log is not a file"));
-    }
-    fcntl(&file, FcntlArg::F_SETFL(OFlag::O_APPEND))?;
-    Ok(file.into())
 }
