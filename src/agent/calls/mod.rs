@@ -5,16 +5,14 @@
 //! answer is small, few are under way at once, and what is large is asked for part by part.
 //!
 //! - `link` is that connection.
-//! - `logs` reads what processes have written; `log_start` and `timestamp` find where to begin.
+//! - `logs` reads what processes have written.
 //! - `commands` starts commands beside a task's processes; `running` is one of them, `streams` its input and output.
 
 mod commands;
 mod link;
-mod log_start;
 mod logs;
 mod running;
 mod streams;
-mod timestamp;
 
 use crate::host::TaskHost;
 use crate::observe::Relay;

@@ -2,11 +2,15 @@
 
 use super::*;
 use aurora_executor::checkpoint::{TaskRecord, TaskStateRecord};
+use aurora_executor::log_index::{self, IndexEntry, IndexWriter, Stamp};
 use aurora_protocol::order::Order;
+use aurora_protocol::task_calls::{LogPart, LogStart};
 use aurora_testkit::{TempDir, temp_dir};
 use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
 use std::io::Write;
+use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
 
 /// A directory of tasks with one task in it, whose files the test writes.
 struct Task(TempDir);
@@ -45,6 +49,28 @@ impl Task {
         file.write_all(text.as_bytes()).unwrap();
     }
 
+    fn index_path(&self, name: &str) -> PathBuf {
+        let path = self.path("sandbox/.logs").join(name);
+        let stream = path.file_stem().unwrap().to_str().unwrap();
+        path.with_file_name(log_index::file_name(stream, path.metadata().unwrap().ino()))
+    }
+
+    /// Writes a file and its index from chunks with their times in milliseconds.
+    fn write_indexed(&self, name: &str, chunks: &[(u64, &str)]) {
+        self.write(name, "");
+        let file = File::create(self.index_path(name)).unwrap();
+        let (mut index, mut offset) = (IndexWriter::default(), 0);
+        for (at_ms, text) in chunks {
+            let stamp = Stamp {
+                steady_us: at_ms * 1_000,
+                skew_ms: 0,
+            };
+            index.push(&file, IndexEntry { offset, stamp }).unwrap();
+            self.write(name, text);
+            offset += text.len() as u64;
+        }
+    }
+
     fn rename(&self, from: &str, to: &str) {
         let logs = self.path("sandbox/.logs");
         fs::rename(logs.join(from), logs.join(to)).unwrap();
@@ -68,6 +94,7 @@ impl Task {
 struct Follower {
     query: LogQuery,
     text: BTreeMap<(String, Output), String>,
+    parts: Vec<LogPart>,
     is_torn: bool,
 }
 
@@ -93,9 +120,10 @@ impl Follower {
                 one_by_one: false,
                 wait_ms: 0,
                 bytes_max: 256 << 10,
-                options: Default::default(),
+                options: LogOptions::default(),
             },
             text: BTreeMap::new(),
+            parts: Vec::new(),
             is_torn: false,
         }
     }
@@ -108,6 +136,7 @@ impl Follower {
         from.begin = LogStart::default();
         for part in log.parts {
             self.is_torn |= part.is_torn;
+            self.parts.push(part.clone());
             let key = (part.end.process.clone(), part.end.output);
             let text = String::from_utf8(part.bytes).unwrap();
             self.text.entry(key.clone()).or_default().push_str(&text);
@@ -116,6 +145,13 @@ impl Follower {
             from.positions.push(part.end);
         }
         log.state
+    }
+
+    /// Reads a task that has ended, and returns the output of all logs in the order of its arrival.
+    fn read_all(&mut self, task: &Task) -> String {
+        while self.read(task) != LogState::Ended {}
+        let bytes = self.parts.iter().flat_map(|part| part.bytes.clone());
+        String::from_utf8(bytes.collect()).unwrap()
     }
 
     fn out(&self) -> &str {
@@ -136,7 +172,7 @@ fn whole_lines_are_read_once_through_rotation_runs_and_the_end() {
     task.rename("p/0/stdout", "p/0/stdout.1");
     task.write("p/0/stdout", "5\n");
     follower.read(&task);
-    assert_eq!(follower.out(), "1\n2\n33\n4\n");
+    assert_eq!(follower.out(), "1\n2\n33\n4\n5\n");
     task.rename("p/0/stdout.1", "p/0/stdout.2");
     task.rename("p/0/stdout", "p/0/stdout.1");
     task.write("p/1/stdout", "6");
@@ -235,6 +271,7 @@ fn an_answer_is_small_and_a_long_line_comes_in_parts() {
     let long = format!("{}\nend\n", "x".repeat(100_000));
     task.write("p/0/stdout", &long);
     let mut follower = Follower::new(None);
+    follower.query.bytes_max = 32 << 10;
     let mut reads = 0;
     while follower.out().len() < long.len() {
         follower.read(&task);
@@ -313,4 +350,103 @@ fn the_last_minutes_are_found_by_the_times_of_lines_and_files() {
     let mut follower = Follower::from(since(later - 200_000));
     follower.read(&task);
     assert_eq!(follower.out(), "a\nb\n");
+}
+
+/// An ended task whose line `n` was written at `n` ms.
+fn interleaved_task() -> Task {
+    let task = Task::new(ONE);
+    task.write_indexed("p/0/stdout.1", &[(1, "1\n"), (3, "3"), (5, "3\n5\n")]);
+    task.write_indexed("p/0/stdout", &[(7, "7")]);
+    task.write_indexed("p/0/stderr", &[(2, "2\n"), (4, "4\n"), (6, "6\n")]);
+    task.write_indexed("p/1/stdout", &[(9, "9\n")]);
+    task.write_indexed("p/1/stderr", &[(8, "8\n")]);
+    task.end();
+    task
+}
+
+#[test]
+fn streams_are_merged_by_line_across_rotation_runs_and_responses() {
+    let task = interleaved_task();
+    for bytes_max in [3, 60, 130, 1 << 20] {
+        let mut follower = Follower::new(None);
+        follower.query.bytes_max = bytes_max;
+        follower.query.options = LogOptions {
+            partial_lines: true,
+            times: true,
+        };
+        assert_eq!(follower.read_all(&task), "1\n2\n33\n4\n5\n6\n78\n9\n");
+        assert!(!follower.is_torn);
+        for part in follower.parts.iter().filter(|it| !it.bytes.is_empty()) {
+            let expected = i64::from(part.bytes[0] - b'0');
+            assert_eq!(part.details.time_at(0), Some(expected));
+            assert_eq!(part.details.is_unterminated, expected == 7);
+        }
+    }
+}
+
+#[test]
+fn since_uses_the_index_and_starts_with_a_whole_line() {
+    let task = Task::new(ONE);
+    let now = clock::wall().as_ms();
+    let ago = |ms: i64| (now - ms).cast_unsigned();
+    let chunks = [(ago(900), "a\nb"), (ago(600), "b\n"), (ago(300), "c\n")];
+    task.write_indexed("p/0/stdout", &chunks);
+    task.end();
+    for (ms, expected) in [
+        (900, "a\nbb\nc\n"),
+        (899, "bb\nc\n"),
+        (599, "c\n"),
+        (299, ""),
+    ] {
+        let mut follower = Follower::from(LogStart {
+            last_lines: None,
+            since_ms: Some(now - ms),
+        });
+        assert_eq!(follower.read_all(&task), expected, "{ms}");
+    }
+}
+
+#[test]
+fn damaged_index_loses_no_output() {
+    let damages: [fn(&Path); 6] = [
+        |path| fs::remove_file(path).unwrap(),
+        |path| fs::write(path, b"").unwrap(),
+        |path| fs::write(path, &fs::read(path).unwrap()[..29]).unwrap(),
+        |path| fs::write(path, [b"ATI\x01".as_slice(), &[0xff; 3_000]].concat()).unwrap(),
+        |path| File::create(path).unwrap().set_len(1 << 40).unwrap(),
+        |path| {
+            fs::remove_file(path).unwrap();
+            nix::unistd::mkfifo(path, nix::sys::stat::Mode::S_IRWXU).unwrap();
+        },
+    ];
+    for damage in damages {
+        let task = interleaved_task();
+        damage(&task.index_path("p/0/stdout.1"));
+        let mut follower = Follower::new(None);
+        follower.read_all(&task);
+        assert_eq!(follower.out(), "1\n33\n5\n79\n");
+    }
+}
+
+#[test]
+fn unfinished_line_is_sent_at_once_on_request() {
+    let task = Task::new(ONE);
+    let mut follower = Follower::new(None);
+    follower.query.options.partial_lines = true;
+    task.write("p/0/stdout", "\r1 of 2");
+    follower.read(&task);
+    assert_eq!(follower.out(), "\r1 of 2");
+    let details = &follower.parts[0].details;
+    assert!(details.is_caught_up && !details.is_unterminated);
+}
+
+#[test]
+fn deleted_run_is_reported() {
+    let task = Task::new(ONE);
+    let mut follower = Follower::new(None);
+    task.write("p/0/stdout", "0\n");
+    follower.read(&task);
+    task.write("p/2/stdout", "2\n");
+    follower.read(&task);
+    assert!(follower.is_torn && follower.out() == "0\n2\n");
 }

@@ -1,17 +1,19 @@
 //! Finds where a log begins of which only the last lines or the last minutes are wanted.
 
-use super::logs::{Log, Segment};
+use super::files::{Log, Segment};
 use super::timestamp;
 use crate::observe::sandbox;
+use aurora_executor::log_index::IndexReader;
 use aurora_protocol::task_calls::LogStart;
 use jiff::tz::TimeZone;
 use std::io;
-use std::os::unix::fs::MetadataExt;
 
 /// How much is read at once.
 const BLOCK_BYTES: u64 = 64 << 10;
 /// The last lines are not looked for beyond so many bytes.
 const SEARCH_BYTES_MAX: u64 = 64 << 20;
+/// An index whose last entry is this much older than its log has lost entries.
+const INDEX_LAG_MS_MAX: i64 = 2_000;
 
 /// A place in a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,9 +31,9 @@ pub(super) fn find(log: &Log, runs: &[u32], wanted: &LogStart) -> io::Result<Opt
     let mut count = wanted.last_lines.map(LineCounter::new);
     for run in runs.iter().rev() {
         for segment in log.open(*run, None)?.iter().rev() {
-            let length = segment.file.metadata()?.len();
+            let length = segment.length;
             let first = match wanted.since_ms {
-                Some(since) => segment.first_since(length, since)?,
+                Some(since) => segment.first_since(log.index(segment), since)?,
                 None => 0,
             };
             // Nothing in it is new enough, and more than that is known.
@@ -105,13 +107,36 @@ impl Segment {
         sandbox::read_part(&self.file, start, Some(length.min(BLOCK_BYTES)))
     }
 
-    /// The first line of a time since then; `length` if all lines are older, 0 if they have no times.
-    fn first_since(&self, length: u64, since_ms: i64) -> io::Result<u64> {
-        let meta = self.file.metadata()?;
-        let written_ms = meta.mtime() * 1_000 + meta.mtime_nsec() / 1_000_000;
-        if written_ms < since_ms {
-            return Ok(length);
+    /// The offset of the first line with output since then; the length of the file if there is none.
+    fn first_since(&self, index: Option<IndexReader>, since_ms: i64) -> io::Result<u64> {
+        if self.modified_ms < since_ms {
+            return Ok(self.length);
         }
+        let Some(entry) = index.and_then(|mut index| index.first_since(since_ms)) else {
+            return self.first_dated_since(since_ms);
+        };
+        let at_ms = entry.stamp.wall_ms();
+        let is_complete = self.modified_ms.saturating_sub(at_ms) <= INDEX_LAG_MS_MAX;
+        if at_ms < since_ms && is_complete {
+            return Ok(self.length);
+        }
+        self.line_start(entry.offset.min(self.length))
+    }
+
+    /// The start of the line that contains `offset`, or of a character if the line starts too far back.
+    fn line_start(&self, offset: u64) -> io::Result<u64> {
+        let start = offset.saturating_sub(BLOCK_BYTES);
+        let block = self.block(start, offset - start)?;
+        Ok(match block.iter().rposition(|byte| *byte == b'\n') {
+            Some(at) => start + at as u64 + 1,
+            None if start == 0 => 0,
+            None => start + block.iter().take_while(|it| **it & 0xc0 == 0x80).count() as u64,
+        })
+    }
+
+    /// Without an index: the first line that starts with a later date. Zero if the lines have no dates.
+    fn first_dated_since(&self, since_ms: i64) -> io::Result<u64> {
+        let length = self.length;
         let local = TimeZone::system();
         let (mut low, mut high, mut newer) = (0, length, length);
         // Lines are in the order of their times, give or take a few.

@@ -1,0 +1,133 @@
+//! Finds and opens the files of a log.
+//!
+//! A log consists of the files of its runs, and within a run the rotated ones come first. Rotation only ever gives a
+//! file a higher number, and nothing is written to it after that. So the files of a run are opened from the newest to
+//! the oldest: none is missed while they are renamed, and all but the newest are complete.
+
+use crate::observe::sandbox::{self, Opened};
+use aurora_executor::log_index::{self, IndexReader};
+use aurora_executor::paths;
+use aurora_protocol::task_calls::Output;
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
+use std::time::UNIX_EPOCH;
+
+/// One output of one process.
+pub(super) struct Log {
+    pub(super) sandbox: PathBuf,
+    pub(super) process: String,
+    pub(super) output: Output,
+}
+
+/// One file of a log, as it was when it was opened.
+pub(super) struct Segment {
+    /// Distinguishes the file from a later one that reuses its inode.
+    pub(super) id: u64,
+    pub(super) file: File,
+    pub(super) run: u32,
+    pub(super) length: u64,
+    pub(super) modified_ms: i64,
+    inode: u64,
+}
+
+impl Segment {
+    fn new(file: File, run: u32) -> io::Result<Self> {
+        let meta = file.metadata()?;
+        let born = meta.created().ok();
+        let born = born.and_then(|it| it.duration_since(UNIX_EPOCH).ok());
+        let born = born.map_or(0, |it| it.as_nanos() as u64);
+        let seconds_ms = meta.mtime().saturating_mul(1_000);
+        Ok(Self {
+            id: meta.ino().wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ born,
+            file,
+            run,
+            length: meta.len(),
+            modified_ms: seconds_ms.saturating_add(meta.mtime_nsec() / 1_000_000),
+            inode: meta.ino(),
+        })
+    }
+}
+
+impl Log {
+    fn stream(&self) -> &'static str {
+        match self.output {
+            Output::Stdout => "stdout",
+            Output::Stderr => "stderr",
+        }
+    }
+
+    fn open_file(&self, run: u32, name: &str) -> io::Result<File> {
+        let path = match self.process.as_str() {
+            paths::CONSOLE => format!("{}/{}/{name}", paths::LOGS, paths::CONSOLE),
+            process => format!("{}/{process}/{run}/{name}", paths::LOGS),
+        };
+        sandbox::open_file(&self.sandbox, &path)
+    }
+
+    /// Opens the time index of a file. Executors before 0.4.0 write none.
+    pub(super) fn index(&self, segment: &Segment) -> Option<IndexReader> {
+        let name = log_index::file_name(self.stream(), segment.inode);
+        let file = self.open_file(segment.run, &name).ok()?;
+        Some(IndexReader::new(file))
+    }
+
+    /// Opens the files of a run, oldest first. Starts at the file `wanted` if that still exists.
+    pub(super) fn open(&self, run: u32, wanted: Option<u64>) -> io::Result<Vec<Segment>> {
+        let mut segments = self.open_once(run, wanted)?;
+        if wanted.is_some() && segments.last().map(|it| it.id) != wanted {
+            // A second pass finds a file that was just being renamed.
+            segments = self.open_once(run, wanted)?;
+        }
+        // A file that was renamed meanwhile was opened several times. Its last name gives its position.
+        let mut seen = BTreeSet::new();
+        segments.reverse();
+        segments.retain(|segment| seen.insert(segment.id));
+        Ok(segments)
+    }
+
+    fn open_once(&self, run: u32, wanted: Option<u64>) -> io::Result<Vec<Segment>> {
+        let mut segments: Vec<Segment> = Vec::new();
+        let mut is_after_gap = false;
+        for number in 0.. {
+            let name = match number {
+                0 => self.stream().to_owned(),
+                number => format!("{}.{number}", self.stream()),
+            };
+            match self.open_file(run, &name) {
+                Ok(file) => {
+                    segments.push(Segment::new(file, run)?);
+                    is_after_gap = false;
+                }
+                // While files are renamed, one number is free.
+                Err(_) if !is_after_gap => is_after_gap = true,
+                Err(_) => break,
+            }
+            if segments.last().is_some_and(|it| Some(it.id) == wanted) {
+                break;
+            }
+        }
+        Ok(segments)
+    }
+
+    /// The numbers of the runs, in ascending order.
+    pub(super) fn runs(&self) -> io::Result<Vec<u32>> {
+        if self.process == paths::CONSOLE {
+            return Ok(vec![0]);
+        }
+        let folder = format!("{}/{}", paths::LOGS, self.process);
+        let entries = match sandbox::open_below(&self.sandbox, &folder) {
+            Ok(Opened::Directory(entries)) => entries,
+            Ok(Opened::File(_)) => Vec::new(),
+            // It has not run yet.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            Err(error) => return Err(error),
+        };
+        let numbers = entries.iter().filter_map(|it| it.name.parse().ok());
+        let mut runs: Vec<u32> = numbers.collect();
+        runs.sort_unstable();
+        Ok(runs)
+    }
+}

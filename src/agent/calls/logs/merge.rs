@@ -1,0 +1,130 @@
+//! Merges the logs of a task in the order in which their lines were started.
+
+use super::cursor::{Cursor, Next, Span};
+use super::files::Log;
+use aurora_base::clock;
+use aurora_protocol::log_details::{LineTime, LogOptions};
+use aurora_protocol::task_calls::{LogPart, TaskPosition};
+use std::io;
+
+/// A line is sent in pieces only if it is longer than this.
+const PIECE_BYTES_MIN: u64 = 32 << 10;
+/// Upper bounds on the encoded size of a part without its name and bytes, and of a time.
+const PART_OVERHEAD_BYTES: u64 = 48;
+const TIME_BYTES: u64 = 16;
+/// How far a stamp and the agent's clock may differ by rounding.
+const ROUNDING_MS: i64 = 2;
+
+/// How the logs of one task are read.
+pub(super) struct Merge {
+    pub(super) options: LogOptions,
+    /// Whether the caller reads to the end instead of following.
+    pub(super) is_snapshot: bool,
+    /// Whether the task has ended, so that nothing more is written.
+    pub(super) is_over: bool,
+    /// The size of the whole response.
+    pub(super) bytes_max: u64,
+}
+
+/// The output of one task in a response.
+pub(super) struct Merged {
+    pub(super) parts: Vec<LogPart>,
+    /// Whether nothing is left for now.
+    pub(super) is_at_end: bool,
+}
+
+/// The task's user can do anything to the files, so an error only ends that log for this call.
+fn or_skip<T>(from: &TaskPosition, result: io::Result<Option<T>>) -> Option<T> {
+    result.unwrap_or_else(|error| {
+        log::debug!("a log of task {}: {error}", from.task);
+        None
+    })
+}
+
+impl Merge {
+    /// Reads until the logs or `room` are exhausted, and deducts from `room` what it returns.
+    pub(super) fn read(&self, logs: &[Log], from: &TaskPosition, room: &mut u64) -> Merged {
+        let start_ms = clock::wall().as_ms();
+        let open = |log| or_skip(from, Cursor::open(log, from));
+        let mut cursors: Vec<Cursor<'_>> = logs.iter().filter_map(open).collect();
+        let peek = |cursor: &mut Cursor<'_>| or_skip(from, cursor.peek());
+        let mut spans: Vec<Option<Span>> = cursors.iter_mut().map(peek).collect();
+        let mut parts = Vec::new();
+        let is_at_end = loop {
+            let pending = (0..).zip(&spans).filter_map(|(at, it)| Some((at, (*it)?)));
+            let Some((at, span)) = pending.min_by_key(|(_, span)| span.order_us) else {
+                break true;
+            };
+            if !self.is_over && is_concurrent(span, start_ms) {
+                break true;
+            }
+            if *room == 0 {
+                break false;
+            }
+            let cursor = &mut cursors[at];
+            match or_skip(from, self.copy(cursor, span, &mut parts, room)) {
+                Some(()) => spans[at] = peek(cursor),
+                None => spans[at] = None,
+            }
+        };
+        // Every log gets a position, so that its start is not computed again from a later end.
+        let moved = cursors.iter_mut().filter(|cursor| cursor.has_moved());
+        parts.extend(moved.map(Cursor::start_part));
+        if let Some(last) = parts.last_mut() {
+            last.details.is_caught_up = is_at_end && self.options.partial_lines;
+        }
+        Merged { parts, is_at_end }
+    }
+
+    /// Copies the lines of a span. Returns `None` if the log has only an unfinished line that has to wait.
+    fn copy(
+        &self,
+        cursor: &mut Cursor<'_>,
+        span: Span,
+        parts: &mut Vec<LogPart>,
+        room: &mut u64,
+    ) -> io::Result<Option<()>> {
+        let is_complete = self.is_over || cursor.is_superseded();
+        let takes_unfinished = is_complete || self.is_snapshot || self.options.partial_lines;
+        let is_piece = |count: usize| count as u64 >= PIECE_BYTES_MIN.min(self.bytes_max / 2);
+        let (count, is_unterminated) = match cursor.measure(span, *room)? {
+            Next::Lines(count) => (count, false),
+            Next::LongLine(count) if is_piece(count) => (count, false),
+            Next::LongLine(_) => {
+                *room = 0;
+                return Ok(Some(()));
+            }
+            Next::Unfinished(count) if takes_unfinished || is_piece(count) => {
+                (count, is_complete && !cursor.run_continues())
+            }
+            Next::Unfinished(_) => return Ok(None),
+        };
+        let mut cost = count as u64;
+        let last = parts.pop_if(|last| cursor.continues(last));
+        let mut part = last.unwrap_or_else(|| {
+            let part = cursor.start_part();
+            cost += PART_OVERHEAD_BYTES + part.end.process.len() as u64;
+            part
+        });
+        let at_ms = span.stamp.map(|stamp| stamp.wall_ms());
+        let times = &mut part.details.times;
+        if self.options.times && times.last().and_then(|time| time.at_ms) != at_ms {
+            let offset = part.bytes.len() as u32;
+            times.push(LineTime { offset, at_ms });
+            cost += TIME_BYTES;
+        }
+        part.details.is_unterminated = is_unterminated && self.options.partial_lines;
+        cursor.take(count, &mut part);
+        parts.push(part);
+        *room = room.saturating_sub(cost);
+        Ok(Some(()))
+    }
+}
+
+/// Whether a span was written while the logs were being opened. It then waits for the next call, because a log that
+/// was opened earlier may have gained an older line.
+fn is_concurrent(span: Span, start_ms: i64) -> bool {
+    span.stamp.map(|it| it.wall_ms()).is_some_and(|at_ms| {
+        at_ms >= start_ms - ROUNDING_MS && at_ms <= clock::wall().as_ms() + ROUNDING_MS
+    })
+}
