@@ -38,7 +38,7 @@ pub(crate) struct TaskLogs {
     /// the job or some of its instances, as CLUSTER/ROLE/ENV/NAME[/INSTANCES]
     #[argh(positional, arg_name = "instance_spec")]
     pub key: InstanceSpec,
-    /// go on with what is printed from now on
+    /// stream new output
     #[argh(switch, short = 'f')]
     pub follow: bool,
     /// show only this process
@@ -56,6 +56,9 @@ pub(crate) struct TaskLogs {
     /// begin with what is no older: 90s, 10m, 2h, 1d, or a time such as 2025-02-03T04:05
     #[argh(option, arg_name = "time")]
     pub since: Option<Since>,
+    /// show the time at which each line was written, in UTC
+    #[argh(switch, short = 't')]
+    pub timestamps: bool,
     /// show the earlier tasks of each instance as well, as long as they are kept
     #[argh(switch)]
     pub history: bool,

@@ -8,10 +8,11 @@ use crate::args::{Lines, Since, TaskLogs};
 use crate::context::Context;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::key::InstanceSpec;
-use crate::render::logs::{Names, Printer};
+use crate::render::logs::{Format, Names, Printer};
 use crate::session::{Session, instance_of, show_instances, task_query};
 use aurora_base::clock::Instant;
 use aurora_model::job_data::JobData;
+use aurora_protocol::log_details::LogOptions;
 use aurora_protocol::task_calls::{
     LOG_BYTES_MAX, LogPosition, LogQuery, LogStart, LogState, Output, TaskCall, TaskLog,
     TaskPosition, TaskResponse,
@@ -41,13 +42,16 @@ const QUIET: Duration = Duration::from_secs(3);
 const HOLD: Duration = Duration::from_secs(10);
 /// How long the end of a log is waited for whose machine is away when the job has ended.
 const AWAY_LIMIT: Duration = Duration::from_secs(15);
+/// Why `--timestamps` shows none.
+const NO_TIMES: &str = "some lines have no time: its executor, its agent or the scheduler is older than 0.4.0, or the log's index was removed";
 
 /// Shows the logs of a job.
 pub(crate) fn logs(session: &mut Session<'_, '_>, args: &TaskLogs) -> Outcome {
     let mut reader = Reader::begin(session, args)?;
     while reader.go_on(session)? {}
+    reader.printer.finish(None);
+    reader.printer.flush(session.world);
     reader.tell_missing(session.world);
-    reader.printer.end_line(session.world);
     Ok(if reader.is_incomplete {
         Exit::CommandFailure
     } else {
@@ -85,6 +89,7 @@ struct Reader<'a> {
     has_news: bool,
     round: u64,
     is_incomplete: bool,
+    has_reported_missing_times: bool,
     /// Why there is no log, with the instances and machines that have none. Told together.
     missing: BTreeMap<String, Vec<(u32, String)>>,
     printer: Printer,
@@ -100,7 +105,17 @@ impl<'a> Reader<'a> {
         } else {
             names(session, args, &tasks)?
         };
-        let is_dim = session.world.settings.interactive;
+        let takes_colors = std::env::var_os("NO_COLOR").is_none_or(|it| it.is_empty());
+        let is_dim = session.world.settings.interactive && takes_colors;
+        let is_terminal = std::io::stdout().is_terminal();
+        let format = Format {
+            names,
+            is_json: session.world.json,
+            is_terminal,
+            is_colored: is_terminal && takes_colors,
+            shows_times: args.timestamps,
+        };
+        let instance_ids: BTreeSet<u32> = tasks.iter().filter_map(instance_of).collect();
         let mut reader = Self {
             args,
             tasks: BTreeMap::new(),
@@ -112,8 +127,9 @@ impl<'a> Reader<'a> {
             has_news: true,
             round: 0,
             is_incomplete: false,
+            has_reported_missing_times: false,
             missing: BTreeMap::new(),
-            printer: Printer::new(names, std::io::stdout().is_terminal(), is_dim),
+            printer: Printer::new(format, instance_ids.len(), is_dim),
         };
         reader.note_tasks(&tasks);
         reader.keep_wanted(&tasks);
@@ -224,6 +240,10 @@ impl<'a> Reader<'a> {
             }
         }
         if self.args.follow {
+            self.printer.preview_due(time.now());
+            if !self.printer.flush(session.world) {
+                return Ok(false);
+            }
             self.tell_missing(session.world);
             if time.now() >= self.look_at {
                 self.look(session)?;
@@ -271,6 +291,8 @@ impl<'a> Reader<'a> {
             due.sort_by_key(|task| task.instance);
             due.truncate(1);
         }
+        let until_preview = self.printer.deadline().map(|at| at.since(now).as_millis());
+        let wait_ms = until_preview.map_or(WAIT_MS, |ms| ms.clamp(1, WAIT_MS.into()) as u32);
         LogQuery {
             tasks: due.into_iter().map(|it| it.from.clone()).collect(),
             process: self.args.process.clone(),
@@ -280,9 +302,12 @@ impl<'a> Reader<'a> {
                 (true, true) | (false, false) => None,
             },
             one_by_one: !self.args.follow,
-            wait_ms: if self.args.follow { WAIT_MS } else { 0 },
+            wait_ms: if self.args.follow { wait_ms } else { 0 },
             bytes_max: LOG_BYTES_MAX,
-            options: Default::default(),
+            options: LogOptions {
+                partial_lines: true,
+                times: self.args.timestamps,
+            },
         }
     }
 
@@ -308,14 +333,18 @@ impl<'a> Reader<'a> {
         task.away = None;
         task.from.begin = LogStart::default();
         let has_bytes = log.parts.iter().any(|part| !part.bytes.is_empty());
+        let is_caught_up = log.parts.last().is_some_and(|it| it.details.is_caught_up);
         for part in log.parts {
             if part.is_torn {
                 let text = format!("{name}: a part of its log was removed before it was read");
                 self.printer.note(world, &text);
             }
-            if !self.printer.print(world, task.instance, &part) {
-                return false;
+            let lacks_times = !part.bytes.is_empty() && part.details.time_at(0).is_none();
+            if self.args.timestamps && lacks_times && !self.has_reported_missing_times {
+                self.has_reported_missing_times = true;
+                self.printer.note(world, &format!("{name}: {NO_TIMES}"));
             }
+            self.printer.push(task.instance, &log.task, &part, now);
             let is_same =
                 |it: &LogPosition| it.process == part.end.process && it.output == part.end.output;
             task.from.positions.retain(|it| !is_same(it));
@@ -330,11 +359,15 @@ impl<'a> Reader<'a> {
                 self.missing.entry(why).or_default().push(without);
             }
             LogState::Absent | LogState::Away(_) | LogState::Open => {
-                task.is_over = !self.args.follow && !has_bytes
+                task.is_over = !self.args.follow && (is_caught_up || !has_bytes);
             }
         }
+        if task.is_over {
+            self.printer.finish(Some(&log.task));
+        }
+        let is_open = self.printer.flush(world);
         self.tell_ends(world);
-        true
+        is_open
     }
 
     /// Says how tasks have ended whose logs are read.

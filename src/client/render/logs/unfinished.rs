@@ -1,0 +1,88 @@
+//! A line of a log whose end has not arrived yet.
+//!
+//! It is kept until it is complete, so that other logs cannot split it. If that takes long, as with a progress bar, it
+//! is previewed in the meantime.
+
+use aurora_base::clock::Instant;
+use std::time::Duration;
+
+/// A longer line is previewed only once, and never as JSON.
+const SHORT_BYTES_MAX: usize = 4 << 10;
+/// The delay of a preview that other output is unlikely to interrupt.
+const QUICK_DELAY: Duration = Duration::from_millis(250);
+const NORMAL_DELAY: Duration = Duration::from_secs(2);
+/// The delay for a line that is more likely cut by the program's buffer than meant to be seen.
+const SLOW_DELAY: Duration = Duration::from_secs(5);
+/// The longest color sequence that is held back until it is complete.
+const ESCAPE_BYTES_MAX: usize = 32;
+
+/// Where previews go.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Audience {
+    Json,
+    OneInstance,
+    SeveralInstances,
+}
+
+#[derive(Debug)]
+pub(super) struct Unfinished {
+    pub(super) run: u32,
+    pub(super) at_ms: Option<i64>,
+    pub(super) bytes: Vec<u8>,
+    /// How many of the bytes a preview has shown.
+    pub(super) shown: usize,
+    /// When the wait for the next preview began.
+    pub(super) since: Instant,
+}
+
+impl Unfinished {
+    /// Adds bytes. A large piece restarts the wait, as the line is still being transferred.
+    pub(super) fn extend(&mut self, bytes: &[u8], now: Instant) {
+        self.bytes.extend_from_slice(bytes);
+        if bytes.len() > SHORT_BYTES_MAX {
+            self.since = now;
+        }
+    }
+
+    /// The bytes without a trailing incomplete character, color sequence or line ending.
+    pub(super) fn displayable(&self) -> &[u8] {
+        let bytes = self.bytes.as_slice();
+        let tail = &bytes[bytes.len().saturating_sub(ESCAPE_BYTES_MAX)..];
+        let is_parameter = |byte: &u8| byte.is_ascii_digit() || *byte == b';';
+        let is_incomplete = |suffix: &[u8]| match suffix {
+            [b'\r' | b'\x1b'] => true,
+            [b'\x1b', b'[', parameters @ ..] => parameters.iter().all(is_parameter),
+            _ => str::from_utf8(suffix)
+                .is_err_and(|error| error.valid_up_to() == 0 && error.error_len().is_none()),
+        };
+        let held = (1..=tail.len()).find(|count| is_incomplete(&tail[tail.len() - count..]));
+        &bytes[..bytes.len() - held.unwrap_or(0)]
+    }
+
+    /// When to preview it, if it has anything new.
+    pub(super) fn preview_at(&self, audience: Audience) -> Option<Instant> {
+        let displayable = self.displayable();
+        if displayable.len() <= self.shown {
+            return None;
+        }
+        let (is_first, is_json) = (self.shown == 0, audience == Audience::Json);
+        let delay = if as_overwritten(displayable).len() > SHORT_BYTES_MAX {
+            (is_first && !is_json).then_some(SLOW_DELAY)?
+        } else if is_json && !self.bytes.contains(&b'\r') {
+            SLOW_DELAY
+        } else if is_first && audience == Audience::OneInstance {
+            QUICK_DELAY
+        } else {
+            NORMAL_DELAY
+        };
+        Some(self.since + delay)
+    }
+}
+
+/// What remains of a line that overwrites itself with carriage returns.
+pub(super) fn as_overwritten(line: &[u8]) -> &[u8] {
+    let text = line.strip_suffix(b"\n").unwrap_or(line);
+    let text = text.strip_suffix(b"\r").unwrap_or(text);
+    let last = text.iter().rposition(|byte| *byte == b'\r');
+    &line[last.map_or(0, |at| at + 1)..]
+}
