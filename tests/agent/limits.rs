@@ -387,6 +387,23 @@ fn a_disk_hog_fails_with_what_it_reserved_and_used() {
 }
 
 #[test]
+fn disk_failure_names_an_unrotated_log_and_the_remedy() {
+    let root = Directory::new("disk-log");
+    let world = World::open(config(&root.0));
+    world.launch("head -c 3000000 /dev/zero >&2; sleep 1000", 0, 2);
+    let end = world.wait(TaskState::Failed).message.unwrap();
+    let advice = "the largest is .logs/main/0/stderr. Set logger=Logger(mode='rotate')";
+    assert!(
+        end.starts_with("Disk limit exceeded.  Reserved 2097152 bytes vs used "),
+        "{end}"
+    );
+    assert!(
+        end.contains(" bytes. Unrotated logs take ") && end.contains(advice),
+        "{end}"
+    );
+}
+
+#[test]
 fn a_disk_hog_on_a_small_file_system_fails() {
     let root = Directory::new("tmpfs");
     let at = root.0.join("work");

@@ -2,7 +2,6 @@
 
 use super::shared::Shared;
 use aurora_base::clock;
-use aurora_executor::supervise::limits::Exceeded;
 use aurora_model::TaskId;
 use aurora_net::rt;
 use std::sync::{Arc, Weak};
@@ -16,8 +15,7 @@ const ROOM_INTERVAL: Duration = Duration::from_secs(2);
 const STRAY_ROUNDS: u32 = 1_000;
 
 /// Marks a task as failed. The fiber that watches it ends it.
-fn fail(shared: &Shared, task: &TaskId, exceeded: Exceeded) {
-    let message = exceeded.to_string();
+fn fail(shared: &Shared, task: &TaskId, message: String) {
     let wake = shared.with(task, |entry| {
         let is_news = entry.failed.is_none() && !entry.report.state.is_terminal();
         is_news.then(|| {
@@ -42,7 +40,7 @@ pub(super) async fn watch_memory(shared: Weak<Shared>, interval: Duration) {
         let began = clock::now();
         let looking = host.clone();
         for (task, exceeded) in rt::unblock(move || looking.limiter.check_memory()).await {
-            fail(&host, &task, exceeded);
+            fail(&host, &task, exceeded.to_string());
         }
         drop(host);
         rt::sleep((clock::now().since(began) * REST_FACTOR).saturating_sub(interval)).await;

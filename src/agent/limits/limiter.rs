@@ -2,7 +2,7 @@
 
 use super::config::LimitConfig;
 use super::confinement::Confinement;
-use super::{disk, memory};
+use super::{disk, log_advice, memory};
 use crate::cgroup::{CgroupLimits, Cgroups, TaskGroup};
 use aurora_base::sync::Mutex;
 use aurora_executor::memory::{MemoryGroup, OomCounter};
@@ -107,13 +107,24 @@ impl LimitedTask {
         Ok(disk::usage(&self.sandbox)? + changes)
     }
 
-    /// Measures the sandbox, and returns the limit if the task exceeds it. Blocks.
-    pub(crate) fn check_disk(&self) -> Option<Exceeded> {
+    fn log_advice(&self, used: u64) -> Option<String> {
+        let order = fs::read(self.sandbox.with_file_name(paths::ORDER)).ok()?;
+        log_advice::advice(&self.sandbox, &Order::decode(&order).ok()?, used)
+    }
+
+    /// Measures the sandbox, and returns the failure message if the task exceeds its limit. Blocks.
+    pub(crate) fn check_disk(&self) -> Option<String> {
         if self.disk_mb <= 0 {
             return None;
         }
         match self.disk_used() {
-            Ok(used) => check_disk(self.disk_mb, used),
+            Ok(used) => {
+                let exceeded = check_disk(self.disk_mb, used)?;
+                Some(match self.log_advice(used) {
+                    Some(advice) => format!("{exceeded} {advice}"),
+                    None => exceeded.to_string(),
+                })
+            }
             Err(error) => {
                 log::debug!("{}: {error}", self.sandbox.display());
                 None

@@ -8,6 +8,7 @@ mod config;
 mod confinement;
 mod disk;
 mod limiter;
+mod log_advice;
 mod memory;
 
 pub use config::LimitConfig;
