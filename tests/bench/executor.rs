@@ -5,10 +5,14 @@
 //! `task_starts_per_s` (tasks of `/bin/true`, from the first launch until all are ended and reported),
 //! `idle_500_tasks_cpu_percent` (an agent and the executors of 500 sleeping tasks, in percent of one
 //! processor), `fdatasync_probe_p50_ms` (4 KiB written and synced where the tasks are).
+//! `log_mb_per_s` and `rotated_log_mb_per_s` (one process writes lines as fast as it can; from its launch to its end,
+//! the median of three), `executor_private_after_output_kb` (as above, once a burst of output is over).
 //! Where Docker is installed, also how long a task of `/bin/true` takes from its launch to its end, in an image that is
 //! there: without an engine (`image_start_p50_ms`) and with Docker (`docker_task_p50_ms`), beside `docker run` of the
 //! same image (`docker_run_p50_ms`), one after the other.
-//! Arguments: `--launches=N`, `--starts=N`, `--tasks=N`, `--seconds=N` of idling, `--containers=N`.
+//! Arguments: `--launches=N`, `--starts=N`, `--tasks=N`, `--seconds=N` of idling, `--containers=N`, `--log-mb=N`.
+//! `--output-only=1` stops after the figures for logs and memory. `--program=PATH` measures that `aurora` and the
+//! `aurora-executor` beside it, or the one in `--executor=PATH`; the host that launches tasks is always this build's.
 #![expect(
     clippy::unwrap_used,
     reason = "a benchmark may stop at the first surprise"
@@ -18,6 +22,7 @@
 #[expect(dead_code, reason = "the end-to-end tests need all of it")]
 mod engine;
 mod figures;
+mod program;
 #[path = "../e2e/world.rs"]
 #[expect(
     dead_code,
@@ -46,6 +51,8 @@ use std::thread::sleep;
 use std::time::Duration;
 
 const SLEEP: &str = "exec sleep 100000";
+/// Writes as many bytes of an access log as the number that follows.
+const WRITE: &str = "yes 192.0.2.1 - - GET /index.html HTTP/1.1 200 1234 curl/8.0 | head -c ";
 
 /// Executors whose memory is looked at.
 const SAMPLES: u64 = 20;
@@ -58,6 +65,13 @@ struct Machine {
     dir: PathBuf,
     host: TaskHost,
     reports: Receiver<TaskReport>,
+}
+
+/// The executor that is measured.
+fn executor() -> PathBuf {
+    let given = std::env::args().find_map(|a| a.strip_prefix("--executor=").map(PathBuf::from));
+    let aurora = PathBuf::from(program::command().get_program());
+    given.unwrap_or_else(|| aurora.with_file_name("aurora-executor"))
 }
 
 fn order(task: &str, cmdline: &str) -> LaunchOrder {
@@ -78,7 +92,7 @@ fn order(task: &str, cmdline: &str) -> LaunchOrder {
 
 impl Machine {
     fn open(dir: &Path) -> Self {
-        let executor = PathBuf::from(env!("CARGO_BIN_EXE_aurora-executor"));
+        let executor = executor();
         let config = HostConfig::new(dir.to_owned(), executor, "bench");
         let (host, reports) = TaskHost::open(config).unwrap();
         Self {
@@ -187,6 +201,43 @@ fn launch_to_running_p50_ms(machine: &Machine, launches: u64) -> f64 {
     figures::median(&mut taken)
 }
 
+/// Megabytes per second that one task writes to its log, with this logger mode.
+fn log_mb_per_s(machine: &Machine, mode: &str, megabytes: u64) -> f64 {
+    let mut rates = [1, 2, 3].map(|round| {
+        let task = format!("{mode}{round}");
+        let mut order = order(&task, &format!("{WRITE}{megabytes}000000"));
+        let logger = format!(r#""logger": {{"mode": "{mode}"}}, "cmdline""#);
+        order.data = order.data.replace(r#""cmdline""#, &logger);
+        order.resources.disk_mb = i64::try_from(megabytes).unwrap() * 3;
+        let begun = figures::now();
+        rt::block_on(machine.host.launch(order)).unwrap();
+        machine.wait(std::iter::once(task.clone()), TaskState::Finished);
+        let rate = megabytes as f64 / begun.elapsed().as_secs_f64();
+        fs::remove_dir_all(machine.dir.join("tasks").join(task).join("sandbox/.logs")).unwrap();
+        rate
+    });
+    machine.clear();
+    figures::median(&mut rates)
+}
+
+/// The median private memory of the executors of the tasks whose ids begin so.
+fn median_private_kb(machine: &Machine, prefix: &str) -> f64 {
+    let executors = machine.executors(prefix).into_iter();
+    figures::median(&mut executors.map(private_kb).collect::<Vec<_>>())
+}
+
+fn private_after_output_kb(machine: &Machine) -> f64 {
+    let names = || (0..SAMPLES).map(|n| format!("burst{n}"));
+    for task in names() {
+        machine.launch(&task, &format!("{WRITE}2000000; {SLEEP}"));
+    }
+    machine.wait(names(), TaskState::Running);
+    sleep(Duration::from_secs(3));
+    let kb = median_private_kb(machine, "burst");
+    machine.clear();
+    kb
+}
+
 /// Launches from several callers at once, as orders come in from a scheduler.
 fn starts_per_s(machine: &Machine, round: u64, starts: u64) -> f64 {
     let name = |n: u64| format!("start{round}-{n}");
@@ -239,12 +290,12 @@ impl Drop for Cleanup {
 fn start_agent(dir: &Path) -> Agent {
     let key = dir.with_file_name("agent.key");
     let db = dir.with_file_name("db");
-    let made = Command::new(env!("CARGO_BIN_EXE_aurora"))
+    let made = program::command()
         .args(["log", "initialize", &format!("--path={}", db.display())])
         .output()
         .unwrap();
     assert!(made.status.success(), "{made:?}");
-    let child = Command::new(env!("CARGO_BIN_EXE_aurora"))
+    let child = program::command()
         .args(["agent", "-scheduler=127.0.0.1:9", "-ip=127.0.0.1"])
         .args(["-observer_port=0", "-log_level=ERROR"])
         .arg(format!("-agent_key_file={}", key.display()))
@@ -285,7 +336,7 @@ fn idle_cpu_percent(machine: Machine, tasks: u64, seconds: u64) -> (f64, f64) {
 /// Milliseconds from the launch of a task to its end: without an engine, with Docker, and of `docker run`.
 fn containers_p50_ms(dir: &Path, launches: u64) -> Option<[f64; 3]> {
     let engine = engine::start("bench")?;
-    let executor = PathBuf::from(env!("CARGO_BIN_EXE_aurora-executor"));
+    let executor = executor();
     let mut config = HostConfig::new(dir.to_owned(), executor, "bench");
     config.containers.docker_socket = engine.socket();
     let (host, reports) = TaskHost::open(config).unwrap();
@@ -343,13 +394,17 @@ fn main() {
     report.figure("fdatasync_probe_p50_ms", fdatasync_p50_ms(&top), "ms");
     let ms = launch_to_running_p50_ms(&machine, launches);
     report.figure("launch_to_running_p50_ms", ms, "ms");
-    let mut memory: Vec<f64> = machine
-        .executors("run")
-        .into_iter()
-        .map(private_kb)
-        .collect();
-    report.figure("executor_private_kb", figures::median(&mut memory), "kB");
+    report.figure("executor_private_kb", median_private_kb(&machine, "run"), "kB");
     machine.clear();
+    let kb = private_after_output_kb(&machine);
+    report.figure("executor_private_after_output_kb", kb, "kB");
+    let megabytes = figures::argument("log-mb", 1_000);
+    for (name, mode) in [("log_mb_per_s", "standard"), ("rotated_log_mb_per_s", "rotate")] {
+        report.figure(name, log_mb_per_s(&machine, mode, megabytes), "MB/s");
+    }
+    if figures::argument("output-only", 0) > 0 {
+        return report.finish();
+    }
     let mut rates = [1, 2, 3].map(|round| {
         let rate = starts_per_s(&machine, round, starts / 3);
         machine.clear();
