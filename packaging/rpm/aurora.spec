@@ -253,6 +253,7 @@ fi
 %config(noreplace) /etc/logrotate.d/aurora-scheduler
 %ghost %attr(0644, root, root) /etc/aurora/public-reads
 %ghost %attr(0644, root, root) /etc/aurora/unprotected
+%ghost %attr(0644, root, root) /etc/aurora/unrotated-task-logs
 /etc/init.d/aurora-scheduler
 /usr/bin/aurora-scheduler-startup
 %{unit_dir}/aurora-scheduler.service

@@ -286,6 +286,7 @@ impl Session<'_> {
             "-cluster_name=local".to_owned(),
             "-ip=127.0.0.1".to_owned(),
             "-hostname=127.0.0.1".to_owned(),
+            "-rotate_task_logs=true".to_owned(),
             format!("-http_port={}", self.plan.http_port),
             format!("-peer_port={}", self.plan.peer_port),
             format!("-native_log_file_path={}", self.path("db").display()),

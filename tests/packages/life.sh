@@ -394,13 +394,18 @@ check "$family: the exception is a file in /etc" rm "$exception"
 must "$family: version change after the exception was deleted" to_version "$first"
 check "$family: it is protected again" until_ok 30 by_port
 
-# --- the read policy across upgrades
+# --- the read policy and task log rotation across upgrades
 
+rotates_task_logs() { at /usr/lib/aurora/package-flags | grep -qx -e -rotate_task_logs=true; }
+keeps_task_logs() { ! rotates_task_logs; }
 check "$family: anonymous reads are restricted after upgrades of a new installation" until_ok 30 answers /state 403
+check "$family: task logs are rotated after upgrades of a new installation" rotates_task_logs
 rm "$root/usr/share/aurora/private-by-default"
 must "$family: upgrade of an installation with public reads" to_version "$second"
 check "$family: its reads stay public" until_ok 30 answers /state 200
 check "$family: that exception is a file in /etc" rm "$root/etc/aurora/public-reads"
+check "$family: its task logs stay unrotated" keeps_task_logs
+check "$family: that exception is a file in /etc too" rm "$root/etc/aurora/unrotated-task-logs"
 must "$family: version change after that exception was deleted" to_version "$first"
 check "$family: reads are restricted again" until_ok 30 answers /state 403
 

@@ -247,6 +247,8 @@ table! {
         "Refuses Docker jobs without an executor";
     require_login_to_read: Bool = "false", works,
         "Asks for a login to read, too; what the processes of a job print is then for those who have a permission for it";
+    rotate_task_logs: Bool = "false", works,
+        "Rotates the logs of processes that have no Logger, within half of the task's disk. New packages set it to true";
     scheduling_max_batch_size: Int = "3" [> 0], idle("whatever has come shares the next entry of the log; there is no batch to size"),
         "Attempts to place tasks in one write";
     serverset_endpoint_name: Text = "http", works,

@@ -324,8 +324,14 @@ fn executor_setup(flags: &Values) -> Result<(ExecutorSetup, Vec<String>), Failur
         let why = "-thermos_executor_resources has no effect without -thermos_executor_path";
         warnings.push(why.to_owned());
     }
+    // ORDER: first, so that a mode among the operator's options overrides it.
+    let rotation = if flags.is_on("rotate_task_logs") {
+        "--runner-logger-mode=rotate"
+    } else {
+        ""
+    };
     let setup = ExecutorSetup {
-        flags: options.to_owned(),
+        flags: format!("{rotation} {options}").trim().to_owned(),
         path: path.map(str::to_owned),
         resources: files,
         mounts: containers::mounts(text("global_container_mounts"))?,
@@ -576,6 +582,22 @@ mod tests {
         assert_eq!(options.max_attempts_per_sec, 1);
         assert_eq!(options.max_startup_delay.as_secs(), 3);
         assert!(engine(&["-offer_order=CPUS"]).is_err());
+    }
+
+    #[test]
+    fn executor_options_override_default_rotation() {
+        for (options, rotates) in [
+            ("", true),
+            ("--preserve_env", true),
+            ("--runner-logger-mode=standard", false),
+        ] {
+            let options = format!("-thermos_executor_flags={options}");
+            let (setup, _) = setup(&["-rotate_task_logs", &options]).unwrap();
+            assert_eq!(
+                ExecutorFlags::of_text(&setup.flags).unwrap().logger.rotates,
+                rotates
+            );
+        }
     }
 
     #[test]
