@@ -394,12 +394,19 @@ fn main() {
     report.figure("fdatasync_probe_p50_ms", fdatasync_p50_ms(&top), "ms");
     let ms = launch_to_running_p50_ms(&machine, launches);
     report.figure("launch_to_running_p50_ms", ms, "ms");
-    report.figure("executor_private_kb", median_private_kb(&machine, "run"), "kB");
+    report.figure(
+        "executor_private_kb",
+        median_private_kb(&machine, "run"),
+        "kB",
+    );
     machine.clear();
     let kb = private_after_output_kb(&machine);
     report.figure("executor_private_after_output_kb", kb, "kB");
     let megabytes = figures::argument("log-mb", 1_000);
-    for (name, mode) in [("log_mb_per_s", "standard"), ("rotated_log_mb_per_s", "rotate")] {
+    for (name, mode) in [
+        ("log_mb_per_s", "standard"),
+        ("rotated_log_mb_per_s", "rotate"),
+    ] {
         report.figure(name, log_mb_per_s(&machine, mode, megabytes), "MB/s");
     }
     if figures::argument("output-only", 0) > 0 {

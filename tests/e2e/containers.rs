@@ -114,7 +114,7 @@ fn a_job_does_the_same_on_the_machine_in_docker_and_in_an_image_without_docker()
     let (name, tag) = &engine.image;
     let docker = format!("Docker(image='{name}:{tag}')");
     let image = format!("Mesos(image=DockerImage(name='{name}', tag='{tag}'))");
-    let line = "echo \"I am $(id -u) in $(ls | wc -l) files\"; touch made; test -w . && test \"$PWD\" = \"$HOME\"";
+    let line = "echo \"I am $(id -u) in $(ls | wc -l) files\"; : >/dev/stdout || exit; touch made; test -w . && test \"$PWD\" = \"$HOME\"";
     let small = image.replace(&format!("'{tag}'"), &format!("'{}'", engine.push_zstd()));
     let jobs = [
         ("plain", ""),

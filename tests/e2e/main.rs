@@ -53,6 +53,7 @@ mod remote;
 mod secrets;
 mod security;
 mod statistics;
+mod task_output;
 mod troubleshooting;
 mod updates;
 mod upgrade;
