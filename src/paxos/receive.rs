@@ -58,11 +58,11 @@ impl Replica {
     /// Whether every configuration in a run may follow the present one. Entries of another ensemble
     /// would replace this one's. Those before the present one are never applied.
     fn is_of_this_ensemble(&self, run: &Run) -> bool {
-        let mut entries = run.values.iter().zip(run.first.0..);
-        entries.all(|(value, at)| match value {
+        let mut entries = run.values.iter().zip(0..);
+        entries.all(|(value, index)| match value {
             Value::Configure(configuration) => {
                 let is_own = configuration.cluster == self.configuration().cluster
-                    || Position(at) < self.configured.position;
+                    || run.first.plus(index) < self.configured.position;
                 configuration.is_sound() && (is_own || !self.is_bound())
             }
             Value::Append(_) | Value::Nop | Value::Truncate { .. } => true,

@@ -264,7 +264,23 @@ impl World {
             let ids: Vec<_> = configuration.members.keys().copied().collect();
             ids[self.rng.index(ids.len())]
         };
+        let outsider = |at: &usize| {
+            *at != index
+                && !configuration
+                    .members
+                    .contains_key(&self.machines[*at].me.id)
+        };
+        let partner = (0..self.machines.len()).find(outsider);
+        let learner = |at: usize| (self.machines[at].me, crate::world::address(at));
         let change = match self.rng.below(4) {
+            1 if !is_member && partner.is_some() && !replaces => Change::Promote {
+                learners: [index].into_iter().chain(partner).map(learner).collect(),
+                replaces: None,
+            },
+            1 if !is_member && replaces => Change::Promote {
+                learners: vec![learner(index)],
+                replaces: Some(old),
+            },
             0 if !wants_more => Change::Quorum {
                 size: size / 2 + 1 + u32::from(self.rng.one_in(3)),
             },

@@ -7,6 +7,7 @@ mod ensemble;
 mod leading;
 mod member_slots;
 mod membership;
+mod promotion;
 mod reads;
 mod warm;
 
