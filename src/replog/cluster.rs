@@ -223,6 +223,7 @@ fn members(shown: &PublishedState, known: &BTreeMap<ReplicaId, PeerInfo>) -> Vec
     };
     let mut others: Vec<_> = known.iter().collect();
     others.retain(|(_, it)| it.is_connected || it.hello.asks_to_join());
+    others.retain(|(_, it)| it.pulse.status != Status::Empty);
     others.sort_by_key(|(_, it)| std::cmp::Reverse((it.is_connected, it.heard)));
     let voters = seats.into_iter().flat_map(|seats| seats.keys().copied());
     let ids = voters.chain([me]).chain(others.iter().map(|(id, _)| **id));

@@ -3,7 +3,7 @@
 use crate::ensemble::Ensemble;
 use crate::job::{self, Outcome, job_of, status_of};
 use crate::world::{AURORA, World, exchange, free_ports, role, text, wait};
-use crate::{containers, engine};
+use crate::{containers, engine, growth};
 use aurora_thrift::api::{Bundle, RuntimeConfig, ScheduleStatus};
 use aurora_thrift::service::Request;
 use sha2::{Digest, Sha256};
@@ -279,6 +279,28 @@ fn new_members_fetch_referenced_files_and_all_collect_the_rest() {
     });
     assert!(disks.iter().all(|it| used.is_in(it)));
     used.wait_for_starts(&ensemble.world, "app", 1);
+}
+
+#[test]
+fn learners_have_their_copies_before_they_vote() {
+    let mut ensemble = growth::with_default_flags("files-join");
+    growth::start(&mut ensemble, 0);
+    ensemble.wait_for_leader();
+    let app = Archive::new(&ensemble.world, "v1", 1 << 20);
+    app.put(ensemble.members[0].http);
+    submit(&ensemble.world, &app.job(&ensemble.world, "app", 1));
+
+    let obstacle = ensemble.disk(2).join("files");
+    fs::create_dir_all(ensemble.disk(2)).unwrap();
+    fs::write(&obstacle, "").unwrap();
+    growth::start(&mut ensemble, 1);
+    growth::start(&mut ensemble, 2);
+    let waiting = format!("{} cannot vote: it is copying Files", ensemble.address(2));
+    growth::wait_for_log(&ensemble, 0, &waiting);
+    assert!(!ensemble.votes(3));
+    fs::remove_file(obstacle).unwrap();
+    wait("three voters", || ensemble.votes(3));
+    assert!(app.is_in(&ensemble.disk(1)) && app.is_in(&ensemble.disk(2)));
 }
 
 #[test]

@@ -26,6 +26,7 @@ mod expose;
 mod failing;
 mod files;
 mod forward;
+mod growth;
 mod hosts;
 mod https;
 mod job;

@@ -23,7 +23,7 @@ fn tool(ensemble: &Ensemble, at: usize, command: &[&str]) -> Output {
 }
 
 /// Makes a change and returns the command's output.
-fn change(ensemble: &Ensemble, at: usize, command: &[&str]) -> String {
+pub(crate) fn change(ensemble: &Ensemble, at: usize, command: &[&str]) -> String {
     let out = tool(ensemble, at, command);
     assert!(out.status.success(), "{command:?}: {}", text(&out));
     text(&out)
@@ -129,7 +129,11 @@ fn lose_the_quorum(ensemble: &mut Ensemble) {
 }
 
 /// Does something while jobs are created and killed. Returns the jobs.
-fn under_load(ensemble: &mut Ensemble, judge: &Path, act: impl FnOnce(&mut Ensemble)) -> Vec<Job> {
+pub(crate) fn under_load(
+    ensemble: &mut Ensemble,
+    judge: &Path,
+    act: impl FnOnce(&mut Ensemble),
+) -> Vec<Job> {
     let stop = AtomicBool::new(false);
     let view = ensemble.world.view();
     std::thread::scope(|scope| {

@@ -2,7 +2,7 @@
 
 use super::change::{core_change, describe, is_done, is_seated, member_named, removal};
 use super::{ExitReason, Runner};
-use crate::handle::{Command, LogEvent};
+use crate::handle::Command;
 use crate::open::LogOptions;
 use crate::peers::{PeerEvent, PeerInfo};
 use crate::removals::Removals;
@@ -30,8 +30,6 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
 const SUBSTITUTE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time that another process may be taken for this one: old connections of this one may linger.
 const TWICE_TIMEOUT: Duration = Duration::from_secs(4);
-/// The limit for a hand-over.
-const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Most replicas remembered as new.
 const NEWCOMERS_MAX: usize = 64;
 /// Most learners that a greeting lists.
@@ -72,7 +70,7 @@ pub(crate) struct Members {
     twice: Option<(Instant, String)>,
     /// The reason why this replica has to end.
     pub(super) refused: Option<String>,
-    due: Instant,
+    pub(super) due: Instant,
     said: Option<(Instant, String)>,
     /// A configuration that came into force at this time, and has not been logged.
     unsaid: Option<(Instant, Configured)>,
@@ -88,12 +86,6 @@ struct Pending {
     asked: Option<Instant>,
     /// The reason why it is not done yet.
     waits_for: String,
-}
-
-/// A hand-over under way.
-pub(super) struct PendingHandOver {
-    done: Sender<bool>,
-    deadline: Instant,
 }
 
 /// The ballot of a command that is proposed.
@@ -412,13 +404,7 @@ impl Runner {
             log::error!("{why}");
             return Some(ExitReason::Refused(why));
         }
-        if self
-            .handing_over
-            .as_ref()
-            .is_some_and(|h| now >= h.deadline)
-        {
-            self.handed_over(false);
-        }
+        self.expire_hand_over(now);
         if !self.core.is_bound() {
             self.try_to_form(now, &known);
         }
@@ -679,68 +665,6 @@ impl Runner {
         };
         if let Err(error) = asked {
             self.change_failed(&error);
-        }
-    }
-
-    /// Asks for a read, after the entries that are learned.
-    pub(super) fn asked_to_read(&mut self, ballot: Ballot, token: u64) {
-        if self.core.leading() == Some(ballot) {
-            self.core
-                .read(aurora_base::clock::now(), token, &mut self.rng);
-        } else {
-            self.outbox.push_back(LogEvent::ReadFailed { token });
-        }
-    }
-
-    /// Lets another replica lead.
-    pub(super) fn asked_to_hand_over(&mut self, done: Sender<bool>) {
-        let now = aurora_base::clock::now();
-        if self.core.leading().is_none() || self.core.is_alone() {
-            return tell(&done, false);
-        }
-        if !self.core.hand_over(now, &mut self.rng) {
-            return tell(&done, false);
-        }
-        self.handing_over = Some(PendingHandOver {
-            done,
-            deadline: now + HAND_OVER_TIMEOUT,
-        });
-    }
-
-    fn handed_over(&mut self, is_done: bool) {
-        if let Some(handing_over) = self.handing_over.take() {
-            tell(&handing_over.done, is_done);
-        }
-    }
-
-    /// Notes that another replica leads, or nobody.
-    pub(super) fn leader_changed(&mut self, leader: Option<Ballot>) {
-        let me = self.core.me().id;
-        self.members.due = Instant::ZERO;
-        match leader {
-            Some(ballot) if ballot.replica == me => {
-                log::info!("this replica leads the log, by ballot {ballot}");
-            }
-            Some(ballot) => {
-                let seat = self.core.configuration().members.get(&ballot.replica);
-                let address = seat.map_or("an unknown address", |seat| &*seat.address);
-                log::info!("the replica at {address} leads the log, by ballot {ballot}");
-            }
-            None if self.handing_over.is_some() => {
-                log::info!(
-                    "this replica leads no more: another one, which it asked to, stands for election"
-                );
-            }
-            None => {
-                let configuration = self.core.configuration();
-                let (quorum, members) = (configuration.quorum, configuration.members.len());
-                log::info!(
-                    "no replica is known to lead the log: one will once {quorum} of {members} reach each other"
-                );
-            }
-        }
-        if leader.is_none_or(|ballot| ballot.replica != me) {
-            self.handed_over(true);
         }
     }
 }

@@ -14,6 +14,7 @@ mod form;
 mod inputs;
 mod members;
 mod replay;
+mod term;
 
 pub(crate) use empty::Empty;
 pub(crate) use members::Members;
@@ -147,7 +148,7 @@ pub(crate) struct Runner {
     members: Members,
     admission: admission::Admission,
     /// The hand-over under way.
-    handing_over: Option<members::PendingHandOver>,
+    handing_over: Option<term::PendingHandOver>,
 }
 
 impl Runner {

@@ -352,7 +352,7 @@ async fn tool(nodes: &mut [Node], args: &[&str]) -> (u8, String) {
     result.unwrap()
 }
 
-pub(super) async fn done(nodes: &mut [Node], args: &[&str]) -> String {
+async fn done(nodes: &mut [Node], args: &[&str]) -> String {
     let (status, text) = tool(nodes, args).await;
     assert_eq!(status, 0, "{args:?}: {text}");
     text

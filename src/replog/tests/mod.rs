@@ -9,6 +9,7 @@ mod faults;
 mod full;
 mod hostile;
 mod integrity;
+mod join;
 mod keyspace;
 mod kill;
 mod older;

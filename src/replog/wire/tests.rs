@@ -239,6 +239,37 @@ fn sent_bytes_of_version_1_stay_what_they_are() {
 }
 
 #[test]
+fn frames_of_feature_level_4_are_frozen() {
+    let profile = Frame::Profile(Profile {
+        cluster: 7,
+        version: "0.4".into(),
+        is_witness: true,
+        removals: [(member(2).id, Position(9))].into_iter().collect(),
+    });
+    let id = u8::try_from(member(2).id.0).unwrap();
+    assert_eq!(
+        profile.encode(),
+        [0, 4, 7, 3, b'0', b'.', b'4', 1, 1, id, 9]
+    );
+    let Frame::Hello(hello) = frames().remove(0) else {
+        panic!("the first frame is a greeting");
+    };
+    let greeting = Frame::Hello(hello.clone()).encode();
+    let claim = Frame::Claim(Claim {
+        hello,
+        has_jobs: Some(false),
+        is_joiner: true,
+    });
+    assert_eq!(
+        claim.encode(),
+        [&[0, 5], &greeting[2..], &[1, 0, 1]].concat()
+    );
+    for frame in [profile, claim] {
+        assert_eq!(Frame::decode(&frame.encode()), Ok(frame));
+    }
+}
+
+#[test]
 fn what_no_peer_sends_is_refused() {
     let mut newer = Frame::Pulse(pulse()).encode();
     newer[0] = 1;

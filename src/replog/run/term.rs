@@ -1,0 +1,92 @@
+//! The leader's term: reads, hand-overs and changes of the leader.
+
+use super::Runner;
+use super::members::tell;
+use crate::handle::LogEvent;
+use async_channel::Sender;
+use aurora_base::clock::Instant;
+use aurora_paxos::Ballot;
+use std::time::Duration;
+
+/// The limit for a hand-over.
+const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A hand-over under way.
+pub(super) struct PendingHandOver {
+    done: Sender<bool>,
+    deadline: Instant,
+}
+
+impl Runner {
+    /// Asks for a read, after the entries that are learned.
+    pub(super) fn asked_to_read(&mut self, ballot: Ballot, token: u64) {
+        if self.core.leading() == Some(ballot) {
+            self.core
+                .read(aurora_base::clock::now(), token, &mut self.rng);
+        } else {
+            self.outbox.push_back(LogEvent::ReadFailed { token });
+        }
+    }
+
+    /// Lets another replica lead.
+    pub(super) fn asked_to_hand_over(&mut self, done: Sender<bool>) {
+        let now = aurora_base::clock::now();
+        if self.core.leading().is_none() || self.core.is_alone() {
+            return tell(&done, false);
+        }
+        if !self.core.hand_over(now, &mut self.rng) {
+            return tell(&done, false);
+        }
+        self.handing_over = Some(PendingHandOver {
+            done,
+            deadline: now + HAND_OVER_TIMEOUT,
+        });
+    }
+
+    pub(super) fn expire_hand_over(&mut self, now: Instant) {
+        if self
+            .handing_over
+            .as_ref()
+            .is_some_and(|it| now >= it.deadline)
+        {
+            self.handed_over(false);
+        }
+    }
+
+    fn handed_over(&mut self, is_done: bool) {
+        if let Some(handing_over) = self.handing_over.take() {
+            tell(&handing_over.done, is_done);
+        }
+    }
+
+    /// Notes that another replica leads, or nobody.
+    pub(super) fn leader_changed(&mut self, leader: Option<Ballot>) {
+        let me = self.core.me().id;
+        self.members.due = Instant::ZERO;
+        match leader {
+            Some(ballot) if ballot.replica == me => {
+                log::info!("this replica leads the log, by ballot {ballot}");
+            }
+            Some(ballot) => {
+                let seat = self.core.configuration().members.get(&ballot.replica);
+                let address = seat.map_or("an unknown address", |seat| &*seat.address);
+                log::info!("the replica at {address} leads the log, by ballot {ballot}");
+            }
+            None if self.handing_over.is_some() => {
+                log::info!(
+                    "this replica leads no more: another one, which it asked to, stands for election"
+                );
+            }
+            None => {
+                let configuration = self.core.configuration();
+                let (quorum, members) = (configuration.quorum, configuration.members.len());
+                log::info!(
+                    "no replica is known to lead the log: one will once {quorum} of {members} reach each other"
+                );
+            }
+        }
+        if leader.is_none_or(|ballot| ballot.replica != me) {
+            self.handed_over(true);
+        }
+    }
+}

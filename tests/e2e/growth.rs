@@ -1,0 +1,136 @@
+//! Growth with `-native_log_join`, and wrong newcomers, as `packaging/manual/ensemble.md` describes them.
+
+use crate::chaos::judge_the_end;
+use crate::ensemble::{Ensemble, begin, page};
+use crate::membership::{change, under_load};
+use crate::releases;
+use crate::world::{AURORA, free_ports, wait};
+use std::fs;
+
+/// The exit status of a scheduler that its peers refuse.
+const REFUSED: i32 = 72;
+
+/// Three schedulers with the packages' defaults. The first has an initialized log; none runs.
+pub(crate) fn with_default_flags(name: &str) -> Ensemble {
+    let mut ensemble = Ensemble::of(name, &free_ports::<6>());
+    for member in &mut ensemble.members {
+        (member.named, member.quorum) = (Vec::new(), 1);
+    }
+    ensemble.initialize(0);
+    ensemble
+}
+
+/// Starts a scheduler. All but the first have `-native_log_join`.
+pub(crate) fn start(ensemble: &mut Ensemble, index: usize) {
+    let flags = ensemble.flags.clone();
+    if index > 0 {
+        let join = format!("-native_log_join={}", ensemble.address(0));
+        ensemble.flags.push(join);
+    }
+    ensemble.start(index);
+    ensemble.flags = flags;
+}
+
+pub(crate) fn wait_for_log(ensemble: &Ensemble, index: usize, text: &str) {
+    let path = ensemble.world.path(&format!("scheduler{index}.log"));
+    wait(&format!("scheduler {index} to log {text:?}"), || {
+        fs::read_to_string(&path).is_ok_and(|log| log.contains(text))
+    });
+}
+
+fn wait_for_standing(ensemble: &Ensemble, index: usize, standing: &str) {
+    let line = format!("scheduler_log_{standing} 1");
+    wait(&format!("scheduler {index} to report {line}"), || {
+        let vars = page(ensemble.members[index].http, "/vars");
+        vars.is_some_and(|vars| vars.lines().any(|it| it == line))
+    });
+}
+
+fn grow_and_shrink(ensemble: &mut Ensemble) {
+    start(ensemble, 1);
+    wait_for_standing(ensemble, 1, "learner");
+    start(ensemble, 2);
+    for index in 0..3 {
+        wait("three voters", || ensemble.votes(3));
+        ensemble.kill(index);
+        ensemble.wait_for_leader();
+        start(ensemble, index);
+    }
+    wait("three voters", || ensemble.votes(3));
+    for index in [0, 1] {
+        let member = format!("--member={}", ensemble.address(index));
+        change(ensemble, 2, &["remove-member", &member]);
+    }
+    for index in 0..3 {
+        ensemble.kill(index);
+        start(ensemble, index);
+    }
+    wait_for_standing(ensemble, 0, "removed");
+    wait_for_standing(ensemble, 1, "removed");
+    assert_eq!(ensemble.wait_for_leader(), 2);
+}
+
+#[test]
+fn a_single_scheduler_grows_to_three_and_shrinks_without_a_changed_flag() {
+    let mut ensemble = with_default_flags("growth");
+    let judge = ensemble.world.path("judge");
+    start(&mut ensemble, 0);
+    ensemble.start_agent();
+    ensemble.wait_for_leader();
+    let before = begin(&ensemble, &judge);
+    let jobs = under_load(&mut ensemble, &judge, grow_and_shrink);
+    judge_the_end(&ensemble.world, &judge, &jobs, &before);
+}
+
+#[test]
+fn a_single_scheduler_of_an_older_release_admits_newcomers_after_its_upgrade() {
+    let mut ensemble = with_default_flags("growth-upgrade");
+    let old = releases::install("8173d58", &ensemble.world.path("old"));
+    fs::remove_dir_all(ensemble.disk(0)).unwrap();
+    let path = format!("--path={}", ensemble.disk(0).display());
+    let mut initialize = std::process::Command::new(&old);
+    let initialized = initialize.args(["log", "initialize", &path]).output();
+    assert!(initialized.unwrap().status.success());
+    ensemble.members[0].program = old;
+    start(&mut ensemble, 0);
+    ensemble.wait_for_leader();
+    start(&mut ensemble, 1);
+    wait_for_log(&ensemble, 1, "upgrade the cluster first");
+
+    ensemble.kill(0);
+    ensemble.members[0].program = AURORA.into();
+    start(&mut ensemble, 0);
+    start(&mut ensemble, 2);
+    wait("three voters", || ensemble.votes(3));
+    ensemble.kill(0);
+    ensemble.wait_for_leader();
+}
+
+#[test]
+fn a_newcomer_that_was_initialized_by_mistake_exits_and_then_joins() {
+    let mut ensemble = with_default_flags("growth-mistake");
+    let judge = ensemble.world.path("judge");
+    start(&mut ensemble, 0);
+    ensemble.start_agent();
+    ensemble.wait_for_leader();
+    let before = begin(&ensemble, &judge);
+    ensemble.initialize(1);
+    ensemble.start(1);
+    wait_for_standing(&ensemble, 1, "voter");
+
+    // The manual procedure: the same list on both, and a restart.
+    for index in [0, 1] {
+        ensemble.kill(index);
+        let member = &mut ensemble.members[index];
+        (member.named, member.quorum) = (vec![0, 1, 2], 2);
+        ensemble.start(index);
+    }
+    assert_eq!(ensemble.join(1), REFUSED);
+    wait_for_log(&ensemble, 1, "start it again without initializing it");
+    assert_eq!(ensemble.wait_for_leader(), 0);
+
+    fs::remove_dir_all(ensemble.disk(1)).unwrap();
+    ensemble.start(1);
+    wait("two voters", || ensemble.votes(2));
+    judge_the_end(&ensemble.world, &judge, &[], &before);
+}
