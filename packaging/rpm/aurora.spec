@@ -133,6 +133,9 @@ cluster, and not one that comes back to an old one, run:
     sudo -u aurora aurora-log initialize --path=/var/lib/aurora/scheduler/db
     sudo systemctl enable --now aurora-scheduler aurora-agent
 
+To add this host to an existing cluster instead, run "sudo aurora host invite" on one of its
+schedulers (with --scheduler for another scheduler), and run the command that it prints here.
+
 END
 fi
 :
@@ -181,7 +184,7 @@ The tasks of this machine run on, and an agent that is installed again finds the
 everything except the data of jobs in /var/lib/aurora/data:
 
     sudo sh /var/lib/aurora/agent/end-tasks &&
-        sudo rm -rf /var/lib/aurora/agent /var/lib/aurora/scheduler /var/log/aurora /var/log/thermos
+        sudo rm -rf /var/lib/aurora/agent /var/lib/aurora/scheduler /var/log/aurora /var/log/thermos /etc/aurora/joined
 
 END
     fi

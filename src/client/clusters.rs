@@ -14,6 +14,10 @@ use thiserror::Error;
 
 /// The default `-http_port`, for links to the pages of an `ssh://` cluster without a `proxy_url`.
 const HTTP_PORT: u16 = 8081;
+/// The file that `aurora host join` generates, relative to the system's cluster file.
+const JOINED_FILE: &str = "joined/clusters.json";
+/// The address in the packages' cluster file.
+const PACKAGED_URI: &str = "http://127.0.0.1:8081";
 
 /// Errors in cluster files, or an unknown cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -204,19 +208,45 @@ impl Clusters {
             known: BTreeMap::new(),
             files: files.to_vec(),
         };
-        for path in files {
-            match config_file::read(path) {
-                Ok(text) => clusters.add(path, &text)?,
-                Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
-                Err(error) => {
-                    return Err(ClusterError::Unreadable {
-                        path: path.clone(),
-                        reason: error.to_string(),
-                    });
-                }
+        for (index, path) in files.iter().enumerate() {
+            clusters.read(path)?;
+            if index == 0 {
+                clusters.read_joined(&path.with_file_name(JOINED_FILE))?;
             }
         }
         Ok(clusters)
+    }
+
+    fn read(&mut self, path: &Path) -> Result<(), ClusterError> {
+        match config_file::read(path) {
+            Ok(text) => self.add(path, &text),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+            Err(error) => Err(ClusterError::Unreadable {
+                path: path.to_owned(),
+                reason: error.to_string(),
+            }),
+        }
+    }
+
+    /// Points the packages' default entries at the cluster that this host has joined, and adds its name. Entries with
+    /// another address belong to the operator, and stay.
+    fn read_joined(&mut self, path: &Path) -> Result<(), ClusterError> {
+        let mut joined = Self::default();
+        joined.read(path)?;
+        for (name, cluster) in joined.known {
+            let is_packaged =
+                |it: &&mut Cluster| it.text("scheduler_uri") == Ok(Some(PACKAGED_URI));
+            let settings = cluster.properties.iter().filter(|it| it.0 != "name");
+            for own in self.known.values_mut().filter(is_packaged) {
+                let settings = settings
+                    .clone()
+                    .map(|(key, value)| (key.clone(), value.clone()));
+                own.properties.extend(settings);
+                own.location.clone_from(&cluster.location);
+            }
+            self.known.entry(name).or_insert(cluster);
+        }
+        Ok(())
     }
 
     /// Returns the only cluster. Entries that differ only in their name are one cluster, like the packages' `local`

@@ -146,6 +146,8 @@ pub struct Context<'a> {
     report: Map<String, Value>,
     /// The hooks that a command goes on without: names with commas between them, or `all`.
     pub skip_hooks: Option<String>,
+    /// The implementation of `aurora host join`.
+    pub join_host: Option<crate::JoinHost>,
 }
 
 impl<'a> Context<'a> {
@@ -169,6 +171,7 @@ impl<'a> Context<'a> {
             messages: Vec::new(),
             report: Map::new(),
             skip_hooks: None,
+            join_host: None,
         }
     }
 

@@ -39,6 +39,8 @@ mod verbs;
 mod wait;
 mod zookeeper;
 
+pub use verbs::host::join::{JoinHost, JoinOptions};
+
 use aurora_base::rng::Rng;
 use context::{Context, RealTime, Settings};
 use exit::Outcome;
@@ -48,8 +50,9 @@ use std::io::Write;
 
 /// Runs the client as a program and returns its exit status. `args` does not include the program's
 /// name; everything else comes from the environment.
-pub fn main(args: &[String], out: &mut dyn Write, err: &mut dyn Write) -> u8 {
+pub fn main(args: &[String], out: &mut dyn Write, err: &mut dyn Write, join: JoinHost) -> u8 {
     let mut world = Context::new(out, err, &RealTime, Settings::from_env());
+    world.join_host = Some(join);
     let status = run(args, &mut world, &zookeeper::transport);
     tunnel::close_all();
     status

@@ -16,7 +16,7 @@ use std::io::Write;
 ///
 /// One line for the person who started it.
 pub(crate) fn run(args: &[String], out: &mut dyn Write) -> Result<(), Failure> {
-    let flags = Values::parse(AGENT_FLAGS, args)?;
+    let flags = Values::parse(AGENT_FLAGS, args)?.with_join_file()?;
     if flags.help {
         let purpose = "Runs tasks on this machine for the schedulers it is pointed at.";
         write!(out, "{}", help("aurora-agent", purpose, AGENT_FLAGS))?;

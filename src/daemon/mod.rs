@@ -12,6 +12,7 @@ mod discovery;
 mod exit;
 mod flags;
 mod hardening;
+mod join;
 mod local_socket;
 mod log_group;
 mod log_tool;
@@ -128,7 +129,9 @@ pub fn main() -> ExitCode {
             return ExitCode::from(aurora_client::admin::main(&args, &mut out, &mut err));
         }
         Program::Agent => agent::run(&args, &mut out),
-        Program::Client => return ExitCode::from(aurora_client::main(&args, &mut out, &mut err)),
+        Program::Client => {
+            return ExitCode::from(aurora_client::main(&args, &mut out, &mut err, join::run));
+        }
         Program::Executor => return aurora_executor::main(),
         Program::Log => return ExitCode::from(log_tool::run(&args, &mut out, &mut err)),
         Program::Observer => observer::run(&args, &mut out),

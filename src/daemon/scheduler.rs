@@ -7,10 +7,11 @@ use super::exit::{self, Failure};
 use super::flags::{SCHEDULER_FLAGS, SchedulerPlan, Values, help};
 use super::log_group::Group;
 use super::notify::{Advice, Notifier};
-use super::{agents_key, discovery, hardening, local_socket, logging, open_files, signals};
+use super::{agents_key, discovery, hardening, join, local_socket, logging, open_files, signals};
 use async_channel::Receiver;
 use aurora_access::Access;
-use aurora_api::Api;
+use aurora_api::{Api, TokenIssuer};
+use aurora_base::address::HostPort;
 use aurora_base::rng::Rng;
 use aurora_base::{stats, version};
 use aurora_discovery::endpoints::EndpointRegistry;
@@ -53,7 +54,7 @@ const QUEUE: usize = 4096;
 ///
 /// One line for the person who started it, and a status for the supervisor.
 pub(crate) fn run(args: &[String], out: &mut dyn Write) -> Result<(), Failure> {
-    let flags = Values::parse(SCHEDULER_FLAGS, args)?;
+    let flags = Values::parse(SCHEDULER_FLAGS, args)?.with_join_file()?;
     if flags.help {
         let purpose =
             "Schedules services, batch jobs and cron jobs on the agents that connect to it.";
@@ -154,12 +155,15 @@ async fn serve(mut plan: SchedulerPlan, signals: Receiver<Signal>) -> Result<(),
     let access = super::flags::open_access(&plan.access)?;
     let local = local_socket::open(plan.local_socket.as_deref())?;
     let replica_key = plan.replica_key.as_ref().map(|(key, _)| key.clone());
-    let reach = plan.replica_key.take().map(|(key, key_file)| NetworkSetup {
-        key,
-        key_file,
-        replicas: peers.route(Protocol::Replica),
-        operators: peers.route(Protocol::Control),
-    });
+    let reach = plan
+        .replica_key
+        .clone()
+        .map(|(key, key_file)| NetworkSetup {
+            key,
+            key_file,
+            replicas: peers.route(Protocol::Replica),
+            operators: peers.route(Protocol::Control),
+        });
     let notifier = Notifier::from_env();
     let reading = format!("Reading and proving the log at {}", plan.log.path.display());
     let opening = open_log(listeners(&http, local.as_ref(), &plan)?, &plan, reach);
@@ -174,6 +178,7 @@ async fn serve(mut plan: SchedulerPlan, signals: Receiver<Signal>) -> Result<(),
     let callers = peers.route(Protocol::Calls);
     let downloads = (peers.route(Protocol::AgentFiles), key.clone());
     let copies = peers.route(Protocol::ReplicaFiles);
+    let joiners = peers.route(Protocol::Join);
     let calls = TaskCalls::start(key.clone(), callers, shutdown.clone());
     let own = EmbeddedDriver::start(key, agents, plan.driver, orders_end);
     // With a Mesos master our own agents are told that nobody leads them.
@@ -199,12 +204,14 @@ async fn serve(mut plan: SchedulerPlan, signals: Receiver<Signal>) -> Result<(),
     }
     bundles.start(handle.clone(), downloads, copies, shutdown.clone());
     watch(&plan, &handle, &log, notifier, &shutdown);
+    let join = join_server(&plan, &advertised, &handle, &log, &access);
+    rt::spawn("join", join.run(joiners)).detach();
     let (live, advertising) = be_found(&mut plan, http.local_addr()?.port(), &handle, &shutdown);
     publish(&plan, &handle, &log);
     let address = http.local_addr()?;
     log::info!("serving {scheme}://{address}, agents on {}", plan.peers);
     let stores = (backups, bundles, cluster);
-    let mut state = http_state(&plan, advertised.http, handle, stores, &access, &trigger);
+    let mut state = http_state(&plan, advertised, handle, stores, &access, &trigger);
     (state.live, state.forwarding) = (live, forwarding);
     state.tasks = Arc::new(Peers(calls));
     let http = Listeners::tcp(http, plan.tls.clone()).and_unix(local);
@@ -440,23 +447,49 @@ fn publish(plan: &SchedulerPlan, handle: &Handle, log: &LogHandle) {
     rt::spawn("log statistics", publish_log(log.clone())).detach();
 }
 
+fn join_server(
+    plan: &SchedulerPlan,
+    advertised: &Advertised,
+    handle: &Handle,
+    log: &LogHandle,
+    access: &Arc<Access>,
+) -> join::Server {
+    let scheme = ServerTls::scheme(plan.tls.as_ref());
+    let http = HostPort::parse_with_port(&advertised.http).map(|it| it.to_string());
+    join::Server {
+        scheduler: handle.clone(),
+        log: log.clone(),
+        access: Arc::clone(access),
+        agent_key: plan.agents_key.0.clone(),
+        replica_key: plan.replica_key.as_ref().map(|(key, _)| key.clone()),
+        cluster: plan.cluster.clone(),
+        url: format!("{scheme}://{}", http.unwrap_or_default()),
+        flags: plan.shared_flags.clone(),
+    }
+}
+
 fn http_state(
     plan: &SchedulerPlan,
-    advertised: String,
+    advertised: Advertised,
     handle: Handle,
     (backups, bundles, cluster): (Backups, Bundles, Arc<LogCluster>),
     access: &Arc<Access>,
     trigger: &ShutdownTrigger,
 ) -> HttpState {
+    let issuer = plan.replica_key.as_ref().map(|(key, _)| TokenIssuer {
+        replica_key: key.clone(),
+        address: advertised.agents,
+    });
     let api = Api::new(handle.clone(), plan.api.clone())
         .with_members(cluster)
+        .with_token_issuer(issuer)
         .with_backups(backups)
         .with_bundles(bundles.clone())
         .with_secret_cipher(plan.engine.secret_cipher.clone())
         .with_access(Arc::clone(access));
     let mut state = HttpState::new(
         plan.cluster.clone(),
-        advertised,
+        advertised.http,
         Arc::new(handle),
         Arc::new(api),
         Arc::new(Stop(trigger.clone())),

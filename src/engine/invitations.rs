@@ -31,9 +31,9 @@ pub(super) fn claim(step: &mut Step<'_>, id: u64, claim: &InvitationClaim) -> Re
     let now = step.now.wall;
     let found = Invitation::check(step.tables.invitation(id), &claim.digest, now);
     let invitation = found.map_err(Reply::invalid)?.clone();
-    crate::hosts::readmit(step, &claim.host);
-    // Only the first claim extends it, or a host could keep its token valid forever.
+    // Only the first claim counts, or a host could keep its token valid forever and undo its removal.
     if invitation.claim.is_none() {
+        crate::hosts::readmit(step, &claim.host);
         step.apply(Op::SetInvitation(Invitation {
             expires: invitation.expires.max(now + REPEAT_PERIOD),
             claim: Some(claim.clone()),

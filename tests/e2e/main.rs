@@ -33,6 +33,7 @@ mod job;
 mod job_files;
 mod job_secrets;
 mod job_versions;
+mod join;
 mod kerberos;
 mod keys;
 mod limits;

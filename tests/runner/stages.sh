@@ -39,7 +39,8 @@ has_cargo() { cargo "$1" --version >/dev/null 2>&1; }
 stage_tools() {
     provide python3:python3 bash:bash cc:gcc monit:monit promtool:prometheus git:git sshd:openssh-server \
         ssh:openssh-client readelf:binutils curl:curl openssl:openssl krb5kdc:krb5-kdc \
-        kadmin.local:krb5-admin-server kinit:krb5-user /usr/include/stdio.h:libc6-dev
+        kadmin.local:krb5-admin-server kinit:krb5-user /usr/include/stdio.h:libc6-dev ip:iproute2 \
+        strace:strace pgrep:procps
     if may_install; then
         has_cargo fmt || rustup component add rustfmt
         has_cargo clippy || rustup component add clippy

@@ -46,6 +46,28 @@ pub(super) fn open_agent_id(work_dir: &Path) -> Result<AgentId, HostError> {
     Ok(AgentId::new(&id))
 }
 
+/// The ID of the agent in `work_dir`, if one has run there.
+pub fn stored_agent_id(work_dir: &Path) -> Option<AgentId> {
+    let text = fs::read_to_string(work_dir.join(AGENT_ID)).ok()?;
+    Some(AgentId::new(text.trim()))
+}
+
+/// Whether the agent in `work_dir` has obeyed a leader.
+pub fn has_fence(work_dir: &Path) -> bool {
+    work_dir.join(FENCE).exists()
+}
+
+/// Lets a stopped agent obey the leader of another cluster, whose term may be lower.
+///
+/// # Errors
+///
+/// The file cannot be removed.
+pub fn clear_fence(work_dir: &Path) -> Result<(), HostError> {
+    let path = work_dir.join(FENCE);
+    let removed = fs::remove_file(&path).and_then(|()| durable::sync_directory(work_dir));
+    removed.missing_ok().map(drop).map_err(file_error(&path))
+}
+
 /// The highest term that was stored; zero if none was.
 pub(super) fn read_fence(work_dir: &Path) -> Result<u64, HostError> {
     let path = work_dir.join(FENCE);

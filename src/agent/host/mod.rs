@@ -62,5 +62,6 @@ pub use disk_space::DiskSpaceMonitor;
 pub use error::{HostError, LaunchError, UnknownTask};
 pub(crate) use exec::ExecMethod;
 pub use host::TaskHost;
+pub use identity::{clear_fence, has_fence, stored_agent_id};
 pub use missing_users::MissingUsers;
 pub use standalone::{StandaloneRun, StandaloneTask};

@@ -16,10 +16,48 @@ pub(crate) struct Host {
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand)]
 pub(crate) enum HostVerb {
+    Invite(HostInvite),
+    Join(HostJoin),
     List(HostList),
     Drain(HostDrain),
     Activate(HostActivate),
     Remove(HostRemove),
+}
+
+/// Print the command that joins a new host to the cluster.
+#[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
+#[argh(subcommand, name = "invite")]
+pub(crate) struct HostInvite {
+    /// the new host also runs a scheduler; by default it only runs tasks
+    #[argh(switch)]
+    pub scheduler: bool,
+    /// how long the token is valid, at most 7d (default: 1h)
+    #[argh(option, arg_name = "duration", default = "Span(3600)")]
+    pub expires: Span,
+    /// the HOST[:PORT] at which the new host reaches a scheduler (default: the leader's name)
+    #[argh(option, arg_name = "address")]
+    pub address: Option<String>,
+    /// the cluster, if several are configured
+    #[argh(option, arg_name = "name")]
+    pub cluster: Option<String>,
+}
+
+/// Join this host to a cluster, and wait until it is healthy. Safe to repeat.
+#[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
+#[argh(subcommand, name = "join")]
+pub(crate) struct HostJoin {
+    /// the HOST:PORT of any scheduler's peer port
+    #[argh(positional, arg_name = "address")]
+    pub address: String,
+    /// the token from 'aurora host invite'; read from stdin if it is - or omitted
+    #[argh(positional, arg_name = "token")]
+    pub token: Option<String>,
+    /// the name or IP address under which other hosts reach this one (default: its host name)
+    #[argh(option, arg_name = "host")]
+    pub advertise: Option<String>,
+    /// how long to wait without progress for the host to become healthy (default: 1m)
+    #[argh(option, arg_name = "duration", default = "Span(60)")]
+    pub timeout: Span,
 }
 
 /// List hosts with their role, version, health, log lag and capacity.

@@ -18,7 +18,9 @@ mod versions;
 pub(crate) use cron::{CronDeschedule, CronHistory, CronSchedule, CronShow, CronStart, CronVerb};
 pub(crate) use data::{DataList, DataMove, DataRemove, DataTarget, DataVerb};
 pub(crate) use deploy::Deploy;
-pub(crate) use host::{HostActivate, HostDrain, HostList, HostRemove, HostVerb};
+pub(crate) use host::{
+    HostActivate, HostDrain, HostInvite, HostJoin, HostList, HostRemove, HostVerb,
+};
 pub(crate) use job::{
     Add, Create, Diff, Inspect, JobHistory, JobPlan, JobVerb, Kill, KillAll, List, Open, Restart,
     Status, WaitUntil,

@@ -10,7 +10,7 @@ mod deploy;
 mod diff;
 mod exec;
 mod history;
-mod host;
+pub(crate) mod host;
 mod inspect;
 mod kill;
 mod listing;

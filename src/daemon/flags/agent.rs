@@ -19,7 +19,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 /// The key of a packaged scheduler on the same machine.
-const DEFAULT_KEY: &str = "/var/lib/aurora/scheduler/agent.key";
+pub(crate) const DEFAULT_KEY: &str = "/var/lib/aurora/scheduler/agent.key";
 
 /// The work directory of a packaged agent, and the data directory that goes with it.
 const DEFAULT_WORK_DIR: &str = "/var/lib/aurora/agent";
@@ -77,6 +77,8 @@ table! {
         "What these images may take on the disk; the least recently used go first, and none that a task uses";
     ip: Text = "", works,
         "The address of the observer's pages; default: all";
+    join_file: Text = "", works,
+        "A file of flags that aurora host join generated; the packages pass it on a joined host, see hosts.md";
     kerberos_server_keytab: Text = "", works,
         "The keytab with the Kerberos key of the pages";
     kerberos_server_principal: Text = "", works,

@@ -34,6 +34,7 @@ mod access;
 mod agent;
 mod bounds;
 mod containers;
+mod join_file;
 mod mesos;
 mod observer;
 mod quickstart;
@@ -45,12 +46,13 @@ mod tests;
 mod zookeeper;
 
 pub(crate) use access::open as open_access;
-pub(crate) use agent::{AGENT_FLAGS, AgentPlan};
+pub(crate) use agent::{AGENT_FLAGS, AgentPlan, DEFAULT_KEY};
 pub(crate) use bounds::Bound;
 pub(crate) use observer::{OBSERVER_FLAGS, ObserverPlan};
 pub(crate) use quickstart::{QUICKSTART_FLAGS, QuickstartOptions};
 pub(crate) use scheduler::SCHEDULER_FLAGS;
 pub(crate) use scheduler_options::SchedulerPlan;
+pub(crate) use shared::system_hostname;
 
 use aurora_base::argv::{self, Arg, ArgvError, Arity, Table};
 use aurora_base::secret::{HIDDEN, hide};

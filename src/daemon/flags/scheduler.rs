@@ -125,6 +125,8 @@ table! {
         "The longest time that an ended update is kept";
     kerberos_debug: Bool = "false", idle("the library tells its steps itself, if KRB5_TRACE=/dev/stderr is in the environment"),
         "Logs details of Kerberos";
+    join_file: Text = "", works,
+        "A file of flags that aurora host join generated; the packages pass it on a joined host, see hosts.md";
     kerberos_server_keytab: Text = "", works,
         "The keytab with the scheduler's Kerberos key";
     kerberos_server_principal: Text = "", works,

@@ -82,6 +82,8 @@ pub(crate) struct SchedulerPlan {
     pub log_level: LevelFilter,
     /// Whether the scheduler ends when the process that started it does.
     pub ends_with_parent: bool,
+    /// The flags that a joining scheduler receives.
+    pub shared_flags: Vec<(String, String)>,
     /// Warnings about settings without effect.
     pub warnings: Vec<String>,
 }
@@ -161,6 +163,7 @@ impl SchedulerPlan {
             advertisement: zookeeper::advertisement(flags)?,
             log_level: log_level(flags, "log_level")?,
             ends_with_parent: flags.is_on("exit_with_parent"),
+            shared_flags: crate::daemon::join::shared_flags(flags),
             warnings,
         })
     }

@@ -194,7 +194,10 @@ fn every_flag_of_upstream_is_known_with_its_default_and_said_in_the_help() {
 
 /// Each table, and the files of its readers.
 const READERS: &[(&[Flag], &[&str])] = &[
-    (AGENT_FLAGS, &[include_str!("agent.rs")]),
+    (
+        AGENT_FLAGS,
+        &[include_str!("agent.rs"), include_str!("join_file.rs")],
+    ),
     (OBSERVER_FLAGS, &[include_str!("observer.rs")]),
     (QUICKSTART_FLAGS, &[include_str!("quickstart.rs")]),
     (
@@ -202,6 +205,7 @@ const READERS: &[(&[Flag], &[&str])] = &[
         &[
             include_str!("zookeeper.rs"),
             include_str!("mesos.rs"),
+            include_str!("join_file.rs"),
             include_str!("scheduler_options.rs"),
         ],
     ),

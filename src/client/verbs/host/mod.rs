@@ -1,6 +1,7 @@
 //! `aurora host`.
 
 mod drain;
+pub(crate) mod join;
 mod list;
 
 use crate::args::{HostActivate, HostRemove, HostVerb};
@@ -22,6 +23,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Runs a verb.
 pub(crate) fn run(session: &mut Session<'_, '_>, verb: &HostVerb) -> Outcome {
     match verb {
+        HostVerb::Invite(args) => join::invite(session, args),
+        HostVerb::Join(args) => join::join(session.world, args),
         HostVerb::List(args) => list::list(session, args),
         HostVerb::Drain(args) => drain::drain(session, args),
         HostVerb::Activate(args) => activate(session, args),

@@ -1,0 +1,265 @@
+//! Everything that can refuse a join. Nothing here changes the host or uses up the token.
+
+use super::contact::{self, CallError, Contact};
+use super::installation::{self, Installation, Membership, SCHEDULER_FLAGS_FILE, generated};
+use super::settings::{self, Inherited};
+use super::wire::{Cluster, LocalLog, Request, Response};
+use crate::daemon::flags::system_hostname;
+use aurora_base::address::{HostPort, resolves_to_this_machine};
+use aurora_base::version;
+use aurora_client::context::Context;
+use std::net::TcpListener;
+
+const MOVE_HINT: &str =
+    "to move it, remove it there with 'aurora host remove', then purge and reinstall its packages";
+
+/// The name under which this host joins.
+pub(super) fn host_name(
+    local: &Installation,
+    advertise: Option<&str>,
+    previous: Option<&Membership>,
+) -> Result<String, String> {
+    let daemons = local.scheduler.iter().chain([&local.agent]);
+    let configured: Vec<&str> = daemons.filter_map(|it| it.text("hostname")).collect();
+    let chosen = advertise.or(configured.first().copied());
+    let name = match chosen.or(previous.map(|it| it.host.as_str())) {
+        Some(name) => name.to_owned(),
+        None => system_hostname().map_err(|error| error.to_string())?,
+    };
+    if let Some(other) = configured.iter().find(|it| **it != name) {
+        return Err(format!(
+            "this host would join as {name}, but a daemon is configured with -hostname={other}; remove that flag"
+        ));
+    }
+    if !super::is_host_name(&name) {
+        return Err(format!(
+            "'{name}' is not a host name or IP address; choose one with --advertise, without a port"
+        ));
+    }
+    Ok(name)
+}
+
+/// Requires the same release as the leader, apart from the patch number.
+pub(super) fn version(cluster: &Cluster, world: &mut Context<'_>) -> Result<(), String> {
+    let (own, own_level) = (version::version(), version::feature_level());
+    let (other, level) = (&cluster.version, cluster.feature_level);
+    if own_level != level || !own.split('.').take(2).eq(other.split('.').take(2)) {
+        return Err(format!(
+            "version mismatch: this host has {own} (feature level {own_level}), and the cluster's leader has \
+             {other} (feature level {level}); install {other} on this host"
+        ));
+    }
+    if own != other {
+        world.warn(&format!(
+            "this host has version {own}, and the leader has {other}"
+        ));
+    }
+    Ok(())
+}
+
+/// Whether the leader knows this host's agent under the host's name.
+pub(super) fn is_known_agent(local: &Installation, cluster: &Cluster) -> bool {
+    let id = local.agent_id();
+    cluster.agents.iter().any(|it| Some(&it.id) == id.as_ref())
+}
+
+/// Refuses a host whose agent works for another cluster.
+pub(super) fn other_cluster(
+    local: &Installation,
+    previous: Option<&Membership>,
+    cluster: &Cluster,
+) -> Result<(), String> {
+    let fingerprint = local.agent_key().map(|key| key.fingerprint());
+    if fingerprint.as_ref() == Some(&cluster.agent_key_fingerprint) {
+        return Ok(());
+    }
+    let other = match previous {
+        Some(previous) if previous.cluster_id == cluster.id => None,
+        Some(previous) => previous.schedulers.first().map(String::as_str),
+        // An agent that was configured by hand, and has been connected.
+        None if aurora_agent::host::has_fence(&local.work_dir()) => {
+            let is_local = |it: HostPort<'_>| resolves_to_this_machine(it.host);
+            let mut schedulers = local.agent.list("scheduler");
+            schedulers.find(|it| !HostPort::parse_with_port(it).is_some_and(is_local))
+        }
+        None => None,
+    };
+    other.map_or(Ok(()), |scheduler| {
+        Err(format!(
+            "this host belongs to another cluster, with the scheduler {scheduler}; {MOVE_HINT}"
+        ))
+    })
+}
+
+/// What happens to the local log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum LogAction {
+    /// There is none.
+    Nothing,
+    /// An earlier join made it a member, which it still is.
+    Keep,
+    /// It is another cluster's and has no jobs, or it is the stale copy of a removed member.
+    SetAside,
+}
+
+pub(super) fn log(local: &Installation, cluster: &Cluster) -> Result<LogAction, String> {
+    let has_joined = generated(SCHEDULER_FLAGS_FILE).exists();
+    let path = local.log_path().unwrap_or_default();
+    let action = log_action(local.log()?.as_ref(), cluster, has_joined);
+    action.map_err(|reason| reason.replace("LOG", &path.display().to_string()))
+}
+
+/// In an error, `LOG` stands for the path of the log.
+fn log_action(
+    log: Option<&LocalLog>,
+    cluster: &Cluster,
+    has_joined: bool,
+) -> Result<LogAction, String> {
+    let Some(log) = log else {
+        return Ok(LogAction::Nothing);
+    };
+    let is_member = cluster.members.iter().any(|it| it.replica == log.replica);
+    if is_member && has_joined && cluster.invites_scheduler {
+        Ok(LogAction::Keep)
+    } else if is_member {
+        Err(format!(
+            "this host is already a scheduler of cluster {}. Run this command on the new host; to change this \
+             host's role, remove it with 'aurora host remove' first",
+            cluster.name
+        ))
+    } else if log.cluster == cluster.id {
+        Ok(LogAction::SetAside)
+    } else if log.has_peers {
+        Err(format!(
+            "this host is a scheduler of another cluster; {MOVE_HINT}"
+        ))
+    } else if let Some(content) = &log.content {
+        Err(format!(
+            "this host has its own cluster with jobs: the log in LOG holds {content}. Kill its jobs, deschedule \
+             its cron jobs, remove its secrets and data, and run this command again"
+        ))
+    } else {
+        Ok(LogAction::SetAside)
+    }
+}
+
+/// Refuses the name of a live agent or scheduler. A dead host may be replaced under its name.
+pub(super) fn name(local: &Installation, cluster: &Cluster, host: &str) -> Result<(), String> {
+    let (id, port) = (local.agent_id(), local.peer_listener().map(|it| it.1));
+    let mut agents = cluster.agents.iter().filter(|it| it.is_connected);
+    let mut members = cluster.members.iter().filter(|it| it.is_connected);
+    let own = port.map(|port| HostPort::new(host, port));
+    // An interrupted join leaves a scheduler that is connected but has no log yet.
+    let may_be_own = generated(SCHEDULER_FLAGS_FILE).exists();
+    if agents.any(|it| Some(&it.id) != id.as_ref())
+        || !may_be_own && members.any(|it| HostPort::parse_with_port(&it.address) == own)
+    {
+        return Err(format!(
+            "the name {host} is in use by another host of cluster {}; rename this host, or choose a name with \
+             --advertise",
+            cluster.name
+        ));
+    }
+    Ok(())
+}
+
+/// Checks the configuration of a joining scheduler, and returns the flags that it inherits.
+pub(super) fn scheduler(local: &Installation, cluster: &Cluster) -> Result<Inherited, String> {
+    let missing =
+        "this token is for a scheduler, but the aurora-scheduler package is not installed";
+    let flags = local.scheduler.as_ref().ok_or(missing)?;
+    let file = installation::scheduler_config_file();
+    let conflicting = [
+        "mesos_master_address",
+        "native_log_join",
+        "native_log_peers",
+        "native_log_quorum_size",
+        "native_log_zk_group_path",
+    ];
+    match conflicting.into_iter().find(|it| flags.is_changed(it)) {
+        Some(name) => Err(format!(
+            "{file} sets -{name}, which conflicts with joining; restore its default and run this command again"
+        )),
+        None => settings::inherit(&cluster.flags, flags, file),
+    }
+}
+
+/// Checks both directions between this host and every live member. Returns the members' URLs for clients.
+pub(super) fn reachability(
+    local: &Installation,
+    cluster: &Cluster,
+    contact: &Contact,
+    world: &mut Context<'_>,
+) -> Result<Vec<String>, String> {
+    let listener = local.peer_listener().filter(|_| cluster.invites_scheduler);
+    // Stands in for a scheduler that is not running. If one is, binding fails and it takes the probes.
+    let _listener = listener.map(TcpListener::bind);
+    let request = Request::Probe {
+        claim: contact.claim.clone(),
+        host: contact.host.clone(),
+        port: listener.map(|it| it.1),
+    };
+    let mut urls = Vec::new();
+    for member in cluster.members.iter().filter(|it| it.is_connected) {
+        let address = &member.address;
+        let probed = contact::retry(|| contact::call(address, &contact.token, &request));
+        let (url, source, error) = match probed {
+            Ok(Response::Probed { url, source, error }) => (url, source, error),
+            Ok(_) => return Err(contact::unexpected(address).into()),
+            Err(CallError::Unsupported(_)) if member.is_witness => continue,
+            Err(error) => return Err(format!("this host must reach every scheduler: {error}")),
+        };
+        urls.push(url);
+        let Some(error) = error else {
+            continue;
+        };
+        let problem = format!(
+            "the scheduler {address} cannot reach this host: {error}. To join under an address instead of a name, \
+             add --advertise={source}"
+        );
+        if cluster.invites_scheduler {
+            return Err(problem);
+        }
+        // Schedulers never connect to a worker, but other hosts forward exposed ports to it.
+        world.warn(&format!(
+            "exposed ports and links need this host's name, but {problem}"
+        ));
+    }
+    Ok(urls)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::daemon::join::wire::Member;
+
+    #[test]
+    fn only_a_log_without_unique_content_is_set_aside() {
+        let cluster = Cluster {
+            id: "ours".into(),
+            members: vec![Member {
+                replica: 1,
+                ..Member::default()
+            }],
+            invites_scheduler: true,
+            ..Cluster::default()
+        };
+        for (id, replica, has_peers, has_jobs, has_joined, expected) in [
+            ("other", 2, false, false, false, "SetAside"),
+            ("other", 2, false, true, false, "holds job a/b/c"),
+            ("other", 2, true, false, true, "another cluster"),
+            ("ours", 2, true, true, true, "SetAside"),
+            ("ours", 1, true, true, true, "Keep"),
+            ("ours", 1, false, false, false, "already a scheduler"),
+        ] {
+            let log = LocalLog {
+                cluster: id.into(),
+                replica,
+                has_peers,
+                content: has_jobs.then(|| "job a/b/c".into()),
+            };
+            let action = format!("{:?}", log_action(Some(&log), &cluster, has_joined));
+            assert!(action.contains(expected), "{log:?}: {action}");
+        }
+    }
+}

@@ -1,0 +1,260 @@
+//! `aurora host join`, and the schedulers' side of it.
+//!
+//! A join [checks](checks) everything first, then claims the invitation, [installs](install) keys and settings while
+//! the services are stopped, starts them and [waits](wait). The log itself admits a new scheduler, through
+//! `-native_log_join`.
+//!
+//! **Interruption.** The host stores a random claim before it uses the token, and the leader binds the invitation to
+//! it, so only this host can repeat the join. Until [`Membership`] is stored, a repeat does everything again. After
+//! that it only starts the services and waits, authenticated by the agent key, which works after the token has expired.
+
+mod checks;
+mod contact;
+mod install;
+mod installation;
+mod server;
+mod services;
+mod settings;
+mod wait;
+mod wire;
+
+pub(super) use server::Server;
+pub(super) use settings::shared as shared_flags;
+
+use aurora_base::address::HostPort;
+use aurora_base::rng::secret_bytes;
+use aurora_client::JoinOptions;
+use aurora_client::context::Context;
+use checks::LogAction;
+use contact::Contact;
+use installation::{Installation, Membership, State};
+use services::{AGENT, SCHEDULER};
+use std::fs::{File, TryLockError};
+use std::path::Path;
+use wait::Standing;
+use wire::Cluster;
+
+const HOST_NAME_BYTES_MAX: usize = 240;
+
+/// Joins this host to a cluster, and returns a summary.
+pub(super) fn run(options: &JoinOptions, world: &mut Context<'_>) -> Result<String, String> {
+    if !nix::unistd::geteuid().is_root() {
+        return Err("only root can join a host; run this command with sudo".to_owned());
+    }
+    let local = Installation::read()?;
+    let _lock = lock()?;
+    let mut state = State::load()?.unwrap_or_else(|| State {
+        claim: new_claim(),
+        membership: None,
+    });
+    let previous = state.membership.as_ref();
+    let mut contact = Contact {
+        addresses: vec![options.address.clone()],
+        token: options.token.clone(),
+        claim: state.claim.clone(),
+        host: checks::host_name(&local, options.advertise.as_deref(), previous)?,
+    };
+    let fingerprint = options.token.key().fingerprint();
+    let mut membership = match previous.filter(|it| it.token_fingerprint == fingerprint) {
+        Some(same) if same.host == contact.host => same.clone(),
+        Some(same) if same.is_complete => {
+            return Err(format!(
+                "the token was already used to join this host as {}; another name needs a new token",
+                same.host
+            ));
+        }
+        _ => configure(&local, &contact, &mut state, world)?,
+    };
+    let key = local.agent_key();
+    let key = key.ok_or("cannot read this host's agent key; join again with a new token")?;
+    contact.token = wire::member_token(&key);
+    contact.addresses.extend_from_slice(&membership.schedulers);
+    if membership.is_complete
+        && let Ok((cluster, _)) = contact.inspect()
+        && cluster.has_removed_host
+    {
+        return Err(wait::removed(&cluster));
+    }
+    start(&local, &membership, world)?;
+    let is_scheduler = membership.is_scheduler;
+    let standing = wait::until_healthy(&local, &contact, is_scheduler, options.timeout, world)?;
+    let summary = summarize(&membership, standing, world);
+    if !std::mem::replace(&mut membership.is_complete, true) {
+        state.membership = Some(membership);
+        state.save()?;
+    }
+    Ok(summary)
+}
+
+/// Checks the host, claims the invitation, and installs keys and settings.
+fn configure(
+    local: &Installation,
+    contact: &Contact,
+    state: &mut State,
+    world: &mut Context<'_>,
+) -> Result<Membership, String> {
+    let (mut cluster, leader) = contact::retry(|| contact.inspect())?;
+    checks::version(&cluster, world)?;
+    let previous = state.membership.as_ref();
+    checks::other_cluster(local, previous, &cluster)?;
+    let is_same_cluster = previous.is_some_and(|it| it.cluster_id == cluster.id)
+        || checks::is_known_agent(local, &cluster);
+    let is_scheduler = cluster.invites_scheduler;
+    let is_installed = checks::log(local, &cluster)? == LogAction::Keep;
+    checks::name(local, &cluster, &contact.host)?;
+    // Schedulers connect to each other by the names in the log.
+    if !is_scheduler {
+        use_dialed_address(&mut cluster, &leader);
+    }
+    let own = local.peer_listener();
+    let own = own.map(|(_, port)| HostPort::new(&contact.host, port));
+    let is_own = |it: &wire::Member| HostPort::parse_with_port(&it.address) == own;
+    if is_installed && !cluster.members.iter().any(is_own) {
+        return Err(
+            "this host is already a scheduler under another name; to rename it, remove it with 'aurora host \
+             remove' first"
+                .to_owned(),
+        );
+    }
+    let others = cluster.members.iter().filter(|it| !is_own(it));
+    let membership = Membership {
+        token_fingerprint: contact.token.key().fingerprint(),
+        cluster_name: cluster.name.clone(),
+        cluster_id: cluster.id.clone(),
+        schedulers: others.map(|it| it.address.clone()).collect(),
+        host: contact.host.clone(),
+        is_scheduler,
+        is_complete: false,
+    };
+    let inherited = is_scheduler.then(|| checks::scheduler(local, &cluster));
+    let inherited = inherited.transpose()?.unwrap_or_default();
+    let urls = checks::reachability(local, &cluster, contact, world)?;
+    inherited.warnings.iter().for_each(|it| world.warn(it));
+    let (host, role) = (&contact.host, role_name(is_scheduler));
+    world.info(&format!(
+        "Joining cluster {} as {role} {host}",
+        cluster.name
+    ));
+    // ORDER: the claim is durable before the invitation is bound to it.
+    state.save()?;
+    let keys = contact::retry(|| contact.claim())?;
+    // A removed agent has to reconnect before it gets tasks.
+    if !is_installed || cluster.has_removed_host {
+        stop_and_reset(local, &cluster, is_same_cluster, world)?;
+        install::keys(local, &keys, world)?;
+        install::settings(local, &membership, inherited.flags, urls)?;
+    }
+    state.membership = Some(membership.clone());
+    state.save()?;
+    Ok(membership)
+}
+
+/// Replaces the leader's name by the address that worked, if this host cannot resolve the name.
+fn use_dialed_address(cluster: &mut Cluster, dialed: &str) {
+    let resolves = |it: HostPort<'_>| it.resolve().next().is_some();
+    for member in cluster.members.iter_mut().filter(|it| it.is_leader) {
+        if !HostPort::parse_with_port(&member.address).is_some_and(resolves) {
+            dialed.clone_into(&mut member.address);
+        }
+    }
+}
+
+/// Stops the services and sets aside what belongs to this host's own cluster.
+fn stop_and_reset(
+    local: &Installation,
+    cluster: &Cluster,
+    is_same_cluster: bool,
+    world: &mut Context<'_>,
+) -> Result<(), String> {
+    services::stop(&local.services())?;
+    // A job may have arrived since the first check.
+    let action = checks::log(local, cluster).or_else(|refusal| {
+        services::start(&local.services())?;
+        Err(refusal)
+    })?;
+    // Terms of different clusters are not comparable.
+    if !is_same_cluster {
+        aurora_agent::host::clear_fence(&local.work_dir()).map_err(|error| error.to_string())?;
+    }
+    if let Some(path) = local.log_path().filter(|_| action == LogAction::SetAside) {
+        let aside = aurora_replog::offline::set_aside(&path);
+        let aside = aside.map_err(io_error("set aside the log in", &path))?;
+        world.info(&format!("Moved the previous log to {}", aside.display()));
+    }
+    Ok(())
+}
+
+fn start(
+    local: &Installation,
+    membership: &Membership,
+    world: &mut Context<'_>,
+) -> Result<(), String> {
+    let (wanted, unwanted): (Vec<_>, Vec<_>) = local
+        .services()
+        .into_iter()
+        .partition(|it| *it == AGENT || membership.is_scheduler);
+    if !membership.is_complete {
+        world.info(&format!("Starting {}", wanted.join(" and ")));
+        services::set_enabled(&unwanted, false)?;
+        services::set_enabled(&wanted, true)?;
+    }
+    if membership.is_scheduler && !wanted.contains(&SCHEDULER) {
+        return Err("the aurora-scheduler package is not installed".to_owned());
+    }
+    services::start(&wanted)
+}
+
+fn summarize(membership: &Membership, standing: Standing, world: &mut Context<'_>) -> String {
+    let (role, description) = match standing {
+        Standing::Worker => ("worker", "a worker".to_owned()),
+        Standing::Learner => (
+            "learner",
+            "a scheduler. It is a learner: it replicates the log, and votes once another scheduler joins".to_owned(),
+        ),
+        Standing::Voter { voter_count } => (
+            "voter",
+            format!("a scheduler. It is a voter, one of {voter_count}"),
+        ),
+    };
+    let (host, cluster) = (&membership.host, &membership.cluster_name);
+    world.report("cluster", cluster.as_str());
+    world.report("host", host.as_str());
+    world.report("role", role);
+    let already = if membership.is_complete {
+        "already "
+    } else {
+        ""
+    };
+    format!("{host} has {already}joined cluster {cluster} as {description}.")
+}
+
+/// Excludes a concurrent join, without creating a file.
+fn lock() -> Result<File, String> {
+    let path = Path::new("/etc/aurora");
+    let directory = File::open(path).map_err(io_error("open", path))?;
+    match directory.try_lock() {
+        Ok(()) => Ok(directory),
+        Err(TryLockError::WouldBlock) => Err("another join is running on this host".to_owned()),
+        Err(TryLockError::Error(error)) => Err(io_error("lock", path)(error)),
+    }
+}
+
+fn new_claim() -> String {
+    let mut bytes = [0; 16];
+    secret_bytes(&mut bytes);
+    format!("{:032x}", u128::from_be_bytes(bytes))
+}
+
+fn is_host_name(name: &str) -> bool {
+    let host = HostPort::parse(name).filter(|it| it.host == name);
+    host.is_some_and(|it| it.has_valid_host()) && name.len() <= HOST_NAME_BYTES_MAX
+}
+
+fn role_name(is_scheduler: bool) -> &'static str {
+    if is_scheduler { "scheduler" } else { "worker" }
+}
+
+fn io_error(action: &'static str, path: &Path) -> impl FnOnce(std::io::Error) -> String {
+    let path = path.display().to_string();
+    move |error| format!("cannot {action} {path}: {error}")
+}
