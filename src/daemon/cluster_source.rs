@@ -85,7 +85,7 @@ impl LogMembers for LogCluster {
     fn remove<'a>(&'a self, address: &'a str) -> MemberRemoval<'a> {
         Box::pin(async move {
             match self.log.remove_member(address).await {
-                Ok(removal) => Ok(removal.summary),
+                Ok(removal) => Ok(format!("Ensemble: {}.", removal.summary)),
                 Err(RemoveError::Refused(why)) => Err(MemberRemovalError::Refused(why)),
                 Err(RemoveError::Unavailable(why)) => Err(MemberRemovalError::Unavailable(why)),
             }

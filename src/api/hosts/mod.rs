@@ -200,7 +200,7 @@ impl Api {
     }
 
     /// Removes the member first, because only the log can tell whether the quorum survives. Both steps are
-    /// idempotent, so a retry completes an interrupted removal.
+    /// idempotent, so a retry completes an interrupted removal. `WARNING` requests one: the leader has removed itself.
     pub(super) async fn remove_host(&self, origin: Origin<'_>, args: RemoveHost) -> Handled {
         let name = respond::required(args.host, "host")?;
         let tables = self.scheduler.read().await?;
@@ -235,9 +235,11 @@ impl Api {
                 MemberRemovalError::Unavailable(why) => respond::transient(why),
             })?);
             if member.role == Some(MemberRole::Leader) {
-                return Err(respond::transient(
-                    "it has left the log; the next leader completes the removal",
-                ));
+                let message = format!(
+                    "{} was the leader; the next one completes the removal.",
+                    host.name
+                );
+                return Ok(respond::with(ResponseCode::Warning, [message]).into());
             }
         }
         let mut outcome = self.submit(origin, command).await?;

@@ -32,7 +32,7 @@ table! {
     /// The flags of `aurora-agent`, by name.
     AGENT_FLAGS
     agent_key_file: Text = "", works,
-        "The key shared with the scheduler; see aurora-log initialize";
+        "The key shared with the scheduler, read at every connection attempt; see aurora-log initialize";
     allow_key_access_tasks: Bool = "false", works,
         "Runs jobs of roles that own or can read agent.key or replica.key, such as the scheduler's user; refused otherwise";
     allow_root_tasks: Bool = "false", works,
@@ -100,7 +100,7 @@ table! {
     sandbox_keep: Time = "7days", works,
         "How long the sandbox of an ended task is kept";
     scheduler: Text = "127.0.0.1:8083", works,
-        "Where the schedulers' peer ports are, host:port,host:port";
+        "Peer ports of one or more schedulers, host:port,host:port; the agent learns the others";
     shiro_ini_path: Text = "", works,
         "The file of users and roles, as the scheduler's";
     shiro_realm_modules: Text = "INI_AUTHNZ", works,

@@ -165,13 +165,20 @@ fn activate(session: &mut Session<'_, '_>, args: &HostActivate) -> Outcome {
 
 fn remove(session: &mut Session<'_, '_>, args: &HostRemove) -> Outcome {
     let cluster = cluster(session, args.cluster.as_ref())?;
-    // Without a quorum, the request itself would be retried for minutes.
-    fetch_from_leader(session, &cluster, None)?;
     let request = Request::RemoveHost(Box::new(RemoveHost {
         host: Some(args.host.clone()),
         forget_data: args.forget_data,
     }));
-    let response = session.call(&cluster, &request, Retry::Always)?;
+    let response = loop {
+        // Without a quorum, the request itself would be retried for minutes.
+        fetch_from_leader(session, &cluster, None)?;
+        let response = session.call(&cluster, &request, Retry::Always)?;
+        if response.response_code != Some(ResponseCode::Warning) {
+            break response;
+        }
+        session.world.info(&scheduler::details(&response));
+        session.world.time().sleep(POLL_INTERVAL);
+    };
     session.world.report("host", args.host.as_str());
     if response.response_code != Some(ResponseCode::Ok) {
         let heading = format!("Cannot remove {}:", args.host);
