@@ -333,8 +333,13 @@ impl Transport for HttpTransport {
     }
 
     fn put_bundle(&mut self, path: &str, upload: &Upload<'_>) -> Result<(), TransportError> {
-        self.send(&HttpRequest::for_bundle(path, Method::Put(upload)))
-            .map(drop)
+        match self.send(&HttpRequest::for_bundle(path, Method::Put(upload))) {
+            // Over TLS, nginx's early 413 surfaces as a closed connection.
+            Err(TransportError::Broken(reason)) => Err(TransportError::Broken(format!(
+                "{reason} (if it is behind a reverse proxy, check the proxy's upload size limit)"
+            ))),
+            result => result.map(drop),
+        }
     }
 }
 

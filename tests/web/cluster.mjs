@@ -65,7 +65,7 @@ export class Cluster {
 
   client(...args) {
     const env = { ...process.env, ...this.environment() };
-    const { status, stdout, stderr } = spawnSync(aurora, args, { env, encoding: "utf8" });
+    const { status, stdout, stderr } = spawnSync(aurora, args, { env, encoding: "utf8", timeout: 2 * patience });
     if (status !== 0) throw new Error(`${args.join(" ")}: status ${status}\n${stdout}${stderr}`);
     return stdout;
   }
