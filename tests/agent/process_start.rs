@@ -103,6 +103,7 @@ fn files_of_a_rotated_log_are_the_users_and_lead_no_further_than_the_user_could_
     for file in ["", "stderr", "stdout", "stdout.1", "stdout.2"] {
         let meta = fs::metadata(logs.join(file)).unwrap();
         assert_eq!((meta.uid(), meta.gid()), (USER, GROUP), "{file:?}");
+        assert_eq!(meta.mode() & 0o666, 0o644, "{file:?}");
     }
     assert_eq!(fs::read_dir(&closed).unwrap().count(), 0);
 }

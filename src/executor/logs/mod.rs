@@ -26,6 +26,7 @@ use aurora_protocol::order::{Identity, Order};
 use clock::OutputClock;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags, EpollTimeout};
+use nix::sys::stat::{Mode, umask};
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, ErrorKind, PipeReader, PipeWriter, Read};
 use std::os::fd::{AsFd, BorrowedFd};
@@ -226,10 +227,7 @@ impl Logs {
     fn write(&mut self, id: u64, source: Source, count: usize) {
         let time = self.clock.tick(id, both());
         let bytes = &self.buffer.bytes()[..count];
-        let written = as_user(&self.user, || {
-            self.store.write(source, bytes, time);
-            Ok(())
-        });
+        let written = as_process(&self.user, || self.store.write(source, bytes, time));
         if let Err(error) = written {
             journal::note(format_args!("dropped {count} bytes of output: {error}"));
         }
@@ -247,14 +245,20 @@ impl Logs {
         let Some(stream) = self.streams.remove(&id) else {
             return;
         };
-        let closed = as_user(&self.user, || {
-            self.store.close(stream.source);
-            Ok(())
-        });
-        if let Err(error) = closed {
+        if let Err(error) = as_process(&self.user, || self.store.close(stream.source)) {
             journal::note(format_args!("cannot close a log: {error}"));
         }
     }
+}
+
+/// Runs `work` with the credentials and the umask of the task's processes.
+fn as_process(user: &Identity, work: impl FnOnce()) -> io::Result<()> {
+    as_user(user, || {
+        let own = umask(Mode::from_bits_truncate(0o022));
+        work();
+        umask(own);
+        Ok(())
+    })
 }
 
 /// Reads until the pipe is empty or the buffer is full. Returns the count, and whether all writers have closed.
