@@ -57,3 +57,30 @@ impl Access {
         Ok((Some(Identity::Local { user, is_root }), None))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use aurora_net::http1::Peer;
+    use aurora_net::rt::block_on;
+
+    #[test]
+    fn a_forwarded_caller_is_identified_by_name_and_never_by_uid() {
+        let identify = |identity| {
+            let member = "two:8081".into();
+            let claim = Claim {
+                peer: Peer {
+                    uid: Some(0),
+                    ..Peer::default()
+                },
+                forwarded: Some(&Forwarded { member, identity }),
+                ..Claim::default()
+            };
+            block_on(Access::default().identify(claim)).unwrap()
+        };
+        let (user, is_root) = ("sally".into(), false);
+        let caller = identify(Some(Identity::Local { user, is_root }));
+        assert_eq!((caller.name(), caller.is_root()), ("sally", false));
+        assert!(!identify(None).is_known());
+    }
+}

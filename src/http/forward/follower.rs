@@ -1,7 +1,7 @@
 //! The follower's side: finds the leader, relays the exchange, and decides what may be retried.
 
-use super::ForwardOptions;
 use super::link::{self, Frame, Message, RequestHead, ResponseHead};
+use super::{ForwardOptions, is_read};
 use crate::state::{Leadership, Shared};
 use crate::stream;
 use crate::tide_adapter::TideAdapter;
@@ -9,7 +9,7 @@ use aurora_access::{Claim, Forwarded};
 use aurora_base::clock::{self, Instant};
 use aurora_base::sync::Mutex;
 use aurora_net::frames::{self, Connection, ConnectionError, FrameWriter};
-use aurora_net::http1::{Body, HandlerOutcome, Method, Request, Response};
+use aurora_net::http1::{Body, HandlerOutcome, Request, Response};
 use aurora_net::noise::HandshakeError;
 use aurora_net::{Protocol, rt};
 use futures_lite::FutureExt;
@@ -306,12 +306,6 @@ fn not_leader() -> Failure {
 fn unavailable(reason: &str) -> HandlerOutcome {
     let response = Response::text(503, format!("{reason}\n"));
     response.with("retry-after", "1").into()
-}
-
-/// `/api` also executes the body of a GET.
-fn is_read(request: &Request) -> bool {
-    matches!(request.method, Method::Get | Method::Head | Method::Options)
-        && request.body.is_empty()
 }
 
 /// Whether running `request` twice has the effect of running it once.

@@ -1,7 +1,7 @@
 //! The leader's side: runs forwarded requests through the routes.
 
-use super::ForwardOptions;
 use super::link::{self, Frame, Message, RequestHead, ResponseHead};
+use super::{ForwardOptions, is_read};
 use crate::state::Leadership;
 use crate::tide_adapter::TideAdapter;
 use async_channel::Receiver;
@@ -117,11 +117,17 @@ async fn exchange(
         let disconnected = async { drop(link::receive(reader).await) };
         watcher.watch(disconnected.or(shutdown.wait())).await
     };
+    let is_read = is_read(&request);
     let routed = adapter.route(request, Some(head.forwarded.clone()));
     let response = match routed.or(watching).await {
         HandlerOutcome::Reply(response) => response,
         HandlerOutcome::Hangup => return link::send(writer, &Message::Hangup).await,
     };
+    // The next leader can serve a long poll that the end of this term has interrupted.
+    let has_resigned = || shutdown.is_fired() || adapter.app.leadership() != Leadership::Here;
+    if is_read && response.status == 503 && has_resigned() {
+        return link::send(writer, &Message::NotLeader).await;
+    }
     let closed = async {
         loop {
             link::receive(reader).await?;

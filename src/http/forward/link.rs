@@ -45,7 +45,7 @@ pub(super) struct ResponseHead {
 pub(super) enum Message {
     Request(Box<RequestHead>),
     Ready,
-    /// The request did not run.
+    /// The request did not run, or was a read.
     NotLeader,
     Continue,
     /// The client has closed its connection, so a long poll can end.

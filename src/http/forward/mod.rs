@@ -27,7 +27,7 @@ pub(super) use leader::serve;
 
 use super::{pages, routes};
 use async_channel::Receiver;
-use aurora_net::http1::Request;
+use aurora_net::http1::{Method, Request};
 use aurora_net::keys::SecretKey;
 use aurora_net::listener::Incoming;
 use std::sync::Arc;
@@ -60,6 +60,12 @@ impl ForwardOptions {
             && request.headers.first("bypass-leader-redirect").is_none()
             && (self.includes_api_clients || is_local || is_task_page || is_browser(request))
     }
+}
+
+/// `/api` also executes the body of a GET.
+fn is_read(request: &Request) -> bool {
+    matches!(request.method, Method::Get | Method::Head | Method::Options)
+        && request.body.is_empty()
 }
 
 fn is_browser(request: &Request) -> bool {
