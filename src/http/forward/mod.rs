@@ -12,9 +12,9 @@
 //!                             ◀─────     Response, Data ..., End | Hangup | NotLeader
 //! ```
 //!
-//! The leader runs nothing before the body arrives. Up to there any request can be retried, so a stale link or a frozen leader
-//! never makes its outcome unknown. The leader never forwards, so there are no loops, and it runs the same routes as
-//! for direct requests, which keeps reads linearizable and request IDs deduplicated.
+//! The leader runs nothing before the body arrives. Until then any request can be retried, so a stale link or a leader
+//! that is already frozen never makes its outcome unknown. The leader never forwards, so there are no loops. It runs
+//! the same routes as for direct requests, which keeps reads linearizable and request IDs deduplicated.
 
 mod follower;
 mod leader;
