@@ -14,7 +14,8 @@ pub(crate) fn must_yield(me: &Claim, them: &Claim) -> bool {
     }
     let is_incumbent = theirs.uptime_ms > mine.uptime_ms;
     let is_ensemble = theirs.voters().count() > 1;
-    if is_ensemble && is_incumbent && theirs.voters().any(|it| it.address == mine.address) {
+    let has_my_address = is_ensemble && theirs.voters().any(|it| it.address == mine.address);
+    if has_my_address && (is_incumbent || me.has_jobs == Some(false)) {
         return true;
     }
     // Only its own flags can make a scheduler a newcomer elsewhere.
@@ -121,6 +122,7 @@ mod tests {
         assert_eq!(exits(&ensemble(1), &me), (false, true));
         // Old disks return after force-new-ensemble.
         assert_eq!(exits(&ensemble(3), &me), (false, false));
+        assert!(must_yield(&lone(2, Some(false)), &ensemble(3)));
         let mut without_quorum = ensemble(1);
         without_quorum.hello.pulse.is_leading = false;
         assert!(!must_yield(&me, &without_quorum));

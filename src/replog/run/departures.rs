@@ -3,9 +3,10 @@
 use super::Runner;
 use crate::peers::{self, Network};
 use crate::removals::Removals;
-use crate::wire::{Claim, Profile};
+use crate::wire::{Claim, MEMBERS_MAX, Profile};
 use aurora_paxos::{Position, ReplicaId};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 impl Runner {
     fn network(&self) -> Option<&Network> {
@@ -92,6 +93,12 @@ impl Runner {
         };
         let me = network.claim();
         let has_peer = network.connected().iter().any(|it| it.is_formed);
+        if me.is_joiner {
+            // The flag may name only followers, and only a leader's claim decides.
+            let voters = them.hello.voters().map(|it| Arc::clone(&it.address));
+            let room = MEMBERS_MAX.saturating_sub(self.members.join.len());
+            self.members.join.extend(voters.take(room));
+        }
         if has_peer || !peers::must_yield(&me, them) {
             return;
         }

@@ -45,7 +45,7 @@ pub(crate) struct Members {
     address: Arc<str>,
     /// All replicas that the flags name, this one among them.
     peers: BTreeSet<Arc<str>>,
-    /// `-native_log_join`.
+    /// `-native_log_join`, and the members of the cluster there if it refuses this replica.
     pub(super) join: BTreeSet<Arc<str>>,
     /// The quorum size that the flag sets.
     pub(super) quorum: u32,

@@ -315,6 +315,21 @@ fn a_newcomer_with_a_log_of_its_own_exits_and_the_cluster_continues() {
 }
 
 #[test]
+fn an_initialized_newcomer_that_names_only_a_follower_exits() {
+    rt::block_on(async {
+        let mut nodes = grown().await;
+        let mut wrong = Node::initialized().await;
+        wrong.join = vec![nodes[(leader(&nodes).unwrap() + 1) % 3].address()];
+        wrong.start(&[], 1).await;
+        set_jobs(&wrong, false);
+        nodes.push(wrong);
+        until_refused(&mut nodes, 3).await;
+        assert!(nodes[..3].iter().all(|it| it.ended.is_none()));
+        stop(&mut nodes).await;
+    });
+}
+
+#[test]
 fn a_newcomer_with_the_address_of_a_running_member_is_refused() {
     rt::block_on(async {
         let mut nodes = grown().await;
