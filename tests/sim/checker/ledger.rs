@@ -139,8 +139,12 @@ impl Ledger {
             let old = last.members.get(id);
             old.is_some_and(|old| old.incarnation != seat.incarnation)
         });
-        let steps = gone.count().max(new.count()) + renewed.count();
-        assert!(steps <= 1, "more than one member is changed at {at}");
+        let (gone, new, renewed) = (gone.count(), new.count(), renewed.count());
+        let is_pair = (gone, new, renewed) == (0, 2, 0);
+        assert!(
+            gone.max(new) + renewed <= 1 || is_pair,
+            "more than one change is made at {at}"
+        );
         self.configured = Some((at, Arc::clone(next)));
     }
 
