@@ -370,6 +370,21 @@ mod tests {
     }
 
     #[test]
+    fn joined_cluster_replaces_only_the_packaged_address() {
+        let temp = aurora_testkit::temp_dir("joined");
+        let file = temp.path().join("clusters.json");
+        let packaged = include_str!("../../packaging/clusters.json");
+        let joined = r#"[{"name": "prod", "scheduler_uri": "http://one:1"}]"#;
+        std::fs::create_dir(temp.path().join("joined")).unwrap();
+        std::fs::write(temp.path().join(JOINED_FILE), joined).unwrap();
+        std::fs::write(&file, packaged.replacen("127.0.0.1", "edited", 1)).unwrap();
+        let clusters = Clusters::load(&[file]).unwrap();
+        let uri = |name| clusters.get(name).unwrap().scheduler_uri().unwrap();
+        let expected = ["http://edited:8081/", "http://one:1/", "http://one:1/"];
+        assert_eq!(["local", "example", "prod"].map(uri), expected);
+    }
+
+    #[test]
     fn aliases_are_one_cluster() {
         let packaged = include_str!("../../packaging/clusters.json");
         assert_eq!(load(packaged).unwrap().sole().unwrap().name, "local");

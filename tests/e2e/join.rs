@@ -70,7 +70,7 @@ impl Network {
             "ip link add host{pid} type veth peer name eth0 netns {pid}; ip link set host{pid} master hub up"
         ));
         namespace.ip(&format!(
-            "ip address add 10.0.0.{number}/24 dev eth0; ip link set eth0 up"
+            "ip link set eth0 address 02:00:00:00:00:0{number}; ip address add 10.0.0.{number}/24 dev eth0; ip link set eth0 up"
         ));
         let first = fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap();
         Host {
@@ -191,7 +191,7 @@ fn cluster_grows_to_three_schedulers_and_takes_a_removed_host_back() {
     let search = format!("grep -rF '{}' /etc/aurora /var/lib", replica_key.trim());
     assert!(!two.run(&search).status.success());
     two.prints("/etc/init.d/aurora-scheduler start", "disabled");
-    two.prints(&format!("{AS_USER} aurora job list prod; echo $?"), "0");
+    two.ok(&format!("{AS_USER} aurora job list prod"));
     one.create_job("two");
     let task = two.ok("pgrep -u games -x sleep");
 
@@ -225,6 +225,21 @@ fn cluster_grows_to_three_schedulers_and_takes_a_removed_host_back() {
     one.start();
     three.prints(&again, "voter, one of 3");
     three.create_job("three");
+
+    // A dead voter is replaced under its own name.
+    drop(three);
+    let three = network.host("three", 3, "deb");
+    let replace = one.invite("--scheduler");
+    wait("the replacement", || {
+        let output = three.run(&replace);
+        assert!(
+            output.status.success() || text(&output).contains("in use"),
+            "{}",
+            text(&output)
+        );
+        output.status.success()
+    });
+    three.prints(&replace, "voter, one of 3");
 }
 
 #[test]
@@ -262,11 +277,16 @@ fn refused_join_changes_nothing() {
     assert_eq!(two.ok(&format!("find {SCHEDULER_DIR} ! -user aurora")), "");
     two.start();
 
-    let worker = one.invite("");
+    // As on cloud hosts, neither side resolves the other's name. Only a worker can do without the leader's.
+    three.ok("rm /etc/aurora/unprotected; sed -i '/ one$/d' /etc/hosts");
+    let by_address = join.replace("one:", "10.0.0.1:");
+    three.refuses(&by_address, "cannot resolve the name one");
+    let worker = one.invite("--address 10.0.0.1");
     three.prints(
         &format!("{worker} --advertise 10.0.0.3"),
         "10.0.0.3 has joined",
     );
+    three.ok("aurora job list local");
     three.refuses(&two.invite(""), "belongs to another cluster");
     two.ok("aurora job killall local/games/prod/two");
     two.refuses(&worker, "already used by 10.0.0.3");

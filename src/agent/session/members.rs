@@ -36,6 +36,17 @@ fn read(work_dir: &Path) -> io::Result<Stored> {
     }
 }
 
+/// Deletes the list of a stopped agent, so that it accepts the cluster of its configured schedulers.
+///
+/// # Errors
+///
+/// The file cannot be removed.
+pub fn forget_members(work_dir: &Path) -> io::Result<()> {
+    let removed = std::fs::remove_file(work_dir.join(FILE));
+    let synced = removed.and_then(|()| durable::sync_directory(work_dir));
+    synced.missing_ok().map(drop)
+}
+
 impl KnownMembers {
     /// Reads the stored list. It is discarded if an address has left `configured`: the operator may have pointed
     /// the agent at another cluster.

@@ -46,6 +46,7 @@ pub use drain::Drain;
 use futures_lite::FutureExt;
 pub use key::AgentKey;
 use link::{Change, CloseReason};
+pub use members::forget_members;
 use nix::unistd::Uid;
 use report_forwarder::ReportForwarder;
 pub(crate) use routing::Routing;

@@ -5,7 +5,7 @@ use super::installation::{self, Installation, Membership, SCHEDULER_FLAGS_FILE, 
 use super::settings::{self, Inherited};
 use super::wire::{Cluster, LocalLog, Request, Response};
 use crate::daemon::flags::system_hostname;
-use aurora_base::address::{HostPort, resolves_to_this_machine};
+use aurora_base::address::{HostPort, UrlParts, resolves_to_this_machine};
 use aurora_base::version;
 use aurora_client::context::Context;
 use std::net::TcpListener;
@@ -39,8 +39,8 @@ pub(super) fn host_name(
     Ok(name)
 }
 
-/// Requires the same release as the leader, apart from the patch number.
-pub(super) fn version(cluster: &Cluster, world: &mut Context<'_>) -> Result<(), String> {
+/// Requires the same release as the leader, apart from the patch number, for which it returns a warning.
+pub(super) fn version(cluster: &Cluster) -> Result<Option<String>, String> {
     let (own, own_level) = (version::version(), version::feature_level());
     let (other, level) = (&cluster.version, cluster.feature_level);
     if own_level != level || !own.split('.').take(2).eq(other.split('.').take(2)) {
@@ -49,12 +49,7 @@ pub(super) fn version(cluster: &Cluster, world: &mut Context<'_>) -> Result<(), 
              {other} (feature level {level}); install {other} on this host"
         ));
     }
-    if own != other {
-        world.warn(&format!(
-            "this host has version {own}, and the leader has {other}"
-        ));
-    }
-    Ok(())
+    Ok((own != other).then(|| format!("this host has version {own}, and the leader has {other}")))
 }
 
 /// Whether the leader knows this host's agent under the host's name.
@@ -104,12 +99,9 @@ pub(super) enum LogAction {
 
 pub(super) fn log(local: &Installation, cluster: &Cluster) -> Result<LogAction, String> {
     let has_joined = generated(SCHEDULER_FLAGS_FILE).exists();
-    let path = local.log_path().unwrap_or_default();
-    let action = log_action(local.log()?.as_ref(), cluster, has_joined);
-    action.map_err(|reason| reason.replace("LOG", &path.display().to_string()))
+    log_action(local.log()?.as_ref(), cluster, has_joined)
 }
 
-/// In an error, `LOG` stands for the path of the log.
 fn log_action(
     log: Option<&LocalLog>,
     cluster: &Cluster,
@@ -135,7 +127,7 @@ fn log_action(
         ))
     } else if let Some(content) = &log.content {
         Err(format!(
-            "this host has its own cluster with jobs: the log in LOG holds {content}. Kill its jobs, deschedule \
+            "this host has its own cluster with jobs: its log holds {content}. Kill its jobs, deschedule \
              its cron jobs, remove its secrets and data, and run this command again"
         ))
     } else {
@@ -145,10 +137,9 @@ fn log_action(
 
 /// Refuses the name of a live agent or scheduler. A dead host may be replaced under its name.
 pub(super) fn name(local: &Installation, cluster: &Cluster, host: &str) -> Result<(), String> {
-    let (id, port) = (local.agent_id(), local.peer_listener().map(|it| it.1));
+    let (id, own) = (local.agent_id(), local.peer_address(host));
     let mut agents = cluster.agents.iter().filter(|it| it.is_connected);
     let mut members = cluster.members.iter().filter(|it| it.is_connected);
-    let own = port.map(|port| HostPort::new(host, port));
     // An interrupted join leaves a scheduler that is connected but has no log yet.
     let may_be_own = generated(SCHEDULER_FLAGS_FILE).exists();
     if agents.any(|it| Some(&it.id) != id.as_ref())
@@ -209,7 +200,7 @@ pub(super) fn reachability(
             Err(CallError::Unsupported(_)) if member.is_witness => continue,
             Err(error) => return Err(format!("this host must reach every scheduler: {error}")),
         };
-        urls.push(url);
+        urls.push(resolvable_url(url, address));
         let Some(error) = error else {
             continue;
         };
@@ -228,10 +219,45 @@ pub(super) fn reachability(
     Ok(urls)
 }
 
+/// Gives a URL the host of the member's `address`, if this host cannot resolve the URL's own.
+fn resolvable_url(url: String, address: &str) -> String {
+    let parts = UrlParts::split(&url);
+    let unresolvable = parts.host_port().filter(|it| it.resolve().next().is_none());
+    match (
+        parts.scheme,
+        unresolvable,
+        HostPort::parse_with_port(address),
+    ) {
+        (Some(scheme), Some(HostPort { port, .. }), Some(HostPort { host, .. })) => {
+            format!("{scheme}://{}", HostPort { host, port })
+        }
+        _ => url,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::daemon::join::wire::Member;
+
+    #[test]
+    fn version_must_match_apart_from_the_patch_number() {
+        let (own, level) = (version::version(), version::feature_level());
+        let check = |other: &str, feature_level| {
+            version(&Cluster {
+                version: other.into(),
+                feature_level,
+                ..Cluster::default()
+            })
+        };
+        assert_eq!(check(own, level), Ok(None));
+        assert!(check(&format!("{own}1"), level).unwrap().is_some());
+        for (other, level) in [("99.0.0", level), (own, level + 1)] {
+            let error = check(other, level).unwrap_err();
+            let is_named = error.contains("version mismatch") && error.contains(other);
+            assert!(is_named, "{error}");
+        }
+    }
 
     #[test]
     fn only_a_log_without_unique_content_is_set_aside() {

@@ -6,7 +6,7 @@ use super::installation::{
     WORKER_MARKER, generated, remove_generated, write_generated,
 };
 use super::io_error;
-use crate::daemon::flags::{Values, system_hostname};
+use crate::daemon::flags::Values;
 use aurora_base::address::HostPort;
 use aurora_client::context::Context;
 use aurora_net::keys::{self, KeyKind, SecretKey};
@@ -87,15 +87,15 @@ pub(super) fn settings(
     let host = &membership.host;
     let scheduler = local.scheduler.as_ref().filter(|_| membership.is_scheduler);
     let mut schedulers = membership.schedulers.clone();
-    if let (Some(flags), Some((_, port))) = (scheduler, local.peer_listener()) {
+    if let (Some(flags), Some(own)) = (scheduler, local.peer_address(host)) {
         // First, so that the client uses the local socket.
         urls.insert(0, local_url(flags, host));
-        schedulers.push(HostPort::new(host, port).to_string());
+        schedulers.push(own.to_string());
     }
     write_clusters(local, &membership.cluster_name, &urls)?;
     let mut agent = vec![("scheduler".to_owned(), schedulers.join(","))];
     // A worker follows a later change of the system's name, but a member's address is stored in the log.
-    if scheduler.is_some() || !system_hostname().is_ok_and(|it| it == *host) {
+    if scheduler.is_some() || membership.is_advertised {
         agent.push(("hostname".to_owned(), host.clone()));
     }
     let key_file = local.agent_key_file(membership.is_scheduler);

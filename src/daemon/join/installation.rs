@@ -83,6 +83,8 @@ pub(super) struct Membership {
     /// The peer addresses of the schedulers at the time of the join.
     pub schedulers: Vec<String>,
     pub host: String,
+    /// Whether `host` is not the system's name.
+    pub is_advertised: bool,
     pub is_scheduler: bool,
     /// Whether the host has been healthy.
     pub is_complete: bool,
@@ -177,6 +179,11 @@ impl Installation {
         let flags = self.scheduler.as_ref()?;
         let ip = flags.text("peer_ip").or(flags.text("ip"));
         Some((ip.unwrap_or("0.0.0.0"), flags.count("peer_port").ok()?))
+    }
+
+    /// The address of the scheduler as a member named `host`.
+    pub(super) fn peer_address<'a>(&self, host: &'a str) -> Option<HostPort<'a>> {
+        Some(HostPort::new(host, self.peer_listener()?.1))
     }
 
     /// Describes the local log, if there is one. Queries a running scheduler, so that a refused join never stops it.

@@ -21,6 +21,7 @@ mod wire;
 pub(super) use server::Server;
 pub(super) use settings::shared as shared_flags;
 
+use super::flags::system_hostname;
 use aurora_base::address::HostPort;
 use aurora_base::rng::secret_bytes;
 use aurora_client::JoinOptions;
@@ -48,13 +49,15 @@ pub(super) fn run(options: &JoinOptions, world: &mut Context<'_>) -> Result<Stri
         membership: None,
     });
     let previous = state.membership.as_ref();
+    let fingerprint = options.token.key().fingerprint();
+    // With a new token, a host that joined under the system's name follows a rename.
+    let named = previous.filter(|it| it.is_advertised || it.token_fingerprint == fingerprint);
     let mut contact = Contact {
         addresses: vec![options.address.clone()],
         token: options.token.clone(),
         claim: state.claim.clone(),
-        host: checks::host_name(&local, options.advertise.as_deref(), previous)?,
+        host: checks::host_name(&local, options.advertise.as_deref(), named)?,
     };
-    let fingerprint = options.token.key().fingerprint();
     let mut membership = match previous.filter(|it| it.token_fingerprint == fingerprint) {
         Some(same) if same.host == contact.host => same.clone(),
         Some(same) if same.is_complete => {
@@ -69,6 +72,12 @@ pub(super) fn run(options: &JoinOptions, world: &mut Context<'_>) -> Result<Stri
     let key = key.ok_or("cannot read this host's agent key; join again with a new token")?;
     contact.token = wire::member_token(&key);
     contact.addresses.extend_from_slice(&membership.schedulers);
+    // The other schedulers may all have been replaced since.
+    let own = local.peer_address(&contact.host);
+    let own = own
+        .filter(|_| membership.is_scheduler)
+        .map(|it| it.to_string());
+    contact.addresses.extend(own);
     if membership.is_complete
         && let Ok((cluster, _)) = contact.inspect()
         && cluster.has_removed_host
@@ -94,7 +103,9 @@ fn configure(
     world: &mut Context<'_>,
 ) -> Result<Membership, String> {
     let (mut cluster, leader) = contact::retry(|| contact.inspect())?;
-    checks::version(&cluster, world)?;
+    if let Some(warning) = checks::version(&cluster)? {
+        world.warn(&warning);
+    }
     let previous = state.membership.as_ref();
     checks::other_cluster(local, previous, &cluster)?;
     let is_same_cluster = previous.is_some_and(|it| it.cluster_id == cluster.id)
@@ -106,8 +117,7 @@ fn configure(
     if !is_scheduler {
         use_dialed_address(&mut cluster, &leader);
     }
-    let own = local.peer_listener();
-    let own = own.map(|(_, port)| HostPort::new(&contact.host, port));
+    let own = local.peer_address(&contact.host);
     let is_own = |it: &wire::Member| HostPort::parse_with_port(&it.address) == own;
     if is_installed && !cluster.members.iter().any(is_own) {
         return Err(
@@ -123,6 +133,7 @@ fn configure(
         cluster_id: cluster.id.clone(),
         schedulers: others.map(|it| it.address.clone()).collect(),
         host: contact.host.clone(),
+        is_advertised: !system_hostname().is_ok_and(|it| it == contact.host),
         is_scheduler,
         is_complete: false,
     };
@@ -172,9 +183,12 @@ fn stop_and_reset(
         services::start(&local.services())?;
         Err(refusal)
     })?;
+    let work_dir = local.work_dir();
+    let forgotten = aurora_agent::session::forget_members(&work_dir);
+    forgotten.map_err(io_error("reset the member list in", &work_dir))?;
     // Terms of different clusters are not comparable.
     if !is_same_cluster {
-        aurora_agent::host::clear_fence(&local.work_dir()).map_err(|error| error.to_string())?;
+        aurora_agent::host::clear_fence(&work_dir).map_err(|error| error.to_string())?;
     }
     if let Some(path) = local.log_path().filter(|_| action == LogAction::SetAside) {
         let aside = aurora_replog::offline::set_aside(&path);
@@ -209,7 +223,7 @@ fn summarize(membership: &Membership, standing: Standing, world: &mut Context<'_
         Standing::Worker => ("worker", "a worker".to_owned()),
         Standing::Learner => (
             "learner",
-            "a scheduler. It is a learner: it replicates the log, and votes once another scheduler joins".to_owned(),
+            "a scheduler. It is a learner: it votes once another scheduler joins".to_owned(),
         ),
         Standing::Voter { voter_count } => (
             "voter",

@@ -33,7 +33,7 @@ pub(super) fn set_enabled(services: &[&str], is_enabled: bool) -> Result<(), Str
     if services.iter().all(has_state) {
         return Ok(());
     }
-    run(vec![systemctl(&[action, "--no-reload"], services)])
+    run(vec![systemctl(&[action], services)])
 }
 
 /// Where to find the output of a service.

@@ -34,8 +34,7 @@ pub(super) fn until_healthy(
     timeout: Duration,
     world: &mut Context<'_>,
 ) -> Result<Standing, String> {
-    let port = local.peer_listener().filter(|_| is_scheduler);
-    let address = port.map(|(_, port)| HostPort::new(&contact.host, port));
+    let address = local.peer_address(&contact.host).filter(|_| is_scheduler);
     let (mut progressed, mut reported) = (clock::now(), clock::now());
     let (mut learned, mut target, mut healthy_since) = (0, None, None);
     let mut last_report = String::new();

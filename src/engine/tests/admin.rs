@@ -10,7 +10,7 @@ use aurora_storage::TaskQuery;
 use aurora_storage::{Reply, ReplyCode};
 use std::collections::BTreeSet;
 
-fn order(world: &mut World, order: AdminCommand) -> Reply {
+pub(super) fn order(world: &mut World, order: AdminCommand) -> Reply {
     let token = world.command(None, &Command::Admin(order));
     world.calm();
     world.replies.remove(&token).unwrap().unwrap()

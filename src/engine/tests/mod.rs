@@ -13,6 +13,7 @@ mod disruptions;
 mod failing;
 mod history;
 mod hosts;
+mod invitations;
 mod levels;
 mod maintenance;
 mod messages;
