@@ -297,7 +297,14 @@ fi
 
 %changelog
 * Sat Dec 26 2026 The Aurora developers <aurora@aurora.invalid> - 0.4.0-1
-- Feature level 4
+- aurora host invite, join, list, drain, activate and remove. Agents learn the member list. Invitations need feature
+  level 4
+- Followers forward local and browser requests to the leader. ssh:// addresses and aurora ui. The web UI serves task
+  logs and files, also behind a reverse proxy
+- New installations restrict anonymous reads and rotate task logs; upgraded ones keep their behavior. With
+  -require_login_to_read, the configuration of a job needs a permission
+- Task output can be reopened by name and has timestamps. Fixes to task exec, task cp, webhooks, port assignment and
+  plans of cron jobs
 
 * Fri Dec 25 2026 The Aurora developers <aurora@aurora.invalid> - 0.3.0-1
 - aurora deploy, aurora status, and job versions with revert, scale, stop and start

@@ -80,7 +80,8 @@ impl Access {
         self.read_policy == ReadPolicy::Public || caller.is_root()
     }
 
-    /// Whether `caller` meets [`Requirement::Config`](crate::Requirement::Config). For filtering: a denial does not count as a failure.
+    /// Whether `caller` meets [`Requirement::Config`](crate::Requirement::Config). For filtering: a denial does not
+    /// count as a failure.
     ///
     /// # Errors
     ///
