@@ -73,7 +73,7 @@ fn hand_on(
 ) {
     for change in batch {
         if let (Some(webhook), Some(task)) = (webhook, &change.after) {
-            webhook.tell(change.before.as_ref().map(|task| task.status), task);
+            webhook.publish(change.before.as_ref().map(|task| task.status), task);
         }
         // The tables may know more than the change does.
         let task = change.after.as_ref().or(change.before.as_ref());

@@ -12,8 +12,11 @@ import json
 import subprocess
 import sys
 import time
+from collections import deque
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from typing import Any
+
+SENT: deque[str] = deque(maxlen=10_000)
 
 
 def message(change: Any) -> str | None:
@@ -24,6 +27,8 @@ def message(change: Any) -> str | None:
         return None
     job = "/".join(config["job"][part] for part in ("role", "environment", "name"))
     last = task["taskEvents"][-1]
+    if last.get("cause") in ("MISSING_USER", "PORT_CONFLICT"):
+        return None  # It never started, and is placed again.
     when = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(last["timestamp"] / 1000))
     host = task["assignedTask"].get("slaveHost", "no machine")
     why = last.get("message") or "no reason given"
@@ -36,10 +41,14 @@ class Receiver(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         """Passes the message on, and tells the scheduler whether that has worked."""
         body = self.rfile.read(int(self.headers["Content-Length"]))
-        text = message(json.loads(body))
+        change = json.loads(body)
+        text = message(change)
         status = 0
-        if text is not None:
+        # A command that takes longer than timeoutMsec causes a retry of the same event.
+        if text is not None and change["eventId"] not in SENT:
             status = subprocess.run(sys.argv[2:], input=text, text=True, check=False).returncode
+            if not status:
+                SENT.append(change["eventId"])
         self.send_response(503 if status else 200)
         self.send_header("Content-Length", "0")
         self.end_headers()

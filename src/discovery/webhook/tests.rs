@@ -2,12 +2,14 @@
 
 use super::*;
 use aurora_base::clock::Timestamp;
-use aurora_model::{AgentId, ExecutorConfig, JobKey, MilliCpus, Resources, TaskConfig, TaskEvent};
+use aurora_model::{
+    AgentId, ExecutorConfig, JobKey, MilliCpus, Resources, TaskConfig, TaskEvent, TaskId,
+};
 use aurora_testkit::tasks;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
 use std::net::TcpListener;
-use std::sync::mpsc::{self, SyncSender as Tell};
+use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::thread;
 
 fn task(number: u32) -> Arc<ScheduledTask> {
@@ -46,8 +48,16 @@ fn task(number: u32) -> Arc<ScheduledTask> {
     })
 }
 
-/// Takes one request after the other, each on a connection of its own, and answers with these statuses.
-fn serve(listener: TcpListener, statuses: Vec<u16>, tell: Tell<String>) {
+pub(super) fn event(number: u32) -> Event {
+    Event {
+        before: ScheduleStatus::Starting,
+        task: task(number),
+    }
+}
+
+/// Reads one request per connection and responds with the next status. Status 0 leaves the request unanswered.
+fn serve(listener: TcpListener, statuses: Vec<u16>, requests: SyncSender<String>) {
+    let mut unanswered = Vec::new();
     for status in statuses {
         let (mut stream, _) = listener.accept().unwrap();
         let mut request = Vec::new();
@@ -57,79 +67,90 @@ fn serve(listener: TcpListener, statuses: Vec<u16>, tell: Tell<String>) {
             assert!(read > 0, "the request ended early");
             request.extend_from_slice(&part[..read]);
         }
-        let answer =
-            format!("HTTP/1.1 {status} X\r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
-        stream.write_all(answer.as_bytes()).unwrap();
-        tell.send(String::from_utf8(request).unwrap()).unwrap();
+        if status == 0 {
+            unanswered.push(stream);
+        } else {
+            let response =
+                format!("HTTP/1.1 {status} X\r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
+            stream.write_all(response.as_bytes()).unwrap();
+        }
+        requests.send(String::from_utf8(request).unwrap()).unwrap();
     }
 }
 
-fn webhook(port: u16) -> Webhook {
-    let text = format!(
-        r#"{{"headers": {{"Content-Type": "application/x-test"}}, "timeoutMsec": 5000,
-            "targetURL": "http://127.0.0.1:{port}/hook", "statuses": ["RUNNING"]}}"#
-    );
-    let pause = Duration::from_millis(1);
-    let config = WebhookConfig::parse(&text).unwrap();
-    Webhook::with_pauses(config, Backoff::new(pause, pause))
-}
-
-#[test]
-fn a_change_is_posted_as_upstream_does_until_it_is_taken() {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let webhook = webhook(listener.local_addr().unwrap().port());
-    let (tell, requests) = mpsc::sync_channel(8);
-    let mut killed = ScheduledTask::clone(&task(0));
-    killed.status = ScheduleStatus::Killed;
-    webhook.tell(Some(ScheduleStatus::Running), &Arc::new(killed));
-    webhook.tell(Some(ScheduleStatus::Running), &task(0));
-    webhook.tell(Some(ScheduleStatus::Starting), &task(0));
-    let server = thread::spawn(move || serve(listener, vec![503, 429, 200, 404, 200], tell));
-    let first = requests.recv().unwrap();
-    let (head, body) = first.split_once("\r\n\r\n").unwrap();
-    let head = head.to_lowercase();
-    assert!(head.starts_with("post /hook http/1.1"), "{head}");
-    assert!(
-        head.contains("\r\ncontent-type: application/x-test"),
-        "{head}"
-    );
-    assert!(head.contains("\r\ntimestamp: 1"), "{head}");
-    assert_eq!(
-        body,
-        include_str!("../../../tests/fixtures/webhook.json").trim()
-    );
-    for _ in 0..2 {
-        let again = requests.recv().unwrap();
-        assert_eq!(again.split_once("\r\n\r\n").unwrap().1, body);
-    }
-    // A refusal is no reason to try again.
-    webhook.tell(None, &task(4));
-    webhook.tell(None, &task(8));
-    for id in ["web-4", "web-8"] {
-        let next = requests.recv().unwrap();
-        assert!(
-            next.contains(id) && next.ends_with(r#","oldState":{"value":"INIT"}}"#),
-            "{next}"
-        );
-    }
-    server.join().unwrap();
-}
-
-#[test]
-fn what_waits_for_a_receiver_that_is_gone_is_bounded_and_the_oldest_goes() {
+/// Starts a receiver. Returns its configuration and its requests.
+fn receiver(statuses: Vec<u16>, timeout_ms: u32) -> (WebhookConfig, Receiver<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
-    drop(listener);
-    let webhook = webhook(port);
-    let before = webhook.dropped.value();
-    // All in one lane.
-    let same = task(0);
-    for _ in 0..WAITING + 10 {
-        webhook.tell(None, &same);
+    let (sender, requests) = mpsc::sync_channel(8);
+    thread::spawn(move || serve(listener, statuses, sender));
+    (config(port, timeout_ms), requests)
+}
+
+fn config(port: u16, timeout_ms: u32) -> WebhookConfig {
+    let text = format!(
+        r#"{{"headers": {{"Content-Type": "application/x-test"}}, "timeoutMsec": {timeout_ms},
+            "targetURL": "http://127.0.0.1:{port}/hook", "statuses": ["RUNNING"]}}"#
+    );
+    WebhookConfig::parse(&text).unwrap()
+}
+
+fn next(requests: &Receiver<String>) -> String {
+    requests.recv_timeout(Duration::from_secs(60)).unwrap()
+}
+
+#[test]
+fn retries_have_the_same_id_and_payload() {
+    let (config, requests) = receiver(vec![503, 429, 200, 200], 30_000);
+    let delay = Duration::from_millis(1);
+    let webhook = Webhook::with_backoff(config, Backoff::new(delay, delay));
+    let mut killed = ScheduledTask::clone(&task(0));
+    killed.status = ScheduleStatus::Killed;
+    webhook.publish(Some(ScheduleStatus::Running), &Arc::new(killed));
+    webhook.publish(Some(ScheduleStatus::Running), &task(0));
+    webhook.publish(Some(ScheduleStatus::Starting), &task(0));
+    for _ in 0..3 {
+        let request = next(&requests);
+        let (head, body) = request.split_once("\r\n\r\n").unwrap();
+        let head = head.to_lowercase();
+        for part in [
+            "post /hook http/1.1",
+            "\r\ncontent-type: application/x-test",
+            "\r\ntimestamp: 1",
+            "\r\nx-aurora-event-id: web-0:1:1464992060258",
+            &format!("\r\ncontent-length: {}", body.len()),
+        ] {
+            assert!(head.contains(part), "{head}");
+        }
+        let golden = include_str!("../../../tests/fixtures/webhook.json");
+        assert_eq!(body, golden.trim());
     }
-    webhook.tell(None, &task(4));
-    let dropped = webhook.dropped.value() - before;
-    // One may have left the queue to be sent.
-    assert!((10..=11).contains(&dropped), "{dropped}");
-    assert_eq!(webhook.lanes[lane_of(&same.id)].len(), WAITING);
+    webhook.publish(None, &task(4));
+    assert!(next(&requests).ends_with(r#","oldState":{"value":"INIT"}}"#));
+}
+
+#[test]
+fn slow_receiver_gets_later_events_before_any_retry() {
+    let (config, requests) = receiver(vec![0, 0], 1_000);
+    let delay = Duration::from_secs(600);
+    let webhook = Webhook::with_backoff(config, Backoff::new(delay, delay));
+    webhook.publish(None, &task(0));
+    webhook.publish(Some(ScheduleStatus::Partitioned), &task(0));
+    assert!(next(&requests).contains("INIT"));
+    assert!(next(&requests).contains("PARTITIONED"));
+}
+
+#[test]
+fn refused_connection_does_not_count_as_sent() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let post = Post::new(Arc::new(config(
+        listener.local_addr().unwrap().port(),
+        5_000,
+    )));
+    drop(listener);
+    let outcome = post.send(&event(0));
+    assert!(
+        matches!(outcome, post::Outcome::Unreachable(_)),
+        "{outcome:?}"
+    );
 }

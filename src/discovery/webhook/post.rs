@@ -1,0 +1,130 @@
+//! Sends one event over HTTP.
+
+use super::WebhookConfig;
+use super::event::Event;
+use aurora_base::clock;
+use aurora_base::stats::{self, Counter};
+use aurora_net::web::{self, Web};
+use std::io::Cursor;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use ureq::SendBody;
+
+/// The result of a request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Outcome {
+    Delivered,
+    /// A temporary error status.
+    Failed(u16),
+    /// The event was sent, but the request timed out or the connection broke.
+    NoResponse(String),
+    /// A status that a retry would not change.
+    Rejected(u16),
+    /// The event was not sent, because there is no connection.
+    Unreachable(String),
+}
+
+impl Outcome {
+    fn of_status(status: u16) -> Self {
+        match status {
+            200..=299 => Self::Delivered,
+            408 | 425 | 429 | 500..=599 => Self::Failed(status),
+            _ => Self::Rejected(status),
+        }
+    }
+}
+
+/// Request metrics, under upstream's names.
+#[derive(Debug)]
+pub struct Counters {
+    attempts: Counter,
+    success: Counter,
+    errors: Counter,
+    user_errors: Counter,
+}
+
+impl Counters {
+    /// Registers the counters, so that they are exported even without a receiver.
+    pub fn global() -> Self {
+        let counter = |name: &str| stats::global().counter(&format!("webhooks_{name}"));
+        Self {
+            attempts: counter("attempts"),
+            success: counter("success"),
+            errors: counter("errors"),
+            user_errors: counter("user_errors"),
+        }
+    }
+}
+
+/// The HTTP client for the receiver.
+pub(super) struct Post {
+    config: Arc<WebhookConfig>,
+    agent: ureq::Agent,
+    counters: Counters,
+    /// Whether the last request failed. Only changes are logged.
+    is_failing: AtomicBool,
+}
+
+impl Post {
+    pub(super) fn new(config: Arc<WebhookConfig>) -> Self {
+        let limits = ureq::Agent::config_builder()
+            .http_status_as_error(false)
+            .max_redirects(0)
+            .max_redirects_will_error(false)
+            .timeout_global(Some(config.timeout))
+            .user_agent("Aurora");
+        Self {
+            config,
+            agent: Web::from_env().agent(limits),
+            counters: Counters::global(),
+            is_failing: AtomicBool::new(false),
+        }
+    }
+
+    /// Blocks for at most the configured timeout.
+    pub(super) fn send(&self, event: &Event) -> Outcome {
+        self.counters.attempts.increment();
+        let mut request = self.agent.post(&self.config.url);
+        for (name, value) in &self.config.headers {
+            request = request.header(name, value);
+        }
+        let mut body = Cursor::new(event.body());
+        let response = request
+            .header("Timestamp", clock::wall().as_ms().to_string())
+            .header("X-Aurora-Event-Id", event.id())
+            .header("Content-Length", body.get_ref().len())
+            .send(SendBody::from_reader(&mut body));
+        let outcome = match response {
+            Ok(response) => Outcome::of_status(response.status().as_u16()),
+            // A timeout error does not name its phase, but the body is only read once there is a connection.
+            Err(error) if body.position() == 0 => Outcome::Unreachable(web::explain(&error, None)),
+            Err(error) => Outcome::NoResponse(web::explain(&error, None)),
+        };
+        self.record(&outcome);
+        outcome
+    }
+
+    fn record(&self, outcome: &Outcome) {
+        let timeout = self.config.timeout.as_millis();
+        let (counter, failure) = match outcome {
+            Outcome::Delivered => (&self.counters.success, None),
+            Outcome::Failed(status) | Outcome::Rejected(status) => (
+                &self.counters.user_errors,
+                Some(format!("HTTP status {status}")),
+            ),
+            Outcome::NoResponse(why) => (
+                &self.counters.errors,
+                Some(format!("no response (timeoutMsec is {timeout}): {why}")),
+            ),
+            Outcome::Unreachable(why) => (&self.counters.errors, Some(why.clone())),
+        };
+        counter.increment();
+        let was_failing = self.is_failing.swap(failure.is_some(), Ordering::Relaxed);
+        let place = &self.config.place;
+        match failure {
+            Some(why) if !was_failing => log::warn!("webhook delivery to {place} failed: {why}"),
+            None if was_failing => log::info!("webhook delivery to {place} has recovered"),
+            Some(_) | None => {}
+        }
+    }
+}
