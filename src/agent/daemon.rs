@@ -105,12 +105,14 @@ pub async fn run(
     let (host, reports) = TaskHost::open(options.host.clone())?;
     let mut forwarder = Supervisor::new(&work_dir, executor, host.agent_id());
     let config = session_config(&options, &host)?;
+    host.ports().watch(config.ports.clone());
     options.drain.open(&work_dir);
     if options.drain.is_on() {
         log::warn!("this machine drains: it offers nothing until it is told otherwise by SIGUSR2");
     }
     let mut status = SessionStatus::new(options.drain.clone(), host.room(), docker_socket)
-        .with_missing_users(host.missing_users());
+        .with_missing_users(host.missing_users())
+        .with_ports(host.ports());
     status.read_policy = StoredReadPolicy::open(&work_dir);
     status.work_dir = Some(work_dir.clone());
     bundles.follow(&status);

@@ -39,7 +39,8 @@ pub struct UnhealthyJob {
 /// Whether a task ended as it should not: a service does not end by itself.
 pub fn is_failure(task: &ScheduledTask) -> bool {
     match task.status {
-        ScheduleStatus::Failed | ScheduleStatus::Lost => true,
+        ScheduleStatus::Failed => true,
+        ScheduleStatus::Lost => !task.events.last().is_some_and(|it| it.is_rejection()),
         ScheduleStatus::Finished => task.config.is_service,
         _ => false,
     }

@@ -78,10 +78,8 @@ impl Engine {
         let left = self
             .revocable
             .left(&step.tables, &machine, &step.context.options);
-        let ports = step.tables.load(agent).map_or(0, |load| load.used().ports);
-        let has_room = left.is_sound() && ports <= machine.total.ports;
         for task in missing {
-            let has_room = has_room && !self.strays.blocks(agent, task.job());
+            let has_room = left.is_sound() && !self.strays.blocks(agent, task.job());
             if !recover(&mut step, &machine, &task, has_room) {
                 continue;
             }
@@ -323,9 +321,15 @@ fn recover(step: &mut Step<'_>, machine: &Machine, task: &ScheduledTask, has_roo
         return false;
     }
     let mut ports = task.ports.values();
+    let has_ports = ports.all(|port| machine.ports.contains(*port));
+    let mut cause = Cause::AgentLost;
     let why = if task.status != ScheduleStatus::Assigned {
         "Its agent does not know the task."
-    } else if !has_room || !ports.all(|port| machine.ports.contains(*port)) {
+    } else if !has_ports && machine.profile.state == AgentState::Ready {
+        step.context.count("assigner_launch_failures", 1);
+        cause = port_conflict(step).unwrap_or(cause);
+        "Its host no longer offers one of the task's ports."
+    } else if !has_room || !has_ports {
         step.context.count("assigner_launch_failures", 1);
         "Its machine no longer has room for the task."
     } else if !machine.can_run(&task.config) {
@@ -333,9 +337,13 @@ fn recover(step: &mut Step<'_>, machine: &Machine, task: &ScheduledTask, has_roo
     } else {
         return true;
     };
-    let why = Reason::new(Cause::AgentLost, why);
-    step.transition(&task.id, ScheduleStatus::Lost, why);
+    step.transition(&task.id, ScheduleStatus::Lost, Reason::new(cause, why));
     false
+}
+
+/// The cause for a port conflict, if the feature level can store it.
+fn port_conflict(step: &Step<'_>) -> Option<Cause> {
+    (step.context.level >= Cause::PORT_CONFLICT_LEVEL).then_some(Cause::PortConflict)
 }
 
 fn is_assigned_in(tables: &Tables, task: &TaskId) -> bool {
@@ -404,10 +412,11 @@ fn take_report(step: &mut Step<'_>, agent: &AgentId, report: &TaskReport) {
     match task.filter(|task| task.agent.as_ref() == Some(agent)) {
         Some(task) => {
             let to = schedule_status(task.status, report.state);
+            let conflict = port_conflict(step).filter(|_| report.has_port_conflict);
             let reason = Reason {
                 message: report.message.as_deref().map(Into::into),
                 exit: report.exit,
-                ..Cause::AgentReport.into()
+                ..conflict.unwrap_or(Cause::AgentReport).into()
             };
             if to == ScheduleStatus::Starting && task.status == to {
                 step.note(&task, reason);

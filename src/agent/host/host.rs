@@ -7,6 +7,7 @@ use super::error::{HostError, LaunchError, UnknownTask};
 use super::identity::{self, file_error};
 use super::local_task::LocalTask;
 use super::missing_users::MissingUsers;
+use super::ports::PortMonitor;
 use super::sandboxes;
 use super::shared::{RetainedSandboxes, Shared};
 use super::watch::Watch;
@@ -146,6 +147,8 @@ impl TaskHost {
             if let Some(order) = &order {
                 let sandbox = directory.sandbox();
                 self.shared.limiter.resume(&task, order, &sandbox);
+                let ports = order.ports.iter().map(|(_, port)| *port);
+                self.shared.ports.adopt(&task, ports.collect());
             }
             let flags = order.map(|order| order.flags).unwrap_or_default();
             let stop_timeout = launch::stop_timeout(&flags);
@@ -221,6 +224,11 @@ impl TaskHost {
     /// The roles whose user does not exist here.
     pub(crate) fn missing_users(&self) -> MissingUsers {
         self.shared.missing_users.clone()
+    }
+
+    /// The ports that other programs hold.
+    pub(crate) fn ports(&self) -> PortMonitor {
+        self.shared.ports.clone()
     }
 
     /// The name of this agent, made once and kept in the work directory.

@@ -35,6 +35,10 @@ pub(super) async fn prepare(task: &LocalTask) -> io::Result<Prepared> {
     if let Some(end) = container::prepare(task, &order).await {
         return Ok(end);
     }
+    // After the downloads, during which another program may take a port.
+    if let Some(end) = claim_ports(task, &order).await {
+        return Ok(end);
+    }
     // Last, so that a task that fails earlier does not pin its instance.
     if let Some(end) = data::prepare(task, &order).await {
         return Ok(end);
@@ -55,6 +59,22 @@ pub(super) async fn prepare(task: &LocalTask) -> io::Result<Prepared> {
         })
     });
     staged.await
+}
+
+/// Reserves the task's ports. Returns the end of the task if another program holds one.
+async fn claim_ports(task: &LocalTask, order: &Order) -> Option<Prepared> {
+    let ports: Vec<u16> = order.ports.iter().map(|(_, port)| *port).collect();
+    if ports.is_empty() {
+        return None;
+    }
+    let (monitor, id) = (task.shared.ports.clone(), task.id.clone());
+    let port = rt::unblock(move || monitor.claim(&id, ports)).await.err()?;
+    task.shared
+        .with(&task.id, |entry| entry.has_port_conflict = true);
+    Some(Prepared::Lost(format!(
+        "Port {port} is in use by another program on {}. The task is placed again with other ports.",
+        order.hostname
+    )))
 }
 
 /// Fetches the files of the order; returns `None` if the task is killed meanwhile.

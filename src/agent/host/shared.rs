@@ -10,6 +10,7 @@ use super::error::HostError;
 use super::identity::{self, file_error};
 use super::layout::{Layout, create_directory};
 use super::missing_users::MissingUsers;
+use super::ports::PortMonitor;
 use crate::containers::{Docker, ImageStore};
 use crate::fetch::Cache;
 use crate::limits::Limiter;
@@ -45,6 +46,8 @@ pub(super) struct Entry {
     pub(super) killed_at: Option<Instant>,
     /// Replaces the message of its KILLED report, because the executor does not know why it is killed.
     pub(super) kill_reason: Option<&'static str>,
+    /// Whether another program held one of its ports.
+    pub(super) has_port_conflict: bool,
     /// When and why it was marked as failed.
     pub(super) failed: Option<(Instant, String)>,
     /// Wakes the fiber that watches it.
@@ -60,6 +63,7 @@ pub(super) struct Shared {
     pub(super) layout: Layout,
     pub(super) room: DiskSpaceMonitor,
     pub(super) missing_users: MissingUsers,
+    pub(super) ports: PortMonitor,
     pub(super) limiter: Limiter,
     /// Limits how many tasks fetch at the same time, as each takes a thread.
     pub(super) fetches: Arc<Semaphore>,
@@ -145,6 +149,7 @@ impl Shared {
             layout: Layout::open(&config.work_dir, &agent_id),
             room: DiskSpaceMonitor::default(),
             missing_users: MissingUsers::default(),
+            ports: PortMonitor::default(),
             fetches: Arc::new(Semaphore::new(FETCHES_MAX)),
             cache: open_cache(&config, &agent_id),
             docker: Docker::new(&config.containers),
@@ -191,6 +196,7 @@ impl Shared {
             report,
             killed_at: None,
             kill_reason: None,
+            has_port_conflict: false,
             failed: None,
             wake,
         };
@@ -223,9 +229,8 @@ impl Shared {
         let news = |entry: &mut Entry| {
             let is_news = report.sequence > entry.report.sequence;
             if is_news {
-                let has_data = entry.report.has_data;
                 entry.report = TaskReport {
-                    has_data,
+                    has_data: entry.report.has_data,
                     ..report.clone()
                 };
             }
@@ -242,6 +247,8 @@ impl Shared {
             report.message = Some(reason.to_owned());
         }
         report.has_data = self.with(&report.task, |entry| entry.report.has_data) == Some(true);
+        report.has_port_conflict = report.state == TaskState::Lost
+            && self.with(&report.task, |entry| entry.has_port_conflict) == Some(true);
         if self.enter_report(&report) {
             // Without a receiver the agent is going down; the table of the next one has the report.
             drop(self.reports.send(report).await);

@@ -88,7 +88,11 @@ impl Watch {
         let directory = self.task.directory.clone();
         self.run_to_end().await;
         shared.limiter.end(&id);
-        rt::unblock(move || container::clean_up(&shared, directory.path())).await;
+        rt::unblock(move || {
+            container::clean_up(&shared, directory.path());
+            shared.ports.release(&id);
+        })
+        .await;
     }
 
     async fn run_to_end(mut self) {

@@ -27,7 +27,7 @@ mod routing;
 mod search;
 mod wire;
 
-use super::host::{DiskSpaceMonitor, MissingUsers};
+use super::host::{DiskSpaceMonitor, MissingUsers, PortMonitor, offered_ports};
 use super::runner::TaskRunner;
 use crate::read_policy::StoredReadPolicy;
 use async_channel::Receiver;
@@ -129,6 +129,7 @@ pub struct SessionStatus {
     drain: Drain,
     room: DiskSpaceMonitor,
     missing_users: MissingUsers,
+    ports: PortMonitor,
     docker_socket: Option<PathBuf>,
     pub(crate) routing: Routing,
     pub(crate) read_policy: StoredReadPolicy,
@@ -141,6 +142,7 @@ pub struct OfferState {
     shortage: Option<String>,
     has_engine: bool,
     missing_users: BTreeSet<String>,
+    busy_ports: BTreeSet<u16>,
 }
 
 impl SessionStatus {
@@ -164,6 +166,12 @@ impl SessionStatus {
         }
     }
 
+    /// Leaves the ports that other programs hold out of the offer.
+    #[must_use]
+    pub fn with_ports(self, ports: PortMonitor) -> Self {
+        Self { ports, ..self }
+    }
+
     /// Why no task can be stored here, if that is so.
     pub(crate) fn shortage(&self) -> Option<String> {
         self.room.shortage()
@@ -175,6 +183,7 @@ impl SessionStatus {
             shortage: self.shortage(),
             has_engine: self.has_engine(),
             missing_users: self.missing_users.roles(),
+            busy_ports: self.ports.busy(),
         }
     }
 
@@ -192,7 +201,8 @@ impl SessionStatus {
         };
         let room = self.room.differs_from(&told.shortage);
         let users = self.missing_users.differs_from(&told.missing_users);
-        drain.or(room).or(engine).or(users).await;
+        let ports = self.ports.differs_from(&told.busy_ports);
+        drain.or(room).or(engine).or(users).or(ports).await;
     }
 
     /// Whether the machine drains: it offers nothing.
@@ -336,7 +346,7 @@ pub fn hello<R: TaskRunner>(runner: &R, config: &SessionConfig, offering: &Offer
         place: config.place.clone(),
         host: config.host.clone(),
         total: config.total,
-        ports: config.ports.clone(),
+        ports: offered_ports(&config.ports, &offering.busy_ports),
         attributes: config.attributes.clone(),
         highest_term: runner.highest_term(),
         profile: AgentProfile {

@@ -4,8 +4,8 @@ use super::instance::{NextStep, need};
 use super::strategy::next_group;
 use crate::age::Age;
 use aurora_model::{
-    Cause, InstanceConfig, InstanceId, JobUpdate, ScheduleStatus, ScheduledTask, TaskConfig,
-    UpdateAction, UpdateStrategy,
+    InstanceConfig, InstanceId, JobUpdate, ScheduleStatus, ScheduledTask, TaskConfig, UpdateAction,
+    UpdateStrategy,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -202,11 +202,7 @@ impl Updater {
         let same = |target: &Arc<TaskConfig>| {
             Arc::ptr_eq(target, &task.config) || **target == *task.config
         };
-        // Stored only from feature level 3, so all replicas agree on this cause.
-        let is_skipped = task
-            .events
-            .last()
-            .is_some_and(|it| it.cause == Some(Cause::MissingUser));
+        let is_skipped = task.events.last().is_some_and(|it| it.is_rejection());
         if !asked && !is_skipped && self.target(task.instance).is_some_and(same) {
             let count = self.failures.entry(task.instance).or_default();
             *count = count.saturating_add(1);

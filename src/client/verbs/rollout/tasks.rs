@@ -47,10 +47,16 @@ pub(super) fn was_skipped(task: &ScheduledTask) -> bool {
     cause == Some(Cause::MissingUser.name())
 }
 
+/// Whether its host rejected the task before it started, which is not a failure of the job.
+fn was_rejected(task: &ScheduledTask) -> bool {
+    let cause = task.task_events.last().and_then(|it| it.cause.as_deref());
+    Cause::REJECTIONS.iter().any(|it| cause == Some(it.name()))
+}
+
 /// Whether the task ended although nobody asked it to.
 pub(super) fn has_exited(task: &ScheduledTask) -> bool {
     let is_request = |event: &TaskEvent| event.status.is_some_and(|it| STOPPING.contains(&it));
-    !is_active(task) && !was_skipped(task) && !task.task_events.iter().any(is_request)
+    !is_active(task) && !was_rejected(task) && !task.task_events.iter().any(is_request)
 }
 
 /// Returns the newest task of each instance.

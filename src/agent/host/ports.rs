@@ -1,0 +1,248 @@
+//! Ports of the agent's range that other programs hold.
+//!
+//! They are left out of the agent's offer. The whole range is scanned at startup, and again when a task's port turns
+//! out to be taken just before its executor starts. Only ports that are known to be busy are polled.
+//!
+//! A port is probed by binding it, because that also finds sockets that the kernel's listings omit. Ports of tasks are
+//! never probed after their check, so a probe cannot race with a task's own bind.
+
+use aurora_base::sync::Mutex;
+use aurora_model::{PortRange, Ports, TaskId};
+use aurora_net::rt::{self, Notify};
+use futures_lite::FutureExt;
+use nix::errno::Errno;
+use nix::sys::socket::{
+    AddressFamily, SockFlag, SockType, SockaddrStorage, bind, setsockopt, socket, sockopt,
+};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::os::fd::AsRawFd;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Interval between checks whether busy ports were released.
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
+/// Schedulers reject an offer with more port ranges.
+const RANGES_MAX: usize = 1_000;
+/// Most ports that a log line lists.
+const LOGGED_MAX: usize = 20;
+
+/// The busy ports of a host. All clones share one state.
+#[derive(Clone, Debug, Default)]
+pub struct PortMonitor {
+    /// Locked while probing, or two probes would see each other.
+    claims: Arc<Mutex<Claims>>,
+    busy: Arc<Mutex<BTreeSet<u16>>>,
+    changed: Arc<Notify>,
+}
+
+#[derive(Debug, Default)]
+struct Claims {
+    range: Ports,
+    /// The ports of tasks that may have started.
+    tasks: BTreeMap<TaskId, Vec<u16>>,
+}
+
+impl PortMonitor {
+    /// Sets the range that tasks get their ports from, and scans it. Blocks.
+    pub(crate) fn watch(&self, range: Ports) {
+        let mut claims = self.claims.lock();
+        claims.range = range;
+        self.scan(&claims, None);
+    }
+
+    /// Reserves the ports of a task that is about to start. Blocks.
+    ///
+    /// # Errors
+    ///
+    /// The first of them that another program holds.
+    pub(super) fn claim(&self, task: &TaskId, ports: Vec<u16>) -> Result<(), u16> {
+        let mut claims = self.claims.lock();
+        let mut managed = ports.iter().filter(|port| claims.range.contains(**port));
+        if let Some(&port) = managed.find(|port| is_bound(**port)) {
+            self.scan(&claims, Some(port));
+            return Err(port);
+        }
+        self.set_busy(self.busy().into_iter().filter(|it| !ports.contains(it)));
+        claims.tasks.insert(task.clone(), ports);
+        Ok(())
+    }
+
+    /// Reserves the ports of a task that an earlier agent may have started.
+    pub(super) fn adopt(&self, task: &TaskId, ports: Vec<u16>) {
+        self.claims.lock().tasks.insert(task.clone(), ports);
+    }
+
+    /// Ends the reservation of a task that has ended. Blocks during a scan.
+    pub(super) fn release(&self, task: &TaskId) {
+        self.claims.lock().tasks.remove(task);
+    }
+
+    pub(crate) fn busy(&self) -> BTreeSet<u16> {
+        self.busy.lock().clone()
+    }
+
+    /// Waits until the busy ports differ from `reported`. Polls them meanwhile.
+    pub(crate) async fn differs_from(&self, reported: &BTreeSet<u16>) {
+        loop {
+            let changed = self.changed.listen();
+            if *self.busy.lock() != *reported {
+                return;
+            }
+            if reported.is_empty() {
+                changed.await;
+                continue;
+            }
+            let monitor = self.clone();
+            let poll = async {
+                rt::sleep(POLL_INTERVAL).await;
+                rt::unblock(move || monitor.refresh()).await;
+            };
+            poll.or(changed).await;
+        }
+    }
+
+    fn scan(&self, claims: &Claims, known: Option<u16>) {
+        let claimed = claims.tasks.values().flatten().copied().collect();
+        let bound = claims.range.free(&claimed).filter(|port| is_bound(*port));
+        self.set_busy(bound.chain(known));
+    }
+
+    fn refresh(&self) {
+        let _probing = self.claims.lock();
+        self.set_busy(self.busy().into_iter().filter(|port| is_bound(*port)));
+    }
+
+    fn set_busy(&self, ports: impl Iterator<Item = u16>) {
+        let ports: BTreeSet<u16> = ports.collect();
+        let previous = std::mem::replace(&mut *self.busy.lock(), ports.clone());
+        if ports == previous {
+            return;
+        }
+        let added: Vec<_> = ports.difference(&previous).take(LOGGED_MAX).collect();
+        if !added.is_empty() {
+            let count = ports.len();
+            log::warn!(
+                "other programs hold {count} port(s) of the task range, including {added:?}; \
+                 they are not offered until they are released"
+            );
+        }
+        self.changed.ring();
+    }
+}
+
+/// The ports of `range` that are not `busy`.
+pub(crate) fn offered_ports(range: &Ports, busy: &BTreeSet<u16>) -> Ports {
+    if busy.is_empty() {
+        return range.clone();
+    }
+    let mut ranges: Vec<PortRange> = Vec::new();
+    for port in range.free(busy) {
+        match ranges.last_mut() {
+            Some(range) if range.last.checked_add(1) == Some(port) => range.last = port,
+            _ => ranges.push(PortRange {
+                first: port,
+                last: port,
+            }),
+        }
+    }
+    ranges.truncate(RANGES_MAX);
+    Ports(ranges)
+}
+
+/// Whether a TCP or UDP socket has this port on any local address.
+fn is_bound(port: u16) -> bool {
+    // The IPv6 wildcard conflicts with addresses of both families. IPv4 is for hosts without IPv6.
+    let ipv6 = SocketAddr::from((Ipv6Addr::UNSPECIFIED, port));
+    let ipv4 = SocketAddr::from((Ipv4Addr::UNSPECIFIED, port));
+    let is_in_use = |kind| {
+        let result = match try_bind(ipv6, kind) {
+            Err(error) if error != Errno::EADDRINUSE => try_bind(ipv4, kind),
+            result => result,
+        };
+        result == Err(Errno::EADDRINUSE)
+    };
+    is_in_use(SockType::Stream) || is_in_use(SockType::Datagram)
+}
+
+fn try_bind(address: SocketAddr, kind: SockType) -> Result<(), Errno> {
+    let family = match address {
+        SocketAddr::V4(_) => AddressFamily::Inet,
+        SocketAddr::V6(_) => AddressFamily::Inet6,
+    };
+    let socket = socket(family, kind, SockFlag::SOCK_CLOEXEC, None)?;
+    if address.is_ipv6() {
+        setsockopt(&socket, sockopt::Ipv6V6Only, &false)?;
+    }
+    // Ignores connections of an earlier server in TIME_WAIT. With UDP it would share the port instead.
+    setsockopt(&socket, sockopt::ReuseAddr, &(kind == SockType::Stream))?;
+    bind(socket.as_raw_fd(), &SockaddrStorage::from(address))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::net::{TcpListener, TcpStream, UdpSocket};
+
+    fn range(first: u16, last: u16) -> PortRange {
+        PortRange { first, last }
+    }
+
+    #[test]
+    fn every_protocol_and_address_is_detected() {
+        for address in [
+            "127.0.0.1:0",
+            "127.0.0.2:0",
+            "0.0.0.0:0",
+            "[::1]:0",
+            "[::]:0",
+        ] {
+            // The host may lack IPv6.
+            if let Ok(socket) = TcpListener::bind(address) {
+                assert!(is_bound(socket.local_addr().unwrap().port()), "{address}");
+            }
+            if let Ok(socket) = UdpSocket::bind(address) {
+                assert!(is_bound(socket.local_addr().unwrap().port()), "{address}");
+            }
+        }
+    }
+
+    #[test]
+    fn connections_of_an_earlier_server_do_not_hold_its_port() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap();
+        let client = TcpStream::connect(address).unwrap();
+        drop((listener.accept().unwrap(), client, listener));
+        // A child that another test forks holds the listener until its exec.
+        let is_free = |_| {
+            std::thread::sleep(Duration::from_millis(10));
+            !is_bound(address.port())
+        };
+        assert!((0..500).any(is_free));
+    }
+
+    #[test]
+    fn ports_of_tasks_are_not_busy_and_conflicts_are() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let (monitor, task) = (PortMonitor::default(), TaskId::new("a"));
+        monitor.adopt(&task, vec![port]);
+        monitor.watch(Ports(vec![range(port, port)]));
+        assert_eq!(monitor.busy(), BTreeSet::new());
+        monitor.release(&task);
+        assert_eq!(monitor.claim(&TaskId::new("b"), vec![port]), Err(port));
+        monitor.refresh();
+        assert_eq!(monitor.busy(), BTreeSet::from([port]));
+    }
+
+    #[test]
+    fn offer_omits_busy_ports_within_the_protocol_limit() {
+        let all = Ports(vec![range(10, 14), range(65_534, 65_535)]);
+        let offered = offered_ports(&all, &BTreeSet::from([10, 12]));
+        let expected = [range(11, 11), range(13, 14), range(65_534, 65_535)];
+        assert_eq!(offered.0, expected);
+        let every_other = (1..9_000).step_by(2).collect();
+        let offered = offered_ports(&Ports(vec![range(1, 9_000)]), &every_other);
+        assert_eq!(offered.0.len(), RANGES_MAX);
+    }
+}
