@@ -259,7 +259,7 @@ impl<'a> Context<'a> {
         self.write(text.as_bytes());
     }
 
-    /// Writes bytes to the output. Returns false if nobody reads it any more.
+    /// Writes bytes to the output. Returns false if that fails; the program's `main` reports the error.
     pub fn write(&mut self, bytes: &[u8]) -> bool {
         let written = self.out.write_all(bytes);
         written.and_then(|()| self.out.flush()).is_ok()

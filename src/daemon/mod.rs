@@ -26,12 +26,14 @@ mod quickstart;
 mod replica_key;
 mod scheduler;
 mod signals;
+mod stdout;
 mod thermos;
 mod tier_config;
 
 use exit::Failure;
-use std::io::Write;
+use std::io::{LineWriter, Write};
 use std::process::ExitCode;
+use stdout::{ClosedPipe, Stdout};
 
 /// A program that this executable can be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -117,41 +119,63 @@ pub fn main() -> ExitCode {
         .map(|a| a.to_string_lossy().into_owned())
         .collect();
     let (program, args) = Program::pick(args);
-    let (mut out, mut err) = (std::io::stdout(), std::io::stderr());
-    if args == ["--version"] || args == ["-version"] {
+    if program == Program::Executor && !asks_for_version(&args) {
+        return aurora_executor::main();
+    }
+    let mut out = LineWriter::new(Stdout::new(match program {
+        Program::Admin | Program::Client => ClosedPipe::Fail,
+        _ => ClosedPipe::Discard,
+    }));
+    let mut err = std::io::stderr();
+    let status = run(program, &args, &mut out, &mut err);
+    // `Stdout` records a failure.
+    out.flush().unwrap_or_default();
+    let Some(error) = out.get_ref().error() else {
+        return ExitCode::from(status);
+    };
+    let name = program.name();
+    writeln!(err, "{name}: cannot write to standard output: {error}").unwrap_or_default();
+    ExitCode::from(status.max(exit::FAILED))
+}
+
+fn asks_for_version(args: &[String]) -> bool {
+    args == ["--version"] || args == ["-version"]
+}
+
+/// Returns the program's exit status.
+fn run(program: Program, args: &[String], out: &mut dyn Write, err: &mut dyn Write) -> u8 {
+    if asks_for_version(args) {
         let version = aurora_base::version::version();
-        return ExitCode::from(u8::from(
-            writeln!(out, "{} {version}", program.name()).is_err(),
-        ));
+        writeln!(out, "{} {version}", program.name()).unwrap_or_default();
+        return exit::OK;
     }
     let result = match program {
         Program::Admin => {
-            return ExitCode::from(aurora_client::admin::main(&args, &mut out, &mut err));
+            return aurora_client::admin::main(args, out, err);
         }
-        Program::Agent => agent::run(&args, &mut out),
-        Program::Client => {
-            return ExitCode::from(aurora_client::main(&args, &mut out, &mut err, join::run));
-        }
-        Program::Executor => return aurora_executor::main(),
-        Program::Log => return ExitCode::from(log_tool::run(&args, &mut out, &mut err)),
-        Program::Observer => observer::run(&args, &mut out),
+        Program::Agent => agent::run(args, out),
+        Program::Client => return aurora_client::main(args, out, err, join::run),
+        // Only its version is printed here.
+        Program::Executor => Ok(()),
+        Program::Log => return log_tool::run(args, out, err),
+        Program::Observer => observer::run(args, out),
         Program::Quickstart => signals::listen()
             .map_err(Failure::from)
-            .and_then(|signals| quickstart::run(&args, &mut out, &signals)),
+            .and_then(|signals| quickstart::run(args, out, &signals)),
         Program::Scheduler if args.first().is_some_and(|word| word == password::WORD) => {
-            password::run(&args[1..], &mut out, &mut err)
+            password::run(&args[1..], out, err)
         }
-        Program::Scheduler => scheduler::run(&args, &mut out),
-        Program::Thermos => return ExitCode::from(thermos::run(&args, &mut out, &mut err)),
+        Program::Scheduler => scheduler::run(args, out),
+        Program::Thermos => return thermos::run(args, out, err),
     };
     match result {
-        Ok(()) => ExitCode::from(exit::OK),
+        Ok(()) => exit::OK,
         Err(failure) => {
             logging::flush();
             // If nobody reads stderr, the status still tells.
             writeln!(err, "{}: {failure}", program.name()).unwrap_or_default();
             logging::flush();
-            ExitCode::from(failure.status())
+            failure.status()
         }
     }
 }

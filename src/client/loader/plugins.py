@@ -3,7 +3,7 @@
 Their classes have upstream's names and methods, so that plug-ins written for its client work here.
 """
 
-import os
+import contextlib
 import sys
 from typing import Any, Dict, Iterable, List, NamedTuple, NoReturn, Optional, Set, Union
 
@@ -156,7 +156,8 @@ class Context:
 
     def print_out(self, msg: str, indent: int = 0) -> None:
         text = "".join("%s%s\n" % (" " * indent, line) for line in msg.split("\n"))
-        os.write(self._output, text.encode("utf-8"))
+        with contextlib.suppress(BrokenPipeError), open(self._output, "wb", closefd=False) as out:
+            out.write(text.encode("utf-8"))
 
     def print_err(self, msg: str, indent: int = 0) -> None:
         for line in msg.split("\n"):
