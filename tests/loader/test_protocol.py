@@ -30,7 +30,7 @@ def converse(*requests):
     text = b"%d\n%s" % (len(size), size)
     text += b"".join(json.dumps(one).encode() + b"\n" for one in requests)
     child = subprocess.Popen(
-        [sys.executable, "-b", "-I", "-c", read("boot.py")],
+        [sys.executable, "-s", "-b", "-c", read("boot.py")],
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,

@@ -2,7 +2,7 @@
 
 use super::{FileError, LoadError};
 use serde_json::{Map, Value, json};
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
@@ -116,12 +116,31 @@ fn inheritable(stream: impl std::os::fd::AsFd) -> Result<OwnedFd, LoadError> {
         .map_err(|error| LoadError::Python(format!("cannot pass a stream on: {error}")))
 }
 
+/// Python with a fixed hash seed, so that a job file that iterates a set yields the same job on every load.
+///
+/// Python's `-I` would ignore the seed, so its effects are reproduced here and in `boot.py`. That script also restores
+/// the hidden variables, for job files and the programs that they run.
+fn isolated(program: &OsStr) -> Command {
+    let mut command = Command::new(program);
+    for (name, value) in std::env::vars_os() {
+        if name.as_encoded_bytes().starts_with(b"PYTHON") {
+            let mut hidden = OsString::from("AURORA_HIDDEN_");
+            hidden.push(&name);
+            command.env_remove(name).env(hidden, value);
+        }
+    }
+    command
+        .arg("-s")
+        .envs([("PYTHONHASHSEED", "0"), ("PYTHONSAFEPATH", "1")]);
+    command
+}
+
 impl LoaderProcess {
     fn start(program: OsString) -> Result<Self, LoadError> {
         let (input, output) = (inheritable(io::stdin())?, inheritable(io::stdout())?);
-        let mut child = Command::new(&program)
+        let mut child = isolated(&program)
             // With -b, Python warns when bytes become text; the loader makes that an error.
-            .args(["-b", "-I", "-c", BOOT])
+            .args(["-b", "-c", BOOT])
             .args([&input, &output].map(|stream| stream.as_raw_fd().to_string()))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

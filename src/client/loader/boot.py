@@ -1,9 +1,21 @@
-# Run as `python3 -b -I -c`. The first line of standard input is the size of what follows: a JSON object that maps
-# the names of the loader's modules and data to their text. The lines after it are requests.
+# Run with `python3 -c` by jobfile/loader.rs. The first line of standard input is the size of what follows: a JSON
+# object that maps the names of the loader's modules and data to their text. The lines after it are requests.
+import sys
+
+# Files in the working directory must not shadow modules. Python before 3.11 ignores PYTHONSAFEPATH.
+if "" in sys.path:
+    sys.path.remove("")
+
 import importlib.abc
 import importlib.util
 import json
-import sys
+import os
+
+HIDDEN = "AURORA_HIDDEN_"
+os.environ.pop("PYTHONSAFEPATH", None)
+# PYTHONHASHSEED stays set unless the user has a value, so Python programs that a job file runs are deterministic too.
+for variable in [name for name in os.environ if name.startswith(HIDDEN)]:
+    os.environ[variable[len(HIDDEN) :]] = os.environ.pop(variable)
 
 
 class Embedded(importlib.abc.MetaPathFinder, importlib.abc.InspectLoader):

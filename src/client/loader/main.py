@@ -1,6 +1,6 @@
 """The loader of `.aurora` files: it runs them, because they are Python, and returns their jobs as data.
 
-The client starts `python3 -b -I -c <boot.py> INPUT OUTPUT` and talks to it in lines of JSON, a request
+The client starts `python3 -s -b -c <boot.py> INPUT OUTPUT` and talks to it in lines of JSON, a request
 and an answer each, until it closes the pipe. Nothing but answers is written to the pipe: whatever the
 user's file prints goes to standard error. INPUT and OUTPUT are the descriptors of the client's own
 input and output, for hooks that ask somebody, and for plug-ins that print.
