@@ -94,7 +94,7 @@ impl Api {
                 .expose
                 .check(config.job.role(), exposed.port, &view.agents)?;
         }
-        check_port_conflicts(&self.scheduler.tables(), config).map_err(Invalid)
+        check_port_conflicts(&self.scheduler.tables(), config).map_err(Invalid::new)
     }
 }
 

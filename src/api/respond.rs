@@ -122,7 +122,8 @@ impl From<ConvertError> for Refusal {
 }
 
 impl From<Invalid> for Refusal {
-    fn from(Invalid(message): Invalid) -> Self {
-        invalid(message)
+    fn from(Invalid { message, remedy }: Invalid) -> Self {
+        let messages = std::iter::once(message).chain(remedy);
+        refuse(ResponseCode::InvalidRequest, messages)
     }
 }

@@ -68,7 +68,7 @@ pub(super) fn task(
 }
 
 fn text(error: convert::ConvertError) -> Invalid {
-    Invalid(error.to_string())
+    Invalid::new(error.to_string())
 }
 
 /// The kinds of resources that are named more than once.

@@ -456,9 +456,14 @@ impl Scheduler {
 
 /// Joins the messages of a reply.
 pub(crate) fn details(response: &Response) -> String {
+    // A rejection is followed by its remedy.
+    let separator = match response.response_code {
+        Some(ResponseCode::InvalidRequest) => "\n\t",
+        _ => ", ",
+    };
     let messages = response.details.iter().map(|it| it.message.as_deref());
     let messages: Vec<_> = messages.map(|it| it.unwrap_or("Unknown error")).collect();
-    messages.join(", ")
+    messages.join(separator)
 }
 
 /// Returns the result of an OK reply and logs its messages. Any other reply becomes an error under

@@ -240,12 +240,14 @@ pub(super) fn check_size(step: &Step<'_>, have: usize, more: u32) -> Result<(), 
     let max = step.context.options.max_tasks_per_job;
     let sum = have.saturating_add(more as usize);
     if more >= 1 && sum <= max as usize {
-        Ok(())
-    } else {
-        Err(Reply::invalid(format!(
-            "Instance count must be between 1 and {max} inclusive."
-        )))
+        return Ok(());
     }
+    let mut reply = Reply::invalid(format!(
+        "Instance count must be between 1 and {max} inclusive."
+    ));
+    let remedy = format!("To allow it, start the schedulers with -max_tasks_per_job={sum}.");
+    reply.messages.extend((more >= 1).then_some(remedy));
+    Err(reply)
 }
 
 pub(super) fn check_quota(step: &Step<'_>, config: &TaskConfig, count: u32) -> Result<(), Reply> {
@@ -255,6 +257,15 @@ pub(super) fn check_quota(step: &Step<'_>, config: &TaskConfig, count: u32) -> R
     let role = config.job.role();
     let quota = step.tables.quota(role).unwrap_or_default();
     let used = step.tables.consumption(role);
-    quota::check_addition(quota, &used, config, count)
-        .map_err(|details| Reply::invalid(format!("Insufficient resource quota: {details}")))
+    quota::check_addition(quota, &used, config, count).map_err(|details| over_quota(role, &details))
+}
+
+/// Upstream's rejection, and the remedy as a second message.
+pub(super) fn over_quota(role: &str, details: &str) -> Reply {
+    let mut reply = Reply::invalid(format!("Insufficient resource quota: {details}"));
+    reply.messages.push(format!(
+        "Production jobs need quota. An operator grants it with 'aurora_admin set_quota CLUSTER {role} CPU RAM \
+         DISK' or 'aurora_admin increase_quota'. Jobs with tier='preemptible' need none."
+    ));
+    reply
 }

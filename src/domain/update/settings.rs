@@ -23,7 +23,7 @@ pub fn check_settings(
     instances: u32,
     max_failures: i64,
 ) -> Result<(), Invalid> {
-    let refuse = |message: &str| Err(Invalid(message.to_owned()));
+    let refuse = |message: &str| Err(Invalid::new(message.to_owned()));
     if !config.is_service {
         return refuse("Updates are not supported for non-service tasks.");
     }
@@ -48,10 +48,11 @@ pub fn check_settings(
         return refuse("maxFailedInstances must be non-negative.");
     }
     if i64::from(settings.max_per_instance_failures) * i64::from(instances) > max_failures {
-        return refuse(
+        return Err(Invalid::lifted_by(
+            "a higher -max_update_instance_failures",
             "Your update allows too many failures to occur, consider decreasing the per-instance \
              failures or maxFailedInstances.",
-        );
+        ));
     }
     if settings.min_wait_in_running_ms < 0 {
         return refuse("minWaitInInstanceRunningMs must be non-negative.");
@@ -74,7 +75,7 @@ pub fn check_metadata(metadata: &BTreeSet<Metadata>) -> Result<(), Invalid> {
     let (count, key, value) = MAX_METADATA;
     let long = |m: &Metadata| m.key.len() > key || m.value.len() > value;
     if metadata.len() > count || metadata.iter().any(long) {
-        return Err(Invalid(format!(
+        return Err(Invalid::new(format!(
             "Update metadata must be at most {count} pairs, with keys of at most {key} and values of \
              at most {value} bytes."
         )));

@@ -47,10 +47,11 @@ impl EnvironmentRule {
         if self.whole.is_match(environment) {
             return Ok(());
         }
-        Err(Invalid(format!(
-            "Job environment {environment} doesn't match: {}",
-            self.text
-        )))
+        let (pattern, added) = (&self.text, regex_lite::escape(environment));
+        Err(Invalid::lifted_by(
+            &format!("-allowed_job_environments='{pattern}|{added}'"),
+            format!("Job environment {environment} doesn't match: {pattern}"),
+        ))
     }
 }
 

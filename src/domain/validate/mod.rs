@@ -22,8 +22,31 @@ use thiserror::Error;
 
 /// Why a job is refused: a sentence for whoever described it.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("{0}")]
-pub struct Invalid(pub String);
+#[error("{message}")]
+pub struct Invalid {
+    /// The reason, in upstream's words where it has any.
+    pub message: String,
+    /// The flag or command that lifts the restriction. It is sent separately, so the message stays upstream's.
+    pub remedy: Option<String>,
+}
+
+impl Invalid {
+    /// A rejection without a remedy.
+    pub fn new(message: impl Into<String>) -> Self {
+        Self {
+            message: message.into(),
+            remedy: None,
+        }
+    }
+
+    /// A rejection that the scheduler flag `flag` lifts.
+    pub fn lifted_by(flag: &str, message: impl Into<String>) -> Self {
+        Self {
+            message: message.into(),
+            remedy: Some(format!("To allow it, start the schedulers with {flag}.")),
+        }
+    }
+}
 
 /// Refuses a job with this sentence.
 ///
@@ -31,7 +54,7 @@ pub struct Invalid(pub String);
 ///
 /// Always: it is the end of a check that has failed.
 pub fn refuse<T>(message: impl Into<String>) -> Result<T, Invalid> {
-    Err(Invalid(message.into()))
+    Err(Invalid::new(message))
 }
 
 /// The rules of a cluster; made from flags.
@@ -118,7 +141,7 @@ impl Rules {
 pub fn check_key_length(key: &JobKey) -> Result<(), Invalid> {
     let len = key.role().len() + key.environment().len() + key.name().len();
     if len > JOB_KEY_MAX {
-        return Err(Invalid(format!(
+        return Err(Invalid::new(format!(
             "Job key {key} is too long: role, environment and name may have \
              {JOB_KEY_MAX} characters together."
         )));
@@ -136,7 +159,7 @@ pub fn check_owner(user: &str) -> Result<(), Invalid> {
         return Ok(());
     }
     let shown: String = user.chars().take(300).collect();
-    Err(Invalid(format!(
+    Err(Invalid::new(format!(
         "Job user contains illegal characters: {shown}"
     )))
 }

@@ -322,7 +322,9 @@ mod tests {
             is_mesos,
             ..Rules::default()
         };
-        rules.populate_runtime(&mut task).map_err(|error| error.0)?;
+        rules
+            .populate_runtime(&mut task)
+            .map_err(|error| error.message)?;
         Ok(task.runtime)
     }
 

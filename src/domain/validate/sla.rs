@@ -11,9 +11,10 @@ impl Rules {
         };
         if !config.production && !self.sla_for_non_production {
             let tier = config.tier.as_deref().unwrap_or_default();
-            return Err(Invalid(format!(
-                "Tier '{tier}' does not support SlaPolicy."
-            )));
+            return Err(Invalid::lifted_by(
+                "-sla_aware_kill_non_prod=true",
+                format!("Tier '{tier}' does not support SlaPolicy."),
+            ));
         }
         let total = i64::from(instances);
         match policy {
@@ -24,7 +25,7 @@ impl Rules {
             } => {
                 self.check_sla_size(instances)?;
                 if total.saturating_sub(*count) < 1 {
-                    return Err(Invalid(format!(
+                    return Err(Invalid::new(format!(
                         "Current CountSlaPolicy: count={count} leaves no instance that may be \
                          taken down. It must be less than instanceCount={instances}."
                     )));
@@ -40,7 +41,7 @@ impl Rules {
                 let stay_up = total.saturating_mul(*milli_percent);
                 if (total * 100_000).saturating_sub(stay_up) < 100_000 {
                     let percentage = *milli_percent as f64 / 1000.0;
-                    return Err(Invalid(format!(
+                    return Err(Invalid::new(format!(
                         "Current PercentageSlaPolicy: percentage={percentage:?} leaves no \
                          instance of instanceCount={instances} that may be taken down."
                     )));
@@ -55,9 +56,12 @@ impl Rules {
         if instances >= least {
             return Ok(());
         }
-        Err(Invalid(format!(
-            "Job with fewer than {least} instances cannot have Percentage/Count SlaPolicy."
-        )))
+        Err(Invalid::lifted_by(
+            &format!("-min_required_instances_for_sla_check={instances}"),
+            format!(
+                "Job with fewer than {least} instances cannot have Percentage/Count SlaPolicy."
+            ),
+        ))
     }
 
     fn check_sla_duration(&self, policy: &str, seconds: i64) -> Result<(), Invalid> {
@@ -65,8 +69,9 @@ impl Rules {
         if seconds <= most {
             return Ok(());
         }
-        Err(Invalid(format!(
-            "{policy}: durationSecs={seconds} must be at most {most}."
-        )))
+        Err(Invalid::lifted_by(
+            &format!("-max_sla_duration_secs={seconds}secs"),
+            format!("{policy}: durationSecs={seconds} must be at most {most}."),
+        ))
     }
 }

@@ -83,7 +83,10 @@ impl Rules {
         self.check_container(config)?;
         self.check_resources(config, repeated)?;
         if !config.fetcher_uris.is_empty() && !self.allow_fetcher {
-            return refuse("Mesos Fetcher for individual jobs is disabled in this cluster.");
+            return Err(Invalid::lifted_by(
+                "-enable_mesos_fetcher=true",
+                "Mesos Fetcher for individual jobs is disabled in this cluster.",
+            ));
         }
         self.check_volumes(config)?;
         self.check_sla(config, instances)?;
@@ -131,25 +134,30 @@ impl Rules {
                     return refuse("A container must specify an image.");
                 }
                 if !parameters.is_empty() && !self.allow_docker_parameters {
-                    return refuse("This scheduler is configured to disallow Docker parameters.");
+                    return Err(Invalid::lifted_by(
+                        "-allow_docker_parameters=true",
+                        "This scheduler is configured to disallow Docker parameters.",
+                    ));
                 }
                 check_parameters(parameters)?;
                 if parameters.is_empty() {
                     parameters.clone_from(&self.default_docker_parameters);
                 }
                 if config.executor.is_none() && self.require_docker_use_executor {
-                    return refuse(
+                    return Err(Invalid::lifted_by(
+                        "-require_docker_use_executor=false",
                         "This scheduler is configured to require an executor for Docker-based \
                          tasks.",
-                    );
+                    ));
                 }
                 ContainerType::Docker
             }
             Container::Mesos { .. } => ContainerType::Mesos,
         };
         if !self.container_types.contains(&kind) {
-            return refuse(format!(
-                "This scheduler is not configured to allow the container type {kind}"
+            return Err(Invalid::lifted_by(
+                "-allowed_container_types=DOCKER,MESOS",
+                format!("This scheduler is not configured to allow the container type {kind}"),
             ));
         }
         check_runnable(config)
@@ -179,7 +187,10 @@ impl Rules {
             }
         }
         if config.names_gpus && !self.allow_gpus {
-            return refuse("GPU resource support is disabled in this cluster.");
+            return Err(Invalid::lifted_by(
+                "-allow_gpu_resource=true",
+                "GPU resource support is disabled in this cluster.",
+            ));
         }
         Ok(())
     }
@@ -187,7 +198,10 @@ impl Rules {
     pub(super) fn check_volumes(&self, config: &TaskConfig) -> Result<(), Invalid> {
         match &config.container {
             Container::Mesos { volumes, .. } if !volumes.is_empty() && !self.allow_volumes => {
-                refuse("This scheduler is configured to disallow container volumes.")
+                Err(Invalid::lifted_by(
+                    "-allow_container_volumes=true",
+                    "This scheduler is configured to disallow container volumes.",
+                ))
             }
             Container::Mesos { .. } | Container::Docker { .. } => Ok(()),
         }

@@ -27,7 +27,7 @@ fn verdict(rules: &Rules, change: impl FnOnce(&mut TaskConfig)) -> Result<TaskCo
     change(&mut config);
     match rules.populate(&mut config, 20, &BTreeSet::new()) {
         Ok(()) => Ok(config),
-        Err(Invalid(message)) => Err(message),
+        Err(invalid) => Err(invalid.message),
     }
 }
 
@@ -266,7 +266,7 @@ fn each_resource_is_positive_and_named_once() {
     let refused = Rules::default().populate(&mut config(), 1, &repeated);
     assert_eq!(
         refused,
-        Err(Invalid(
+        Err(Invalid::new(
             "Multiple resource values are not supported for CPU, RAM".to_owned()
         ))
     );
@@ -299,7 +299,8 @@ fn files_and_volumes_need_leave() {
     };
     let message = "This scheduler is configured to disallow container volumes.";
     let refused = Rules::default().check_volumes(&with_volume);
-    assert_eq!(refused, Err(Invalid(message.to_owned())));
+    let flag = "-allow_container_volumes=true";
+    assert_eq!(refused, Err(Invalid::lifted_by(flag, message)));
 }
 
 #[test]
@@ -335,7 +336,8 @@ fn promises_are_for_production_jobs_that_are_large_enough() {
     let refused = rules.populate(&mut small, 19, &BTreeSet::new());
     let message =
         "Job with fewer than 20 instances cannot have Percentage/Count SlaPolicy.".to_owned();
-    assert_eq!(refused, Err(Invalid(message)));
+    let flag = "-min_required_instances_for_sla_check=19";
+    assert_eq!(refused, Err(Invalid::lifted_by(flag, message)));
 }
 
 #[test]
@@ -360,7 +362,7 @@ fn environments_match_the_pattern_as_a_whole() {
     let rules = Rules::default();
     let check = |environment: &str| {
         let key = JobKey::new("www", environment, "web").expect("a key");
-        rules.check_key(&key).map_err(|Invalid(message)| message)
+        rules.check_key(&key).map_err(|invalid| invalid.message)
     };
     for good in ["prod", "devel", "test", "staging", "staging12"] {
         assert_eq!(check(good), Ok(()), "{good}");

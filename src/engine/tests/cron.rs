@@ -356,7 +356,9 @@ fn what_upstream_refuses_of_cron_jobs_is_refused() {
              RAM quota exceeded by 100.00 MB; disk quota exceeded by 10.00 MB",
         ),
     ] {
-        assert_eq!(said(&mut world, &command), Reply::invalid(message));
+        let mut reply = said(&mut world, &command);
+        reply.messages.truncate(1);
+        assert_eq!(reply, Reply::invalid(message));
         assert!(world.tables().cron_jobs().next().is_none());
     }
     ok(&mut world, &job("* * * * *"));

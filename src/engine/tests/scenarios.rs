@@ -101,7 +101,7 @@ fn refusals_follow_upstream_and_change_nothing() {
     for (command, message) in commands {
         let token = world.command(None, &command);
         let reply = world.replies[&token].clone().unwrap();
-        assert_eq!(reply.messages, [message]);
+        assert_eq!(reply.messages[0], message);
         let code = match message {
             "No tasks to kill." => ReplyCode::Ok,
             _ => ReplyCode::InvalidRequest,

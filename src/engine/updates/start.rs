@@ -107,7 +107,7 @@ fn check_quota(step: &Step<'_>, update: &Arc<JobUpdate>) -> Result<(), Reply> {
     let quota = tables.quota(role).unwrap_or_default();
     let with = tables.consumption(role);
     quota::check_update(quota, &with, Some(&desired.config))
-        .map_err(|details| Reply::invalid(format!("Insufficient resource quota: {details}")))
+        .map_err(|details| crate::commands::over_quota(role, &details))
 }
 
 fn check_alone(step: &Step<'_>, job: &JobKey) -> Result<(), Reply> {
