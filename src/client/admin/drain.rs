@@ -7,7 +7,9 @@ use super::sla::{Domain, Limit, groups};
 use super::{Admin, AdminResult, fail};
 use crate::exit::CommandError;
 use aurora_thrift::api::MaintenanceMode;
+use nix::unistd::{AccessFlags, access};
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -41,10 +43,10 @@ fn limit(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> Result<Limit, Comm
 pub(super) fn host_drain(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> AdminResult {
     let hosts = named(given)?;
     let limit = limit(admin, given)?;
-    let script = given.option("post_drain_script");
-    if let Some(script) = script.filter(|script| !std::path::Path::new(script).is_file()) {
-        return Err(fail(format!("No such file: {script}")));
-    }
+    let script = given
+        .option("post_drain_script")
+        .map(executable)
+        .transpose()?;
     admin.warn("host_drain is deprecated; use sla_host_drain");
     let known = admin.start_maintenance(&hosts)?;
     admin.warn_of_unknown(&hosts, &known);
@@ -68,7 +70,7 @@ pub(super) fn host_drain(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> Ad
         }
         let drained = drain(admin, &group)?;
         for host in &drained {
-            if let Some(script) = script {
+            if let Some(script) = &script {
                 run(admin, script, host);
             }
         }
@@ -120,8 +122,18 @@ fn drain(
     }
 }
 
-fn run(admin: &mut Admin<'_, '_>, script: &str, host: &str) {
+/// Checks a script before any host is drained. The path is made absolute, or a bare name would be looked up in `PATH`.
+fn executable(script: &str) -> Result<PathBuf, CommandError> {
+    let path = std::path::absolute(script).ok().filter(|it| it.is_file());
+    let path = path.ok_or_else(|| fail(format!("No such file: {script}")))?;
+    access(&path, AccessFlags::X_OK)
+        .map_err(|_| fail(format!("{script} is not executable: run chmod +x on it")))?;
+    Ok(path)
+}
+
+fn run(admin: &mut Admin<'_, '_>, script: &Path, host: &str) {
     let ended = Command::new(script).arg(host).stdin(Stdio::null()).status();
+    let script = script.display();
     match ended {
         Ok(status) if status.success() => {}
         Ok(status) => admin.warn(&format!("{script} {host}: {status}")),
