@@ -180,6 +180,9 @@ impl Context<'_> {
         let (tables, key) = (self.tables, record.key());
         let text = match tables.cron_job(key) {
             Some(cron) => cron.runs.iter().rev().find_map(|run| match run.outcome {
+                CronOutcome::Ended { .. } if run.unplaced > 0 => {
+                    Some(Some("last run found no host"))
+                }
                 CronOutcome::Ended { failed, .. } => {
                     Some((failed > 0).then_some("last run failed"))
                 }

@@ -80,6 +80,11 @@ impl CronQueue {
 }
 
 impl Engine {
+    /// The value of `-cron_timezone`.
+    pub fn cron_zone(&self) -> &str {
+        &self.context.options.cron_zone
+    }
+
     /// Queues all jobs at the beginning of a term, and closes runs that ended while nobody led.
     pub(super) fn begin_cron(&mut self, now: Now) {
         let jobs: Vec<Arc<CronJob>> = self.head.cron_jobs().cloned().collect();

@@ -1,14 +1,15 @@
 //! Steps that start and end runs of cron jobs, and the commands for cron jobs.
 
 use super::commands::{check_not_updating, check_quota, check_size};
-use super::step::{Reason, Step};
+use super::step::{Outgoing, Reason, Step};
+use crate::TaskChange;
 use aurora_base::clock::Timestamp;
 use aurora_domain::cron::{
     CATCH_UP_KEY, Missed, Schedule, Verdict, Zone, catch_up_window, collide,
 };
 use aurora_model::{
     Cause, CronCollisionPolicy, CronJob, CronOutcome, CronRun, CronTrigger, InstanceId,
-    JobConfiguration, JobKey, ScheduleStatus, ScheduledTask,
+    JobConfiguration, JobKey, ScheduleStatus, ScheduledTask, TaskId,
 };
 use aurora_storage::Op;
 use aurora_storage::{Reply, ReplyCode};
@@ -56,6 +57,7 @@ pub(super) fn trigger(
         outcome,
     };
     note(step, &cron, run, cursor);
+    report_unplaced(step, job, verdict, &tasks);
     if verdict == Verdict::KillFirst {
         for task in tasks {
             let why = Reason::new(Cause::CronCollision, "Killed by cronScheduler");
@@ -63,6 +65,73 @@ pub(super) fn trigger(
         }
     }
     Some(verdict)
+}
+
+/// Reports that a run is still waiting for a host when the next one is due.
+///
+/// Killing a pending task deletes it, and a cancelled run has no tasks, so no stored task fails. Subscribers get a
+/// FAILED task that is not stored instead.
+fn report_unplaced(
+    step: &mut Step<'_>,
+    job: &JobKey,
+    verdict: Verdict,
+    active: &[Arc<ScheduledTask>],
+) {
+    let is_pending = |task: &&Arc<ScheduledTask>| task.status == ScheduleStatus::Pending;
+    let pending: Vec<_> = active.iter().filter(is_pending).collect();
+    let Some(first) = pending.first() else {
+        return;
+    };
+    match verdict {
+        Verdict::KillFirst => {
+            for task in &pending {
+                let message = "The cron run found no host before the next run replaced it.";
+                publish_failure(step, ScheduledTask::clone(task), message);
+            }
+            record_unplaced(step, job, pending.len());
+        }
+        Verdict::Cancel | Verdict::RefuseOverlap => {
+            let task = ScheduledTask {
+                id: TaskId::fresh(job, first.instance, &mut step.context.rng),
+                status: ScheduleStatus::Init,
+                ancestor: None,
+                failure_count: 0,
+                events: Vec::new(),
+                ..ScheduledTask::clone(first)
+            };
+            let message = "The cron run was cancelled: the previous run has still found no host.";
+            publish_failure(step, task, message);
+        }
+        Verdict::Overtake | Verdict::Start => {}
+    }
+}
+
+fn publish_failure(step: &mut Step<'_>, task: ScheduledTask, message: &str) {
+    let mut failed = task.clone();
+    let reason = Reason::new(Cause::CronCollision, message);
+    failed.status = ScheduleStatus::Failed;
+    failed
+        .events
+        .push(step.event(Some(&task), failed.status, reason));
+    step.outbox.push(Outgoing::Changed(TaskChange {
+        before: Some(Arc::new(task)),
+        after: Some(Arc::new(failed)),
+    }));
+}
+
+fn record_unplaced(step: &mut Step<'_>, job: &JobKey, count: usize) {
+    let cron = step.tables.cron_job(job).cloned();
+    let Some(cron) = cron.filter(|_| step.context.level >= CronRun::UNPLACED_LEVEL) else {
+        return;
+    };
+    let is_started = |run: &&CronRun| matches!(run.outcome, CronOutcome::Started { .. });
+    if let Some(run) = cron.runs.iter().rfind(is_started) {
+        let run = CronRun {
+            unplaced: u32::try_from(count).unwrap_or(u32::MAX),
+            ..run.clone()
+        };
+        note(step, &cron, run, cron.cursor);
+    }
 }
 
 /// Records scheduled times that are too old to catch up on.
@@ -252,6 +321,11 @@ pub(super) fn deschedule(step: &mut Step<'_>, job: &JobKey) -> Result<Reply, Rep
 
 /// Runs a cron job now, whatever its schedule. Its collision policy holds.
 pub(super) fn start_now(step: &mut Step<'_>, job: &JobKey, user: &str) -> Result<Reply, Reply> {
+    if step.tables.stopped_cron_job(job).is_some() {
+        return Err(Reply::invalid(format!(
+            "Cron job {job} is stopped. Resume its schedule with 'aurora job start' first."
+        )));
+    }
     let by = CronTrigger::User(user.to_owned());
     let at = step.now.wall;
     let verdict = trigger(step, job, by, at);

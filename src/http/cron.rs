@@ -1,7 +1,7 @@
 //! `/cron`: the cron jobs as JSON.
 //!
 //! `scheduled` has upstream's shape. `jobs` adds the rest: when each job runs next, and how its latest
-//! runs ended. `?job=ROLE/ENVIRONMENT/NAME` picks one.
+//! runs ended. `?job=ROLE/ENVIRONMENT/NAME` picks one, and also finds a stopped job.
 
 use super::path;
 use super::state::Shared;
@@ -17,17 +17,25 @@ pub(super) async fn cron(request: Request<Shared>) -> tide::Result {
     let tables = request.state().config.source.tables();
     let now = clock::wall();
     let (mut scheduled, mut jobs) = (Map::new(), Map::new());
+    let find = |job: JobKey| tables.cron_job(&job).or(tables.stopped_cron_job(&job));
     let found: Vec<&Arc<CronJob>> = match path::query(&request, "job") {
         None => tables.cron_jobs().collect(),
-        Some(job) => key(&job)
-            .and_then(|job| tables.cron_job(&job))
-            .into_iter()
-            .collect(),
+        Some(job) => key(&job).and_then(find).into_iter().collect(),
     };
+    let view = request.state().config.source.view();
     for cron in found {
         let key = cron.job.key.to_string();
-        scheduled.insert(key.clone(), normal(cron).into());
-        jobs.insert(key, job(cron, now));
+        let mut shown = job(cron, now);
+        if let Some(forecast) = &view.forecast {
+            shown["schedulerTimezone"] = forecast.cron_zone().into();
+        }
+        if tables.cron_job(&cron.job.key).is_some() {
+            scheduled.insert(key.clone(), normal(cron).into());
+        } else {
+            shown["stopped"] = true.into();
+            shown["nextRunMs"] = Value::Null;
+        }
+        jobs.insert(key, shown);
     }
     json_response(&request, &json!({ "scheduled": scheduled, "jobs": jobs }))
 }
@@ -77,6 +85,9 @@ fn run(run: &CronRun) -> Value {
     });
     if let CronTrigger::User(user) = &run.trigger {
         shown["startedBy"] = user.as_str().into();
+    }
+    if run.unplaced > 0 {
+        shown["unplacedInstances"] = run.unplaced.into();
     }
     match run.outcome {
         CronOutcome::Ended {

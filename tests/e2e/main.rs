@@ -52,6 +52,7 @@ mod read_policy;
 mod readiness;
 mod releases;
 mod remote;
+mod reporting;
 mod secrets;
 mod security;
 mod statistics;

@@ -48,7 +48,7 @@ fn assignments(prefix: &str, properties: &Map<String, Value>, out: &mut Vec<Stri
 }
 
 /// Quotes a text as one word for a shell.
-fn quoted(text: &str) -> String {
+pub(crate) fn quoted(text: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "@%_+=:,./-".contains(c);
     if !text.is_empty() && text.chars().all(plain) {
         text.to_owned()

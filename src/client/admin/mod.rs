@@ -3,7 +3,7 @@
 //! Commands, options, output and statuses are the same as in upstream's tool: every failure has
 //! status 1, and log lines go to stderr.
 
-mod cluster;
+pub(crate) mod cluster;
 mod command;
 mod data;
 mod drain;

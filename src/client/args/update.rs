@@ -122,7 +122,7 @@ pub(crate) struct UpdateInfo {
     /// the job, as CLUSTER/ROLE/ENV/NAME
     #[argh(positional, arg_name = "jobspec")]
     pub key: ClusterJob,
-    /// the update; default: the one that is under way
+    /// the update; default: the active one, or else the latest
     #[argh(positional, arg_name = "id")]
     pub id: Option<String>,
 }

@@ -35,6 +35,7 @@ pub(crate) struct Decision {
     pub started_ms: Option<i64>,
     ended_ms: Option<i64>,
     failed_instances: Option<u32>,
+    unplaced_instances: u32,
     first_ms: Option<i64>,
     count: Option<u32>,
 }
@@ -57,6 +58,10 @@ impl Decision {
                 let first = time(self.first_ms.unwrap_or(self.at_ms), zone).strftime(FULL);
                 format!("{count}{more} since {first}: nobody led, or a later one made up for it")
             }
+            _ if self.unplaced_instances > 0 => format!(
+                "{} instance(s) found no host before the next run",
+                self.unplaced_instances
+            ),
             _ => match self.failed_instances {
                 None | Some(0) => "its tasks are forgotten".to_owned(),
                 Some(failed) => {
@@ -80,6 +85,38 @@ fn is_over(task: &ScheduledTask) -> bool {
 /// Returns the event that says how a task stands.
 fn last(task: &ScheduledTask) -> Option<&TaskEvent> {
     task.task_events.iter().max_by_key(|event| event.timestamp)
+}
+
+/// Returns the last request to stop a task. The final event only has the executor's generic message.
+fn stop_request(task: &ScheduledTask) -> Option<&TaskEvent> {
+    use ScheduleStatus::{Draining, Killing, Preempting, Restarting};
+    let is_request = |it: &&TaskEvent| {
+        matches!(
+            it.status,
+            Some(Draining | Killing | Preempting | Restarting)
+        )
+    };
+    let requests = task.task_events.iter().filter(is_request);
+    requests.max_by_key(|event| event.timestamp)
+}
+
+/// Returns the trigger of a task's state, such as `DRAIN`.
+fn cause(task: &ScheduledTask) -> Option<&str> {
+    stop_request(task).or(last(task))?.cause.as_deref()
+}
+
+/// Explains a task's state: why it was stopped, and how it ended if that was not the requested kill.
+fn reason(task: &ScheduledTask) -> Option<String> {
+    let outcome = last(task)?.message.as_deref();
+    let request = stop_request(task).and_then(|it| it.message.as_deref());
+    match (request, outcome) {
+        (Some(request), Some(outcome))
+            if request != outcome && task.status != Some(ScheduleStatus::Killed) =>
+        {
+            Some(format!("{}. {outcome}", request.trim_end_matches('.')))
+        }
+        _ => request.or(outcome).map(str::to_owned),
+    }
 }
 
 /// Returns the time when a task began to run, or else when it was made.
@@ -159,8 +196,13 @@ impl Run {
         super::diff::ranges(&instances).replace(['[', ']'], "")
     }
 
+    /// Whether an instance never found a host. Its task is deleted, so the others do not show the outcome.
+    fn is_unplaced(&self) -> bool {
+        self.decision.iter().any(|it| it.unplaced_instances > 0)
+    }
+
     fn state(&self) -> Option<&str> {
-        match self.decisive() {
+        match self.decisive().filter(|_| !self.is_unplaced()) {
             Some(task) => task.status.map(|status| status.name()),
             None => self.decision.as_ref().map(|it| it.outcome.as_str()),
         }
@@ -168,11 +210,10 @@ impl Run {
 
     /// Why it stands as it does. What runs needs no reason.
     fn reason(&self, zone: &TimeZone) -> Option<String> {
-        let Some(task) = self.decisive() else {
+        let Some(task) = self.decisive().filter(|_| !self.is_unplaced()) else {
             return self.decision.as_ref().map(|it| it.reason(zone));
         };
-        let runs = task.status == Some(ScheduleStatus::Running);
-        last(task)?.message.clone().filter(|_| !runs)
+        reason(task).filter(|_| task.status != Some(ScheduleStatus::Running))
     }
 
     /// Formats the run for scripts, with times in milliseconds.
@@ -188,7 +229,8 @@ impl Run {
                 "began": began(task),
                 "ended": end.map(|event| event.timestamp),
                 "exit_status": exit_status(task),
-                "reason": last(task).and_then(|event| event.message.as_ref()),
+                "reason": reason(task),
+                "cause": cause(task),
             })
         };
         let mut shown = json!({
@@ -197,6 +239,7 @@ impl Run {
             "state": self.state(),
             "exit_status": self.decisive().and_then(exit_status),
             "reason": self.reason(zone),
+            "cause": self.decisive().and_then(cause),
             "tasks": self.tasks.iter().map(task).collect::<Vec<_>>(),
         });
         if let Some(decision) = &self.decision {
@@ -301,6 +344,23 @@ mod tests {
             "1970-01-01 00:00:02  7s     00:00:09  0          FINISHED  0".to_owned(),
         ];
         assert_eq!(rows, expected);
+    }
+
+    #[test]
+    fn reason_of_a_stopped_task_is_the_last_request() {
+        use ScheduleStatus as S;
+        let restart = (1, S::Restarting, Some("Restarted by ann"));
+        let kill = (2, S::Killing, Some("Killed by bob"));
+        let killed = (3, S::Killed, Some("Instructed to kill task."));
+        let lost = (3, S::Lost, Some("Task timed out"));
+        for (events, expected) in [
+            (&[restart, killed][..], "Restarted by ann"),
+            (&[restart, kill, killed], "Killed by bob"),
+            (&[kill, lost], "Killed by bob. Task timed out"),
+            (&[kill], "Killed by bob"),
+        ] {
+            assert_eq!(reason(&task(0, events)).unwrap(), expected);
+        }
     }
 
     #[test]

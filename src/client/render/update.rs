@@ -141,7 +141,11 @@ pub(crate) fn info(cluster: &str, details: &JobUpdateDetails) -> String {
 }
 
 /// Formats an update with all its events as JSON.
-pub(crate) fn info_json(cluster: &str, details: &JobUpdateDetails) -> String {
+pub(crate) fn info_json(
+    cluster: &str,
+    details: &JobUpdateDetails,
+    cause: Option<String>,
+) -> String {
     let summary = summary(details);
     let row = Row::new(cluster, &summary);
     let events = details.update_events.iter().map(|event| {
@@ -180,6 +184,9 @@ pub(crate) fn info_json(cluster: &str, details: &JobUpdateDetails) -> String {
             Value::Object(Map::from_iter([(key, Value::from(value))]))
         };
         value["metadata"] = metadata.into_iter().map(pair).collect();
+    }
+    if let Some(cause) = cause {
+        value["cause"] = cause.into();
     }
     serde_json::to_string_pretty(&value).unwrap_or_default()
 }

@@ -1,6 +1,6 @@
 //! `aurora job add`.
 
-use super::create::wait_until;
+use super::create::{report_failure, wait_until};
 use super::{instances_of, warn_of_sla_policy};
 use crate::args::Add;
 use crate::convert;
@@ -43,5 +43,6 @@ pub(crate) fn add(session: &mut Session<'_, '_>, args: &Add) -> Outcome {
     session.world.report("job", key.to_string());
     session.world.report("instances", json!(added));
     wait_until(session, key, Some(&added), args.wait_until)?;
+    report_failure(session, key, &added, args.wait_until)?;
     Ok(Exit::Ok)
 }

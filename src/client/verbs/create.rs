@@ -1,5 +1,6 @@
 //! `aurora job create`.
 
+use super::rollout::batch::describe_failure;
 use crate::args::{Create, WaitUntil};
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::files;
@@ -61,6 +62,8 @@ pub(crate) fn create(session: &mut Session<'_, '_>, args: &Create) -> Outcome {
     session
         .world
         .print(&format!("Job create succeeded: job url={url}"));
+    let instances = (0..u32::try_from(job.config.instance_count).unwrap_or(0)).collect();
+    report_failure(session, key, &instances, args.wait_until)?;
     Ok(Exit::Ok)
 }
 
@@ -77,4 +80,22 @@ pub(crate) fn wait_until(
         WaitUntil::Finished => TargetState::Ended,
     };
     wait(session, key, instances, goal, None).map(|_| ())
+}
+
+/// Reports instances that have failed by the end of `--wait-until`.
+///
+/// COMPAT: the exit status stays 0, as upstream's does (`wait_until_finished_reports_a_failed_job`).
+pub(super) fn report_failure(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    instances: &BTreeSet<u32>,
+    until: WaitUntil,
+) -> Result<(), CommandError> {
+    if until != WaitUntil::Pending
+        && let Some(failure) = describe_failure(session, key, instances)?
+    {
+        session.world.warn(&failure);
+        session.world.report("failure", failure);
+    }
+    Ok(())
 }

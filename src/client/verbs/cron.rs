@@ -1,14 +1,18 @@
 //! `aurora cron`: schedule, deschedule, start, show.
 
+use super::cron_job::{CronJob, CronStatus, warn_of_zone};
 use crate::args::{CronDeschedule, CronSchedule, CronShow, CronStart};
 use crate::convert;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::files;
 use crate::hooks::HookedCall;
+use crate::render::history::time;
 use crate::scheduler::Retry;
 use crate::session::{JobSource, Session};
-use aurora_thrift::api::GetJobsResult;
-use aurora_thrift::service::{DescheduleCronJob, GetJobs, Request, ScheduleCronJob, StartCronJob};
+use aurora_base::clock::Timestamp;
+use aurora_base::format;
+use aurora_thrift::service::{DescheduleCronJob, Request, ScheduleCronJob, StartCronJob};
+use jiff::tz::TimeZone;
 use serde_json::json;
 
 /// Creates a cron job or replaces its template.
@@ -28,6 +32,7 @@ pub(crate) fn schedule(session: &mut Session<'_, '_>, args: &CronSchedule) -> Ou
     }));
     let heading = format!("Error scheduling cron job {key}:");
     session.demand(&key.cluster, &request, Retry::ById, (Exit::Api, &heading))?;
+    warn_of_zone(session, key, &job.config);
     let url = session.job_page(key)?;
     session.world.report("job", key.to_string());
     session.world.report("url", url.as_str());
@@ -67,28 +72,50 @@ pub(crate) fn start(session: &mut Session<'_, '_>, args: &CronStart) -> Outcome 
     Ok(Exit::Ok)
 }
 
-/// Shows a cron job's schedule.
+/// Shows a cron job's schedule, time zone and next run.
 pub(crate) fn show(session: &mut Session<'_, '_>, args: &CronShow) -> Outcome {
     let key = &args.key;
-    let request = Request::GetJobs(Box::new(GetJobs {
-        owner_role: Some(key.job.role().to_owned()),
-    }));
-    let jobs: GetJobsResult = session.query(&key.cluster, &request)?.unwrap_or_default();
-    let wanted = Some(convert::job_key(&key.job));
-    let mut found = jobs.configs.into_iter().filter(|job| job.key == wanted);
-    let Some((schedule, zone)) =
-        found.find_map(|job| Some((job.cron_schedule?, job.cron_timezone)))
-    else {
+    let Some(CronJob { config, is_stopped }) = CronJob::find(session, key)? else {
         let message = format!("No cron entry found for job {key}");
         return Err(CommandError::parameter(message));
     };
-    session.world.report("job", key.to_string());
-    session.world.report("schedule", schedule.as_str());
-    let mut line = format!("{key}\t {schedule}");
+    let status = CronStatus::read(session, key).unwrap_or_else(|error| {
+        let warning = format!("The time zone and the next run are not available: {error}");
+        session.world.warn(&warning);
+        CronStatus::default()
+    });
+    let world = &mut *session.world;
+    let (schedule, own_zone) = (
+        config.cron_schedule.unwrap_or_default(),
+        config.cron_timezone,
+    );
+    let zone = status.timezone.as_deref().or(own_zone.as_deref());
+    world.report("job", key.to_string());
+    world.report("schedule", schedule.as_str());
+    world.report("timezone", zone);
+    world.report("scheduler_timezone", status.scheduler_timezone.as_deref());
+    world.report("next_run", status.next_run_ms);
+    world.report("stopped", is_stopped);
+    let suffix = own_zone.as_ref().map(|it| format!(" ({it})"));
+    world.print(&format!("{key}\t {schedule}{}", suffix.unwrap_or_default()));
     if let Some(zone) = zone {
-        line.push_str(&format!(" ({zone})"));
-        session.world.report("timezone", zone);
+        let default = status.other_default_zone();
+        let note = default.map(|it| format!(" (the scheduler's -cron_timezone is {it})"));
+        world.print(&format!("Time zone: {zone}{}", note.unwrap_or_default()));
     }
-    session.world.print(&line);
+    if is_stopped {
+        world.print(&format!(
+            "Next run: none, the job is stopped. Resume it with \"aurora job start {key}\"."
+        ));
+    } else if let Some(at) = status.next_run_ms {
+        let zone = zone.and_then(|name| TimeZone::get(name).ok());
+        let shown = time(at, zone.as_ref().unwrap_or(&world.settings.zone));
+        let shown = shown.strftime("%Y-%m-%d %H:%M:%S %Z");
+        let wait = format::compact_duration(Timestamp(at).since(world.time().wall()));
+        world.print(&format!("Next run: {shown} (in {wait})"));
+    }
+    if let Some(warning) = status.zone_warning(key).filter(|_| own_zone.is_none()) {
+        world.warn(&warning);
+    }
     Ok(Exit::Ok)
 }

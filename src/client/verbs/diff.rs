@@ -1,15 +1,16 @@
 //! `aurora job diff`: a file against the running job.
 
+use super::cron_job::{CronJob, schedule_changes, warn_of_zone};
 use super::plan::{instances, populated};
 use crate::args::Diff;
 use crate::convert;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::key::ClusterJob;
 use crate::render::diff::{dump, ranges};
-use crate::render::fields::{self, differences};
+use crate::render::fields::{self, Difference, differences};
 use crate::session::{JobSource, Session};
 use aurora_thrift::api::ConfigSummaryResult;
-use aurora_thrift::api::{ConfigGroup, TaskConfig};
+use aurora_thrift::api::{ConfigGroup, JobConfiguration, Range, TaskConfig};
 use aurora_thrift::service::{GetConfigSummary, Request};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,11 +25,37 @@ pub(crate) fn diff(session: &mut Session<'_, '_>, args: &Diff) -> Outcome {
     let job = session.load_job(key, &source)?;
     let configuration = job.config;
     let count = u32::try_from(configuration.instance_count).unwrap_or(0);
-    let local = populated(session, &key.cluster, configuration)?;
-    let remote = remote_groups(session, args.from.as_ref().unwrap_or(key))?;
-    let change = Change::between(&local, count, &remote, args.spec.instances.as_ref());
+    let local = populated(session, &key.cluster, configuration.clone())?;
+    let source = args.from.as_ref().unwrap_or(key);
+    let is_cron = configuration.cron_schedule.is_some();
+    let cron = if is_cron {
+        CronJob::find(session, source)?
+    } else {
+        CronJob::scheduled(session, source)?
+    };
+    // The tasks of a cron job are those of its last run, if there are any.
+    let remote = match &cron {
+        Some(cron) => vec![template_group(&cron.config)],
+        None => remote_groups(session, source)?,
+    };
+    let mut change = Change::between(&local, count, &remote, args.spec.instances.as_ref());
+    change.is_stopped = cron.as_ref().is_some_and(|it| it.is_stopped);
+    change.schedule = schedule_changes(cron.as_ref().map(|it| &it.config), &configuration);
     show(session, &local, &change)?;
+    if is_cron {
+        warn_of_zone(session, key, &configuration);
+    }
     Ok(Exit::Ok)
+}
+
+fn template_group(job: &JobConfiguration) -> ConfigGroup {
+    ConfigGroup {
+        config: job.task_config.clone(),
+        instances: vec![Range {
+            first: 0,
+            last: job.instance_count - 1,
+        }],
+    }
 }
 
 fn remote_groups(
@@ -50,6 +77,10 @@ struct Change {
     unchanged: BTreeSet<u32>,
     /// By the description that runs now, as text, with that description.
     update: BTreeMap<String, (TaskConfig, BTreeSet<u32>)>,
+    /// Changes in when a cron job runs.
+    schedule: Vec<Difference>,
+    /// Whether the cron job is stopped now.
+    is_stopped: bool,
 }
 
 impl Change {
@@ -90,12 +121,19 @@ impl Change {
             let fields = fields::json(&differences(config, local));
             json!({"instances": instances, "fields": fields})
         });
-        json!({
+        let mut json = json!({
             "add": self.add,
             "remove": self.remove,
             "update": update.collect::<Vec<_>>(),
             "unchanged": self.unchanged,
-        })
+        });
+        if !self.schedule.is_empty() {
+            json["schedule"] = fields::json(&self.schedule);
+        }
+        if self.is_stopped {
+            json["stopped"] = true.into();
+        }
+        json
     }
 }
 
@@ -111,6 +149,15 @@ fn show(
     }
     let world = &mut *session.world;
     world.print("This job update will:");
+    if change.is_stopped {
+        world.print("resume the stopped cron job");
+    }
+    if !change.schedule.is_empty() {
+        world.print("change the schedule:");
+        for line in fields::text(&change.schedule) {
+            world.print(&format!("  {line}"));
+        }
+    }
     if !change.add.is_empty() {
         world.print(&format!("add instances: {}", ranges(&change.add)));
     }
@@ -170,7 +217,6 @@ fn compare(program: &str, remote: &str, local: &str) -> Result<String, CommandEr
 #[cfg(test)]
 mod tests {
     use super::*;
-    use aurora_thrift::api::Range;
 
     #[test]
     fn instances_come_go_change_and_stay() {

@@ -1,13 +1,13 @@
 //! `aurora job history` and `aurora cron history`: what ran, for how long, and how it ended. For cron jobs also what
 //! did not run, and why.
 
+use super::cron_job::CronStatus;
 use crate::args::{CronHistory, JobHistory};
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::key::ClusterJob;
 use crate::render::history::{Decision, Run, table};
 use crate::session::Session;
 use aurora_thrift::api::ScheduledTask;
-use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
@@ -20,32 +20,10 @@ pub(crate) fn job(session: &mut Session<'_, '_>, args: &JobHistory) -> Outcome {
     show(session, key, runs, args.limit)
 }
 
-/// What the scheduler's page `/cron` tells.
-#[derive(Deserialize)]
-struct Page {
-    /// Not there in upstream's.
-    #[serde(default)]
-    jobs: BTreeMap<String, PageJob>,
-}
-
-#[derive(Deserialize)]
-struct PageJob {
-    runs: Vec<Decision>,
-}
-
 /// Returns what the scheduler has decided about the latest runs. Without that the tasks are still worth seeing.
 fn decisions(session: &mut Session<'_, '_>, key: &ClusterJob) -> Vec<Decision> {
-    let job = key.job.to_string();
-    let page = session.read_page(&key.cluster, &format!("cron?job={job}"));
-    let page = page.map_err(|error| error.to_string()).and_then(|page| {
-        serde_json::from_slice::<Page>(&page).map_err(|error| format!("its page /cron: {error}"))
-    });
-    match page {
-        Ok(mut page) => page
-            .jobs
-            .remove(&job)
-            .map(|job| job.runs)
-            .unwrap_or_default(),
+    match CronStatus::read(session, key) {
+        Ok(status) => status.runs,
         Err(error) => {
             let text = format!("Runs that did not start are missing here. {error}");
             session.world.warn(&text);

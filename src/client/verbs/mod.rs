@@ -5,6 +5,8 @@ mod config;
 mod copy;
 mod create;
 mod cron;
+mod cron_job;
+mod current;
 mod data;
 mod deploy;
 mod diff;

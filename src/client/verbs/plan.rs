@@ -1,10 +1,12 @@
 //! `aurora job plan`: what an update would change, before anybody starts it.
 
+use super::cron_job::{self, CronJob};
+use crate::admin::cluster::quoted;
 use crate::args::{JobPlan, UpdateStart};
 use crate::convert;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::jobfile::LoadedJob;
-use crate::key::{Binding, InstanceSpec};
+use crate::key::{Binding, ClusterJob, InstanceSpec};
 use crate::plans::{Plan, fingerprint};
 use crate::render::diff::ranges;
 use crate::render::fields::{self, differences};
@@ -122,9 +124,18 @@ impl UpdateIntent {
         &self,
         session: &mut Session<'_, '_>,
     ) -> Result<(LoadedJob, Update), CommandError> {
-        let key = &self.spec.key;
+        let job = self.load(session)?;
+        let update = self.update_to(&job)?;
+        Ok((job, update))
+    }
+
+    fn load(&self, session: &mut Session<'_, '_>) -> Result<LoadedJob, CommandError> {
         let source = JobSource::new(&self.file, &self.bind, self.read_json);
-        let job = session.load_job(key, &source)?;
+        session.load_job(&self.spec.key, &source)
+    }
+
+    fn update_to(&self, job: &LoadedJob) -> Result<Update, CommandError> {
+        let key = &self.spec.key;
         if job.config.cron_schedule.is_some() {
             let message = format!(
                 "{key} is a cron job: use \"aurora cron schedule\" instead of \"aurora update start\""
@@ -136,8 +147,17 @@ impl UpdateIntent {
             CommandError::new(Exit::InvalidConfiguration, message)
         })?;
         let settings = convert::update_settings(settings, self.spec.instances.as_ref());
-        let update = Update::new(&job.config, settings);
-        Ok((job, update))
+        Ok(Update::new(&job.config, settings))
+    }
+
+    /// The command that schedules the file's cron job.
+    fn schedule_command(&self) -> String {
+        let mut words = vec![self.spec.key.to_string(), self.file.display().to_string()];
+        let binding = |it: &Binding| format!("--bind={}={}", it.name, it.value);
+        words.extend(self.bind.iter().map(binding));
+        words.extend(self.read_json.then(|| "--read-json".to_owned()));
+        let words: Vec<_> = words.iter().map(|it| quoted(it)).collect();
+        format!("aurora cron schedule {}", words.join(" "))
     }
 
     /// Makes a plan of an update and of what the scheduler says about it.
@@ -306,13 +326,23 @@ pub(crate) fn plan(session: &mut Session<'_, '_>, args: &JobPlan) -> Outcome {
             read_json: args.read_json,
             plan: None,
         };
-        let (job, update) = intent.prepare(session)?;
-        let cluster = &intent.spec.key.cluster;
-        let diff = update_diff(session, cluster, &update)?;
-        let wanted = populated(session, cluster, job.config)?;
-        let changes = Changes::new(&diff, &wanted);
-        let plan = intent.planned(&update, &diff);
-        let id = (changes.any() && plan.save(session.world)).then(|| plan.id());
+        let job = intent.load(session)?;
+        let (changes, id, command) = if job.config.cron_schedule.is_some() {
+            let changes = Changes::of_cron_job(session, &intent.spec.key, &job.config)?;
+            let command = changes.any().then(|| intent.schedule_command());
+            (changes, None, command)
+        } else {
+            let update = intent.update_to(&job)?;
+            let cluster = &intent.spec.key.cluster;
+            let diff = update_diff(session, cluster, &update)?;
+            let changes = Changes::new(&diff, &populated(session, cluster, job.config)?);
+            let plan = intent.planned(&update, &diff);
+            let id = (changes.any() && plan.save(session.world)).then(|| plan.id());
+            let command = id
+                .as_ref()
+                .map(|id| format!("aurora update start --plan {id}"));
+            (changes, id, command)
+        };
         if session.world.json {
             shown.push(json!({
                 "job": intent.spec.key.to_string(),
@@ -323,8 +353,8 @@ pub(crate) fn plan(session: &mut Session<'_, '_>, args: &JobPlan) -> Outcome {
         }
         session.world.print(&format!("{}:", intent.spec.key));
         session.world.print(&changes.text());
-        if let Some(id) = id {
-            let text = format!("\nTo carry it out: aurora update start --plan {id}\n");
+        if let Some(command) = command {
+            let text = format!("\nTo carry it out: {command}\n");
             session.world.print(&text);
         }
     }
@@ -335,7 +365,7 @@ pub(crate) fn plan(session: &mut Session<'_, '_>, args: &JobPlan) -> Outcome {
     Ok(Exit::Ok)
 }
 
-/// Returns the jobs of a file that can be updated.
+/// Returns the jobs of a file.
 fn all_jobs(
     session: &mut Session<'_, '_>,
     args: &JobPlan,
@@ -346,12 +376,7 @@ fn all_jobs(
     let answer = session.load(&request)?;
     let mut specs = Vec::new();
     for job in answer.jobs {
-        if job.config.cron_schedule.is_some() {
-            let text = format!("{} is a cron job, which is never updated", job.key);
-            session.world.info(&text);
-        } else {
-            specs.push(job.key.to_string().parse()?);
-        }
+        specs.push(job.key.to_string().parse()?);
     }
     Ok(specs)
 }
@@ -386,6 +411,35 @@ impl Changes {
         Self(all)
     }
 
+    /// A cron job's template is replaced as a whole.
+    fn of_cron_job(
+        session: &mut Session<'_, '_>,
+        key: &ClusterJob,
+        job: &JobConfiguration,
+    ) -> Result<Self, CommandError> {
+        let wanted = populated(session, &key.cluster, job.clone())?;
+        let (rule, fields) = match CronJob::find(session, key)? {
+            None => ("new", cron_job::schedule_changes(None, job)),
+            Some(old) => {
+                let mut fields = cron_job::changes(&old.config, job, &wanted);
+                if old.is_stopped {
+                    fields.get_or_insert_default().push(fields::Difference {
+                        field: "stopped".to_owned(),
+                        old: Some(true.into()),
+                        new: Some(false.into()),
+                    });
+                }
+                fields.map_or(("unchanged", Vec::new()), |it| ("changed", it))
+            }
+        };
+        cron_job::warn_of_zone(session, key, job);
+        Ok(Self(vec![Change {
+            rule,
+            instances: (0..u32::try_from(job.instance_count).unwrap_or(0)).collect(),
+            fields,
+        }]))
+    }
+
     fn any(&self) -> bool {
         self.0.iter().any(|change| change.rule != "unchanged")
     }
@@ -397,7 +451,7 @@ impl Changes {
         let mut lines = Vec::new();
         for change in &self.0 {
             lines.push(format!("  {} {}", change.rule, ranges(&change.instances)));
-            if change.rule == "changed" {
+            if change.rule == "changed" || !change.fields.is_empty() {
                 let fields = fields::text(&change.fields);
                 lines.extend(fields.iter().map(|line| format!("      {line}")));
             }

@@ -1,6 +1,7 @@
 //! `aurora update`.
 
 use super::plan::{MARK, Update, UpdateIntent, instances, is_as_checked, update_diff};
+use super::rollout::service::explain;
 use crate::args::{UpdateInfo, UpdateList, UpdateRollback, UpdateStart, UpdateWait};
 use crate::convert;
 use crate::exit::{CommandError, Exit, Outcome};
@@ -279,13 +280,17 @@ fn wait_for(
             }
         }
         if !ACTIVE_JOB_UPDATE_STATES.contains(&status) {
-            return Ok(match status {
-                status if status == goal => Exit::Ok,
+            let exit = match status {
+                status if status == goal => return Ok(Exit::Ok),
                 JobUpdateStatus::RolledForward | JobUpdateStatus::RolledBack => {
                     Exit::CommandFailure
                 }
                 _ => Exit::Unknown,
-            });
+            };
+            // The exit status must not depend on whether the cause can be read.
+            let details = update_details(session, &key.cluster, update).unwrap_or_default();
+            let cause = details.and_then(|it| explain(session, key, &it, true));
+            return cause.map_or(Ok(exit), |cause| Err(CommandError::new(exit, cause)));
         }
         session.world.time().sleep(POLL);
     }
@@ -354,20 +359,28 @@ pub(crate) fn info(session: &mut Session<'_, '_>, args: &UpdateInfo) -> Outcome 
     let (key, cluster) = (&args.key, &args.key.cluster);
     let update = match &args.id {
         Some(id) => Some(named(key, id)),
-        None => active(session, key)?,
+        None => match active(session, key)? {
+            Some(update) => Some(update),
+            None => latest(session, key)?,
+        },
     };
     let Some(update) = update else {
-        let message = "There is no active update for this job.";
+        let message = "There is no active update for this job. It has no earlier update either.";
         return Err(CommandError::parameter(message));
     };
     let Some(details) = update_details(session, cluster, update)? else {
         return Err(CommandError::parameter("Job update not found."));
     };
+    let cause = explain(session, key, &details, false);
     if session.world.json {
-        session.world.answer(&render::info_json(cluster, &details));
+        let json = render::info_json(cluster, &details, cause);
+        session.world.answer(&json);
         return Ok(Exit::Ok);
     }
     session.world.print(&render::info(cluster, &details));
+    if let Some(cause) = cause {
+        session.world.print(&format!("Cause: {cause}"));
+    }
     if render::is_active(&details) {
         let waiting = waiting(session, key).unwrap_or_default();
         if !waiting.is_empty() {
@@ -423,6 +436,20 @@ pub(super) fn active(
         [summary] => Ok(summary.key.clone()),
         [_, _, ..] => Err(ambiguous()),
     }
+}
+
+/// Returns the update of a job that was started last.
+fn latest(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+) -> Result<Option<JobUpdateKey>, CommandError> {
+    let query = JobUpdateQuery {
+        job_key: Some(convert::job_key(&key.job)),
+        ..JobUpdateQuery::default()
+    };
+    let all = summaries(session, &key.cluster, query)?.into_iter();
+    let last = all.max_by_key(|it| it.state.as_ref().map(|state| state.created_timestamp_ms));
+    Ok(last.and_then(|summary| summary.key))
 }
 
 fn require_active(

@@ -44,6 +44,11 @@ impl Engine {
 }
 
 impl Forecast {
+    /// The time zone that a new cron job gets unless it names one.
+    pub fn cron_zone(&self) -> &str {
+        &self.options.cron_zone
+    }
+
     /// Whether a pending task can be placed without anybody's action: after a failover or an agent's restart, once
     /// other tasks have stopped, or by preemption.
     pub fn will_place(&self, task: &ScheduledTask) -> bool {

@@ -7,7 +7,7 @@ use aurora_base::clock::{self, Instant};
 use aurora_engine::view::Lifecycle;
 use aurora_net::rt;
 use aurora_replog::Ballot;
-use aurora_storage::Leader;
+use aurora_storage::{Leader, Tables};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,6 +33,22 @@ enum HandOver {
     No,
     /// The log has been asked.
     UnderWay,
+}
+
+/// Cron jobs do not follow a change of `-cron_timezone`, unlike upstream's.
+fn warn_of_cron_zones(tables: &Tables, zone: &str) {
+    let mut others = tables
+        .cron_jobs()
+        .filter(|cron| cron.job.cron_timezone.is_none() && *cron.zone != *zone);
+    if let Some(first) = others.next() {
+        log::warn!(
+            "-cron_timezone is {zone}, but {} cron job(s) keep the zone in which they were first scheduled, \
+             such as {} ({}); to change it, set the job's cron_timezone, or deschedule and schedule it again",
+            others.count() + 1,
+            first.job.key,
+            first.zone
+        );
+    }
 }
 
 impl<L: LogPort> Loop<L> {
@@ -76,6 +92,7 @@ impl<L: LogPort> Loop<L> {
             ballot.round,
             tables.task_count()
         );
+        warn_of_cron_zones(tables, self.engine.cron_zone());
         self.handle.set_ready(true);
         self.handle.subscribers().wake();
         Ok(())

@@ -4,7 +4,7 @@ use super::Tables;
 use super::trie::Keyed;
 use crate::op::ApplyError;
 use crate::versions::{JobKind, JobRecord, JobState, VersionOp, VersionOutcome};
-use aurora_model::{InstanceId, InstanceRange, JobKey, ScheduleStatus, TaskConfig};
+use aurora_model::{CronJob, InstanceId, InstanceRange, JobKey, ScheduleStatus, TaskConfig};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -56,6 +56,14 @@ impl Tables {
     pub fn is_stopped(&self, record: &JobRecord) -> bool {
         matches!(record.state(), JobState::Stopped { .. })
             && self.updates.active_of(record.key()).is_none()
+    }
+
+    /// The cron entry of a stopped job, as it is restored when the job is started.
+    pub fn stopped_cron_job(&self, job: &JobKey) -> Option<&Arc<CronJob>> {
+        match self.stored_record(job)?.state() {
+            JobState::Stopped { cron, .. } if self.cron_job(job).is_none() => cron.as_ref(),
+            _ => None,
+        }
     }
 
     /// The number of instances that a job should have; for a stopped job, once it is started.

@@ -7,6 +7,7 @@ mod plan;
 mod ports;
 mod render;
 
+use super::cron_job;
 use super::rollout::{DEFAULT_TIMEOUT, batch, restarts, service};
 use crate::args::Deploy;
 use crate::exit::{CommandError, Exit, Outcome};
@@ -32,6 +33,9 @@ pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
     session.world.report("jobs", render::json(&steps, &[]));
     let plan = render::plan(&steps);
     session.world.print(&plan);
+    for step in steps.iter().filter(|step| step.kind == Kind::Cron) {
+        cron_job::warn_of_zone(session, &step.key, &step.job.config);
+    }
     let has_changes = steps.iter().any(|step| step.action.is_change());
     if args.dry_run {
         return Ok(Exit::Ok);

@@ -1,24 +1,24 @@
 //! Decides what a deploy does with each job. Changes nothing.
 
-use crate::convert;
 use crate::exit::{CommandError, Exit};
 use crate::jobfile::LoadedJob;
 use crate::key::ClusterJob;
 use crate::progress::Progress;
-use crate::render::fields::{Difference, differences};
+use crate::render::fields::Difference;
 use crate::scheduler::{COMMAND_FAILURE, Retry};
 use crate::session::{Session, instance_of, task_query};
+use crate::verbs::cron_job;
+use crate::verbs::current::{changes, current_job, current_version, is_equivalent, versions};
 use crate::verbs::plan::{Update, instances, numbers, populated, update_diff};
 use crate::verbs::rollout::service::{paused, status_of};
 use crate::verbs::rollout::{config_of, is_active};
 use crate::verbs::update::{active, update_details};
 use aurora_thrift::api::{
-    GetJobUpdateDiffResult, GetJobVersionsResult, GetJobsResult, JobArguments, JobConfiguration,
-    JobUpdateDetails, JobUpdateKey, JobUpdateSettings, JobUpdateStatus, ScheduleStatus,
-    ScheduleStatusResult, ScheduledTask, TaskConfig,
+    GetJobUpdateDiffResult, GetJobVersionsResult, JobConfiguration, JobUpdateDetails, JobUpdateKey,
+    JobUpdateSettings, JobUpdateStatus, ScheduleStatus, ScheduleStatusResult, ScheduledTask,
+    TaskConfig,
 };
-use aurora_thrift::service::{GetJobs, GetTasksStatus, PopulateJobConfig, Request};
-use serde_json::{Value, json};
+use aurora_thrift::service::{GetTasksStatus, PopulateJobConfig, Request};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -200,10 +200,11 @@ impl Step {
             return;
         }
         self.note = Some("the job is stopped now".to_owned());
-        let mut all = versions.versions.iter();
-        let current = all.find(|it| it.number == versions.current_version);
-        let old = current.and_then(|it| it.configuration.as_ref()?.task_config.as_ref());
-        self.fields = old.map(|it| changes(it, wanted)).unwrap_or_default();
+        let fields = current_version(versions).and_then(|old| match self.kind {
+            Kind::Cron => cron_job::changes(old, &self.job.config, wanted),
+            Kind::Batch | Kind::Service => Some(changes(old.task_config.as_ref()?, wanted)),
+        });
+        self.fields = fields.unwrap_or_default();
     }
 
     fn plan_service(
@@ -345,19 +346,9 @@ impl Step {
             return;
         };
         self.current_count = usize::try_from(current.instance_count).unwrap_or(0);
-        let old = current.task_config.as_ref();
-        self.fields = old.map(|it| changes(it, wanted)).unwrap_or_default();
-        for ((field, old), (_, new)) in cron_fields(&current)
-            .into_iter()
-            .zip(cron_fields(&self.job.config))
-        {
-            if old != new && !self.fields.iter().any(|it| it.field == field) {
-                let field = field.to_owned();
-                self.fields.push(Difference { field, old, new });
-            }
-        }
-        if self.fields.is_empty() && old.is_some_and(|it| is_equivalent(it, wanted)) {
-            self.action = Action::Unchanged;
+        match cron_job::changes(&current, &self.job.config, wanted) {
+            Some(fields) => self.fields = fields,
+            None => self.action = Action::Unchanged,
         }
     }
 
@@ -400,64 +391,6 @@ fn await_kills(
         time.sleep(KILL_POLL_INTERVAL);
     }
     Ok(())
-}
-
-/// Returns the job if it has active tasks or a cron schedule.
-fn current_job(
-    session: &mut Session<'_, '_>,
-    key: &ClusterJob,
-) -> Result<Option<JobConfiguration>, CommandError> {
-    let owner_role = Some(key.job.role().to_owned());
-    let request = Request::GetJobs(Box::new(GetJobs { owner_role }));
-    let jobs: GetJobsResult = session.query(&key.cluster, &request)?.unwrap_or_default();
-    let wanted = Some(convert::job_key(&key.job));
-    Ok(jobs.configs.into_iter().find(|job| job.key == wanted))
-}
-
-/// Returns the kept versions of a job, or `None` from a scheduler before 0.3.0.
-fn versions(
-    session: &mut Session<'_, '_>,
-    key: &ClusterJob,
-) -> Result<Option<GetJobVersionsResult>, CommandError> {
-    let job = Some(convert::job_key(&key.job));
-    let request = Request::GetJobVersions(Box::new(JobArguments { job }));
-    match session.query(&key.cluster, &request) {
-        // An unknown method is not answered with a response of the API.
-        Err(error) if error.exit == Exit::Unknown => Ok(None),
-        result => result,
-    }
-}
-
-/// The fields of a cron job that are not part of its task configuration.
-fn cron_fields(job: &JobConfiguration) -> [(&'static str, Option<Value>); 4] {
-    let policy = job.cron_collision_policy.map(|it| it.name());
-    [
-        ("cron_schedule", job.cron_schedule.clone().map(Value::from)),
-        ("cron_timezone", job.cron_timezone.clone().map(Value::from)),
-        ("cron_collision_policy", policy.map(Value::from)),
-        ("instances", Some(json!(job.instance_count))),
-    ]
-}
-
-/// Returns the differences that matter to tasks. Who submitted the job does not.
-fn changes(old: &TaskConfig, new: &TaskConfig) -> Vec<Difference> {
-    let old = TaskConfig {
-        owner: new.owner.clone(),
-        ..old.clone()
-    };
-    let mut found = differences(&old, new);
-    // Other clients order the executor's JSON differently.
-    let parsed =
-        |value: &Option<Value>| serde_json::from_str::<Value>(value.as_ref()?.as_str()?).ok();
-    found.retain(|it| {
-        it.field != "executorConfig.data"
-            || parsed(&it.old).is_none_or(|old| Some(old) != parsed(&it.new))
-    });
-    found
-}
-
-fn is_equivalent(old: &TaskConfig, new: &TaskConfig) -> bool {
-    old.runtime == new.runtime && changes(old, new).is_empty()
 }
 
 /// Whether an active update ends with `count` instances of `wanted`. `diff` is what differs from that now.

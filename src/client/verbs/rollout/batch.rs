@@ -71,6 +71,33 @@ pub(crate) fn attach(
     await_finished(session, key, watch, count, &earlier)
 }
 
+/// Describes the `instances` that have ended without finishing, if there are any.
+///
+/// # Errors
+///
+/// The tasks cannot be read.
+pub(crate) fn describe_failure(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    instances: &BTreeSet<u32>,
+) -> Result<Option<String>, CommandError> {
+    let tasks = session.tasks(key, &[], None, Exit::Api)?;
+    let mut failed = newest(&tasks);
+    failed.retain(|instance, task| {
+        let is_finished = task.status == Some(ScheduleStatus::Finished);
+        instances.contains(instance) && !is_active(task) && !is_finished
+    });
+    let Some(first) = failed.values().next() else {
+        return Ok(None);
+    };
+    let summary = format!(
+        "The job failed: instances {} did not finish successfully.",
+        ranges(&failed.keys().copied().collect())
+    );
+    let failure = Failure::of_task(session, key, first);
+    Ok(Some(failure.into_error(key, &summary).message))
+}
+
 /// `earlier` are the tasks of previous runs.
 fn await_finished(
     session: &mut Session<'_, '_>,

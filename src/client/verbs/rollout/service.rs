@@ -121,6 +121,25 @@ pub(crate) fn follow(
     }
 }
 
+/// Explains why an update failed or was stopped: the cause, the task's last output, and with `is_latest` the state
+/// in which it left the job. `None` for other updates, and if the tasks cannot be read.
+pub(crate) fn explain(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    details: &JobUpdateDetails,
+    is_latest: bool,
+) -> Option<String> {
+    use JobUpdateStatus::{Aborted, Error, Failed, RolledBack, RollingBack};
+    let status = status_of(details)?;
+    if !matches!(status, Aborted | Error | Failed | RolledBack | RollingBack) {
+        return None;
+    }
+    let tasks = session.tasks(key, &[], None, Exit::Api).ok()?;
+    let state = is_latest.then(|| final_state(details, &tasks, None));
+    let failure = cause(session, key, details, &tasks);
+    Some(failure.into_error(key, &state.unwrap_or_default()).message)
+}
+
 /// Waits until every active instance of a service runs. Instances that are penalized for flapping start at once.
 ///
 /// # Errors

@@ -31,8 +31,28 @@ fn removed_host_ops() -> Vec<Op> {
     ]
 }
 
+fn placement_ops() -> Vec<Op> {
+    let conflict = Op::SetStatus {
+        task: TaskId::new("t-0"),
+        event: TaskEvent {
+            cause: Some(Cause::PortConflict),
+            ..event(ScheduleStatus::Lost)
+        },
+        failed: false,
+    };
+    let unplaced = Op::NoteCronRun {
+        job: JobKey::new("role", "prod", "job").unwrap(),
+        run: CronRun {
+            unplaced: 2,
+            ..cron_run(1, CronOutcome::Waiting)
+        },
+        cursor: Timestamp(1_000),
+    };
+    vec![conflict, unplaced]
+}
+
 fn groups() -> Vec<Vec<Op>> {
-    vec![invitation_ops(), removed_host_ops()]
+    vec![invitation_ops(), removed_host_ops(), placement_ops()]
 }
 
 pub(super) fn records() -> Vec<Record> {

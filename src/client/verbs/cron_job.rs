@@ -1,0 +1,158 @@
+//! A cron job as the cluster has it, and how a job file differs from that.
+
+use super::current::{self, current_job, current_version, is_equivalent, versions};
+use crate::exit::CommandError;
+use crate::key::ClusterJob;
+use crate::render::fields::Difference;
+use crate::render::history::Decision;
+use crate::session::Session;
+use aurora_thrift::api::{JobConfiguration, TaskConfig};
+use serde::Deserialize;
+use serde_json::Value;
+use std::collections::BTreeMap;
+
+/// The template of a scheduled or stopped cron job.
+pub(super) struct CronJob {
+    pub(super) config: JobConfiguration,
+    pub(super) is_stopped: bool,
+}
+
+impl CronJob {
+    /// Returns the job if it is scheduled.
+    pub(super) fn scheduled(
+        session: &mut Session<'_, '_>,
+        key: &ClusterJob,
+    ) -> Result<Option<Self>, CommandError> {
+        Ok(current_job(session, key)?.and_then(|config| Self::new(config, false)))
+    }
+
+    /// Returns the job if it is scheduled or stopped.
+    pub(super) fn find(
+        session: &mut Session<'_, '_>,
+        key: &ClusterJob,
+    ) -> Result<Option<Self>, CommandError> {
+        if let Some(job) = Self::scheduled(session, key)? {
+            return Ok(Some(job));
+        }
+        let stopped = versions(session, key)?.filter(|it| it.is_stopped);
+        Ok(stopped.and_then(|it| Self::new(current_version(&it)?.clone(), true)))
+    }
+
+    fn new(config: JobConfiguration, is_stopped: bool) -> Option<Self> {
+        let is_cron = config.cron_schedule.is_some();
+        is_cron.then_some(Self { config, is_stopped })
+    }
+}
+
+/// A job's entry on the scheduler's page `/cron`. Upstream has none, and older releases lack some fields.
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(super) struct CronStatus {
+    /// The zone that is in effect.
+    pub(super) timezone: Option<String>,
+    /// The value of `-cron_timezone`.
+    pub(super) scheduler_timezone: Option<String>,
+    pub(super) next_run_ms: Option<i64>,
+    pub(super) runs: Vec<Decision>,
+}
+
+impl CronStatus {
+    pub(super) fn read(session: &mut Session<'_, '_>, key: &ClusterJob) -> Result<Self, String> {
+        #[derive(Deserialize)]
+        struct Page {
+            #[serde(default)]
+            jobs: BTreeMap<String, CronStatus>,
+        }
+        let job = key.job.to_string();
+        let page = session.read_page(&key.cluster, &format!("cron?job={job}"));
+        let page = page.map_err(|error| error.to_string())?;
+        let page = serde_json::from_slice::<Page>(&page);
+        let mut page = page.map_err(|error| format!("its page /cron: {error}"))?;
+        Ok(page.jobs.remove(&job).unwrap_or_default())
+    }
+
+    /// The scheduler's zone, if the job runs in another one.
+    pub(super) fn other_default_zone(&self) -> Option<&str> {
+        let default = self.scheduler_timezone.as_deref();
+        default.filter(|_| self.timezone != self.scheduler_timezone)
+    }
+
+    /// The warning for a job without `cron_timezone` that has not followed a change of `-cron_timezone`.
+    pub(super) fn zone_warning(&self, key: &ClusterJob) -> Option<String> {
+        let (zone, default) = (self.timezone.as_deref()?, self.other_default_zone()?);
+        Some(format!(
+            "{key} keeps the time zone {zone} in which it was first scheduled, but the scheduler's \
+             -cron_timezone is {default}. To change it, set cron_timezone in the job file, or run \
+             \"aurora cron deschedule {key}\" and schedule it again."
+        ))
+    }
+}
+
+/// Warns if scheduling `wanted` would not give the job the scheduler's zone, although it names none itself.
+pub(super) fn warn_of_zone(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    wanted: &JobConfiguration,
+) {
+    if wanted.cron_timezone.is_some() {
+        return;
+    }
+    let status = CronStatus::read(session, key).unwrap_or_default();
+    // Removing cron_timezone from a job moves it to the scheduler's zone.
+    let keeps_zone = |job: CronJob| job.config.cron_timezone.is_none();
+    if let Some(warning) = status.zone_warning(key)
+        && CronJob::find(session, key).is_ok_and(|job| job.is_some_and(keeps_zone))
+    {
+        session.world.warn(&warning);
+    }
+}
+
+/// Returns the differences in when a job runs. `old` is `None` if the cluster has no such cron job.
+pub(super) fn schedule_changes(
+    old: Option<&JobConfiguration>,
+    new: &JobConfiguration,
+) -> Vec<Difference> {
+    let values = |job: Option<&JobConfiguration>| {
+        let Some(job) = job.filter(|it| it.cron_schedule.is_some()) else {
+            return [None, None, None];
+        };
+        let policy = job.cron_collision_policy.map(|it| it.name());
+        let (schedule, zone) = (job.cron_schedule.as_deref(), job.cron_timezone.as_deref());
+        [schedule, zone, policy].map(|it| it.map(Value::from))
+    };
+    let names = ["cron_schedule", "cron_timezone", "cron_collision_policy"];
+    let fields = names.into_iter().zip(values(old)).zip(values(Some(new)));
+    let all = fields.map(|((name, old), new)| Difference {
+        field: name.to_owned(),
+        old,
+        new,
+    });
+    all.filter(|it| it.old != it.new).collect()
+}
+
+/// Returns all differences between two templates, or `None` if they are equivalent. `wanted` is the task of `new` as
+/// the scheduler has populated it.
+pub(super) fn changes(
+    old: &JobConfiguration,
+    new: &JobConfiguration,
+    wanted: &TaskConfig,
+) -> Option<Vec<Difference>> {
+    let task = old.task_config.as_ref();
+    let mut fields = task.map_or_else(Vec::new, |it| current::changes(it, wanted));
+    let instances = Difference {
+        field: "instances".to_owned(),
+        old: Some(old.instance_count.into()),
+        new: Some(new.instance_count.into()),
+    };
+    for change in schedule_changes(Some(old), new)
+        .into_iter()
+        .chain([instances])
+    {
+        // The executor's data repeats some of them.
+        if change.old != change.new && !fields.iter().any(|it| it.field == change.field) {
+            fields.push(change);
+        }
+    }
+    let is_same = fields.is_empty() && task.is_some_and(|it| is_equivalent(it, wanted));
+    (!is_same).then_some(fields)
+}

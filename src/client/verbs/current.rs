@@ -1,0 +1,66 @@
+//! Reads a job's current configuration from the cluster, and compares task configurations.
+
+use crate::convert;
+use crate::exit::{CommandError, Exit};
+use crate::key::ClusterJob;
+use crate::render::fields::{Difference, differences};
+use crate::session::Session;
+use aurora_thrift::api::{
+    GetJobVersionsResult, GetJobsResult, JobArguments, JobConfiguration, TaskConfig,
+};
+use aurora_thrift::service::{GetJobs, Request};
+use serde_json::Value;
+
+/// Returns the job if it has active tasks or a cron schedule.
+pub(super) fn current_job(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+) -> Result<Option<JobConfiguration>, CommandError> {
+    let owner_role = Some(key.job.role().to_owned());
+    let request = Request::GetJobs(Box::new(GetJobs { owner_role }));
+    let jobs: GetJobsResult = session.query(&key.cluster, &request)?.unwrap_or_default();
+    let wanted = Some(convert::job_key(&key.job));
+    Ok(jobs.configs.into_iter().find(|job| job.key == wanted))
+}
+
+/// Returns the kept versions of a job, or `None` from a scheduler before 0.3.0.
+pub(super) fn versions(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+) -> Result<Option<GetJobVersionsResult>, CommandError> {
+    let job = Some(convert::job_key(&key.job));
+    let request = Request::GetJobVersions(Box::new(JobArguments { job }));
+    match session.query(&key.cluster, &request) {
+        // An unknown method is not answered with a response of the API.
+        Err(error) if error.exit == Exit::Unknown => Ok(None),
+        result => result,
+    }
+}
+
+/// Returns the differences that matter to tasks. Who submitted the job does not.
+pub(super) fn changes(old: &TaskConfig, new: &TaskConfig) -> Vec<Difference> {
+    let old = TaskConfig {
+        owner: new.owner.clone(),
+        ..old.clone()
+    };
+    let mut found = differences(&old, new);
+    // Other clients order the executor's JSON differently.
+    let parsed =
+        |value: &Option<Value>| serde_json::from_str::<Value>(value.as_ref()?.as_str()?).ok();
+    found.retain(|it| {
+        it.field != "executorConfig.data"
+            || parsed(&it.old).is_none_or(|old| Some(old) != parsed(&it.new))
+    });
+    found
+}
+
+pub(super) fn is_equivalent(old: &TaskConfig, new: &TaskConfig) -> bool {
+    old.runtime == new.runtime && changes(old, new).is_empty()
+}
+
+/// Returns the configuration of a job's current version.
+pub(super) fn current_version(versions: &GetJobVersionsResult) -> Option<&JobConfiguration> {
+    let mut all = versions.versions.iter();
+    let current = all.find(|it| it.number == versions.current_version)?;
+    current.configuration.as_ref()
+}
