@@ -124,11 +124,8 @@ fn an_update_rolls_through_a_job_and_never_takes_down_more_than_its_batch() {
         unchanged.contains("Job is unchanged by proposed update."),
         "{unchanged}"
     );
-    let none = fixture.expect(6, &["update", "info", &fixture.job]);
-    assert!(
-        none.contains("There is no active update for this job."),
-        "{none}"
-    );
+    let latest = fixture.expect(0, &["update", "info", &fixture.job]);
+    assert!(latest.contains("status: ROLLED_FORWARD"), "{latest}");
     let listed = fixture.expect(0, &["update", "list", "--status=succeeded", &fixture.job]);
     assert!(
         listed.contains("JOB ") && listed.contains("ROLLED_FORWARD"),
