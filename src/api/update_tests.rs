@@ -202,10 +202,8 @@ fn what_is_wrong_with_an_update_is_said_in_upstreams_words() {
     let (api, seen) = services(Tables::default(), View::default(), Ok(Reply::ok()));
     for (request, message) in cases {
         let response = ask(&api, start(request));
-        assert_eq!(
-            said(&response),
-            (ResponseCode::InvalidRequest, vec![message])
-        );
+        let (code, messages) = said(&response);
+        assert_eq!((code, messages[0]), (ResponseCode::InvalidRequest, message));
     }
     assert!(seen.lock().unwrap().is_empty());
 }

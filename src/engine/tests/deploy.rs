@@ -3,8 +3,13 @@
 use super::updates::{change, settings, start, version, with_job};
 use super::world::{World, config, create, key, kill, total};
 use crate::command::UpdateChange;
-use aurora_model::{AgentId, Cause, ScheduleStatus as S, TaskConfig, TaskState, UpdateStatus};
+use aurora_model::{
+    AgentId, AgentSession, Cause, PortRange, Ports, ScheduleStatus as S, TaskConfig, TaskState,
+    UpdateStatus,
+};
+use aurora_protocol::driver::{AgentOffer, DriverEvent};
 use aurora_storage::ReplyCode;
+use aurora_testkit::agents;
 use std::time::Duration;
 
 impl World {
@@ -41,6 +46,35 @@ fn large(name: &str, priority: i32) -> TaskConfig {
         it.resources.ram_mb = total().ram_mb * 3 / 4;
         it.priority = priority;
     })
+}
+
+#[test]
+fn port_withdrawn_before_the_launch_does_not_fail_the_update() {
+    let mut world = World::new(1);
+    world.agent_up("a");
+    let mut task = version("j", 1);
+    task.port_names.insert("http".to_owned());
+    task.resources.ports = 1;
+    let update = world.started(&start(task, 1, settings(1)));
+    world.place();
+    world.agent_down("a");
+    let (first, last) = (200, 200);
+    let offer = AgentOffer {
+        session: AgentSession(world.agents[&AgentId::new("a")].session),
+        total: total(),
+        ports: Ports(vec![PortRange { first, last }]),
+        ..agents::offer(AgentId::new("a"), "a")
+    };
+    let tasks = Vec::new();
+    let event = DriverEvent::AgentUp { offer, tasks };
+    world.engine.handle_driver(world.now, event);
+    world.place();
+    assert_eq!(world.state(&update), UpdateStatus::RollingForward);
+    let tables = world.tables();
+    let replacement = tables.active_instance(&key("j"), 0).unwrap();
+    assert_eq!(replacement.ports["http"], 200);
+    let lost = tables.task(replacement.ancestor.as_ref().unwrap()).unwrap();
+    assert_eq!(lost.events.last().unwrap().cause, Some(Cause::PortConflict));
 }
 
 #[test]
