@@ -226,6 +226,7 @@ impl Api {
         }
     }
 
+    #[expect(clippy::too_many_lines, reason = "one line per method")]
     async fn dispatch(&self, by: Origin<'_>, request: Request) -> respond::Handled {
         use Request as R;
         use UpdateChange as To;

@@ -54,25 +54,7 @@ pub(crate) fn run(session: &mut Session<'_, '_>, noun: &Noun) -> Outcome {
         Noun::Deploy(args) => deploy::deploy(session, args),
         Noun::Status(args) => overview::status(session, args),
         Noun::Ui(args) => ui::ui(session, args),
-        Noun::Job(job) => match &job.verb {
-            JobVerb::Create(args) => create::create(session, args),
-            JobVerb::Status(args) => listing::status(session, args),
-            JobVerb::List(args) => listing::list(session, args),
-            JobVerb::Inspect(args) => inspect::inspect(session, args),
-            JobVerb::Kill(args) => kill::kill(session, args),
-            JobVerb::KillAll(args) => kill::kill_all(session, args),
-            JobVerb::Restart(args) => restart::restart(session, args),
-            JobVerb::Add(args) => add::add(session, args),
-            JobVerb::Diff(args) => diff::diff(session, args),
-            JobVerb::Open(args) => listing::open(session, args),
-            JobVerb::Plan(args) => plan::plan(session, args),
-            JobVerb::History(args) => history::job(session, args),
-            JobVerb::Versions(args) => versions::versions(session, args),
-            JobVerb::Revert(args) => versions::revert(session, args),
-            JobVerb::Scale(args) => versions::scale(session, args),
-            JobVerb::Stop(args) => versions::stop(session, args),
-            JobVerb::Start(args) => versions::start(session, args),
-        },
+        Noun::Job(job) => run_job(session, &job.verb),
         Noun::Config(config) => match &config.verb {
             ConfigVerb::List(args) => config::list(session, args),
         },
@@ -121,6 +103,28 @@ pub(crate) fn run(session: &mut Session<'_, '_>, noun: &Noun) -> Outcome {
             TaskVerb::Ssh(args) => ssh::ssh(session, args),
             TaskVerb::Scp(args) => ssh::scp(session, args),
         },
+    }
+}
+
+fn run_job(session: &mut Session<'_, '_>, verb: &JobVerb) -> Outcome {
+    match verb {
+        JobVerb::Create(args) => create::create(session, args),
+        JobVerb::Status(args) => listing::status(session, args),
+        JobVerb::List(args) => listing::list(session, args),
+        JobVerb::Inspect(args) => inspect::inspect(session, args),
+        JobVerb::Kill(args) => kill::kill(session, args),
+        JobVerb::KillAll(args) => kill::kill_all(session, args),
+        JobVerb::Restart(args) => restart::restart(session, args),
+        JobVerb::Add(args) => add::add(session, args),
+        JobVerb::Diff(args) => diff::diff(session, args),
+        JobVerb::Open(args) => listing::open(session, args),
+        JobVerb::Plan(args) => plan::plan(session, args),
+        JobVerb::History(args) => history::job(session, args),
+        JobVerb::Versions(args) => versions::versions(session, args),
+        JobVerb::Revert(args) => versions::revert(session, args),
+        JobVerb::Scale(args) => versions::scale(session, args),
+        JobVerb::Stop(args) => versions::stop(session, args),
+        JobVerb::Start(args) => versions::start(session, args),
     }
 }
 

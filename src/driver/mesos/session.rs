@@ -32,6 +32,7 @@ const REMOVED: &str = "Framework has been removed";
 const FAILED_OVER: &str = "Framework failed over";
 
 /// How a subscription has ended.
+#[expect(clippy::large_enum_variant, reason = "one per subscription")]
 enum CloseReason {
     /// The connection is gone.
     Lost(MesosError),

@@ -29,6 +29,10 @@ pub(super) struct Inputs {
 }
 
 /// An input, or another reason to wake up.
+#[expect(
+    clippy::large_enum_variant,
+    reason = "short-lived; a box would allocate for every report"
+)]
 pub(super) enum Input {
     SlaReply(SlaReply),
     Command(Box<Submission>),

@@ -66,9 +66,7 @@ impl Tables {
             })?,
             Op::ForgetAnswers { before } => self.forget_answers(*before),
             Op::NoteCronRun { job, run, cursor } => self.note_cron_run(job, run, *cursor)?,
-            Op::RemoveCronJob { job } => {
-                self.cron_jobs.remove(job);
-            }
+            Op::RemoveCronJob { job } => drop(self.cron_jobs.remove(job)),
             Op::RemoveTask { task } => self.remove_task(task, observer)?,
             Op::ReplaceTask {
                 ancestor,
@@ -106,9 +104,7 @@ impl Tables {
                 task.failure_count = task.failure_count.saturating_add(i32::from(*failed));
                 record(task, event);
             })?,
-            Op::RemoveMaintenance { host } => {
-                self.maintenance.remove(host);
-            }
+            Op::RemoveMaintenance { host } => drop(self.maintenance.remove(host)),
             Op::SetMaintenance(request) => {
                 let request = Arc::clone(request);
                 self.maintenance.insert(request.host.clone(), request);

@@ -12,7 +12,7 @@ use crate::secrets::{SecretId, Secrets};
 use crate::stored::Chunk;
 use crate::updates::{Cursor, Updates};
 use crate::versions::JobRecord;
-use aurora_model::{InstanceKey, JobKey, ScheduledTask, TaskConfig, TaskId};
+use aurora_model::{HostAttributes, InstanceKey, JobKey, ScheduledTask, TaskConfig, TaskId};
 use std::mem::discriminant;
 use std::ops::Bound;
 use std::sync::Arc;
@@ -139,11 +139,7 @@ impl Snapshot {
                 ops.extend(leader.iter().map(|it| Op::SetLeader((**it).clone())));
                 Next::Hosts(None)
             }
-            Next::Hosts(after) => {
-                let rest = hosts.iter_after(after.as_deref());
-                let rest = rest.map(|it| (&it.host, Op::SetHost(Arc::clone(it))));
-                fill(ops, rest).map_or(Next::RemovedHosts(None), |last| Next::Hosts(Some(last)))
-            }
+            Next::Hosts(after) => take_hosts(hosts, after, ops),
             Next::RemovedHosts(after) => take_removed_hosts(removed_hosts, after, ops),
             Next::Pins(after) => take_pins(data, after, ops),
             Next::Roles => {
@@ -214,6 +210,12 @@ fn take_tasks(
         }
     }
     None
+}
+
+fn take_hosts(hosts: &Trie<HostAttributes>, after: Option<String>, ops: &mut Vec<Op>) -> Next {
+    let rest = hosts.iter_after(after.as_deref());
+    let rest = rest.map(|it| (&it.host, Op::SetHost(Arc::clone(it))));
+    fill(ops, rest).map_or(Next::RemovedHosts(None), |last| Next::Hosts(Some(last)))
 }
 
 fn take_removed_hosts(hosts: &RemovedHosts, after: Option<String>, ops: &mut Vec<Op>) -> Next {
