@@ -130,7 +130,7 @@ pub enum ChangeError {
 
 impl Change {
     /// Whether the change waits for a newcomer to start and catch up.
-    pub(super) fn awaits_newcomer(&self) -> bool {
+    pub(super) fn waits_for_newcomer(&self) -> bool {
         matches!(
             self,
             Self::Add { .. } | Self::Rejoin { .. } | Self::Replace { .. }

@@ -201,7 +201,7 @@ impl Replica {
             return Err(ChangeError::Busy);
         }
         check_feature_level(leader, self.me.id, self.options.feature_level, &next)?;
-        if !change.awaits_newcomer() {
+        if !change.waits_for_newcomer() {
             self.check_ready(now, &change, &next)?;
         }
         if let Role::Leader(leader) = &mut self.role {
@@ -287,7 +287,9 @@ impl Replica {
         }
         match self.check_ready(now, &change, &next) {
             Ok(()) => {}
-            Err(ChangeError::NotReady(_)) if change.awaits_newcomer() && !drains && now < until => {
+            Err(ChangeError::NotReady(_))
+                if change.waits_for_newcomer() && !drains && now < until =>
+            {
                 return;
             }
             Err(error) => return self.give_up_change(is_own, error),

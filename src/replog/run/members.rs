@@ -238,9 +238,9 @@ impl Members {
             }));
         }
         // With `-native_log_peers` alone, an operator adds the replica.
-        let asks_to_join = (!self.join.is_empty() || self.peers.is_empty())
-            && !self.is_removed(member.id)
-            && !(is_formed && configuration.members.contains_key(&member.id));
+        let is_manual = self.join.is_empty() && !self.peers.is_empty();
+        let is_voter = is_formed && configuration.members.contains_key(&member.id);
+        let asks_to_join = !(is_manual || is_voter || self.is_removed(member.id));
         Hello {
             cluster: configuration.cluster,
             is_formed,
