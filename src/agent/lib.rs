@@ -8,6 +8,7 @@
 mod calls;
 pub mod cgroup;
 pub mod containers;
+pub mod copy_helper;
 mod daemon;
 mod fetch;
 mod forwarder;

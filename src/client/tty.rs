@@ -2,9 +2,8 @@
 
 use aurora_protocol::task_calls::Terminal;
 use nix::sys::signal::{SigSet, Signal};
-use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::sys::termios::{SetArg, Termios, cfmakeraw, tcgetattr, tcsetattr};
-use std::io::{self, IsTerminal};
+use std::io;
 use terminal_size::{Height, Width, terminal_size};
 
 /// Sends every key to the program that reads, until it is dropped.
@@ -38,14 +37,11 @@ pub(crate) fn size() -> Option<(u16, u16)> {
     Some((rows, columns)).filter(|(rows, columns)| *rows > 0 && *columns > 0)
 }
 
-/// The terminal as a program beside a task sees it, if both input and output are one.
-pub(crate) fn describe() -> Option<Terminal> {
-    if !io::stdin().is_terminal() || !io::stdout().is_terminal() {
-        return None;
-    }
+/// Describes the terminal for a command in a task.
+pub(crate) fn describe() -> Terminal {
     let (rows, columns) = size().unwrap_or((24, 80));
     let name = std::env::var("TERM").unwrap_or_default();
-    Some(Terminal {
+    Terminal {
         name: if name.is_empty() {
             "dumb".to_owned()
         } else {
@@ -53,15 +49,15 @@ pub(crate) fn describe() -> Option<Terminal> {
         },
         rows,
         columns,
-    })
+    }
 }
 
-/// Holds back the signals that are passed on. What comes is read from the descriptor.
+/// Blocks the signals that a command handles, in this thread and in those that it starts. Returns them.
 ///
 /// # Errors
 ///
 /// An error of the operating system.
-pub(crate) fn hold_signals() -> io::Result<SignalFd> {
+pub(crate) fn hold_signals() -> io::Result<SigSet> {
     let mut set = SigSet::empty();
     for signal in [
         Signal::SIGHUP,
@@ -73,6 +69,5 @@ pub(crate) fn hold_signals() -> io::Result<SignalFd> {
         set.add(signal);
     }
     set.thread_block()?;
-    let flags = SfdFlags::SFD_CLOEXEC | SfdFlags::SFD_NONBLOCK;
-    Ok(SignalFd::with_flags(&set, flags)?)
+    Ok(set)
 }

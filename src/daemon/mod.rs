@@ -41,6 +41,7 @@ enum Program {
     Admin,
     Agent,
     Client,
+    CopyHelper,
     Executor,
     Log,
     Observer,
@@ -55,6 +56,7 @@ impl Program {
         match name {
             "aurora-executor" | "thermos_executor" => Some(Self::Executor),
             "aurora-agent" => Some(Self::Agent),
+            aurora_agent::copy_helper::NAME => Some(Self::CopyHelper),
             "thermos" => Some(Self::Thermos),
             "thermos_observer" => Some(Self::Observer),
             "aurora-log" | "mesos-log" => Some(Self::Log),
@@ -83,6 +85,7 @@ impl Program {
             Self::Admin => "aurora_admin",
             Self::Agent => "aurora-agent",
             Self::Client => "aurora",
+            Self::CopyHelper => aurora_agent::copy_helper::NAME,
             Self::Executor => "aurora-executor",
             Self::Log => "aurora-log",
             Self::Observer => "thermos_observer",
@@ -122,6 +125,9 @@ pub fn main() -> ExitCode {
     if program == Program::Executor && !asks_for_version(&args) {
         return aurora_executor::main();
     }
+    if program == Program::CopyHelper && !asks_for_version(&args) {
+        return aurora_agent::copy_helper::main(&args);
+    }
     let mut out = LineWriter::new(Stdout::new(match program {
         Program::Admin | Program::Client => ClosedPipe::Fail,
         _ => ClosedPipe::Discard,
@@ -155,8 +161,8 @@ fn run(program: Program, args: &[String], out: &mut dyn Write, err: &mut dyn Wri
         }
         Program::Agent => agent::run(args, out),
         Program::Client => return aurora_client::main(args, out, err, join::run),
-        // Only its version is printed here.
-        Program::Executor => Ok(()),
+        // Only their version is printed here.
+        Program::CopyHelper | Program::Executor => Ok(()),
         Program::Log => return log_tool::run(args, out, err),
         Program::Observer => observer::run(args, out),
         Program::Quickstart => signals::listen()

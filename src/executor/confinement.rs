@@ -95,7 +95,7 @@ pub fn to_environment(
 /// # Errors
 ///
 /// A group cannot be entered or a limit cannot be set: the task must not run.
-pub(super) fn enter() -> io::Result<()> {
+pub fn enter() -> io::Result<()> {
     let cgroup_files = std::env::var_os(DOORS).unwrap_or_default();
     let cgroup_files = cgroup_files.as_bytes().split(|byte| *byte == b'\n');
     for file in cgroup_files.filter(|file| !file.is_empty()) {

@@ -22,6 +22,8 @@ pub const VERDICT: &str = "verdict";
 pub const FETCHED: &str = "fetched";
 /// Names the container that a Docker engine has for the task, as long as there may be one.
 pub const CONTAINER: &str = "container";
+/// Exists once a `task exec` command has shared the memory limit of a Docker container.
+pub(crate) const SHARED_MEMORY_LIMIT: &str = "shared-memory-limit";
 /// Where a wrapper of the executor and its files are.
 pub const WRAPPER: &str = "executor";
 /// The file system that an executor makes for its task, if the task does not live in the machine's.

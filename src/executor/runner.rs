@@ -15,7 +15,7 @@ use super::memory::MemoryGroup;
 use super::mesos::{AgentLink, AgentOrder};
 use super::os::{Children, Output, Program, Spawn, peek, proc, reap, signal_group};
 use super::os::{has_connections, interest, wait_ready};
-use super::paths::LOGS;
+use super::paths::{LOGS, SHARED_MEMORY_LIMIT};
 use super::probe::Probe;
 use super::readiness::{ReadinessRecord, ReadinessWriter};
 use super::states;
@@ -29,7 +29,7 @@ use nix::sys::signal::Signal;
 use nix::sys::signalfd::SignalFd;
 use std::collections::BTreeMap;
 use std::os::fd::AsFd;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// How long a shutdown endpoint may take to answer.
@@ -301,7 +301,10 @@ impl Runner {
         let seen = std::mem::replace(&mut self.kernel_kills, counters.kills);
         let is_killed = matches!(exit, Exit::Signal(KILLED) | Exit::Code(CHILD_KILLED));
         let supervisor = &mut self.start.supervisor;
-        if let Some(exceeded) = counters.exceeded() {
+        // The kernel also counts the kills of `task exec` commands in a Docker container.
+        let is_ours =
+            (is_killed && counters.kills > seen) || !Path::new(SHARED_MEMORY_LIMIT).exists();
+        if let Some(exceeded) = counters.exceeded().filter(|_| is_ours) {
             supervisor.fail(now, exceeded.to_string());
             // Told once.
             self.start.memory = None;
@@ -594,6 +597,6 @@ fn ends_task(effect: &Effect) -> bool {
 }
 
 /// How soon the kernel kills the processes of a task when memory is short: at least this.
-pub(super) fn oom_score(order: &Order) -> i32 {
+fn oom_score(order: &Order) -> i32 {
     if order.is_revocable { FIRST_TO_GO } else { 0 }
 }

@@ -14,9 +14,9 @@ use std::process::{Child, Command, Output, Stdio};
 
 /// Commands that the image has, all of them busybox.
 const APPLETS: &[&str] = &[
-    "basename", "cat", "dirname", "echo", "env", "false", "grep", "id", "kill", "ls", "mkdir",
-    "mount", "mv", "printf", "ps", "rm", "sh", "sleep", "stty", "tar", "touch", "true", "tty",
-    "wget",
+    "basename", "cat", "chmod", "dirname", "echo", "env", "false", "grep", "id", "kill", "ln",
+    "ls", "mkdir", "mount", "mv", "printf", "ps", "rm", "seq", "setsid", "sh", "sleep", "stty",
+    "tar", "touch", "true", "tty", "wget",
 ];
 
 /// Finds a program; those of Docker may be where only root looks.

@@ -22,6 +22,7 @@ mod engine;
 mod ensemble;
 mod escapes;
 mod examples;
+mod exec;
 mod expose;
 mod failing;
 mod files;

@@ -1,7 +1,8 @@
-//! The commands that run beside the processes of this machine's tasks.
+//! The `task exec` and `task cp` commands of this host: their limits, and their lifetime.
 
-use super::running::{RunningCommand, SILENCE_MAX};
+use super::running::RunningCommand;
 use crate::host::TaskHost;
+use aurora_base::clock::{self, Instant};
 use aurora_base::sync::Mutex;
 use aurora_model::TaskId;
 use aurora_net::rt;
@@ -12,56 +13,49 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How many commands may run at once.
-const COMMANDS_MAX: usize = 64;
-/// The interval between two looks for that, and for the end of its task.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
-/// How long a command may take to end by itself.
-const END_LIMIT: Duration = Duration::from_secs(5);
+/// Concurrent commands of one task.
+const TASK_COMMANDS_MAX: usize = 64;
+/// Concurrent commands of the host. Each holds up to three of the link's calls.
+const HOST_COMMANDS_MAX: usize = 128;
+/// A client that has sent no step for this long is gone. Covers a failover.
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(60);
+/// The same after the client has closed its connection during a step. A live client reconnects at once.
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Copies to a task: unpacks beside the target, so that a copy that fails half way leaves nothing behind.
-const UNPACK: &str = r#"
-target=$1
-case $target in */) [ -d "$target" ] || { echo "$target is not a directory" >&2; exit 1; };; esac
-if [ -d "$target" ]; then place=$target; else place=$(dirname -- "$target"); fi
-new=$place/.copy.$$
-mkdir -m 700 -- "$new" || exit 1
-trap 'rm -rf -- "$new"' EXIT
-tar -xof - -C "$new" || exit 1
-name=$(ls -A -- "$new")
-[ -n "$name" ] || exit 1
-[ -d "$target" ] && target=${target%/}/$name
-[ -d "$target" ] && { echo "$target exists already" >&2; exit 1; }
-mv -f -- "$new/$name" "$target"
-"#;
-
-/// Copies from a task: an archive with the file or directory at its top.
-const PACK: &str = r#"
-[ -e "$1" ] || [ -L "$1" ] || { echo "there is no $1" >&2; exit 1; }
-if [ -d "$1" ]; then path=$(cd -- "$1" && pwd -P) || exit 1; else path=$1; fi
-exec tar -cf - -C "$(dirname -- "$path")" -- "$(basename -- "$path")"
-"#;
-
-/// A command, or the reason why it was not started, as soon as that is known.
+/// A command, or the reason why it was not started, as soon as that is known. Stays after the command is done, so that
+/// a repeated step receives the same response, but no longer counts towards the limits.
 type Slot = Arc<OnceCell<Result<Arc<RunningCommand>, String>>>;
+
+fn is_occupied(slot: &Slot) -> bool {
+    slot.get()
+        .is_none_or(|started| started.as_ref().is_ok_and(|it| !it.is_done()))
+}
 
 /// The scheduler authorizes a call by its task, so a command's ID is valid only together with that task.
 fn key(call: &CommandCall) -> (String, String) {
     (call.task.clone(), call.command.clone())
 }
 
-/// All commands. Cheap to clone; all clones are one.
+/// All commands. Clones share them.
 #[derive(Clone, Default)]
-pub(super) struct Commands(Arc<Mutex<BTreeMap<(String, String), Slot>>>);
+pub(super) struct Commands(Arc<Mutex<Table>>);
+
+#[derive(Default)]
+struct Table {
+    slots: BTreeMap<(String, String), Slot>,
+    /// When the link to a scheduler last closed.
+    disconnected: Option<Instant>,
+}
 
 impl std::fmt::Debug for Commands {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_set().entries(self.0.lock().keys()).finish()
+        f.debug_set().entries(self.0.lock().slots.keys()).finish()
     }
 }
 
 impl Commands {
-    /// Goes on with a command, or starts it.
+    /// Starts or continues a command.
     pub(super) async fn step(&self, host: &TaskHost, call: CommandCall) -> TaskResponse {
         let slot = match self.slot(host, &call) {
             Ok(slot) => slot,
@@ -76,80 +70,114 @@ impl Commands {
         }
     }
 
+    /// Records that the link to the scheduler has closed.
+    pub(super) fn note_disconnect(&self) {
+        self.0.lock().disconnected = Some(clock::now());
+    }
+
     fn slot(&self, host: &TaskHost, call: &CommandCall) -> Result<Slot, String> {
-        let mut all = self.0.lock();
-        // The call that starts it may come twice.
-        if let Some(slot) = all.get(&key(call)) {
+        let slots = &mut self.0.lock().slots;
+        // The call that starts it may be repeated.
+        if let Some(slot) = slots.get(&key(call)) {
             return Ok(Arc::clone(slot));
         }
         if !call.work.is_start() {
-            let why =
-                "the command is gone: its agent was restarted, or has heard nothing for too long";
+            let why = "the command is gone: its agent restarted, or lost contact with this client";
             return Err(why.to_owned());
         }
-        if all.len() >= COMMANDS_MAX {
-            return Err(format!(
-                "{COMMANDS_MAX} commands run on its machine already"
-            ));
+        let occupied = || slots.iter().filter(|(_, slot)| is_occupied(slot));
+        let of_task = occupied().filter(|((task, _), _)| *task == call.task);
+        for (count, limit, place) in [
+            (of_task.count(), TASK_COMMANDS_MAX, "in this task"),
+            (occupied().count(), HOST_COMMANDS_MAX, "on its host"),
+        ] {
+            if count >= limit {
+                return Err(format!(
+                    "{limit} commands are already running {place}; retry when one has exited"
+                ));
+            }
         }
         let slot = Slot::default();
-        all.insert(key(call), Arc::clone(&slot));
-        // Apart from the call, which may be given up and come again while it starts.
-        let living = live(self.clone(), Arc::clone(&slot), host.clone(), call.clone());
-        rt::spawn("command", living).detach();
+        slots.insert(key(call), Arc::clone(&slot));
+        // Apart from the call, which may be cancelled and repeated while the command starts.
+        let life = self
+            .clone()
+            .run(Arc::clone(&slot), host.clone(), call.clone());
+        rt::spawn("command", life).detach();
         Ok(slot)
+    }
+
+    async fn run(self, slot: Slot, host: TaskHost, call: CommandCall) {
+        let (key, task) = (key(&call), TaskId::new(&call.task));
+        // A download needs only the sandbox.
+        let needs_task = !matches!(call.work, Work::Pack(_));
+        let started = start(&host, &task, call).await;
+        let started = started.map_err(|error| error.to_string());
+        if let Ok(Ok(running)) = slot.set(started).await {
+            log::info!("task {task}: started a command");
+            let mut is_gone = false;
+            while !running.is_done() {
+                let (last_step, cancelled) = running.client_activity();
+                let disconnected = self.0.lock().disconnected;
+                is_gone |= is_client_gone(clock::now(), last_step, cancelled, disconnected);
+                if is_gone {
+                    running.close();
+                } else if needs_task && !host.is_alive(&task) {
+                    running.terminate();
+                }
+                rt::sleep(CHECK_INTERVAL).await;
+            }
+            if !is_gone {
+                rt::sleep(CLIENT_TIMEOUT).await;
+            }
+        }
+        self.0.lock().slots.remove(&key);
     }
 }
 
-async fn live(commands: Commands, slot: Slot, host: TaskHost, call: CommandCall) {
-    let task = TaskId::new(&call.task);
-    let started = start(&host, &task, &call).await;
-    let started = started.map_err(|error| error.to_string());
-    let told = slot.set(started.clone()).await;
-    if let (Ok(running), Ok(_)) = (started, told) {
-        log::info!("task {task}: a command was started beside its processes");
-        watch(&running, &host, &task).await;
-    }
-    commands.0.lock().remove(&key(&call));
+fn is_client_gone(
+    now: Instant,
+    last_step: Instant,
+    cancelled: Option<Instant>,
+    disconnected: Option<Instant>,
+) -> bool {
+    // A scheduler that stops or steps down also cancels steps. The client then needs time to find the next leader.
+    let by_client = |at: &Instant| disconnected.is_none_or(|it| at.since(it) > RECONNECT_TIMEOUT);
+    let cancelled = cancelled.filter(by_client);
+    now.since(last_step) > CLIENT_TIMEOUT
+        || cancelled.is_some_and(|at| now.since(at) > RECONNECT_TIMEOUT)
 }
 
 async fn start(
     host: &TaskHost,
     task: &TaskId,
-    call: &CommandCall,
+    call: CommandCall,
 ) -> io::Result<Arc<RunningCommand>> {
     let (host, task) = (host.clone(), task.clone());
-    let way = rt::unblock(move || host.way_into(&task)).await?;
-    RunningCommand::start(way, &words(&call.work), call.terminal.as_ref()).await
+    let terminal = call.terminal.filter(|_| matches!(call.work, Work::Run(_)));
+    let launch = rt::unblock(move || host.prepare_command(&task, call.work)).await?;
+    RunningCommand::start(launch, terminal.as_ref()).await
 }
 
-fn words(work: &Work) -> Vec<String> {
-    let script = |text: &str, path: &String| {
-        ["/bin/sh", "-c", text, "copy", path]
-            .map(str::to_owned)
-            .to_vec()
-    };
-    match work {
-        Work::GoOn | Work::KeepAlive | Work::Close => Vec::new(),
-        Work::Pack(path) => script(PACK, path),
-        Work::Run(command) => command.clone(),
-        Work::Unpack(path) => script(UNPACK, path),
-    }
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-/// Ends a command with its task or when its client is gone. Returns when nobody asks for its end any more.
-async fn watch(running: &RunningCommand, host: &TaskHost, task: &TaskId) {
-    while running.silence() < SILENCE_MAX && (running.has_ended() || host.is_alive(task)) {
-        rt::sleep(LOOK_AGAIN).await;
-    }
-    running.end(false);
-    let mut waited = Duration::ZERO;
-    while !running.has_ended() && waited < END_LIMIT {
-        rt::sleep(LOOK_AGAIN).await;
-        waited += LOOK_AGAIN;
-    }
-    running.end(true);
-    while running.silence() < SILENCE_MAX {
-        rt::sleep(LOOK_AGAIN).await;
+    #[test]
+    fn cancelled_step_shortens_the_timeout_except_during_failover() {
+        let at = |seconds| Instant::ZERO + Duration::from_secs(seconds);
+        for (now, cancelled, disconnected, expected) in [
+            (159, None, None, false),
+            (161, None, None, true),
+            (104, Some(101), None, false),
+            (107, Some(101), None, true),
+            (107, Some(101), Some(10), true),
+            (150, Some(101), Some(100), false),
+            (150, Some(101), Some(102), false),
+            (161, Some(101), Some(102), true),
+        ] {
+            let is_gone = is_client_gone(at(now), at(100), cancelled.map(at), disconnected.map(at));
+            assert_eq!(is_gone, expected, "{now} {cancelled:?} {disconnected:?}");
+        }
     }
 }

@@ -64,13 +64,18 @@ pub(crate) async fn run(
             };
             let serving = async {
                 let ended = serve(&handler, &scheduler, &key, timing.connect, &mut pause).await;
+                handler.commands.note_disconnect();
                 if let Err(error) = ended {
                     log::debug!("task calls of scheduler {scheduler}: {error}");
                 }
                 pause = backoff.next(pause, &mut rng);
                 rt::sleep(pause).await;
             };
-            serving.or(change).await;
+            let changed = async {
+                change.await;
+                handler.commands.note_disconnect();
+            };
+            serving.or(changed).await;
         }
     };
     serving.or(shutdown.wait()).await;

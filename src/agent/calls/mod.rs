@@ -6,11 +6,12 @@
 //!
 //! - `link` is that connection.
 //! - `logs` reads what processes have written.
-//! - `commands` starts commands beside a task's processes; `running` is one of them, `streams` its input and output.
+//! - `commands` limits and expires exec and cp commands; `running` is one of them, with its `process` and `streams`.
 
 mod commands;
 mod link;
 mod logs;
+mod process;
 mod running;
 mod streams;
 

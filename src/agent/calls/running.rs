@@ -1,30 +1,28 @@
-//! A command beside a task's processes, from its start until nobody asks for it any more.
+//! The streams and the state of one `task exec` or `task cp` command.
 //!
-//! Its output waits here until the client says that it has arrived, and the command waits at its pipe when too much of
-//! it does. So neither a slow client nor a lost connection costs a byte, or memory.
+//! Output is buffered until the client acknowledges it, and the command blocks on its pipe when the buffer is full. So
+//! neither a slow client nor a lost connection loses output or grows memory.
 
+use super::process::CommandProcess;
 use super::streams::Streams;
-use crate::host::ExecMethod;
+use crate::host::CommandLaunch;
 use crate::os::Terminal;
 use aurora_base::clock::{self, Instant};
 use aurora_base::sync::Mutex;
 use aurora_net::rt::{self, Fiber, Notify};
 use aurora_protocol::task_calls::{
-    self, CommandCall, CommandOutput, CommandProgress, Input, Output, STEP_BYTES_MAX,
+    self, CommandCall, CommandOutput, CommandProgress, Input, Output, STEP_BYTES_MAX, Work,
 };
 use futures_lite::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use nix::sys::signal::{Signal, killpg};
-use nix::unistd::Pid;
+use nix::sys::signal::Signal;
 use smol::Async;
 use std::collections::VecDeque;
 use std::io;
-use std::os::unix::process::ExitStatusExt;
-use std::process::ExitStatus;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How much output waits for the client, and how much input for the command.
-const KEPT_BYTES_MAX: usize = STEP_BYTES_MAX;
+/// How much output waits for the client, and how much input for the command: one step in transit, and the next.
+const KEPT_BYTES_MAX: usize = 2 * STEP_BYTES_MAX;
 /// How much is read at once.
 const READ_BYTES: usize = 64 << 10;
 /// How long more output is waited for when some has come.
@@ -32,14 +30,12 @@ const GATHER: Duration = Duration::from_millis(2);
 /// So long after the end of a command, an output without news counts as ended too.
 const LAST_WORDS: Duration = Duration::from_millis(300);
 
-/// A command that nobody has asked for so long is ended, as its client is gone.
-pub(super) const SILENCE_MAX: Duration = Duration::from_secs(60);
+/// The exit status of a command that was closed.
+const HUNG_UP: i32 = 128 + Signal::SIGHUP as i32;
 
-/// A command that runs, or whose end was not fetched yet.
+/// A command that runs, or whose exit status the client may still request.
 pub(super) struct RunningCommand {
-    /// Also the number of its session and its first process group.
-    pid: Pid,
-    terminal: Option<Terminal>,
+    process: CommandProcess,
     state: Mutex<State>,
     /// Rung when there is more output or room for input, and at the end.
     news: Notify,
@@ -47,7 +43,11 @@ pub(super) struct RunningCommand {
     work: Notify,
 }
 
+#[derive(Default)]
 struct State {
+    terminal: Option<Terminal>,
+    /// The fibers that own the agent's side of the streams.
+    streams: Vec<Fiber<()>>,
     /// The output that the client may not have yet.
     output: VecDeque<CommandOutput>,
     output_bytes: usize,
@@ -63,7 +63,24 @@ struct State {
     signals: u32,
     size: (u16, u16),
     exit: Option<i32>,
-    heard: Instant,
+    is_terminating: bool,
+    is_closed: bool,
+    /// When the client last sent a step.
+    last_step: Instant,
+    has_keepalive: bool,
+    /// When the client cancelled a step, unless it has reconnected since.
+    cancelled: Option<Instant>,
+}
+
+/// Records that a step was cancelled, unless it is disarmed.
+struct CancelGuard<'a>(Option<&'a RunningCommand>);
+
+impl Drop for CancelGuard<'_> {
+    fn drop(&mut self) {
+        if let Some(command) = self.0 {
+            command.state.lock().cancelled = Some(clock::now());
+        }
+    }
 }
 
 impl RunningCommand {
@@ -73,73 +90,62 @@ impl RunningCommand {
     ///
     /// It cannot be started.
     pub(super) async fn start(
-        way: ExecMethod,
-        words: &[String],
-        asked: Option<&task_calls::Terminal>,
+        launch: CommandLaunch,
+        terminal: Option<&task_calls::Terminal>,
     ) -> io::Result<Arc<Self>> {
-        let (streams, others) = Streams::open(asked)?;
-        let name = asked.map(|it| it.name.as_str());
-        match way {
-            ExecMethod::Program(mut command) => {
-                let [input, output, errors] = others;
-                command.args(words).stdin(input).stdout(output);
-                command.stderr(errors).envs(name.map(|it| ("TERM", it)));
-                // The agent's copies of the command's side go with it: the end shows only when all are closed.
-                let mut child = rt::unblock(move || command.spawn()).await?;
-                let pid = Pid::from_raw(i32::try_from(child.id()).map_err(io::Error::other)?);
-                let end = async { status(rt::unblock(move || child.wait()).await) };
-                Self::carry(pid, streams, asked, end)
-            }
-            ExecMethod::Container(beside) => {
-                let contained = beside.start(words, name, others).await?;
-                Self::carry(contained.pid, streams, asked, contained.end())
-            }
-        }
-    }
-
-    /// Begins to carry input and output, and to wait for the end.
-    fn carry(
-        pid: Pid,
-        streams: Streams,
-        asked: Option<&task_calls::Terminal>,
-        end: impl Future<Output = i32> + Send + 'static,
-    ) -> io::Result<Arc<Self>> {
+        let (streams, others) = Streams::open(terminal, &launch.user)?;
+        // ORDER: nothing may fail after the start, or the process would go unsupervised.
+        let input = Async::new(streams.input)?;
+        let outputs = streams.outputs.into_iter();
+        let outputs = outputs.map(|(output, file)| Ok((output, Async::new(file)?)));
+        let outputs = outputs.collect::<io::Result<Vec<_>>>()?;
+        let name = terminal.map(|it| it.name.as_str());
+        let (process, exit) = CommandProcess::start(launch, name, others).await?;
         let running = Arc::new(Self {
-            pid,
-            terminal: streams.terminal,
+            process,
             state: Mutex::new(State {
-                output: VecDeque::new(),
-                output_bytes: 0,
-                arrived: 0,
-                open: 0,
-                input: Vec::new(),
-                taken: 0,
-                has_all_input: false,
-                signals: 0,
-                size: asked.map(|it| (it.rows, it.columns)).unwrap_or_default(),
-                exit: None,
-                heard: clock::now(),
+                terminal: streams.terminal,
+                size: terminal.map(|it| (it.rows, it.columns)).unwrap_or_default(),
+                last_step: clock::now(),
+                ..State::default()
             }),
             news: Notify::default(),
             work: Notify::default(),
         });
-        let mut fibers = vec![running.feed(Async::new(streams.input)?)];
-        for (output, file) in streams.outputs {
-            fibers.push(running.listen(output, Async::new(file)?));
-        }
+        let mut fibers = vec![running.feed(input)];
+        fibers.extend(outputs.into_iter().map(|it| running.listen(it.0, it.1)));
+        running.state.lock().streams = fibers;
         let own = Arc::clone(&running);
         rt::spawn("end of a command", async move {
-            let exit = end.await;
-            own.state.lock().exit = Some(exit);
+            let termination = own.wait_until(|state| state.is_terminating);
+            let status = own.process.wait(exit, termination).await;
+            own.state.lock().exit = Some(status);
             own.news.ring();
             own.wait_for_last_words().await;
-            // Whatever holds the streams open writes into nothing from here on.
-            drop(fibers);
-            own.state.lock().open = 0;
-            own.news.ring();
+            own.close_streams();
         })
         .detach();
         Ok(running)
+    }
+
+    async fn wait_until(&self, is_met: impl Fn(&State) -> bool) {
+        loop {
+            let news = self.news.listen();
+            if is_met(&self.state.lock()) {
+                return;
+            }
+            news.await;
+        }
+    }
+
+    fn close_streams(&self) {
+        let mut state = self.state.lock();
+        let streams = (std::mem::take(&mut state.streams), state.terminal.take());
+        (state.open, state.has_all_input) = (0, true);
+        state.input = Vec::new();
+        drop(state);
+        drop(streams);
+        self.news.ring();
     }
 
     /// Waits until all output was read. A child of the command may hold an output open: then it counts as ended when
@@ -151,7 +157,7 @@ impl RunningCommand {
                 let state = self.state.lock();
                 (state.open == 0, state.output_bytes < KEPT_BYTES_MAX)
             };
-            if is_over || self.silence() > SILENCE_MAX {
+            if is_over {
                 return;
             }
             let is_silent = rt::timeout(LAST_WORDS, news).await.is_err();
@@ -176,7 +182,7 @@ impl RunningCommand {
                 // A terminal without programs gives an error.
                 let count = stream.read(&mut buffer).await.unwrap_or(0);
                 let mut state = own.state.lock();
-                if count == 0 {
+                if count == 0 || state.open == 0 {
                     state.open = state.open.saturating_sub(1);
                 } else {
                     state.output_bytes += count;
@@ -229,9 +235,20 @@ impl RunningCommand {
         })
     }
 
-    /// Does what a step says and returns what is new. Waits for that no longer than `wait`.
+    /// Applies a step and returns the progress, waiting up to `wait` for some.
     pub(super) async fn step(&self, call: &CommandCall, wait: Duration) -> CommandProgress {
-        self.tell(call);
+        self.apply(call);
+        let mut guard = CancelGuard(Some(self));
+        if matches!(call.work, Work::Close | Work::KeepAlive) {
+            let is_done = self.wait_until(State::is_done);
+            rt::timeout(wait, is_done).await.unwrap_or_default();
+        }
+        let progress = self.transfer(call, wait).await;
+        guard.0 = None;
+        progress
+    }
+
+    async fn transfer(&self, call: &CommandCall, wait: Duration) -> CommandProgress {
         let until = clock::now() + wait;
         let mut has_gathered = false;
         loop {
@@ -265,24 +282,30 @@ impl RunningCommand {
         }
     }
 
-    /// Passes signals and a new size on.
-    fn tell(&self, call: &CommandCall) {
+    /// Renews the client's lease, and applies a new terminal size, a signal or a request to close.
+    fn apply(&self, call: &CommandCall) {
         let mut state = self.state.lock();
-        state.heard = clock::now();
-        if let (Some(own), Some(asked)) = (&self.terminal, &call.terminal) {
+        state.last_step = clock::now();
+        state.has_keepalive |= call.work == Work::KeepAlive;
+        // Other steps may have been under way when the client died.
+        if call.work == Work::KeepAlive || !state.has_keepalive {
+            state.cancelled = None;
+        }
+        if let (Some(own), Some(asked)) = (&state.terminal, &call.terminal) {
             let size = (asked.rows, asked.columns);
             if size != state.size && own.resize(size.0, size.1).is_ok() {
                 state.size = size;
             }
         }
-        if let Some((number, signal)) = call.signal
-            && number > state.signals
-        {
-            state.signals = number;
-            if let (Ok(signal), None) = (Signal::try_from(signal), state.exit) {
-                // It may have just ended.
-                killpg(self.pid, signal).unwrap_or_default();
-            }
+        let signal = call.signal.filter(|(number, _)| *number > state.signals);
+        state.signals = signal.map_or(state.signals, |(number, _)| number);
+        drop(state);
+        let signal = signal.and_then(|(_, signal)| Signal::try_from(signal).ok());
+        // Older clients interrupt a copy with a signal.
+        if call.work == Work::Close || (signal.is_some() && self.process.is_copy()) {
+            self.close();
+        } else if let Some(signal) = signal {
+            self.process.signal(signal);
         }
     }
 
@@ -332,46 +355,58 @@ impl RunningCommand {
                 state.output.pop_front();
             }
         }
-        let found = state.output.iter().cloned().collect();
+        let mut total = 0;
+        let fits = |piece: &&CommandOutput| {
+            total += piece.bytes.len();
+            total <= STEP_BYTES_MAX
+        };
+        let found = state.output.iter().take_while(fits).cloned().collect();
         let is_over = state.output.is_empty() && state.open == 0;
         let exit = state.exit.filter(|_| is_over);
+        let exit = exit.map(|status| if state.is_closed { HUNG_UP } else { status });
         drop(guard);
         self.work.ring();
+        if exit.is_some() {
+            self.news.ring();
+        }
         (found, exit)
     }
 
-    /// For how long nobody has asked for it.
-    pub(super) fn silence(&self) -> Duration {
-        clock::now().since(self.state.lock().heard)
-    }
-
-    /// Whether it has ended.
-    pub(super) fn has_ended(&self) -> bool {
-        self.state.lock().exit.is_some()
-    }
-
-    /// Ends it as a terminal that is closed does, or for good.
-    pub(super) fn end(&self, is_final: bool) {
+    /// When the client last sent a step, and when it cancelled one after that.
+    pub(super) fn client_activity(&self) -> (Instant, Option<Instant>) {
         let state = self.state.lock();
-        if state.exit.is_none() {
-            let signal = if is_final {
-                Signal::SIGKILL
-            } else {
-                Signal::SIGHUP
-            };
-            killpg(self.pid, signal).unwrap_or_default();
+        (state.last_step, state.cancelled)
+    }
+
+    /// Whether its processes are gone and the client has all output.
+    pub(super) fn is_done(&self) -> bool {
+        self.state.lock().is_done()
+    }
+
+    /// Terminates it. The client still receives the output, except that of a copy.
+    pub(super) fn terminate(&self) {
+        self.state.lock().is_terminating = true;
+        self.news.ring();
+        // The copy helper removes its staged files when its streams close.
+        if self.process.is_copy() && self.state.lock().exit.is_none() {
+            self.close_streams();
         }
+    }
+
+    /// Terminates it and discards its output.
+    pub(super) fn close(&self) {
+        self.close_streams();
+        let mut state = self.state.lock();
+        (state.output, state.output_bytes) = (VecDeque::new(), 0);
+        // The output is incomplete, so a client that comes back must not see success.
+        state.is_closed = true;
+        drop(state);
+        self.terminate();
     }
 }
 
-/// The exit status as shells number it.
-fn status(ended: io::Result<ExitStatus>) -> i32 {
-    const UNKNOWN: i32 = 255;
-    match ended {
-        Ok(status) => status
-            .code()
-            .or_else(|| Some(128 + status.signal()?))
-            .unwrap_or(UNKNOWN),
-        Err(_) => UNKNOWN,
+impl State {
+    fn is_done(&self) -> bool {
+        self.exit.is_some() && self.open == 0 && self.output.is_empty()
     }
 }

@@ -1,10 +1,13 @@
 //! The streams of a command: a terminal, or three pipes.
 
 use crate::os::Terminal;
+use aurora_executor::os::reopenable_pipe;
+use aurora_protocol::order::Identity;
 use aurora_protocol::task_calls::{self, Output};
 use std::fs::File;
 use std::io;
 use std::os::fd::OwnedFd;
+use std::os::unix::fs::fchown;
 
 /// The agent's side.
 pub(super) struct Streams {
@@ -14,14 +17,20 @@ pub(super) struct Streams {
 }
 
 impl Streams {
-    /// Makes them, and returns the command's side as well: input, output, and place for errors.
+    /// Creates them, and returns the command's stdin, stdout and stderr as well, which `user` can reopen by name.
     ///
     /// # Errors
     ///
     /// There are too many open files.
-    pub(super) fn open(asked: Option<&task_calls::Terminal>) -> io::Result<(Self, [OwnedFd; 3])> {
+    pub(super) fn open(
+        asked: Option<&task_calls::Terminal>,
+        user: &Identity,
+    ) -> io::Result<(Self, [OwnedFd; 3])> {
         if let Some(asked) = asked {
             let (terminal, other) = Terminal::open(asked.rows, asked.columns)?;
+            if user.is_switched {
+                fchown(&other, Some(user.uid), None)?;
+            }
             let own = Self {
                 input: terminal.file()?,
                 outputs: vec![(Output::Stdout, terminal.file()?)],
@@ -29,7 +38,7 @@ impl Streams {
             };
             return Ok((own, [other.try_clone()?, other.try_clone()?, other]));
         }
-        let (input, output, errors) = (io::pipe()?, io::pipe()?, io::pipe()?);
+        let (input, output, errors) = (reopenable_pipe()?, reopenable_pipe()?, reopenable_pipe()?);
         let file = |side: OwnedFd| File::from(side);
         let own = Self {
             terminal: None,

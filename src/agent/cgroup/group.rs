@@ -91,6 +91,19 @@ impl TaskGroup {
         Ok(())
     }
 
+    /// Creates a group below this one, which shares its limits. This one must hold no processes.
+    pub(crate) fn create_child(&self, name: &str) -> io::Result<Self> {
+        if let (Version::One, Some(memory)) = (self.version, self.memory()) {
+            // Not the default before Linux 5.11. Cannot be changed once there are children.
+            fs::write(memory.join("memory.use_hierarchy"), "1").unwrap_or_default();
+        }
+        let directories = self.directories.iter();
+        let directories = directories.map(|(controller, path)| (*controller, path.join(name)));
+        let child = Self::new(self.version, directories.collect());
+        child.distinct().into_iter().try_for_each(|it| make(it))?;
+        Ok(child)
+    }
+
     /// The files through which a single-threaded process enters the group, by writing `0` to each.
     pub(crate) fn cgroup_files(&self) -> Vec<PathBuf> {
         let name = match self.version {
@@ -143,7 +156,8 @@ impl TaskGroup {
         Err(io::Error::other(format!("{count} processes do not die")))
     }
 
-    fn kill_once(&self) {
+    /// Sends SIGKILL to all processes in the group and in the groups below it.
+    pub(crate) fn kill_once(&self) {
         match self.version {
             Version::Two => {
                 let kill_file = self

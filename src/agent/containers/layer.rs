@@ -3,7 +3,7 @@
 //! A layer says by a name what it removes from those below. Links are followed as the image's own programs would follow
 //! them: none leads out of the directory.
 
-use crate::fetch::{TarMember, read_tar};
+use aurora_archive::{TarMember, read_tar};
 use aurora_executor::confined::Root;
 use rustix::fs::{FileType, OFlags, XattrFlags, fsetxattr};
 use std::ffi::OsStr;

@@ -21,7 +21,7 @@ mod zstd;
 
 pub(crate) use docker::Docker;
 pub(super) use docker::{DockerError, StartOptions, name_of};
-pub(super) use exec::ContainerExec;
+pub(super) use exec::{ContainerCommand, ContainerExec};
 pub(super) use store::ImageStore;
 
 use aurora_model::Container;

@@ -4,9 +4,9 @@
 
 use super::error::Cause;
 use super::extract::{self, Guard, MEMBER_BYTES, MEMBERS_MAX, copy, member, place, place_link};
-use super::tar_reader::{TarMember, read_tar};
 use super::unpacker::Unpacker;
 use super::zip;
+use aurora_archive::{TarMember, read_tar};
 use aurora_executor::confined::Root;
 use aurora_protocol::order::Identity;
 use flate2::read::MultiGzDecoder;

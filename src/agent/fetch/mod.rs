@@ -24,7 +24,6 @@ mod format_tests;
 mod link_tests;
 mod sandbox;
 mod source;
-mod tar_reader;
 #[cfg(test)]
 mod tests;
 mod unpacker;
@@ -34,4 +33,3 @@ pub use bundles::BundleSource;
 pub(super) use bundles::TaskFiles;
 pub(super) use cache::Cache;
 pub(super) use sandbox::{FetchJob, RETRY_PAUSE, fetch};
-pub(super) use tar_reader::{TarMember, read_tar};

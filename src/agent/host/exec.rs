@@ -1,58 +1,120 @@
-//! Ways into the tasks of this machine, for commands beside their processes.
+//! Decides how a `task exec` or `task cp` command enters a task.
 
-use super::directory::History;
+use super::directory::{History, TaskDirectory};
 use super::host::TaskHost;
 use super::starter::inherited;
 use crate::containers::ContainerExec;
+use crate::copy_helper::{CopyRequest, Direction};
+use crate::limits::{CommandGroup, CommandKind};
 use aurora_executor::enter::ENTER;
-use aurora_executor::os::proc;
+use aurora_executor::os::proc::{self, ProcessStat};
 use aurora_model::TaskId;
+use aurora_protocol::order::{Identity, Order};
+use aurora_protocol::task_calls::Work;
 use std::io;
 use std::process::Command;
+
+/// A command that is ready to start.
+#[derive(Debug)]
+pub(crate) struct CommandLaunch {
+    pub(crate) method: ExecMethod,
+    pub(crate) kind: CommandKind,
+    pub(crate) user: Identity,
+}
 
 /// How a command gets into a task.
 #[derive(Debug)]
 pub(crate) enum ExecMethod {
-    /// This program takes its words as further arguments.
-    Program(Command),
-    /// The engine that has the task's container lets it in.
-    Container(ContainerExec),
+    /// The agent starts this program, which enters this control group.
+    Program(Command, Option<CommandGroup>),
+    /// The engine starts these words in the task's container.
+    Container(ContainerExec, Vec<String>),
+}
+
+fn not_running() -> io::Error {
+    io::Error::other("the task is not running")
 }
 
 impl TaskHost {
-    /// Returns the way into a task.
+    /// Prepares a command. Only a download works without a running executor. Blocks.
     ///
     /// # Errors
     ///
     /// The task does not run here, or its directory cannot be read.
-    pub(crate) fn way_into(&self, task: &TaskId) -> io::Result<ExecMethod> {
-        let directory = self.shared.with(task, |entry| {
-            let is_over = entry.report.state.is_terminal();
-            (!is_over).then(|| entry.directory.clone())
-        });
-        let not_running = || io::Error::other("it does not run now");
-        let directory = directory.flatten().ok_or_else(not_running)?;
-        // Before its executor has begun, files may be missing in its sandbox.
+    pub(crate) fn prepare_command(&self, task: &TaskId, work: Work) -> io::Result<CommandLaunch> {
+        let removed = || io::Error::other("its sandbox has been removed, or was never created");
+        if !task.is_path_safe() {
+            return Err(removed());
+        }
+        let directory = TaskDirectory::of(self.tasks_dir(), task);
+        let order = directory.read_order()?.ok_or_else(removed)?;
+        let executor = self.find_executor(task, &directory)?;
+        let copy = |direction, path| {
+            let request = CopyRequest {
+                direction,
+                path,
+                directory: directory.path().to_owned(),
+                executor: executor.map(|it| (it.pid, it.start_ticks)),
+            };
+            self.launch_program(&order, CommandKind::Copy, request.command()?)
+        };
+        match (work, executor) {
+            (Work::Pack(path), _) => copy(Direction::Download, path),
+            (Work::Unpack(path), Some(_)) => copy(Direction::Upload, path),
+            (Work::Run(words), Some(_)) if order.container.is_docker() => {
+                let container = ContainerExec {
+                    docker: self.shared.docker.clone(),
+                    task: order.task,
+                    directory: directory.path().to_owned(),
+                };
+                Ok(CommandLaunch {
+                    method: ExecMethod::Container(container, words),
+                    kind: CommandKind::Exec,
+                    user: order.identity,
+                })
+            }
+            (Work::Run(words), Some(executor)) => {
+                let mut command = Command::new(&self.shared.config.executor_path);
+                command.arg(ENTER).arg(directory.path());
+                command.arg(executor.pid.to_string()).args(words);
+                self.launch_program(&order, CommandKind::Exec, command)
+            }
+            _ => Err(not_running()),
+        }
+    }
+
+    /// The task's executor, or `None` if the task has terminated.
+    fn find_executor(
+        &self,
+        task: &TaskId,
+        directory: &TaskDirectory,
+    ) -> io::Result<Option<ProcessStat>> {
+        if !self.is_alive(task) {
+            return Ok(None);
+        }
+        // Until the executor has started, files may be missing in the sandbox.
         let mut history = History::default();
         directory.read_history(&mut history)?;
         let header = history.header.ok_or_else(not_running)?;
-        let order = directory.read_order()?.ok_or_else(not_running)?;
-        if order.container.is_docker() {
-            return Ok(ExecMethod::Container(ContainerExec {
-                docker: self.shared.docker.clone(),
-                task: order.task,
-                directory: directory.path().to_owned(),
-            }));
-        }
         let executor = proc::find(header.pid, header.start_ticks, directory.path());
-        let executor = executor.ok_or_else(not_running)?.pid.to_string();
-        let mut command = Command::new(&self.shared.config.executor_path);
-        command.arg(ENTER).arg(directory.path()).arg(executor);
+        Ok(executor.filter(|it| !it.is_zombie))
+    }
+
+    fn launch_program(
+        &self,
+        order: &Order,
+        kind: CommandKind,
+        mut command: Command,
+    ) -> io::Result<CommandLaunch> {
         command.env_clear().envs(inherited());
-        self.shared
+        let group = self
+            .shared
             .limiter
-            .join(task)
-            .apply_to_executor(&mut command);
-        Ok(ExecMethod::Program(command))
+            .confine_command(order, kind, &mut command)?;
+        Ok(CommandLaunch {
+            method: ExecMethod::Program(command, group),
+            kind,
+            user: order.identity.clone(),
+        })
     }
 }

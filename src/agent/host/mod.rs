@@ -61,7 +61,7 @@ pub use config::HostConfig;
 pub(crate) use directory::TaskDirectory;
 pub use disk_space::DiskSpaceMonitor;
 pub use error::{HostError, LaunchError, UnknownTask};
-pub(crate) use exec::ExecMethod;
+pub(crate) use exec::{CommandLaunch, ExecMethod};
 pub use host::TaskHost;
 pub use identity::{clear_fence, has_fence, stored_agent_id};
 pub use missing_users::MissingUsers;

@@ -1,5 +1,6 @@
 //! The limits of all tasks of one agent.
 
+use super::commands::{CommandGroup, CommandGroups, CommandKind};
 use super::config::LimitConfig;
 use super::confinement::Confinement;
 use super::{disk, log_advice, memory};
@@ -15,6 +16,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -138,6 +140,7 @@ impl LimitedTask {
 pub(crate) struct Limiter {
     config: LimitConfig,
     groups: Option<Cgroups>,
+    commands: CommandGroups,
     tasks: Mutex<BTreeMap<TaskId, LimitedTask>>,
 }
 
@@ -169,23 +172,27 @@ impl Limiter {
         Self {
             config,
             groups,
+            commands: CommandGroups::default(),
             tasks: Mutex::new(BTreeMap::new()),
+        }
+    }
+
+    /// The memory limit of a task in bytes; zero for none.
+    fn memory_limit(&self, order: &Order) -> u64 {
+        match u64::try_from(order.ram_mb).unwrap_or(0) {
+            0 => 0,
+            ram_mb => ram_mb
+                .saturating_mul(MB)
+                .saturating_add(self.config.executor_memory),
         }
     }
 
     /// Adds a new task.
     pub(crate) fn begin(&self, task: &TaskId, order: &Order, sandbox: &Path) {
-        let ram_mb = u64::try_from(order.ram_mb).unwrap_or(0);
-        let memory = match ram_mb {
-            0 => 0,
-            ram_mb => ram_mb
-                .saturating_mul(MB)
-                .saturating_add(self.config.executor_memory),
-        };
         let limited = LimitedTask {
             cpus_milli: order.cpus_milli,
             is_revocable: order.is_revocable,
-            memory,
+            memory: self.memory_limit(order),
             disk_mb: order.disk_mb,
             sandbox: sandbox.to_owned(),
             group: self.groups.as_ref().map(|it| it.task(task.as_str())),
@@ -247,16 +254,34 @@ impl Limiter {
         Ok(confinement)
     }
 
-    /// Returns the confinement for one more process of a task that runs.
-    pub(crate) fn join(&self, task: &TaskId) -> Confinement {
-        let group = self.tasks.lock().get(task).and_then(|it| it.group.clone());
-        let group = group.filter(TaskGroup::exists);
-        Confinement {
-            cgroup_files: group.map(|it| it.cgroup_files()).unwrap_or_default(),
+    /// Confines the executor or copy helper that `command` starts. Returns its control group, if tasks have them.
+    ///
+    /// # Errors
+    ///
+    /// The group cannot be created with its limits.
+    pub(crate) fn confine_command(
+        &self,
+        order: &Order,
+        kind: CommandKind,
+        command: &mut Command,
+    ) -> io::Result<Option<CommandGroup>> {
+        let limits = CgroupLimits {
+            cpus_milli: order.cpus_milli,
+            is_revocable: order.is_revocable,
+            is_cpu_capped: self.config.is_cpu_capped,
+            memory: self.memory_limit(order),
+            pids: self.config.pids,
+        };
+        let create = |groups| self.commands.create(groups, &order.task, kind, &limits);
+        let group = self.groups.as_ref().map(create).transpose()?;
+        let confinement = Confinement {
+            cgroup_files: group.iter().flat_map(CommandGroup::files).collect(),
             spawn_cgroup: None,
             memory: None,
             limits: self.config.process_limits(),
-        }
+        };
+        confinement.apply_to_executor(command);
+        Ok(group)
     }
 
     /// Starts to count shortages. Must be called before anything runs in the group.
@@ -288,6 +313,7 @@ impl Limiter {
     /// Kills all processes in the group of a task and removes the group. With `may_leave`, the executor gets a
     /// moment to end by itself first. Blocks.
     pub(crate) fn empty(&self, task: &TaskId, may_leave: bool) {
+        self.commands.kill(task.as_str());
         let group = self.tasks.lock().get(task).and_then(|it| it.group.clone());
         let Some(group) = group.filter(TaskGroup::exists) else {
             return;
@@ -405,7 +431,7 @@ fn sample(tasks: &[((i32, u64), &TaskId, u64)]) -> Vec<(TaskId, Exceeded)> {
 mod tests {
     use super::*;
     use aurora_testkit::{skip, temp_dir};
-    use std::process::{Command, Stdio};
+    use std::process::Stdio;
 
     #[test]
     fn the_next_agent_does_not_take_an_old_shortage_of_the_machine_for_the_tasks_own() {

@@ -4,6 +4,7 @@
 //! a process was killed for it. Without them, the agent adds up the memory of each task's processes every few
 //! seconds: enough against carelessness, not against malice. Disk usage is always measured by the agent.
 
+mod commands;
 mod config;
 mod confinement;
 mod disk;
@@ -11,6 +12,7 @@ mod limiter;
 mod log_advice;
 mod memory;
 
+pub(crate) use commands::{CommandGroup, CommandKind};
 pub use config::LimitConfig;
 pub(crate) use disk::usage as disk_usage;
 pub(crate) use limiter::Limiter;

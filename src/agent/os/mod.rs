@@ -5,11 +5,13 @@
 )]
 
 mod confine;
+mod namespaces;
 mod orphans;
 mod terminal;
 mod users;
 
 pub(super) use confine::confine;
+pub(super) use namespaces::unshare;
 pub(super) use orphans::OrphanProcesses;
 pub(super) use terminal::Terminal;
 pub(super) use users::{identity_of, is_missing};

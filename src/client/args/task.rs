@@ -1,6 +1,7 @@
 //! `aurora task`.
 
 use super::ssh::{TaskRun, TaskScp, TaskSsh};
+use crate::exec::InstanceName;
 use crate::key::{InstanceSpec, TaskInstance};
 use argh::{ArgsInfo, FromArgs};
 use std::path::PathBuf;
@@ -124,23 +125,29 @@ impl std::str::FromStr for Since {
     }
 }
 
-/// Run a command beside the processes of a task: as its user, in its sandbox and its limits.
+/// Run a command in a task, as its user and in its sandbox.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(
     subcommand,
     name = "exec",
     example = "aurora task exec local/www/prod/web/0 -- tail -n 5 error.log",
-    example = "aurora task exec local/www/prod/web/0",
+    example = "aurora task exec -it web/0",
     note = "The exit status is the command's own."
 )]
 pub(crate) struct TaskExec {
-    /// the instance, as CLUSTER/ROLE/ENV/NAME/INSTANCE
+    /// the instance, as [[CLUSTER/]ROLE/ENV/]NAME[/INSTANCE]
     #[argh(positional, arg_name = "instance")]
-    pub place: TaskInstance,
+    pub place: InstanceName,
     /// the command and its arguments, after --; a shell if there is none
     #[argh(positional, arg_name = "command")]
     pub command: Vec<String>,
-    /// give it no terminal, even if this is one
+    /// has no effect: stdin is always forwarded
+    #[argh(switch, short = 'i')]
+    pub interactive: bool,
+    /// allocate a terminal if stdin is one, even if stdout is redirected
+    #[argh(switch, short = 't')]
+    pub tty: bool,
+    /// never allocate a terminal
     #[argh(switch, short = 'T')]
     pub no_terminal: bool,
 }
@@ -167,15 +174,23 @@ pub(super) fn part_command(words: &[String]) -> Vec<String> {
     name = "cp",
     example = "aurora task cp local/www/prod/web/0:core.1234 .",
     example = "aurora task cp new.conf local/www/prod/web/0:conf/",
-    note = "Paths in a task begin at its sandbox."
+    example = "aurora task cp --previous web/0:core .",
+    note = "Paths in a task begin at its sandbox. DIR/. copies the contents of a directory.",
+    note = "A local path of - is a tar archive on stdin or stdout."
 )]
 pub(crate) struct TaskCp {
-    /// what to copy: a path here, or CLUSTER/ROLE/ENV/NAME/INSTANCE:PATH
+    /// a local path, or [[CLUSTER/]ROLE/ENV/]NAME[/INSTANCE]:PATH
     #[argh(positional, arg_name = "source")]
     pub source: CopyLocation,
-    /// where to: a path here, or CLUSTER/ROLE/ENV/NAME/INSTANCE:PATH
+    /// a local path, or [[CLUSTER/]ROLE/ENV/]NAME[/INSTANCE]:PATH
     #[argh(positional, arg_name = "target")]
     pub target: CopyLocation,
+    /// copy from the instance's latest terminated task
+    #[argh(switch)]
+    pub previous: bool,
+    /// copy from the task with this ID
+    #[argh(option, arg_name = "id")]
+    pub task: Option<String>,
 }
 
 /// One end of a copy.

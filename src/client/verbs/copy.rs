@@ -1,157 +1,291 @@
-//! `aurora task cp`: files to and from tasks, as a tar archive through a command beside their processes.
+//! `aurora task cp`: copies files to and from tasks, as a tar stream. The rules are in `aurora_archive`.
 
 use crate::args::{CopyLocation, TaskCp};
-use crate::exec::ExecCommand;
+use crate::context::Context;
+use crate::exec::{Event, InstanceName, RemoteCommand, Selection, TargetTask, signal_status};
 use crate::exit::{CommandError, Exit, Outcome};
-use crate::key::TaskInstance;
 use crate::progress::Progress;
 use crate::session::Session;
-use aurora_protocol::task_calls::{Output, STEP_BYTES_MAX, Work};
+use aurora_archive::{Devices, FileAccess, contents_header, pack, source_name, unpack};
+use aurora_protocol::task_calls::{CommandOutput, Output, STEP_BYTES_MAX, Work};
 use nix::fcntl::{FcntlArg, fcntl};
-use std::ffi::OsStr;
+use nix::sys::signal::Signal;
 use std::fs::{self, File};
-use std::io::{self, PipeReader, PipeWriter, Write};
-use std::path::Path;
-use std::thread::{self, JoinHandle};
+use std::io::{self, Cursor, ErrorKind, PipeWriter, Read, Write};
+use std::os::fd::AsRawFd;
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::sync_channel;
+use std::thread;
+
+/// Stands for a tar archive on stdin or stdout.
+const STREAM: &str = "-";
+/// Most that is kept of the messages of either side.
+const MESSAGE_BYTES_MAX: usize = 16 << 10;
+
+/// A path in a task.
+type Remote = (InstanceName, String);
 
 /// Copies a file or directory.
 pub(crate) fn copy(session: &mut Session<'_, '_>, args: &TaskCp) -> Outcome {
-    match (&args.source, &args.target) {
-        (CopyLocation::Task(task, path), CopyLocation::Here(target)) => {
-            fetch(session, task, path, target)
+    let usage = |text| Err(CommandError::usage(format!("aurora task cp: {text}")));
+    let selection = match (&args.task, args.previous) {
+        (None, false) => Selection::Latest,
+        (None, true) => Selection::Previous,
+        (Some(id), false) => Selection::Id(id),
+        (Some(_), true) => return usage("--previous and --task exclude each other"),
+    };
+    // Next to a full key, a colon belongs to a local file name.
+    let sides = [&args.source, &args.target];
+    let has_key = sides.iter().any(|it| matches!(it, CopyLocation::Task(..)));
+    match sides.map(|side| locate(side, has_key)) {
+        [Side::Remote((name, path)), Side::Local(target)] => {
+            if target == Path::new(STREAM) && session.world.json {
+                return usage("--json cannot share stdout with the archive");
+            }
+            let task = name.find(session, selection)?;
+            download(session, &task, &path, target)
         }
-        (CopyLocation::Here(source), CopyLocation::Task(task, path)) => {
-            bring(session, source, task, path)
+        [Side::Local(_), Side::Remote(_)] if selection != Selection::Latest => {
+            usage("--previous and --task apply only to copies from a task")
         }
-        (CopyLocation::Here(_), CopyLocation::Here(_)) => Err(CommandError::usage(
-            "aurora task cp: neither path is in a task; write CLUSTER/ROLE/ENV/NAME/INSTANCE:PATH",
-        )),
-        (CopyLocation::Task(..), CopyLocation::Task(..)) => Err(CommandError::usage(
-            "aurora task cp: both paths are in tasks; copy by way of this machine",
-        )),
+        [Side::Local(source), Side::Remote(target)] => upload(session, source, target),
+        [Side::Local(_), Side::Local(_)] => {
+            usage("neither path is in a task; write CLUSTER/ROLE/ENV/NAME/INSTANCE:PATH")
+        }
+        [Side::Remote(_), Side::Remote(_)] => usage(
+            "both paths are in tasks; copy by way of this host, and begin a local name that has a colon with ./",
+        ),
     }
 }
 
-fn failed(what: &str, error: &io::Error) -> CommandError {
-    let message = format!("Cannot copy {what}: {error}");
-    CommandError::new(Exit::CommandFailure, message)
+enum Side<'a> {
+    Local(&'a Path),
+    Remote(Remote),
 }
 
-/// Runs the task's half of a copy, and says what it complains of. `own` is this machine's half.
-fn run(
-    session: &mut Session<'_, '_>,
-    (task, work): (&TaskInstance, Work),
-    input: PipeReader,
-    mut output: Option<PipeWriter>,
-    (what, own): (&str, JoinHandle<io::Result<()>>),
-) -> Outcome {
-    let beside = ExecCommand {
-        place: task,
-        work,
-        terminal: None,
+fn locate(location: &CopyLocation, has_key: bool) -> Side<'_> {
+    let short = |path: &Path| {
+        let text = path.to_str().filter(|it| !it.starts_with(['.', '/']))?;
+        let (name, path) = text.split_once(':').filter(|(_, it)| !it.is_empty())?;
+        Some((name.parse().ok()?, path.to_owned()))
     };
-    let mut progress = Progress::new(session.world, false);
-    let mut bytes_done = 0;
-    let mut complaint = Vec::new();
-    let status = beside.run(session, input, |session, stream, bytes| match stream {
-        Output::Stderr => {
-            complaint.extend_from_slice(bytes);
-            true
+    match location {
+        CopyLocation::Task(task, path) => Side::Remote((task.clone().into(), path.clone())),
+        CopyLocation::Here(path) if has_key => Side::Local(path),
+        CopyLocation::Here(path) => short(path).map_or(Side::Local(path), Side::Remote),
+    }
+}
+
+fn failed(what: &str, why: impl std::fmt::Display) -> CommandError {
+    CommandError::failure(format!("Cannot copy {what}: {why}"))
+}
+
+/// The task's half of a copy. Reading it yields its stdout.
+struct Transfer<'t, 'w> {
+    command: RemoteCommand,
+    world: &'t mut Context<'w>,
+    progress: Progress,
+    received_bytes: u64,
+    pending: Cursor<Vec<u8>>,
+    stderr: Vec<u8>,
+    /// The last event, once it has arrived.
+    end: Option<Event>,
+}
+
+impl<'t, 'w> Transfer<'t, 'w> {
+    fn new(command: RemoteCommand, world: &'t mut Context<'w>) -> Self {
+        Self {
+            command,
+            progress: Progress::new(world, false),
+            world,
+            received_bytes: 0,
+            pending: Cursor::default(),
+            stderr: Vec::new(),
+            end: None,
         }
-        Output::Stdout => {
-            bytes_done += bytes.len();
-            progress.show(session.world, &format!("{} MB", bytes_done >> 20));
-            output
-                .as_mut()
-                .is_some_and(|it| it.write_all(bytes).is_ok())
+    }
+
+    /// Waits for the end, and ignores further output.
+    fn drain(&mut self) {
+        // Reading never fails.
+        io::copy(self, &mut io::sink()).unwrap_or_default();
+    }
+
+    /// Writes the archive to stdout. Returns false if that fails.
+    fn print(&mut self) -> bool {
+        let mut buffer = vec![0; STEP_BYTES_MAX];
+        while let Ok(count @ 1..) = self.read(&mut buffer) {
+            if !self.world.write(&buffer[..count]) {
+                return false;
+            }
         }
-    });
-    drop((output, progress));
-    let own = own
-        .join()
-        .unwrap_or_else(|_| Err(io::Error::other("it broke off")));
-    let status = status?;
-    let complaint = String::from_utf8_lossy(&complaint);
-    if status != 0 {
-        let why = match complaint.trim_end() {
-            "" => "the copy broke off in the task, which may have ended",
-            why => why,
+        true
+    }
+
+    /// Returns the outcome of the task's half, which is success if it has not ended, and prints its warnings.
+    fn finish(self, what: &str) -> Outcome {
+        drop(self.progress);
+        let stderr = String::from_utf8_lossy(&self.stderr);
+        let mut lines: Vec<&str> = stderr.lines().collect();
+        let outcome = match self.end {
+            Some(Event::Interrupted(signal)) => return Ok(signal_status(signal)),
+            Some(Event::Failed(why)) => Err(self.command.failure(&why)),
+            Some(Event::Exit(1..)) => {
+                let aborted = "the copy broke off in the task, which may have ended";
+                Err(failed(what, lines.pop().unwrap_or(aborted)))
+            }
+            _ => Ok(Exit::Ok),
         };
-        return Err(failed(what, &io::Error::other(why.to_owned())));
+        for line in lines {
+            self.world.warn(line);
+        }
+        outcome
     }
-    own.map_err(|error| failed(what, &error))?;
-    Ok(Exit::Ok)
 }
 
-/// Copies from a task.
-fn fetch(session: &mut Session<'_, '_>, task: &TaskInstance, path: &str, target: &Path) -> Outcome {
-    let what = &format!("{}/{}:{path}", task.key, task.instance);
-    let (input, nothing) = io::pipe().map_err(|error| failed(what, &error))?;
-    drop(nothing);
-    let (archive, output) = io::pipe().map_err(|error| failed(what, &error))?;
-    let to = target.to_owned();
-    let unpacking = thread::spawn(move || unpack(archive, &to));
-    let work = (task, Work::Pack(path.to_owned()));
-    run(session, work, input, Some(output), (what, unpacking))
-}
-
-/// Unpacks an archive with one file or directory at its top beside the target, and puts it there when it is whole.
-fn unpack(mut archive: PipeReader, target: &Path) -> io::Result<()> {
-    let is_directory = target.is_dir();
-    let parent = target.parent().filter(|it| !it.as_os_str().is_empty());
-    let place = if is_directory {
-        target
-    } else {
-        parent.unwrap_or(Path::new("."))
-    };
-    let new = tempfile::TempDir::with_prefix_in(".copy.", place)?;
-    tar::Archive::new(&mut archive).unpack(new.path())?;
-    // What follows the end of the archive, so that the other half ends well.
-    io::copy(&mut archive, &mut io::sink())?;
-    // It has said why there is none.
-    let Some(made) = fs::read_dir(new.path())?.next().transpose()? else {
-        return Ok(());
-    };
-    let target = if is_directory {
-        target.join(made.file_name())
-    } else {
-        target.to_owned()
-    };
-    if target.is_dir() {
-        return Err(io::Error::other(format!(
-            "{} exists already",
-            target.display()
-        )));
+impl Read for Transfer<'_, '_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        loop {
+            let count = self.pending.read(buffer)?;
+            if count > 0 || buffer.is_empty() || self.end.is_some() {
+                return Ok(count);
+            }
+            match self.command.next_event() {
+                Event::Output(CommandOutput { output, bytes }) if output == Output::Stdout => {
+                    self.received_bytes += bytes.len() as u64;
+                    let text = format!("{} MB", self.received_bytes >> 20);
+                    self.progress.show(self.world, &text);
+                    self.pending = Cursor::new(bytes);
+                }
+                Event::Output(CommandOutput { bytes, .. }) => {
+                    self.stderr.extend(bytes);
+                    // The last line is the reason for a failure.
+                    let excess = self.stderr.len().saturating_sub(MESSAGE_BYTES_MAX);
+                    self.stderr.drain(..excess);
+                }
+                end => self.end = Some(end),
+            }
+        }
     }
-    fs::rename(made.path(), target)
 }
 
-/// Copies to a task.
-fn bring(session: &mut Session<'_, '_>, source: &Path, task: &TaskInstance, path: &str) -> Outcome {
-    let what = &source.display().to_string();
-    let found = fs::canonicalize(source).map_err(|error| failed(what, &error))?;
-    let (input, archive) = io::pipe().map_err(|error| failed(what, &error))?;
-    // As much as goes into one call. A system that does not allow it is only slower.
+fn download(
+    session: &mut Session<'_, '_>,
+    task: &TargetTask,
+    path: &str,
+    target: &Path,
+) -> Outcome {
+    let what = &format!("{task}:{path}");
+    let access = FileAccess::new(Devices::All).map_err(|error| failed(what, error))?;
+    let (no_input, _) = io::pipe().map_err(|error| failed(what, error))?;
+    if !task.is_active {
+        let note = format!("Copying from task {}, which has terminated", task.id);
+        session.world.info(&note);
+    }
+    let command = RemoteCommand::start(session, task, Work::Pack(path.to_owned()), None, no_input)?;
+    let mut transfer = Transfer::new(command, session.world);
+    if target == Path::new(STREAM) {
+        if !transfer.print() {
+            return Ok(signal_status(Signal::SIGPIPE as i32));
+        }
+        return transfer.finish(what);
+    }
+    let unpacked = unpack(&access, &mut transfer, Some(Path::new(path)), target);
+    if unpacked.is_ok() {
+        transfer.drain();
+    }
+    // A failure in the task is the cause of a truncated archive.
+    match (transfer.finish(what)?, unpacked) {
+        (Exit::Ok, Err(error)) if error.kind() == ErrorKind::BrokenPipe => {
+            Ok(signal_status(Signal::SIGPIPE as i32))
+        }
+        (Exit::Ok, Err(error)) => Err(failed(what, error)),
+        (exit, _) => Ok(exit),
+    }
+}
+
+/// What is uploaded.
+enum Source {
+    /// A tar archive on stdin.
+    Archive,
+    Path(PathBuf),
+    /// The content of a pipe or device, under its name. A tar header needs the size in advance.
+    Spooled(File, PathBuf),
+}
+
+impl Source {
+    fn open(path: &Path) -> io::Result<Self> {
+        if path == Path::new(STREAM) {
+            return Ok(Self::Archive);
+        }
+        let metadata = fs::metadata(path)?;
+        if metadata.is_file() || metadata.is_dir() {
+            return Ok(Self::Path(path.to_owned()));
+        }
+        let mut spool = tempfile::tempfile()?;
+        io::copy(&mut File::open(path)?, &mut spool)?;
+        spool.set_permissions(metadata.permissions())?;
+        Ok(Self::Spooled(spool, path.to_owned()))
+    }
+
+    fn write(self, mut out: &PipeWriter, warn: &mut dyn FnMut(String)) -> io::Result<()> {
+        let (path, named) = match &self {
+            Self::Archive => {
+                out.write_all(&contents_header())?;
+                return io::copy(&mut io::stdin(), &mut out).map(drop);
+            }
+            Self::Path(path) => (path.clone(), path),
+            Self::Spooled(file, named) => {
+                (format!("/proc/self/fd/{}", file.as_raw_fd()).into(), named)
+            }
+        };
+        let access = FileAccess::new(Devices::All)?;
+        pack(&access, &path, source_name(named), out, warn)
+    }
+}
+
+fn upload(session: &mut Session<'_, '_>, source: &Path, (name, mut path): Remote) -> Outcome {
+    let is_archive = source == Path::new(STREAM);
+    let what = &if is_archive {
+        "the uncompressed tar archive on stdin".to_owned()
+    } else {
+        source.display().to_string()
+    };
+    let task = name.find(session, Selection::Active)?;
+    let source = Source::open(source).map_err(|error| failed(what, error))?;
+    if is_archive && !path.ends_with('/') {
+        path.push('/');
+    }
+    let (input, archive) = io::pipe().map_err(|error| failed(what, error))?;
+    // One call's worth. A system that does not allow it is only slower.
     fcntl(&archive, FcntlArg::F_SETPIPE_SZ(STEP_BYTES_MAX as i32)).unwrap_or_default();
-    let name = source.file_name().or(found.file_name());
-    let name = name.unwrap_or_else(|| "files".as_ref()).to_owned();
-    let packing = thread::spawn(move || pack(&found, &name, archive));
-    let work = (task, Work::Unpack(path.to_owned()));
-    run(session, work, input, None, (what, packing))
-}
-
-/// Packs a file or directory under this name.
-fn pack(source: &Path, name: &OsStr, archive: PipeWriter) -> io::Result<()> {
-    let mut archive = tar::Builder::new(archive);
-    archive.follow_symlinks(false);
-    let packed = if source.is_dir() {
-        archive.append_dir_all(name, source)
+    let command = RemoteCommand::start(session, &task, Work::Unpack(path), None, input)?;
+    let (sender, packed) = sync_channel(1);
+    thread::spawn(move || {
+        let (mut warnings, mut bytes) = (Vec::new(), 0);
+        let result = source.write(&archive, &mut |warning| {
+            bytes += warning.len();
+            warnings.extend((bytes < MESSAGE_BYTES_MAX).then_some(warning));
+        });
+        // ORDER: before the pipe is closed, so that the cause is known when the task reports a truncated archive.
+        sender.send((result, warnings)).unwrap_or_default();
+    });
+    let mut transfer = Transfer::new(command, session.world);
+    transfer.drain();
+    let outcome = transfer.finish(what);
+    // Otherwise the thread may be blocked on its source.
+    let has_finished = outcome == Ok(Exit::Ok) && !is_archive;
+    let packed = if has_finished {
+        packed.recv().ok()
     } else {
-        archive.append_file(name, &mut File::open(source)?)
+        packed.try_recv().ok()
     };
-    match packed.and_then(|()| archive.finish()) {
-        // The task's half has ended early, and says why.
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
-        done => done,
+    let (result, warnings) = packed.unwrap_or((Ok(()), Vec::new()));
+    for warning in warnings {
+        session.world.warn(&warning);
+    }
+    match result {
+        Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(failed(what, error)),
+        _ => outcome,
     }
 }

@@ -1,4 +1,4 @@
-//! Makes this process one beside those of a task.
+//! Starts a `task exec` command in the namespaces of a task.
 
 use super::spawn::{default_signals, raise_oom_score, switch};
 use aurora_protocol::order::Identity;
@@ -8,14 +8,19 @@ use nix::sys::signal::{SigSet, SigmaskHow, sigprocmask};
 use nix::sys::socket::{ControlMessageOwned, MsgFlags, recvmsg};
 use nix::sys::stat::{Mode, umask};
 use nix::unistd::{
-    dup2_stderr, dup2_stdin, dup2_stdout, getpid, getsid, isatty, setgroups, setresgid, setresuid,
-    setsid,
+    ForkResult, Pid, dup2_stderr, dup2_stdin, dup2_stdout, fork, isatty, setgroups, setresgid,
+    setresuid, setsid,
 };
 use std::fs::{self, File};
 use std::io::{self, IoSliceMut};
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
 use std::os::unix::net::UnixStream;
-use std::path::Path;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// The kernel kills a command before any process of a task.
+const COMMAND_OOM_SCORE: i32 = 1_000;
 
 /// The namespaces that a container may have, in the order in which they are entered: the files of the machine are
 /// needed until the last.
@@ -43,7 +48,7 @@ impl Namespaces {
         self.0.iter().any(|(name, _)| *name == "pid")
     }
 
-    fn enter(self) -> io::Result<()> {
+    pub(crate) fn enter(self) -> io::Result<()> {
         for (_, namespace) in self.0 {
             // SAFETY: the call takes numbers, and the program has one thread.
             Errno::result(unsafe { libc::setns(namespace.as_raw_fd(), 0) })?;
@@ -52,11 +57,13 @@ impl Namespaces {
     }
 }
 
-/// What such a process is.
-pub(crate) struct ExecContext<'a> {
-    pub(crate) identity: &'a Identity,
-    pub(crate) oom_score: i32,
-    pub(crate) namespaces: Namespaces,
+/// Forks, and returns the child's ID in the parent.
+pub(crate) fn fork_once() -> io::Result<Option<Pid>> {
+    // SAFETY: the program has one thread, so the child may do what any program may.
+    Ok(match unsafe { fork() }? {
+        ForkResult::Parent { child } => Some(child),
+        ForkResult::Child => None,
+    })
 }
 
 /// Takes the input, the output and the place for errors that somebody has sent over `stream`.
@@ -86,26 +93,33 @@ pub(crate) fn take_streams(stream: &UnixStream) -> io::Result<()> {
     Ok(())
 }
 
-/// Gives this process a session of its own, with its input as the terminal if it is one, the task's namespaces and its
-/// user.
-pub(crate) fn become_visitor(visitor: ExecContext<'_>) -> io::Result<()> {
-    // An engine has done that already.
-    if getsid(None)? != getpid() {
-        setsid()?;
-    }
+/// Starts a command as the task's user in a new session. If stdin is a terminal, it becomes the controlling one.
+pub(crate) fn spawn_command(
+    mut command: Command,
+    identity: Identity,
+    directory: PathBuf,
+) -> io::Result<i32> {
+    // SAFETY: the program has one thread, so the child finds every lock free and may allocate.
+    unsafe { command.pre_exec(move || prepare_command(&identity, &directory)) };
+    Ok(command.spawn()?.id().cast_signed())
+}
+
+fn prepare_command(identity: &Identity, directory: &Path) -> io::Result<()> {
+    setsid()?;
     if isatty(io::stdin())? {
         // SAFETY: the call takes a number, and changes nothing of this program's memory.
         Errno::result(unsafe { libc::ioctl(libc::STDIN_FILENO, libc::TIOCSCTTY, 0) })?;
     }
     // Before the change of user, after which these files are root's.
-    raise_oom_score(visitor.oom_score);
-    visitor.namespaces.enter()?;
-    if visitor.identity.is_switched {
-        let (groups, gid, uid) = switch(visitor.identity);
+    raise_oom_score(COMMAND_OOM_SCORE);
+    if identity.is_switched {
+        let (groups, gid, uid) = switch(identity);
         setgroups(&groups)?;
         setresgid(gid, gid, gid)?;
         setresuid(uid, uid, uid)?;
     }
+    // ORDER: as the user, because an image chooses where this path leads.
+    std::env::set_current_dir(directory)?;
     umask(Mode::from_bits_truncate(0o022));
     default_signals()?;
     sigprocmask(SigmaskHow::SIG_SETMASK, Some(&SigSet::empty()), None)?;

@@ -19,7 +19,7 @@ mod wait;
 pub(super) use buffer::MappedBuffer;
 pub(super) use connections::has_connections;
 pub(super) use detach::{Detached, Isolation, Ready, detach};
-pub(super) use exec::{ExecContext, Namespaces, become_visitor, take_streams};
+pub(super) use exec::{Namespaces, fork_once, spawn_command, take_streams};
 pub(super) use mounts::Tree;
 pub use pipe::reopenable_pipe;
 pub(super) use poll::{interest, wait_ready};

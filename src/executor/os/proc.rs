@@ -104,7 +104,7 @@ pub(crate) fn children_of(pid: i32) -> io::Result<Vec<ProcessStat>> {
 /// # Errors
 ///
 /// `/proc` cannot be read.
-pub(crate) fn descendants_of(pid: i32) -> io::Result<Vec<ProcessStat>> {
+pub fn descendants_of(pid: i32) -> io::Result<Vec<ProcessStat>> {
     let Some(children_of_root) = children(pid) else {
         let all = all()?;
         let mut found = with_descendants(&all, BTreeSet::from([pid]));

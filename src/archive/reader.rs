@@ -8,10 +8,10 @@ use tar::{Archive, Entry};
 const HEADER_BYTES_MAX: u64 = 1 << 20;
 
 /// A member of an archive.
-pub(crate) type TarMember<'a, 'b> = Entry<'a, &'b mut dyn Read>;
+pub type TarMember<'a, 'b> = Entry<'a, &'b mut dyn Read>;
 
 /// Calls `visit` for each member, until the first error.
-pub(crate) fn read_tar<E: From<io::Error>>(
+pub fn read_tar<E: From<io::Error>>(
     reader: impl Read,
     mut visit: impl FnMut(&mut TarMember<'_, '_>) -> Result<(), E>,
 ) -> Result<(), E> {

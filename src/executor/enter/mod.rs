@@ -1,30 +1,32 @@
-//! Runs a command beside the processes of a task: as its user, in its sandbox, its container, its control groups and
-//! its limits.
+//! Runs a `task exec` command: as the task's user, in its sandbox and its namespaces.
 //!
-//! `aurora-executor enter DIR PID [COMMAND...]` does that with the streams and the environment that it has; without a
-//! command it runs a shell. `PID` is the task's executor, as the machine calls it. If the input is a terminal, that
-//! becomes the command's own.
+//! `aurora-executor enter DIR PID [COMMAND...]` does that with its own standard streams; without a command it runs a
+//! shell. `PID` is the task's executor on the host. If stdin is a terminal, it becomes the controlling terminal.
 //!
-//! In the container of an engine, which alone can start something with the rights that the container has,
-//! `aurora-executor enter-container DIR SOCKET [COMMAND...]` does the same with the streams that it gets over a socket
-//! in the task's directory. The exit status goes back over that.
+//! Only a Docker engine can start a process with the privileges of its container. There,
+//! `aurora-executor enter-container DIR SOCKET [COMMAND...]` receives the streams over a socket in the task's
+//! directory, and sends the exit status back over it.
+//!
+//! This process keeps the agent's user and supervises the command; see `reaper`.
+
+mod reaper;
 
 use super::confinement;
 use super::definition::Definition;
 use super::environment::Environment;
 use super::flags::ExecutorFlags;
-use super::os::{ExecContext, Namespaces, become_visitor, take_streams};
+use super::os::{Namespaces, fork_once, hear_of_children, spawn_command, take_streams};
 use super::paths;
 use super::root::RootSpec;
 use super::secrets::Secrets;
 use super::startup::{close_inherited, enter_directory, shell};
-use aurora_protocol::order::Order;
-use nix::sys::prctl::set_no_new_privs;
+use aurora_protocol::order::{Identity, Order};
+use nix::sys::prctl::{set_child_subreaper, set_no_new_privs};
 use nix::sys::signal::SigSet;
+use nix::unistd::{dup2_stdin, setsid};
 use std::ffi::OsString;
 use std::io::{self, Write};
 use std::os::unix::net::UnixStream;
-use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
@@ -38,7 +40,7 @@ const NOT_RUNNABLE: u8 = 126;
 /// The exit status of a command that does not exist.
 const NOT_FOUND: u8 = 127;
 
-/// Runs the command and returns its exit status. Most often it takes the place of this program.
+/// Runs the command and returns its exit status.
 pub(super) fn enter(arguments: &[String]) -> ExitCode {
     close_inherited();
     let [directory, executor, words @ ..] = arguments else {
@@ -64,36 +66,23 @@ pub(super) fn enter_container(arguments: &[String]) -> ExitCode {
     let Ok(mut stream) = connected else {
         return ExitCode::from(NOT_RUNNABLE);
     };
-    let place = ExecTarget::take(directory, Namespaces::default()).map(|mut place| {
-        place.is_parent = true;
-        place
-    });
+    // The command shares the container's memory limit. Without the file, an OOM kill may be blamed on the task.
+    std::fs::write(paths::SHARED_MEMORY_LIMIT, "").unwrap_or_default();
+    let place = ExecTarget::take(directory, Namespaces::default());
     let status = run(place, words);
     stream.write_all(&[status]).unwrap_or_default();
     ExitCode::from(status)
 }
 
 fn run(place: io::Result<ExecTarget>, words: &[String]) -> u8 {
-    let (status, why) = match place {
-        Ok(place) => match place.run(words) {
-            Ok(status) => return status,
-            Err(failed) => failed,
-        },
-        Err(error) => (NOT_RUNNABLE, format!("cannot enter the task: {error}")),
-    };
-    // Whoever started it has this as the command's stderr.
-    writeln!(io::stderr(), "aurora: {why}").unwrap_or_default();
-    status
+    place.and_then(|it| it.run(words)).unwrap_or_else(|error| {
+        report(format_args!("cannot enter the task: {error}"));
+        NOT_RUNNABLE
+    })
 }
 
-/// Runs the command as a child, which alone is among the processes of the container.
-fn wait(command: &mut Command) -> io::Result<u8> {
-    let mut child = command.spawn()?;
-    // Signals are for the child, which gets them too. It would inherit the mask, so that is set only now.
-    SigSet::all().thread_block()?;
-    let status = child.wait()?;
-    let code = status.code().or_else(|| Some(128 + status.signal()?));
-    Ok(code.and_then(|it| u8::try_from(it).ok()).unwrap_or(u8::MAX))
+fn report(message: std::fmt::Arguments<'_>) {
+    writeln!(io::stderr(), "aurora: {message}").unwrap_or_default();
 }
 
 /// Where the command runs.
@@ -101,12 +90,13 @@ struct ExecTarget {
     sandbox: PathBuf,
     shell: PathBuf,
     environment: Vec<(String, String)>,
-    /// Whether this process itself stays outside.
-    is_parent: bool,
+    identity: Identity,
+    /// Whether only the children of this process are in the task's PID namespace.
+    is_outside: bool,
 }
 
 impl ExecTarget {
-    /// Makes this process one of the task's, in these namespaces.
+    /// Moves this process into the cgroup that the agent has chosen, and into these namespaces.
     fn take(directory: &Path, namespaces: Namespaces) -> io::Result<Self> {
         // As the executor does, for the file that describes the file system.
         enter_directory(directory)?;
@@ -126,12 +116,8 @@ impl ExecTarget {
         let variables = Environment::read(&flags, image).with_job(&env, &secrets);
         let terminal = std::env::var("TERM").ok();
         confinement::enter()?;
-        let is_parent = namespaces.has_processes();
-        become_visitor(ExecContext {
-            identity: &order.identity,
-            oom_score: super::runner::oom_score(&order),
-            namespaces,
-        })?;
+        let is_outside = namespaces.has_processes();
+        namespaces.enter()?;
         if !order.container.is_plain() {
             // As for the task: a setuid program would trust the job's image or volumes.
             set_no_new_privs()?;
@@ -143,32 +129,42 @@ impl ExecTarget {
             sandbox,
             shell: shell(&order.identity),
             environment,
-            is_parent,
+            identity: order.identity,
+            is_outside,
         })
     }
 
-    fn run(self, words: &[String]) -> Result<u8, (u8, String)> {
+    fn run(self, words: &[String]) -> io::Result<u8> {
+        hear_of_children()?;
+        SigSet::all().thread_block()?;
+        // The agent signals this process group. An engine has created it already.
+        setsid().map(drop).unwrap_or_default();
+        // A subreaper adopts orphans only within its own PID namespace.
+        if self.is_outside {
+            if let Some(child) = fork_once()? {
+                dup2_stdin(io::stderr())?;
+                return reaper::relay(child);
+            }
+            setsid()?;
+        }
+        set_child_subreaper(true)?;
         let (program, words) = match words {
             [] => (self.shell.into_os_string(), [].as_slice()),
             [program, words @ ..] => (OsString::from(program), words),
         };
         let mut command = Command::new(&program);
-        command.args(words).current_dir(&self.sandbox);
-        command.env_clear().envs(self.environment);
-        let error = if self.is_parent {
-            match wait(&mut command) {
-                Ok(status) => return Ok(status),
-                Err(error) => error,
+        command.args(words).env_clear().envs(self.environment);
+        match spawn_command(command, self.identity, self.sandbox) {
+            Ok(child) => {
+                // Only the command keeps its input open.
+                dup2_stdin(io::stderr())?;
+                reaper::supervise(child)
             }
-        } else {
-            command.exec()
-        };
-        let status = if error.kind() == io::ErrorKind::NotFound {
-            NOT_FOUND
-        } else {
-            NOT_RUNNABLE
-        };
-        let why = format!("cannot run '{}': {error}", program.display());
-        Err((status, why))
+            Err(error) => {
+                report(format_args!("cannot run '{}': {error}", program.display()));
+                let is_missing = error.kind() == io::ErrorKind::NotFound;
+                Ok(if is_missing { NOT_FOUND } else { NOT_RUNNABLE })
+            }
+        }
     }
 }

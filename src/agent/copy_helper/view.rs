@@ -1,0 +1,119 @@
+//! Gives the copy helper the file system and the permissions of a task.
+//!
+//! No path that the job controls is resolved before the privileges are dropped.
+
+use crate::host::TaskDirectory;
+use crate::os::unshare;
+use aurora_executor::os::proc;
+use aurora_protocol::order::{Identity, Order};
+use nix::libc::{CLONE_NEWNS, CLONE_NEWUSER};
+use nix::mount::{MsFlags, mount};
+use nix::sys::stat::{Mode, umask};
+use nix::unistd::{Gid, Uid, chdir, chroot, fchdir, setgroups, setresgid, setresuid};
+use rustix::thread::{CapabilitySet, CapabilitySets, capabilities, set_capabilities};
+use std::fs::{self, File};
+use std::io;
+use std::path::Path;
+
+/// Where a container also has its sandbox.
+const SANDBOX_ALIAS: &str = "/mnt/mesos/sandbox";
+
+/// Changes the root directory and the user, and makes the sandbox the current directory.
+pub(super) fn enter(
+    directory: &TaskDirectory,
+    order: &Order,
+    executor: Option<(i32, u64)>,
+) -> io::Result<()> {
+    let is_root = Uid::effective().is_root();
+    let sandbox = directory.sandbox();
+    match executor {
+        Some((pid, start_ticks)) => enter_root_of(pid, start_ticks)?,
+        // The image is gone, and its paths and symlinks must not lead to the host's files.
+        None if order.container.has_image() => enter_sandbox_only(directory.path(), &sandbox)?,
+        None => {}
+    }
+    if is_root {
+        switch_user(&order.identity)?;
+    }
+    if order.container.is_docker() || !is_root {
+        // Root in a container has few capabilities; those of a user namespace were only needed above.
+        let files = CapabilitySet::CHOWN | CapabilitySet::DAC_OVERRIDE | CapabilitySet::FOWNER;
+        let kept = if is_root {
+            files
+        } else {
+            CapabilitySet::empty()
+        };
+        let kept = kept & capabilities(None)?.effective;
+        let sets = CapabilitySets {
+            effective: kept,
+            permitted: kept,
+            inheritable: CapabilitySet::empty(),
+        };
+        set_capabilities(None, sets)?;
+    }
+    Ok(chdir(&sandbox)?)
+}
+
+/// Takes the root directory of a process, with all its mounts.
+fn enter_root_of(pid: i32, start_ticks: u64) -> io::Result<()> {
+    if fs::read_link(format!("/proc/{pid}/ns/mnt"))? == fs::read_link("/proc/self/ns/mnt")? {
+        return Ok(());
+    }
+    let root = File::open(format!("/proc/{pid}/root"))?;
+    // ORDER: after the open, because process IDs are reused.
+    if proc::stat(pid).is_none_or(|it| it.start_ticks != start_ticks) {
+        return Err(io::Error::other("it has just terminated; retry"));
+    }
+    fchdir(root)?;
+    acquire_capabilities()?;
+    Ok(chroot(".")?)
+}
+
+/// Builds a root directory that contains only the sandbox, under both of its paths.
+fn enter_sandbox_only(directory: &Path, sandbox: &Path) -> io::Result<()> {
+    const NONE: Option<&str> = None;
+    acquire_capabilities()?;
+    unshare(CLONE_NEWNS)?;
+    mount(NONE, "/", NONE, MsFlags::MS_REC | MsFlags::MS_PRIVATE, NONE)?;
+    // The current directory remains accessible below the new mount.
+    chdir(sandbox)?;
+    let tmpfs = Some("tmpfs");
+    mount(tmpfs, directory, tmpfs, MsFlags::empty(), Some("mode=755"))?;
+    umask(Mode::from_bits_truncate(0o022));
+    for path in [sandbox, Path::new(SANDBOX_ALIAS)] {
+        let target = directory.join(path.strip_prefix("/").unwrap_or(path));
+        fs::create_dir_all(&target)?;
+        mount(Some("."), &target, NONE, MsFlags::MS_BIND, NONE)?;
+    }
+    chdir(directory)?;
+    Ok(chroot(".")?)
+}
+
+/// An agent that is not root needs a user namespace for `chroot` and `mount`.
+fn acquire_capabilities() -> io::Result<()> {
+    let (uid, gid) = (Uid::effective(), Gid::effective());
+    if uid.is_root() {
+        return Ok(());
+    }
+    let entered = unshare(CLONE_NEWUSER).and_then(|()| {
+        fs::write("/proc/self/setgroups", "deny")?;
+        fs::write("/proc/self/uid_map", format!("{uid} {uid} 1"))?;
+        fs::write("/proc/self/gid_map", format!("{gid} {gid} 1"))
+    });
+    entered.map_err(|error| {
+        io::Error::other(format!(
+            "cannot create a user namespace ({error}); allow unprivileged user namespaces, or run the agent as root"
+        ))
+    })
+}
+
+fn switch_user(identity: &Identity) -> io::Result<()> {
+    if identity.is_switched {
+        let groups: Vec<Gid> = identity.groups.iter().map(|it| Gid::from(*it)).collect();
+        let (uid, gid) = (Uid::from(identity.uid), Gid::from(identity.gid));
+        setgroups(&groups)?;
+        setresgid(gid, gid, gid)?;
+        setresuid(uid, uid, uid)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,93 @@
+//! Control groups for `task exec` and `task cp`.
+//!
+//! Commands are not in their task's group, where an OOM kill would fail the task. All commands of one kind and task
+//! share a second group with the same limits, and each has a group below that, so that it can be killed alone. The
+//! shared group is named like that of a task, so the next agent removes it as a stray.
+
+use crate::cgroup::{CgroupLimits, Cgroups, TaskGroup};
+use aurora_base::rng::Rng;
+use aurora_base::sync::Mutex;
+use std::collections::BTreeMap;
+use std::io;
+use std::path::PathBuf;
+use std::sync::{Arc, Weak};
+
+/// Rounds of SIGKILL, which take about 7 seconds.
+const KILL_ROUNDS: u32 = 100;
+
+/// Copies have their own group, because they may continue after the task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum CommandKind {
+    Copy,
+    Exec,
+}
+
+/// A group whose processes are killed when it is dropped, which blocks.
+#[derive(Debug)]
+struct OwnedGroup(TaskGroup);
+
+impl Drop for OwnedGroup {
+    fn drop(&mut self) {
+        if let Err(error) = self.0.kill(KILL_ROUNDS) {
+            log::warn!("cannot remove the control group of a command: {error}");
+        }
+    }
+}
+
+/// The group of one command. Dropping it kills the remaining processes, which blocks.
+#[derive(Debug)]
+pub(crate) struct CommandGroup {
+    own: OwnedGroup,
+    _shared: Arc<OwnedGroup>,
+}
+
+impl CommandGroup {
+    pub(super) fn files(&self) -> Vec<PathBuf> {
+        self.own.0.cgroup_files()
+    }
+}
+
+/// The shared groups, by task.
+#[derive(Debug, Default)]
+pub(super) struct CommandGroups(Mutex<BTreeMap<(String, CommandKind), Weak<OwnedGroup>>>);
+
+fn unique_name() -> String {
+    format!("command.{:016x}", Rng::from_os().next_u64())
+}
+
+impl CommandGroups {
+    pub(super) fn create(
+        &self,
+        groups: &Cgroups,
+        task: &str,
+        kind: CommandKind,
+        limits: &CgroupLimits,
+    ) -> io::Result<CommandGroup> {
+        let mut all = self.0.lock();
+        all.retain(|_, group| group.strong_count() > 0);
+        let entry = all.entry((task.to_owned(), kind)).or_default();
+        let shared = match entry.upgrade() {
+            Some(shared) => shared,
+            None => {
+                let group = groups.task(&unique_name());
+                group.create(limits)?;
+                Arc::new(OwnedGroup(group))
+            }
+        };
+        *entry = Arc::downgrade(&shared);
+        drop(all);
+        Ok(CommandGroup {
+            own: OwnedGroup(shared.0.create_child(&unique_name())?),
+            _shared: shared,
+        })
+    }
+
+    /// Kills the `task exec` commands of a task, before its successor needs its ports and data.
+    pub(super) fn kill(&self, task: &str) {
+        let key = (task.to_owned(), CommandKind::Exec);
+        let shared = self.0.lock().get(&key).and_then(Weak::upgrade);
+        if let Some(shared) = shared {
+            shared.0.kill_once();
+        }
+    }
+}

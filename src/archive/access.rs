@@ -1,0 +1,78 @@
+//! Opens files after checking their type, without a race between the two.
+
+use rustix::fs::{AtFlags, CWD, Mode, OFlags, linkat, major, minor, open, openat};
+use std::fs::{File, Metadata};
+use std::io;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
+use std::path::Path;
+
+/// Which devices a copy may write to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Devices {
+    /// All that the user may open.
+    All,
+    /// Only `/dev/null`. An image can contain any device node, and the helper is outside the container's device cgroup.
+    Null,
+}
+
+/// File access that keeps working after `chroot`.
+#[derive(Debug)]
+pub struct FileAccess {
+    /// `/proc/self/fd`
+    descriptors: File,
+    devices: Devices,
+}
+
+impl FileAccess {
+    /// Must be called while the host's `/proc` is visible.
+    pub fn new(devices: Devices) -> io::Result<Self> {
+        let path = Path::new("/proc/self/fd");
+        Ok(Self {
+            descriptors: File::open(path).map_err(crate::at(path))?,
+            devices,
+        })
+    }
+
+    /// Opens a regular file for reading.
+    pub(crate) fn read(&self, path: &Path) -> io::Result<File> {
+        let check = |found: &Metadata| found.is_file();
+        self.open(path, OFlags::RDONLY, check, "not a regular file")
+    }
+
+    /// Opens and truncates an existing file, or opens a pipe or device.
+    pub(crate) fn write(&self, path: &Path) -> io::Result<File> {
+        let check = |found: &Metadata| {
+            let kind = found.file_type();
+            let is_null =
+                kind.is_char_device() && (major(found.rdev()), minor(found.rdev())) == (1, 3);
+            kind.is_file() || kind.is_fifo() || is_null || self.devices == Devices::All
+        };
+        let refusal = "cannot write to a device or socket in a container; use `aurora task exec`";
+        self.open(path, OFlags::WRONLY | OFlags::TRUNC, check, refusal)
+    }
+
+    fn open(
+        &self,
+        path: &Path,
+        flags: OFlags,
+        check: impl FnOnce(&Metadata) -> bool,
+        refusal: &str,
+    ) -> io::Result<File> {
+        // Opening a device can have side effects, and opening a FIFO blocks. O_PATH does neither.
+        let handle = File::from(open(path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?);
+        if !check(&handle.metadata()?) {
+            return Err(io::Error::other(refusal));
+        }
+        let flags = flags | OFlags::CLOEXEC | OFlags::NOCTTY;
+        let number = handle.as_raw_fd().to_string();
+        Ok(openat(&self.descriptors, number, flags, Mode::empty())?.into())
+    }
+
+    /// Gives an `O_TMPFILE` file a name.
+    pub(crate) fn link(&self, file: &File, path: &Path) -> io::Result<()> {
+        let number = file.as_raw_fd().to_string();
+        let flags = AtFlags::SYMLINK_FOLLOW;
+        Ok(linkat(&self.descriptors, number, CWD, path, flags)?)
+    }
+}

@@ -1,0 +1,90 @@
+//! Stages a single file, and replaces existing files as `cp` does.
+
+use crate::{FileAccess, STAGING_PREFIX, parent};
+use aurora_base::missing::MissingOk;
+use rustix::fs::{Mode, OFlags, lgetxattr, open};
+use std::fs::{self, File, Metadata, Permissions};
+use std::io::{self, Seek};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
+use std::path::Path;
+use tempfile::{Builder, TempPath};
+
+/// A file that is being received. Dropping it removes it.
+pub(crate) struct StagedFile {
+    pub(crate) file: File,
+    /// Only where the file system lacks `O_TMPFILE`, which leaves nothing behind even after SIGKILL.
+    name: Option<TempPath>,
+}
+
+impl StagedFile {
+    /// Creates it in `directory`. The umask applies to `mode`.
+    pub(crate) fn create(directory: &Path, mode: u32) -> io::Result<Self> {
+        let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
+        if let Ok(file) = open(directory, flags, Mode::from_raw_mode(mode)) {
+            let (file, name) = (file.into(), None);
+            return Ok(Self { file, name });
+        }
+        let flags = OFlags::CREATE | OFlags::EXCL | OFlags::RDWR | OFlags::CLOEXEC;
+        let create = |path: &Path| Ok(File::from(open(path, flags, Mode::from_raw_mode(mode))?));
+        let created = Builder::new()
+            .prefix(STAGING_PREFIX)
+            .make_in(directory, create);
+        let (file, name) = created?.into_parts();
+        let name = Some(name);
+        Ok(Self { file, name })
+    }
+
+    /// Puts it at `target`. A symlink there is replaced.
+    pub(crate) fn install(self, access: &FileAccess, target: &Path) -> io::Result<()> {
+        let Self { file, name } = self;
+        let rename = || {
+            let name = match name {
+                Some(name) => name,
+                None => Builder::new()
+                    .prefix(STAGING_PREFIX)
+                    .make_in(parent(target), |path| access.link(&file, path))?
+                    .into_temp_path(),
+            };
+            Ok(name.persist(target)?)
+        };
+        match fs::symlink_metadata(target).missing_ok()? {
+            Some(existing) if existing.is_file() => {
+                replace(access, &file, target, &existing, rename)
+            }
+            _ => rename(),
+        }
+    }
+}
+
+/// Gives an existing regular file the content of `new`, and keeps its mode, owner, ACL and hard links. Prefers
+/// `rename`, so that readers never see a partial file.
+pub(crate) fn replace(
+    access: &FileAccess,
+    new: &File,
+    target: &Path,
+    existing: &Metadata,
+    rename: impl FnOnce() -> io::Result<()>,
+) -> io::Result<()> {
+    let has_acl = lgetxattr(target, "system.posix_acl_access", &mut [0_u8; 0]).is_ok();
+    let can_rename = existing.nlink() == 1 && !has_acl && copy_attributes(existing, new).is_ok();
+    // The rename fails on a mount point, and in a directory that is not writable.
+    if can_rename && rename().is_ok() {
+        return Ok(());
+    }
+    overwrite(access, new, target)
+}
+
+fn copy_attributes(from: &Metadata, to: &File) -> io::Result<()> {
+    let own = to.metadata()?;
+    if (own.uid(), own.gid()) != (from.uid(), from.gid()) {
+        fchown(to, Some(from.uid()), Some(from.gid()))?;
+    }
+    // New content does not inherit setuid or setgid.
+    to.set_permissions(Permissions::from_mode(from.mode() & 0o777))
+}
+
+/// Writes the content of `new` into the existing file.
+pub(crate) fn overwrite(access: &FileAccess, mut new: &File, target: &Path) -> io::Result<()> {
+    new.rewind()?;
+    io::copy(&mut new, &mut access.write(target)?).map(drop)
+}

@@ -1,0 +1,167 @@
+//! The client's side of a `task exec` or `task cp` command: input, output, signals and exit status.
+//!
+//! Every call carries its position in the streams and can be repeated, so a command survives a failover or a broken
+//! connection. Output, input, signals and the keepalive each have a thread, so that a blocked reader of the output
+//! delays none of the others.
+
+mod connection;
+mod signals;
+mod target;
+
+use super::exit::{CommandError, Exit};
+use super::session::Session;
+use super::tty::{self, RawMode};
+use aurora_base::rng::Rng;
+use aurora_base::sync::Mutex;
+use aurora_protocol::task_calls::{CommandCall, CommandOutput, TaskCall, Terminal, Work};
+use connection::{Connection, progress_of};
+use std::io::Read;
+use std::os::fd::AsFd;
+use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::{Arc, Once};
+use std::thread;
+pub(crate) use target::{InstanceName, Selection, TargetTask};
+
+/// What happens next in a command.
+pub(crate) enum Event {
+    Output(CommandOutput),
+    /// Its exit status, after all output.
+    Exit(i32),
+    /// Its outcome is unknown, for this reason.
+    Failed(String),
+    /// This client received a signal that ends it.
+    Interrupted(i32),
+}
+
+/// State of all threads.
+struct Shared {
+    uri: String,
+    settings: super::context::Settings,
+    /// A step that does nothing, from which the others are built.
+    step: CommandCall,
+    events: SyncSender<Event>,
+    /// Whether calls get through at present.
+    is_connected: AtomicBool,
+    /// Whether the command needs no further calls.
+    is_over: AtomicBool,
+    /// The signal that ends this client, or zero.
+    interrupt: AtomicI32,
+    raw_mode: Mutex<Option<RawMode>>,
+    closed: Once,
+}
+
+impl Shared {
+    fn is_over(&self) -> bool {
+        self.is_over.load(Ordering::Relaxed)
+    }
+
+    /// Restores the terminal, and terminates the command unless it has exited.
+    fn close(self: &Arc<Self>) {
+        self.closed.call_once(|| {
+            drop(self.raw_mode.lock().take());
+            if !self.is_over.swap(true, Ordering::Relaxed) {
+                Connection::new(self).close();
+            }
+        });
+    }
+}
+
+/// A command in a task. Dropping it terminates the command.
+pub(crate) struct RemoteCommand {
+    shared: Arc<Shared>,
+    events: Receiver<Event>,
+    /// The instance, for messages.
+    place: String,
+}
+
+impl RemoteCommand {
+    /// Starts a command. Takes over the signals of this process, so no other thread may be running yet.
+    ///
+    /// # Errors
+    ///
+    /// It cannot be started.
+    pub(crate) fn start(
+        session: &mut Session<'_, '_>,
+        target: &TargetTask,
+        work: Work,
+        terminal: Option<Terminal>,
+        input: impl Read + AsFd + Send + 'static,
+    ) -> Result<Self, CommandError> {
+        let cluster = &target.key.cluster;
+        let (uri, settings) = session.address(cluster)?;
+        let (sender, events) = sync_channel(8);
+        let shared = Arc::new(Shared {
+            uri,
+            settings,
+            step: CommandCall {
+                task: target.id.clone(),
+                command: Rng::from_os().uuid(),
+                work: Work::GoOn,
+                terminal: None,
+                input: None,
+                output_from: None,
+                signal: None,
+                wait_ms: 0,
+            },
+            events: sender,
+            is_connected: AtomicBool::new(false),
+            is_over: AtomicBool::new(false),
+            interrupt: AtomicI32::new(0),
+            raw_mode: Mutex::new(None),
+            closed: Once::new(),
+        });
+        let held = tty::hold_signals();
+        let held = held.map_err(|error| CommandError::new(Exit::Failure, error.to_string()))?;
+        let forwards = matches!(work, Work::Run(_));
+        signals::start(&shared, held, forwards, terminal.clone());
+        let has_terminal = terminal.is_some();
+        let first = TaskCall::Command(CommandCall {
+            work,
+            terminal,
+            ..shared.step.clone()
+        });
+        let place = target.to_string();
+        progress_of(session.ask_tasks(cluster, &first)?).map_err(|why| failed(&place, &why))?;
+        shared.is_connected.store(true, Ordering::Relaxed);
+        // ORDER: after the start, so that its errors are printed on a normal terminal.
+        *shared.raw_mode.lock() = has_terminal.then(RawMode::begin);
+        let [keepalive, sender, receiver] = [(); 3].map(|()| Connection::new(&shared));
+        thread::spawn(move || keepalive.keep_alive());
+        thread::spawn(move || sender.send_input(input));
+        thread::spawn(move || receiver.receive_output());
+        Ok(Self {
+            shared,
+            events,
+            place,
+        })
+    }
+
+    /// Waits for the next event. Only [`Event::Output`] is followed by another one.
+    pub(crate) fn next_event(&self) -> Event {
+        match self.shared.interrupt.load(Ordering::Relaxed) {
+            0 => self.events.recv().expect("`shared` holds a sender"),
+            signal => Event::Interrupted(signal),
+        }
+    }
+
+    /// The error for [`Event::Failed`].
+    pub(crate) fn failure(&self, why: &str) -> CommandError {
+        failed(&self.place, why)
+    }
+}
+
+impl Drop for RemoteCommand {
+    fn drop(&mut self) {
+        self.shared.close();
+    }
+}
+
+fn failed(place: &str, why: &str) -> CommandError {
+    CommandError::new(Exit::Api, format!("Cannot run it in {place}: {why}"))
+}
+
+/// The exit status of a program that a signal has ended.
+pub(crate) fn signal_status(signal: i32) -> Exit {
+    Exit::Of(u8::try_from(128 + signal).unwrap_or(u8::MAX))
+}

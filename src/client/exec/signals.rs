@@ -1,0 +1,81 @@
+//! Forwards signals to a command, and ends the client when one asks for that.
+
+use super::connection::Connection;
+use super::{Event, Shared};
+use crate::tty;
+use aurora_protocol::task_calls::Terminal;
+use nix::sys::signal::{SigSet, Signal, raise};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::sync::mpsc::{Receiver, sync_channel};
+use std::thread;
+use std::time::Duration;
+
+/// Time for the command to exit after SIGTERM or SIGHUP.
+const TERMINATION_GRACE: Duration = Duration::from_secs(5);
+/// Time for the main thread to react to an interrupt. It may be blocked on a pipe.
+const EXIT_GRACE: Duration = Duration::from_secs(1);
+
+/// Handles the signals in `held`, which are blocked. Unless `forwards` is set, each one interrupts the client.
+pub(super) fn start(
+    shared: &Arc<Shared>,
+    held: SigSet,
+    forwards: bool,
+    terminal: Option<Terminal>,
+) {
+    let (queue, queued) = sync_channel(16);
+    let own = Arc::clone(shared);
+    thread::spawn(move || forward(&own, &queued, terminal));
+    let shared = Arc::clone(shared);
+    thread::spawn(move || {
+        while let Ok(signal) = held.wait() {
+            let is_reachable = shared.is_connected.load(Ordering::Relaxed) && !shared.is_over();
+            let is_forwarded = forwards && is_reachable;
+            if is_forwarded {
+                // The queue is full only if the connection hangs.
+                queue.try_send(signal).unwrap_or_default();
+            }
+            let delay = match signal {
+                Signal::SIGWINCH => continue,
+                _ if !is_forwarded => Duration::ZERO,
+                Signal::SIGHUP | Signal::SIGTERM => TERMINATION_GRACE,
+                _ => continue,
+            };
+            let shared = Arc::clone(&shared);
+            thread::spawn(move || {
+                thread::sleep(delay);
+                interrupt(&shared, signal);
+            });
+        }
+    });
+}
+
+fn forward(shared: &Arc<Shared>, queued: &Receiver<Signal>, mut terminal: Option<Terminal>) {
+    let mut connection = None;
+    for (number, signal) in (1..).zip(queued) {
+        let mut call = shared.step.clone();
+        if signal != Signal::SIGWINCH {
+            call.signal = Some((number, signal as i32));
+        } else if let (Some(terminal), Some(size)) = (&mut terminal, tty::size()) {
+            (terminal.rows, terminal.columns) = size;
+            call.terminal = Some(terminal.clone());
+        } else {
+            continue;
+        }
+        let connection = connection.get_or_insert_with(|| Connection::new(shared));
+        // The output thread reports a lost connection.
+        drop(connection.call(call));
+    }
+}
+
+/// Ends the client, by force if the main thread does not react.
+pub(super) fn interrupt(shared: &Arc<Shared>, signal: Signal) {
+    shared.interrupt.store(signal as i32, Ordering::Relaxed);
+    // If the queue is full, the main thread sees the flag before it waits again.
+    drop(shared.events.try_send(Event::Interrupted(signal as i32)));
+    thread::sleep(EXIT_GRACE);
+    shared.close();
+    let _guard = aurora_archive::block_staging();
+    let unblocked = SigSet::from(signal).thread_unblock();
+    unblocked.and_then(|()| raise(signal)).unwrap_or_default();
+}
