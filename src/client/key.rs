@@ -119,7 +119,7 @@ impl FromStr for InstanceSpec {
 }
 
 /// Parses lists such as `0-3,5,7-9`. `1-3-5` means `1-5`, as in upstream's client.
-fn parse_instances(text: &str) -> Result<BTreeSet<u32>, KeyError> {
+pub(crate) fn parse_instances(text: &str) -> Result<BTreeSet<u32>, KeyError> {
     let bad = || KeyError::Instances {
         text: text.to_owned(),
     };

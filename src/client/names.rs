@@ -2,7 +2,7 @@
 
 use super::convert;
 use super::exit::{CommandError, Exit};
-use super::key::{ClusterJob, KeyError};
+use super::key::{ClusterJob, InstanceSpec, KeyError, parse_instances};
 use super::session::Session;
 use aurora_base::argv;
 use aurora_model::JobKey;
@@ -151,6 +151,58 @@ impl fmt::Display for JobName {
             Self::Key(job) => write!(f, "{job}"),
             Self::Full(key) => write!(f, "{key}"),
         }
+    }
+}
+
+/// Instances of a job as the user names them: a [`JobName`], optionally followed by `/INSTANCES`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct InstancesName {
+    /// The text as `CLUSTER/ROLE/ENV/NAME[/INSTANCES]`.
+    full: Option<InstanceSpec>,
+    /// The text with a short job name. `a/b/c/0` has both readings.
+    short: Option<(JobName, Option<BTreeSet<u32>>)>,
+}
+
+impl InstancesName {
+    /// Returns the instances. A text that begins with a configured cluster is a full key.
+    ///
+    /// # Errors
+    ///
+    /// As [`JobName::resolve`].
+    pub(crate) fn resolve(
+        &self,
+        session: &mut Session<'_, '_>,
+    ) -> Result<InstanceSpec, CommandError> {
+        let is_known = |full: &InstanceSpec| session.cluster(&full.key.cluster).is_ok();
+        match (&self.full, &self.short) {
+            (Some(full), short) if short.is_none() || is_known(full) => Ok(full.clone()),
+            (_, short) => {
+                let (job, instances) = short.clone().expect("parsing requires one reading");
+                let key = job.resolve(session)?;
+                Ok(InstanceSpec { key, instances })
+            }
+        }
+    }
+}
+
+impl FromStr for InstancesName {
+    type Err = KeyError;
+
+    fn from_str(text: &str) -> Result<Self, KeyError> {
+        let with_instances = || {
+            let (job, list) = text.rsplit_once('/')?;
+            Some((job.parse().ok()?, Some(parse_instances(list).ok()?)))
+        };
+        let short = match text.split('/').count() {
+            1 | 3 => Some((text.parse()?, None)),
+            2 | 4 => with_instances(),
+            _ => None,
+        };
+        let full = match text.parse() {
+            Err(error) if short.is_none() => return Err(error),
+            full => full.ok(),
+        };
+        Ok(Self { full, short })
     }
 }
 

@@ -215,6 +215,17 @@ fn commands_are_limited_and_end_with_their_client_or_agent() {
     };
     let task = Task::start(&world, "plain", "");
     check_streams_and_memory(&task, has_cgroups(&world));
+    for name in [
+        "plain",
+        "plain/0",
+        "nobody/devel/plain",
+        "nobody/devel/plain/0",
+    ] {
+        for args in [&["logs", name][..], &["exec", name, "true"]] {
+            let output = task.run(args, b"");
+            assert!(output.status.success(), "{args:?}: {}", text(&output));
+        }
+    }
     // More than the limit of concurrent commands.
     for _ in 0..65 {
         task.sh("true");

@@ -2,7 +2,8 @@
 
 use super::ssh::{TaskRun, TaskScp, TaskSsh};
 use crate::exec::InstanceName;
-use crate::key::{InstanceSpec, TaskInstance};
+use crate::key::TaskInstance;
+use crate::names::InstancesName;
 use argh::{ArgsInfo, FromArgs};
 use std::path::PathBuf;
 
@@ -36,9 +37,9 @@ pub(crate) enum TaskVerb {
     note = "With --follow the command goes on through restarts, updates and new machines, until the job has ended."
 )]
 pub(crate) struct TaskLogs {
-    /// the job or some of its instances, as CLUSTER/ROLE/ENV/NAME[/INSTANCES]
+    /// the job or some of its instances, as [[CLUSTER/]ROLE/ENV/]NAME[/INSTANCES]
     #[argh(positional, arg_name = "instance_spec")]
-    pub key: InstanceSpec,
+    pub key: InstancesName,
     /// stream new output
     #[argh(switch, short = 'f')]
     pub follow: bool,

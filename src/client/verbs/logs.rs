@@ -47,7 +47,8 @@ const NO_TIMES: &str = "some lines have no time: its executor, its agent or the 
 
 /// Shows the logs of a job.
 pub(crate) fn logs(session: &mut Session<'_, '_>, args: &TaskLogs) -> Outcome {
-    let mut reader = Reader::begin(session, args)?;
+    let spec = args.key.resolve(session)?;
+    let mut reader = Reader::begin(session, args, &spec)?;
     while reader.go_on(session)? {}
     reader.printer.finish(None);
     reader.printer.flush(session.world);
@@ -77,6 +78,7 @@ struct FollowedTask {
 
 struct Reader<'a> {
     args: &'a TaskLogs,
+    spec: &'a InstanceSpec,
     /// By the time of their first event and their id: the order in which an instance had them.
     tasks: BTreeMap<(i64, String), FollowedTask>,
     /// All tasks that were seen, also those whose logs nobody asked for.
@@ -96,14 +98,18 @@ struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    fn begin(session: &mut Session<'_, '_>, args: &'a TaskLogs) -> Result<Self, CommandError> {
-        let InstanceSpec { key, instances } = &args.key;
+    fn begin(
+        session: &mut Session<'_, '_>,
+        args: &'a TaskLogs,
+        spec: &'a InstanceSpec,
+    ) -> Result<Self, CommandError> {
+        let InstanceSpec { key, instances } = spec;
         let tasks = session.tasks(key, &[], instances.as_ref(), Exit::Api)?;
         let since_ms = args.since.map(|since| instant_of(since, session.world));
         let names = if args.no_names {
             Names::default()
         } else {
-            names(session, args, &tasks)?
+            names(session, args, spec, &tasks)?
         };
         let takes_colors = std::env::var_os("NO_COLOR").is_none_or(|it| it.is_empty());
         let is_dim = session.world.settings.interactive && takes_colors;
@@ -118,6 +124,7 @@ impl<'a> Reader<'a> {
         let instance_ids: BTreeSet<u32> = tasks.iter().filter_map(instance_of).collect();
         let mut reader = Self {
             args,
+            spec,
             tasks: BTreeMap::new(),
             seen: BTreeSet::new(),
             since_ms: since_ms.transpose()?,
@@ -149,7 +156,7 @@ impl<'a> Reader<'a> {
     fn look(&mut self, session: &mut Session<'_, '_>) -> Result<(), CommandError> {
         let time = session.world.time();
         let began = time.now();
-        let InstanceSpec { key, instances } = &self.args.key;
+        let InstanceSpec { key, instances } = self.spec;
         let tasks = session.tasks(key, &[], instances.as_ref(), Exit::Api)?;
         self.note_tasks(&tasks);
         let now = time.now();
@@ -228,7 +235,7 @@ impl<'a> Reader<'a> {
             time.sleep(LOOK_AGAIN / 4);
         } else {
             let mut bytes = 0;
-            for log in ask(session, &self.args.key, query)? {
+            for log in ask(session, self.spec, query)? {
                 bytes += log.parts.iter().map(|it| it.bytes.len()).sum::<usize>();
                 if !self.take(session.world, log) {
                     return Ok(false);
@@ -452,10 +459,11 @@ fn followed(task: &ScheduledTask) -> Option<((i64, String), FollowedTask)> {
 fn names(
     session: &mut Session<'_, '_>,
     args: &TaskLogs,
+    spec: &InstanceSpec,
     tasks: &[ScheduledTask],
 ) -> Result<Names, CommandError> {
     let instances: BTreeSet<u32> = tasks.iter().filter_map(instance_of).collect();
-    let is_one = args.key.instances.as_ref().is_some_and(|it| it.len() == 1);
+    let is_one = spec.instances.as_ref().is_some_and(|it| it.len() == 1);
     let widest = instances.last().map_or(1, |it| it.to_string().len());
     let mut names = Names {
         instance_width: if is_one { 0 } else { widest },
@@ -466,10 +474,10 @@ fn names(
     }
     let query = TaskQuery {
         limit: 1,
-        ..task_query(&args.key.key.job, &[], args.key.instances.as_ref())
+        ..task_query(&spec.key.job, &[], spec.instances.as_ref())
     };
     let request = Request::GetTasksStatus(Box::new(GetTasksStatus { query: Some(query) }));
-    if let Some(found) = session.query::<ScheduleStatusResult>(&args.key.key.cluster, &request)? {
+    if let Some(found) = session.query::<ScheduleStatusResult>(&spec.key.cluster, &request)? {
         let processes = found.tasks.iter().flat_map(processes);
         let processes: BTreeSet<String> = processes.collect();
         if processes.len() != 1 {
