@@ -25,7 +25,7 @@ def request(address, port, path, body=None, tls=None):
 class Cluster:
     def __init__(self, network):
         self.network = network
-        self.hosts = network.hosts
+        self.hosts = network.members
         # Set when TLS and authentication are enabled.
         self.tls = None
         # Every order that the application has acknowledged.
@@ -44,12 +44,12 @@ class Cluster:
         return wait_for("a leader", lambda: next(filter(leads, self.hosts), None))
 
     def follower(self):
+        """A host that does not lead, unless there is only one."""
         leader = self.leader()
-        return next(host for host in self.hosts if host is not leader)
+        return next((host for host in self.hosts if host is not leader), leader)
 
     def client(self, command, user):
-        """Runs a command on a follower if users have credentials. Protected mode needs the leader's host."""
-        return (self.follower() if self.tls else self.leader()).run(command, user)
+        return self.follower().run(command, user)
 
     def query(self, path, body=None):
         def attempt():

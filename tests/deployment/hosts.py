@@ -6,6 +6,8 @@ from pathlib import Path
 
 PROJECT = Path(__file__).resolve().parents[2]
 NAMES = ["one", "two", "three"]
+ALL_NAMES = [*NAMES, "four", "laptop"]
+CURL_AS_ROOT = "curl -s --unix-socket /run/aurora/scheduler.sock http://localhost"
 ENVIRONMENT = ["PATH=/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root", "USER=root", "DEBIAN_FRONTEND=noninteractive"]
 
 
@@ -39,13 +41,16 @@ def documented(page, text):
 class Network:
     def __init__(self, work, name, number):
         self.work, self.name = work, name
-        self.addresses = {host: f"10.81.{number}.{index}" for index, host in enumerate(NAMES, 1)}
-        self.hosts = []
+        self.addresses = {host: f"10.81.{number}.{index}" for index, host in enumerate(ALL_NAMES, 1)}
+        self.hosts, self.members = [], []
         shell(f"ip link add br-{name} up type bridge; ip address add 10.81.{number}.254/24 dev br-{name}")
 
-    def add_host(self, name):
-        self.hosts.append(Host(self, name))
-        return self.hosts[-1]
+    def add_host(self, name, is_member=True):
+        host = Host(self, name)
+        self.hosts.append(host)
+        if is_member:
+            self.members.append(host)
+        return host
 
 
 class Host:
@@ -64,6 +69,7 @@ class Host:
             rm -f root/etc/apt/sources.list root/etc/resolv.conf root/var/lib/dbus/machine-id
             ln -sf /dev/null root/etc/systemd/system/postgresql.service
             ln -sf /dev/null root/etc/systemd/system/caddy.service
+            ln -sf /dev/null root/etc/systemd/system/ssh.service
             ip netns add {self.id}
             ip link add {self.id} up master br-{network.name} type veth peer name eth0 netns {self.id}
             """,
@@ -89,6 +95,7 @@ class Host:
         self.write(path, self.path(path).read_text() + text)
 
     def boot(self):
+        shell(f"ip link set {self.id} up")
         command = ["nsenter", f"--net=/run/netns/{self.id}", "sh", PROJECT / "tests/packages/boot.sh", self.root]
         with open(self.logs / f"{self.id}.console", "a") as console:
             self.system = subprocess.Popen(command, stdout=console, stderr=console)
@@ -99,6 +106,13 @@ class Host:
         # The shutdown may kill the command before it returns.
         self.attempt("systemctl poweroff")
         self.system.wait(timeout=300)
+
+    def crash(self):
+        """Like a power cut: its peers get no reset for their connections."""
+        shell(f"ip link set {self.id} down")
+        self.system.terminate()
+        self.system.wait()
+        shell(f"ip -n {self.id} address flush dev eth0")
 
     def attempt(self, script, user=None):
         """Runs a shell script as root, or in a login shell of `user`."""

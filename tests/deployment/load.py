@@ -45,9 +45,10 @@ class Client(threading.Thread):
 
 
 @contextlib.contextmanager
-def load(cluster):
+def load(cluster, hosts=None):
     """No request may fail while the block runs, with or without keep-alive. Yields the clients."""
-    clients = [Client(host, keep_alive, cluster.orders) for host in cluster.hosts for keep_alive in (False, True)]
+    hosts = hosts or cluster.hosts
+    clients = [Client(host, keep_alive, cluster.orders) for host in hosts for keep_alive in (False, True)]
 
     def wait_for_requests():
         before = [client.requests for client in clients]

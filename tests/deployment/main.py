@@ -7,6 +7,7 @@ import traceback
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import grow
 import operations
 import setup
 import single
@@ -48,6 +49,15 @@ TUTORIAL = [
 # More scenarios at once would starve each other on a small machine.
 PARALLEL = 3
 SCENARIOS = {
+    "grow": [
+        grow.one_host_runs_the_shop,
+        grow.two_hosts_join_under_load,
+        grow.installation_is_private,
+        grow.laptop_works_through_ssh,
+        grow.every_survivor_deploys,
+        grow.dead_host_is_replaced,
+        grow.cluster_shrinks_to_one,
+    ],
     "shop3": [*INSTALL, setup.enable_tls_and_authentication, *TUTORIAL, tutorial.web_host_is_drained],
     "shop1": [
         tutorial.install_one_host,

@@ -1,6 +1,6 @@
 """Steps on a fresh server with only root and no sudo."""
 
-from hosts import documented, wait_for
+from hosts import CURL_AS_ROOT, documented, wait_for
 
 EXAMPLE = "/usr/share/doc/aurora-tools/examples/hello_world.aurora"
 
@@ -49,7 +49,8 @@ def reboot_notifies_the_local_scheduler(cluster):
     host.run("systemctl disable aurora-agent")
     host.shut_down()
     host.boot()
-    assert "shutting down" in cluster.tasks("hello_world", "KILLED")[task]["taskEvents"][-1]["message"]
+    assert task in cluster.tasks("hello_world", "KILLED")
+    assert "shutting down" in host.run(f"{CURL_AS_ROOT}/structdump/task/{task}")
     host.run("systemctl enable --now aurora-agent")
     assert running_task(cluster) != task
 

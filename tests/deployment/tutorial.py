@@ -1,12 +1,11 @@
 """Steps that deploy the example application as the tutorial describes, and operate it under load."""
 
-import json
 import re
 import uuid
 
 import operations
 from cluster import request
-from hosts import PROJECT, documented, wait_for
+from hosts import CURL_AS_ROOT, PROJECT, documented, wait_for
 from load import PORT, load
 
 PAGE = "packaging/manual/tutorial.md"
@@ -14,13 +13,9 @@ EXAMPLE = "/usr/share/doc/aurora-tools/examples/shop"
 SHORTEN_WATCH = "sed -i \"s/name='worker',/& update_config=UpdateConfig(watch_secs=2),/\" shop.aurora"
 
 
-def client_host(cluster):
-    return cluster.follower() if cluster.tls else cluster.leader()
-
-
 def shop(cluster, script):
     """Runs commands as the role's user in its copy of the example, which every host has."""
-    return client_host(cluster).run(f"cd shop; {script}", "shop")
+    return cluster.follower().run(f"cd shop; {script}", "shop")
 
 
 def edit(cluster, script):
@@ -129,7 +124,7 @@ def deploy_fails_no_request(cluster):
 def broken_deploy_is_rolled_back(cluster):
     edit(cluster, "echo 'import missing_module' >> app/app.py")
     with load(cluster):
-        result = client_host(cluster).attempt("aurora deploy shop/shop.aurora", "shop")
+        result = cluster.follower().attempt("aurora deploy shop/shop.aurora", "shop")
     assert result.returncode != 0 and "missing_module" in result.stderr, result
     assert len(cluster.tasks("web", "RUNNING")) == 3
     edit(cluster, "sed -i '$d' app/app.py")
@@ -214,10 +209,10 @@ def daily_commands_work(cluster):
 def secrets_appear_nowhere(cluster):
     leader = cluster.leader()
     leader.run("aurora_admin scheduler_backup_now local")
-    routes = re.findall(r'\.at\("([^":*]+)"\)\s*\.get', (PROJECT / "src/http/routes.rs").read_text())
+    routes = re.findall(r'\.(?:at|guarded)\("([^":*]+)"[^)]*\)\s*\.get', (PROJECT / "src/http/routes.rs").read_text())
     routes += [f"/scheduler/shop/prod/{job}" for job in ("db", "web", "web/0", "backup")]
-    pages = [cluster.request(leader, route)[1] for route in routes]
-    pages.append(json.dumps(cluster.query("/apibeta/getTasksStatus", '{"query": {}}')))
+    pages = [leader.run(f"{CURL_AS_ROOT}{route} | iconv -c -f utf-8 -t utf-8") for route in routes]
+    pages.append(leader.run(f"""{CURL_AS_ROOT}/apibeta/getTasksStatus -d '{{"query": {{}}}}'"""))
     assert len(routes) > 20 and "PGPASSWORD" in pages[-1]
     for host in cluster.hosts:
         for task in cluster.services():

@@ -1,0 +1,183 @@
+"""Steps that grow one host to three with `aurora host`, lose hosts, and shrink to one. They edit no configuration."""
+
+import json
+import shutil
+import sys
+import time
+import uuid
+
+import tutorial
+from cluster import request
+from hosts import PROJECT, documented, wait_for
+from load import load
+from setup import STATE
+
+SITE_PORT = 8001
+SITE = "local/shop/prod/site/0"
+
+
+def copy_site(host):
+    shutil.copytree(PROJECT / "tests/deployment/site", host.path("/opt/site"))
+    host.run("chmod -R a+rX /opt/site")
+    host.run("cp -r /opt/site .", "shop")
+
+
+def new_host(cluster, name, packages="*.deb"):
+    """Boots a host that is not part of the cluster yet."""
+    host = cluster.network.add_host(name, is_member=False)
+    host.boot()
+    host.run(f"apt install /srv/packages/current/{packages}; useradd --create-home shop")
+    copy_site(host)
+    return host
+
+
+def join(cluster, host, inviter, role="--scheduler"):
+    command = inviter.run(f"sudo aurora host invite {role}")
+    started = time.monotonic()
+    host.run(command)
+    sys.stdout.write(f"# {host.name} joined in {time.monotonic() - started:.1f} s\n")
+    if host not in cluster.hosts:
+        cluster.hosts.append(host)
+    return command
+
+
+def listing(host):
+    return {row["host"]: row for row in json.loads(host.run("aurora host list --json", "shop"))}
+
+
+def roles(host):
+    return sorted(row["role"] for row in listing(host).values())
+
+
+def wait_for_three_voters(cluster):
+    wait_for("three voters", lambda: roles(cluster.hosts[0]) == ["follower", "follower", "leader"])
+
+
+def deploy_site(client, server):
+    """Deploys new content as an ordinary user of `client`, and reads it from `server`."""
+    text = uuid.uuid4().hex
+    client.run(f"cd site; printf {text} > text; aurora deploy site.aurora", "shop")
+    assert request(server.address, SITE_PORT, "/") == (200, text)
+
+
+def one_host_runs_the_shop(cluster):
+    tutorial.install_one_host(cluster)
+    [host] = cluster.hosts
+    host.run(documented(tutorial.PAGE, "useradd").splitlines()[-1])
+    host.run(documented(tutorial.PAGE, "cp -r"), "shop")
+    tutorial.shop(cluster, f"{tutorial.SHORTEN_WATCH}\n{documented(tutorial.PAGE, 'aurora secret set')}")
+    copy_site(host)
+
+
+def two_hosts_join_under_load(cluster):
+    [one] = cluster.hosts
+    two, three = new_host(cluster, "two"), new_host(cluster, "three")
+    # As the README's installation does.
+    three.run("aurora-log initialize --path=/var/lib/aurora/scheduler/db; systemctl restart aurora-scheduler")
+    daemons, services = [one.main_pid(unit) for unit in ("aurora-scheduler", "aurora-agent")], cluster.services()
+    with load(cluster):
+        command = join(cluster, two, one)
+        assert roles(two) == ["leader", "learner"]
+        two.run(command)
+        reused = three.attempt(command)
+        assert reused.returncode != 0 and "used" in reused.stderr, reused
+        join(cluster, three, two)
+        wait_for_three_voters(cluster)
+    assert [one.main_pid(unit) for unit in ("aurora-scheduler", "aurora-agent")] == daemons
+    assert cluster.services() == services
+    tutorial.check_orders(cluster)
+    for host in cluster.hosts:
+        assert not host.run("dpkg --verify aurora-scheduler aurora-executor aurora-tools | grep /etc/ || :")
+        assert "onnected to" in host.run("systemctl status aurora-agent | grep Status:")
+
+
+def installation_is_private(cluster):
+    follower = cluster.follower()
+    deploy_site(follower, follower)
+    [task] = cluster.tasks("site", "RUNNING")
+    host = tutorial.host_of(cluster, "site")
+    assert request(host.address, 1338, f"/download/{task}/private")[0] == 403
+    assert "gunicorn" not in json.dumps(cluster.query("/apibeta/getTasksStatus", '{"query": {}}'))
+    status, page = cluster.request(cluster.leader(), "/scheduler/shop/prod/site")
+    assert status == 200 and "RUNNING" in page and "gunicorn" not in page
+    follower.run("useradd --create-home other")
+    assert follower.attempt(f"aurora task logs {SITE}", "other").returncode != 0
+    assert "Listening at" in follower.run(f"aurora task logs {SITE} 2>&1", "shop")
+
+
+def laptop_works_through_ssh(cluster):
+    server, laptop = cluster.follower(), new_host(cluster, "laptop", "aurora-tools_*.deb")
+    server.run("systemctl unmask ssh; systemctl start ssh")
+    key = laptop.run("ssh-keygen -q -t ed25519 -N '' -f ~/.ssh/id_ed25519; cat .ssh/id_ed25519.pub", "shop")
+    server.run(f"mkdir -m 0700 .ssh; echo '{key}' > .ssh/authorized_keys", "shop")
+    clusters = json.dumps([{"name": "local", "scheduler_uri": f"ssh://shop@{server.name}"}])
+    laptop.run(f"ssh-keyscan {server.name} > .ssh/known_hosts; mkdir .aurora", "shop")
+    laptop.run(f"echo '{clusters}' > .aurora/clusters.json", "shop")
+    deploy_site(laptop, server)
+    laptop.run(f"aurora task logs -f {SITE} > followed 2>&1 & echo $! > pid", "shop")
+    request(server.address, SITE_PORT, "/followed")
+    # Both streams were opened by name after `starting` was written.
+    wait_for("the followed log", lambda: laptop.run("grep starting followed && grep /followed followed", "shop"))
+    laptop.run("kill $(cat pid)", "shop")
+    assert laptop.run(f"echo hello | aurora task exec {SITE} -- cat /dev/stdin", "shop") == "hello"
+    assert laptop.run(f"aurora task cp {SITE}:. sandbox >&2; cat sandbox/private", "shop") == "private"
+    assert server.run("journalctl --sync; journalctl -u ssh | grep -c 'Accepted publickey'") == "4", "one per command"
+    wait_for("ssh to exit", lambda: not laptop.run("pgrep -x ssh || :"))
+    laptop.run("aurora job stop site", "shop")
+    laptop.destroy()
+
+
+def crash(cluster, victim):
+    """Returns the other hosts, once they report the loss."""
+    victim.crash()
+    survivors = [host for host in cluster.hosts if host is not victim]
+    wait_for("the loss", lambda: listing(survivors[0])[victim.name]["health"] == "dead")
+    return survivors
+
+
+def every_survivor_deploys(cluster):
+    for victim in cluster.hosts:
+        survivors = crash(cluster, victim)
+        for host in survivors:
+            deploy_site(host, host)
+        survivors[0].run("aurora job stop site", "shop")
+        victim.boot()
+        cluster.wait_for_members()
+        wait_for("healthy hosts", lambda: {it["health"] for it in listing(cluster.hosts[0]).values()} == {"healthy"})
+    tutorial.check_orders(cluster)
+
+
+def dead_host_is_replaced(cluster):
+    one, two, three = cluster.hosts
+    four = new_host(cluster, "four")
+    join(cluster, four, three, role="")
+    assert "worker" in roles(one)
+    replica_key = one.path(f"{STATE}/replica.key").read_text().split()[-1]
+    assert not four.run(f"grep -rls {replica_key} /etc /var/lib/aurora || :")
+    cluster.hosts.remove(two)
+    crash(cluster, two)
+    with load(cluster, hosts=[one]):
+        refused = one.attempt("sudo aurora host remove three")
+        assert refused.returncode != 0 and "quorum" in refused.stderr, refused
+        three.run("sudo aurora host remove two")
+        join(cluster, four, one)
+        wait_for_three_voters(cluster)
+    assert set(listing(four)) == {"one", "three", "four"}
+    deploy_site(four, four)
+
+
+def cluster_shrinks_to_one(cluster):
+    one, *others = cluster.hosts
+    refused = others[0].attempt("sudo aurora host remove one")
+    assert refused.returncode != 0 and "shop/prod/db" in refused.stdout + refused.stderr, refused
+    with load(cluster, hosts=[one]):
+        for host in others:
+            host.run(f"sudo aurora host drain {host.name}; sudo aurora host remove {host.name}")
+            cluster.hosts.remove(host)
+    assert roles(one) == ["leader"]
+    one.shut_down()
+    one.boot()
+    cluster.wait_for_members()
+    tutorial.check_orders(cluster)
+    deploy_site(one, one)
+    assert roles(one) == ["leader"]
