@@ -9,7 +9,7 @@ use super::state::{App, Shared};
 use super::stream::StreamedBody;
 use super::{access, path, tasks};
 use aurora_access::Requirement;
-use aurora_model::{AgentId, InstanceId, JobKey, TaskId};
+use aurora_model::{AgentId, InstanceId, JobKey, ObserverPort, ReadPolicy, TaskId};
 use aurora_protocol::observer::{
     FileChunk, ObserverCall, ObserverReply, ObserverRequest, TIMEOUT_MS,
 };
@@ -73,8 +73,7 @@ pub(super) async fn serve(request: Request<Shared>) -> tide::Result {
     };
     let result = match locate(request.state(), &page).await {
         Ok((observer, job, instance)) => {
-            let need = Requirement::Output(&job);
-            if let Err(refused) = access::require(&request, need, |_| {}).await {
+            if let Err(refused) = authorize(&request, &observer.agent, &job).await {
                 return Ok(refused);
             }
             page.instance = Some((job, instance));
@@ -88,6 +87,26 @@ pub(super) async fn serve(request: Request<Shared>) -> tide::Result {
         Err(error) if route == "follow" => plain(error.summary().0, format!("{error}\n")),
         Err(error) => page.render(&request, Err(error)).await,
     })
+}
+
+/// A host whose observer is turned off keeps its sandboxes private, even if reads are public.
+async fn authorize(
+    request: &Request<Shared>,
+    agent: &AgentId,
+    job: &JobKey,
+) -> Result<(), Response> {
+    let config = &request.state().config;
+    let view = config.source.view();
+    let mut agents = view.agents.iter().filter(|it| it.agent == *agent);
+    let is_off = agents.any(|it| it.profile.observer == ObserverPort::Disabled);
+    let policy = if is_off && !config.access.is_open() {
+        ReadPolicy::Private
+    } else {
+        ReadPolicy::Public
+    };
+    let (caller, need) = (access::caller(request), Requirement::Output(job));
+    let allowed = config.access.allow_under(policy, &caller, need).await;
+    allowed.map_err(|refusal| access::refused(&config.access, &refusal))
 }
 
 /// Finds the task's agent and job. A sandbox can outlive the task's history, so the host's agent is the fallback.

@@ -3,7 +3,7 @@
 use super::TaskPeers;
 use super::fixture::{TestRoutes, cluster, open, site, site_with};
 use aurora_access::fixture::{basic, login};
-use aurora_model::{AgentId, Capability};
+use aurora_model::{AgentId, Capability, ObserverPort};
 use aurora_net::http1::{Body, HandlerOutcome, Method};
 use aurora_net::rt;
 use aurora_protocol::observer::{FileChunk, ObserverReply, ObserverRequest, PageContent};
@@ -64,6 +64,26 @@ fn pages_link_to_the_observer_only_for_old_agents() {
     assert!(site.get(job).2.contains("\"/agents/host-1/logs/web-0\""));
     for path in [job, "/scheduler", "/agents/host-1"] {
         assert!(!site.get(path).2.contains(":1338"), "{path}");
+    }
+}
+
+#[test]
+fn disabled_observer_keeps_sandboxes_private_under_public_reads() {
+    for (port, expected) in [(ObserverPort::Default, 200), (ObserverPort::Disabled, 401)] {
+        let mut source = cluster();
+        let mut view = (*source.view).clone();
+        let mut agents = view.agents.to_vec();
+        agents[0].profile.observer = port;
+        view.agents = agents.into();
+        source.view = Arc::new(view);
+        let site = site_with(source, |state| {
+            state.tasks = Arc::new(FakeAgent(page_agent));
+            state.access = basic(false);
+        });
+        let path = "/agents/host-1/browse/web-0";
+        assert_eq!(site.get(path).0, expected);
+        let admin = [("Authorization", &*login("sally:apple"))];
+        assert_eq!(open(site.ask(Method::Get, path, &admin, b"")).0, 200);
     }
 }
 
