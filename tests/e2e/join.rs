@@ -277,10 +277,11 @@ fn refused_join_changes_nothing() {
     assert_eq!(two.ok(&format!("find {SCHEDULER_DIR} ! -user aurora")), "");
     two.start();
 
-    // As on cloud hosts, neither side resolves the other's name. Only a worker can do without the leader's.
+    // As on cloud hosts, neither side resolves the other's name.
     three.ok("rm /etc/aurora/unprotected; sed -i '/ one$/d' /etc/hosts");
-    let by_address = join.replace("one:", "10.0.0.1:");
-    three.refuses(&by_address, "cannot resolve the name one");
+    three.refuses(&join, "cannot resolve the name one");
+    // A worker also joins if it cannot store the leader's name.
+    three.ok("mount --bind -o ro /etc/hosts /etc/hosts");
     let worker = one.invite("--address 10.0.0.1");
     three.prints(
         &format!("{worker} --advertise 10.0.0.3"),
@@ -298,6 +299,46 @@ fn refused_join_changes_nothing() {
     let secret = join.rsplit_once('.').unwrap().1;
     let search = format!("grep -rlF {secret} /var/lib /var/log /etc/aurora");
     assert!(!one.run(&search).status.success());
+}
+
+#[test]
+fn hosts_that_only_know_ip_addresses_form_a_cluster() {
+    let Some(network) = Network::new() else {
+        return;
+    };
+    let hosts = [("one", 1), ("two", 2), ("three", 3), ("four", 4)];
+    let [one, two, three, four] = hosts.map(|(name, number)| {
+        let host = network.host(name, number, "deb");
+        // Without a final newline.
+        host.ok(&format!("printf '127.0.0.1 localhost {name}' > /etc/hosts"));
+        host
+    });
+    one.initialize();
+    let join = one.invite("--scheduler --address 10.0.0.1");
+    two.refuses(&join, "--advertise=10.0.0.2");
+    assert!(!two.ok("cat /etc/hosts").contains("one"));
+    let join = format!("{join} --advertise 10.0.0.2");
+    two.ok("sed -i 's/two/one/' /etc/hosts");
+    two.refuses(&join, "name one resolves to this host's loopback");
+    two.ok("sed -i 's/one/two/' /etc/hosts");
+    two.prints(&join, "It is a learner");
+    two.create_job("one");
+
+    // The follower supplies the leader's address.
+    let join = two.invite("--scheduler --address 10.0.0.2");
+    three.prints(&format!("{join} --advertise 10.0.0.3"), "voter, one of 3");
+    three.prints("getent hosts one", "10.0.0.1");
+
+    // The leader supplies a follower's address.
+    one.ok("systemctl stop aurora-scheduler");
+    let join = three.invite("--address 10.0.0.3");
+    one.start();
+    wait("the follower", || {
+        let listed = two.run("aurora host list | grep '^one .*healthy'");
+        listed.status.success()
+    });
+    four.prints(&format!("{join} --advertise 10.0.0.4"), "as a worker");
+    four.prints("getent hosts one", "10.0.0.1");
 }
 
 #[test]

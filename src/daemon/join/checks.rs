@@ -2,6 +2,7 @@
 
 use super::contact::{self, CallError, Contact};
 use super::installation::{self, Installation, Membership, SCHEDULER_FLAGS_FILE, generated};
+use super::names::HostEntry;
 use super::settings::{self, Inherited};
 use super::wire::{Cluster, LocalLog, Request, Response};
 use crate::daemon::flags::system_hostname;
@@ -180,6 +181,7 @@ pub(super) fn reachability(
     local: &Installation,
     cluster: &Cluster,
     contact: &Contact,
+    entries: &[HostEntry],
     world: &mut Context<'_>,
 ) -> Result<Vec<String>, String> {
     let listener = local.peer_listener().filter(|_| cluster.invites_scheduler);
@@ -192,7 +194,8 @@ pub(super) fn reachability(
     };
     let mut urls = Vec::new();
     for member in cluster.members.iter().filter(|it| it.is_connected) {
-        let address = &member.address;
+        let by_ip = entries.iter().find_map(|it| it.substitute(&member.address));
+        let address = by_ip.as_ref().unwrap_or(&member.address);
         let probed = contact::retry(|| contact::call(address, &contact.token, &request));
         let (url, source, error) = match probed {
             Ok(Response::Probed { url, source, error }) => (url, source, error),
@@ -200,7 +203,7 @@ pub(super) fn reachability(
             Err(CallError::Unsupported(_)) if member.is_witness => continue,
             Err(error) => return Err(format!("this host must reach every scheduler: {error}")),
         };
-        urls.push(resolvable_url(url, address));
+        urls.push(resolvable_url(url, &member.address));
         let Some(error) = error else {
             continue;
         };

@@ -1,5 +1,6 @@
 //! The joining host's side of the join protocol.
 
+use super::names::HostEntry;
 use super::wire::{self, Cluster, Request, Response};
 use aurora_base::address::HostPort;
 use aurora_base::clock;
@@ -72,7 +73,7 @@ pub(super) async fn connect(address: &str) -> Result<TcpStream, String> {
         ));
     }
     Err(reason.unwrap_or_else(|| {
-        format!("cannot resolve the name {host}; add it to DNS or to /etc/hosts")
+        format!("cannot resolve the name {host}; add it to DNS or to /etc/hosts, or join with a scheduler's IP address")
     }))
 }
 
@@ -150,15 +151,21 @@ impl Contact {
     /// Returns the response and the address that sent it.
     fn call_leader(&self, request: &Request) -> Result<(Response, String), CallError> {
         let call_through = |address: &String| match call(address, &self.token, request)? {
-            Response::Redirect { leader } => match call(&leader, &self.token, request) {
-                Ok(Response::Redirect { .. }) => {
-                    Err(CallError::Transient("the leader is changing".to_owned()))
+            Response::Redirect { leader, ip } => {
+                let entry = ip.and_then(|ip| HostEntry::if_unresolvable(&leader, &ip));
+                let leader = entry
+                    .and_then(|it| it.substitute(&leader))
+                    .unwrap_or(leader);
+                match call(&leader, &self.token, request) {
+                    Ok(Response::Redirect { .. }) => {
+                        Err(CallError::Transient("the leader is changing".to_owned()))
+                    }
+                    Ok(response) => Ok((response, leader)),
+                    Err(error @ CallError::Refused(_)) => Err(error),
+                    // The follower may not have noticed yet that the leader is down.
+                    Err(error) => Err(CallError::Transient(error.to_string())),
                 }
-                Ok(response) => Ok((response, leader)),
-                Err(error @ CallError::Refused(_)) => Err(error),
-                // The follower may not have noticed yet that the leader is down.
-                Err(error) => Err(CallError::Transient(error.to_string())),
-            },
+            }
             response => Ok((response, address.clone())),
         };
         let mut first_error = None;

@@ -12,6 +12,7 @@ mod checks;
 mod contact;
 mod install;
 mod installation;
+mod names;
 mod server;
 mod services;
 mod settings;
@@ -113,6 +114,8 @@ fn configure(
     let is_scheduler = cluster.invites_scheduler;
     let is_installed = checks::log(local, &cluster)? == LogAction::Keep;
     checks::name(local, &cluster, &contact.host)?;
+    names::check_distinct(&cluster, &contact.host, &leader)?;
+    let entries = names::missing(&cluster, &contact.addresses, &leader);
     // Schedulers connect to each other by the names in the log.
     if !is_scheduler {
         use_dialed_address(&mut cluster, &leader);
@@ -139,13 +142,19 @@ fn configure(
     };
     let inherited = is_scheduler.then(|| checks::scheduler(local, &cluster));
     let inherited = inherited.transpose()?.unwrap_or_default();
-    let urls = checks::reachability(local, &cluster, contact, world)?;
+    let urls = checks::reachability(local, &cluster, contact, &entries, world)?;
     inherited.warnings.iter().for_each(|it| world.warn(it));
     let (host, role) = (&contact.host, role_name(is_scheduler));
     world.info(&format!(
         "Joining cluster {} as {role} {host}",
         cluster.name
     ));
+    match names::add(&entries, world) {
+        Err(error) if is_scheduler => return Err(error),
+        // A worker needs the names only for exposed ports and redirects.
+        Err(error) => world.warn(&error),
+        Ok(()) => {}
+    }
     // ORDER: the claim is durable before the invitation is bound to it.
     state.save()?;
     let keys = contact::retry(|| contact.claim())?;

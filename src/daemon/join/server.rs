@@ -112,7 +112,12 @@ impl Server {
             Request::Inspect { claim, host } => {
                 let tables = self.read().await?;
                 let is_scheduler = !is_member && check(&tables, &claim).map_err(refused)?;
-                let cluster = self.describe(&tables, &host, is_scheduler);
+                let mut cluster = self.describe(&tables, &host, is_scheduler);
+                for member in &mut cluster.members {
+                    if !is_member && member.is_connected && !member.is_leader {
+                        member.ip = remote_ip(member.address.clone()).await;
+                    }
+                }
                 Ok(Response::Cluster(Box::new(cluster)))
             }
             Request::Claim { claim, host } if !is_member => self.claim(client, &claim, host).await,
@@ -134,12 +139,15 @@ impl Server {
 
     /// The leader's tables, or a redirect to the leader.
     async fn read(&self) -> Result<Arc<Tables>, Response> {
-        self.scheduler.read().await.map_err(|_| {
-            let mut members = self.log.members().into_iter();
-            match members.find(|it| it.is_leader && !it.is_local) {
-                Some(it) => Response::Redirect { leader: it.address },
-                None => unavailable("the cluster has no leader"),
-            }
+        if let Ok(tables) = self.scheduler.read().await {
+            return Ok(tables);
+        }
+        let mut members = self.log.members().into_iter();
+        let leader = members.find(|it| it.is_leader && !it.is_local);
+        let leader = leader.ok_or_else(|| unavailable("the cluster has no leader"))?;
+        Err(Response::Redirect {
+            ip: remote_ip(leader.address.clone()).await,
+            leader: leader.address,
         })
     }
 
@@ -200,6 +208,7 @@ impl Server {
                 is_connected: it.is_reachable,
                 is_witness: it.is_witness,
                 obstacle: it.obstacle,
+                ip: None,
             }
         });
         let view = self.scheduler.view();
@@ -232,6 +241,15 @@ impl Server {
             content: wire::content(&self.scheduler.tables()),
         })
     }
+}
+
+/// Resolves `host:port` to an IP address that other hosts can use.
+async fn remote_ip(address: String) -> Option<String> {
+    let resolve = move || {
+        let mut resolved = HostPort::parse_with_port(&address)?.resolve();
+        Some(resolved.find(|it| !it.ip().is_loopback())?.ip().to_string())
+    };
+    rt::unblock(resolve).await
 }
 
 /// Checks that this scheduler can reach the joining host at `peer` under its name.

@@ -52,6 +52,8 @@ pub(super) enum Response {
     /// Only the leader answers this request.
     Redirect {
         leader: String,
+        /// The leader's IP address, for a host that cannot resolve its name.
+        ip: Option<String>,
     },
     /// A retry may succeed.
     Unavailable {
@@ -98,6 +100,8 @@ pub(super) struct Member {
     pub is_witness: bool,
     /// What keeps a learner from voting, apart from an even number of voters.
     pub obstacle: Option<String>,
+    /// For an invited host, the IP address under which the leader reaches this member.
+    pub ip: Option<String>,
 }
 
 #[derive(Clone, Debug)]
@@ -151,7 +155,7 @@ tagged_enum! {
         1 Keys { 0 agent, 1 replica },
         2 Probed { 0 url, 1 source, 2 error },
         3 Log { 0 log },
-        4 Redirect { 0 leader },
+        4 Redirect { 0 leader, 1 ip },
         5 Unavailable { 0 reason },
         6 Refused { 0 reason },
     }
@@ -161,7 +165,7 @@ tagged_struct! {
         0 name, 1 id, 2 version, 3 feature_level, 4 agent_key_fingerprint, 5 members, 6 agents, 7 invites_scheduler,
         8 flags, 9 has_removed_host,
     }
-    Member { 0 address, 1 replica, 2 is_leader, 3 is_voter, 4 is_connected, 5 learned, 6 is_witness, 7 obstacle }
+    Member { 0 address, 1 replica, 2 is_leader, 3 is_voter, 4 is_connected, 5 learned, 6 is_witness, 7 obstacle, 8 ip }
     Agent { 0 id, 1 is_connected }
     LocalLog { 0 cluster, 1 replica, 2 has_peers, 3 content }
 }
