@@ -19,7 +19,7 @@ impl Api {
         jobs: impl IntoIterator<Item = &'a aurora_model::JobKey>,
     ) -> Result<Hidden, Refusal> {
         let hidden = self.access.hidden_jobs(caller, jobs).await;
-        hidden.map_err(|error| respond::transient(&error.to_string()))
+        hidden.map_err(|error| respond::transient(error.to_string()))
     }
 }
 

@@ -140,30 +140,12 @@ impl LogLevels for Levels {
 }
 
 async fn serve(mut plan: SchedulerPlan, signals: Receiver<Signal>) -> Result<(), Failure> {
-    let http = TcpListener::bind(plan.http).map_err(busy("http_port", plan.http))?;
-    let mut peers = PeerListener::bind(plan.peers, open_files::peer_limits())
-        .await
-        .map_err(busy("peer_port", plan.peers))?;
-    let advertised = Advertised {
-        http: format!("{}:{}", plan.hostname, http.local_addr()?.port()),
-        agents: format!("{}:{}", plan.hostname, peers.local_addr()?.port()),
-    };
-    if plan.log.address.is_empty() {
-        plan.log.address.clone_from(&advertised.agents);
-    }
+    let (http, mut peers, advertised) = bind(&mut plan).await?;
     announce(&plan);
     let access = super::flags::open_access(&plan.access)?;
     let local = local_socket::open(plan.local_socket.as_deref())?;
     let replica_key = plan.replica_key.as_ref().map(|(key, _)| key.clone());
-    let reach = plan
-        .replica_key
-        .clone()
-        .map(|(key, key_file)| NetworkSetup {
-            key,
-            key_file,
-            replicas: peers.route(Protocol::Replica),
-            operators: peers.route(Protocol::Control),
-        });
+    let reach = log_network(&plan, &mut peers);
     let notifier = Notifier::from_env();
     let reading = format!("Reading and proving the log at {}", plan.log.path.display());
     let opening = open_log(listeners(&http, local.as_ref(), &plan)?, &plan, reach);
@@ -224,6 +206,35 @@ async fn serve(mut plan: SchedulerPlan, signals: Receiver<Signal>) -> Result<(),
     let group = plan.group.take();
     finish(pages, advertising, &log, access, group).await;
     ended.or_else(|error| outcome(&error, &plan, &log))
+}
+
+/// Binds the HTTP and peer ports. The log's address defaults to the bound peer port.
+async fn bind(
+    plan: &mut SchedulerPlan,
+) -> Result<(TcpListener, PeerListener, Advertised), Failure> {
+    let http = TcpListener::bind(plan.http).map_err(busy("http_port", plan.http))?;
+    let peers = PeerListener::bind(plan.peers, open_files::peer_limits())
+        .await
+        .map_err(busy("peer_port", plan.peers))?;
+    let advertised = Advertised {
+        http: format!("{}:{}", plan.hostname, http.local_addr()?.port()),
+        agents: format!("{}:{}", plan.hostname, peers.local_addr()?.port()),
+    };
+    if plan.log.address.is_empty() {
+        plan.log.address.clone_from(&advertised.agents);
+    }
+    Ok((http, peers, advertised))
+}
+
+/// The log's share of the peer port. Without a replica key it has none.
+fn log_network(plan: &SchedulerPlan, peers: &mut PeerListener) -> Option<NetworkSetup> {
+    let (key, key_file) = plan.replica_key.clone()?;
+    Some(NetworkSetup {
+        key,
+        key_file,
+        replicas: peers.route(Protocol::Replica),
+        operators: peers.route(Protocol::Control),
+    })
 }
 
 /// Forwards to the leader's address in the log: unlike its `-hostname`, every member is known to reach that.

@@ -111,7 +111,8 @@ impl Machines {
                 revocable: Resources::default(),
                 observer: aurora_model::ObserverPort::Default,
             };
-            rt::spawn("machine", live(config, index, Arc::clone(&served))).detach();
+            let machine = live(config, key.clone(), index, Arc::clone(&served));
+            rt::spawn("machine", machine).detach();
         }
         Self { served }
     }
@@ -135,7 +136,7 @@ impl Machines {
 }
 
 /// One machine, with its connection for calls into tasks.
-async fn live(config: SessionConfig, index: usize, served: Served) {
+async fn live(config: SessionConfig, key: SecretKey, index: usize, served: Served) {
     let machine = Machine {
         id: AgentId::new(&format!("agent{index:05}")),
         term: Arc::default(),
@@ -143,7 +144,6 @@ async fn live(config: SessionConfig, index: usize, served: Served) {
     let (_trigger, shutdown) = Shutdown::new();
     let (_sender, reports) = async_channel::bounded(1);
     let status = SessionStatus::default();
-    let key = config.key.clone();
     let noting = async {
         loop {
             let change = status.change();

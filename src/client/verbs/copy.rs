@@ -151,7 +151,10 @@ impl Read for Transfer<'_, '_> {
                 return Ok(count);
             }
             match self.command.next_event() {
-                Event::Output(CommandOutput { output, bytes }) if output == Output::Stdout => {
+                Event::Output(CommandOutput {
+                    output: Output::Stdout,
+                    bytes,
+                }) => {
                     self.received_bytes += bytes.len() as u64;
                     let text = format!("{} MB", self.received_bytes >> 20);
                     self.progress.show(self.world, &text);

@@ -138,13 +138,7 @@ impl SchedulerPlan {
             },
             api,
             hostname,
-            sla_metrics: (
-                MetricSelection {
-                    production: metrics(flags, "sla_prod_metrics")?,
-                    other: metrics(flags, "sla_non_prod_metrics")?,
-                },
-                flags.time("sla_stat_refresh_interval"),
-            ),
+            sla_metrics: sla_metrics(flags)?,
             usage_intervals: (
                 flags.time("async_task_stat_update_interval"),
                 flags.time("async_slot_stat_update_interval"),
@@ -167,6 +161,14 @@ impl SchedulerPlan {
             warnings,
         })
     }
+}
+
+fn sla_metrics(flags: &Values) -> Result<(MetricSelection, Duration), Failure> {
+    let selection = MetricSelection {
+        production: metrics(flags, "sla_prod_metrics")?,
+        other: metrics(flags, "sla_non_prod_metrics")?,
+    };
+    Ok((selection, flags.time("sla_stat_refresh_interval")))
 }
 
 fn trusted_proxies(flags: &Values) -> Result<TrustedProxies, Failure> {
