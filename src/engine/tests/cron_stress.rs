@@ -61,7 +61,10 @@ impl Checker {
                 Op::NoteCronRun { job, run, .. } => {
                     let cron = self.tables.cron_job(job).unwrap().clone();
                     let known = cron.runs.iter().find(|known| known.number == run.number);
-                    if matches!(run.outcome, CronOutcome::Started { .. }) {
+                    // A started run is noted again when its unplaced instances are counted.
+                    let is_started =
+                        |it: &CronRun| matches!(it.outcome, CronOutcome::Started { .. });
+                    if is_started(run) && !known.is_some_and(is_started) {
                         *begun.entry(job.clone()).or_default() -= 1;
                     }
                     if known.is_none() && run.trigger == CronTrigger::Schedule {

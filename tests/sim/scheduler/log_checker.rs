@@ -82,11 +82,13 @@ impl LogChecker {
             }
             Op::NoteCronRun { job, run, .. } => {
                 let cron = self.tables.cron_job(job).unwrap().clone();
-                if matches!(run.outcome, CronOutcome::Started { .. }) {
+                let known = cron.runs.iter().find(|known| known.number == run.number);
+                // A started run is noted again when its unplaced instances are counted.
+                let is_started = |it: &CronRun| matches!(it.outcome, CronOutcome::Started { .. });
+                if is_started(run) && !known.is_some_and(is_started) {
                     *begun.entry(job.clone()).or_default() -= 1;
                 }
-                let known = cron.runs.iter().any(|known| known.number == run.number);
-                if !known && run.trigger == CronTrigger::Schedule {
+                if known.is_none() && run.trigger == CronTrigger::Schedule {
                     let schedule = cron.job.cron_schedule.as_deref().unwrap();
                     self.decision(job, cron.version, schedule, &cron.zone, run);
                 }
