@@ -182,6 +182,11 @@ impl Cluster {
         }
     }
 
+    /// Whether it has the address of the packages' default entries.
+    fn is_packaged(&self) -> bool {
+        self.text("scheduler_uri") == Ok(Some(PACKAGED_URI))
+    }
+
     fn wrong(&self, reason: String) -> ClusterError {
         ClusterError::Property {
             name: self.name.clone(),
@@ -234,10 +239,8 @@ impl Clusters {
         let mut joined = Self::default();
         joined.read(path)?;
         for (name, cluster) in joined.known {
-            let is_packaged =
-                |it: &&mut Cluster| it.text("scheduler_uri") == Ok(Some(PACKAGED_URI));
             let settings = cluster.properties.iter().filter(|it| it.0 != "name");
-            for own in self.known.values_mut().filter(is_packaged) {
+            for own in self.known.values_mut().filter(|it| it.is_packaged()) {
                 let settings = settings
                     .clone()
                     .map(|(key, value)| (key.clone(), value.clone()));
@@ -250,15 +253,20 @@ impl Clusters {
     }
 
     /// Returns the only cluster. Entries that differ only in their name are one cluster, like the packages' `local`
-    /// and `example`; then `local` is preferred.
-    pub(crate) fn sole(&self) -> Option<&Cluster> {
+    /// and `example`; then `local` is preferred. On a host without a scheduler, such as a laptop, the packages'
+    /// entries do not count beside others.
+    pub(crate) fn sole(&self, has_scheduler: impl FnOnce() -> bool) -> Option<&Cluster> {
+        let (packaged, mut all): (Vec<_>, Vec<_>) = self.all().partition(|it| it.is_packaged());
+        if all.is_empty() || !packaged.is_empty() && has_scheduler() {
+            all.extend(packaged);
+        }
         let settings = |cluster: &Cluster| {
             let mut properties = cluster.properties.clone();
             properties.remove("name");
             properties
         };
-        let first = self.all().min_by_key(|it| it.name != "local")?;
-        self.all()
+        let first = *all.iter().min_by_key(|it| it.name != "local")?;
+        all.iter()
             .all(|it| settings(it) == settings(first))
             .then_some(first)
     }
@@ -387,9 +395,19 @@ mod tests {
     #[test]
     fn aliases_are_one_cluster() {
         let packaged = include_str!("../../packaging/clusters.json");
-        assert_eq!(load(packaged).unwrap().sole().unwrap().name, "local");
-        let edited = packaged.replacen("127.0.0.1", "other", 1);
-        assert_eq!(load(&edited).unwrap().sole(), None);
+        assert_eq!(
+            load(packaged).unwrap().sole(|| false).unwrap().name,
+            "local"
+        );
+    }
+
+    #[test]
+    fn packaged_entries_count_only_on_a_host_with_a_scheduler() {
+        let packaged = include_str!("../../packaging/clusters.json");
+        let remote = r#"[{"name": "prod", "scheduler_uri": "ssh://one"},"#;
+        let clusters = load(&packaged.replacen('[', remote, 1)).unwrap();
+        assert_eq!(clusters.sole(|| true), None);
+        assert_eq!(clusters.sole(|| false).unwrap().name, "prod");
     }
 
     #[test]

@@ -106,7 +106,9 @@ impl<'w, 'a> Session<'w, 'a> {
 
     /// Returns the name of the only cluster: see [`Clusters::sole`].
     pub(crate) fn sole_cluster(&self) -> Option<String> {
-        self.clusters.sole().map(|it| it.name.clone())
+        self.clusters
+            .sole(crate::local::has_scheduler)
+            .map(|it| it.name.clone())
     }
 
     /// Calls the scheduler of `cluster`.
