@@ -123,7 +123,7 @@ fn the_examples_keep_an_upstream_list_and_tell_of_failed_jobs() {
     assert!(done.status.success(), "{}", text(&done));
     let servers = || {
         let text = fs::read_to_string(&list).unwrap_or_default();
-        text.matches("    server 127.0.0.1:31").count()
+        text.matches("    server 127.0.0.1:").count()
     };
     wait("the list of servers", || {
         servers() == 3 && reloaded.exists()

@@ -45,6 +45,8 @@ fn script(world: &World, name: &str, text: &str) -> String {
 }
 
 /// The guide's line word for word, but for the port. A cycle is a second here.
+///
+/// monit suspends port checks for the start timeout. The default of 30 s would exhaust `wait`.
 fn recipe(world: &World) -> String {
     let pid_file = world.path("scheduler.pid").display().to_string();
     let start = script(world, "start", &start_script(world));
@@ -56,7 +58,7 @@ fn recipe(world: &World) -> String {
         "set daemon 1\nset log {directory}/monit.log\nset pidfile {directory}/monit.pid\n\
          set statefile {directory}/monit.state\nset idfile {directory}/monit.id\n\
          check process aurora with pidfile {pid_file}\n\
-         start program = \"{start}\"\nstop program = \"{stop}\"\n\
+         start program = \"{start}\" with timeout 10 seconds\nstop program = \"{stop}\"\n\
          {}\n",
         GUIDE.replace("8081", &port.to_string())
     )

@@ -261,7 +261,8 @@ fn an_ensemble_shrinks_to_one_by_removing_its_leaders() {
         while left.len() > 1 {
             append(&mut nodes, &format!("with {}", left.len())).await;
             let leading = leader(&nodes).unwrap();
-            assert!(remove(&mut nodes, leading).await.unwrap().was_member);
+            // The term may end before the response. The retry at the next leader then changes nothing.
+            remove(&mut nodes, leading).await.unwrap();
             left.retain(|at| *at != leading);
             until_voters(&mut nodes, &left).await;
             nodes[leading].stop().await;
