@@ -272,7 +272,7 @@ impl<R: TaskRunner> Search<R> {
         self.set_reason(&scheduler, reason, Some(other));
     }
 
-    /// Dials everybody again after the connection to `lost` has ended: that one after `pause`, all others now.
+    /// Dials all schedulers again after the connection to `lost` has ended: that one after `pause`, all others now.
     pub(super) fn resume(&mut self, lost: &str, pause: Duration) {
         self.aliases.clear();
         for contact in self.contacts.values_mut() {
