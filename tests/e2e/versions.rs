@@ -5,6 +5,7 @@ use crate::chaos::insist;
 use crate::ensemble::{Ensemble, page, status};
 use crate::job::{create, id_of, tasks};
 use crate::world::{AURORA, World, text, wait};
+use aurora_base::version;
 use aurora_thrift::api::ScheduleStatus;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -81,8 +82,10 @@ fn replace(ensemble: &mut Ensemble, index: usize, program: &Path) {
 #[test]
 fn an_ensemble_is_upgraded_member_by_member_and_an_old_version_holds_nobody_up() {
     let mut ensemble = Ensemble::new("versions");
-    let old = stamped(&ensemble.world.dir, "1.0.0", 2);
-    let new = stamped(&ensemble.world.dir, "1.1.0-rc1", 3);
+    // The fixture initializes the logs with the real program, so the new version needs its level.
+    let current = version::feature_level();
+    let old = stamped(&ensemble.world.dir, "1.0.0", current - 1);
+    let new = stamped(&ensemble.world.dir, "1.1.0-rc1", current);
     let said = Command::new(&new)
         .args(["scheduler", "--version"])
         .output()
@@ -118,13 +121,13 @@ fn an_ensemble_is_upgraded_member_by_member_and_an_old_version_holds_nobody_up()
     let tasks_run = run(&ensemble, "first", &[]);
     assert_eq!(
         level(&ensemble, leader),
-        Some(2),
+        Some(current - 1),
         "one member reads no more"
     );
 
     // All read it: it is written.
     replace(&mut ensemble, 2, &new);
-    wait("the level to rise", || level(&ensemble, 0) == Some(3));
+    wait("the level to rise", || level(&ensemble, 0) == Some(current));
     ensemble.wait_for_leader();
     let mut tasks_run = run(&ensemble, "second", &tasks_run);
 
