@@ -137,7 +137,7 @@ pub(super) fn start(
 /// everything, to recover from its peers as a new incarnation. `None` if not even its identity is
 /// left: then a new replica may join at its address.
 ///
-/// A replica without other members is refused: nobody else holds what it has lost. If the number of
+/// A replica without other members is refused: no other replica has the lost data. If the number of
 /// members is unreadable too, `names_peers` decides: whether the flags name any.
 pub(super) fn recover_from_peers(
     path: &Path,

@@ -79,7 +79,7 @@ impl Network {
         }
     }
 
-    /// A host that is a cluster by itself.
+    /// A host that is a standalone cluster.
     fn cluster(&self, name: &str, number: u8) -> Host {
         let host = self.host(name, number, "deb");
         host.initialize();

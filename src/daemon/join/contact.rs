@@ -46,7 +46,7 @@ impl From<CallError> for String {
     }
 }
 
-/// Connects to `host:port`. The error tells an unknown name, a closed port and a blocked port apart.
+/// Connects to `host:port`. The error distinguishes an unknown name, a closed port and a blocked port.
 pub(super) async fn connect(address: &str) -> Result<TcpStream, String> {
     let Some(HostPort {
         host,

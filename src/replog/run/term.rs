@@ -59,7 +59,7 @@ impl Runner {
         }
     }
 
-    /// Notes that another replica leads, or nobody.
+    /// Records that another replica leads, or none.
     pub(super) fn leader_changed(&mut self, leader: Option<Ballot>) {
         let me = self.core.me().id;
         self.members.due = Instant::ZERO;
