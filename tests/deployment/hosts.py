@@ -1,10 +1,12 @@
 """Booted Debian hosts on a private bridge. The test process is on that bridge too, as the outside world."""
 
+import os
 import subprocess
 import time
 from pathlib import Path
 
 PROJECT = Path(__file__).resolve().parents[2]
+RELEASES = Path(os.environ.get("AURORA_RELEASES", PROJECT / "target/releases"))
 NAMES = ["one", "two", "three"]
 ALL_NAMES = [*NAMES, "four", "laptop"]
 CURL_AS_ROOT = "curl -s --unix-socket /run/aurora/scheduler.sock http://localhost"

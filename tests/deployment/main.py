@@ -16,6 +16,7 @@ import setup
 import single
 import tutorial
 import upgrade
+import upgrade_cluster
 from cluster import Cluster
 from hosts import Network, shell
 
@@ -75,6 +76,13 @@ SCENARIOS = {
         grow.dead_host_is_replaced,
         grow.cluster_shrinks_to_one,
     ],
+    "upgrade3": [
+        upgrade_cluster.old_release_runs_the_tutorial,
+        upgrade_cluster.mixed_cluster_deploys,
+        upgrade_cluster.upgraded_cluster_deploys,
+        upgrade_cluster.upgrade_is_rolled_back,
+        upgrade_cluster.level_is_raised_after_a_second_upgrade,
+    ],
     "shop3": [*INSTALL, setup.enable_tls_and_authentication, *TUTORIAL, tutorial.web_host_is_drained],
     "shop1": [
         tutorial.install_one_host,
@@ -133,6 +141,7 @@ def main(work, *names):
     names = list(names or SCENARIOS)
     for name, is_available, reason in [
         ("upgrade", upgrade.OLD_PACKAGES, "no packages in $AURORA_RELEASES/8173d58"),
+        ("upgrade3", upgrade_cluster.OLD_PACKAGES, "no packages in $AURORA_RELEASES/aea4e6b"),
         ("zookeeper", zookeeper.JAR.exists(), "ZooKeeper is not installed"),
         ("health", shutil.which("prometheus"), "prometheus is not installed"),
         ("images", images.is_available(), "no docker-registry, or no images in $AURORA_TEST_IMAGES"),

@@ -1,13 +1,11 @@
 """Steps on a server that was installed from the packages of release 0.1.0."""
 
 import json
-import os
 import shutil
-from pathlib import Path
 
-from hosts import PROJECT, documented, wait_for
+from hosts import RELEASES, documented, wait_for
 
-OLD_PACKAGES = sorted(Path(os.environ.get("AURORA_RELEASES", PROJECT / "target/releases")).glob("8173d58/*.deb"))
+OLD_PACKAGES = sorted(RELEASES.glob("8173d58/*.deb"))
 
 JOBS = """
 def job(name, cmdline, **more):

@@ -1,0 +1,117 @@
+"""Steps that upgrade three hosts from release 0.5.0 while they run the tutorial under load, and roll them back.
+
+The example and the commands are those that 0.5.0 installed, so later changes to the tutorial do not affect them.
+"""
+
+import json
+import re
+import shutil
+import uuid
+
+import grow
+import tutorial
+from hosts import NAMES, PROJECT, RELEASES, documented
+from load import load
+from operations import DAEMONS
+from upgrade import level
+
+OLD_PACKAGES = sorted(RELEASES.glob("aea4e6b/*.deb"))
+OLD_LEVEL = 5
+LEVEL = int(re.search(r"FEATURE_LEVEL: u32 = (\d+)", (PROJECT / "src/base/version.rs").read_text())[1])
+
+
+def version(host, program="aurora"):
+    return host.run(f"{program} --version").split(maxsplit=1)[1]
+
+
+def running(cluster):
+    """The tasks of the services, and the database's process."""
+    tasks = {*cluster.services(), *cluster.tasks("worker", "RUNNING")}
+    return tasks, tutorial.host_of(cluster, "db").run("pgrep -xo postgres")
+
+
+def replace_packages(cluster, hosts, release):
+    """Installs other packages on one host after another. No request may fail, and no task may restart."""
+    before = running(cluster)
+    with load(cluster):
+        for host in hosts:
+            host.run(f"apt install --allow-downgrades /srv/packages/{release}/*.deb")
+            cluster.wait_for_members()
+            grow.wait_for_three_voters(cluster)
+            assert ("aea4e6bc" in version(host)) == (release == "old")
+            for daemon in DAEMONS:
+                assert version(host, f"/proc/{host.main_pid(daemon)}/exe") == version(host)
+    assert running(cluster) == before
+    tutorial.check_orders(cluster)
+
+
+def deploy_greeting(cluster, client):
+    """Replaces the web instances and the worker under load."""
+    greeting = uuid.uuid4().hex
+    edit = f"sed 's/Welcome to the shop/{greeting}/' original.ini > shop.ini"
+    with load(cluster):
+        client.run(f"cd shop; {edit}; aurora deploy --yes shop.aurora", "shop")
+    tutorial.check_greeting(cluster, greeting)
+
+
+def check_health(cluster):
+    for host in cluster.hosts:
+        assert host.run("aurora task exec local/shop/prod/web/0 -- psql -Atc 'SELECT user'", "shop") == "shop"
+        assert "Listening at" in host.run("aurora task logs local/shop/prod/web/1 2>&1", "shop")
+    hosts = json.loads(cluster.follower().run("aurora host list --json", "shop"))
+    assert [it["health"] for it in hosts] == ["healthy"] * 3, hosts
+
+
+def old_release_runs_the_tutorial(cluster):
+    for name in NAMES:
+        host = cluster.network.add_host(name, is_member=False)
+        host.path("/srv/packages/old").mkdir()
+        for package in OLD_PACKAGES:
+            shutil.copy(package, host.path("/srv/packages/old"))
+        host.boot()
+        host.run("apt install /srv/packages/old/*.deb; useradd --create-home shop")
+        page = host.path("/usr/share/doc/aurora-tools/manual/tutorial.md")
+        host.run(f"{documented(page, 'cp -r')}{tutorial.SHORTEN_WATCH}; cp shop.ini original.ini", "shop")
+        if cluster.hosts:
+            grow.join(cluster, host, cluster.hosts[0])
+        else:
+            host.run("aurora-log initialize --path=/var/lib/aurora/scheduler/db; systemctl restart aurora-scheduler")
+            cluster.hosts.append(host)
+        cluster.wait_for_members()
+    grow.wait_for_three_voters(cluster)
+    tutorial.shop(cluster, documented(page, "aurora secret set"))
+    tutorial.check_greeting(cluster, "Welcome to the shop")
+
+
+def mixed_cluster_deploys(cluster):
+    """The new client and agent work with the old leader, which is then upgraded."""
+    leader, first = cluster.leader(), cluster.follower()
+    replace_packages(cluster, [first], "current")
+    deploy_greeting(cluster, first)
+    replace_packages(cluster, [leader, *(host for host in cluster.hosts if host not in (leader, first))], "current")
+
+
+def upgraded_cluster_deploys(cluster):
+    cluster.previous_greeting = tutorial.get(cluster.hosts[0], "/").strip()
+    deploy_greeting(cluster, cluster.follower())
+    check_health(cluster)
+    assert level(cluster.leader()) == OLD_LEVEL
+
+
+def upgrade_is_rolled_back(cluster):
+    """The old release takes over the tasks and the job versions that the new one created."""
+    replace_packages(cluster, list(cluster.hosts), "old")
+    check_health(cluster)
+    with load(cluster):
+        tutorial.shop(cluster, "aurora job revert web")
+    tutorial.check_greeting(cluster, cluster.previous_greeting)
+
+
+def level_is_raised_after_a_second_upgrade(cluster):
+    replace_packages(cluster, list(cluster.hosts), "current")
+    with load(cluster):
+        cluster.follower().run(documented("packaging/manual/install.md", "raise-level"))
+    assert level(cluster.leader()) == LEVEL
+    tutorial.shop(cluster, "aurora job stop db; aurora job start db")
+    tutorial.check_orders(cluster)
+    check_health(cluster)
