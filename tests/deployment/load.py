@@ -2,6 +2,7 @@
 
 import contextlib
 import http.client
+import os
 import threading
 import time
 import uuid
@@ -9,10 +10,13 @@ import uuid
 from hosts import wait_for
 
 PORT = 8000
+# An order opens a database connection, which takes far more processor time than a page. With a load that saturates the
+# machine, every other step is slow too.
+REQUESTS_PER_ORDER = 2 if os.environ.get("AURORA_LONG") == "1" else 5
 
 
 class Client(threading.Thread):
-    """Alternates between reading the home page and placing an order. It never retries."""
+    """Reads the home page and places orders. It never retries."""
 
     def __init__(self, host, keep_alive, orders):
         super().__init__(daemon=True)
@@ -22,7 +26,7 @@ class Client(threading.Thread):
         self.requests, self.reused, self.failures = 0, 0, []
 
     def send(self):
-        order = uuid.uuid4().hex if self.requests % 2 else None
+        order = uuid.uuid4().hex if self.requests % REQUESTS_PER_ORDER == 1 else None
         self.reused += self.connection.sock is not None
         self.connection.request(*(("POST", "/orders", order) if order else ("GET", "/")))
         response = self.connection.getresponse()
