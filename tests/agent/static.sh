@@ -1,13 +1,12 @@
 #!/bin/sh
-# Links the executor statically, as the packages do, runs it in an empty root directory, and runs tasks with it.
+# Runs the static executor of tests/runner/programs in an empty root directory, and runs tasks with it.
 # Usage: sh tests/agent/static.sh [FILTER...], where FILTER selects the tests to run (default: executor::).
 set -eu
 cd "$(dirname "$0")/../.."
 root=$(mktemp -d)
 trap 'rm -rf "$root"' EXIT
 chmod 755 "$root"
-sh tests/runner/programs "$root"
-mv "$root/aurora-executor" "$root/executor"
+cp target/tests/programs/aurora-executor "$root/executor"
 if readelf -l "$root/executor" | grep -q INTERP || readelf -d "$root/executor" 2>/dev/null | grep -q NEEDED; then
     echo "the executor needs a loader or shared libraries" >&2
     exit 1
@@ -24,5 +23,5 @@ case $output in
 esac
 # Run the task tests with this executor instead of the one that cargo builds.
 [ $# -gt 0 ] || set -- executor::
-AURORA_TEST_EXECUTOR=$root/executor cargo test --workspace --quiet --test agent -- "$@"
+AURORA_TEST_EXECUTOR=$root/executor "$(python3 -B tests/runner/build.py test agent)" --quiet "$@"
 echo "static executor: $(stat -c %s "$root/executor") bytes"

@@ -41,16 +41,18 @@ def documented(page, text):
 
 
 class Network:
-    def __init__(self, work, name, number):
+    def __init__(self, work, name):
         self.work, self.name = work, name
-        self.addresses = {host: f"10.81.{number}.{index}" for index, host in enumerate(ALL_NAMES, 1)}
+        # The disks of its hosts and servers.
+        self.directory = work / "hosts" / name
+        self.addresses = {host: f"10.81.0.{index}" for index, host in enumerate(ALL_NAMES, 1)}
         self.hosts, self.members = [], []
         # The test's own address, and the processes that serve the hosts from there.
-        self.outside, self.servers = f"10.81.{number}.254", []
+        self.outside, self.servers = "10.81.0.254", []
         shell(f"ip link add br-{name} up type bridge; ip address add {self.outside}/24 dev br-{name}")
 
     def start_server(self, name, command):
-        with open(self.work / "logs" / f"{name}.server", "w") as log:
+        with open(self.work / "logs" / f"{self.name}-{name}.server", "w") as log:
             self.servers.append(subprocess.Popen(command, stdout=log, stderr=log))
 
     def stop_servers(self):
@@ -71,14 +73,13 @@ class Host:
         self.name, self.address = name, network.addresses[name]
         self.id = f"{network.name}-{name}"
         self.logs = network.work / "logs"
-        self.root = network.work / "hosts" / self.id / "root"
+        self.root = network.directory / name / "root"
         self.system = None
         self.root.mkdir(parents=True)
         shell(
             f"""
             mkdir upper work
-            mount -t overlay -o lowerdir=../../image,upperdir=upper,workdir=work overlay root
-            cp -r ../../packages root/srv/packages
+            mount -t overlay -o lowerdir=../../../packages:../../../image,upperdir=upper,workdir=work overlay root
             rm -f root/etc/apt/sources.list root/etc/resolv.conf root/var/lib/dbus/machine-id
             ln -sf /dev/null root/etc/systemd/system/postgresql.service
             ln -sf /dev/null root/etc/systemd/system/caddy.service

@@ -19,7 +19,7 @@ def is_available():
 
 
 def start_registry(network):
-    address, directory = f"{network.outside}:5000", network.work / "hosts" / "registry"
+    address, directory = f"{network.outside}:5000", network.directory / "registry"
     directory.mkdir(parents=True)
     storage = {"filesystem": {"rootdirectory": str(directory)}}
     (directory / "config").write_text(json.dumps({"version": 0.1, "storage": storage, "http": {"addr": address}}))

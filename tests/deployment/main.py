@@ -1,11 +1,9 @@
-"""Deployment scenarios. They run in parallel, each on its own hosts, and stop at their first failure."""
+"""Deployment scenarios. Each has its own hosts, and stops at its first failure. Without arguments, lists them."""
 
 import os
 import shutil
 import sys
-import time
 import traceback
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import grow
@@ -52,10 +50,7 @@ TUTORIAL = [
     tutorial.orders_survive_a_reboot,
     tutorial.orders_survive_a_restore,
 ]
-# More scenarios at once would starve each other on a small machine.
-PARALLEL = 4
 SCENARIOS = {
-    # First, because it takes longest. It mostly waits.
     "health": [
         *INSTALL,
         health.healthy_cluster_has_no_problems,
@@ -118,16 +113,34 @@ SCENARIOS = {
 }
 
 
-def run_scenario(network):
+def missing_requirement(name):
+    requirements = {
+        "upgrade": (upgrade.OLD_PACKAGES, "no packages in $AURORA_RELEASES/8173d58"),
+        "upgrade3": (upgrade_cluster.OLD_PACKAGES, "no packages in $AURORA_RELEASES/aea4e6b"),
+        "zookeeper": (zookeeper.JAR.exists(), "ZooKeeper is not installed"),
+        "health": (shutil.which("prometheus"), "prometheus is not installed"),
+        "images": (images.is_available(), "no docker-registry, or no images in $AURORA_TEST_IMAGES"),
+    }
+    is_met, reason = requirements.get(name, (True, None))
+    return None if is_met else reason
+
+
+def run_scenario(work, name):
+    if reason := missing_requirement(name):
+        print(f"skipped: {name}: {reason}")
+        return True
+    os.umask(0o022)
+    shell("mount -t tmpfs tmpfs /run; ip link set lo up")
+    network = Network(Path(work), name)
     cluster = Cluster(network)
     try:
-        for step in SCENARIOS[network.name]:
-            title, started = f"{network.name}: {step.__name__.replace('_', ' ')}", time.monotonic()
+        for step in SCENARIOS[name]:
+            title = step.__name__.replace("_", " ")
             step(cluster)
-            sys.stdout.write(f"ok {title} ({time.monotonic() - started:.0f} s)\n")
+            print(f"ok {title}")
         return True
     except Exception:
-        sys.stdout.write(f"FAILED: {title}\n{traceback.format_exc()}")
+        print(f"FAILED: {title}\n{traceback.format_exc()}")
         return False
     finally:
         for host in network.hosts:
@@ -135,26 +148,7 @@ def run_scenario(network):
         network.stop_servers()
 
 
-def main(work, *names):
-    if not set(names) <= set(SCENARIOS):
-        sys.exit(f"unknown scenario; choose from: {', '.join(SCENARIOS)}")
-    names = list(names or SCENARIOS)
-    for name, is_available, reason in [
-        ("upgrade", upgrade.OLD_PACKAGES, "no packages in $AURORA_RELEASES/8173d58"),
-        ("upgrade3", upgrade_cluster.OLD_PACKAGES, "no packages in $AURORA_RELEASES/aea4e6b"),
-        ("zookeeper", zookeeper.JAR.exists(), "ZooKeeper is not installed"),
-        ("health", shutil.which("prometheus"), "prometheus is not installed"),
-        ("images", images.is_available(), "no docker-registry, or no images in $AURORA_TEST_IMAGES"),
-    ]:
-        if name in names and not is_available:
-            names.remove(name)
-            sys.stdout.write(f"skipped: {name}: {reason}\n")
-    os.umask(0o022)
-    shell("mount -t tmpfs tmpfs /run; ip link set lo up")
-    networks = [Network(Path(work), name, number) for number, name in enumerate(names)]
-    with ThreadPoolExecutor(PARALLEL) as pool:
-        sys.exit(0 if all(list(pool.map(run_scenario, networks))) else 1)
-
-
 if __name__ == "__main__":
-    main(*sys.argv[1:])
+    if sys.argv[1:]:
+        sys.exit(0 if run_scenario(*sys.argv[1:]) else 1)
+    print(*SCENARIOS)

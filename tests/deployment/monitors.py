@@ -32,7 +32,7 @@ class Monitors:
 
     def start_prometheus(self, host):
         """Scrapes only `host`, with the rules that its package installed."""
-        directory = self.cluster.network.work / "hosts" / "prometheus"
+        directory = self.cluster.network.directory / "prometheus"
         directory.mkdir()
         scrape = {
             "job_name": "aurora",

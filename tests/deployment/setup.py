@@ -55,7 +55,7 @@ def install_ensemble(cluster):
 
 
 def issue_certificate(cluster, host, days=30):
-    ca = cluster.network.work / "hosts" / f"{cluster.network.name}-ca"
+    ca = cluster.network.directory / "ca"
     if not ca.with_suffix(".pem").exists():
         shell(f"{CERTIFY} -subj /CN=CA -addext keyUsage=keyCertSign -keyout '{ca}.key' -out '{ca}.pem'")
     shell(

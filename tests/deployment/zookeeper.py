@@ -14,7 +14,7 @@ def start_zookeeper(cluster: Cluster) -> str:
     """Starts a server on the hosts' bridge, so that they need no Java. Returns its IP address."""
     network = cluster.network
     address = network.outside
-    directory = network.work / "hosts" / "zookeeper"
+    directory = network.directory / "zookeeper"
     directory.mkdir(parents=True)
     config = directory / "zoo.cfg"
     config.write_text(f"dataDir={directory}\nclientPort=2181\nclientPortAddress={address}\nadmin.enableServer=false\n")

@@ -2,7 +2,8 @@
 # Builds and tests the packages: linters, library dependencies, units, and the whole lifecycle with real apt and
 # dnf in chroots. Run it as root, from the top of the repository:
 #
-#     tests/packages/run.sh [--from DIRECTORY]
+#     sh tests/run --install packages
+#     tests/packages/run.sh --from DIRECTORY
 #
 # It uses the binaries of the test build. The long mode (AURORA_LONG=1) uses a release build, checks its size and
 # reproducibility, and boots a virtual machine. --from names a directory with prebuilt binaries, so that nothing
@@ -22,10 +23,7 @@ programs=$PWD/target/packages/programs
 case ${1:-}:$long in
     --from:*) programs=$2 ;;
     *:1) must "release build" packaging/build programs ;;
-    *)
-        programs=$work/programs
-        must "build" sh tests/runner/programs "$programs"
-        ;;
+    *) programs=$PWD/target/tests/programs ;;
 esac
 if [ "$long" != 1 ]; then
     # The test binaries are large and are never published, so compress them quickly.
@@ -113,7 +111,8 @@ if lacks shellcheck; then
 else
     check "shellcheck: scripts" shellcheck -S warning -e SC1090,SC1091,SC2034,SC2069,SC2154 packaging/build \
         packaging/generate packaging/install packaging/repo packaging/bin/* packaging/init.d/aurora-* debian/*.p* \
-        tests/packages/*.sh tests/deployment/run tests/run tests/runner/*
+        tests/packages/*.sh tests/deployment/run tests/deployment/prepare tests/vm/kernel tests/run \
+        tests/runner/*.sh tests/runner/programs
 fi
 variables() {
     # shellcheck disable=SC2013

@@ -1,103 +1,112 @@
-# shellcheck shell=sh disable=SC2154
-# Provides what the stages need. Without --install, these functions only use what is already there.
+#!/bin/sh
+# Usage: sh tests/runner/install.sh compilers | STAGE...
+#
+# Installs what the build or the stages need: Debian packages if it runs as root, and downloads below target/.
+# A stage that still lacks something afterwards reports that as the reason for its skip.
+set -u
+cd "$(dirname "$0")/../.." || exit 2
+work=$PWD/target/tests
+mkdir -p "$work"
+. tests/packages/check.sh
 
-lacks() { ! command -v "$1" >/dev/null 2>&1; }
-may_install() { [ "$AURORA_INSTALL" = 1 ]; }
-may_use_apt() { may_install && [ "$(id -u)" = 0 ] && ! lacks apt-get; }
-
-# Runs apt-get under a lock, because both lanes use it and it does not wait for its own locks.
-locked_apt() {
-    DEBIAN_FRONTEND=noninteractive flock "$apt_lock" timeout 900 apt-get "$@"
+stages=" $* "
+# for_any STAGE...: whether one of them is selected.
+for_any() {
+    for stage in "$@"; do
+        case $stages in *" $stage "*) return 0 ;; esac
+    done
+    return 1
 }
-apt_lock=$PWD/$work/apt.lock
+lacks() { ! command -v "$1" >/dev/null 2>&1; }
+may_use_apt() { [ "$(id -u)" = 0 ] && ! lacks apt-get; }
 
-# provide PROGRAM:PACKAGE...: installs the Debian package of each missing program. PROGRAM may be a file's path.
-provide() {
-    missing=
+apt_get() {
+    [ -n "${is_updated:-}" ] || timeout 900 apt-get -q update
+    is_updated=1
+    DEBIAN_FRONTEND=noninteractive timeout 900 apt-get -q -y --no-install-recommends \
+        -o DPkg::Lock::Timeout=600 -o DPkg::Options::=--force-unsafe-io "$@"
+}
+
+# need PROGRAM:PACKAGE...: selects the Debian package of each missing program. PROGRAM may be a file's path.
+missing=
+need() {
     for pair in "$@"; do
         if lacks "${pair%%:*}" && [ ! -e "${pair%%:*}" ]; then missing="$missing ${pair#*:}"; fi
     done
+}
+
+install_packages() {
     [ -n "$missing" ] || return 0
-    if ! may_use_apt; then
-        printf 'missing packages (--install installs them, as root on Debian):%s\n' "$missing"
-        return 0
-    fi
-    apt_log=$work/apt-$stage.log
-    locked_apt update >> "$apt_log" 2>&1
+    may_use_apt || { say "missing packages, which only root can install, on Debian:$missing"; return 0; }
     # shellcheck disable=SC2086
-    locked_apt install -y --no-install-recommends $missing >> "$apt_log" 2>&1 && return 0
+    apt_get install $missing && return 0
     # One unavailable package must not block the others.
-    for package in $missing; do
-        locked_apt install -y --no-install-recommends "$package" >> "$apt_log" 2>&1 ||
-            printf 'failed to install %s; see %s\n' "$package" "$apt_log"
-    done
+    for package in $missing; do apt_get install "$package" || say "failed to install $package"; done
 }
 
-# provide_venv NAME PACKAGE...: sets $python to a virtual environment with these PyPI packages, or fails. Each
-# package must have a module of the same name.
-provide_venv() {
-    venv=$work/$1
-    python=$PWD/$venv/bin/python3
+# unpack DIRECTORY PACKAGE...: for packages whose installation would start a daemon or change the host's network.
+unpack() (
+    mkdir -p "$work/$1" && cd "$work/$1" && shift && apt_get download "$@" || exit
+    for package in *.deb; do dpkg -x "$package" . || exit; done
+    rm -f ./*.deb
+)
+
+# venv NAME PACKAGE...: each PyPI package must have a module of the same name.
+venv() {
+    python=$work/$1/bin/python3
     shift
-    imports=$(printf 'import %s; ' "$@")
-    "$python" -c "$imports" 2>/dev/null && return 0
-    may_install || return 1
-    python3 -c 'import ensurepip' 2>/dev/null || provide :python3-venv
-    { python3 -m venv --clear "$venv" && "$python" -m pip install --quiet "$@"; } > "$venv.log" 2>&1
+    "$python" -c "$(printf 'import %s; ' "$@")" 2>/dev/null ||
+        { python3 -m venv --clear "${python%/bin/*}" && "$python" -m pip install --quiet "$@"; }
 }
 
-# Docker and a registry are unpacked below $work. Installing them would start a daemon that changes the host's network.
-provide_docker() {
-    docker=$PWD/$work/docker
-    if lacks dockerd && [ ! -x "$docker/usr/sbin/dockerd" ] && may_use_apt; then
-        mkdir -p "$docker"
-        (
-            cd "$docker" || exit
-            locked_apt update
-            locked_apt download docker.io containerd runc docker-registry busybox-static
-            for package in *.deb; do dpkg -x "$package" .; done
-            rm -f ./*.deb
-        ) > "$docker.log" 2>&1
-        ldd "$docker/usr/sbin/dockerd" 2>/dev/null | grep -q 'not found' && provide :libdevmapper1.02.1
-    fi
-    PATH=$PATH:$docker/usr/sbin:$docker/usr/bin:$docker/bin
-}
+if for_any compilers; then
+    need cc:gcc /usr/include/stdio.h:libc6-dev git:git
+    install_packages
+    cargo fmt --version || rustup component add rustfmt
+    cargo clippy --version || rustup component add clippy
+    cargo --version && python3 --version
+    exit
+fi
 
-# nginx, PostgreSQL, Redis and scratch images, built from Debian's packages.
-provide_images() {
-    export AURORA_TEST_IMAGES="${AURORA_TEST_IMAGES:-$PWD/$work/images}"
-    may_use_apt || return 0
-    provide mmdebstrap:mmdebstrap cc:gcc
-    python3 -B tests/images/build.py || fail "the test images were not built"
-}
+PATH=$PATH:/usr/sbin:/sbin
+need bash:bash monit:monit promtool:prometheus sshd:openssh-server ssh:openssh-client readelf:binutils curl:curl \
+    openssl:openssl krb5kdc:krb5-kdc kadmin.local:krb5-admin-server kinit:krb5-user ip:iproute2 strace:strace \
+    pgrep:procps
+python3 -c 'import ensurepip' 2>/dev/null || need :python3-venv
+if for_any e2e mesos deployment; then
+    need java:default-jre-headless /usr/share/java/zookeeper.jar:zookeeper prometheus:prometheus mmdebstrap:mmdebstrap
+    # For the unpacked Docker engine, and for Mesos.
+    for library in libdevmapper1.02.1 libsasl2-2; do dpkg -s $library >/dev/null 2>&1 || need ":$library"; done
+fi
+if for_any mesos; then need g++:g++ pip3:python3-pip; fi
+if for_any web; then need node:nodejs npm:npm chromium:chromium; fi
+if for_any vm; then need qemu-system-x86_64:qemu-system-x86 cpio:cpio; fi
+if for_any deployment; then need dh:debhelper; fi
+if for_any packages; then
+    need dh:debhelper lintian:lintian rpmbuild:rpm rpmlint:rpmlint dnf:dnf mmdebstrap:mmdebstrap \
+        apt-ftparchive:apt-utils createrepo_c:createrepo-c gpg:gnupg shellcheck:shellcheck \
+        systemd-analyze:systemd man:man-db zsh:zsh fish:fish
+    [ "${AURORA_LONG:-0}" != 1 ] ||
+        need qemu-system-x86_64:qemu-system-x86 cpio:cpio aarch64-linux-gnu-gcc:crossbuild-essential-arm64 \
+            qemu-aarch64:qemu-user qemu-system-aarch64:qemu-system-arm
+fi
+check "Debian packages" install_packages
 
-# nginx is unpacked below $work. Installing it would start a service on port 80.
-provide_nginx() {
-    nginx=$PWD/$work/nginx
-    PATH=$PATH:/usr/sbin:$nginx/usr/sbin
-    if lacks nginx && may_use_apt; then
-        mkdir -p "$nginx"
-        (
-            cd "$nginx" || exit
-            locked_apt update
-            locked_apt download nginx && dpkg -x nginx_*.deb .
-            rm -f ./*.deb
-        ) > "$nginx.log" 2>&1
-    fi
-}
+if for_any lint; then check "ruff and mypy" venv lint-python ruff mypy; fi
+# Apache Thrift is the reference for the wire formats, and kazoo is a ZooKeeper client.
+if for_any e2e mesos; then check "Thrift and kazoo" venv venv thrift kazoo; fi
+if for_any mesos; then check "Mesos" tests/mesos/start "$work" build; fi
+if for_any web && [ ! -e "$work/web/node_modules/html-validate" ] && ! lacks npm; then
+    check "npm packages" npm install --no-audit --no-fund --no-save --loglevel=error --prefix "$work/web" \
+        puppeteer-core@24 axe-core@4 html-validate@9
+fi
+if for_any vm && ! lacks apt-get; then check "kernel" sh tests/vm/kernel; fi
 
-# ZooKeeper with its Python client, and Apache Thrift as the reference for the wire formats.
-provide_apache() {
-    provide java:default-jre-headless /usr/share/java/zookeeper.jar:zookeeper
-    if provide_venv venv thrift kazoo; then
-        export AURORA_THRIFT_PYTHON="$python"
-    fi
-}
-
-# require_download PATH WHAT: skips the stage if it would have to download PATH without --install.
-require_download() {
-    [ -e "$1" ] || may_install || {
-        skip_stage "$stage" "needs --install to download $2"
-        exit 0
-    }
-}
+may_use_apt || exit 0
+if for_any e2e mesos deployment && lacks dockerd && [ ! -x "$work/docker/usr/sbin/dockerd" ]; then
+    check "Docker and a registry" unpack docker docker.io containerd runc docker-registry busybox-static
+fi
+if for_any mesos web && lacks nginx && [ ! -x "$work/nginx/usr/sbin/nginx" ]; then check "nginx" unpack nginx nginx; fi
+if for_any e2e deployment; then check "container images" python3 -B tests/images/build.py; fi
+if for_any deployment; then check "host image" sh tests/deployment/prepare image; fi
+exit 0

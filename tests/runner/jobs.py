@@ -1,0 +1,177 @@
+"""Runs jobs from one queue, as many at a time as the processors allow.
+
+Most of the slow tests wait for timers, and how much they compute in between depends on the host. The number of
+concurrent jobs therefore follows the measured spare processor time.
+"""
+
+import os
+import re
+import select
+import signal
+import subprocess
+import time
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Literal
+
+CORES = len(os.sched_getaffinity(0))
+SLOTS_MAX = min(6 * CORES, 24)
+# One more job starts above the first share of spare time; below the second, a job that ends is not replaced.
+SPARE_HIGH, SPARE_LOW = 0.3, 0.1
+SAMPLE_SECS = 2
+# How long running jobs may continue after the time budget.
+GRACE_SECS = 900
+# With automatic process groups, the priority of a process counts only within its session.
+LOW_PRIORITY = ["sh", "-c", '{ echo 19 > /proc/self/autogroup; } 2>/dev/null; exec nice -n 19 "$@"', "sh"]
+# A passed check of a script, or a passed test of Python's unittest.
+PASSED_LINE = re.compile(r"^ok (.*)|^\S+ \((\S+)\).* \.\.\. ok$")
+
+
+@dataclass(eq=False)
+class Job:
+    """One process: a test, a script with several checks, or a preparation."""
+
+    stage: str
+    name: str
+    command: list[str]
+    # How its results are counted: by its exit status, from its `ok` lines, or from the summaries of Rust tests.
+    reports: Literal["status", "lines", "libtest"] = "status"
+    directory: Path = Path()
+    timeout_secs: int = 2700
+    # It only computes and has no timeouts, so it gets the processor time that the other jobs leave.
+    is_background: bool = False
+    # It uses fixed ports, so only one such job runs at a time.
+    is_exclusive: bool = False
+    # It starts even after the time budget.
+    is_essential: bool = False
+    # It starts when these have succeeded.
+    after: list["Job"] = field(default_factory=list)
+    status: int | None = None
+
+    @property
+    def title(self) -> str:
+        return f"{self.stage}: {self.name}"
+
+
+class Run:
+    """A job that has started."""
+
+    def __init__(self, job: Job, logs: Path, timeout_secs: float) -> None:
+        self.job, self.timeout_secs = job, timeout_secs
+        self.log = logs / job.stage / (re.sub(r"\W+", "-", job.name)[:200] + ".log")
+        self.log.parent.mkdir(parents=True, exist_ok=True)
+        self.started = self.ended = self._last_check = time.monotonic()
+        self.cpu_secs = 0.0
+        # The name and duration of each check that a script has passed.
+        self.checks: list[tuple[str, float]] = []
+        self._position = 0
+        priority = LOW_PRIORITY if job.is_background else []
+        # A file instead of a pipe, which a daemon that outlives its test would keep open.
+        with self.log.open("wb") as output:
+            self.process = subprocess.Popen(
+                [*priority, "timeout", "-k", "30", f"{timeout_secs:.0f}", *job.command],
+                cwd=job.directory,
+                stdin=subprocess.DEVNULL,
+                stdout=output,
+                stderr=output,
+                start_new_session=job.is_background,
+            )
+        self._exit_event = os.pidfd_open(self.process.pid)
+
+    def fileno(self) -> int:
+        """A descriptor that becomes readable when the process exits."""
+        return self._exit_event
+
+    def read_checks(self) -> None:
+        if self.job.reports != "lines":
+            return
+        with self.log.open("rb") as log:
+            log.seek(self._position)
+            for line in log:
+                if not line.endswith(b"\n"):
+                    break
+                self._position += len(line)
+                if passed := PASSED_LINE.match(line.decode(errors="replace")):
+                    now = time.monotonic()
+                    self.checks.append((passed[1] or passed[2], now - self._last_check))
+                    self._last_check = now
+
+    def reap(self) -> None:
+        _, status, usage = os.wait4(self.process.pid, 0)
+        os.close(self._exit_event)
+        self.job.status = self.process.returncode = os.waitstatus_to_exitcode(status)
+        self.ended, self.cpu_secs = time.monotonic(), usage.ru_utime + usage.ru_stime
+        self.read_checks()
+
+    @property
+    def has_timed_out(self) -> bool:
+        return self.job.status != 0 and self.ended - self.started >= round(self.timeout_secs)
+
+
+class Slots:
+    """How many jobs may run at a time, not counting those in the background."""
+
+    def __init__(self) -> None:
+        self.count = CORES
+        self._spare = 0.0
+        self._sampled, self._ticks = time.monotonic(), self._read_ticks()
+
+    @staticmethod
+    def _read_ticks() -> tuple[int, int]:
+        """Returns the spare and the total processor time."""
+        with open("/proc/stat") as stat:
+            ticks = [int(it) for it in stat.readline().split()[1:9]]
+        _, nice, _, idle, iowait = ticks[:5]
+        return nice + idle + iowait, sum(ticks)
+
+    def adjust(self, running: int) -> None:
+        if time.monotonic() - self._sampled < SAMPLE_SECS:
+            return
+        before, self._ticks, self._sampled = self._ticks, self._read_ticks(), time.monotonic()
+        spare = (self._ticks[0] - before[0]) / max(self._ticks[1] - before[1], 1)
+        # A short pause of all running jobs must not admit many more.
+        self._spare = (self._spare + spare) / 2
+        if min(spare, self._spare) > SPARE_HIGH:
+            self.count = min(max(CORES, running + 1), SLOTS_MAX)
+        elif self._spare < SPARE_LOW:
+            self.count = max(CORES, min(self.count, running - 1))
+
+
+def run_all(jobs: list[Job], logs: Path, deadline: float, finished: Callable[[Run], None]) -> list[Job]:
+    """Starts the jobs in order. Returns those that did not start, because of the deadline or a failure."""
+    waiting, slots = list(jobs), Slots()
+    running: list[Run] = []
+
+    def may_start(job: Job) -> bool:
+        return (
+            time.monotonic() < deadline + (GRACE_SECS - 1 if job.is_essential else 0)
+            and all(it.status == 0 for it in job.after)
+            and not (job.is_exclusive and any(run.job.is_exclusive for run in running))
+        )
+
+    try:
+        while True:
+            for is_background, limit in (False, slots.count), (True, CORES):
+                for job in [it for it in waiting if it.is_background == is_background]:
+                    if sum(run.job.is_background == is_background for run in running) >= limit:
+                        break
+                    if may_start(job):
+                        waiting.remove(job)
+                        running.append(Run(job, logs, min(job.timeout_secs, deadline + GRACE_SECS - time.monotonic())))
+            if not running:
+                return waiting
+            exited = select.select(running, [], [], 0.2)[0]
+            slots.adjust(sum(not run.job.is_background for run in running))
+            for run in exited:
+                running.remove(run)
+                run.reap()
+                finished(run)
+            for run in running:
+                run.read_checks()
+    finally:
+        # timeout passes the signal on to the job's process group.
+        for run in running:
+            run.process.send_signal(signal.SIGTERM)
+        for run in running:
+            run.process.wait()

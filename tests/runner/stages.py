@@ -1,0 +1,193 @@
+"""The jobs of each stage."""
+
+import functools
+import os
+import shutil
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import build
+from jobs import Job
+
+WORK = Path("target/tests")
+PYTHON = [sys.executable, "-B", "-u"]
+# Its own network and /run, so that neither fixed ports nor sockets collide.
+ISOLATE = [
+    *("unshare", "--net", "--mount", "sh", "-c"),
+    *('ip link set lo up && mount -t tmpfs -o mode=755 run /run && exec "$@"', "sh"),
+]
+
+
+class Unavailable(Exception):
+    """The reason why a stage cannot run on this host."""
+
+
+def is_long() -> bool:
+    return os.environ["AURORA_LONG"] == "1"
+
+
+def succeeds(*command: str) -> bool:
+    return bool(shutil.which(command[0])) and subprocess.run(command, capture_output=True).returncode == 0
+
+
+def require(*programs: str) -> None:
+    for program in programs:
+        if not shutil.which(program):
+            raise Unavailable(f"{program} is not installed")
+
+
+def require_download(path: Path, what: str) -> None:
+    if not path.exists():
+        raise Unavailable(f"needs --install to download {what}")
+
+
+def skipped(stage: str, name: str, reason: str) -> Job:
+    return Job(stage, name, ["echo", f"skipped: {name}: {reason}"])
+
+
+@functools.cache
+def programs() -> Job:
+    return Job("build", "static executor", ["sh", "tests/runner/programs"])
+
+
+def rust_tests(stage: str, program: build.Artifact) -> Iterator[Job]:
+    """Each test is a process, so that it has its own duration and its own place in the queue."""
+    listing = subprocess.check_output([program.path, "--list", "--format=terse"], text=True)
+    prefix = "" if program.name == stage else f"{program.name}::"
+    for name in (line.removesuffix(": test") for line in listing.splitlines()):
+        command = [program.path, "--exact", name, "--nocapture", "--quiet"]
+        yield Job(stage, prefix + name, command, "libtest", program.directory, timeout_secs=900)
+
+
+def server_tests(stage: str, may_isolate: bool = True) -> list[Job]:
+    may_isolate = may_isolate and succeeds(*ISOLATE, "true")
+    jobs = list(rust_tests(stage, build.find("test", stage)))
+    for job in jobs:
+        if may_isolate:
+            job.command[:0] = ISOLATE
+        job.is_exclusive = not may_isolate
+    return jobs
+
+
+def formatting() -> Iterator[Job]:
+    if not succeeds("cargo", "fmt", "--version"):
+        raise Unavailable("rustfmt is not installed")
+    yield Job("format", "rustfmt", ["cargo", "fmt", "--all", "--check"], is_background=True)
+
+
+def has_clippy() -> bool:
+    return succeeds("clippy-driver", "--version")
+
+
+def lint() -> Iterator[Job]:
+    if has_clippy():
+        yield Job("lint", "clippy", [*PYTHON, "tests/runner/build.py", "warnings"])
+    else:
+        yield skipped("lint", "clippy", "clippy is not installed")
+    python = str(WORK / "lint-python/bin/python3")
+    if succeeds(python, "-c", "import ruff, mypy"):
+        yield Job("lint", "ruff", [python, "-m", "ruff", "check", "--quiet"])
+        yield Job("lint", "mypy", [python, "-m", "mypy", "--no-error-summary"], is_background=True)
+    else:
+        yield skipped("lint", "ruff and mypy", "needs --install to download them")
+
+
+def unit() -> Iterator[Job]:
+    # As in the simulators, the default seed is fixed, so that a failure belongs to the change that caused it.
+    os.environ.setdefault(*(("PROPTEST_CASES", "50000") if is_long() else ("PROPTEST_RNG_SEED", "1")))
+    for program in build.artifacts():
+        if program.is_unit_test:
+            yield from rust_tests("unit", program)
+
+
+def integration() -> Iterator[Job]:
+    for program in build.artifacts():
+        if program.kind == "test" and not program.is_unit_test and program.name not in ("e2e", "mesos"):
+            for job in rust_tests("integration", program):
+                if program.name.startswith("sim"):
+                    job.is_background, job.timeout_secs = True, Job.timeout_secs
+                yield job
+
+
+def loader() -> Iterator[Job]:
+    os.environ["AURORA_FINISH_JOBFILE"] = build.find("example", "finish-jobfile").path
+    yield Job("loader", "job files", [*PYTHON, "-m", "unittest", "discover", "-v", "-s", "tests/loader"], "lines")
+
+
+def e2e() -> Iterator[Job]:
+    # Without the earlier releases, the upgrade tests build them, which needs the network.
+    releases = Path(os.environ.get("AURORA_RELEASES", "target/releases"))
+    yield from server_tests("e2e", may_isolate=(releases / "8173d58").is_dir())
+
+
+def mesos() -> Iterator[Job]:
+    require_download(Path(os.environ.get("MESOS_BUILD", "target/mesos/build")), "Mesos")
+    for job in server_tests("mesos"):
+        job.command[:0] = ["env", f"AURORA_TEST_EXECUTOR={WORK.resolve()}/programs/aurora-executor"]
+        job.after = [programs()]
+        yield job
+
+
+def static() -> Iterator[Job]:
+    """The statically linked executor, which must run inside any root file system."""
+    require("readelf")
+    yield Job("static", "executor", ["sh", "tests/agent/static.sh"], after=[programs()])
+
+
+def mistakes() -> Iterator[Job]:
+    """The simulator must find every injected bug. A separate target directory keeps them out of all other builds."""
+    variables = ["RUSTFLAGS=--cfg inject_bugs", "CARGO_TARGET_DIR=target/inject-bugs"]
+    test = ["cargo", "test", "--quiet", "-p", "aurora-sim", "--test", "sim", "injected_bug"]
+    yield Job("mistakes", "injected bugs", ["env", *variables, *test], "libtest", is_background=True)
+
+
+def vm() -> Iterator[Job]:
+    """The agent's tests in a virtual machine that has only cgroup v2."""
+    require_download(WORK / "vm/kernel", "a kernel")
+    yield Job("vm", "cgroup v2", ["sh", "tests/vm/run"], "libtest")
+
+
+def web() -> Iterator[Job]:
+    """The web UI in Chromium."""
+    modules = WORK.resolve() / "web/node_modules"
+    require_download(modules / "html-validate", "npm packages")
+    require("node", "chromium", "openssl", "nginx")
+    variables = [f"AURORA_NODE_MODULES={modules}", f"AURORA_PROGRAM={build.find('bin', 'aurora').path}"]
+    may_isolate = succeeds(*ISOLATE, "true")
+    command = [*(ISOLATE if may_isolate else []), "env", *variables, "node", "tests/web/stories.mjs"]
+    yield Job("web", "stories", command, "lines", is_exclusive=not may_isolate)
+
+
+def deployment() -> Iterator[Job]:
+    """A real application on booted Debian hosts, installed from the packages."""
+    if os.geteuid() != 0:
+        raise Unavailable("not root")
+    require_download(WORK / "deployment/image.contents", "a Debian image")
+    require("dh", "ip", "openssl", "pgrep")
+    if not succeeds("unshare", "--mount", "--pid", "--net", "--fork", "findmnt", "-t", "cgroup2"):
+        raise Unavailable("needs namespaces and a cgroup2 file system")
+    packages = Job("build", "deployment packages", ["sh", "tests/deployment/prepare", "packages"], after=[programs()])
+    for name in subprocess.check_output([*PYTHON, "tests/deployment/main.py"], text=True).split():
+        yield Job("deployment", name, ["sh", "tests/deployment/run", name], "lines", after=[packages])
+
+
+def packages() -> Iterator[Job]:
+    yield Job("packages", "deb and rpm", ["sh", "tests/packages/run.sh"], "lines", after=[programs()])
+
+
+def bench() -> Iterator[Job]:
+    yield Job("bench", "build", ["cargo", "bench", "--workspace", "--quiet", "--no-run"], is_background=True)
+
+
+def quickstart() -> Iterator[Job]:
+    command = ["cargo", "run", "--quiet", "--release", "--", "quickstart", "--once"]
+    yield Job("quickstart", "release build", command, is_exclusive=True)
+
+
+Stage = Callable[[], Iterator[Job]]
+QUICK: dict[str, Stage] = {"format": formatting, "unit": unit, "integration": integration, "loader": loader}
+FULL = QUICK | {it.__name__: it for it in (lint, e2e, web, mesos, static, mistakes, deployment, packages, vm)}
+LONG = FULL | {"bench": bench, "quickstart": quickstart}
+WITHOUT_BUILD = {"tools", "format", "mistakes", "bench", "quickstart"}
