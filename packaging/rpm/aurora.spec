@@ -1,6 +1,6 @@
 # Builds from a source archive created by `git archive` or `packaging/build srpm`. `packaging/build rpm` defines
 # aurora_programs to package prebuilt binaries.
-%{!?aurora_version: %global aurora_version 0.5.0}
+%{!?aurora_version: %global aurora_version 0.6.0}
 %{!?aurora_release: %global aurora_release 1}
 # packaging/notices.py checks this list against the linked crates.
 %global linked_licenses Apache-2.0 AND 0BSD AND BSD-3-Clause AND BSL-1.0 AND CDLA-Permissive-2.0 AND ISC AND LGPL-2.1-or-later AND MIT AND MPL-2.0 AND Unicode-3.0 AND Zlib
