@@ -375,8 +375,9 @@ impl Access {
             Mechanism::Basic | Mechanism::Negotiate => Err(AccessError::Unauthenticated),
             Mechanism::Local => Err(AccessError::Forbidden(
                 "this scheduler only accepts changes from local users through its local socket. To allow remote \
-                 changes, enable authentication (-http_authentication_mechanism=BASIC) or disable access control \
-                 (-protected_mode=false); security.md explains both"
+                 changes, start the scheduler with -http_authentication_mechanism=BASIC -shiro_ini_path=FILE to \
+                 enable authentication, or with -protected_mode=false to disable access control; security.md \
+                 explains both"
                     .to_owned(),
             )),
         }

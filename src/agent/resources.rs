@@ -121,7 +121,7 @@ pub fn parse_attributes(text: &str) -> Result<Vec<Attribute>, SpecError> {
             return Err(SpecError {
                 item: item.to_owned(),
                 text: text.to_owned(),
-                expected: "name:value pairs separated by semicolons, such as rack:a;zone:b",
+                expected: "name:value pairs separated by semicolons, such as 'rack:a;zone:b'",
             });
         };
         values

@@ -46,9 +46,12 @@ impl ExposeRules {
 
     fn check(&self, role: &str, port: u16, agents: &[AgentView]) -> Result<(), Invalid> {
         if port < FIRST_UNPRIVILEGED_PORT && !self.privileged.contains(&(role.to_owned(), port)) {
+            // The flag replaces its earlier value, so it must repeat the other entries.
+            let others = self.privileged.iter();
+            let others: String = others.map(|it| format!(",{}:{}", it.0, it.1)).collect();
             return reject(format!(
                 "Port {port} is below 1024 and needs an operator's permission: start the schedulers with \
-                 -allow_privileged_ports={role}:{port} (several entries are separated by commas)."
+                 -allow_privileged_ports={role}:{port}{others}"
             ));
         }
         let taken = |by: &str| {

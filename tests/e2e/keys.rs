@@ -130,7 +130,7 @@ fn existing_log_gets_new_agent_key_only_on_request() {
             .find(|line| line.contains("agent.key is missing"));
         let mut words = line.unwrap_or_default().split_whitespace();
         let word = words.find(|word| word.starts_with("-agent_key_replaces="));
-        flag = word.map(|word| word.trim_end_matches(',').to_owned());
+        flag = word.map(str::to_owned);
         flag.is_some()
     });
     let flag = flag.unwrap();

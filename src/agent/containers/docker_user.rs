@@ -70,7 +70,7 @@ impl DockerImageUser {
             (Some(user), _) => {
                 return Err(format!(
                     "The job's user '{user}' is not allowed with Docker on {}: start its agent with \
-                     -docker_image_user=entrypoint, or run the image without an engine.",
+                     -docker_image_user=entrypoint or run the image without an engine.",
                     order.hostname
                 ));
             }

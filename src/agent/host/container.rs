@@ -223,7 +223,7 @@ async fn prepare_docker(task: &LocalTask, order: &Order, image: &str) -> Result<
     if is_role && order.runtime.image_process.is_some() {
         let message = format!(
             "Running as user '{}'. If the image needs its own user, start the agent with \
-             -docker_image_user=entrypoint, or run the image without an engine.",
+             -docker_image_user=entrypoint or run the image without an engine.",
             order.identity.user
         );
         report(task, order, message).await;

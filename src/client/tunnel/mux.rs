@@ -144,7 +144,7 @@ impl Mux {
             Ok(_) => self.close(id),
             Err(error) => {
                 let reason = format!(
-                    "no scheduler is listening on {} ({error}); start aurora-scheduler there, with -local_socket",
+                    "no scheduler is listening on {} ({error}); start aurora-scheduler there, with -local_socket=FILE",
                     socket.display()
                 );
                 self.send(OPENED, id, reason.as_bytes()).unwrap_or_default();

@@ -32,8 +32,8 @@ pub(crate) fn access(flags: &Values) -> Result<AccessOptions, Failure> {
         }
         if let Some(path) = flags.text("shiro_ini_path") {
             return Err(Failure::new(format!(
-                "-shiro_ini_path={path} has no effect without -http_authentication_mechanism=BASIC; set both flags \
-                 or neither"
+                "-shiro_ini_path={path} has no effect without -http_authentication_mechanism=BASIC (set both flags \
+                 or neither)"
             )));
         }
     }
@@ -167,7 +167,8 @@ pub(crate) fn warning(options: &AccessOptions, http: SocketAddr) -> Option<Strin
     is_open.then(|| {
         format!(
             "anyone who can reach port {} can change all jobs and run commands on the agents; enable authentication \
-             (-http_authentication_mechanism=BASIC) or -protected_mode=true, see security.md",
+             with -http_authentication_mechanism=BASIC -shiro_ini_path=FILE or set -protected_mode=true (see \
+             security.md)",
             http.port()
         )
     })

@@ -38,7 +38,7 @@ table! {
     allow_root_tasks: Bool = "false", supported,
         "Allow tasks of the role root, which run as root";
     attributes: Text = "", supported,
-        "Host attributes for constraints, as name:value;name:value, in addition to host:NAME";
+        "Host attributes for constraints in addition to host:NAME, such as 'rack:a;disk:ssd'";
     cgroup_cpu_quota: Bool = "false", supported,
         "Enforce the CPU reservation of tasks as a hard limit, even if the host is idle";
     cgroup_pids: Int = "4096", supported,
@@ -100,9 +100,9 @@ table! {
     require_login_to_read: Bool = "false", supported,
         "Require authentication for reads; task output then also requires a permission for the job";
     resources: Text = "", supported,
-        "Resources to offer to tasks, such as cpus:2;mem:1024;disk:4096;gpus:1;ports:[31000-32000]; default: detected, without GPUs";
+        "Resources to offer to tasks, such as 'cpus:2;mem:1024;disk:4096;gpus:1;ports:[31000-32000]'; default: detected, without GPUs";
     revocable_resources: Text = "", supported,
-        "Additional resources for tasks of revocable tiers, such as cpus:2;mem:512; requires the scheduler's -receive_revocable_resources";
+        "Additional resources for tasks of revocable tiers, such as 'cpus:2;mem:512'; requires the scheduler's -receive_revocable_resources";
     sandbox_keep: Time = "7days", supported,
         "Retention period of the sandbox of a terminal task";
     scheduler: Text = "127.0.0.1:8083", supported,

@@ -4,6 +4,8 @@
 //! A flag is written `-flag=v`, `--flag=v`, `-flag v` or `--flag v`, with `_` or `-` within its name. Its
 //! [`FlagSupport`] determines whether it takes effect, is ignored with a warning, or fails startup. Flags that
 //! restrict access or redirect work must never be ignored, or a cluster could appear secure without being so.
+//!
+//! The last value of a repeated flag applies, so that a flag can be added to those that a package already sets.
 
 /// Declares a table of flags: `name: Kind = "default" [bounds], support, "help";`. Bounds are optional: `> 0`,
 /// `>= 0` or `<= other_flag`.
@@ -41,6 +43,8 @@ mod mesos;
 mod observer;
 mod properties;
 mod quickstart;
+#[cfg(test)]
+mod remedy_tests;
 mod scheduler;
 mod scheduler_options;
 mod shared;
@@ -144,8 +148,8 @@ pub(crate) enum FlagError {
     /// A required flag is missing.
     #[error("a value for the -{0} flag must be supplied")]
     Required(&'static str),
-    /// A flag given twice with different values.
-    #[error("-{0} is specified more than once, with different values")]
+    /// One of [`ACCESS_CONTROL`] given twice with different values.
+    #[error("-{0} is specified more than once, with different values; remove one of them")]
     Repeated(String),
     /// An unsupported flag that must not be ignored.
     #[error("-{flag} is not supported, and ignoring it would {reason}; remove the flag")]
@@ -173,11 +177,30 @@ pub(crate) enum FlagError {
 /// Flags whose values are secrets, not names of files with secrets.
 const SECRETS: &[&str] = &["notify_url", "zk_digest_credentials"];
 
+/// Flags for which conflicting values fail startup, because the wrong one would open the cluster.
+const ACCESS_CONTROL: &[&str] = &[
+    "http_authentication_mechanism",
+    "protected_mode",
+    "public_reads",
+    "require_login_to_read",
+];
+
+/// Flags whose values need quotes in a shell, and have no use for quotes of their own. Debian's `EXTRA_*_ARGS` pass
+/// quotes through, so they are removed here. In other flags, such as paths and passwords, they are part of the value.
+const QUOTED: &[&str] = &[
+    "allowed_job_environments",
+    "attributes",
+    "resources",
+    "revocable_resources",
+];
+
 /// Parsed and validated flag values.
 #[derive(Clone, Debug)]
 pub(crate) struct Values {
     table: &'static [Flag],
     given: BTreeMap<&'static str, String>,
+    /// The values that a later occurrence of their flag replaced.
+    replaced: Vec<(&'static str, String)>,
     /// Whether help was requested.
     pub help: bool,
 }
@@ -187,11 +210,12 @@ impl Values {
     ///
     /// # Errors
     ///
-    /// Fails on the first flag that is unknown, invalid, repeated or unsupported.
+    /// Fails on the first flag that is unknown, invalid, conflicting or unsupported.
     pub(crate) fn parse(table: &'static [Flag], args: &[String]) -> Result<Self, FlagError> {
         let mut values = Self {
             table,
             given: BTreeMap::new(),
+            replaced: Vec::new(),
             help: false,
         };
         for arg in spellings(table).parse(&without_carriage_returns(args))? {
@@ -209,6 +233,13 @@ impl Values {
     }
 
     fn set(&mut self, flag: &'static Flag, value: String) -> Result<(), FlagError> {
+        let value = match quote_around(&value) {
+            // All of them: each remedy that 0.5.0 derived from a quoted pattern added another pair.
+            Some(quote) if QUOTED.contains(&flag.name) => {
+                value.trim_end_matches('.').replace(quote, "")
+            }
+            Some(_) | None => value,
+        };
         check(flag, &value)?;
         if let FlagSupport::Unsupported(reason) = flag.support
             && value != flag.default
@@ -219,13 +250,17 @@ impl Values {
                 reason,
             });
         }
-        match self.given.insert(flag.name, value.clone()) {
-            Some(before) if before != value => Err(FlagError::Repeated(flag.name.to_owned())),
-            Some(_) | None => Ok(()),
+        let before = self.given.insert(flag.name, value.clone());
+        if let Some(before) = before.filter(|it| *it != value) {
+            if ACCESS_CONTROL.contains(&flag.name) {
+                return Err(FlagError::Repeated(flag.name.to_owned()));
+            }
+            self.replaced.push((flag.name, before));
         }
+        Ok(())
     }
 
-    /// One line for each accepted flag that has no effect.
+    /// One line for each accepted flag or value that has no effect, and for each value that kept its quotes.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let is_given = |flag: &&Flag| self.given.contains_key(flag.name);
         let warn = |flag: &Flag| match flag.support {
@@ -236,11 +271,16 @@ impl Values {
             )),
             FlagSupport::Unsupported(_) | FlagSupport::Supported => None,
         };
-        self.table
-            .iter()
-            .filter(is_given)
-            .filter_map(warn)
-            .collect()
+        let ignored = self.table.iter().filter(is_given).filter_map(warn);
+        let replaced = self.replaced.iter().map(|(name, value)| {
+            let value = redacted(name, value);
+            format!("-{name}={value} has no effect: a later -{name} replaces it")
+        });
+        let quoted = self.given.iter().filter(|it| quote_around(it.1).is_some());
+        let quoted = quoted.map(|(name, _)| {
+            format!("the quotes around the value of -{name} are part of it; remove them unless that is intended")
+        });
+        ignored.chain(replaced).chain(quoted).collect()
     }
 
     /// The value as a string; `None` if it was not given and has no default.
@@ -360,8 +400,10 @@ impl Values {
     /// The values to hide from process listings: secrets, and URLs with credentials.
     pub(crate) fn secrets(&self) -> Vec<&str> {
         let is_secret = |name: &str, value: &str| !matches!(redacted(name, value), Cow::Borrowed(it) if it == value);
+        let replaced = self.replaced.iter().map(|(name, value)| (name, value));
         self.given
             .iter()
+            .chain(replaced)
             .filter(|(name, value)| is_secret(name, value))
             .map(|(_, value)| value.as_str())
             .collect()
@@ -375,6 +417,13 @@ fn redacted<'a>(name: &str, value: &'a str) -> Cow<'a, str> {
     } else {
         hide(value)
     }
+}
+
+/// Returns the quote that encloses `value`. A period may follow, as it did in the remedies of 0.5.0.
+fn quote_around(value: &str) -> Option<char> {
+    let quote = value.chars().next().filter(|it| matches!(it, '\'' | '"'))?;
+    let rest = value[1..].trim_end_matches('.');
+    rest.ends_with(quote).then_some(quote)
 }
 
 /// Removes the carriage returns that come from a configuration file with CRLF line endings.

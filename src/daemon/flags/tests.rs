@@ -50,7 +50,7 @@ fn invalid_flags_are_rejected_with_a_suggestion() {
     assert!(parse(&["-http_port"]).is_err());
     assert!(parse(&["-http_port=x"]).is_err());
     assert!(parse(&["stray"]).is_err());
-    assert!(parse(&["-http_port=1", "-http_port=2"]).is_err());
+    assert!(parse(&["-public_reads", "-no_public_reads"]).is_err());
 }
 
 #[test]

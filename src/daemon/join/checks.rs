@@ -29,7 +29,7 @@ pub(super) fn host_name(
     };
     if let Some(other) = configured.iter().find(|it| **it != name) {
         return Err(format!(
-            "this host would join as {name}, but a daemon is configured with -hostname={other}; remove that flag"
+            "this host would join as {name}, but a daemon has -hostname={other} in its configuration; remove that flag"
         ));
     }
     if !super::is_host_name(&name) {

@@ -91,7 +91,7 @@ pub(super) fn inherit(
         if MATCHED.contains(&name) {
             missing.extend((!is_equal).then(|| format!("-{name}={value}")));
         } else if REQUIRED.contains(&name) || is_unwritable {
-            missing.extend((!is_set).then(|| format!("-{name}")));
+            missing.extend((!is_set).then(|| format!("-{name}=VALUE")));
         } else if name == "ip" {
             let warning = "the leader restricts its ports with -ip, but this scheduler listens on all addresses";
             inherited.warnings.extend((!is_set).then(|| warning.into()));
@@ -107,9 +107,9 @@ pub(super) fn inherit(
     }
     if !missing.is_empty() {
         return Err(format!(
-            "the cluster uses settings that join does not copy: {}. Set them in {file}, copy the files that they \
-             name to this host, and run this command again",
-            missing.join(", ")
+            "the cluster uses settings that join does not copy. Set {} in {file}, copy the files that they name \
+             to this host, and run this command again",
+            missing.join(" ")
         ));
     }
     for (name, restrictive, marker) in ACCESS {
@@ -180,7 +180,7 @@ mod tests {
         for (leader, own, expected) in [
             (PACKAGED, "-public_reads=false", "/etc/aurora/unprotected"),
             (PACKAGED, "-protected_mode=true", "/etc/aurora/public-reads"),
-            (basic, PACKAGED, "mechanism=BASIC, -shiro_ini_path."),
+            (basic, PACKAGED, "mechanism=BASIC -shiro_ini_path=VALUE "),
             ("-require_login_to_read", basic, "-require_login_to_read"),
             ("-tls_key_file=/k", PACKAGED, "-tls_key_file"),
         ] {

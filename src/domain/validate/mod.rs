@@ -40,11 +40,12 @@ impl Invalid {
         }
     }
 
-    /// Creates an error for a restriction that the scheduler flag `flag` lifts.
+    /// Creates an error for a restriction that the scheduler flag `flag` lifts. No period follows the flag, because it
+    /// would be copied with it.
     pub fn lifted_by(flag: &str, message: impl Into<String>) -> Self {
         Self {
             message: message.into(),
-            remedy: Some(format!("To allow it, start the schedulers with {flag}.")),
+            remedy: Some(format!("To allow it, start the schedulers with {flag}")),
         }
     }
 }

@@ -57,7 +57,9 @@ pub(super) fn enter(order: &Order, info: &Value) -> Result<Option<ImageSpec>, St
         root.volumes.push(mount);
     }
     unshare_mounts().map_err(|error| {
-        format!("Images and volumes need -executor_user=root and CAP_SYS_ADMIN: {error}")
+        format!(
+            "Images and volumes need the scheduler's -executor_user=root and CAP_SYS_ADMIN: {error}"
+        )
     })?;
     let entered = root.enter(&order.identity, None);
     entered.map_err(|error| format!("Cannot set up the task's file system: {error}"))?;

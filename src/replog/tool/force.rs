@@ -75,7 +75,7 @@ pub(super) fn run(options: &args::ForceNewEnsemble, out: &mut dyn Write) -> Resu
     writeln!(
         out,
         "The replica in {} is the only member of the new ensemble {cluster:032x}, with entries up to {last}. Start it \
-         with -native_log_quorum_size=1, or with -native_log_peers and the quorum of the intended ensemble. Start the \
+         with -native_log_quorum_size=1 or with -native_log_peers and the quorum of the intended ensemble. Start the \
          other replicas with empty directories.",
         path.display()
     )?;

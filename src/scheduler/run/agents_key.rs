@@ -101,7 +101,7 @@ impl AgentsKey {
         Some(format!(
             "{file} does not match the agents' key: they would be rejected and their tasks lost. Copy agent.key from \
              the host of {source} (same owner as the log, mode 0640), and restart this scheduler. To replace their \
-             key with this one, restart with -agent_key_replaces={stored_or_none}, and distribute the file to all \
+             key with this one, restart with -agent_key_replaces={stored_or_none} and distribute the file to all \
              schedulers and agents"
         ))
     }
