@@ -11,6 +11,10 @@
 %global __os_install_post %{nil}
 %global lib_dir %{_prefix}/lib
 %global unit_dir %{lib_dir}/systemd/system
+%global init_dir %{lib_dir}/aurora/init.d
+%global link_init_script %{lib_dir}/aurora/link-init-script
+# After a downgrade to a package with the init script in /etc/init.d, scriptlets and monit still use the newer path.
+%define keep_init_path() [ -e %{init_dir}/%1 ] || { mkdir -p %{init_dir} && ln -sf /etc/init.d/%1 %{init_dir}/%1; }
 %global _binary_payload %{?aurora_payload}%{!?aurora_payload:w9.xzdio}
 
 Name:           aurora
@@ -117,6 +121,7 @@ fi
 :
 
 %post scheduler
+[ "$1" = 1 ] || %{link_init_script} aurora-scheduler before
 # The log's directory may be a new disk that was mounted before the installation.
 has_no_log() {
     [ -z "$(ls -A -I lost+found /var/lib/aurora/scheduler/db 2>/dev/null)" ]
@@ -161,12 +166,16 @@ if [ "$1" = 0 ]; then
     if [ -d /run/systemd/system ]; then
         systemctl disable --now aurora-scheduler.service >/dev/null 2>&1 || :
     else
-        /etc/init.d/aurora-scheduler stop >/dev/null 2>&1 || :
+        %{init_dir}/aurora-scheduler stop >/dev/null 2>&1 || :
     fi
+    %{link_init_script} aurora-scheduler remove
 fi
 :
 
 %postun scheduler
+if [ "$1" -ge 1 ]; then
+    %{keep_init_path aurora-scheduler}
+fi
 if [ -d /run/systemd/system ]; then
     systemctl daemon-reload >/dev/null 2>&1 || :
     if [ "$1" -ge 1 ]; then
@@ -174,11 +183,21 @@ if [ -d /run/systemd/system ]; then
         timeout 30 systemctl try-restart aurora-scheduler.service >/dev/null 2>&1 || :
     fi
 elif [ "$1" -ge 1 ]; then
-    /etc/init.d/aurora-scheduler try-restart >/dev/null 2>&1 || :
+    %{init_dir}/aurora-scheduler try-restart >/dev/null 2>&1 || :
 fi
 :
 
+%posttrans scheduler
+%{link_init_script} aurora-scheduler update || :
+
+%triggerin scheduler -- chkconfig
+%{link_init_script} aurora-scheduler link || :
+
+%triggerun scheduler -- chkconfig
+[ "$2" != 0 ] || %{link_init_script} aurora-scheduler withdraw || :
+
 %post executor
+[ "$1" = 1 ] || %{link_init_script} aurora-agent before
 rm -f /var/lib/aurora/agent/end-tasks
 if [ -d /run/systemd/system ]; then
     systemctl daemon-reload >/dev/null 2>&1 || :
@@ -206,21 +225,34 @@ END
     if [ -d /run/systemd/system ]; then
         systemctl disable --now aurora-agent.service aurora-tasks.service >/dev/null 2>&1 || :
     else
-        /etc/init.d/aurora-agent stop >/dev/null 2>&1 || :
+        %{init_dir}/aurora-agent stop >/dev/null 2>&1 || :
     fi
+    %{link_init_script} aurora-agent remove
 fi
 :
 
 %postun executor
+if [ "$1" -ge 1 ]; then
+    %{keep_init_path aurora-agent}
+fi
 if [ -d /run/systemd/system ]; then
     systemctl daemon-reload >/dev/null 2>&1 || :
     if [ "$1" -ge 1 ]; then
         timeout 30 systemctl try-restart aurora-agent.service >/dev/null 2>&1 || :
     fi
 elif [ "$1" -ge 1 ]; then
-    /etc/init.d/aurora-agent try-restart >/dev/null 2>&1 || :
+    %{init_dir}/aurora-agent try-restart >/dev/null 2>&1 || :
 fi
 :
+
+%posttrans executor
+%{link_init_script} aurora-agent update || :
+
+%triggerin executor -- chkconfig
+%{link_init_script} aurora-agent link || :
+
+%triggerun executor -- chkconfig
+[ "$2" != 0 ] || %{link_init_script} aurora-agent withdraw || :
 
 %files
 %license /usr/share/licenses/aurora/LICENSE
@@ -248,6 +280,7 @@ fi
 %{lib_dir}/aurora/aurora-executor
 %{lib_dir}/aurora/end-tasks
 %{lib_dir}/aurora/init-functions
+%{link_init_script}
 %{lib_dir}/aurora/make-keys
 %{lib_dir}/aurora/package-flags
 %{lib_dir}/aurora/read-config
@@ -276,8 +309,9 @@ fi
 %ghost %attr(0644, root, root) /etc/aurora/public-reads
 %ghost %attr(0644, root, root) /etc/aurora/unprotected
 %ghost %attr(0644, root, root) /etc/aurora/unrotated-task-logs
-/etc/init.d/aurora-scheduler
 /usr/bin/aurora-scheduler-startup
+%dir %{init_dir}
+%{init_dir}/aurora-scheduler
 %{unit_dir}/aurora-scheduler.service
 %{unit_dir}/aurora.service
 %{lib_dir}/sysusers.d/aurora-scheduler.conf
@@ -301,8 +335,9 @@ fi
 %doc /usr/share/doc/aurora-executor/README.md
 %config(noreplace) /etc/sysconfig/thermos-observer
 %config(noreplace) /etc/logrotate.d/aurora-executor
-/etc/init.d/aurora-agent
 /usr/bin/aurora-agent-startup
+%dir %{init_dir}
+%{init_dir}/aurora-agent
 %{unit_dir}/aurora-agent.service
 %{unit_dir}/aurora-tasks.service
 %dir %{unit_dir}/mount.d

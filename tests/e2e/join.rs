@@ -190,7 +190,7 @@ fn cluster_grows_to_three_schedulers_and_readmits_removed_host() {
     let replica_key = one.ok(&format!("cat {SCHEDULER_DIR}/replica.key"));
     let search = format!("grep -rF '{}' /etc/aurora /var/lib", replica_key.trim());
     assert!(!two.run(&search).status.success());
-    two.prints("/etc/init.d/aurora-scheduler start", "disabled");
+    two.prints("/usr/lib/aurora/init.d/aurora-scheduler start", "disabled");
     two.ok(&format!("{AS_USER} aurora job list prod"));
     one.create_job("two");
     let task = two.ok("pgrep -u games -x sleep");

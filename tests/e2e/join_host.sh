@@ -25,7 +25,8 @@ printf '127.0.0.1 localhost\n127.0.1.1 %s\n' "$3" > /etc/hosts
 printf '10.0.0.%s %s\n' 1 one 2 two 3 three 4 four | grep -v " $3\$" >> /etc/hosts
 getent passwd aurora > /dev/null || useradd --system --user-group aurora
 
-mkdir -p /etc/aurora /etc/init.d /usr/lib/aurora /var/lib/aurora/agent
+case $family in deb) init=/etc/init.d ;; *) init=/usr/lib/aurora/init.d ;; esac
+mkdir -p /etc/aurora $init /usr/lib/aurora /var/lib/aurora/agent
 install -d -m 0750 -o aurora -g aurora /var/lib/aurora/scheduler /var/log/aurora
 install -d -o aurora -g aurora /run/aurora
 for file in /usr/bin/aurora /usr/lib/aurora/aurora-executor; do
@@ -39,7 +40,7 @@ cp "$packaging/clusters.json" /etc/aurora
 for name in aurora-agent aurora-scheduler; do
     ln -s aurora /usr/bin/$name
     install "$packaging/bin/$name-startup.$family" /usr/bin/$name-startup
-    install "$packaging/init.d/$name" /etc/init.d
+    install "$packaging/init.d/$name" $init
 done
 /usr/lib/aurora/make-keys /var/lib/aurora/scheduler aurora
 

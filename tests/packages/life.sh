@@ -36,6 +36,7 @@ printf '127.0.0.1 localhost %s\n' "$(uname -n)" > "$root/etc/hosts"
 
 case $family in
 deb)
+    init_directory=/etc/init.d
     rm -f "$root"/etc/apt/sources.list "$root"/etc/apt/sources.list.d/*
     cp "$repository/aurora.sources" "$root/etc/apt/sources.list.d/"
     # As on a system with an init: services are started by their maintainer scripts.
@@ -53,6 +54,9 @@ deb)
     has_version() { [ "$(at dpkg-query -W -f '${Version}' aurora-scheduler)" = "$1" ]; }
     ;;
 rpm)
+    init_directory=/usr/lib/aurora/init.d
+    # As on RHEL and Fedora without chkconfig.
+    rm -r "$root/etc/init.d"
     # The tree's own libraries and shell, as packages without files.
     mkdir -p "$root/etc/yum.repos.d"
     cp "$repository/aurora.repo" "$root/etc/yum.repos.d/"
@@ -84,7 +88,7 @@ esac
 
 http() { curl -s -o "$root.answer" -w '%{http_code}' --max-time 2 "http://127.0.0.1:8081$1"; }
 answers() { [ "$(http "$1")" = "$2" ]; }
-init() { at "/etc/init.d/$1" "$2" >> "$log" 2>&1; }
+init() { at "$init_directory/$1" "$2" >> "$log" 2>&1; }
 gives() {
     wanted=$1
     shift
@@ -142,6 +146,7 @@ check "$family: keys are generated with private permissions" key
 cp "$root/var/lib/aurora/scheduler/agent.key" "$root.key"
 
 if [ "$family" = rpm ]; then
+    check "rpm: /etc/init.d is left to chkconfig" test ! -e "$root/etc/init.d"
     init aurora-scheduler start || die "rpm: start the scheduler"
     init aurora-agent start || die "rpm: start the agent"
 fi
@@ -218,7 +223,7 @@ check "$family: reload is 0" gives 0 init aurora-scheduler reload
 check "$family: an unknown action exits with 2" gives 2 init aurora-scheduler frobnicate
 check "$family: a missing action exits with 2" gives 2 init aurora-agent ""
 as_worker() { at runuser -u worker -- "$@" >> "$log" 2>&1; }
-check "$family: stop without root exits with 4" gives 4 as_worker /etc/init.d/aurora-scheduler stop
+check "$family: stop without root exits with 4" gives 4 as_worker $init_directory/aurora-scheduler stop
 before=$(scheduler_pid)
 check "$family: restart is 0" gives 0 init aurora-scheduler restart
 other_pid() { [ "$(scheduler_pid)" != "$before" ]; }
@@ -238,7 +243,7 @@ check "$family: it is the same task" same_task
 
 # --- host shutdown without systemd
 
-check "$family: stop in runlevel 6 is 0" quietly at env RUNLEVEL=6 /etc/init.d/aurora-agent stop
+check "$family: stop in runlevel 6 is 0" quietly at env RUNLEVEL=6 $init_directory/aurora-agent stop
 no_task() { [ -z "$(executors)" ]; }
 check "$family: it stops the task" no_task
 was_reported() { status_of_job 2>> "$log" | grep -q 'status: KILLED'; }

@@ -1,5 +1,6 @@
 //! Controls the packaged services through systemd if it is running, and otherwise through the init scripts.
 
+use aurora_base::init_script;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -57,7 +58,7 @@ fn control(args: &[&str], services: &[&str]) -> Result<(), String> {
         return run(vec![systemctl(args, services)]);
     }
     let script = |service: &&str| {
-        let mut command = Command::new(format!("/etc/init.d/{service}"));
+        let mut command = Command::new(init_script::path(service));
         command.args(args.first());
         command
     };

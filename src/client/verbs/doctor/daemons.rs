@@ -1,6 +1,7 @@
 //! Finds packaged daemons that should be running on this host but are not.
 
 use super::{DAEMON_DOWN, critical};
+use aurora_base::init_script;
 use aurora_thrift::api::Problem;
 use std::fs;
 use std::path::Path;
@@ -35,7 +36,8 @@ pub(super) fn down(name: &str, detail: &str) -> Problem {
     } else {
         let directory = if name == AGENT { "thermos" } else { "aurora" };
         format!(
-            "Read /var/log/{directory}/{name}.log for the cause, then run 'service {name} start'."
+            "Read /var/log/{directory}/{name}.log for the cause, then run '{} start'.",
+            init_script::path(name).display()
         )
     };
     let summary = format!("{name} is not running on this host");
@@ -76,7 +78,7 @@ fn check_init_script(name: &str) -> Option<String> {
     let links = fs::read_dir("/etc/rc3.d").ok()?.flatten();
     let mut links = links.filter_map(|it| it.file_name().into_string().ok());
     let is_enabled = links.any(|it| it.starts_with('S') && it.ends_with(name))
-        && Path::new("/etc/init.d").join(name).exists();
+        && init_script::path(name).exists();
     (is_enabled && !is_running(name)).then(|| "its init script is enabled".to_owned())
 }
 
