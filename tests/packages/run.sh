@@ -369,6 +369,7 @@ case $kinds in
     else
         must "stubs for dnf" stubs
         life rpm || :
+        sh tests/packages/init_directory.sh "$base" "$programs" "$out"
     fi ;;
 esac
 case $kinds in *deb*) sh tests/packages/container.sh "$base" "$work/repository" ;; esac
