@@ -86,6 +86,10 @@ pub(crate) fn run(args: &[String], out: &mut dyn Write) -> Result<(), Failure> {
         log::debug!("flag -{name}={value}");
         stats::global().text(&format!("flag_{name}"), &value);
     }
+    if flags.text("max_schedule_attempts_per_sec").is_none() {
+        // COMPAT: this flag had a default, so its metric exists without it and parses as a number.
+        stats::global().text("flag_max_schedule_attempts_per_sec", "Infinity");
+    }
     let result = rt::block_on(start(&flags, plan, signals));
     logging::flush();
     result
