@@ -32,6 +32,7 @@ mod host_faults;
 mod hosts;
 mod https;
 mod image_jobs;
+mod interfaces;
 mod isolation;
 mod job;
 mod job_files;
