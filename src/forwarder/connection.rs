@@ -13,6 +13,7 @@ use crate::control::{Address, Backend};
 use crate::http::Tracker;
 use crate::pool::{Pool, RETRY_INTERVAL};
 use crate::socket::Socket;
+use crate::source::{self, Origin, Sources};
 use aurora_base::clock::Instant;
 use rustix::event::epoll::EventFlags;
 use std::io;
@@ -38,6 +39,7 @@ pub(crate) struct Context<'a> {
     pub(crate) buffer: &'a mut [u8],
     /// `None` if the port is no longer exposed.
     pub(crate) pool: Option<&'a mut Pool>,
+    pub(crate) sources: &'a mut Sources,
     pub(crate) warnings: &'a mut Vec<String>,
 }
 
@@ -67,6 +69,7 @@ enum State {
 pub(crate) struct Connection {
     pub(crate) port: u16,
     client: Socket,
+    origin: Origin,
     state: State,
     /// When to call [`Connection::advance`] without an event.
     pub(crate) deadline: Option<Instant>,
@@ -83,10 +86,17 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    pub(crate) fn new(port: u16, client: Socket, is_http: bool, now: Instant) -> Self {
+    pub(crate) fn new(
+        port: u16,
+        client: Socket,
+        origin: Origin,
+        is_http: bool,
+        now: Instant,
+    ) -> Self {
         Self {
             port,
             client,
+            origin,
             // Other protocols connect immediately, because their server may send first.
             state: if is_http { State::Idle } else { State::Held },
             deadline: Some(now + IDLE_TIMEOUT),
@@ -173,11 +183,23 @@ impl Connection {
         let Some(pool) = context.pool.as_mut().filter(|_| now < self.hold_until) else {
             return Some(Progress::Closed);
         };
-        let Some(backend) = pool.pick(now) else {
+        // `None` for a backend that this client cannot use; `Some(None)` leaves the choice to the kernel.
+        let mut source_for = |backend: Address| match self.origin {
+            Origin::Remote(local) if source::is_loopback(backend.0.ip()) => {
+                context.sources.pick(local, backend, now).map(Some)
+            }
+            Origin::Local | Origin::Remote(_) => Some(None),
+        };
+        let picked = pool.pick(now, |it| source_for(it).is_some());
+        let Some((backend, source)) = picked.and_then(|it| Some((it, source_for(it.address)?)))
+        else {
             self.enter(State::Held, now, RETRY_INTERVAL);
             return Some(Progress::Blocked);
         };
-        let socket = Socket::connect(backend.address.0).and_then(|socket| {
+        let socket = Socket::connect(backend.address.0, source).and_then(|socket| {
+            if self.origin != Origin::Local {
+                socket.reject_loopback_source()?;
+            }
             socket.register(context.epoll, context.backend_token)?;
             Ok(socket)
         });

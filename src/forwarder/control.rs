@@ -13,7 +13,7 @@ use rustix::net::{
 };
 use std::io::{self, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
-use std::net::{SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::Path;
 
@@ -21,6 +21,9 @@ use std::path::Path;
 pub const LISTENERS_PER_MESSAGE: usize = 250;
 /// Maximum number of backends per message.
 pub const BACKENDS_PER_MESSAGE: usize = 128;
+/// A client that connects to a public port at this address counts as remote. A forwarder that does not greet with
+/// [`Message::DetectsRemoteClients`] relays its remaining clients there.
+pub const RELAY: Ipv4Addr = Ipv4Addr::new(127, 255, 255, 1);
 const MESSAGE_BYTES_MAX: usize = 16 << 10;
 const ANCILLARY_BYTES: usize = rustix::cmsg_space!(ScmRights(LISTENERS_PER_MESSAGE));
 
@@ -29,10 +32,14 @@ const ANCILLARY_BYTES: usize = rustix::cmsg_space!(ScmRights(LISTENERS_PER_MESSA
 pub enum Message {
     /// Replaces the previous listeners and routes with those sent since the last commit.
     Commit,
+    /// Part of the greeting after 0.5.0: the forwarder uses no loopback source address for remote clients.
+    DetectsRemoteClients,
     /// Exits immediately, closing all connections.
     Exit,
     /// Carries listening sockets as ancillary data.
     Listeners,
+    /// The host has no address from which to connect to this backend for a remote client.
+    NoSource(Address),
     /// A route. Further messages for the same port append backends.
     Route(Route),
     /// A line for the agent's log.
@@ -75,7 +82,9 @@ impl Tagged for Address {
     }
 }
 
-tagged_enum!(Message { 0 Commit, 1 Listeners, 2 Route(route), 3 Warning(text), 4 Exit });
+tagged_enum!(Message {
+    0 Commit, 1 Listeners, 2 Route(route), 3 Warning(text), 4 Exit, 5 DetectsRemoteClients, 6 NoSource(backend)
+});
 tagged_struct! {
     Route { 0 port, 1 is_http, 2 backends }
     Backend { 0 address, 1 is_fallback, 2 uses_proxy_protocol }

@@ -15,6 +15,7 @@ mod pool;
 mod privileges;
 mod server;
 mod socket;
+mod source;
 #[cfg(test)]
 mod tests;
 

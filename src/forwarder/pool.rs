@@ -41,24 +41,31 @@ impl Pool {
     }
 
     /// Returns the backend for a connection attempt, or `None` if the connection has to wait.
-    pub(crate) fn pick(&mut self, now: Instant) -> Option<Backend> {
+    pub(crate) fn pick(
+        &mut self,
+        now: Instant,
+        mut is_usable: impl FnMut(Address) -> bool,
+    ) -> Option<Backend> {
         let rest = |it: &Backend| self.failing.get(&it.address).map(|at| now.since(*at));
-        let first = |is_fallback: bool| {
+        let mut first = |is_fallback: bool| {
             let count = self.backends.len();
             let mut indexes = (0..count).map(|offset| (self.next + offset) % count);
             indexes.find(|index| {
                 let it = &self.backends[*index];
-                it.is_fallback == is_fallback && rest(it).is_none_or(|rest| rest >= AVOID_FOR)
+                it.is_fallback == is_fallback
+                    && rest(it).is_none_or(|rest| rest >= AVOID_FOR)
+                    && is_usable(it.address)
             })
         };
-        let longest_rested = || {
-            let rests = self.backends.iter().map(rest).zip(0..);
-            let (rest, index) = rests.max()?;
-            (rest? >= RETRY_INTERVAL).then_some(index)
-        };
-        let index = first(false)
-            .or_else(|| first(true))
-            .or_else(longest_rested)?;
+        let index = first(false).or_else(|| first(true)).or_else(|| {
+            let usable = self
+                .backends
+                .iter()
+                .zip(0..)
+                .filter(|(it, _)| is_usable(it.address));
+            let (longest_rest, index) = usable.map(|(it, index)| (rest(it), index)).max()?;
+            (longest_rest? >= RETRY_INTERVAL).then_some(index)
+        })?;
         self.next = index + 1;
         let backend = self.backends[index];
         // One connection probes a failing backend, so that the others do not wait for its timeout.
@@ -84,7 +91,7 @@ mod tests {
     use crate::tests::{backend, route};
 
     fn picks(pool: &mut Pool, now: Instant, count: usize) -> Vec<u16> {
-        let picked = (0..count).filter_map(|_| pool.pick(now));
+        let picked = (0..count).filter_map(|_| pool.pick(now, |_| true));
         picked.map(|it| it.address.0.port()).collect()
     }
 
@@ -102,7 +109,9 @@ mod tests {
         pool.note_failure(backend(2).address, now);
         assert_eq!(picks(&mut pool, now, 2), [3, 3]);
         pool.note_failure(fallback.address, now);
-        assert_eq!(pool.pick(now), None);
+        assert_eq!(pool.pick(now, |_| true), None);
+        // A client that cannot use a backend must not take its probe.
+        assert_eq!(pool.pick(now + RETRY_INTERVAL, |_| false), None);
         assert_eq!(picks(&mut pool, now + RETRY_INTERVAL, 9).len(), 3);
         pool.note_success(backend(2).address);
         assert_eq!(picks(&mut pool, now + 2 * AVOID_FOR, 4), [2, 1, 2, 2]);

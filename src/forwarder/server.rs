@@ -4,6 +4,7 @@ use crate::connection::{Connection, Context, Progress};
 use crate::control::{self, LISTENERS_PER_MESSAGE, Message, Route};
 use crate::pool::Pool;
 use crate::socket::Socket;
+use crate::source::{Origin, Sources};
 use aurora_base::clock::{self, Instant};
 use rustix::buffer::spare_capacity;
 use rustix::event::Timespec;
@@ -82,6 +83,7 @@ pub struct Forwarder {
     pub(crate) descriptors_max: usize,
     paused_until: Option<Instant>,
     next_overload_warning: Instant,
+    sources: Sources,
     warnings: Vec<String>,
     buffer: Vec<u8>,
     now: Instant,
@@ -112,6 +114,7 @@ impl Forwarder {
                 .unwrap_or(usize::MAX),
             paused_until: None,
             next_overload_warning: Instant::ZERO,
+            sources: Sources::default(),
             warnings: Vec::new(),
             buffer: vec![0; BUFFER_BYTES],
             now: clock::now(),
@@ -226,6 +229,7 @@ impl Forwarder {
             backend_token: token(BACKEND, index),
             buffer: &mut self.buffer,
             pool: self.pools.get_mut(&port),
+            sources: &mut self.sources,
             warnings: &mut self.warnings,
         });
         let is_held = progress != Progress::Closed && slot.connection.is_held();
@@ -268,8 +272,8 @@ impl Forwarder {
                 return self.pause_accepting(Errno::MFILE);
             }
             let Listener { socket, address } = &self.listeners[listener];
-            match Socket::accept(socket) {
-                Ok(client) => self.add(address.port(), client),
+            match Socket::accept(socket, address.ip()) {
+                Ok((client, origin)) => self.add(address.port(), client, origin),
                 Err(Errno::AGAIN) => break,
                 Err(error @ (Errno::MFILE | Errno::NFILE | Errno::NOBUFS | Errno::NOMEM)) => {
                     return self.pause_accepting(error);
@@ -281,7 +285,7 @@ impl Forwarder {
         Ok(())
     }
 
-    fn add(&mut self, port: u16, client: Socket) {
+    fn add(&mut self, port: u16, client: Socket, origin: Origin) {
         let index = self.free.last().copied().unwrap_or(self.slots.len());
         if let Err(error) = client.register(&self.epoll, token(CLIENT, index)) {
             return self
@@ -292,7 +296,7 @@ impl Forwarder {
         }
         let is_http = self.pools.get(&port).is_some_and(|it| it.is_http);
         self.slots[index] = Some(Box::new(Slot {
-            connection: Connection::new(port, client, is_http, self.now),
+            connection: Connection::new(port, client, origin, is_http, self.now),
             timer: None,
             is_held: false,
             is_queued: false,
@@ -334,10 +338,18 @@ impl Forwarder {
     }
 
     fn send_warnings(&mut self) {
-        for warning in self.warnings.drain(..) {
+        // Kept for the next agent, which can add an address.
+        let unserved = self.sources.unserved.take_if(|_| self.agent.is_some());
+        let unserved = unserved.map(Message::NoSource);
+        for warning in self
+            .warnings
+            .drain(..)
+            .map(Message::Warning)
+            .chain(unserved)
+        {
             if let Some(agent) = &self.agent {
                 // Traffic must not wait for the agent.
-                control::send(&agent.socket, &Message::Warning(warning), &[]).unwrap_or_default();
+                control::send(&agent.socket, &warning, &[]).unwrap_or_default();
             }
         }
     }
@@ -368,7 +380,12 @@ impl Forwarder {
                     None => drop(agent.routes.insert(route.port, route)),
                 },
                 Ok(Message::Exit) => return Ok(ControlFlow::Break(())),
-                Ok(Message::Listeners | Message::Warning(_)) => {}
+                Ok(
+                    Message::DetectsRemoteClients
+                    | Message::Listeners
+                    | Message::NoSource(_)
+                    | Message::Warning(_),
+                ) => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
                 Err(_) => (self.agent, self.may_exit) = (None, true),
             }
@@ -381,6 +398,7 @@ impl Forwarder {
         for part in listeners.chunks(LISTENERS_PER_MESSAGE) {
             control::send(agent, &Message::Listeners, part)?;
         }
+        control::send(agent, &Message::DetectsRemoteClients, &[])?;
         control::send(agent, &Message::Commit, &[])
     }
 

@@ -1,10 +1,12 @@
 //! Non-blocking TCP sockets for edge-triggered epoll.
 
+use crate::source::{self, Origin};
+use nix::sys::socket::{setsockopt, sockopt::IpBindAddressNoPort};
 use rustix::event::epoll::{self, EventData, EventFlags};
 use rustix::io::Errno;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
 use std::io::{self, Read, Write};
-use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::net::{IpAddr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::os::fd::{AsFd, OwnedFd};
 use std::time::Duration;
 
@@ -90,17 +92,39 @@ impl Socket {
         }
     }
 
-    pub(crate) fn accept(listener: &TcpListener) -> Result<Self, Errno> {
-        Ok(Self::new(rustix::net::accept_with(listener, FLAGS)?, true))
+    /// Accepts a client on a listener that is bound to `bound`.
+    pub(crate) fn accept(listener: &TcpListener, bound: IpAddr) -> Result<(Self, Origin), Errno> {
+        let (socket, peer) = rustix::net::acceptfrom_with(listener, FLAGS)?;
+        let peer = SocketAddr::try_from(peer.ok_or(Errno::NOTCONN)?)?;
+        let local = if bound.is_unspecified() {
+            SocketAddr::try_from(rustix::net::getsockname(&socket)?)?.ip()
+        } else {
+            bound
+        };
+        Ok((Self::new(socket, true), Origin::of(peer.ip(), local)))
     }
 
     /// Starts a non-blocking connect. The socket becomes writable or broken when it completes.
-    pub(crate) fn connect(address: SocketAddr) -> io::Result<Self> {
+    pub(crate) fn connect(address: SocketAddr, source: Option<IpAddr>) -> io::Result<Self> {
         let socket = tcp_socket(address)?;
+        if let Some(source) = source {
+            // A port that `bind` selects could not be shared between backends, or reused during TIME_WAIT.
+            setsockopt(&socket, IpBindAddressNoPort, &true)?;
+            rustix::net::bind(&socket, &SocketAddr::new(source, 0))?;
+        }
         match rustix::net::connect(&socket, &address) {
             Ok(()) | Err(Errno::INPROGRESS) => Ok(Self::new(socket, false)),
             Err(error) => Err(error.into()),
         }
+    }
+
+    /// Fails if the kernel has selected a loopback source address, as a route may specify.
+    pub(crate) fn reject_loopback_source(&self) -> io::Result<()> {
+        if source::is_loopback(self.stream.local_addr()?.ip()) {
+            let reason = "its route has a loopback source address, and the client is remote";
+            return Err(io::Error::other(reason));
+        }
+        Ok(())
     }
 
     pub(crate) fn register(&self, epoll: impl AsFd, token: u64) -> io::Result<()> {

@@ -60,6 +60,7 @@ mod readiness;
 mod registry_proxy;
 mod releases;
 mod remote;
+mod remote_clients;
 mod reporting;
 mod responses;
 mod secrets;

@@ -19,6 +19,12 @@ impl Listeners {
         self.0.values().flatten()
     }
 
+    /// Whether the port is bound on all addresses.
+    pub(super) fn is_public(&self, port: u16) -> bool {
+        let mut sockets = self.0.get(&port).into_iter().flatten();
+        sockets.any(|(address, _)| address.ip().is_unspecified())
+    }
+
     /// Adds the sockets of a running forwarder, for ports that have none.
     pub(super) fn adopt(&mut self, sockets: Vec<TcpListener>) {
         let mut adopted = Self::default().0;

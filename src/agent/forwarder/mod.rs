@@ -13,6 +13,7 @@
 mod listeners;
 mod process;
 mod resolver;
+mod source_address;
 
 use crate::host::PortMonitor;
 use crate::session::Routing;
@@ -178,11 +179,17 @@ impl Supervisor {
         // ORDER: the new forwarder accepts before the old one stops.
         let mut names: Vec<String> = self.processes.keys().cloned().collect();
         names.sort_by_key(|name| Some(name) != active.as_ref());
+        let successor = active.as_ref().and_then(|it| self.processes.get(it));
+        let can_relay = successor.is_some_and(|it| it.detects_remote_clients);
         for name in names {
             let listeners = Some(&self.listeners).filter(|_| Some(&name) == active.as_ref());
-            if let Some(process) = self.processes.get_mut(&name)
-                && let Err(error) = process.configure(&routes, listeners).await
-            {
+            let Some(process) = self.processes.get_mut(&name) else {
+                continue;
+            };
+            let relayed = (can_relay && !process.detects_remote_clients)
+                .then(|| relay_public_ports(&routes, &self.listeners));
+            let routes = relayed.as_ref().unwrap_or(&routes);
+            if let Err(error) = process.configure(routes, listeners).await {
                 log::debug!("cannot configure forwarder {name}: {error}");
                 self.processes.remove(&name);
                 is_complete = false;
@@ -220,7 +227,7 @@ impl Supervisor {
             let ip = self.address_of(backend);
             is_complete &= ip.is_some();
             Some(control::Backend {
-                address: Address((ip?, backend.port).into()),
+                address: Address((ip?.to_canonical(), backend.port).into()),
                 is_fallback: backend.is_fallback,
                 uses_proxy_protocol: backend.uses_proxy_protocol,
             })
@@ -319,6 +326,23 @@ impl Supervisor {
             log::info!("the forwarder exited after its last connection");
         }
     }
+}
+
+/// Returns the routes for a forwarder of 0.5.0, whose keep-alive clients may stay for days. Between two requests it
+/// moves them to the active forwarder, which treats them as remote.
+fn relay_public_ports(routes: &[control::Route], listeners: &Listeners) -> Vec<control::Route> {
+    let mut routes = routes.to_vec();
+    for route in routes.iter_mut().filter(|it| listeners.is_public(it.port)) {
+        // A PROXY header has the client's real address, which the relay would lose.
+        if !route.backends.iter().any(|it| it.uses_proxy_protocol) {
+            route.backends = vec![control::Backend {
+                address: Address((control::RELAY, route.port).into()),
+                is_fallback: false,
+                uses_proxy_protocol: false,
+            }];
+        }
+    }
+    routes
 }
 
 fn load(directory: &Path) -> Option<RouteTable> {

@@ -1,6 +1,7 @@
 //! The agent's connection to one forwarder process.
 
 use super::listeners::Listeners;
+use super::source_address;
 use crate::os;
 use aurora_forwarder::control::{
     self, BACKENDS_PER_MESSAGE, LISTENERS_PER_MESSAGE, Message, Route,
@@ -26,6 +27,8 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A running forwarder. Dropping this leaves it running.
 pub(super) struct Process {
     socket: Async<OwnedFd>,
+    /// False for 0.5.0, which connects from loopback for every client.
+    pub(super) detects_remote_clients: bool,
     /// The configuration that was last sent.
     sent: Option<(Vec<Route>, Vec<SocketAddr>)>,
 }
@@ -78,10 +81,19 @@ impl Process {
 
     async fn read_greeting(socket: OwnedFd) -> io::Result<(Self, Vec<TcpListener>)> {
         let (socket, mut listeners) = (Async::new(socket)?, Vec::new());
-        while with_timeout(socket.read_with(|it| control::receive(it, &mut listeners))).await?
-            != Message::Commit
-        {}
-        Ok((Self { socket, sent: None }, listeners))
+        let mut detects_remote_clients = false;
+        loop {
+            match with_timeout(socket.read_with(|it| control::receive(it, &mut listeners))).await? {
+                Message::Commit => break,
+                message => detects_remote_clients |= message == Message::DetectsRemoteClients,
+            }
+        }
+        let process = Self {
+            socket,
+            detects_remote_clients,
+            sent: None,
+        };
+        Ok((process, listeners))
     }
 
     pub(super) fn has_listeners(&self) -> bool {
@@ -134,6 +146,7 @@ impl Process {
         loop {
             match control::receive(&self.socket, &mut Vec::new()) {
                 Ok(Message::Warning(text)) => log::warn!("forwarder: {}", text.escape_debug()),
+                Ok(Message::NoSource(backend)) => source_address::provide(backend.0.ip()),
                 Ok(_) => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     ready!(self.socket.poll_readable(context))?;
