@@ -30,6 +30,7 @@ mod image_process;
 mod image_user;
 pub mod isolation;
 mod journal;
+pub mod linger;
 mod listener;
 pub mod log_dirs;
 pub mod log_index;

@@ -11,7 +11,7 @@ use super::ports::PortMonitor;
 use super::sandboxes;
 use super::shared::{RetainedSandboxes, Shared};
 use super::watch::Watch;
-use super::{container, data, launch, limits};
+use super::{container, data, launch, limits, lingering};
 use async_channel::{Receiver, Sender};
 use aurora_base::clock::{self, Timestamp};
 use aurora_base::sync::Mutex;
@@ -60,6 +60,7 @@ impl TaskHost {
         host.resume_data_removals();
         let weak = Arc::downgrade(&host.shared);
         rt::spawn("sandboxes", sandboxes::run(weak, swept, kept)).detach();
+        rt::spawn("lingering", lingering::run(Arc::downgrade(&host.shared))).detach();
         host.watch_limits();
         Ok((host, reports))
     }
@@ -150,6 +151,7 @@ impl TaskHost {
             if let Some(order) = &order {
                 let sandbox = directory.sandbox();
                 self.shared.limiter.resume(&task, order, &sandbox);
+                self.shared.lingering.add(&task, order);
                 let ports = order.ports.iter().map(|(_, port)| *port);
                 self.shared.ports.adopt(&task, ports.collect());
                 let fixed = order.runtime.fixed_ports().collect();

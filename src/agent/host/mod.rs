@@ -7,6 +7,7 @@
 //! agent_id                 the agent's ID, generated once
 //! fence                    the highest leader term
 //! ended                    IDs of terminated tasks, which are never launched again
+//! lingering/<user>         marker: the agent has enabled lingering for this user
 //! tasks/<task id>          a symlink to the short name, or the directory itself below feature level 3
 //! tasks/<short id>/order         what to run, durable before anything starts
 //!                 /lock          held by the executor for its lifetime
@@ -46,6 +47,7 @@ mod identity;
 mod launch;
 mod layout;
 mod limits;
+mod lingering;
 mod local_task;
 mod missing_users;
 mod ports;

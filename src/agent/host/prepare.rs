@@ -27,6 +27,10 @@ pub(super) async fn prepare(task: &LocalTask) -> io::Result<Prepared> {
     let order = rt::unblock(move || directory.read_order()).await?;
     let corrupt = || io::Error::other("the task's order file is corrupt");
     let order = Box::new(order.ok_or_else(corrupt)?);
+    let (lingering, work_dir) = (&task.shared.lingering, &task.shared.config.work_dir);
+    if lingering.add(&task.id, &order) {
+        lingering.ensure(order.identity.uid, work_dir).await;
+    }
     let fetched = task.directory.path().join(paths::FETCHED);
     let has_files = !order.uris.is_empty() || !order.runtime.files.is_empty();
     if has_files && !fetched.exists() {

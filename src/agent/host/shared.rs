@@ -9,6 +9,7 @@ use super::ended::EndedLog;
 use super::error::HostError;
 use super::identity::{self, file_error};
 use super::layout::{Layout, create_directory};
+use super::lingering::Lingering;
 use super::missing_users::MissingUsers;
 use super::ports::PortMonitor;
 use super::usage::UsageTracker;
@@ -63,6 +64,7 @@ pub(super) struct Shared {
     pub(super) tasks_dir: PathBuf,
     pub(super) layout: Layout,
     pub(super) disk_space: DiskSpaceMonitor,
+    pub(super) lingering: Lingering,
     pub(super) missing_users: MissingUsers,
     pub(super) ports: PortMonitor,
     pub(super) limiter: Limiter,
@@ -152,6 +154,7 @@ impl Shared {
             usage: UsageTracker::default(),
             layout: Layout::open(&config.work_dir, &agent_id),
             disk_space: DiskSpaceMonitor::default(),
+            lingering: Lingering::default(),
             missing_users: MissingUsers::default(),
             ports: PortMonitor::default(),
             fetches: Arc::new(Semaphore::new(FETCHES_MAX)),

@@ -17,8 +17,8 @@ pub(super) use disk_limit::DiskLimit;
 
 use super::flags::ExecutorFlags;
 use super::os::{interest, wait_ready};
-use super::paths;
 use super::root::ImageSpec;
+use super::{journal, linger, paths};
 use aurora_base::clock;
 use aurora_model::TaskState;
 use aurora_protocol::order::Order;
@@ -72,6 +72,12 @@ fn prepare(info: &Value, host: &str, flags: &ExecutorFlags) -> Result<Task, Stri
         fs::write(paths::ORDER, order.encode())
     };
     prepare_directory().map_err(|error| format!("Cannot prepare the sandbox: {error}"))?;
+    // ORDER: while the host's file system is still visible.
+    if linger::applies_to(&order.identity)
+        && let Err(message) = linger::enable(&order.identity.user)
+    {
+        journal::note(format_args!("{message}"));
+    }
     let image = container::enter(&order, info)?;
     Ok(Task { order, image })
 }

@@ -1,0 +1,112 @@
+"""Steps that check that tasks keep their IPC objects, which systemd-logind deletes after an ordinary user's logout.
+
+They run on the single host of `tutorial.install_one_host`.
+"""
+
+import json
+import time
+
+import tutorial
+from hosts import documented, wait_for
+
+# One object of each kind that logind deletes. A POSIX semaphore is a file in /dev/shm.
+CREATE_OBJECTS = "ipcmk -M 4096 -S 1 -Q; touch /dev/shm/$USER /dev/mqueue/$USER"
+OBJECT_COUNT = 5
+# While it stops, it checks its shared memory for longer than logind needs to stop a user.
+HOLDER = f"""
+main = Process(name='main', cmdline='''
+  {CREATE_OBJECTS}
+  trap 'sleep 3; ls /dev/shm > /home/holder/at-shutdown; exit' TERM
+  touch /home/holder/started
+  while sleep 0.2; do :; done''')
+jobs = [Service(cluster='local', role='holder', environment='prod', name='holder',
+                update_config=UpdateConfig(watch_secs=0),
+                task=Task(processes=[main], resources=Resources(cpu=0.1, ram=32*MB, disk=16*MB)))]
+"""
+
+
+def object_count(host, user):
+    return int(host.run(f"(ipcs; ls -l /dev/shm /dev/mqueue) | grep -cw {user} || :"))
+
+
+def lingering_users(host):
+    return set(host.run("ls /var/lib/systemd/linger").split())
+
+
+def has_session(host, user):
+    return user in host.run("loginctl list-sessions --no-legend").split()
+
+
+def tutorial_is_deployed_through_ssh(cluster):
+    [host] = cluster.hosts
+    host.run(documented(tutorial.PAGE, "useradd").splitlines()[-1])
+    host.run("useradd --create-home developer; systemctl unmask ssh; systemctl start ssh")
+    key = host.run("ssh-keygen -q -t ed25519 -N '' -f ~/.ssh/id_ed25519; cat .ssh/id_ed25519.pub", "developer")
+    host.run(f"mkdir -m 0700 .ssh; echo '{key}' > .ssh/authorized_keys", "shop")
+    clusters = json.dumps([{"name": "local", "scheduler_uri": f"ssh://shop@{host.name}"}])
+    host.run(f"ssh-keyscan {host.name} > .ssh/known_hosts; mkdir .aurora", "developer")
+    host.run(f"echo '{clusters}' > .aurora/clusters.json", "developer")
+    copy, deploy = (documented(tutorial.PAGE, text) for text in ("cp -r", "aurora secret set"))
+    host.run(f"{copy}{tutorial.SHORTEN_WATCH}\n{deploy}", "developer")
+    assert host.run("ssh shop@one 'echo $XDG_SESSION_ID'", "developer"), "sshd must open logind sessions"
+    wait_for("the logout", lambda: not has_session(host, "shop"))
+    cluster.logged_out_at = time.monotonic()
+
+
+def user_without_tasks_loses_its_objects(cluster):
+    [host] = cluster.hosts
+    assert host.run(f"{{ {CREATE_OBJECTS}; }} >&2; echo $XDG_SESSION_ID", "developer"), "no logind session"
+    wait_for("logind to delete the objects", lambda: object_count(host, "developer") == 0)
+
+
+def launch_does_not_depend_on_logind(cluster):
+    [host] = cluster.hosts
+    host.run("useradd --create-home holder")
+    host.write("/root/holder.aurora", HOLDER)
+    host.run("systemctl kill --signal=STOP systemd-logind")
+    host.run("aurora deploy holder.aurora")
+    wait_for("the task", host.path("/home/holder/started").exists)
+    assert "holder" in lingering_users(host)
+    host.run("systemctl kill --signal=CONT systemd-logind")
+    host.run("true", "holder")
+
+
+def database_accepts_connections_a_minute_after_the_logout(cluster):
+    [host] = cluster.hosts
+    time.sleep(max(0, cluster.logged_out_at + 60 - time.monotonic()))
+    assert not has_session(host, "shop")
+    assert host.run("PGPASSWORD=$(cat ~developer/shop/password) psql -h localhost -U shop -Atc 'SELECT 1'") == "1"
+    assert object_count(host, "holder") == OBJECT_COUNT
+    assert lingering_users(host) == {"shop", "holder"}
+
+
+def disabled_lingering_is_restored(cluster):
+    [host] = cluster.hosts
+    # Without a session, logind would delete the objects immediately.
+    session = host.run("sleep 600 > /dev/null 2>&1 & echo $!", "shop")
+    host.run("loginctl disable-linger shop")
+    wait_for("the repair", lambda: "shop" in lingering_users(host))
+    wait_for("the warning", lambda: host.run("journalctl -u aurora-agent | grep 'was disabled for user shop'"))
+    # As after an upgrade from a release without lingering.
+    host.run("systemctl stop aurora-agent; loginctl disable-linger shop; systemctl start aurora-agent")
+    wait_for("the recovered tasks", lambda: "shop" in lingering_users(host))
+    host.run(f"kill {session}")
+    cluster.wait_for_members()
+
+
+def objects_remain_while_tasks_stop_at_shutdown(cluster):
+    [host] = cluster.hosts
+    # Otherwise D-Bus or logind often stops before logind can delete anything.
+    order = "[Unit]\nAfter=systemd-logind.service dbus.service\n"
+    host.write("/etc/systemd/system/aurora-tasks.service.d/logind.conf", order)
+    host.run("systemctl daemon-reload")
+    host.shut_down()
+    assert "holder" in host.path("/home/holder/at-shutdown").read_text().split()
+    host.boot()
+    cluster.wait_for_members()
+
+
+def purge_disables_only_the_lingering_that_the_agent_enabled(cluster):
+    [host] = cluster.hosts
+    host.run("loginctl enable-linger developer; apt purge 'aurora*'")
+    assert lingering_users(host) == {"developer"}
