@@ -1,5 +1,6 @@
 //! One server connection: reads requests and writes responses in order.
 
+use super::budget::{Budget, Reservation, SMALL_BODY_BYTES};
 use super::chunked::{ChunkError, Decoder};
 use super::disconnect::DisconnectWatcher;
 use super::encode::{self, Delimit, EncodeError, Frame};
@@ -14,6 +15,7 @@ use aurora_base::clock::{self, Instant};
 use futures_lite::future::yield_now;
 use futures_lite::{AsyncRead, AsyncReadExt, AsyncWrite, FutureExt};
 use std::io;
+use std::pin::pin;
 
 /// Bodies up to this size are sent in the same write as their head.
 const JOINED_BYTES_MAX: usize = 16 * 1024;
@@ -36,6 +38,8 @@ enum ReadError {
     Io(io::Error),
     /// Respond with this status and reason, then close.
     Reject(u16, String),
+    /// Respond that the budget for bodies is exhausted, then close.
+    OverBudget,
 }
 
 impl From<io::Error> for ReadError {
@@ -49,6 +53,16 @@ struct ReceivedHead {
     head: RequestHead,
     /// Whether the peer sent only a request line. The rest may still arrive.
     bare: bool,
+}
+
+/// A body that is being read.
+struct PartialBody {
+    bytes: Vec<u8>,
+    /// The Content-Length; `None` if the body is chunked.
+    length: Option<usize>,
+    decoder: Decoder,
+    /// Whether the peer still waits for `100 Continue`.
+    expects_continue: bool,
 }
 
 pub(super) struct Connection<'a, S, H> {
@@ -215,35 +229,35 @@ where
             let text = format!("too many connections: the limit is {limit}; retry later");
             return self.halt(ReadError::Reject(503, text), started).await;
         }
-        let mut budget = Budget {
-            shared: self.shared,
-            is_local: self.peer.uid.is_some(),
-            held: 0,
-        };
         let is_upload = head.method == Method::Put && self.shared.handler.is_upload(path());
-        let (body, upload) = match head.framing {
-            Framing::Length(length) if is_upload => {
-                let upload = UploadSource::new(length, head.expects_continue);
-                (Vec::new(), Some(upload))
-            }
-            _ => match self.read_body(&head, &mut budget).await {
-                Ok(body) => (body, None),
-                Err(halt) => return self.halt(halt, started).await,
-            },
-        };
-        let (upload, mut source) = upload.unzip();
         let (version, is_head, keep_alive) =
             (head.version, head.method == Method::Head, head.keep_alive);
-        let request = Request {
+        let mut request = Request {
             method: head.method,
             target: head.target,
             version,
             headers: head.headers,
-            body,
-            upload,
+            body: Vec::new(),
+            upload: None,
             peer: self.peer,
             disconnect: self.disconnect.signal.clone(),
         };
+        let (mut source, mut reservation) = (None, Reservation::default());
+        match head.framing {
+            Framing::Length(length) if is_upload => {
+                let upload = UploadSource::new(length, head.expects_continue);
+                (request.upload, source) = Some(upload).unzip();
+            }
+            Framing::Length(0) | Framing::End => {}
+            framing => {
+                // Boxed, so that the fibers of other connections stay small.
+                let reading = Box::pin(self.read_body(&request, framing, head.expects_continue));
+                match reading.await {
+                    Ok(read) => (request.body, reservation) = read,
+                    Err(halt) => return self.halt(halt, started).await,
+                }
+            }
+        }
         let (wire, limits, disconnect) = (&mut self.wire, &self.shared.limits, &self.disconnect);
         let watching = async {
             match &mut source {
@@ -264,58 +278,82 @@ where
             (true, false) => NextStep::Next,
             (false, false) => NextStep::Close,
         };
-        self.respond(response, version, is_head, after, started)
-            .await
+        reservation.keep_for(&response);
+        let responding = pin!(self.respond(response, version, is_head, after, started));
+        let responded = reservation.transfer(responding).await;
+        responded.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()))
     }
 
+    /// Reads the body of `request`. A large one first waits for its part of the budget.
     async fn read_body(
         &mut self,
-        head: &RequestHead,
-        budget: &mut Budget<'_, H>,
-    ) -> Result<Vec<u8>, ReadError> {
-        let limits = &self.shared.limits;
-        let too_large = || ReadError::Reject(413, "body too large".to_owned());
-        let mut body = Vec::new();
-        let length = match head.framing {
-            Framing::Length(0) | Framing::End => return Ok(body),
-            Framing::Length(length) => {
-                let length = usize::try_from(length).map_err(|_| too_large())?;
-                if length > limits.body_bytes_max {
-                    return Err(too_large());
-                }
-                Some(length)
-            }
-            Framing::Chunked => None,
+        request: &Request,
+        framing: Framing,
+        expects_continue: bool,
+    ) -> Result<(Vec<u8>, Reservation), ReadError> {
+        let (shared, limits) = (self.shared, &self.shared.limits);
+        let max = shared.handler.body_bytes_max(request.path());
+        let max = max.unwrap_or(limits.body_bytes_max);
+        let length = match framing {
+            Framing::Length(length) => Some(usize::try_from(length).unwrap_or(usize::MAX)),
+            Framing::Chunked | Framing::End => None,
         };
-        if head.expects_continue && self.wire.buf.is_empty() {
+        if length.is_some_and(|it| it > max) {
+            let text = format!("body too large: the limit is {max} bytes");
+            return Err(ReadError::Reject(413, text));
+        }
+        let mut body = PartialBody {
+            bytes: Vec::new(),
+            length,
+            decoder: Decoder::new(max),
+            expects_continue,
+        };
+        // The size of a chunked body is unknown, so it counts as small until it outgrows that.
+        if length.is_none_or(|it| it <= SMALL_BODY_BYTES)
+            && self.read_up_to(&mut body, SMALL_BODY_BYTES).await?
+        {
+            return Ok((body.bytes, Reservation::default()));
+        }
+        let size = length.unwrap_or(max);
+        let is_authenticated = shared.handler.is_authenticated(request).await;
+        let reservation = shared.budget.reserve(size, is_authenticated).await;
+        let mut reservation = reservation.ok_or(ReadError::OverBudget)?;
+        body.bytes.reserve_exact(size - body.bytes.len());
+        let read = reservation.transfer(self.read_up_to(&mut body, size)).await;
+        read.ok_or(ReadError::OverBudget)??;
+        body.bytes.shrink_to_fit();
+        reservation.shrink_to(body.bytes.len());
+        Ok((body.bytes, reservation))
+    }
+
+    /// Reads until `body` is complete or exceeds `bytes_max`. Returns whether it is complete.
+    async fn read_up_to(
+        &mut self,
+        body: &mut PartialBody,
+        bytes_max: usize,
+    ) -> Result<bool, ReadError> {
+        let limits = &self.shared.limits;
+        if std::mem::take(&mut body.expects_continue) && self.wire.buf.is_empty() {
             self.wire.write_all(CONTINUE, limits.write_timeout).await?;
         }
         let until = clock::now() + limits.body_timeout;
-        let mut decoder = Decoder::new(limits.body_bytes_max);
+        let PartialBody { bytes, decoder, .. } = body;
         loop {
-            let done = match length {
+            let done = match body.length {
                 Some(length) => {
-                    let count = self.wire.buf.len().min(length - body.len());
-                    body.extend_from_slice(&self.wire.buf[..count]);
+                    let count = self.wire.buf.len().min(length - bytes.len());
+                    bytes.extend_from_slice(&self.wire.buf[..count]);
                     self.wire.consume(count);
-                    body.len() == length
+                    bytes.len() == length
                 }
                 None => {
-                    let taken = decoder
-                        .decode(&self.wire.buf, &mut body)
-                        .map_err(chunk_rejection)?;
-                    self.wire.consume(taken);
+                    let taken = decoder.decode(&self.wire.buf, bytes);
+                    self.wire.consume(taken.map_err(chunk_rejection)?);
                     decoder.is_done()
                 }
             };
-            if !budget.hold(body.capacity()) {
-                return Err(ReadError::Reject(
-                    503,
-                    "too many concurrent large requests".to_owned(),
-                ));
-            }
-            if done {
-                return Ok(body);
+            if done || bytes.len() > bytes_max {
+                return Ok(done);
             }
             match self.wire.fill(until, None).await? {
                 Fill::Bytes => {}
@@ -331,16 +369,17 @@ where
     }
 
     async fn halt(&mut self, halt: ReadError, started: Instant) -> io::Result<NextStep> {
-        match halt {
-            ReadError::Close => Ok(NextStep::Close),
-            ReadError::Io(error) => Err(error),
+        let response = match halt {
+            ReadError::Close => return Ok(NextStep::Close),
+            ReadError::Io(error) => return Err(error),
             ReadError::Reject(status, text) => {
                 log::debug!("{}: rejected with {status}: {text}", self.peer);
-                let response = Response::text(status, format!("{text}\n"));
-                self.respond(response, Version::Http11, false, NextStep::Linger, started)
-                    .await
+                Response::text(status, format!("{text}\n"))
             }
-        }
+            ReadError::OverBudget => Budget::rejection(),
+        };
+        self.respond(response, Version::Http11, false, NextStep::Linger, started)
+            .await
     }
 
     /// Writes a response. Returns `after`, or `Close` if the body is delimited by closing the connection.
@@ -458,32 +497,4 @@ fn chunk_rejection(error: ChunkError) -> ReadError {
         ChunkError::TooLarge { .. } => 413,
     };
     ReadError::Reject(status, error.to_string())
-}
-
-/// One request's share of the memory for bodies; released on drop.
-struct Budget<'a, H> {
-    shared: &'a Shared<H>,
-    is_local: bool,
-    held: usize,
-}
-
-impl<H> Budget<'_, H> {
-    /// Raises the share to `bytes`. Returns false if the budget is exhausted.
-    fn hold(&mut self, bytes: usize) -> bool {
-        let more = bytes.saturating_sub(self.held);
-        if more == 0 {
-            return true;
-        }
-        let granted = self.shared.reserve_body_bytes(more, self.is_local);
-        if granted {
-            self.held += more;
-        }
-        granted
-    }
-}
-
-impl<H> Drop for Budget<'_, H> {
-    fn drop(&mut self) {
-        self.shared.release_body_bytes(self.held);
-    }
 }

@@ -13,9 +13,13 @@ pub struct Limits {
     pub head_bytes_max: usize,
     /// Maximum size of a request body. Larger bodies receive 413.
     pub body_bytes_max: usize,
-    /// Maximum total size of the bodies being read or handled. Further requests receive 503. The Unix socket has
-    /// capacity for one additional body.
+    /// Maximum total size of the large bodies being read or handled, for anonymous and for authenticated clients each.
+    /// Handling a body can take several times its size.
     pub bodies_bytes_max: usize,
+    /// How long a request waits for its part of `bodies_bytes_max` before it receives 503.
+    pub budget_timeout: Duration,
+    /// How long a peer may take to send a large body, or to read the response to it, while other requests wait.
+    pub transfer_grace: Duration,
     /// Timeout from a request's first byte to the end of its head, which results in 408. Also the idle timeout of a new
     /// connection.
     pub head_timeout: Duration,
@@ -45,7 +49,9 @@ impl Default for Limits {
             connections_reserved: 64,
             head_bytes_max: 32 * 1024,
             body_bytes_max: 8 * 1024 * 1024,
-            bodies_bytes_max: 256 * 1024 * 1024,
+            bodies_bytes_max: 12 * 1024 * 1024,
+            budget_timeout: Duration::from_secs(10),
+            transfer_grace: Duration::from_secs(5),
             head_timeout: Duration::from_secs(10),
             body_timeout: Duration::from_secs(60),
             idle_timeout: Duration::from_secs(75),

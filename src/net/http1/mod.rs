@@ -17,6 +17,7 @@
 //!
 //! This module must not depend on tide, routes or anything specific to Aurora.
 
+mod budget;
 pub mod chunked;
 pub mod client;
 mod connection;
@@ -45,6 +46,7 @@ mod pipe;
 #[cfg(test)]
 mod server_tests;
 
+pub use budget::{Budget, Reservation, SMALL_BODY_BYTES};
 pub use disconnect::{Disconnect, DisconnectWatcher};
 pub use encode::{EncodeError, reason};
 pub use limits::Limits;

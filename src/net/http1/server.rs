@@ -1,5 +1,6 @@
 //! The accept loop.
 
+use super::budget::Budget;
 use super::connection::Connection;
 use super::date::DateCache;
 use super::limits::Limits;
@@ -14,7 +15,6 @@ use futures_lite::FutureExt;
 use futures_lite::future::yield_now;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 /// Delay after a failed accept, usually caused by running out of file descriptors.
@@ -25,36 +25,17 @@ pub(super) struct Shared<H> {
     pub(super) handler: Arc<H>,
     pub(super) limits: Limits,
     pub(super) date: DateCache,
-    body_bytes: AtomicUsize,
+    pub(super) budget: Budget,
 }
 
-impl<H> Shared<H> {
+impl<H: Handler> Shared<H> {
     pub(super) fn new(handler: Arc<H>, limits: Limits) -> Self {
         Self {
+            budget: handler.budget().unwrap_or_else(|| Budget::new(&limits)),
             handler,
             limits,
             date: DateCache::default(),
-            body_bytes: AtomicUsize::new(0),
         }
-    }
-
-    /// Reserves `count` bytes of the body memory budget. Returns false if it is exhausted.
-    pub(super) fn reserve_body_bytes(&self, count: usize, is_local: bool) -> bool {
-        let reserve = if is_local {
-            self.limits.body_bytes_max
-        } else {
-            0
-        };
-        let before = self.body_bytes.fetch_add(count, Ordering::Relaxed);
-        let granted = before.saturating_add(count) <= self.limits.bodies_bytes_max + reserve;
-        if !granted {
-            self.release_body_bytes(count);
-        }
-        granted
-    }
-
-    pub(super) fn release_body_bytes(&self, count: usize) {
-        self.body_bytes.fetch_sub(count, Ordering::Relaxed);
     }
 }
 

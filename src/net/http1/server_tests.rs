@@ -1,7 +1,7 @@
 //! Tests of the server over loopback sockets.
 
 use super::message::{Body, Handler, HandlerOutcome, Request, Response};
-use super::{Drained, Limits, serve};
+use super::{Drained, Limits, SMALL_BODY_BYTES, serve};
 use crate::rt::{self, Fiber, Shutdown, ShutdownTrigger};
 use async_channel::{Receiver, Sender};
 use std::io::{self, Read, Write};
@@ -56,6 +56,10 @@ impl Handler for Echo {
             }
             _ => Response::text(200, "OK\n").into(),
         }
+    }
+
+    async fn is_authenticated(&self, request: &Request) -> bool {
+        request.headers.first("authorization").is_some()
     }
 }
 
@@ -348,17 +352,91 @@ fn oversized_body_gets_413_while_peer_keeps_sending() {
     assert_status(&exchange(&rig, coded.as_bytes()), 413);
 }
 
-#[test]
-fn total_body_memory_is_bounded() {
-    let rig = start(Limits {
-        bodies_bytes_max: 1000,
+const LARGE: usize = 2 * SMALL_BODY_BYTES;
+
+/// Returns limits whose budget fits one body of [`LARGE`] bytes.
+fn tight_budget() -> Limits {
+    Limits {
+        body_bytes_max: LARGE,
+        bodies_bytes_max: LARGE,
+        budget_timeout: TIMEOUT,
+        transfer_grace: TIMEOUT,
         ..long_timeouts()
+    }
+}
+
+fn post(path: &str, size: usize, headers: &str) -> Vec<u8> {
+    let body = "x".repeat(size);
+    format!("POST {path} HTTP/1.1\r\nContent-Length: {size}\r\n{headers}{CLOSE}{body}").into()
+}
+
+fn post_chunked(size: usize) -> Vec<u8> {
+    let chunks = format!("{size:x}\r\n{}\r\n0\r\n\r\n", "x".repeat(size));
+    format!("POST /echo HTTP/1.1\r\nTransfer-Encoding: chunked\r\n{CLOSE}{chunks}").into()
+}
+
+/// Reserves the whole budget, and sends no body.
+fn stall(rig: &TestServer) -> TcpStream {
+    let mut stream = connect(rig);
+    let request = post("/echo", LARGE, "Expect: 100-continue\r\n");
+    stream.write_all(&request[..request.len() - LARGE]).unwrap();
+    assert_status(&read_response(&stream), 100);
+    stream
+}
+
+#[test]
+fn exhausted_budget_rejects_only_large_anonymous_requests() {
+    let rig = start(Limits {
+        budget_timeout: Duration::from_millis(10),
+        ..tight_budget()
     });
-    let body = "x".repeat(2000);
-    let request = format!("POST /echo HTTP/1.1\r\nContent-Length: 2000\r\n{CLOSE}{body}");
-    assert_status(&exchange(&rig, request.as_bytes()), 503);
-    let request = format!("POST /echo HTTP/1.1\r\nContent-Length: 5\r\n{CLOSE}hello");
-    assert_status(&exchange(&rig, request.as_bytes()), 200);
+    let _stalled = stall(&rig);
+    for request in [post("/echo", LARGE, ""), post_chunked(LARGE)] {
+        let response = exchange(&rig, &request);
+        assert_status(&response, 503);
+        assert!(response.contains("retry-after: 1\r\n"), "{response}");
+    }
+    for request in [
+        post("/echo", SMALL_BODY_BYTES, ""),
+        post_chunked(SMALL_BODY_BYTES),
+        post("/echo", LARGE, "Authorization: x\r\n"),
+    ] {
+        assert_status(&exchange(&rig, &request), 200);
+    }
+}
+
+#[test]
+fn large_request_waits_for_the_budget() {
+    let rig = start(tight_budget());
+    let (mut first, mut second) = (connect(&rig), connect(&rig));
+    first.write_all(&post("/slow", LARGE, "")).unwrap();
+    rig.entered.recv_blocking().unwrap();
+    second.write_all(&post_chunked(LARGE)).unwrap();
+    rig.open.send_blocking(()).unwrap();
+    assert_status(&read_to_end(&first), 200);
+    assert!(read_to_end(&second).ends_with(&"x".repeat(LARGE)));
+}
+
+#[test]
+fn slow_peer_loses_its_reservation_to_a_waiting_request() {
+    let rig = start(Limits {
+        transfer_grace: Duration::ZERO,
+        ..tight_budget()
+    });
+    let mut sender = stall(&rig);
+    assert_status(&exchange(&rig, b"GET / HTTP/1.0\r\n\r\n"), 200);
+    sender.write_all(&[0; LARGE]).unwrap();
+    assert_status(&read_to_end(&sender), 200);
+
+    let sender = stall(&rig);
+    assert_status(&exchange(&rig, &post("/", LARGE, "")), 200);
+    assert_status(&read_to_end(&sender), 503);
+
+    let mut reader = connect(&rig);
+    reader.write_all(&post("/big", LARGE, "")).unwrap();
+    reader.peek(&mut [0]).unwrap();
+    assert_status(&exchange(&rig, &post("/", LARGE, "")), 200);
+    assert!(read_to_end(&reader).len() < 32 << 20);
 }
 
 #[test]
