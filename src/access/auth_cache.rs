@@ -33,12 +33,12 @@ pub(super) type Fingerprint = [u8; 32];
 
 /// Valid credentials, stored as fingerprints so that no passwords are retained.
 #[derive(Debug)]
-pub(super) struct CredentialCache {
+pub(super) struct CredentialCache<T = Arc<str>> {
     secret: [u8; 32],
-    users: Mutex<HashMap<Fingerprint, (Arc<str>, Instant)>>,
+    users: Mutex<HashMap<Fingerprint, (T, Instant)>>,
 }
 
-impl Default for CredentialCache {
+impl<T> Default for CredentialCache<T> {
     fn default() -> Self {
         let mut secret = [0; 32];
         secret_bytes(&mut secret);
@@ -49,7 +49,7 @@ impl Default for CredentialCache {
     }
 }
 
-impl CredentialCache {
+impl<T: Clone> CredentialCache<T> {
     /// Returns the fingerprint of an `Authorization` header value.
     pub(super) fn fingerprint(&self, credentials: &str) -> Fingerprint {
         let digest = Sha256::new_with_prefix(self.secret).chain_update(credentials);
@@ -57,13 +57,19 @@ impl CredentialCache {
     }
 
     /// Returns the user for recently verified credentials.
-    pub(super) fn find(&self, credentials: &Fingerprint, now: Instant) -> Option<Arc<str>> {
+    pub(super) fn find(&self, credentials: &Fingerprint, now: Instant) -> Option<T> {
         let users = self.users.lock();
         let (user, until) = users.get(credentials)?;
-        (now < *until).then(|| Arc::clone(user))
+        (now < *until).then(|| user.clone())
     }
 
-    pub(super) fn insert(&self, credentials: Fingerprint, user: Arc<str>, now: Instant) {
+    /// Like [`Self::find`], for credentials that are valid once.
+    pub(super) fn take(&self, credentials: &Fingerprint, now: Instant) -> Option<T> {
+        let (user, until) = self.users.lock().remove(credentials)?;
+        (now < until).then_some(user)
+    }
+
+    pub(super) fn insert(&self, credentials: Fingerprint, user: T, now: Instant) {
         let mut users = self.users.lock();
         if users.len() >= ENTRIES_MAX {
             users.retain(|_, (_, until)| now < *until);

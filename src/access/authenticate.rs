@@ -1,5 +1,6 @@
 //! Authentication: from the credentials of a request to its [`Caller`].
 
+use super::auth_cache::Fingerprint;
 use super::{Access, AccessError, Caller, Claim, Entry, Identity, Mechanism, Realm, is_name};
 use aurora_base::{base64, clock};
 use aurora_net::gssapi::{Acceptor, NegotiateError};
@@ -47,12 +48,37 @@ impl Access {
         Err(rejection)
     }
 
+    /// Whether a request has valid credentials, for use before its body is read. [`Access::identify`] must follow: it
+    /// audits a failure.
+    pub async fn preauthenticate(&self, claim: Claim<'_>) -> bool {
+        let Ok(caller) = self.authenticate(claim).await else {
+            return false;
+        };
+        let is_authenticated = caller.is_authenticated();
+        // Kerberos accepts a token only once.
+        if let (Some(_), Some(header), None) =
+            (&self.kerberos, claim.authorization, claim.forwarded)
+        {
+            let ticket = self.ticket(claim.peer, header);
+            self.accepted_tickets.insert(ticket, caller, clock::now());
+        }
+        is_authenticated
+    }
+
+    /// Identifies a Kerberos token on one connection, so that it cannot be replayed on another.
+    fn ticket(&self, peer: Peer, header: &str) -> Fingerprint {
+        self.accepted_tickets
+            .fingerprint(&format!("{peer} {header}"))
+    }
+
     async fn authenticate(&self, claim: Claim<'_>) -> Result<Caller, AccessError> {
         let peer = claim.peer;
         let identity = claim.forwarded.and_then(|it| it.identity.as_ref());
         if let (Some(kerberos), Some(header)) = (&self.kerberos, claim.authorization) {
-            return match identity {
-                Some(Identity::Kerberos { user }) => Ok(Caller::named(user, peer)),
+            let ticket = self.ticket(peer, header);
+            return match (identity, self.accepted_tickets.take(&ticket, clock::now())) {
+                (Some(Identity::Kerberos { user }), _) => Ok(Caller::named(user, peer)),
+                (_, Some(caller)) => Ok(caller),
                 _ => negotiate(kerberos, peer, header).await,
             };
         }
@@ -161,4 +187,24 @@ fn decode_basic(token: &str) -> Option<(String, String)> {
     let text = String::from_utf8(base64::decode(token)?).ok()?;
     let (user, password) = text.split_once(':')?;
     Some((user.to_owned(), password.to_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::{basic, basic_header};
+
+    #[test]
+    fn preauthentication_verifies_the_password() {
+        let access = basic(false);
+        let passes = |credentials: Option<&str>| {
+            let header = credentials.map(basic_header);
+            rt::block_on(access.preauthenticate(Claim {
+                authorization: header.as_deref(),
+                ..Claim::default()
+            }))
+        };
+        assert!(passes(Some("sally:apple")));
+        assert!(!passes(Some("sally:pear")) && !passes(None));
+    }
 }

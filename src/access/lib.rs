@@ -203,6 +203,8 @@ pub struct Access {
     read_policy: ReadPolicy,
     local_users: LocalUsers,
     credential_cache: CredentialCache,
+    /// The Kerberos callers whose requests are between [`Access::preauthenticate`] and [`Access::identify`].
+    accepted_tickets: CredentialCache<Caller>,
     rate_limiter: RateLimiter,
     checks: Arc<Semaphore>,
     /// The audit log.
@@ -218,6 +220,7 @@ impl Default for Access {
             read_policy: ReadPolicy::Public,
             local_users: LocalUsers::default(),
             credential_cache: CredentialCache::default(),
+            accepted_tickets: CredentialCache::default(),
             rate_limiter: RateLimiter::default(),
             checks: Arc::new(Semaphore::new(CONCURRENT_CHECKS_MAX)),
             audit: AuditLog::default(),

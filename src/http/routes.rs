@@ -71,6 +71,19 @@ pub(super) fn is_probe(path: &str) -> bool {
     ["/health", "/livez", "/readyz", "/leaderhealth"].contains(&path)
 }
 
+/// Whether a request to the path may have a large body. Forms, whose fields the pages repeat, and new routes may not.
+pub(super) fn accepts_large_body(path: &str) -> bool {
+    ["/api", "/mname/", "/tasks"]
+        .iter()
+        .any(|it| path.starts_with(it))
+        || is_upload(path)
+}
+
+/// Whether a PUT to the path is streamed.
+pub(super) fn is_upload(path: &str) -> bool {
+    path.starts_with(bundles::PREFIX) || path.starts_with(backup::UPLOAD_PREFIX)
+}
+
 /// The router, and a copy of its routes, which tide does not expose.
 pub(super) struct Routes {
     pub(super) server: Server<Shared>,

@@ -16,6 +16,9 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use tide::{Request, Response};
 
+/// A response extension that holds the complete body, which tide would copy.
+pub(super) struct WholeBody(pub(super) Vec<u8>);
+
 /// A response extension that replaces the body.
 pub(super) struct LazyBody(pub(super) Box<dyn Iterator<Item = Vec<u8>> + Send + Sync>);
 
@@ -69,7 +72,7 @@ pub(super) fn set_body(
     rest: Option<impl Iterator<Item = Vec<u8>> + Send + Sync + 'static>,
 ) {
     match rest {
-        None => response.set_body(first),
+        None => response.insert_ext(WholeBody(first)),
         Some(rest) => response.insert_ext(LazyBody(Box::new(iter::once(first).chain(rest)))),
     }
 }

@@ -5,13 +5,15 @@ use super::forward::{self, Follower};
 use super::metrics::LeaderMetrics;
 use super::routes::{self, Routes};
 use super::state::{App, HttpState, Leadership, Shared};
-use super::stream::{LazyBody, StreamedBody};
-use super::{bundles, gzip, probe, proxy, series, vars};
-use aurora_access::Forwarded;
+use super::stream::{LazyBody, StreamedBody, WholeBody};
+use super::{gzip, probe, proxy, series, vars};
+use aurora_access::{Claim, Forwarded};
 use aurora_base::address::HostPort;
 use aurora_base::clock::{self, Instant};
 use aurora_base::stats::{Registry, Sliding};
-use aurora_net::http1::{self, Body, Drained, Handler, HandlerOutcome, Limits, Listeners, Method};
+use aurora_net::http1::{
+    self, Body, Budget, Drained, Handler, HandlerOutcome, Limits, Listeners, Method,
+};
 use aurora_net::rt::{self, Shutdown, Worker};
 use nix::sys::resource::{Resource, getrlimit};
 use std::borrow::Cow;
@@ -111,6 +113,8 @@ pub(super) struct TideAdapter {
     pub(super) app: Shared,
     follower: Option<Arc<Follower>>,
     pub(super) routes: Arc<Routes>,
+    /// Shared by direct and forwarded requests.
+    pub(super) budget: Budget,
     statuses: Statuses,
     /// The thread for potentially slow requests.
     worker: Worker,
@@ -126,6 +130,7 @@ impl TideAdapter {
             follower: app.config.forwarding.clone().map(follower),
             routes: Arc::new(routes::routes(Arc::clone(&app))),
             app,
+            budget: Budget::new(limits),
             statuses,
             worker: Worker::start("http responses"),
             requests: Arc::default(),
@@ -139,6 +144,21 @@ impl TideAdapter {
         let meant = request.headers.first("host").and_then(port);
         request.peer.address.is_none()
             && meant.is_some_and(|it| Some(it) != port(&self.app.config.advertised))
+    }
+
+    /// Whether `request` has valid credentials. Its route authenticates it again, and reports any failure.
+    pub(super) async fn preauthenticate(
+        &self,
+        request: &http1::Request,
+        forwarded: Option<&Forwarded>,
+    ) -> bool {
+        let claim = Claim {
+            peer: request.peer,
+            authorization: request.headers.first("authorization"),
+            forwarded,
+            ..Claim::default()
+        };
+        self.app.config.access.preauthenticate(claim).await
     }
 
     /// Responds to requests that must not reach a route.
@@ -229,7 +249,21 @@ impl Handler for TideAdapter {
     }
 
     fn is_upload(&self, path: &str) -> bool {
-        path.starts_with(bundles::PREFIX) || path.starts_with(super::backup::UPLOAD_PREFIX)
+        routes::is_upload(path)
+    }
+
+    fn body_bytes_max(&self, path: &str) -> Option<usize> {
+        (!routes::accepts_large_body(path)).then_some(http1::SMALL_BODY_BYTES)
+    }
+
+    async fn is_authenticated(&self, request: &http1::Request) -> bool {
+        let mut request = request.clone();
+        self.app.config.trusted_proxies.resolve(&mut request);
+        self.preauthenticate(&request, None).await
+    }
+
+    fn budget(&self) -> Option<Budget> {
+        Some(self.budget.clone())
     }
 
     fn record_response(&self, status: u16, took: Duration) {
@@ -324,15 +358,16 @@ async fn outer_response(mut inner: http_types::Response) -> HandlerOutcome {
         }
     }
     let body = inner.take_body();
-    outer.body = match body.len() {
-        Some(_) => match body.into_bytes().await {
+    outer.body = match (inner.ext_mut().remove(), body.len()) {
+        (Some(WholeBody(bytes)), _) => Body::Bytes(bytes),
+        (None, Some(_)) => match body.into_bytes().await {
             Ok(bytes) => Body::Bytes(bytes),
             Err(error) => {
                 log::error!("failed to read the response body: {error}");
                 return http1::Response::text(500, "internal error\n").into();
             }
         },
-        None => Body::Stream(Box::pin(body)),
+        (None, None) => Body::Stream(Box::pin(body)),
     };
     if let Body::Bytes(bytes) = &outer.body
         && bytes.is_empty()

@@ -91,11 +91,13 @@ fn assert_final_token(world: &World, port: u16, method: &str, path: &str) {
         std::net::TcpStream::connect(("127.0.0.1", port)).is_ok()
     });
     let url = format!("http://localhost:{port}{path}");
-    let output = text(&run(
-        world,
-        "curl",
-        &["-si", "--negotiate", "-u", ":", "-X", method, &url],
-    ));
+    let mut args = vec!["-si", "--negotiate", "-u", ":", "-X", method, &url];
+    // A large body is authenticated before it is read, and a token is accepted only once.
+    let body = " ".repeat(20_000);
+    if method == "POST" {
+        args.extend(["--data-binary", &body]);
+    }
+    let output = text(&run(world, "curl", &args));
     let (_, last) = output.rsplit_once("HTTP/1.1 200").expect(&output);
     // A SPNEGO NegTokenResp starts with 0xa1, which is "o" in base64.
     assert!(

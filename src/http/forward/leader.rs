@@ -6,7 +6,10 @@ use crate::state::Leadership;
 use crate::tide_adapter::TideAdapter;
 use async_channel::Receiver;
 use aurora_net::frames::{Connection, FrameReader, FrameWriter};
-use aurora_net::http1::{Body, DisconnectWatcher, HandlerOutcome, Response, Upload, UploadDemand};
+use aurora_net::http1::{
+    Body, Budget, DisconnectWatcher, HandlerOutcome, Request, Reservation, Response,
+    SMALL_BODY_BYTES, Upload, UploadDemand,
+};
 use aurora_net::rt::{self, Shutdown};
 use futures_lite::future::yield_now;
 use futures_lite::io::Cursor;
@@ -101,11 +104,14 @@ async fn exchange(
     }
     link::send(writer, &Message::Ready).await?;
     let body = receive_data(reader).await?;
+    let watcher = DisconnectWatcher::default();
+    let mut request = head.request(body, watcher.signal.clone())?;
+    let Some(mut reservation) = reserve(adapter, head, &request).await else {
+        return respond(writer, Budget::rejection()).await;
+    };
     if adapter.app.leadership() != Leadership::Here {
         return link::send(writer, &Message::NotLeader).await;
     }
-    let watcher = DisconnectWatcher::default();
-    let mut request = head.request(body, watcher.signal.clone())?;
     let (upload, demands) = head.upload_bytes.map(Upload::channel).unzip();
     request.upload = upload;
     let watching = async {
@@ -133,8 +139,25 @@ async fn exchange(
             link::receive(reader).await?;
         }
     };
+    reservation.keep_for(&response);
     // ORDER: the response is polled first, so the follower's next request is never discarded.
-    respond(writer, response).or(closed).await
+    let responding = respond(writer, response).or(closed);
+    let responded = reservation.transfer(responding).await;
+    responded.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()))
+}
+
+/// Charges a large body to the leader's budget. Until then, the follower's budget bounds it.
+async fn reserve(
+    adapter: &TideAdapter,
+    head: &RequestHead,
+    request: &Request,
+) -> Option<Reservation> {
+    let size = request.body.len();
+    if size <= SMALL_BODY_BYTES {
+        return Some(Reservation::default());
+    }
+    let is_authenticated = adapter.preauthenticate(request, Some(&head.forwarded));
+    adapter.budget.reserve(size, is_authenticated.await).await
 }
 
 /// Serves the reads of an upload. The follower sends the body only after the first one, as with `100 Continue`.
