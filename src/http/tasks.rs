@@ -11,6 +11,7 @@ use super::probe::with_body;
 use super::state::{App, Shared};
 use aurora_access::{Caller, Entry, Requirement};
 use aurora_model::{AgentId, InstanceId, JobKey, TaskId};
+use aurora_net::http1::SMALL_BODY_BYTES;
 use aurora_net::rt;
 use aurora_protocol::task_calls::{
     CommandCall, LOG_BYTES_MAX, LogQuery, LogState, TaskCall, TaskLog, TaskPosition, TaskResponse,
@@ -33,6 +34,16 @@ const LOGS_BYTES_MIN: u32 = 4 << 10;
 
 pub(super) async fn call(request: Request<Shared>) -> tide::Result {
     let incoming = extensions::incoming(&request);
+    // The permission depends on the decoded tasks, but nobody has one without being allowed to read.
+    if incoming.body.len() > SMALL_BODY_BYTES
+        && let Err(rejected) = access::require(&request, Requirement::Read, |_| {}).await
+    {
+        return Ok(rejected);
+    }
+    if TaskCall::is_oversized(&incoming.body) {
+        let reason = "the call has too many tasks, logs or arguments, or too long a process name; select fewer\n";
+        return Ok(plain(413, reason));
+    }
     let call = match TaskCall::decode(&incoming.body) {
         Ok(call) => call,
         Err(unknown) => return Ok(plain(400, format!("the scheduler received {unknown}\n"))),

@@ -32,6 +32,17 @@ pub const LOG_BYTES_MAX: u32 = 1 << 20;
 /// Maximum duration of an agent's long poll, in milliseconds.
 pub const WAIT_MS_MAX: u32 = 5_000;
 
+/// The memory that the lists of a call may take: a base, an amount per byte of the call, and a maximum.
+const LISTS_BYTES_BASE: usize = 32 << 10;
+const LISTS_BYTES_PER_BYTE: usize = 8;
+const LISTS_BYTES_MAX: usize = 16 << 20;
+
+/// The memory for one task of a [`LogQuery`], with its entry in the response.
+const TASK_BYTES: usize = 256;
+
+/// Maximum length of [`LogQuery::process`], which is copied for every host. No file name is that long.
+const PROCESS_BYTES_MAX: usize = 1 << 10;
+
 #[derive(Serialize, Deserialize)]
 enum Envelope<T> {
     V1(T),
@@ -336,7 +347,53 @@ fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, &[u8]), DecodeError> 
     Ok((value, trailer))
 }
 
+/// Reads a value from the start of `bytes`, and advances them.
+fn take<'a, T: Deserialize<'a>>(bytes: &mut &'a [u8]) -> Option<T> {
+    let (value, rest) = postcard::take_from_bytes(bytes).ok()?;
+    *bytes = rest;
+    Some(value)
+}
+
+/// Adds the memory for the lists of an encoded call to `total`, without allocating. Stops at malformed input.
+fn measure_lists(mut bytes: &[u8], total: &mut usize) -> Option<()> {
+    let bytes = &mut bytes;
+    let mut add = |count: usize, size| *total = total.saturating_add(count.saturating_mul(size));
+    match take::<Envelope<u32>>(bytes)? {
+        // `TaskCall::Logs`
+        Envelope::V1(0) => {
+            for _ in 0..take::<usize>(bytes)? {
+                let (_task, positions): (&str, usize) = take(bytes)?;
+                add(1, TASK_BYTES);
+                for _ in 0..positions {
+                    take::<(&str, Output, u32, u64, u64)>(bytes)?;
+                    add(1, size_of::<LogPosition>());
+                }
+                take::<LogStart>(bytes)?;
+            }
+            if take::<Option<&str>>(bytes)??.len() > PROCESS_BYTES_MAX {
+                *total = usize::MAX;
+            }
+        }
+        // `TaskCall::Command`, whose only list is in `Work::Run`
+        Envelope::V1(1) => {
+            if let (_task, _command, 1) = take::<(&str, &str, u32)>(bytes)? {
+                add(take(bytes)?, size_of::<String>());
+            }
+        }
+        Envelope::V1(_) => {}
+    }
+    Some(())
+}
+
 impl TaskCall {
+    /// Whether the encoded call would take too much memory for its size. An element of a list can take a hundred times
+    /// more memory than input, so check this before decoding an untrusted call.
+    pub fn is_oversized(bytes: &[u8]) -> bool {
+        let mut total = 0;
+        measure_lists(bytes, &mut total);
+        total > LISTS_BYTES_MAX.min(LISTS_BYTES_BASE + LISTS_BYTES_PER_BYTE * bytes.len())
+    }
+
     /// Encodes the call.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = encode(self);
@@ -530,6 +587,64 @@ mod tests {
                 Work::Close => 5,
             };
             assert_eq!(encode(work)[1], number);
+        }
+    }
+
+    fn log_call(tasks: usize, task: &str, logs: usize, process: &str) -> Vec<u8> {
+        let position = LogPosition {
+            process: process.to_owned(),
+            output: Output::Stderr,
+            run: 0,
+            file: 1 << 14,
+            offset: 0,
+        };
+        let task = TaskPosition {
+            task: task.to_owned(),
+            positions: vec![position; logs],
+            begin: LogStart::default(),
+        };
+        let query = LogQuery {
+            tasks: vec![task; tasks],
+            process: Some(process.to_owned()),
+            output: None,
+            one_by_one: false,
+            wait_ms: 0,
+            bytes_max: 0,
+            options: LogOptions::default(),
+        };
+        TaskCall::Logs(query).encode()
+    }
+
+    fn run_call(count: usize, argument: &str) -> Vec<u8> {
+        let call = CommandCall {
+            task: "t".to_owned(),
+            command: "c".to_owned(),
+            work: Work::Run(vec![argument.to_owned(); count]),
+            terminal: None,
+            input: None,
+            output_from: None,
+            signal: None,
+            wait_ms: 0,
+        };
+        TaskCall::Command(call).encode()
+    }
+
+    #[test]
+    fn only_implausible_lists_are_oversized() {
+        let id = "r-e-j-0-01234567-89ab-cdef-0123-456789abcdef";
+        let cases = [
+            (log_call(4_000, id, 40, "a"), false),
+            (log_call(50_000, id, 0, "a"), false),
+            (run_call(100_000, "ab"), false),
+            (Vec::new(), false),
+            (log_call(1_000, "", 0, "a"), true),
+            (log_call(70_000, id, 0, "a"), true),
+            (log_call(1, id, 400_000, "a"), true),
+            (log_call(1, id, 0, &"a".repeat(2_000)), true),
+            (run_call(10_000, ""), true),
+        ];
+        for (index, (call, expected)) in cases.iter().enumerate() {
+            assert_eq!(TaskCall::is_oversized(call), *expected, "case {index}");
         }
     }
 
