@@ -84,7 +84,8 @@ pub(super) fn job(key: &JobKey) -> String {
 }
 
 fn some_of<'i>(key: &JobKey, instances: impl IntoIterator<Item = &'i i32>) -> String {
-    let numbers: Vec<String> = instances.into_iter().map(i32::to_string).collect();
+    let shown = instances.into_iter().take(SUBJECT_CHARS_MAX);
+    let numbers: Vec<String> = shown.map(i32::to_string).collect();
     if numbers.is_empty() {
         job(key)
     } else {

@@ -1,5 +1,6 @@
 //! Request and response encoding: Thrift protocols for `/api`, and plain JSON for `/apibeta`.
 
+use super::decode::ReadArguments;
 use super::{Api, Outcome, media, respond};
 use aurora_access::{AccessError, Caller};
 use aurora_thrift::api::{Response, ResponseCode};
@@ -61,6 +62,11 @@ impl ApiReply {
         Self::text(rejection.status(), format!("{rejection}\n"))
     }
 
+    fn busy() -> Self {
+        let text = "too many concurrent large requests; retry later\n";
+        Self::text(503, text.to_owned())
+    }
+
     fn unknown() -> Self {
         Self {
             close: true,
@@ -102,7 +108,11 @@ impl Api {
             let given = content_type.unwrap_or_default();
             return ApiReply::text(415, format!("Unsupported Content-Type: {given}"));
         };
-        let call = match message::decode_call(incoming, body) {
+        let decode = |read: ReadArguments<'_>| message::decode_call_with(incoming, body, read);
+        let Some((call, _turn)) = self.decode(caller, body.len(), decode).await else {
+            return ApiReply::busy();
+        };
+        let call = match call {
             Ok(call) => call,
             Err(error) => return ApiReply::text(500, format!("malformed Thrift: {error}\n")),
         };
@@ -150,7 +160,11 @@ impl Api {
             let message = "Request data must be a JSON object of method parameters.";
             return ApiReply::json(400, &respond::error(message).0);
         }
-        let request = match Request::read(method, &mut PlainJsonInput::new(body)) {
+        let decode = |read: ReadArguments<'_>| read(method, &mut PlainJsonInput::new(body));
+        let Some((request, _turn)) = self.decode(caller, body.len(), decode).await else {
+            return ApiReply::busy();
+        };
+        let request = match request {
             Ok(Some(request)) => request,
             Ok(None) => return ApiReply::json(404, &respond::unsupported(method).0),
             Err(error) => {

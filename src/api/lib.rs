@@ -12,6 +12,7 @@ mod call_metrics;
 mod change;
 mod cron;
 mod data;
+mod decode;
 mod dry_run;
 mod entry;
 mod expose;
@@ -88,6 +89,7 @@ pub struct Api {
     token_issuer: Option<TokenIssuer>,
     members: Option<Arc<dyn LogMembers>>,
     health: Health,
+    turns: Arc<decode::Turns>,
 }
 
 /// The origin of a call.
@@ -150,6 +152,7 @@ impl Api {
             token_issuer: None,
             members: None,
             health: Health::default(),
+            turns: Arc::default(),
         }
     }
 

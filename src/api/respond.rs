@@ -10,6 +10,9 @@ use aurora_thrift::api::{
 use aurora_thrift::convert::{self, ConvertError};
 use aurora_thrift::stream::Rows;
 
+/// Longer messages are truncated. They can quote an argument of any size, and are also logged.
+const MESSAGE_CHARS_MAX: usize = 64 << 10;
+
 /// A response that rejects a request.
 #[derive(Debug)]
 pub(super) struct Rejection(pub(super) Box<Response>);
@@ -25,8 +28,11 @@ pub(super) type Listing = Result<(ResponseResult, Rows), Rejection>;
 
 /// A response with these messages and no payload.
 pub(super) fn with(code: ResponseCode, messages: impl IntoIterator<Item = String>) -> Response {
-    let detail = |message| ResponseDetail {
-        message: Some(message),
+    let detail = |message: String| ResponseDetail {
+        message: Some(match message.char_indices().nth(MESSAGE_CHARS_MAX) {
+            Some((end, _)) => format!("{}...", &message[..end]),
+            None => message,
+        }),
     };
     Response {
         response_code: Some(code),

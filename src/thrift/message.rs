@@ -10,6 +10,9 @@ use super::service::{MethodResult, Request};
 use super::value::{Input, Output, Read, Value};
 use std::fmt;
 
+/// Maximum length of a method name. The reply to an unknown method repeats it twice.
+const METHOD_BYTES_MAX: usize = 1 << 10;
+
 /// The encodings of messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Protocol {
@@ -107,15 +110,31 @@ pub struct Reply {
 ///
 /// If the bytes are not a call, or the arguments do not match the method.
 pub fn decode_call(protocol: Protocol, bytes: &[u8]) -> Result<Call, ThriftError> {
+    decode_call_with(protocol, bytes, Request::read)
+}
+
+/// Like [`decode_call`], with `read` in place of [`Request::read`]. If that returns `None`, the arguments are skipped.
+///
+/// # Errors
+///
+/// If the bytes are not a call, or `read` fails.
+pub fn decode_call_with(
+    protocol: Protocol,
+    bytes: &[u8],
+    read: impl FnOnce(&str, &mut dyn Input) -> Read<Option<Request>>,
+) -> Result<Call, ThriftError> {
     decode(protocol, bytes, |method, kind, seqid, input| {
         let start = input.offset();
+        if method.len() > METHOD_BYTES_MAX {
+            return Err(ThriftError::new(start, "method name is too long"));
+        }
         match kind {
             MessageKind::Call | MessageKind::Oneway => {}
             MessageKind::Reply | MessageKind::Exception => {
                 return Err(ThriftError::new(start, "message is not a call"));
             }
         }
-        let request = Request::read(&method, input)?;
+        let request = read(&method, input)?;
         if request.is_none() {
             input.skip(Some(super::value::Kind::Struct))?;
         }

@@ -182,6 +182,8 @@ pub trait Input {
     }
     /// Skips a value.
     fn skip(&mut self, kind: Option<Kind>) -> Read<()>;
+    /// Lowers the memory budget to at most `bytes`. It covers the elements of collections, but not the text of strings.
+    fn limit_memory(&mut self, bytes: usize);
     /// Charges `bytes` to the memory budget before an allocation. Fails if a small input requires too much memory.
     fn charge(&mut self, bytes: usize) -> Read<()>;
 }

@@ -47,6 +47,81 @@ fn accept_header_selects_the_response_protocol() {
     }
 }
 
+/// Calls `method` in plain JSON, and returns the status and the body.
+fn call_json(api: &Api, caller: &Caller, method: &str, body: &str) -> (u16, String) {
+    let reply = block_on(api.serve_beta(caller, method, None, body.as_bytes()));
+    (reply.status, String::from_utf8(reply.body).expect("text"))
+}
+
+#[test]
+fn lists_of_a_call_are_bounded_in_every_protocol() {
+    let (api, _) = services(Tables::default(), View::default(), Ok(Reply::ok()));
+    for (count, status) in [(10_000, 200), (350_000, 500)] {
+        let query = Some(TaskQuery {
+            task_ids: vec!["a".to_owned(); count],
+            ..TaskQuery::default()
+        });
+        let request = Request::GetTasksStatus(Box::new(GetTasksStatus { query }));
+        for (protocol, media) in Protocol::ALL.into_iter().zip([BINARY, COMPACT, JSON]) {
+            let body = encode_call(protocol, 1, &request);
+            let reply = block_on(api.serve(&Caller::default(), Some(media), None, None, &body));
+            assert_eq!(reply.status, status, "{protocol:?}");
+        }
+    }
+    let body = format!(
+        r#"{{"query":{{"jobKeys":[{}{{}}]}}}}"#,
+        "{},".repeat(120_000)
+    );
+    let (status, text) = call_json(&api, &Caller::default(), "getTasksStatus", &body);
+    assert!(status == 400 && text.contains("too much memory"), "{text}");
+}
+
+#[test]
+fn large_change_is_not_decoded_without_authentication() {
+    let (api, _) = services(Tables::default(), View::default(), Ok(Reply::ok()));
+    let api = api.with_access(aurora_access::fixture::basic(false));
+    let body = format!(r#"{{"instances":[{}"malformed"]}}"#, "0,".repeat(50_000));
+    let sally = Caller::named("sally", aurora_net::http1::Peer::default());
+    assert_eq!(call_json(&api, &sally, "killTasks", &body).0, 400);
+    assert_eq!(
+        call_json(&api, &Caller::default(), "killTasks", &body).0,
+        401
+    );
+}
+
+#[test]
+fn large_anonymous_call_delays_only_its_own_kind() {
+    let (api, _) = services(Tables::default(), View::default(), Ok(Reply::ok()));
+    let anonymous = Caller::default();
+    let sally = Caller::named("sally", aurora_net::http1::Peer::default());
+    let running = block_on(api.decode(&anonymous, usize::MAX, |_| Ok(())));
+    let is_decoded = |caller, size| {
+        let decoding = api.decode(caller, size, |_| Ok(()));
+        block_on(smol::future::poll_once(decoding)).is_some()
+    };
+    assert!(is_decoded(&anonymous, 1) && is_decoded(&sally, usize::MAX));
+    assert!(!is_decoded(&anonymous, usize::MAX));
+    drop(running);
+    assert!(is_decoded(&anonymous, usize::MAX));
+}
+
+#[test]
+fn errors_do_not_repeat_large_input() {
+    let (api, _) = services(Tables::default(), View::default(), Ok(Reply::ok()));
+    let name = "x".repeat(1 << 20);
+    let job = r#"{"role":"www","environment":"prod","name":"web"}"#;
+    let body = format!(r#"{{"key":{{"job":{job},"id":"{name}"}}}}"#);
+    let (_, text) = call_json(&api, &Caller::default(), "getJobUpdateDetails", &body);
+    assert!(text.contains("xxx...") && text.len() < 100_000);
+    let body = format!(r#"[1,"{name}",1,1,{{}}]"#);
+    let reply = block_on(api.serve(&Caller::default(), None, None, None, body.as_bytes()));
+    assert!(
+        reply
+            .body
+            .starts_with(b"malformed Thrift: method name is too long")
+    );
+}
+
 #[test]
 fn malformed_requests_get_http_errors() {
     let (api, _) = services(Tables::default(), View::default(), Ok(Reply::ok()));

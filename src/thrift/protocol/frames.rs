@@ -56,6 +56,11 @@ impl<F> Frames<F> {
         self.open.len()
     }
 
+    /// Lowers the memory budget to at most `bytes`.
+    pub(crate) fn limit_memory(&mut self, bytes: usize) {
+        self.left_to_charge = self.left_to_charge.min(bytes);
+    }
+
     /// Charges `bytes` to the memory budget.
     pub(crate) fn charge(&mut self, offset: usize, bytes: usize) -> Read<()> {
         match self.left_to_charge.checked_sub(bytes) {
@@ -65,7 +70,7 @@ impl<F> Frames<F> {
             }
             None => Err(ThriftError::new(
                 offset,
-                "decoded values need too much memory for the input size",
+                "lists with this many elements need too much memory",
             )),
         }
     }

@@ -360,6 +360,10 @@ impl Input for PlainJsonInput<'_> {
         self.scanner.skip(self.frames.depth())
     }
 
+    fn limit_memory(&mut self, bytes: usize) {
+        self.frames.limit_memory(bytes);
+    }
+
     fn charge(&mut self, bytes: usize) -> Read<()> {
         self.frames.charge(self.scanner.offset(), bytes)
     }

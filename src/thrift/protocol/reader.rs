@@ -231,6 +231,10 @@ where
         self.skip_at(kind, self.frames.depth())
     }
 
+    fn limit_memory(&mut self, bytes: usize) {
+        self.frames.limit_memory(bytes);
+    }
+
     fn charge(&mut self, bytes: usize) -> Read<()> {
         self.frames.charge(self.at, bytes)
     }

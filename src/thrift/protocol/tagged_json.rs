@@ -373,6 +373,10 @@ impl Input for TaggedJsonInput<'_> {
         self.scanner.skip(2 * self.frames.depth())
     }
 
+    fn limit_memory(&mut self, bytes: usize) {
+        self.frames.limit_memory(bytes);
+    }
+
     fn charge(&mut self, bytes: usize) -> Read<()> {
         self.frames.charge(self.scanner.offset(), bytes)
     }
