@@ -13,6 +13,11 @@ const NAME_MAX: usize = 255;
 const TEXT_MAX: usize = 16 << 10;
 /// Maximum size of the executor data, in bytes.
 const DATA_MAX: usize = ExecutorConfig::DATA_BYTES_MAX;
+/// Maximum [`json_weight`] of the executor data, whose parsed form can otherwise take 150 times its size. A job that
+/// fills [`DATA_MAX`] with minimal processes has about half of this.
+const DATA_WEIGHT_MAX: usize = 200_000;
+/// The parser allocates this many values for the smallest array or object.
+const JSON_CONTAINER_WEIGHT: usize = 4;
 
 /// Checks lengths, counts and the syntax of names.
 ///
@@ -63,7 +68,32 @@ pub(super) fn check(config: &TaskConfig) -> Result<(), Invalid> {
     if config.executor_data_len() > DATA_MAX {
         return reject(format!("Executor data must be at most {DATA_MAX} bytes."));
     }
+    let data = config.executor.as_ref().and_then(|it| it.data.as_deref());
+    if json_weight(data.unwrap_or_default()) > DATA_WEIGHT_MAX {
+        return reject(format!(
+            "Executor data must have at most {DATA_WEIGHT_MAX} JSON values, where an array or object counts as \
+             {JSON_CONTAINER_WEIGHT}."
+        ));
+    }
     container(&config.container)
+}
+
+/// Estimates the size of the tree that parsing `data` would build, in values.
+fn json_weight(data: &str) -> usize {
+    if !data.trim_start().starts_with(['{', '[']) {
+        return 0;
+    }
+    let (mut weight, mut is_in_string, mut bytes) = (0, false, data.bytes());
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'"' => is_in_string = !is_in_string,
+            b'\\' => _ = bytes.next(),
+            b',' if !is_in_string => weight += 1,
+            b'{' | b'[' if !is_in_string => weight += JSON_CONTAINER_WEIGHT,
+            _ => {}
+        }
+    }
+    weight
 }
 
 fn check_metadata(metadata: &BTreeSet<Metadata>) -> Result<(), Invalid> {

@@ -36,6 +36,28 @@ fn rejection(change: impl FnOnce(&mut TaskConfig)) -> String {
 }
 
 #[test]
+fn executor_data_is_bounded_by_its_json_values() {
+    let verdict_of = |data: String| {
+        verdict(&Rules::default(), |config| {
+            config.executor.as_mut().expect("an executor").data = Some(data);
+        })
+    };
+    let process = r#"{"name":"a","cmdline":"b","max_failures":1,"daemon":false,"final":false},"#;
+    let processes = process.repeat((1 << 20) / process.len() - 1);
+    for data in [
+        format!(r#"{{"task":{{"processes":[{processes}{{}}]}}}}"#),
+        format!(r#"["\"{}"]"#, "[,".repeat(300_000)),
+        "0,".repeat(300_000),
+    ] {
+        assert_eq!(verdict_of(data).err(), None);
+    }
+    for items in ["0,".repeat(200_000), "[[0]],".repeat(25_000)] {
+        let message = verdict_of(format!(r#" ["\\",{items}0]"#)).expect_err("too many values");
+        assert!(message.contains("200000 JSON values"), "{message}");
+    }
+}
+
+#[test]
 fn tier_overrides_the_production_field() {
     let rules = Rules::default();
     let plain = verdict(&rules, |_| {}).expect("fine");
