@@ -17,6 +17,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use thiserror::Error;
 
+/// Held while an upload is verified, which buffers a whole record.
+static VERIFYING: smol::lock::Mutex<()> = smol::lock::Mutex::new(());
+
 /// An error while storing an uploaded backup.
 #[derive(Debug, Error)]
 pub enum UploadError {
@@ -125,7 +128,9 @@ impl Backups {
         }
         let path = self.dir().join(name);
         let received = self.write_upload(&path, body).await;
+        let turn = VERIFYING.lock().await;
         rt::unblock(move || {
+            let _turn = turn;
             let verified = received.map_err(UploadError::Store);
             let verified = verified.and_then(|()| Ok(verify(&path).map(drop)?));
             verified.inspect_err(|_| discard(&path))
