@@ -62,6 +62,7 @@ mod releases;
 mod remote;
 mod remote_clients;
 mod reporting;
+mod request_memory;
 mod responses;
 mod secrets;
 mod security;
