@@ -172,7 +172,7 @@ mod tests {
 
     #[test]
     fn cache_matches_exact_credentials_until_expiry() {
-        let known = CredentialCache::default();
+        let known = <CredentialCache>::default();
         let credentials = known.fingerprint("Basic c2FsbHk6YXBwbGU=");
         assert_eq!(known.find(&credentials, NOW), None);
         known.insert(credentials, "sally".into(), NOW);
@@ -215,7 +215,7 @@ mod tests {
 
     #[test]
     fn cache_and_rate_limiter_are_bounded() {
-        let (known, guesses) = (CredentialCache::default(), RateLimiter::default());
+        let (known, guesses) = (<CredentialCache>::default(), RateLimiter::default());
         let attempt = || guesses.admit(Peer::default(), "sally", NOW, MISS);
         while attempt().is_ok() {}
         for number in 0..=ENTRIES_MAX {

@@ -354,19 +354,21 @@ fn take<'a, T: Deserialize<'a>>(bytes: &mut &'a [u8]) -> Option<T> {
     Some(value)
 }
 
-/// Adds the memory for the lists of an encoded call to `total`, without allocating. Stops at malformed input.
+/// Adds the memory for the lists of an encoded call to `total`, without allocating. Stops at malformed input, and
+/// above [`LISTS_BYTES_MAX`].
 fn measure_lists(mut bytes: &[u8], total: &mut usize) -> Option<()> {
     let bytes = &mut bytes;
-    let mut add = |count: usize, size| *total = total.saturating_add(count.saturating_mul(size));
+    let mut add = |count: usize, size| {
+        *total = total.saturating_add(count.saturating_mul(size));
+        (*total <= LISTS_BYTES_MAX).then_some(count)
+    };
     match take::<Envelope<u32>>(bytes)? {
         // `TaskCall::Logs`
         Envelope::V1(0) => {
-            for _ in 0..take::<usize>(bytes)? {
+            for _ in 0..add(take(bytes)?, TASK_BYTES)? {
                 let (_task, positions): (&str, usize) = take(bytes)?;
-                add(1, TASK_BYTES);
-                for _ in 0..positions {
+                for _ in 0..add(positions, size_of::<LogPosition>())? {
                     take::<(&str, Output, u32, u64, u64)>(bytes)?;
-                    add(1, size_of::<LogPosition>());
                 }
                 take::<LogStart>(bytes)?;
             }
@@ -377,7 +379,7 @@ fn measure_lists(mut bytes: &[u8], total: &mut usize) -> Option<()> {
         // `TaskCall::Command`, whose only list is in `Work::Run`
         Envelope::V1(1) => {
             if let (_task, _command, 1) = take::<(&str, &str, u32)>(bytes)? {
-                add(take(bytes)?, size_of::<String>());
+                add(take(bytes)?, size_of::<String>())?;
             }
         }
         Envelope::V1(_) => {}
