@@ -183,7 +183,7 @@ mod tests {
         known.clear();
         assert_eq!(known.find(&credentials, NOW), None);
         assert_ne!(
-            CredentialCache::default().fingerprint("a"),
+            <CredentialCache>::default().fingerprint("a"),
             known.fingerprint("a")
         );
     }
