@@ -221,6 +221,10 @@ everything except the job data in /var/lib/aurora/data:
         sudo rm -rf /var/lib/aurora/agent /var/lib/aurora/scheduler /var/log/aurora /var/log/thermos /etc/aurora/joined
 
 END
+        users=$(ls /var/lib/aurora/agent/lingering 2>/dev/null | paste -sd ' ')
+        if [ -n "$users" ]; then
+            echo "Once they have stopped, undo the lingering that the agent enabled: sudo loginctl disable-linger $users"
+        fi
     fi
     if [ -d /run/systemd/system ]; then
         systemctl disable --now aurora-agent.service aurora-tasks.service >/dev/null 2>&1 || :
@@ -342,6 +346,8 @@ fi
 %{unit_dir}/aurora-tasks.service
 %dir %{unit_dir}/mount.d
 %{unit_dir}/mount.d/aurora-tasks.conf
+%dir %{unit_dir}/user-.slice.d
+%{unit_dir}/user-.slice.d/aurora-tasks.conf
 %{unit_dir}/thermos.service
 %{lib_dir}/tmpfiles.d/aurora-executor.conf
 /usr/share/aurora/monit/aurora-agent
