@@ -9,6 +9,7 @@ from pathlib import Path
 import grow
 import health
 import images
+import logout
 import operations
 import setup
 import single
@@ -107,6 +108,16 @@ SCENARIOS = {
         images.data_survives_an_update,
         images.containers_outlive_a_package_upgrade,
         images.data_survives_a_reboot_without_the_registry,
+    ],
+    "logout": [
+        tutorial.install_one_host,
+        logout.tutorial_is_deployed_through_ssh,
+        logout.user_without_tasks_loses_its_objects,
+        logout.launch_does_not_depend_on_logind,
+        logout.database_accepts_connections_a_minute_after_the_logout,
+        logout.disabled_lingering_is_restored,
+        logout.objects_remain_while_tasks_stop_at_shutdown,
+        logout.purge_disables_only_the_lingering_that_the_agent_enabled,
     ],
     "upgrade": [upgrade.install_old_release, upgrade.upgrade_is_rolled_back, upgrade.level_is_raised_after_the_upgrade],
     "zookeeper": [zookeeper.three_schedulers_find_each_other, zookeeper.clients_follow_a_failover],
