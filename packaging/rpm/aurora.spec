@@ -358,6 +358,17 @@ fi
 %dir /var/log/thermos
 
 %changelog
+* Sat Dec 26 2026 The Aurora developers <aurora@aurora.invalid> - 0.6.0-1
+- Tasks keep their shared memory and semaphores after their user logs out: the agent makes that user linger
+- A client of a public port no longer appears to the service as 127.0.0.1, but under another address of the host. A
+  service with proxy_protocol must accept the header from that address too
+- Anonymous requests can no longer exhaust the scheduler's memory. Large requests wait for a budget, and may get a
+  retryable 503
+- Recommended flags work when pasted into the packages' configuration. The last value of a repeated flag applies
+- The RPMs no longer create /etc/init.d. Their init scripts are in /usr/lib/aurora/init.d, and the upgrade updates
+  monit's recipes
+- flag_max_schedule_attempts_per_sec is in /vars again
+
 * Sat Dec 26 2026 The Aurora developers <aurora@aurora.invalid> - 0.5.0-1
 - Container jobs without processes run the image as built, in a user namespace and with Docker's isolation. Expose can
   target a fixed port. Pulls retry and resume; aurora deploy pins tags to digests
