@@ -139,7 +139,7 @@ def static() -> Iterator[Job]:
 def mistakes() -> Iterator[Job]:
     """The simulator must find every injected bug. A separate target directory keeps them out of all other builds."""
     variables = ["RUSTFLAGS=--cfg inject_bugs", "CARGO_TARGET_DIR=target/inject-bugs"]
-    test = ["cargo", "test", "--quiet", "-p", "aurora-sim", "--test", "sim", "injected_bug"]
+    test = ["cargo", "test", "--quiet", "-p", "aurora-sim", "--test", "sim", "injected_bug", "--", "--nocapture"]
     yield Job("mistakes", "injected bugs", ["env", *variables, *test], "libtest", is_background=True)
 
 
