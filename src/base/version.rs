@@ -13,9 +13,11 @@ const VERSION_BYTES: usize = 32;
 const FEATURE_LEVEL: u32 = 5;
 
 /// Length of the stamp: the marker, the version, and the three-digit level.
-const BYTES: usize = MARK.len() + VERSION_BYTES + 3;
+const BYTES: usize = MARK_BYTES + VERSION_BYTES + 3;
 
 const MARK: &[u8] = b"aurora's stamp: ";
+/// Using `MARK` at run time would put a second copy of it into an unoptimized binary.
+const MARK_BYTES: usize = MARK.len();
 
 #[used]
 static STAMP: [u8; BYTES] = stamp(env!("CARGO_PKG_VERSION").as_bytes());
@@ -52,12 +54,12 @@ fn part(from: usize, to: usize) -> &'static str {
 
 /// Returns the version of this binary.
 pub fn version() -> &'static str {
-    part(MARK.len(), MARK.len() + VERSION_BYTES)
+    part(MARK_BYTES, MARK_BYTES + VERSION_BYTES)
 }
 
 /// Returns the highest feature level that this binary reads and writes; at least 1.
 pub fn feature_level() -> u32 {
-    let digits = part(MARK.len() + VERSION_BYTES, BYTES);
+    let digits = part(MARK_BYTES + VERSION_BYTES, BYTES);
     digits.parse().unwrap_or(FEATURE_LEVEL).max(1)
 }
 
