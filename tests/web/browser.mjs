@@ -16,6 +16,9 @@ const browser = await puppeteer.launch({
   acceptInsecureCerts: true,
 });
 
+// Puppeteer's own handler closes the browser, but leaves the stories and their daemons running.
+process.on("SIGTERM", () => process.exit(143));
+
 export const text = (page, selector = "main") => page.$eval(selector, (element) => element.innerText);
 export const includes = (found, ...parts) => {
   for (const part of parts) assert.ok(found.includes(part), `no ${JSON.stringify(part)} in: ${found}`);
