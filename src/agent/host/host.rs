@@ -19,6 +19,7 @@ use aurora_executor::checkpoint::TaskRecord;
 use aurora_executor::secrets::Secrets;
 use aurora_model::{AgentId, LaunchOrder, TaskId, TaskReport, TaskState};
 use aurora_net::rt::{self, Fiber};
+use aurora_protocol::order::Order;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -149,13 +150,7 @@ impl TaskHost {
             }
             self.shared.images.resume(path);
             if let Some(order) = &order {
-                let sandbox = directory.sandbox();
-                self.shared.limiter.resume(&task, order, &sandbox);
-                self.shared.lingering.add(&task, order);
-                let ports = order.ports.iter().map(|(_, port)| *port);
-                self.shared.ports.adopt(&task, ports.collect());
-                let fixed = order.runtime.fixed_ports().collect();
-                self.shared.ports.reserve_fixed(&task, fixed);
+                self.resume_resources(&task, order, &directory);
             }
             let flags = order.map(|order| order.flags).unwrap_or_default();
             let stop_timeout = launch::stop_timeout(&flags);
@@ -169,6 +164,16 @@ impl TaskHost {
             );
         }
         Ok(None)
+    }
+
+    fn resume_resources(&self, task: &TaskId, order: &Order, directory: &TaskDirectory) {
+        let shared = &self.shared;
+        shared.limiter.resume(task, order, &directory.sandbox());
+        shared.lingering.add(task, order);
+        let ports = order.ports.iter().map(|(_, port)| *port);
+        shared.ports.adopt(task, ports.collect());
+        let fixed = order.runtime.fixed_ports().collect();
+        shared.ports.reserve_fixed(task, fixed);
     }
 
     fn register(

@@ -81,7 +81,7 @@ fn large_change_is_not_decoded_without_authentication() {
     let (api, _) = services(Tables::default(), View::default(), Ok(Reply::ok()));
     let api = api.with_access(aurora_access::fixture::basic(false));
     let body = format!(r#"{{"instances":[{}"malformed"]}}"#, "0,".repeat(50_000));
-    let sally = Caller::named("sally", aurora_net::http1::Peer::default());
+    let sally = Caller::named("sally", Peer::default());
     assert_eq!(call_json(&api, &sally, "killTasks", &body).0, 400);
     assert_eq!(
         call_json(&api, &Caller::default(), "killTasks", &body).0,
@@ -93,7 +93,7 @@ fn large_change_is_not_decoded_without_authentication() {
 fn large_anonymous_call_delays_only_its_own_kind() {
     let (api, _) = services(Tables::default(), View::default(), Ok(Reply::ok()));
     let anonymous = Caller::default();
-    let sally = Caller::named("sally", aurora_net::http1::Peer::default());
+    let sally = Caller::named("sally", Peer::default());
     let running = block_on(api.decode(&anonymous, usize::MAX, |_| Ok(())));
     let is_decoded = |caller, size| {
         let decoding = api.decode(caller, size, |_| Ok(()));

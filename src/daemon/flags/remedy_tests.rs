@@ -148,7 +148,7 @@ fn all_texts() -> Vec<(String, String)> {
     }
     let mut all = Vec::new();
     for file in files {
-        let path = file.strip_prefix(&root).unwrap().to_str().unwrap();
+        let path = file.strip_prefix(root).unwrap().to_str().unwrap();
         // The flag reference shows types in place of values. Its descriptions come from the sources.
         let is_skipped = path.contains("tests") || path.ends_with("flags.md");
         if let (false, Ok(content)) = (is_skipped, fs::read_to_string(&file)) {
