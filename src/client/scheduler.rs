@@ -462,8 +462,8 @@ impl Scheduler {
             TransportError::Unavailable(reason) => {
                 self.has_responded = true;
                 Ok(TransientError {
-                    description: format!("No leader at {uri}: {reason}"),
-                    action: "waiting for an election",
+                    description: format!("The scheduler at {uri} is unavailable: {reason}"),
+                    action: "waiting for an election or for capacity",
                     limit: RETRY_TIMEOUT,
                 })
             }

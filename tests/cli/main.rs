@@ -298,8 +298,8 @@ fn client_waits_for_scheduler_readiness() {
     let at = format!("at http://{}/", fixture.fake.address);
     let err = format!(
         " WARN] The scheduler {at} is not ready: Storage is not READY; waiting for it to start or for another leader, \
-         for up to 10 minutes\n WARN] No leader {at}: HTTP status 503 Service Unavailable; waiting for an election, \
-         for up to 10 minutes\n"
+         for up to 10 minutes\n WARN] The scheduler {at} is unavailable: HTTP status 503 Service Unavailable; \
+         waiting for an election or for capacity, for up to 10 minutes\n"
     );
     done.expect(0, "west/www/prod/hello\n", &err);
     assert_eq!(done.took, Duration::from_secs(1 + 2 + 5 + 5));
