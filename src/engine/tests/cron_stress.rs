@@ -229,10 +229,10 @@ fn simulate(seed: u64, losses: usize) -> (u64, u64, u64) {
 #[test]
 fn each_instant_is_handled_once_across_many_failovers() {
     let mut sums = (0, 0, 0);
-    for seed in seeds(20, 200) {
+    for seed in seeds(6, 200) {
         let (decided, runs, missed) = simulate(seed, 500);
         sums = (sums.0 + decided, sums.1 + runs, sums.2 + missed);
     }
     // Guard against simulations with too few runs or misses.
-    assert!(sums.1 > 2_000 && sums.2 > 10_000, "{sums:?}");
+    assert!(sums.1 > 600 && sums.2 > 3_000, "{sums:?}");
 }

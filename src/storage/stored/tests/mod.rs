@@ -555,10 +555,12 @@ fn record_above_the_known_level_is_rejected() {
 #[test]
 fn corrupt_payload_with_valid_checksum_never_panics() {
     let mut rng = Rng::from_seed(9);
+    let is_long = std::env::var("AURORA_LONG").as_deref() == Ok("1");
+    let cases = if is_long { 50_000 } else { 5_000 };
     for (record, level) in all_versions() {
         let bytes = encode(&record, level);
         let payload = &bytes[frame::HEADER_BYTES..];
-        for _ in 0..20_000 {
+        for _ in 0..cases {
             let mut bad = payload.to_vec();
             for _ in 0..=rng.index(3) {
                 let at = rng.index(bad.len());
