@@ -41,6 +41,9 @@ pub(crate) fn run(args: &[String], out: &mut dyn Write) -> Result<(), Failure> {
         version::version(),
         options.host.work_dir.display()
     );
+    for warning in flags.warnings() {
+        log::warn!("{warning}");
+    }
     hardening::mask_secrets(&flags);
     open_files::raise();
     // Tasks inherit the agent's limit.

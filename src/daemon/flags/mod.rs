@@ -274,7 +274,7 @@ impl Values {
         let ignored = self.table.iter().filter(is_given).filter_map(warn);
         let replaced = self.replaced.iter().map(|(name, value)| {
             let value = redacted(name, value);
-            format!("-{name}={value} has no effect: a later -{name} replaces it")
+            format!("-{name}={value} has no effect: a later -{name} replaces it; remove it before a downgrade")
         });
         let quoted = self.given.iter().filter(|it| quote_around(it.1).is_some());
         let quoted = quoted.map(|(name, _)| {
