@@ -46,6 +46,11 @@ groups:
         annotations:
           summary: "An exposed port of {{ $labels.subject }} is blocked"
           description: *doctor
+      - alert: AuroraSharedMemoryAtRisk
+        expr: max without (instance) (aurora_problem{kind="shared_memory_at_risk"})
+        annotations:
+          summary: "logind may have deleted the shared memory of {{ $labels.subject }}"
+          description: *doctor
       - alert: AuroraCronFailed
         expr: max without (instance) (aurora_problem{kind="cron_failed"})
         annotations:

@@ -23,6 +23,8 @@ pub enum ProblemKind {
     InstancesMissing,
     /// A host cannot listen on an exposed port.
     PortBlocked,
+    /// logind may have deleted the shared memory of a running task, or may do so.
+    SharedMemoryAtRisk,
     /// The last run of a cron job failed.
     CronFailed,
     /// A scheduled run was not started.
@@ -45,7 +47,7 @@ pub enum ProblemKind {
 
 impl ProblemKind {
     /// All kinds, in order.
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::NoLeader,
         Self::QuorumAtRisk,
         Self::MemberDown,
@@ -54,6 +56,7 @@ impl ProblemKind {
         Self::CrashLoop,
         Self::InstancesMissing,
         Self::PortBlocked,
+        Self::SharedMemoryAtRisk,
         Self::CronFailed,
         Self::CronMissed,
         Self::RunFailed,
@@ -76,6 +79,7 @@ impl ProblemKind {
             Self::CrashLoop => "crash_loop",
             Self::InstancesMissing => "instances_missing",
             Self::PortBlocked => "port_blocked",
+            Self::SharedMemoryAtRisk => "shared_memory_at_risk",
             Self::CronFailed => "cron_failed",
             Self::CronMissed => "cron_missed",
             Self::RunFailed => "run_failed",
@@ -183,7 +187,7 @@ tagged_enum! {
     ProblemKind {
         0 NoLeader, 1 QuorumAtRisk, 2 MemberDown, 3 HostDown, 4 LowDisk, 5 CrashLoop, 6 InstancesMissing,
         7 PortBlocked, 8 CronFailed, 9 CronMissed, 10 RunFailed, 11 Rollback, 12 BackupStale, 13 ClockSkew,
-        14 VersionSkew, 15 CertificateExpiring, 16 NotificationFailed,
+        14 VersionSkew, 15 CertificateExpiring, 16 NotificationFailed, 17 SharedMemoryAtRisk since 6,
     }
     Severity { 0 Critical, 1 Warning }
     Subject { 0 Cluster, 1 Member(address), 2 Host(name), 3 Job(job) }

@@ -62,6 +62,8 @@ pub struct TaskSample {
     pub process_restarts: u32,
     /// The latest failure of a process that has not succeeded since.
     pub failure: Option<ProcessFailure>,
+    /// Whether its user needs to linger, and has not done so at some time since the task started.
+    pub is_shared_memory_at_risk: bool,
 }
 
 /// A failed run of a process.
@@ -82,7 +84,9 @@ pub struct ProcessFailure {
 tagged_struct! {
     UsageReport { 0 at, 1 disks, 2 certificate_expiry, 3 tasks }
     DiskSpace { 0 path, 1 free_bytes, 2 total_bytes }
-    TaskSample { 0 task, 1 cpu_milli, 2 memory_bytes, 3 disk_bytes, 4 process_restarts, 5 failure }
+    TaskSample {
+        0 task, 1 cpu_milli, 2 memory_bytes, 3 disk_bytes, 4 process_restarts, 5 failure, 6 is_shared_memory_at_risk,
+    }
     ProcessFailure { 0 process, 1 streak, 2 at, 3 exit, 4 restarted_at }
 }
 

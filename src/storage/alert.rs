@@ -2,7 +2,7 @@
 
 use aurora_base::clock::Timestamp;
 use aurora_base::{tagged_enum, tagged_struct};
-use aurora_model::{NotifyUrl, Problem};
+use aurora_model::{NotifyUrl, Problem, ProblemKind, Subject};
 
 /// A problem that is open or was resolved recently.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,8 +22,11 @@ pub struct Alert {
 }
 
 impl Alert {
-    /// The feature level that introduced alerts.
-    pub const LEVEL: u32 = 5;
+    /// Returns the lowest feature level at which an alert of this kind can be stored.
+    pub fn level_of(kind: ProblemKind) -> u32 {
+        let subject = Subject::Cluster;
+        crate::stored::required_level(&[crate::Op::RemoveAlert { kind, subject }])
+    }
 }
 
 /// The status that a notification reports.

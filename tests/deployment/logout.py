@@ -37,6 +37,11 @@ def has_session(host, user):
     return user in host.run("loginctl list-sessions --no-legend").split()
 
 
+def jobs_at_risk(host):
+    problems = json.loads(host.attempt("aurora doctor --json").stdout)["problems"]
+    return {it["subject"] for it in problems if it["kind"] == "shared_memory_at_risk"}
+
+
 def tutorial_is_deployed_through_ssh(cluster):
     [host] = cluster.hosts
     host.run(documented(tutorial.PAGE, "useradd").splitlines()[-1])
@@ -78,6 +83,7 @@ def database_accepts_connections_a_minute_after_the_logout(cluster):
     assert host.run("PGPASSWORD=$(cat ~developer/shop/password) psql -h localhost -U shop -Atc 'SELECT 1'") == "1"
     assert object_count(host, "holder") == OBJECT_COUNT
     assert lingering_users(host) == {"shop", "holder"}
+    assert not jobs_at_risk(host)
 
 
 def disabled_lingering_is_restored(cluster):
@@ -87,6 +93,10 @@ def disabled_lingering_is_restored(cluster):
     host.run("loginctl disable-linger shop")
     wait_for("the repair", lambda: "shop" in lingering_users(host))
     wait_for("the warning", lambda: host.run("journalctl -u aurora-agent | grep 'was disabled for user shop'"))
+    wait_for("the problem", lambda: "shop/prod/web" in jobs_at_risk(host))
+    assert jobs_at_risk(host) == {"shop/prod/db", "shop/prod/web", "shop/prod/worker"}
+    host.run("aurora job stop worker; aurora job start worker", "shop")
+    wait_for("the restarted job to clear", lambda: jobs_at_risk(host) == {"shop/prod/db", "shop/prod/web"})
     # As after an upgrade from a release without lingering.
     host.run("systemctl stop aurora-agent; loginctl disable-linger shop; systemctl start aurora-agent")
     wait_for("the recovered tasks", lambda: "shop" in lingering_users(host))

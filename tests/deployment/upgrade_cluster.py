@@ -111,7 +111,7 @@ def level_is_raised_after_a_second_upgrade(cluster):
     replace_packages(cluster, list(cluster.hosts), "current")
     with load(cluster):
         cluster.follower().run(documented("packaging/manual/install.md", "raise-level"))
-    assert level(cluster.leader()) == LEVEL
+    assert level(cluster.leader()) == LEVEL > OLD_LEVEL
     tutorial.shop(cluster, "aurora job stop db; aurora job start db")
     tutorial.check_orders(cluster)
     check_health(cluster)

@@ -313,7 +313,7 @@ fn upgrade_and_roll_back(commit: &str) {
     );
     cluster.replace_host(0, new);
     let raised = cluster.log_tool("raise-level");
-    assert_eq!(text(&raised), "the cluster is at feature level 5\n");
+    assert_eq!(text(&raised), "the cluster is at feature level 6\n");
 
     // Version 2 records follow version 1 records in the log, and survive restarts and a snapshot.
     assert_eq!(cluster.fail("abort", "kill -ABRT $$").exit_signal, Some(6));

@@ -25,14 +25,23 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(300);
 enum State {
     /// The user with this name lingered at the last check.
     Enabled(String),
-    /// Lingering is unnecessary, has failed, or is unchecked. The next attempt is at this time.
+    /// The user with this name could not be made to linger. The next attempt is at this time.
+    Failed(String, Instant),
+    /// Lingering is unnecessary or unchecked. The next attempt is at this time.
     Due(Instant),
+}
+
+#[derive(Debug)]
+struct Task {
+    uid: u32,
+    /// Its user has not lingered at some time. Nothing shows whether logind deleted anything then, so this stays set.
+    is_at_risk: bool,
 }
 
 /// The tasks whose user must linger.
 #[derive(Debug, Default)]
 pub(super) struct Lingering {
-    tasks: Mutex<BTreeMap<TaskId, u32>>,
+    tasks: Mutex<BTreeMap<TaskId, Task>>,
     /// By UID. Locked during a request, which all new tasks of the user wait for.
     users: Mutex<BTreeMap<u32, Arc<smol::lock::Mutex<State>>>>,
 }
@@ -42,7 +51,10 @@ impl Lingering {
     pub(super) fn add(&self, task: &TaskId, order: &Order) -> bool {
         let is_needed = linger::applies_to(&order.identity) && linger::shares_host_ipc(order);
         if is_needed {
-            self.tasks.lock().insert(task.clone(), order.identity.uid);
+            let (uid, is_at_risk) = (order.identity.uid, false);
+            self.tasks
+                .lock()
+                .insert(task.clone(), Task { uid, is_at_risk });
         }
         is_needed
     }
@@ -51,33 +63,63 @@ impl Lingering {
         self.tasks.lock().remove(task);
     }
 
-    /// Makes a user linger. A failure is logged and retried, and does not prevent a launch.
-    pub(super) async fn ensure(&self, uid: u32, work_dir: &Path) {
-        let unchecked = || Arc::new(State::Due(Instant::ZERO).into());
-        let user = Arc::clone(self.users.lock().entry(uid).or_insert_with(unchecked));
-        let mut state = user.lock().await;
-        match &*state {
-            State::Due(at) if clock::now() < *at => return,
-            State::Due(_) => {}
-            State::Enabled(name) if linger::is_enabled(name) => return,
-            State::Enabled(name) => log::warn!(
-                "lingering was disabled for user {name}, so logind may have deleted the shared memory of its running \
-                 tasks; restart the jobs that use shared memory, such as PostgreSQL"
-            ),
+    pub(super) fn is_at_risk(&self, task: &TaskId) -> bool {
+        self.tasks.lock().get(task).is_some_and(|it| it.is_at_risk)
+    }
+
+    /// Marks all tasks of a user. Returns whether one was not marked yet.
+    fn mark_at_risk(&self, uid: u32) -> bool {
+        let mut has_changed = false;
+        for task in self.tasks.lock().values_mut().filter(|it| it.uid == uid) {
+            has_changed |= !std::mem::replace(&mut task.is_at_risk, true);
         }
-        let directory = work_dir.join(DIRECTORY);
-        let name = rt::unblock(move || enable(uid, &directory)).await;
-        *state = name.map_or(State::Due(clock::now() + RETRY_INTERVAL), State::Enabled);
+        has_changed
     }
 }
 
-/// Returns the user's name if it lingers now. Blocks.
-fn enable(uid: u32, directory: &Path) -> Option<String> {
+/// Makes a user linger. A failure is reported and retried, and does not prevent a launch.
+pub(super) async fn ensure(host: &Shared, uid: u32) {
+    let unchecked = || Arc::new(State::Due(Instant::ZERO).into());
+    let user = Arc::clone(
+        host.lingering
+            .users
+            .lock()
+            .entry(uid)
+            .or_insert_with(unchecked),
+    );
+    let mut state = user.lock().await;
+    let was_enabled = matches!(*state, State::Enabled(_));
+    let is_due = match &*state {
+        State::Enabled(name) if linger::is_enabled(name) => return,
+        State::Enabled(name) => {
+            log::warn!(
+                "lingering was disabled for user {name}, so logind may have deleted the shared memory of its running \
+                 tasks; restart the jobs that use shared memory, such as PostgreSQL"
+            );
+            true
+        }
+        State::Failed(name, at) => clock::now() >= *at || linger::is_enabled(name),
+        State::Due(at) => clock::now() >= *at,
+    };
+    if is_due {
+        let directory = host.config.work_dir.join(DIRECTORY);
+        *state = rt::unblock(move || enable(uid, &directory)).await;
+    }
+    if (was_enabled || matches!(*state, State::Failed(..))) && host.lingering.mark_at_risk(uid) {
+        host.usage.signal_change();
+    }
+}
+
+/// Blocks.
+fn enable(uid: u32, directory: &Path) -> State {
+    let retry = clock::now() + RETRY_INTERVAL;
     let user = User::from_uid(uid.into()).inspect_err(|error| {
         log::error!("cannot enable lingering for uid {uid}: cannot look up the user: {error}")
     });
     // The user of a container may have no account, and then cannot log in.
-    let name = user.ok()??.name;
+    let Ok(Some(User { name, .. })) = user else {
+        return State::Due(retry);
+    };
     match linger::enable(&name) {
         Ok(false) => {}
         Ok(true) => {
@@ -89,17 +131,30 @@ fn enable(uid: u32, directory: &Path) -> Option<String> {
                 log::warn!("cannot write to {}: {error}", directory.display());
             }
         }
-        Err(message) => log::error!("{message}"),
+        Err(message) => {
+            log::error!("{message}");
+            return State::Failed(name, retry);
+        }
     }
-    linger::is_enabled(&name).then_some(name)
+    if linger::is_enabled(&name) {
+        State::Enabled(name)
+    } else {
+        State::Due(retry)
+    }
 }
 
 /// Checks the users of all tasks, beginning with the adopted ones, until the host is closed.
 pub(super) async fn run(shared: Weak<Shared>) {
     while let Some(host) = shared.upgrade() {
-        let uids: BTreeSet<u32> = host.lingering.tasks.lock().values().copied().collect();
+        let uids: BTreeSet<u32> = host
+            .lingering
+            .tasks
+            .lock()
+            .values()
+            .map(|it| it.uid)
+            .collect();
         for uid in uids {
-            host.lingering.ensure(uid, &host.config.work_dir).await;
+            ensure(&host, uid).await;
         }
         drop(host);
         rt::tick(CHECK_INTERVAL).await;

@@ -27,9 +27,8 @@ pub(super) async fn prepare(task: &LocalTask) -> io::Result<Prepared> {
     let order = rt::unblock(move || directory.read_order()).await?;
     let corrupt = || io::Error::other("the task's order file is corrupt");
     let order = Box::new(order.ok_or_else(corrupt)?);
-    let (lingering, work_dir) = (&task.shared.lingering, &task.shared.config.work_dir);
-    if lingering.add(&task.id, &order) {
-        lingering.ensure(order.identity.uid, work_dir).await;
+    if task.shared.lingering.add(&task.id, &order) {
+        super::lingering::ensure(&task.shared, order.identity.uid).await;
     }
     let fetched = task.directory.path().join(paths::FETCHED);
     let has_files = !order.uris.is_empty() || !order.runtime.files.is_empty();

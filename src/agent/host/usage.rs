@@ -1,6 +1,7 @@
 //! Builds the host's usage report, and signals when it is outdated.
 
 use super::host::TaskHost;
+use super::lingering::Lingering;
 use super::restarts::Restarts;
 use super::shared::Shared;
 use crate::limits::TaskMeter;
@@ -88,12 +89,18 @@ impl UsageTracker {
         }
     }
 
-    fn signal_change(&self) {
+    pub(super) fn signal_change(&self) {
         // A full channel already signals a change.
         self.changes.0.try_send(()).unwrap_or_default();
     }
 
-    fn sample(&self, task: TaskId, meter: &TaskMeter, cause: ReportCause) -> Option<TaskSample> {
+    fn sample(
+        &self,
+        task: TaskId,
+        lingering: &Lingering,
+        meter: &TaskMeter,
+        cause: ReportCause,
+    ) -> Option<TaskSample> {
         let previous = self.tasks.lock().get(&task)?.reading;
         let reading = match previous {
             Some(reading) if reading.is_current(cause) => reading,
@@ -103,6 +110,7 @@ impl UsageTracker {
         let tracked = tasks.get_mut(&task)?;
         tracked.reading = Some(reading);
         Some(TaskSample {
+            is_shared_memory_at_risk: lingering.is_at_risk(&task),
             task,
             cpu_milli: reading.cpu_milli,
             memory_bytes: reading.memory_bytes,
@@ -165,7 +173,8 @@ fn report(shared: &Shared, cause: ReportCause) -> UsageReport {
     // This report covers all changes so far.
     usage.changes.1.try_recv().unwrap_or_default();
     let meters = shared.limiter.meters().into_iter().take(TASKS_PER_REPORT);
-    let samples = meters.filter_map(|(task, meter)| usage.sample(task, &meter, cause));
+    let samples =
+        meters.filter_map(|(task, meter)| usage.sample(task, &shared.lingering, &meter, cause));
     UsageReport {
         tasks: samples.collect(),
         disks: disks([&shared.config.work_dir, &shared.config.data_dir]),

@@ -6,7 +6,7 @@ use crate::hosts::merge::{Host, merge};
 use aurora_base::clock::Timestamp;
 use aurora_base::format;
 use aurora_engine::view::View;
-use aurora_model::{AgentState, HostAttributes, MaintenanceMode, ProblemKind, Subject};
+use aurora_model::{AgentState, HostAttributes, JobKey, MaintenanceMode, ProblemKind, Subject};
 use aurora_thrift::api::{MemberRole, MemberSummary};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -79,6 +79,8 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
         );
         found.extend(certificate(facts, &subject, report.certificate_expiry));
         found.extend(clock_skew(facts, subject, report.clock_offset_ms));
+        let at_risk = report.shared_memory_at_risk.iter();
+        found.extend(at_risk.map(|job| shared_memory(job, &report.host)));
     }
     found
 }
@@ -288,6 +290,18 @@ fn clock_skew(facts: &Facts<'_>, subject: Subject, offset_ms: i64) -> Option<Fin
         &summary,
         remedy.to_owned(),
     ))
+}
+
+fn shared_memory(job: &JobKey, host: &str) -> Finding {
+    let summary = format!(
+        "logind may have deleted the shared memory of {job} on {host}, or may do so at a logout"
+    );
+    let remedy = format!(
+        "Its user did not linger while it ran. Run 'sudo loginctl enable-linger {}' on that host, and restart the job.",
+        job.role()
+    );
+    let subject = Subject::Job(job.clone());
+    Finding::new(ProblemKind::SharedMemoryAtRisk, subject, &summary, remedy)
 }
 
 fn certificate(facts: &Facts<'_>, subject: &Subject, expiry: Option<Timestamp>) -> Option<Finding> {

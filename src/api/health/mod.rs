@@ -20,7 +20,7 @@ pub use tracker::{DeliveryError, Tracker};
 use aurora_base::clock::Timestamp;
 use aurora_base::terminal;
 use aurora_engine::view::View;
-use aurora_model::{Exit, Problem, ProblemKey, ProblemKind, Severity, Subject, TaskId};
+use aurora_model::{Exit, JobKey, Problem, ProblemKey, ProblemKind, Severity, Subject, TaskId};
 use aurora_scheduler::backups::BackupStatus;
 use aurora_storage::Tables;
 use aurora_thrift::api::MemberSummary;
@@ -88,6 +88,8 @@ pub struct HostReport {
     pub certificate_expiry: Option<Timestamp>,
     /// Processes that have failed and not succeeded since.
     pub failing: Vec<FailingProcess>,
+    /// Jobs with a task whose shared memory logind may have deleted, or may delete.
+    pub shared_memory_at_risk: BTreeSet<JobKey>,
 }
 
 /// The capacity of a file system.
@@ -190,7 +192,7 @@ fn is_unknown(facts: &Facts<'_>, (kind, subject): &ProblemKey) -> bool {
             is_new_leader || matches!(subject, Subject::Host(it) if cluster::is_lost(facts, it))
         }
         K::CrashLoop | K::InstancesMissing | K::PortBlocked | K::VersionSkew => is_new_leader,
-        K::NotificationFailed => is_new_leader,
+        K::NotificationFailed | K::SharedMemoryAtRisk => is_new_leader,
         K::NoLeader | K::QuorumAtRisk | K::MemberDown | K::HostDown | K::BackupStale => false,
         K::CronFailed | K::CronMissed | K::RunFailed | K::Rollback => false,
     }

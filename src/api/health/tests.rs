@@ -213,6 +213,15 @@ fn disk_and_clock_clear_beyond_their_thresholds() {
 }
 
 #[test]
+fn shared_memory_is_at_risk_while_the_agent_reports_it() {
+    let mut cluster = Cluster::new();
+    cluster.report.shared_memory_at_risk.insert(job());
+    assert_eq!(cluster.kinds(0), [K::SharedMemoryAtRisk]);
+    cluster.report.shared_memory_at_risk.clear();
+    assert_eq!(cluster.kinds(0), []);
+}
+
+#[test]
 fn problem_of_a_lost_host_does_not_clear() {
     let mut cluster = Cluster::new();
     let key = (K::ClockSkew, Subject::Host("a".to_owned()));

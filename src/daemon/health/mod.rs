@@ -154,10 +154,12 @@ impl Monitor {
         else {
             return;
         };
-        let (changed, removed) = tracker.unsaved();
-        // During an upgrade the alerts stay in memory, and are stored once the feature level allows it.
-        let can_store = self.sources.log.feature_level() >= Alert::LEVEL;
-        if can_store && (!changed.is_empty() || !removed.is_empty()) {
+        let (mut changed, mut removed) = tracker.unsaved();
+        // During an upgrade, alerts that the feature level lacks stay in memory.
+        let level = self.sources.log.feature_level();
+        changed.retain(|it| Alert::level_of(it.problem.kind) <= level);
+        removed.retain(|(kind, _)| Alert::level_of(*kind) <= level);
+        if !changed.is_empty() || !removed.is_empty() {
             let changes = AlertChanges {
                 term: *number,
                 changed,

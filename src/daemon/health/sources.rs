@@ -132,11 +132,13 @@ fn report(host: &HostUsage) -> HostReport {
             restarted_at: failure.restarted_at,
         })
     });
+    let at_risk = host.tasks.iter().filter(|it| it.is_shared_memory_at_risk);
     HostReport {
         host: host.host.clone(),
         clock_offset_ms: host.clock_offset_ms,
         disks: disks.collect(),
         certificate_expiry: host.certificate_expiry,
         failing: failing.collect(),
+        shared_memory_at_risk: at_risk.map(|it| it.job.clone()).collect(),
     }
 }

@@ -94,6 +94,8 @@ pub struct TaskUsage {
     /// The latest failure of a process that has not succeeded since. Its timestamps are converted to the leader's
     /// clock.
     pub failure: Option<Box<ProcessFailure>>,
+    /// Whether logind may have deleted its shared memory, or may do so.
+    pub is_shared_memory_at_risk: bool,
 }
 
 /// The latest report of an agent.
@@ -296,6 +298,7 @@ fn resolve_tasks(
             reserved: task.config.resources.into(),
             process_restarts: sample.process_restarts,
             failure: failure.map(Box::new),
+            is_shared_memory_at_risk: sample.is_shared_memory_at_risk,
         })
     });
     let mut tasks: Vec<TaskUsage> = resolved.collect();

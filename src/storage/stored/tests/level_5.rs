@@ -42,6 +42,7 @@ fn alert_ops() -> Vec<Op> {
     ];
     let keys = ProblemKind::ALL
         .into_iter()
+        .filter(|kind| Alert::level_of(*kind) == 5)
         .zip(subjects.into_iter().cycle());
     ops.extend(keys.map(|(kind, subject)| Op::RemoveAlert { kind, subject }));
     ops
