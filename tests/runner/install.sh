@@ -60,7 +60,7 @@ venv() {
 }
 
 if for_any compilers; then
-    need cc:gcc /usr/include/stdio.h:libc6-dev git:git
+    need python3:python3 cc:gcc /usr/include/stdio.h:libc6-dev git:git
     install_packages
     cargo fmt --version || rustup component add rustfmt
     cargo clippy --version || rustup component add clippy

@@ -38,7 +38,7 @@ class Job:
     # How its results are counted: by its exit status, from its `ok` lines, or from the summaries of Rust tests.
     reports: Literal["status", "lines", "libtest"] = "status"
     directory: Path = Path()
-    timeout_secs: int = 2700
+    timeout_secs: int = 1800
     # It only computes and has no timeouts, so it gets the processor time that the other jobs leave.
     is_background: bool = False
     # It uses fixed ports, so only one such job runs at a time.

@@ -92,12 +92,15 @@ class Results:
         failed = [it.title for it in job.after if it.status and it.title in self.failures]
         self.skips[job.title] = f"{failed[0]} failed" if failed else OUT_OF_TIME
 
+    def fail(self, stage: str, message: str) -> None:
+        self.failures.append(message)
+        self.stages[stage].failed += 1
+
     def fail_unexpected_skips(self) -> None:
         for name, reason in list(self.skips.items()):
             if reason not in (OUT_OF_TIME, LONG_ONLY):
                 del self.skips[name]
-                self.failures.append(f"{name} must run in CI, but was skipped: {reason}")
-                self.stages[name.partition(":")[0]].failed += 1
+                self.fail(name.partition(":")[0], f"{name} must run in CI, but was skipped: {reason}")
 
     def summarize(self) -> bool:
         """Prints the stages, which overlap in time, and the totals. Returns whether nothing failed."""

@@ -106,8 +106,7 @@ def integration() -> Iterator[Job]:
     for program in build.artifacts():
         if program.kind == "test" and not program.is_unit_test and program.name not in ("e2e", "mesos"):
             for job in rust_tests("integration", program):
-                if program.name.startswith("sim"):
-                    job.is_background, job.timeout_secs = True, Job.timeout_secs
+                job.is_background = program.name.startswith("sim")
                 yield job
 
 

@@ -20,6 +20,8 @@ from stages import PYTHON, WORK
 
 # The durations of an earlier run, which order the queue. To update them, copy target/tests/slow-tests here.
 SLOW_TESTS = Path("tests/runner/slow-tests")
+# A background job may get little processor time until the others have ended.
+BACKGROUND_TIMEOUT_SECS = 3600
 LONG_TIMEOUT_SECS = 36000
 # Where install.sh unpacks programs.
 UNPACKED = ["docker/usr/sbin", "docker/usr/bin", "docker/bin", "nginx/usr/sbin"]
@@ -109,6 +111,8 @@ def select_jobs(options: Options) -> list[Job]:
         jobs[:0] = preparations
     for job in jobs:
         job.is_essential = job.stage in stages.QUICK
+        if job.is_background:
+            job.timeout_secs = BACKGROUND_TIMEOUT_SECS
         if stages.is_long():
             job.timeout_secs = LONG_TIMEOUT_SECS
     return jobs
@@ -129,7 +133,7 @@ def main() -> int:
         for job in run_all(jobs, WORK / "logs", deadline, results.record):
             results.record_not_started(job)
     else:
-        print("the build failed, so no test runs")
+        results.fail("build", "the build did not succeed, so no test ran")
     if options.is_full and os.environ.get("CI") == "true":
         results.fail_unexpected_skips()
     return 0 if results.summarize() else 1
