@@ -75,6 +75,7 @@ SCENARIOS = {
     "upgrade3": [
         upgrade_cluster.old_release_runs_the_tutorial,
         upgrade_cluster.mixed_cluster_deploys,
+        upgrade_cluster.database_of_the_old_release_survives_a_logout,
         upgrade_cluster.upgraded_cluster_deploys,
         upgrade_cluster.upgrade_is_rolled_back,
         upgrade_cluster.level_is_raised_after_a_second_upgrade,

@@ -10,7 +10,7 @@ import uuid
 
 import grow
 import tutorial
-from hosts import NAMES, PROJECT, RELEASES, documented
+from hosts import NAMES, PROJECT, RELEASES, documented, wait_for
 from load import load
 from operations import DAEMONS
 from upgrade import level
@@ -72,6 +72,8 @@ def old_release_runs_the_tutorial(cluster):
         host.run("apt install /srv/packages/old/*.deb; useradd --create-home shop")
         page = host.path("/usr/share/doc/aurora-tools/manual/tutorial.md")
         host.run(f"{documented(page, 'cp -r')}{tutorial.SHORTEN_WATCH}; cp shop.ini original.ini", "shop")
+        # Under 0.5.0, the database breaks when its user logs out.
+        host.run("sleep 3600 > /dev/null 2>&1 & echo $! > session", "shop")
         if cluster.hosts:
             grow.join(cluster, host, cluster.hosts[0])
         else:
@@ -89,6 +91,14 @@ def mixed_cluster_deploys(cluster):
     replace_packages(cluster, [first], "current")
     deploy_greeting(cluster, first)
     replace_packages(cluster, [leader, *(host for host in cluster.hosts if host not in (leader, first))], "current")
+
+
+def database_of_the_old_release_survives_a_logout(cluster):
+    for host in cluster.hosts:
+        host.run("kill $(cat ~shop/session)")
+    host = tutorial.host_of(cluster, "db")
+    wait_for("the logout", lambda: host.run("loginctl show-user shop --value -p State") == "lingering")
+    tutorial.check_orders(cluster)
 
 
 def upgraded_cluster_deploys(cluster):
