@@ -19,6 +19,8 @@ impl Api {
             return Ok(());
         }
         let method = request.name();
+        let admitted = self.admit_to_scope(caller, request.scope()).await;
+        admitted.map_err(|rejection| rejected(&rejection))?;
         let allowed = match request.scope() {
             Scope::Open => self.allow_read(caller, request).await,
             Scope::Admin => {
@@ -27,9 +29,6 @@ impl Api {
                     .await
             }
             Scope::Job => {
-                self.access
-                    .require_authentication(caller)
-                    .map_err(|rejection| rejected(&rejection))?;
                 if let Some(admitted) = self.admit_to_secrets(caller, request).await {
                     return admitted;
                 }
@@ -45,9 +44,21 @@ impl Api {
         allowed.map_err(|rejection| rejected(&rejection))
     }
 
+    /// The part of [`Api::admit`] that does not depend on the arguments.
+    pub(super) async fn admit_to_scope(
+        &self,
+        caller: &Caller,
+        scope: Scope,
+    ) -> Result<(), AccessError> {
+        match scope {
+            _ if self.access.is_open() => Ok(()),
+            Scope::Open => self.access.allow(caller, Requirement::Read).await,
+            Scope::Job | Scope::Admin => self.access.require_authentication(caller),
+        }
+    }
+
     /// Authorizes a read. A dry run by an authenticated caller also needs the permissions of its submission.
     async fn allow_read(&self, caller: &Caller, request: &Request) -> Result<(), AccessError> {
-        self.access.allow(caller, Requirement::Read).await?;
         if let Request::PopulateJobConfig(args) = request
             && caller.is_authenticated()
             && let Some((job, methods)) = dry_run::permissions(args)
@@ -96,7 +107,7 @@ impl Api {
     }
 }
 
-fn rejected(rejection: &AccessError) -> Outcome {
+pub(super) fn rejected(rejection: &AccessError) -> Outcome {
     match rejection {
         AccessError::Forbidden(text) => {
             let response = respond::with(ResponseCode::AuthFailed, [text.clone()]);

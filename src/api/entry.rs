@@ -1,11 +1,13 @@
 //! Request and response encoding: Thrift protocols for `/api`, and plain JSON for `/apibeta`.
 
-use super::decode::ReadArguments;
+use super::decode::{Decoded, ReadArguments};
 use super::{Api, Outcome, media, respond};
 use aurora_access::{AccessError, Caller};
+use aurora_net::http1::Budget;
 use aurora_thrift::api::{Response, ResponseCode};
 use aurora_thrift::message::{ApplicationException, encode_exception, encode_reply};
 use aurora_thrift::protocol::plain_json::{self, PlainJsonInput};
+use aurora_thrift::service::Scope;
 use aurora_thrift::stream::Chunks;
 use aurora_thrift::{Protocol, Request, message};
 
@@ -23,6 +25,8 @@ pub struct ApiReply {
     /// Whether to close the connection without a response. Set when the outcome of a change is unknown, because any
     /// response could make the caller wrongly retry or abandon it.
     pub close: bool,
+    /// Whether the method only reads, so that the call may be repeated.
+    pub is_read: bool,
 }
 
 impl ApiReply {
@@ -33,6 +37,7 @@ impl ApiReply {
             body,
             rest: None,
             close: false,
+            is_read: false,
         }
     }
 
@@ -63,8 +68,7 @@ impl ApiReply {
     }
 
     fn busy() -> Self {
-        let text = "too many concurrent large requests; retry later\n";
-        Self::text(503, text.to_owned())
+        Self::text(503, Budget::REJECTION.to_owned())
     }
 
     fn unknown() -> Self {
@@ -109,7 +113,12 @@ impl Api {
             return ApiReply::text(415, format!("Unsupported Content-Type: {given}"));
         };
         let decode = |read: ReadArguments<'_>| message::decode_call_with(incoming, body, read);
-        let Some((call, _turn)) = self.decode(caller, body.len(), decode).await else {
+        let Some(Decoded {
+            call,
+            rejection,
+            _turn,
+        }) = self.decode(caller, body.len(), decode).await
+        else {
             return ApiReply::busy();
         };
         let call = match call {
@@ -117,12 +126,20 @@ impl Api {
             Err(error) => return ApiReply::text(500, format!("malformed Thrift: {error}\n")),
         };
         let outgoing = media::outgoing(accept);
-        let Some(request) = call.request else {
-            let exception = ApplicationException::unknown_method(&call.method);
-            let body = encode_exception(outgoing, &call.method, call.seqid, &exception);
-            return ApiReply::thrift(outgoing, body);
+        let is_read = call
+            .request
+            .as_ref()
+            .is_some_and(|it| it.scope() == Scope::Open);
+        let outcome = match (rejection, call.request) {
+            (Some(rejection), _) => rejection,
+            (None, Some(request)) => self.response(caller, request_id, request).await,
+            (None, None) => {
+                let exception = ApplicationException::unknown_method(&call.method);
+                let body = encode_exception(outgoing, &call.method, call.seqid, &exception);
+                return ApiReply::thrift(outgoing, body);
+            }
         };
-        match self.response(caller, request_id, request).await {
+        let reply = match outcome {
             Outcome::Listing(response, rows) => {
                 let chunks = Chunks::reply(outgoing, &call.method, call.seqid, &response, rows);
                 ApiReply::listing(media::name(outgoing), chunks)
@@ -133,7 +150,8 @@ impl Api {
             }
             Outcome::Unknown => ApiReply::unknown(),
             Outcome::Rejected(rejection) => ApiReply::rejected(&rejection),
-        }
+        };
+        ApiReply { is_read, ..reply }
     }
 
     /// Handles a plain JSON call: `POST /apibeta/METHOD` with the X-Aurora-Request-Id header. The body is an object of
@@ -161,24 +179,32 @@ impl Api {
             return ApiReply::json(400, &respond::error(message).0);
         }
         let decode = |read: ReadArguments<'_>| read(method, &mut PlainJsonInput::new(body));
-        let Some((request, _turn)) = self.decode(caller, body.len(), decode).await else {
+        let Some(Decoded {
+            call,
+            rejection,
+            _turn,
+        }) = self.decode(caller, body.len(), decode).await
+        else {
             return ApiReply::busy();
         };
-        let request = match request {
-            Ok(Some(request)) => request,
-            Ok(None) => return ApiReply::json(404, &respond::unsupported(method).0),
-            Err(error) => {
+        let is_read = matches!(&call, Ok(Some(it)) if it.scope() == Scope::Open);
+        let outcome = match (rejection, call) {
+            (Some(rejection), _) => rejection,
+            (None, Ok(Some(request))) => self.response(caller, request_id, request).await,
+            (None, Ok(None)) => return ApiReply::json(404, &respond::unsupported(method).0),
+            (None, Err(error)) => {
                 let message = format!("Failed to parse parameter {}: {error}", error.path());
                 return ApiReply::json(400, &respond::error(message).0);
             }
         };
-        match self.response(caller, request_id, request).await {
+        let reply = match outcome {
             Outcome::Listing(response, rows) => {
                 ApiReply::listing("application/json", Chunks::plain_json(&response, rows))
             }
             Outcome::Response(response) => ApiReply::json(200, &response),
             Outcome::Unknown => ApiReply::unknown(),
             Outcome::Rejected(rejection) => ApiReply::rejected(&rejection),
-        }
+        };
+        ApiReply { is_read, ..reply }
     }
 }

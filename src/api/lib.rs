@@ -60,6 +60,7 @@ use aurora_thrift::service::Scope;
 use aurora_thrift::stream::Rows;
 use aurora_thrift::{Protocol, Request, message};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The state of a replica whose log was never initialized.
 const EMPTY: &str = "EMPTY";
@@ -211,7 +212,20 @@ impl Api {
             Err(rejected) => rejected,
         };
         let took = clock::now().since(start);
-        let result = call_metrics::call(method, &title, scope, caller, &outcome, took);
+        self.conclude(caller, (method, scope), (&title, job), outcome, took)
+            .await
+    }
+
+    /// Records a call in the metrics and the audit log, and completes its response.
+    async fn conclude(
+        &self,
+        caller: &Caller,
+        (method, scope): (&'static str, Scope),
+        (title, job): (&str, Option<String>),
+        outcome: Outcome,
+        took: Duration,
+    ) -> Outcome {
+        let result = call_metrics::call(method, title, scope, caller, &outcome, took);
         if scope != Scope::Open {
             let mut entry = Entry::new(caller, method, job, (&result.0, &result.1));
             entry.subject = title[method.len()..].trim().to_owned();

@@ -47,6 +47,7 @@ pub(super) async fn guard(
         Ok(caller) => caller,
         Err(rejection_response) => return Ok(rejection_response),
     };
+    let identified = caller.clone();
     let final_token = caller.final_token.take();
     request.set_ext(caller);
     let mut response = match require(&request, need, |_| {}).await {
@@ -56,6 +57,7 @@ pub(super) async fn guard(
     if let Some(token) = final_token {
         response.insert_header("www-authenticate", token);
     }
+    response.insert_ext(identified);
     Ok(response)
 }
 
@@ -119,6 +121,10 @@ pub(super) fn caller(request: &Request<Shared>) -> Caller {
 }
 
 async fn identify(request: &Request<Shared>) -> Result<Caller, Response> {
+    // Set if the adapter repeats the request, because Kerberos accepts a token only once.
+    if let Some(caller) = request.ext::<Caller>() {
+        return Ok(caller.clone());
+    }
     let incoming = extensions::incoming(request);
     let access = &request.state().config.access;
     let claim = Claim {

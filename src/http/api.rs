@@ -2,7 +2,7 @@
 
 use super::access;
 use super::api_service::ApiCall;
-use super::extensions::{self, CloseConnection};
+use super::extensions::{self, CloseConnection, Repeatable};
 use super::probe::redirect;
 use super::state::Shared;
 use aurora_access::Caller;
@@ -77,6 +77,12 @@ fn to_response(app: &Shared, reply: ApiReply) -> Response {
     if reply.close {
         response.insert_ext(CloseConnection);
         return response;
+    }
+    if reply.is_read {
+        response.insert_ext(Repeatable);
+    }
+    if reply.status == 503 {
+        response.insert_header("retry-after", "1");
     }
     super::stream::set_body(&mut response, reply.body, reply.rest);
     response.insert_header("content-type", reply.content_type);

@@ -12,6 +12,10 @@ pub(super) type Incoming = Arc<http1::Request>;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CloseConnection;
 
+/// Response extension for a request that changed nothing, although its method or body would allow that.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Repeatable;
+
 /// Returns the request as parsed by the codec.
 ///
 /// # Panics

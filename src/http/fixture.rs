@@ -56,6 +56,7 @@ fn reply(text: String, close: bool) -> ApiReply {
         body: text.into_bytes(),
         rest: None,
         close,
+        is_read: false,
     }
 }
 
@@ -225,7 +226,7 @@ fn view(config: &Arc<TaskConfig>) -> View {
 
 /// The routes for a source, callable without sockets.
 pub(super) struct TestRoutes {
-    adapter: TideAdapter,
+    pub(super) adapter: TideAdapter,
     pub(super) shutdown: Shutdown,
 }
 

@@ -9,7 +9,7 @@ use super::{
     tables, tasks, threads, vars,
 };
 use std::sync::Arc;
-use tide::http::Method;
+use tide::http::{Method, Url};
 use tide::{Endpoint, Request, Server};
 
 /// Path prefixes that only the leader serves. Every scheduler serves all other paths locally.
@@ -37,6 +37,23 @@ const LEADER_ONLY: [&str; 22] = [
     "/updates",
     "/utilization",
 ];
+
+/// Resolves the dot segments and backslashes in the path of `target`, as the router's URL parser would. Every rule
+/// about paths must see the result, or `/api/../other` would get the limits of one route and reach another.
+pub(super) fn normalize(target: String) -> String {
+    let (path, query) = target.split_at(target.find('?').unwrap_or(target.len()));
+    if path.contains(['.', '%', '\\'])
+        && let Some(url) = url_of(path)
+    {
+        return format!("{}{query}", url.path());
+    }
+    target
+}
+
+/// Returns the URL by which `path` is routed. Its authority is fixed, because that of a request cannot be trusted.
+pub(super) fn url_of(path: &str) -> Option<Url> {
+    Url::parse(&format!("http://aurora.invalid{path}")).ok()
+}
 
 /// Whether only the leader serves this path.
 pub(super) fn is_leader_only(path: &str) -> bool {
@@ -371,6 +388,29 @@ mod tests {
             RouteGuard::Internals => "internals",
             RouteGuard::Operate(method) => method,
             RouteGuard::PerRequest => "varies",
+        }
+    }
+
+    #[test]
+    fn normalized_path_is_the_routed_path() {
+        for (target, expected) in [
+            ("/api/../scheduler/a?b=/../c", "/scheduler/a?b=/../c"),
+            ("/api/%2e%2E/agents/a", "/agents/a"),
+            ("/api\\..\\agents/a", "/agents/a"),
+            ("/x/.%2e/./api", "/api"),
+            ("/../../health", "/health"),
+            (
+                "/agents/a/browse/t/b/../.logs/",
+                "/agents/a/browse/t/.logs/",
+            ),
+            (
+                "/agents/a/file/t/..b%2F..%5C%20",
+                "/agents/a/file/t/..b%2F..%5C%20",
+            ),
+        ] {
+            assert_eq!(super::normalize(target.to_owned()), expected);
+            let path = expected.split('?').next().unwrap();
+            assert_eq!(super::url_of(path).unwrap().path(), path);
         }
     }
 

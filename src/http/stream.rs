@@ -4,11 +4,11 @@ use super::path;
 use super::state::Shared;
 use async_channel::bounded;
 use aurora_base::sync::Mutex;
-use aurora_net::http1::Body;
+use aurora_net::http1::{Body, Pool, Reservation};
 use aurora_net::rt::Worker;
 use aurora_thrift::stream::CHUNK_BYTES;
 use futures_lite::future::yield_now;
-use futures_lite::{AsyncRead, Stream, StreamExt};
+use futures_lite::{AsyncRead, Stream, StreamExt, stream};
 use serde_json::Value;
 use std::io::{self, Cursor, Read};
 use std::iter;
@@ -16,29 +16,44 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use tide::{Request, Response};
 
-/// A response extension that holds the complete body, which tide would copy.
+/// A response extension that holds the complete body, which tide would copy, or the part before a [`LazyBody`].
 pub(super) struct WholeBody(pub(super) Vec<u8>);
 
-/// A response extension that replaces the body.
+/// A response extension that continues the body.
 pub(super) struct LazyBody(pub(super) Box<dyn Iterator<Item = Vec<u8>> + Send + Sync>);
 
 impl LazyBody {
-    /// Produces the chunks on `worker`, so that encoding does not delay the thread that serves probes.
-    pub(super) fn spawn(self, worker: &Worker) -> Body {
+    /// Produces the chunks on `worker`, so that encoding does not delay the thread that serves probes. `first` is the
+    /// reservation for the first chunk; the others are charged to `pool`.
+    pub(super) fn spawn(self, worker: &Worker, pool: Pool, first: Reservation) -> Body {
         let (sender, chunks) = bounded(1);
         let producer = worker.spawn("http stream", async move {
+            let mut reservation = first;
             for chunk in self.0 {
-                if sender.send(chunk).await.is_err() {
+                // A compressed chunk is small, but its encoder is not.
+                reservation.resize(chunk.len().max(CHUNK_BYTES));
+                if sender.send((chunk, reservation)).await.is_err() {
                     return;
                 }
                 yield_now().await;
+                // The size of the next chunk is unknown, so it only waits until the pool is not overdrawn.
+                reservation = loop {
+                    if let Some(granted) = pool.reserve(0).await {
+                        break granted;
+                    }
+                };
             }
         });
-        from_chunks(chunks.map(move |chunk| {
-            // Cancelled when the connection drops the body.
-            let _running = &producer;
-            Ok(chunk)
-        }))
+        // The producer is cancelled when the connection drops the body.
+        let state = (Box::pin(chunks), producer, Reservation::default());
+        from_chunks(stream::unfold(
+            state,
+            async |(mut chunks, producer, written)| {
+                drop(written);
+                let (chunk, reservation) = chunks.next().await?;
+                Some((Ok(chunk), (chunks, producer, reservation)))
+            },
+        ))
     }
 }
 
@@ -71,9 +86,9 @@ pub(super) fn set_body(
     first: Vec<u8>,
     rest: Option<impl Iterator<Item = Vec<u8>> + Send + Sync + 'static>,
 ) {
-    match rest {
-        None => response.insert_ext(WholeBody(first)),
-        Some(rest) => response.insert_ext(LazyBody(Box::new(iter::once(first).chain(rest)))),
+    response.insert_ext(WholeBody(first));
+    if let Some(rest) = rest {
+        response.insert_ext(LazyBody(Box::new(rest)));
     }
 }
 
@@ -128,6 +143,8 @@ impl AsyncRead for ChunkReader {
         buf: &mut [u8],
     ) -> Poll<io::Result<usize>> {
         while self.current.position() == self.current.get_ref().len() as u64 {
+            // Its reservation ends when the next chunk is requested.
+            self.current = Cursor::default();
             match ready!(self.chunks.as_mut().poll_next(cx)) {
                 Some(chunk) => self.current = Cursor::new(chunk?),
                 None => break,

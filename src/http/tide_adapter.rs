@@ -1,25 +1,29 @@
 //! The adapter between the HTTP codec and tide. All conversion of requests and responses happens here.
 
-use super::extensions::{CloseConnection, Incoming};
+use super::extensions::{CloseConnection, Incoming, Repeatable};
 use super::forward::{self, Follower};
 use super::metrics::LeaderMetrics;
 use super::routes::{self, Routes};
 use super::state::{App, HttpState, Leadership, Shared};
 use super::stream::{LazyBody, StreamedBody, WholeBody};
 use super::{gzip, probe, proxy, series, vars};
-use aurora_access::{Claim, Forwarded};
+use aurora_access::{Caller, Claim, Forwarded};
 use aurora_base::address::HostPort;
 use aurora_base::clock::{self, Instant};
 use aurora_base::stats::{Registry, Sliding};
 use aurora_net::http1::{
-    self, Body, Budget, Drained, Handler, HandlerOutcome, Limits, Listeners, Method,
+    self, Body, Budget, Drained, Handler, HandlerOutcome, Limits, Listeners, Method, PIECE_BYTES,
+    Reservation,
 };
 use aurora_net::rt::{self, Shutdown, Worker};
+use aurora_protocol::observer::CHUNK_BYTES_MAX;
+use futures_lite::FutureExt;
 use nix::sys::resource::{Resource, getrlimit};
 use std::borrow::Cow;
-use std::io;
+use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use std::{io, iter, mem};
 
 /// Interval between metric samples.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
@@ -75,7 +79,7 @@ pub async fn serve(
                 request.await;
                 rt::tick(SAMPLE_INTERVAL).await;
             };
-            futures_lite::future::or(requested, rt::sleep_until(graphed)).await;
+            requested.or(rt::sleep_until(graphed)).await;
         }
     });
     let followers = app.config.forwarding.clone().map(|options| {
@@ -163,6 +167,14 @@ impl TideAdapter {
 
     /// Responds to requests that must not reach a route.
     fn intercept(&self, request: &http1::Request) -> Option<http1::Response> {
+        // The codec has checked this, unless a follower of an older version forwarded the request.
+        if let Some(max) = self
+            .body_bytes_max(request.path())
+            .filter(|it| request.body.len() > *it)
+        {
+            let reason = format!("body too large: the limit is {max} bytes\n");
+            return Some(http1::Response::text(413, reason));
+        }
         if request.headers.first("bypass-leader-redirect").is_none()
             && routes::is_leader_only(request.path())
         {
@@ -202,25 +214,19 @@ impl TideAdapter {
         if let Some(response) = self.intercept(&request) {
             return response.into();
         }
-        // Upstream also compresses only these methods.
-        let accepts_gzip = matches!(request.method, Method::Get | Method::Post)
-            && gzip::is_accepted(request.headers.first("accept-encoding"));
         // Monitors time out after two seconds, so probes must not queue behind other requests.
         let is_probe = routes::is_probe(request.path());
-        let request: Incoming = Arc::new(request);
-        let Some(mut inner) = inner_request(&request) else {
-            return http1::Response::text(400, "malformed target\n").into();
+        let exchange = Exchange {
+            routes: Arc::clone(&self.routes),
+            worker: self.worker.clone(),
+            budget: self.budget.clone(),
+            request: Arc::new(request),
+            forwarded,
+            metrics,
         };
-        if let Some(forwarded) = forwarded {
-            inner.ext_mut().insert(forwarded);
-        }
-        if let Some(metrics) = metrics {
-            inner.ext_mut().insert(metrics);
-        }
-        let (routes, worker) = (Arc::clone(&self.routes), self.worker.clone());
-        let responding = respond(routes, worker, request, inner, accepts_gzip);
+        let responding = exchange.respond();
         if is_probe {
-            return responding.await;
+            return Box::pin(responding).await;
         }
         self.worker.spawn("http response", responding).join().await
     }
@@ -242,6 +248,10 @@ impl Handler for TideAdapter {
             Some(follower) => Box::pin(follower.forward(self, request)).await,
             None => self.route(request, None).await,
         }
+    }
+
+    fn normalize(&self, target: String) -> String {
+        routes::normalize(target)
     }
 
     fn is_probe(&self, path: &str) -> bool {
@@ -271,43 +281,140 @@ impl Handler for TideAdapter {
     }
 }
 
-async fn respond(
+/// A request on its way through the routes.
+struct Exchange {
     routes: Arc<Routes>,
     worker: Worker,
+    budget: Budget,
     request: Incoming,
-    inner: http_types::Request,
-    accepts_gzip: bool,
-) -> HandlerOutcome {
-    let routed = routes
-        .server
-        .respond::<_, http_types::Response>(inner)
-        .await;
-    let mut routed = match routed {
-        Ok(response) => response,
-        Err(error) => {
-            log::error!("route failed: {error}");
-            return http1::Response::text(500, "internal error\n").into();
+    forwarded: Option<Forwarded>,
+    metrics: Option<LeaderMetrics>,
+}
+
+/// The result of a route.
+struct Routed {
+    response: http1::Response,
+    rest: Option<LazyBody>,
+    caller: Option<Caller>,
+    is_repeatable: bool,
+}
+
+impl Exchange {
+    /// Returns the response, with a reservation if it is large.
+    ///
+    /// Only the response shows how much memory a request needs. If that is not available, a read discards its response,
+    /// waits and runs again. A change overdraws the pool instead, because it has been executed.
+    async fn respond(self) -> HandlerOutcome {
+        let (mut caller, mut reservation) = (None, Reservation::default());
+        loop {
+            let mut running = pin!(self.run(caller));
+            let routed = match reservation.transfer(running.as_mut()).await {
+                Some(routed) => routed,
+                None => {
+                    // A repeated long poll must not keep the memory from others.
+                    reservation = Reservation::default();
+                    running.await
+                }
+            };
+            let routed = match routed {
+                Ok(routed) => routed,
+                Err(outcome) => return outcome,
+            };
+            let size = match &routed.response.body {
+                Body::Bytes(bytes) => bytes.len(),
+                Body::Stream(_) => CHUNK_BYTES_MAX as usize,
+            };
+            let is_authenticated = routed.caller.as_ref().is_some_and(Caller::is_authenticated);
+            let pool = self.budget.responses(is_authenticated);
+            let granted = if size <= PIECE_BYTES && routed.rest.is_none() {
+                Some(Reservation::default())
+            } else if reservation.is_granted() || !routed.is_repeatable {
+                Some(pool.charge(size))
+            } else {
+                pool.try_reserve(size)
+            };
+            drop(reservation);
+            if let Some(granted) = granted {
+                return self.finish(routed, pool, granted).await.into();
+            }
+            caller = routed.caller.clone();
+            drop(routed);
+            let abandoned = async {
+                self.request.disconnect.wait().await;
+                None
+            };
+            reservation = match pool.reserve(size).or(abandoned).await {
+                Some(reservation) => reservation,
+                None => return Budget::rejection().into(),
+            };
         }
-    };
-    let lazy = routed.ext_mut().remove::<LazyBody>();
-    let streamed = routed.ext_mut().remove::<StreamedBody>();
-    let HandlerOutcome::Reply(mut response) = outer_response(routed).await else {
-        return HandlerOutcome::Hangup;
-    };
-    proxy::apply_prefix(&request, &mut response);
-    if let Some(body) = streamed {
-        response.body = body.into_body();
-    } else if let Some(mut body) = lazy {
-        if accepts_gzip {
-            body = gzip::compress_lazy(&mut response, body);
-        }
-        response.body = body.spawn(&worker);
-    } else if response.status == 405 {
-        response = response.with("allow", routes.allowed(request.path()));
-    } else if accepts_gzip {
-        response = gzip::compress_response(response).await;
     }
-    response.into()
+
+    /// Runs the route. `caller` is the one that an earlier run has identified.
+    async fn run(&self, caller: Option<Caller>) -> Result<Routed, HandlerOutcome> {
+        let Some(mut inner) = inner_request(&self.request) else {
+            return Err(http1::Response::text(400, "malformed target\n").into());
+        };
+        if let Some(forwarded) = self.forwarded.clone() {
+            inner.ext_mut().insert(forwarded);
+        }
+        if let Some(metrics) = self.metrics.clone() {
+            inner.ext_mut().insert(metrics);
+        }
+        if let Some(caller) = caller {
+            inner.ext_mut().insert(caller);
+        }
+        let routed = self.routes.server.respond::<_, http_types::Response>(inner);
+        let mut routed = routed.await.map_err(|error| {
+            log::error!("route failed: {error}");
+            http1::Response::text(500, "internal error\n")
+        })?;
+        let extensions = routed.ext_mut();
+        let (rest, caller) = (extensions.remove(), extensions.remove());
+        let streamed = extensions.remove::<StreamedBody>();
+        let is_repeatable = extensions.contains::<Repeatable>() || forward::is_read(&self.request);
+        let HandlerOutcome::Reply(mut response) = outer_response(routed).await else {
+            return Err(HandlerOutcome::Hangup);
+        };
+        proxy::apply_prefix(&self.request, &mut response);
+        if let Some(body) = streamed {
+            response.body = body.into_body();
+        }
+        Ok(Routed {
+            response,
+            rest,
+            caller,
+            is_repeatable,
+        })
+    }
+
+    /// Compresses the response, and starts its stream.
+    async fn finish(
+        &self,
+        routed: Routed,
+        pool: &http1::Pool,
+        mut reservation: Reservation,
+    ) -> http1::Response {
+        let (request, mut response) = (&self.request, routed.response);
+        // Upstream also compresses only these methods.
+        let accepts_gzip = matches!(request.method, Method::Get | Method::Post)
+            && gzip::is_accepted(request.headers.first("accept-encoding"));
+        if let (Some(LazyBody(rest)), Body::Bytes(first)) = (routed.rest, &mut response.body) {
+            let mut body = LazyBody(Box::new(iter::once(mem::take(first)).chain(rest)));
+            if accepts_gzip {
+                body = gzip::compress_lazy(&mut response, body);
+            }
+            response.body = body.spawn(&self.worker, pool.clone(), reservation);
+            // The chunks have their own reservations. This one subjects a slow reader to eviction.
+            reservation = pool.charge(0);
+        } else if response.status == 405 {
+            response = response.with("allow", self.routes.allowed(request.path()));
+        } else if accepts_gzip {
+            response = gzip::compress_response(response).await;
+        }
+        response.reservation = reservation;
+        response
+    }
 }
 
 fn inner_request(request: &Incoming) -> Option<http_types::Request> {
@@ -320,15 +427,9 @@ fn inner_request(request: &Incoming) -> Option<http_types::Request> {
         Method::Post => http_types::Method::Post,
         Method::Put => http_types::Method::Put,
     };
-    // Routes see only the path and the query: the authority cannot be trusted.
-    let (path, query) = match request.target.split_once('?') {
-        Some((path, query)) => (path, Some(query)),
-        None => (request.target.as_str(), None),
-    };
     // A trailing slash is ignored.
-    let path = path.trim_end_matches('/');
-    let mut url = tide::http::Url::parse(&format!("http://aurora.invalid{path}")).ok()?;
-    url.set_query(query);
+    let mut url = routes::url_of(request.path().trim_end_matches('/'))?;
+    url.set_query(request.query());
     let mut inner = http_types::Request::new(method, url);
     inner.ext_mut().insert::<Incoming>(Arc::clone(request));
     Some(inner)
@@ -417,5 +518,51 @@ impl Statuses {
         if let Some(sliding) = self.sliding(status) {
             sliding.record_nanos(took);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api_service::{ApiCall, ApiService, BoxFuture};
+    use crate::fixture::{cluster, site_with, unpack};
+    use aurora_api::ApiReply;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    /// Counts its calls, and returns a large response to each.
+    #[derive(Default)]
+    struct LargeApi(AtomicUsize);
+
+    impl ApiService for LargeApi {
+        fn serve<'a>(&'a self, call: ApiCall<'a>) -> BoxFuture<'a, ApiReply> {
+            self.serve_json("", call)
+        }
+
+        fn serve_json<'a>(&'a self, method: &'a str, _: ApiCall<'a>) -> BoxFuture<'a, ApiReply> {
+            self.0.fetch_add(1, Ordering::SeqCst);
+            Box::pin(std::future::ready(ApiReply {
+                status: if method == "busy" { 503 } else { 200 },
+                content_type: "text/plain",
+                body: vec![b'x'; 2 * PIECE_BYTES],
+                rest: None,
+                close: false,
+                is_read: method == "read",
+            }))
+        }
+    }
+
+    #[test]
+    fn exhausted_response_budget_repeats_a_read_but_not_a_change() {
+        let api = Arc::new(LargeApi::default());
+        let site = site_with(cluster(), |state| state.api = api.clone());
+        let post = |path| unpack(site.send(Method::Post, path, &[], b"{}"));
+        let calls = || api.0.swap(0, Ordering::SeqCst);
+        let stalled = site.adapter.budget.responses(false).charge(100 << 20);
+        assert_eq!((post("/apibeta/change").0, calls()), (200, 1));
+        let _evicted = rt::spawn("stalled reader", async move {
+            stalled.transfer(std::future::pending::<()>()).await
+        });
+        assert_eq!((post("/apibeta/read").0, calls()), (200, 2));
+        assert!(post("/apibeta/busy").1.contains("retry-after: 1\n"));
     }
 }

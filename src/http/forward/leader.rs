@@ -2,6 +2,7 @@
 
 use super::link::{self, Frame, Message, RequestHead, ResponseHead};
 use super::{ForwardOptions, is_read};
+use crate::routes;
 use crate::state::Leadership;
 use crate::tide_adapter::TideAdapter;
 use async_channel::Receiver;
@@ -106,7 +107,9 @@ async fn exchange(
     let body = receive_data(reader).await?;
     let watcher = DisconnectWatcher::default();
     let mut request = head.request(body, watcher.signal.clone())?;
-    let Some(mut reservation) = reserve(adapter, head, &request).await else {
+    // A follower of an older version has not done this.
+    request.target = routes::normalize(request.target);
+    let Some(reservation) = reserve(adapter, head, &request).await else {
         return respond(writer, Budget::rejection()).await;
     };
     if adapter.app.leadership() != Leadership::Here {
@@ -129,6 +132,7 @@ async fn exchange(
         HandlerOutcome::Reply(response) => response,
         HandlerOutcome::Hangup => return link::send(writer, &Message::Hangup).await,
     };
+    drop(reservation);
     // The next leader can serve a long poll that the end of this term has interrupted.
     let has_resigned = || shutdown.is_fired() || adapter.app.leadership() != Leadership::Here;
     if is_read && response.status == 503 && has_resigned() {
@@ -139,11 +143,8 @@ async fn exchange(
             link::receive(reader).await?;
         }
     };
-    reservation.keep_for(&response);
     // ORDER: the response is polled first, so the follower's next request is never discarded.
-    let responding = respond(writer, response).or(closed);
-    let responded = reservation.transfer(responding).await;
-    responded.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()))
+    respond(writer, response).or(closed).await
 }
 
 /// Charges a large body to the leader's budget. Until then, the follower's budget bounds it.
@@ -157,7 +158,11 @@ async fn reserve(
         return Some(Reservation::default());
     }
     let is_authenticated = adapter.preauthenticate(request, Some(&head.forwarded));
-    adapter.budget.reserve(size, is_authenticated.await).await
+    adapter
+        .budget
+        .bodies(is_authenticated.await)
+        .reserve(size)
+        .await
 }
 
 /// Serves the reads of an upload. The follower sends the body only after the first one, as with `100 Continue`.
@@ -191,10 +196,15 @@ async fn respond(writer: &mut FrameWriter, response: Response) -> io::Result<()>
         headers: headers.map(|(k, v)| (k.into(), v.into())).collect(),
         is_streamed: false,
     };
+    let reservation = response.reservation;
+    let send = async |writer: &mut FrameWriter, data: &[u8]| {
+        let sent = reservation.transfer(link::send_data(writer, data)).await;
+        sent.ok_or(io::ErrorKind::TimedOut)?
+    };
     let mut stream: Pin<Box<dyn AsyncRead + Send>> = match response.body {
         Body::Bytes(bytes) if bytes.len() <= BUFFERED_BYTES_MAX => {
             link::feed(writer, &Message::Response(head));
-            return link::send_data(writer, &bytes).await;
+            return send(writer, &bytes).await;
         }
         Body::Bytes(bytes) => Box::pin(Cursor::new(bytes)),
         Body::Stream(stream) => stream,
@@ -205,7 +215,7 @@ async fn respond(writer: &mut FrameWriter, response: Response) -> io::Result<()>
     loop {
         match stream.read(&mut chunk).await? {
             0 => return link::send(writer, &Message::End).await,
-            count => link::send_data(writer, &chunk[..count]).await?,
+            count => send(writer, &chunk[..count]).await?,
         }
         yield_now().await;
     }

@@ -63,7 +63,7 @@ impl ForwardOptions {
 }
 
 /// `/api` also executes the body of a GET.
-fn is_read(request: &Request) -> bool {
+pub(super) fn is_read(request: &Request) -> bool {
     matches!(request.method, Method::Get | Method::Head | Method::Options)
         && request.body.is_empty()
 }

@@ -14,6 +14,9 @@ use maud::{Markup, html};
 use serde_json::{Value, json};
 use tide::{Request, Response};
 
+/// Far longer than any update ID. Pages repeat the field.
+const UPDATE_ID_BYTES_MAX: usize = 256;
+
 /// An action on a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum JobAction {
@@ -116,7 +119,7 @@ impl JobChange {
                 Some(number) => Some(number.parse().ok()?),
                 None => None,
             },
-            update: field("update"),
+            update: field("update").filter(|id| id.len() <= UPDATE_ID_BYTES_MAX),
             version: field("version").and_then(|number| number.parse().ok()),
         };
         let is_complete = plan.action.is_of_update() == plan.update.is_some()
@@ -339,6 +342,16 @@ mod tests {
             "the action requires an update ID"
         );
         assert_eq!(site.get(&format!("{JOB}?do=dance")).0, 404);
+    }
+
+    #[test]
+    fn long_form_input_is_not_repeated() {
+        let site = site(cluster());
+        for (size, expected) in [(1_000, 404), (100_000, 413)] {
+            let form = format!("do=abort&update={}", "x".repeat(size));
+            let (status, _, page) = unpack(site.send(Method::Post, JOB, &[], form.as_bytes()));
+            assert!(status == expected && !page.contains("xxx"), "{status}");
+        }
     }
 
     #[test]

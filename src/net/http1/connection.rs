@@ -1,6 +1,6 @@
 //! One server connection: reads requests and writes responses in order.
 
-use super::budget::{Budget, Reservation, SMALL_BODY_BYTES};
+use super::budget::{Budget, FREE_BYTES, PIECE_BYTES, Reservation, SMALL_BODY_BYTES};
 use super::chunked::{ChunkError, Decoder};
 use super::disconnect::DisconnectWatcher;
 use super::encode::{self, Delimit, EncodeError, Frame};
@@ -20,6 +20,8 @@ use std::pin::pin;
 /// Bodies up to this size are sent in the same write as their head.
 const JOINED_BYTES_MAX: usize = 16 * 1024;
 const STREAM_CHUNK_BYTES: usize = 16 * 1024;
+/// A response without a reservation counts as at most this size, so that it cannot evict all other connections.
+const HELD_BYTES_MAX: usize = 256 * 1024;
 
 /// What to do after a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,7 +40,7 @@ enum ReadError {
     Io(io::Error),
     /// Respond with this status and reason, then close.
     Reject(u16, String),
-    /// Respond that the budget for bodies is exhausted, then close.
+    /// Respond that the budget is exhausted, then close.
     OverBudget,
 }
 
@@ -53,6 +55,8 @@ struct ReceivedHead {
     head: RequestHead,
     /// Whether the peer sent only a request line. The rest may still arrive.
     bare: bool,
+    /// The size in bytes.
+    size: usize,
 }
 
 /// A body that is being read.
@@ -63,6 +67,9 @@ struct PartialBody {
     decoder: Decoder,
     /// Whether the peer still waits for `100 Continue`.
     expects_continue: bool,
+    deadline: Instant,
+    /// The size of the head, until the request has a reservation.
+    unreserved_head: Option<usize>,
 }
 
 pub(super) struct Connection<'a, S, H> {
@@ -172,7 +179,9 @@ where
                 until
             };
             let stop = (empty && !is_stopping).then_some(&mut self.stop);
-            match self.wire.fill(until, stop).await? {
+            let (held, filling) = (self.wire.buf.capacity(), self.wire.fill(until, stop));
+            let filled = self.shared.budget.hold(held, pin!(filling)).await;
+            match filled.ok_or(ReadError::OverBudget)?? {
                 Fill::Bytes => {}
                 Fill::Stopped if self.responded_at == Instant::ZERO => {
                     is_stopping = true;
@@ -213,16 +222,21 @@ where
         start > 0
     }
 
-    fn take_head(&mut self, len: usize) -> Result<ReceivedHead, ReadError> {
-        let head = head::parse_request(&self.wire.buf[..len]).map_err(head_rejection)?;
-        self.wire.consume(len);
-        Ok(ReceivedHead { head, bare: false })
+    fn take_head(&mut self, size: usize) -> Result<ReceivedHead, ReadError> {
+        let mut head = head::parse_request(&self.wire.buf[..size]).map_err(head_rejection)?;
+        head.target = self.shared.handler.normalize(head.target);
+        self.wire.consume(size);
+        Ok(ReceivedHead {
+            head,
+            bare: false,
+            size,
+        })
     }
 
     /// Reads the body, calls the handler and writes the response.
     async fn exchange(&mut self, arrived: ReceivedHead) -> io::Result<NextStep> {
         let started = clock::now();
-        let ReceivedHead { head, bare } = arrived;
+        let ReceivedHead { head, bare, size } = arrived;
         let path = || head.target.split('?').next().unwrap_or_default();
         if self.is_probe_only && !self.shared.handler.is_probe(path()) {
             let limit = self.shared.limits.connections_max;
@@ -251,25 +265,30 @@ where
             Framing::Length(0) | Framing::End => {}
             framing => {
                 // Boxed, so that the fibers of other connections stay small.
-                let reading = Box::pin(self.read_body(&request, framing, head.expects_continue));
-                match reading.await {
+                let reading = self.read_body(&request, size, framing, head.expects_continue);
+                match Box::pin(reading).await {
                     Ok(read) => (request.body, reservation) = read,
-                    Err(halt) => return self.halt(halt, started).await,
+                    Err(halt) => {
+                        drop(request);
+                        return self.halt(halt, started).await;
+                    }
                 }
             }
         }
-        let (wire, limits, disconnect) = (&mut self.wire, &self.shared.limits, &self.disconnect);
+        let held = size + request.body.len().min(SMALL_BODY_BYTES);
+        let (wire, shared, disconnect) = (&mut self.wire, self.shared, &self.disconnect);
         let watching = async {
             match &mut source {
                 // Boxed, so that the fibers of other connections stay small.
-                Some(source) => Box::pin(source.serve(wire, limits)).await,
-                None => disconnect.watch(wire.closed(limits.head_bytes_max)).await,
+                Some(source) => Box::pin(source.serve(wire, &shared.limits)).await,
+                None => disconnect.watch(abandoned(wire, shared, held)).await,
             }
         };
         let response = match self.shared.handler.handle(request).or(watching).await {
             HandlerOutcome::Reply(response) => response,
             HandlerOutcome::Hangup => return Ok(NextStep::Close),
         };
+        drop(reservation);
         let keep_alive =
             keep_alive && !response.close && !self.is_probe_only && !self.shutdown.is_fired();
         let has_unread = bare || source.is_some_and(|it| !it.is_consumed());
@@ -278,16 +297,15 @@ where
             (true, false) => NextStep::Next,
             (false, false) => NextStep::Close,
         };
-        reservation.keep_for(&response);
-        let responding = pin!(self.respond(response, version, is_head, after, started));
-        let responded = reservation.transfer(responding).await;
-        responded.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()))
+        self.respond(response, version, is_head, after, started)
+            .await
     }
 
-    /// Reads the body of `request`. A large one first waits for its part of the budget.
+    /// Reads the body of `request`. A large one waits for its part of the budget after its first piece.
     async fn read_body(
         &mut self,
         request: &Request,
+        head_bytes: usize,
         framing: Framing,
         expects_continue: bool,
     ) -> Result<(Vec<u8>, Reservation), ReadError> {
@@ -307,22 +325,43 @@ where
             length,
             decoder: Decoder::new(max),
             expects_continue,
+            deadline: clock::now() + limits.body_timeout,
+            unreserved_head: Some(head_bytes),
         };
-        // The size of a chunked body is unknown, so it counts as small until it outgrows that.
-        if length.is_none_or(|it| it <= SMALL_BODY_BYTES)
-            && self.read_up_to(&mut body, SMALL_BODY_BYTES).await?
-        {
+        let mut is_complete = self.read_up_to(&mut body, PIECE_BYTES).await?;
+        if is_complete && body.bytes.len() <= SMALL_BODY_BYTES {
             return Ok((body.bytes, Reservation::default()));
         }
-        let size = length.unwrap_or(max);
-        let is_authenticated = shared.handler.is_authenticated(request).await;
-        let reservation = shared.budget.reserve(size, is_authenticated).await;
-        let mut reservation = reservation.ok_or(ReadError::OverBudget)?;
-        body.bytes.reserve_exact(size - body.bytes.len());
-        let read = reservation.transfer(self.read_up_to(&mut body, size)).await;
-        read.ok_or(ReadError::OverBudget)??;
+        // A body is reserved as a whole, so that partial bodies never wait for each other.
+        let size = if is_complete {
+            body.bytes.len()
+        } else {
+            length.unwrap_or(max)
+        };
         body.bytes.shrink_to_fit();
-        reservation.shrink_to(body.bytes.len());
+        let (budget, held) = (
+            &shared.budget,
+            head_bytes + body.bytes.len() + self.wire.buf.capacity(),
+        );
+        let is_authenticated = budget
+            .hold(held, shared.handler.is_authenticated(request))
+            .await;
+        let is_authenticated = is_authenticated.ok_or(ReadError::OverBudget)?;
+        // Anonymous clients must not evict an authenticated one.
+        let held = if is_authenticated { 0 } else { held };
+        let reserved = budget
+            .hold(held, budget.bodies(is_authenticated).reserve(size))
+            .await;
+        let mut reservation = reserved.flatten().ok_or(ReadError::OverBudget)?;
+        (body.deadline, body.unreserved_head) = (clock::now() + limits.body_timeout, None);
+        body.bytes.reserve_exact(size - body.bytes.len());
+        while !is_complete {
+            let end = body.bytes.len() + PIECE_BYTES;
+            let read = reservation.transfer(self.read_up_to(&mut body, end)).await;
+            is_complete = read.ok_or(ReadError::OverBudget)??;
+        }
+        body.bytes.shrink_to_fit();
+        reservation.resize(head_bytes + body.bytes.len());
         Ok((body.bytes, reservation))
     }
 
@@ -336,7 +375,6 @@ where
         if std::mem::take(&mut body.expects_continue) && self.wire.buf.is_empty() {
             self.wire.write_all(CONTINUE, limits.write_timeout).await?;
         }
-        let until = clock::now() + limits.body_timeout;
         let PartialBody { bytes, decoder, .. } = body;
         loop {
             let done = match body.length {
@@ -355,7 +393,14 @@ where
             if done || bytes.len() > bytes_max {
                 return Ok(done);
             }
-            match self.wire.fill(until, None).await? {
+            let buffered = bytes.capacity() + self.wire.buf.capacity();
+            let held = body.unreserved_head.map_or(0, |head| head + buffered);
+            let filled = self
+                .shared
+                .budget
+                .hold(held, self.wire.fill(body.deadline, None))
+                .await;
+            match filled.ok_or(ReadError::OverBudget)?? {
                 Fill::Bytes => {}
                 Fill::Eof | Fill::Stopped => return Err(ReadError::Close),
                 Fill::TimedOut => {
@@ -378,6 +423,7 @@ where
             }
             ReadError::OverBudget => Budget::rejection(),
         };
+        self.wire.consume(self.wire.buf.len());
         self.respond(response, Version::Http11, false, NextStep::Linger, started)
             .await
     }
@@ -417,7 +463,9 @@ where
         } else {
             response.body
         };
-        self.write(body, delimit).await?;
+        self.write(body, delimit, &response.reservation).await?;
+        self.out.clear();
+        self.out.shrink_to(FREE_BYTES);
         self.responded_at = clock::now();
         let took = self.responded_at.since(started);
         self.shared.handler.record_response(status, took);
@@ -442,19 +490,21 @@ where
     }
 
     /// Writes the content of `out`, then `body`.
-    async fn write(&mut self, body: Body, delimit: Delimit) -> io::Result<()> {
-        let limit = self.shared.limits.write_timeout;
+    async fn write(
+        &mut self,
+        body: Body,
+        delimit: Delimit,
+        reservation: &Reservation,
+    ) -> io::Result<()> {
+        let (wire, shared) = (&mut self.wire, self.shared);
         match body {
             Body::Bytes(bytes) if bytes.len() <= JOINED_BYTES_MAX => {
-                self.out.extend_from_slice(&bytes);
-                self.wire.write_all(&self.out, limit).await
+                self.out.extend(bytes);
+                send(wire, shared, reservation, &[&self.out]).await
             }
-            Body::Bytes(bytes) => {
-                self.wire.write_all(&self.out, limit).await?;
-                self.wire.write_all(&bytes, limit).await
-            }
+            Body::Bytes(bytes) => send(wire, shared, reservation, &[&self.out, &bytes]).await,
             Body::Stream(mut stream) => {
-                self.wire.write_all(&self.out, limit).await?;
+                send(wire, shared, reservation, &[&self.out]).await?;
                 let mut piece = vec![0; STREAM_CHUNK_BYTES];
                 loop {
                     let count = stream.read(&mut piece).await?;
@@ -466,7 +516,7 @@ where
                     } else {
                         self.out.extend_from_slice(&piece[..count]);
                     }
-                    self.wire.write_all(&self.out, limit).await?;
+                    send(wire, shared, reservation, &[&self.out]).await?;
                     if count == 0 {
                         return Ok(());
                     }
@@ -475,6 +525,48 @@ where
                 }
             }
         }
+    }
+}
+
+/// Writes `parts` of a response. Fails if the peer stalls while its memory is needed.
+async fn send<S: AsyncRead + AsyncWrite + Unpin, H>(
+    wire: &mut Wire<S>,
+    shared: &Shared<H>,
+    reservation: &Reservation,
+    parts: &[&[u8]],
+) -> io::Result<()> {
+    let size: usize = parts.iter().map(|it| it.len()).sum();
+    let held = if reservation.is_granted() {
+        0
+    } else {
+        size.min(HELD_BYTES_MAX) + wire.buf.capacity()
+    };
+    for piece in parts.iter().flat_map(|it| it.chunks(PIECE_BYTES)) {
+        let writing = pin!(wire.write_all(piece, shared.limits.write_timeout));
+        let written = shared
+            .budget
+            .hold(held, pin!(reservation.transfer(writing)))
+            .await;
+        written.flatten().ok_or(io::ErrorKind::TimedOut)??;
+    }
+    Ok(())
+}
+
+/// Completes when a waiting handler should respond: its peer has disconnected, or the `held` bytes of its request are
+/// needed.
+async fn abandoned<S: AsyncRead + AsyncWrite + Unpin, H>(
+    wire: &mut Wire<S>,
+    shared: &Shared<H>,
+    held: usize,
+) {
+    let (budget, max) = (&shared.budget, shared.limits.head_bytes_max);
+    // The second wait also counts pipelined requests.
+    if budget
+        .hold(held, wire.closed(FREE_BYTES.min(max)))
+        .await
+        .is_some()
+    {
+        budget.hold(held + 2 * max, wire.closed(max)).await;
     }
 }
 

@@ -18,7 +18,13 @@ pub struct Limits {
     pub bodies_bytes_max: usize,
     /// How long a request waits for its part of `bodies_bytes_max` before it receives 503.
     pub budget_timeout: Duration,
-    /// How long a peer may take to send a large body, or to read the response to it, while other requests wait.
+    /// Maximum total size of the large responses being written, for anonymous and for authenticated clients each.
+    pub responses_bytes_max: usize,
+    /// How long a read waits for its part of `responses_bytes_max` before it receives 503.
+    pub response_timeout: Duration,
+    /// Maximum total size of the heads, small bodies and small responses of connections that wait for their peers.
+    pub buffers_bytes_max: usize,
+    /// How long a peer may take for each piece of a large body or response while other requests wait.
     pub transfer_grace: Duration,
     /// Timeout from a request's first byte to the end of its head, which results in 408. Also the idle timeout of a new
     /// connection.
@@ -49,9 +55,12 @@ impl Default for Limits {
             connections_reserved: 64,
             head_bytes_max: 32 * 1024,
             body_bytes_max: 8 * 1024 * 1024,
-            bodies_bytes_max: 12 * 1024 * 1024,
+            bodies_bytes_max: 16 * 1024 * 1024,
             budget_timeout: Duration::from_secs(10),
-            transfer_grace: Duration::from_secs(5),
+            responses_bytes_max: 32 * 1024 * 1024,
+            response_timeout: Duration::from_secs(60),
+            buffers_bytes_max: 32 * 1024 * 1024,
+            transfer_grace: Duration::from_secs(2),
             head_timeout: Duration::from_secs(10),
             body_timeout: Duration::from_secs(60),
             idle_timeout: Duration::from_secs(75),

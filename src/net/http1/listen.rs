@@ -110,6 +110,7 @@ impl<H: Handler> TlsContext<H> {
     pub(super) fn new(tls: ServerTls, handler: Arc<H>, limits: &Limits) -> Self {
         let limits = Limits {
             bodies_bytes_max: limits.body_bytes_max,
+            buffers_bytes_max: limits.buffers_bytes_max / 4,
             ..limits.clone()
         };
         Self {
@@ -158,6 +159,10 @@ impl<H: Handler> Handler for PlainHttpHandler<H> {
         };
         response.close = true;
         response.into()
+    }
+
+    fn normalize(&self, target: String) -> String {
+        self.0.normalize(target)
     }
 
     fn is_probe(&self, path: &str) -> bool {

@@ -1,6 +1,6 @@
 //! Request and response types.
 
-use super::budget::Budget;
+use super::budget::{Budget, Reservation};
 use super::disconnect::Disconnect;
 use super::peer::Peer;
 use super::upload::Upload;
@@ -146,7 +146,7 @@ impl fmt::Debug for Headers {
 pub struct Request {
     /// The method.
     pub method: Method,
-    /// Path and query as sent, percent-encoded; starts with `/` (or is `*` for OPTIONS).
+    /// Path and query after [`Handler::normalize`], percent-encoded; starts with `/` (or is `*` for OPTIONS).
     pub target: String,
     /// The peer's HTTP version.
     pub version: Version,
@@ -203,6 +203,8 @@ pub struct Response {
     pub body: Body,
     /// Whether to close the connection after this response.
     pub close: bool,
+    /// The memory of a large body, which is held until it is written.
+    pub reservation: Reservation,
 }
 
 impl Response {
@@ -213,6 +215,7 @@ impl Response {
             headers: Vec::new(),
             body: Body::Bytes(Vec::new()),
             close: false,
+            reservation: Reservation::default(),
         }
     }
 
@@ -264,6 +267,11 @@ pub trait Handler: Send + Sync + 'static {
     /// shutdown expires.
     fn handle(&self, request: Request) -> impl Future<Output = HandlerOutcome> + Send;
 
+    /// Rewrites a request's target to the form by which it is routed. All other methods see only the result.
+    fn normalize(&self, target: String) -> String {
+        target
+    }
+
     /// Whether a plain HTTP request may be served on a TLS port, as monitors require.
     fn is_public(&self, request: &Request) -> bool {
         self.is_probe(request.path())
@@ -293,7 +301,7 @@ pub trait Handler: Send + Sync + 'static {
         std::future::ready(request.peer.uid.is_some())
     }
 
-    /// Returns the budget for bodies, if the handler shares it with another source of requests.
+    /// Returns the memory budget, if the handler shares it with another source of requests.
     fn budget(&self) -> Option<Budget> {
         None
     }

@@ -46,7 +46,7 @@ mod pipe;
 #[cfg(test)]
 mod server_tests;
 
-pub use budget::{Budget, Reservation, SMALL_BODY_BYTES};
+pub use budget::{Budget, PIECE_BYTES, Pool, Reservation, SMALL_BODY_BYTES};
 pub use disconnect::{Disconnect, DisconnectWatcher};
 pub use encode::{EncodeError, reason};
 pub use limits::Limits;

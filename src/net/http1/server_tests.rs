@@ -1,7 +1,7 @@
 //! Tests of the server over loopback sockets.
 
 use super::message::{Body, Handler, HandlerOutcome, Request, Response};
-use super::{Drained, Limits, SMALL_BODY_BYTES, serve};
+use super::{Drained, Limits, PIECE_BYTES, SMALL_BODY_BYTES, serve};
 use crate::rt::{self, Fiber, Shutdown, ShutdownTrigger};
 use async_channel::{Receiver, Sender};
 use std::io::{self, Read, Write};
@@ -352,7 +352,7 @@ fn oversized_body_gets_413_while_peer_keeps_sending() {
     assert_status(&exchange(&rig, coded.as_bytes()), 413);
 }
 
-const LARGE: usize = 2 * SMALL_BODY_BYTES;
+const LARGE: usize = 2 * PIECE_BYTES;
 
 /// Returns limits whose budget fits one body of [`LARGE`] bytes.
 fn tight_budget() -> Limits {
@@ -375,12 +375,13 @@ fn post_chunked(size: usize) -> Vec<u8> {
     format!("POST /echo HTTP/1.1\r\nTransfer-Encoding: chunked\r\n{CLOSE}{chunks}").into()
 }
 
-/// Reserves the whole budget, and sends no body.
-fn stall(rig: &TestServer) -> TcpStream {
+/// Announces a body of [`LARGE`] bytes, and sends `count` of them.
+fn stall(rig: &TestServer, count: usize) -> TcpStream {
     let mut stream = connect(rig);
     let request = post("/echo", LARGE, "Expect: 100-continue\r\n");
     stream.write_all(&request[..request.len() - LARGE]).unwrap();
     assert_status(&read_response(&stream), 100);
+    stream.write_all(&vec![b'x'; count]).unwrap();
     stream
 }
 
@@ -390,7 +391,10 @@ fn exhausted_budget_rejects_only_large_anonymous_requests() {
         budget_timeout: Duration::from_millis(10),
         ..tight_budget()
     });
-    let _stalled = stall(&rig);
+    let _stalled = stall(&rig, PIECE_BYTES);
+    let mut running = connect(&rig);
+    running.write_all(&post("/slow", LARGE, "")).unwrap();
+    rig.entered.recv_blocking().unwrap();
     for request in [post("/echo", LARGE, ""), post_chunked(LARGE)] {
         let response = exchange(&rig, &request);
         assert_status(&response, 503);
@@ -423,20 +427,46 @@ fn slow_peer_loses_its_reservation_to_a_waiting_request() {
         transfer_grace: Duration::ZERO,
         ..tight_budget()
     });
-    let mut sender = stall(&rig);
+    let mut sender = stall(&rig, LARGE - 1);
     assert_status(&exchange(&rig, b"GET / HTTP/1.0\r\n\r\n"), 200);
-    sender.write_all(&[0; LARGE]).unwrap();
+    sender.write_all(b"x").unwrap();
     assert_status(&read_to_end(&sender), 200);
 
-    let sender = stall(&rig);
-    assert_status(&exchange(&rig, &post("/", LARGE, "")), 200);
-    assert_status(&read_to_end(&sender), 503);
+    // Only one of them fits.
+    let senders = [(); 2].map(|()| stall(&rig, LARGE - 1));
+    let (evicted, statuses) = std::sync::mpsc::sync_channel(2);
+    for sender in &senders {
+        let (sender, evicted) = (sender.try_clone().unwrap(), evicted.clone());
+        std::thread::spawn(move || {
+            let mut status = String::new();
+            drop(sender.take(12).read_to_string(&mut status));
+            drop(evicted.send(status));
+        });
+    }
+    assert_eq!(statuses.recv().unwrap(), "HTTP/1.1 503");
+}
 
-    let mut reader = connect(&rig);
-    reader.write_all(&post("/big", LARGE, "")).unwrap();
-    reader.peek(&mut [0]).unwrap();
-    assert_status(&exchange(&rig, &post("/", LARGE, "")), 200);
-    assert!(read_to_end(&reader).len() < 32 << 20);
+#[test]
+fn longest_waiting_connection_is_evicted_when_buffers_are_full() {
+    let rig = start(Limits {
+        buffers_bytes_max: 30_000,
+        ..long_timeouts()
+    });
+    let padding = format!("Padding: {}\r\n", "x".repeat(20_000));
+    let mut poll = connect(&rig);
+    poll.write_all(&post("/poll", 0, &padding)).unwrap();
+    rig.entered.recv_blocking().unwrap();
+    let mut sender = connect(&rig);
+    let request = post("/", 1, &format!("{padding}Expect: 100-continue\r\n"));
+    // Let the poll start to wait first.
+    assert_status(&exchange(&rig, &post("/", 0, "")), 200);
+    sender.write_all(&request[..request.len() - 1]).unwrap();
+    assert!(read_to_end(&poll).ends_with("released\n"));
+    assert_status(&read_response(&sender), 100);
+    let mut head = connect(&rig);
+    head.write_all(&request[..15_000]).unwrap();
+    assert_status(&read_to_end(&sender), 503);
+    assert_status(&exchange(&rig, &post("/", 100, "")), 200);
 }
 
 #[test]

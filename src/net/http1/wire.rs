@@ -1,5 +1,6 @@
 //! A stream with its read buffer and one lazy timer.
 
+use super::budget::FREE_BYTES;
 use crate::rt::Alarm;
 use aurora_base::clock::{self, Instant};
 use futures_lite::{AsyncRead, AsyncWrite};
@@ -138,9 +139,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
     /// reset, which can discard the response.
     pub(super) async fn linger(&mut self, limit: Duration) -> io::Result<()> {
         let until = clock::now() + limit;
+        self.consume(self.buf.len());
         self.close(limit).await?;
         loop {
-            self.buf.clear();
+            self.consume(self.buf.len());
             match self.fill(until, None).await? {
                 Fill::Bytes => {}
                 Fill::Eof | Fill::Stopped | Fill::TimedOut => return Ok(()),
@@ -159,8 +161,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         } else {
             self.buf.drain(..count);
         }
-        if self.buf.is_empty() && self.buf.capacity() > 4 * SCRATCH_BYTES {
-            self.buf = Vec::new();
+        if self.buf.capacity() > FREE_BYTES.max(2 * self.buf.len()) {
+            self.buf.shrink_to_fit();
         }
     }
 }
