@@ -5,7 +5,7 @@
 //! passed through.
 
 use super::access;
-use super::extensions;
+use super::extensions::{self, Repeatable};
 use super::probe::plain;
 use super::probe::with_body;
 use super::state::{App, Shared};
@@ -40,14 +40,15 @@ pub(super) async fn call(request: Request<Shared>) -> tide::Result {
     {
         return Ok(rejected);
     }
-    if TaskCall::is_oversized(&incoming.body) {
-        let reason = "the call has too many tasks, logs or arguments, or too long a process name; select fewer\n";
-        return Ok(plain(413, reason));
-    }
-    let call = match TaskCall::decode(&incoming.body) {
-        Ok(call) => call,
+    let call = match TaskCall::decode_untrusted(&incoming.body) {
+        Ok(Some(call)) => call,
+        Ok(None) => {
+            let reason = "the call has too many tasks, logs or arguments, or too long a process name; select fewer\n";
+            return Ok(plain(413, reason));
+        }
         Err(unknown) => return Ok(plain(400, format!("the scheduler received {unknown}\n"))),
     };
+    let is_read = matches!(call, TaskCall::Logs(_));
     let is_long_poll = is_long_poll(&call);
     let abandoned = async {
         if !is_long_poll {
@@ -63,11 +64,11 @@ pub(super) async fn call(request: Request<Shared>) -> tide::Result {
         Ok(response) => response,
         Err(rejected) => return Ok(rejected),
     };
-    Ok(with_body(
-        200,
-        "application/octet-stream",
-        response.encode(),
-    ))
+    let mut response = with_body(200, "application/octet-stream", response.encode());
+    if is_read {
+        response.insert_ext(Repeatable);
+    }
+    Ok(response)
 }
 
 async fn authorize_and_forward(

@@ -53,6 +53,8 @@ enum Envelope<T> {
 #[error("a task call that this version does not support: {0}")]
 pub struct DecodeError(postcard::Error);
 
+const UNKNOWN_VARIANT: DecodeError = DecodeError(postcard::Error::DeserializeBadEnum);
+
 /// A task call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TaskCall {
@@ -348,52 +350,70 @@ fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, &[u8]), DecodeError> 
 }
 
 /// Reads a value from the start of `bytes`, and advances them.
-fn take<'a, T: Deserialize<'a>>(bytes: &mut &'a [u8]) -> Option<T> {
-    let (value, rest) = postcard::take_from_bytes(bytes).ok()?;
+fn take<'a, T: Deserialize<'a>>(bytes: &mut &'a [u8]) -> Result<T, DecodeError> {
+    let (value, rest) = postcard::take_from_bytes(bytes).map_err(DecodeError)?;
     *bytes = rest;
-    Some(value)
+    Ok(value)
 }
 
-/// Adds the memory for the lists of an encoded call to `total`, without allocating. Stops at malformed input, and
-/// above [`LISTS_BYTES_MAX`].
-fn measure_lists(mut bytes: &[u8], total: &mut usize) -> Option<()> {
-    let bytes = &mut bytes;
+/// Adds the memory for the lists of an encoded call to `total`, without allocating, and advances `bytes` past the call.
+/// Fails for any call whose layout it does not know.
+fn measure_lists(bytes: &mut &[u8], total: &mut usize) -> Result<(), DecodeError> {
     let mut add = |count: usize, size| {
         *total = total.saturating_add(count.saturating_mul(size));
-        (*total <= LISTS_BYTES_MAX).then_some(count)
+        // The call is rejected anyway, so its elements are not read.
+        if *total > LISTS_BYTES_MAX { 0 } else { count }
     };
     match take::<Envelope<u32>>(bytes)? {
         // `TaskCall::Logs`
         Envelope::V1(0) => {
-            for _ in 0..add(take(bytes)?, TASK_BYTES)? {
+            for _ in 0..add(take(bytes)?, TASK_BYTES) {
                 let (_task, positions): (&str, usize) = take(bytes)?;
-                for _ in 0..add(positions, size_of::<LogPosition>())? {
+                for _ in 0..add(positions, size_of::<LogPosition>()) {
                     take::<(&str, Output, u32, u64, u64)>(bytes)?;
                 }
                 take::<LogStart>(bytes)?;
             }
-            if take::<Option<&str>>(bytes)??.len() > PROCESS_BYTES_MAX {
+            let (process, ..) = take::<(Option<&str>, Option<Output>, bool, u32, u32)>(bytes)?;
+            if process.is_some_and(|it| it.len() > PROCESS_BYTES_MAX) {
                 *total = usize::MAX;
             }
         }
         // `TaskCall::Command`, whose only list is in `Work::Run`
         Envelope::V1(1) => {
-            if let (_task, _command, 1) = take::<(&str, &str, u32)>(bytes)? {
-                add(take(bytes)?, size_of::<String>())?;
+            let strings = match take::<(&str, &str, u32)>(bytes)?.2 {
+                0 | 4 | 5 => 0,
+                1 => add(take(bytes)?, size_of::<String>()),
+                2 | 3 => 1,
+                _ => return Err(UNKNOWN_VARIANT),
+            };
+            for _ in 0..strings {
+                take::<&str>(bytes)?;
             }
+            take::<(Option<(&str, u16, u16)>, Option<(u64, &[u8], bool)>)>(bytes)?;
+            take::<(Option<u64>, Option<(u32, i32)>, u32)>(bytes)?;
         }
-        Envelope::V1(_) => {}
+        // `TaskCall::Observe`, which has no lists
+        Envelope::V1(2) => drop(take::<ObserverCall>(bytes)?),
+        Envelope::V1(_) => return Err(UNKNOWN_VARIANT),
     }
-    Some(())
+    Ok(())
 }
 
 impl TaskCall {
-    /// Whether the encoded call would take too much memory for its size. An element of a list can take a hundred times
-    /// more memory than input, so check this before decoding an untrusted call.
-    pub fn is_oversized(bytes: &[u8]) -> bool {
+    /// Decodes a call, or returns `None` if it would take too much memory for its size. An element of a list can take a
+    /// hundred times more memory than input.
+    ///
+    /// # Errors
+    ///
+    /// If it is malformed or from a newer version.
+    pub fn decode_untrusted(bytes: &[u8]) -> Result<Option<Self>, DecodeError> {
         let mut total = 0;
-        measure_lists(bytes, &mut total);
-        total > LISTS_BYTES_MAX.min(LISTS_BYTES_BASE + LISTS_BYTES_PER_BYTE * bytes.len())
+        let measured = measure_lists(&mut &*bytes, &mut total);
+        if total > LISTS_BYTES_MAX.min(LISTS_BYTES_BASE + LISTS_BYTES_PER_BYTE * bytes.len()) {
+            return Ok(None);
+        }
+        measured.and_then(|()| Self::decode(bytes)).map(Some)
     }
 
     /// Encodes the call.
@@ -638,7 +658,6 @@ mod tests {
             (log_call(4_000, id, 40, "a"), false),
             (log_call(50_000, id, 0, "a"), false),
             (run_call(100_000, "ab"), false),
-            (Vec::new(), false),
             (log_call(1_000, "", 0, "a"), true),
             (log_call(70_000, id, 0, "a"), true),
             (log_call(1, id, 400_000, "a"), true),
@@ -646,7 +665,52 @@ mod tests {
             (run_call(10_000, ""), true),
         ];
         for (index, (call, expected)) in cases.iter().enumerate() {
-            assert_eq!(TaskCall::is_oversized(call), *expected, "case {index}");
+            let is_oversized = TaskCall::decode_untrusted(call).unwrap().is_none();
+            assert_eq!(is_oversized, *expected, "case {index}");
+        }
+    }
+
+    #[test]
+    fn measuring_consumes_every_valid_call() {
+        let text = || "text".to_owned();
+        let works = [
+            Work::Continue,
+            Work::Run(vec![text(); 2]),
+            Work::Pack(text()),
+            Work::Unpack(text()),
+            Work::KeepAlive,
+            Work::Close,
+        ];
+        let commands = works.map(|work| {
+            encode(TaskCall::Command(CommandCall {
+                task: text(),
+                command: text(),
+                work,
+                terminal: Some(Terminal {
+                    name: text(),
+                    rows: 300,
+                    columns: 300,
+                }),
+                input: Some(Input {
+                    offset: 300,
+                    bytes: vec![0xff; 3],
+                    is_last: true,
+                }),
+                output_from: Some(300),
+                signal: Some((300, -9)),
+                wait_ms: 300,
+            }))
+        });
+        let others = [
+            log_call(2, "t", 2, "p"),
+            vec![0, 0, 0, 0, 0, 1, 6, 7],
+            run_call(0, ""),
+        ];
+        for call in commands.iter().chain(&others) {
+            let mut rest = &call[..];
+            measure_lists(&mut rest, &mut 0).unwrap();
+            assert_eq!(rest, decode::<TaskCall>(call).unwrap().1);
+            assert!(measure_lists(&mut &call[..call.len() - 1], &mut 0).is_err());
         }
     }
 
@@ -654,6 +718,7 @@ mod tests {
     fn unknown_versions_and_variants_are_rejected() {
         for bytes in [&[][..], &[1], &[0, 99], &[0xff; 20]] {
             assert!(TaskCall::decode(bytes).is_err());
+            assert!(measure_lists(&mut &*bytes, &mut 0).is_err());
         }
     }
 }
