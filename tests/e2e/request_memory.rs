@@ -1,12 +1,12 @@
 //! Concurrent anonymous requests of the maximum size leave the scheduler small and responsive.
 
 use crate::job;
-use crate::world::{World, text};
-use aurora_thrift::api::{Metadata, TaskConfig};
-use aurora_thrift::service::{PopulateJobConfig, Request};
+use crate::world::{World, text, wait};
+use aurora_thrift::api::{Metadata, TaskConfig, TaskQuery};
+use aurora_thrift::service::{GetConfigSummary, GetTasksStatus, PopulateJobConfig, Request};
 use aurora_thrift::{Protocol, message};
 use std::collections::BTreeSet;
-use std::io::{BufRead, BufReader, Write};
+use std::io::{self, BufRead, BufReader, Write};
 use std::net::{Shutdown, TcpStream};
 use std::process::Command;
 use std::sync::mpsc;
@@ -16,6 +16,7 @@ use std::{fs, thread};
 const CLIENTS: usize = 64;
 const BODY_BYTES: usize = 8 << 20;
 const PEAK_KB_MAX: u64 = 250_000;
+const TIMEOUT: Duration = Duration::from_secs(120);
 const BINARY: &str = "Content-Type: application/vnd.apache.thrift.binary\r\n";
 const COMPACT: &str = "Content-Type: application/vnd.apache.thrift.compact\r\n";
 
@@ -55,14 +56,19 @@ fn populate(change: impl FnOnce(&mut TaskConfig)) -> Vec<u8> {
     message::encode_call(Protocol::Binary, 1, &request)
 }
 
+/// Returns metadata that almost fills a request.
+fn metadata(letter: &str) -> Vec<Metadata> {
+    let entry = |index: usize| Metadata {
+        key: Some(index.to_string()),
+        value: Some(letter.repeat(16 << 10)),
+    };
+    (0..440).map(entry).collect()
+}
+
 /// Fills the request with metadata, and the executor data with `data`.
 fn largest_job(letter: &str, data: String) -> Vec<u8> {
     populate(|task| {
-        let entry = |index: usize| Metadata {
-            key: Some(index.to_string()),
-            value: Some(letter.repeat(16 << 10)),
-        };
-        task.metadata = (0..440).map(entry).collect();
+        task.metadata = metadata(letter);
         task.executor_config.as_mut().unwrap().data = Some(data);
     })
 }
@@ -129,8 +135,8 @@ fn other_cases() -> Vec<Case> {
 }
 
 /// Sends `case` on all connections, which read only the status, until `count` of them have one. Then checks the peak
-/// memory.
-fn flood(world: &World, case: &Case, count: usize) {
+/// memory, and returns the status lines.
+fn flood(world: &World, case: &Case, count: usize) -> Vec<String> {
     let connect = |_| TcpStream::connect(("127.0.0.1", world.http_port)).unwrap();
     let streams: Vec<TcpStream> = (0..CLIENTS).map(connect).collect();
     let (sender, finished) = mpsc::sync_channel(CLIENTS);
@@ -145,7 +151,7 @@ fn flood(world: &World, case: &Case, count: usize) {
                 sender.send(lines.next()).unwrap();
             });
         }
-        let next = |_| finished.recv_timeout(Duration::from_secs(120));
+        let next = |_| finished.recv_timeout(TIMEOUT).ok().flatten();
         let statuses = (0..count).map(next).collect();
         let health = world.get("/health").map(|it| it.0);
         for stream in &streams {
@@ -154,20 +160,46 @@ fn flood(world: &World, case: &Case, count: usize) {
         assert_eq!(health, Some(200), "{}", case.route);
         statuses
     });
+    check_peak(world, case.route);
+    let statuses: Option<_> = statuses.into_iter().collect();
+    statuses.unwrap_or_else(|| panic!("{}: a client got no status", case.route))
+}
+
+/// Checks the scheduler's peak memory so far.
+fn check_peak(world: &World, scenario: &str) {
     let status = fs::read_to_string(format!("/proc/{}/status", world.scheduler_pid())).unwrap();
-    let peak = status
-        .split("VmHWM:")
-        .nth(1)
-        .unwrap()
-        .split_whitespace()
-        .next();
-    let peak: u64 = peak.unwrap().parse().unwrap();
-    let summary = format!("{}: {peak} kB after {statuses:?}", case.route);
-    println!("{summary}");
-    assert!(
-        peak < PEAK_KB_MAX && statuses.iter().all(Result::is_ok),
-        "{summary}"
-    );
+    let mut words = status.split("VmHWM:").nth(1).unwrap().split_whitespace();
+    let peak: u64 = words.next().unwrap().parse().unwrap();
+    println!("{scenario}: {peak} kB");
+    assert!(peak < PEAK_KB_MAX, "{scenario}: {peak} kB");
+}
+
+fn start(name: &str, flags: &[&str]) -> World {
+    let mut world = World::new(name);
+    world.flags.extend(flags.iter().map(|it| (*it).to_owned()));
+    world.start_scheduler();
+    world.wait_for_leader();
+    world
+}
+
+/// Opens `count` connections that send `bytes` and read nothing.
+fn stall(world: &World, count: usize, bytes: &[u8]) -> Vec<TcpStream> {
+    let open = |_| {
+        let mut stream = TcpStream::connect(("127.0.0.1", world.http_port)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+        stream.write_all(bytes).unwrap();
+        stream
+    };
+    (0..count).map(open).collect()
+}
+
+/// Checks that probes, and calls that are padded to each of `sizes`, succeed.
+fn check_calls(world: &World, sizes: &[usize]) {
+    assert_eq!(world.get("/health").unwrap().0, 200);
+    for size in sizes {
+        let response = world.post("/apibeta/getTierConfigs", &[], &vec![b' '; *size]);
+        assert_eq!(response.unwrap().0, 200, "{size} bytes");
+    }
 }
 
 /// Returns the routes whose methods have a body. A unit test compares the manual with the route table.
@@ -194,9 +226,7 @@ fn anonymous_requests_to_every_route_take_bounded_memory() {
     assert_eq!(covered, documented_routes(), "add a case for each route");
 
     // An open scheduler does the most work for an anonymous request.
-    let mut world = World::new("request-memory");
-    world.start_scheduler();
-    world.wait_for_leader();
+    let world = start("request-memory", &[]);
     for case in &cases {
         flood(&world, case, 2);
     }
@@ -212,6 +242,123 @@ fn anonymous_requests_to_every_route_take_bounded_memory() {
 }
 
 #[test]
+fn packaged_scheduler_responds_to_every_anonymous_request() {
+    // Only the local socket identifies users, so a TCP client is anonymous.
+    let world = start(
+        "request-packaged",
+        &["-protected_mode=true", "-public_reads=false"],
+    );
+    let (status, body) = world.post("/apibeta/snapshot", &[], b"").unwrap();
+    assert!(status == 200 && String::from_utf8_lossy(&body).contains("AUTH_FAILED"));
+    // Bodies that are rejected at their first bytes, because parsing 64 of each takes minutes in a debug build.
+    let junk = vec![0xff; BODY_BYTES];
+    let calls = [
+        case("/api", "POST /api", BINARY, &junk),
+        case("/apibeta/:method", "POST /apibeta/createJob", "", &junk),
+    ];
+    for case in calls.into_iter().chain(other_cases()) {
+        let statuses = flood(&world, &case, CLIENTS);
+        let is_rejected =
+            |it: &String| it.starts_with("HTTP/1.1 4") || it.starts_with("HTTP/1.1 5");
+        assert!(
+            statuses.iter().all(is_rejected),
+            "{}: {statuses:?}",
+            case.route
+        );
+    }
+}
+
+#[test]
+fn dot_segments_do_not_change_the_limits_of_a_route() {
+    let world = start("request-dots", &[]);
+    for prefix in ["/api/..", "/api/%2e%2E", "/tasks\\..", "http://x/api/.."] {
+        let head = format!(
+            "POST {prefix}/scheduler/a/b/c HTTP/1.1\r\nHost: x\r\nContent-Length: {BODY_BYTES}\r\n\r\n"
+        );
+        let stream = stall(&world, 1, head.as_bytes()).remove(0);
+        let status = BufReader::new(stream).lines().next().unwrap().unwrap();
+        assert!(status.starts_with("HTTP/1.1 413"), "{prefix}: {status}");
+    }
+    let response = world.post("/vars/../apibeta/getJobs", &[], &vec![b' '; 100_000]);
+    assert_eq!(response.unwrap().0, 200);
+}
+
+#[test]
+fn large_responses_wait_for_memory_and_evict_stalled_readers() {
+    let world = start("response-memory", &[]);
+    let Request::CreateJob(mut create) = job::create("large", 2, true, "true") else {
+        panic!("another call");
+    };
+    let description = create.description.as_mut().unwrap();
+    description.task_config.as_mut().unwrap().metadata = metadata("x");
+    let created = job::call(&world, &Request::CreateJob(create), None);
+    assert!(matches!(created, job::Outcome::Responded(it) if job::is_ok(&it)));
+    let summary = GetConfigSummary {
+        job: Some(job::key("large")),
+    };
+    let buffered = Request::GetConfigSummary(Box::new(summary));
+    let query = Some(TaskQuery::default());
+    let streamed = Request::GetTasksStatus(Box::new(GetTasksStatus { query }));
+    for request in [buffered, streamed] {
+        let body = message::encode_call(Protocol::Binary, 1, &request);
+        let headers = format!(
+            "{BINARY}Accept: application/vnd.apache.thrift.binary\r\nConnection: close\r\n"
+        );
+        let bytes = case("/api", "POST /api", &headers, &body).bytes;
+        let read = |mut stream: &TcpStream| io::copy(&mut stream, &mut io::sink()).unwrap();
+        let size = read(&stall(&world, 1, &bytes)[0]);
+        assert!(size > 7_000_000, "{size}");
+
+        // Several times more than the budget.
+        let readers = stall(&world, 12, &bytes);
+        thread::scope(|scope| {
+            for stream in &readers {
+                // The framing of a stream varies.
+                scope.spawn(move || assert!(read(stream) > size - 10_000));
+            }
+        });
+
+        // The budget fits at most five of them, so a sixth response proves an eviction.
+        let stalled = stall(&world, 48, &bytes);
+        let has_response = |stream: &&TcpStream| {
+            stream.set_nonblocking(true).unwrap();
+            stream.peek(&mut [0]).is_ok()
+        };
+        wait("an eviction", || {
+            stalled.iter().filter(has_response).count() > 5
+        });
+        check_calls(&world, &[0, 20_000]);
+        check_peak(&world, request.name());
+    }
+}
+
+#[test]
+fn incomplete_requests_take_bounded_memory() {
+    let world = start("request-incomplete", &[]);
+    let padding = format!("Padding: {}\r\n", "x".repeat(32_000));
+    let bytes = case("/api", "POST /api", &padding, &[0; 16 << 10]).bytes;
+    // Just over the budget, and within the usual limit of 1,024 open files.
+    let stalled = stall(&world, 750, &bytes[..bytes.len() - 384]);
+    let has_response = |stream: &TcpStream| {
+        stream.set_nonblocking(true).unwrap();
+        stream.peek(&mut [0]).is_ok()
+    };
+    wait("an eviction", || stalled.iter().any(has_response));
+    check_calls(&world, &[0, 16 << 10, 20_000]);
+    check_peak(&world, "incomplete requests");
+}
+
+#[test]
+fn stalled_large_senders_do_not_block_smaller_calls() {
+    let world = start("request-headers", &[]);
+    let bytes = case("/api", "POST /api", "", &vec![0; 4 << 20]).bytes;
+    let _heads = stall(&world, CLIENTS, &bytes[..bytes.len() - (4 << 20)]);
+    check_calls(&world, &[20_000, BODY_BYTES]);
+    let _started = stall(&world, CLIENTS, &bytes[..70_000]);
+    check_calls(&world, &[20_000, 1 << 20]);
+}
+
+#[test]
 fn stalled_anonymous_senders_do_not_delay_local_users() {
     if aurora_testkit::require_program("curl").is_none() {
         return;
@@ -222,12 +369,7 @@ fn stalled_anonymous_senders_do_not_delay_local_users() {
     world.start_scheduler();
     world.wait_for_leader();
     let head = case("/api", "POST /api", "", &vec![0; BODY_BYTES]).bytes;
-    let stall = |_| {
-        let mut stream = TcpStream::connect(("127.0.0.1", world.http_port)).unwrap();
-        stream.write_all(&head[..1_000]).unwrap();
-        stream
-    };
-    let _stalled: Vec<TcpStream> = (0..CLIENTS).map(stall).collect();
+    let _stalled = stall(&world, CLIENTS, &head[..70_000]);
     assert_eq!(world.post("/apibeta/getJobs", &[], b"{}").unwrap().0, 200);
     fs::write(world.path("body"), vec![b' '; BODY_BYTES]).unwrap();
     let output = Command::new("curl")
