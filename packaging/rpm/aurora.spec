@@ -6,6 +6,8 @@
 %global linked_licenses Apache-2.0 AND 0BSD AND BSD-3-Clause AND BSL-1.0 AND CDLA-Permissive-2.0 AND ISC AND LGPL-2.1-or-later AND MIT AND MPL-2.0 AND Unicode-3.0 AND Zlib
 # Scriptlets share these scripts with the Debian packages.
 %define shared_script() %([ ! -e "%{SOURCE0}" ] || tar -xOf "%{SOURCE0}" "%{name}-%{version}/packaging/bin/%1")
+# In a downgrade, the older programs are installed before the scriptlets of the newer package run.
+%global is_before_0_6 /usr/bin/aurora --version | grep -q " 0[.][0-5][.]"
 %global debug_package %{nil}
 # The binaries are already stripped.
 %global __os_install_post %{nil}
@@ -161,6 +163,10 @@ fi
 :
 
 %preun scheduler
+%{shared_script check-flags-for-downgrade}
+if [ "$1" -ge 1 ] && %{is_before_0_6}; then
+    check_flags_for_downgrade aurora-scheduler
+fi
 %{shared_script prepare-downgrade}
 if [ "$1" = 0 ]; then
     if [ -d /run/systemd/system ]; then
@@ -208,6 +214,10 @@ fi
 :
 
 %preun executor
+%{shared_script check-flags-for-downgrade}
+if [ "$1" -ge 1 ] && %{is_before_0_6}; then
+    check_flags_for_downgrade aurora-agent
+fi
 # Tasks keep running, so leave behind the script that stops them.
 if [ "$1" = 0 ]; then
     if [ -d /var/lib/aurora/agent/tasks ]; then

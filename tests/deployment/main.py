@@ -79,6 +79,7 @@ SCENARIOS = {
         upgrade_cluster.upgraded_cluster_deploys,
         upgrade_cluster.upgrade_is_rolled_back,
         upgrade_cluster.level_is_raised_after_a_second_upgrade,
+        upgrade_cluster.downgrade_reports_flags_that_the_old_release_rejects,
     ],
     "shop3": [*INSTALL, setup.enable_tls_and_authentication, *TUTORIAL, tutorial.web_host_is_drained],
     "shop1": [

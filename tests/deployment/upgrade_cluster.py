@@ -35,7 +35,8 @@ def replace_packages(cluster, hosts, release):
     before = running(cluster)
     with load(cluster):
         for host in hosts:
-            host.run(f"apt install --allow-downgrades /srv/packages/{release}/*.deb")
+            output = host.run(f"apt install --allow-downgrades /srv/packages/{release}/*.deb 2>&1")
+            assert "the older aurora" not in output, output
             cluster.wait_for_members()
             grow.wait_for_three_voters(cluster)
             assert ("aea4e6bc" in version(host)) == (release == "old")
@@ -125,3 +126,12 @@ def level_is_raised_after_a_second_upgrade(cluster):
     tutorial.shop(cluster, "aurora job stop db; aurora job start db")
     tutorial.check_orders(cluster)
     check_health(cluster)
+
+
+def downgrade_reports_flags_that_the_old_release_rejects(cluster):
+    """Runs last, because the downgraded daemons fail."""
+    host = cluster.follower()
+    host.append("/etc/default/aurora-scheduler", 'EXTRA_SCHEDULER_ARGS="-allowed_container_types=DOCKER,MESOS"\n')
+    host.append("/etc/default/thermos", "EXTRA_THERMOS_OBSERVER_ARGS=\"-attributes='rack:a'\"\n")
+    result = host.attempt("apt install --allow-downgrades /srv/packages/old/*.deb 2>&1")
+    assert set(re.findall(r"^    (-\w+)", result.stdout, re.M)) == {"-allowed_container_types", "-attributes"}, result
