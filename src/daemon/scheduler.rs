@@ -95,10 +95,21 @@ pub(crate) fn run(args: &[String], out: &mut dyn Write) -> Result<(), Failure> {
     result
 }
 
-fn bind_error(flag: &'static str, address: SocketAddr) -> impl Fn(std::io::Error) -> Failure {
+/// `users` are the settings that refer to the port.
+fn bind_error(
+    flag: &'static str,
+    users: &'static str,
+    address: SocketAddr,
+) -> impl Fn(std::io::Error) -> Failure {
     move |error| {
+        let remedy = if error.kind() == std::io::ErrorKind::PermissionDenied {
+            "allow privileged ports (see install.md)"
+        } else {
+            "free the port"
+        };
         Failure::new(format!(
-            "cannot listen on {address}: {error}; free the port, or choose another one with -{flag}=PORT"
+            "cannot listen on {address}: {error}; {remedy}, or choose another one with -{flag}=PORT and set it in \
+             {users} too"
         ))
     }
 }
@@ -171,7 +182,11 @@ async fn start(
     plan: SchedulerPlan,
     signals: Receiver<Signal>,
 ) -> Result<(), Failure> {
-    let http = TcpListener::bind(plan.http).map_err(bind_error("http_port", plan.http))?;
+    let http = TcpListener::bind(plan.http).map_err(bind_error(
+        "http_port",
+        "clusters.json",
+        plan.http,
+    ))?;
     let (Some(discovery), Some((key, _))) = (&plan.discovery, &plan.replica_key) else {
         return serve(plan, http, signals).await;
     };
@@ -287,7 +302,11 @@ async fn bind(
 ) -> Result<(PeerListener, Advertised), Failure> {
     let peers = PeerListener::bind(plan.peers, open_files::peer_limits())
         .await
-        .map_err(bind_error("peer_port", plan.peers))?;
+        .map_err(bind_error(
+            "peer_port",
+            "the scheduler addresses of all agents and peers",
+            plan.peers,
+        ))?;
     let advertised = Advertised {
         http: format!("{}:{}", plan.hostname, http.local_addr()?.port()),
         agents: format!("{}:{}", plan.hostname, peers.local_addr()?.port()),

@@ -127,7 +127,10 @@ fn diagnose(uri: &str, error: &TransportError) -> Problem {
     let (shown, detail) = (hide(uri), error.to_string());
     match error {
         TransportError::NotSent(_) if uri.split(',').all(local::is_local) => {
-            daemons::down(daemons::SCHEDULER, &format!("{shown}: {detail}"))
+            let mut down = daemons::down(daemons::SCHEDULER, &format!("{shown}: {detail}"));
+            let remedy = down.remedy.get_or_insert_default();
+            remedy.push_str(" If it runs on another port, correct its address in clusters.json.");
+            down
         }
         TransportError::Unavailable(_) => critical(
             ProblemKind::NoLeader.name(),
