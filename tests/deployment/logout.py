@@ -92,7 +92,7 @@ def disabled_lingering_is_restored(cluster):
     session = host.run("sleep 600 > /dev/null 2>&1 & echo $!", "shop")
     host.run("loginctl disable-linger shop")
     wait_for("the repair", lambda: "shop" in lingering_users(host))
-    wait_for("the warning", lambda: host.run("journalctl -u aurora-agent | grep 'was disabled for user shop'"))
+    wait_for("the warning", lambda: host.run("journalctl -u aurora-agent | grep 'user shop was not lingering'"))
     wait_for("the problem", lambda: "shop/prod/web" in jobs_at_risk(host))
     assert jobs_at_risk(host) == {"shop/prod/db", "shop/prod/web", "shop/prod/worker"}
     host.run("aurora job stop worker; aurora job start worker", "shop")
@@ -102,6 +102,17 @@ def disabled_lingering_is_restored(cluster):
     wait_for("the recovered tasks", lambda: "shop" in lingering_users(host))
     host.run(f"kill {session}")
     cluster.wait_for_members()
+
+
+def change_of_the_policy_is_followed(cluster):
+    [host] = cluster.hosts
+    policy = "/etc/systemd/logind.conf.d/keep.conf"
+    host.write(policy, "[Login]\nRemoveIPC=no\n")
+    host.run("systemctl restart systemd-logind; loginctl disable-linger shop; aurora job stop db; aurora job start db")
+    assert "shop" not in lingering_users(host) and not jobs_at_risk(host)
+    host.run(f"rm {policy}; systemctl restart systemd-logind")
+    wait_for("the repair", lambda: "shop" in lingering_users(host), timeout=120)
+    wait_for("the problem", lambda: "shop/prod/db" in jobs_at_risk(host))
 
 
 def objects_remain_while_tasks_stop_at_shutdown(cluster):

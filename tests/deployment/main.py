@@ -118,6 +118,7 @@ SCENARIOS = {
         logout.launch_does_not_depend_on_logind,
         logout.database_accepts_connections_a_minute_after_the_logout,
         logout.disabled_lingering_is_restored,
+        logout.change_of_the_policy_is_followed,
         logout.objects_remain_while_tasks_stop_at_shutdown,
         logout.purge_disables_only_the_lingering_that_the_agent_enabled,
     ],

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::path::Path;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 /// In the work directory. Has an empty file for each user that the agent made linger, so that a purge can undo that.
 const DIRECTORY: &str = "lingering";
@@ -27,7 +27,9 @@ enum State {
     Enabled(String),
     /// The user with this name could not be made to linger. The next attempt is at this time.
     Failed(String, Instant),
-    /// Lingering is unnecessary or unchecked. The next attempt is at this time.
+    /// logind has `RemoveIPC=no`. The next attempt is at this time, or when [`logind_state`] changes.
+    Unnecessary(Option<SystemTime>, Instant),
+    /// The user is unchecked or has no account. The next attempt is at this time.
     Due(Instant),
 }
 
@@ -88,31 +90,40 @@ pub(super) async fn ensure(host: &Shared, uid: u32) {
             .or_insert_with(unchecked),
     );
     let mut state = user.lock().await;
-    let was_enabled = matches!(*state, State::Enabled(_));
+    let was_safe = matches!(*state, State::Enabled(_) | State::Unnecessary(..));
     let is_due = match &*state {
         State::Enabled(name) if linger::is_enabled(name) => return,
-        State::Enabled(name) => {
-            log::warn!(
-                "lingering was disabled for user {name}, so logind may have deleted the shared memory of its running \
-                 tasks; restart the jobs that use shared memory, such as PostgreSQL"
-            );
-            true
-        }
         State::Failed(name, at) => clock::now() >= *at || linger::is_enabled(name),
+        State::Unnecessary(seen, at) if clock::now() < *at && *seen == logind_state() => return,
+        State::Enabled(_) | State::Unnecessary(..) => true,
         State::Due(at) => clock::now() >= *at,
     };
     if is_due {
         let directory = host.config.work_dir.join(DIRECTORY);
         *state = rt::unblock(move || enable(uid, &directory)).await;
     }
-    if (was_enabled || matches!(*state, State::Failed(..))) && host.lingering.mark_at_risk(uid) {
+    let name = match &*state {
+        State::Failed(name, _) => name,
+        State::Enabled(name) if was_safe => name,
+        State::Enabled(_) | State::Unnecessary(..) | State::Due(_) => return,
+    };
+    if host.lingering.mark_at_risk(uid) {
+        log::warn!(
+            "user {name} was not lingering, so logind may have deleted the shared memory of its running tasks; \
+             restart the jobs that use shared memory, such as PostgreSQL"
+        );
         host.usage.signal_change();
     }
 }
 
+/// Returns a value that changes when logind restarts, because it then rewrites the files of its seats.
+fn logind_state() -> Option<SystemTime> {
+    fs::metadata("/run/systemd/seats").ok()?.modified().ok()
+}
+
 /// Blocks.
 fn enable(uid: u32, directory: &Path) -> State {
-    let retry = clock::now() + RETRY_INTERVAL;
+    let (retry, logind) = (clock::now() + RETRY_INTERVAL, logind_state());
     let user = User::from_uid(uid.into()).inspect_err(|error| {
         log::error!("cannot enable lingering for uid {uid}: cannot look up the user: {error}")
     });
@@ -139,7 +150,7 @@ fn enable(uid: u32, directory: &Path) -> State {
     if linger::is_enabled(&name) {
         State::Enabled(name)
     } else {
-        State::Due(retry)
+        State::Unnecessary(logind, retry)
     }
 }
 
