@@ -743,7 +743,10 @@ fn model_checker_finds_injected_bugs() {
     use aurora_base::injected_bug;
     std::panic::set_hook(Box::new(|_| {}));
     let mut missed = Vec::new();
-    for name in INJECTED_BUGS {
+    let is_long = std::env::var("AURORA_LONG").is_ok_and(|long| long == "1");
+    // This one takes longer than all others together, and the random simulation finds it too.
+    let is_wanted = |name: &&&str| is_long || **name != "answer-before-sync";
+    for name in INJECTED_BUGS.iter().filter(is_wanted) {
         injected_bug::set(Some(name));
         let started = aurora_base::clock::now();
         // With rejections enabled, messages that only a buggy acceptor would accept are kept.
