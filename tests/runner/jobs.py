@@ -18,7 +18,7 @@ from typing import Literal
 CORES = len(os.sched_getaffinity(0))
 SLOTS_MAX = min(6 * CORES, 24)
 # One more job starts above the first share of spare time; below the second, a job that ends is not replaced.
-SPARE_HIGH, SPARE_LOW = 0.3, 0.1
+SPARE_HIGH, SPARE_LOW = 0.22, 0.08
 SAMPLE_SECS = 2
 # How long running jobs may continue after the time budget.
 GRACE_SECS = 900
