@@ -9,6 +9,18 @@ use aurora_base::version;
 use aurora_net::rt::{self, Shutdown};
 use nix::sys::signal::Signal;
 use std::io::Write;
+use std::path::Path;
+
+fn log_start(flags: &Values, work_dir: &Path) {
+    log::info!(
+        "starting aurora-agent {} with work directory {}",
+        version::version(),
+        work_dir.display()
+    );
+    for warning in flags.warnings() {
+        log::warn!("{warning}");
+    }
+}
 
 /// Runs the daemon until it receives a stop signal. Its tasks keep running.
 ///
@@ -36,14 +48,7 @@ pub(crate) fn run(args: &[String], out: &mut dyn Write) -> Result<(), Failure> {
     let options = plan.options;
     let signals = signals::listen_also(&[Signal::SIGPWR, Signal::SIGUSR1, Signal::SIGUSR2])?;
     logging::start(plan.log_level)?;
-    log::info!(
-        "starting aurora-agent {} with work directory {}",
-        version::version(),
-        options.host.work_dir.display()
-    );
-    for warning in flags.warnings() {
-        log::warn!("{warning}");
-    }
+    log_start(&flags, &options.host.work_dir);
     hardening::mask_secrets(&flags);
     open_files::raise();
     // Tasks inherit the agent's limit.
