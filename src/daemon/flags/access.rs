@@ -167,8 +167,8 @@ pub(crate) fn warning(options: &AccessOptions, http: SocketAddr) -> Option<Strin
     is_open.then(|| {
         format!(
             "anyone who can reach port {} can change all jobs and run commands on the agents; enable authentication \
-             with -http_authentication_mechanism=BASIC -shiro_ini_path=FILE or change the value of -protected_mode to true (see \
-             security.md)",
+             with -http_authentication_mechanism=BASIC -shiro_ini_path=FILE or change the value of -protected_mode \
+             to true (see security.md)",
             http.port()
         )
     })
