@@ -222,6 +222,29 @@ fn shared_memory_is_at_risk_while_the_agent_reports_it() {
 }
 
 #[test]
+fn alert_is_stored_once_the_feature_level_has_its_kind() {
+    let mut cluster = Cluster::new();
+    cluster.report.shared_memory_at_risk.insert(job());
+    cluster.report.clock_offset_ms = 60_000;
+    let mut tracker = Tracker::new([], true);
+    tracker.handle_evaluation(now(0), cluster.evaluate(0), &cluster.tables);
+    for (level, expected) in [
+        (4, vec![]),
+        (5, vec![K::ClockSkew]),
+        (6, vec![K::SharedMemoryAtRisk]),
+    ] {
+        let kinds: Vec<_> = tracker
+            .unsaved(level)
+            .0
+            .iter()
+            .map(|it| it.problem.kind)
+            .collect();
+        assert_eq!(kinds, expected, "level {level}");
+        tracker.handle_saved(level);
+    }
+}
+
+#[test]
 fn problem_of_a_lost_host_does_not_clear() {
     let mut cluster = Cluster::new();
     let key = (K::ClockSkew, Subject::Host("a".to_owned()));
@@ -454,14 +477,14 @@ impl Monitor {
                     .handle_outcome(now(secs).mono, &request, self.outcome.clone());
                 self.requests.push(request);
             }
-            let (changed, removed) = self.tracker.unsaved();
+            let (changed, removed) = self.tracker.unsaved(u32::MAX);
             let removed = removed
                 .into_iter()
                 .map(|(kind, subject)| Op::RemoveAlert { kind, subject });
             for op in changed.into_iter().map(Op::SetAlert).chain(removed) {
                 self.tables.apply(&op).unwrap();
             }
-            self.tracker.handle_saved();
+            self.tracker.handle_saved(u32::MAX);
         }
     }
 

@@ -241,20 +241,23 @@ impl Tracker {
         self.outboxes.iter().filter_map(finding).collect()
     }
 
-    /// The alerts to store and those to remove.
-    pub fn unsaved(&self) -> (Vec<Arc<Alert>>, Vec<ProblemKey>) {
-        let changed = self.unsaved.iter().filter_map(|key| self.entries.get(key));
-        let removed = self
-            .unsaved
-            .iter()
-            .filter(|key| !self.entries.contains_key(*key));
+    /// The alerts to store and those to remove. Those that the feature `level` lacks wait until it rises.
+    pub fn unsaved(&self, level: u32) -> (Vec<Arc<Alert>>, Vec<ProblemKey>) {
+        let keys = || {
+            self.unsaved
+                .iter()
+                .filter(|(kind, _)| Alert::level_of(*kind) <= level)
+        };
+        let changed = keys().filter_map(|key| self.entries.get(key));
+        let removed = keys().filter(|key| !self.entries.contains_key(*key));
         let changed = changed.map(|it| Arc::new(it.alert.clone()));
         (changed.collect(), removed.cloned().collect())
     }
 
     /// Records that everything in [`Tracker::unsaved`] was stored.
-    pub fn handle_saved(&mut self) {
-        self.unsaved.clear();
+    pub fn handle_saved(&mut self, level: u32) {
+        self.unsaved
+            .retain(|(kind, _)| Alert::level_of(*kind) > level);
     }
 
     /// Whether [`Tracker::poll_notifications`] has work.

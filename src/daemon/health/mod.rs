@@ -17,7 +17,7 @@ use aurora_model::Problem;
 use aurora_net::rt::{self, Shutdown};
 use aurora_replog::LogHandle;
 use aurora_scheduler::{Backups, Handle};
-use aurora_storage::{Alert, ReplyCode};
+use aurora_storage::ReplyCode;
 use delivery::{Delivered, Delivery};
 use futures_lite::FutureExt;
 use sources::Sources;
@@ -144,7 +144,7 @@ impl Monitor {
     /// Stores the changed alerts, and starts the notifications that are due.
     async fn flush(&mut self) {
         let (scheduler, tables) = (&self.sources.scheduler, self.sources.scheduler.tables());
-        self.leaderless.handle_saved();
+        self.leaderless.handle_saved(u32::MAX);
         for notification in self.leaderless.poll_notifications(clock::now()) {
             self.delivery.start(None, notification, &tables);
         }
@@ -154,11 +154,8 @@ impl Monitor {
         else {
             return;
         };
-        let (mut changed, mut removed) = tracker.unsaved();
-        // During an upgrade, alerts that the feature level lacks stay in memory.
         let level = self.sources.log.feature_level();
-        changed.retain(|it| Alert::level_of(it.problem.kind) <= level);
-        removed.retain(|(kind, _)| Alert::level_of(*kind) <= level);
+        let (changed, removed) = tracker.unsaved(level);
         if !changed.is_empty() || !removed.is_empty() {
             let changes = AlertChanges {
                 term: *number,
@@ -167,7 +164,7 @@ impl Monitor {
             };
             let command = Command::Admin(AdminCommand::StoreAlerts(changes));
             match rt::timeout(LOG_TIMEOUT, scheduler.submit(None, command)).await {
-                Ok(Ok(reply)) if reply.code == ReplyCode::Ok => tracker.handle_saved(),
+                Ok(Ok(reply)) if reply.code == ReplyCode::Ok => tracker.handle_saved(level),
                 _ => return,
             }
         }
