@@ -97,9 +97,13 @@ def disabled_lingering_is_restored(cluster):
     assert jobs_at_risk(host) == {"shop/prod/db", "shop/prod/web", "shop/prod/worker"}
     host.run("aurora job stop worker; aurora job start worker", "shop")
     wait_for("the restarted job to clear", lambda: jobs_at_risk(host) == {"shop/prod/db", "shop/prod/web"})
-    # As after an upgrade from a release without lingering.
+    host.run("systemctl restart aurora-agent")
+    cluster.wait_for_members()
+    host.run("aurora job stop web; aurora job start web", "shop")
+    wait_for("the remaining problem", lambda: jobs_at_risk(host) == {"shop/prod/db"})
     host.run("systemctl stop aurora-agent; loginctl disable-linger shop; systemctl start aurora-agent")
     wait_for("the recovered tasks", lambda: "shop" in lingering_users(host))
+    wait_for("the new problems", lambda: len(jobs_at_risk(host)) == 3)
     host.run(f"kill {session}")
     cluster.wait_for_members()
 
@@ -109,7 +113,8 @@ def change_of_the_policy_is_followed(cluster):
     policy = "/etc/systemd/logind.conf.d/keep.conf"
     host.write(policy, "[Login]\nRemoveIPC=no\n")
     host.run("systemctl restart systemd-logind; loginctl disable-linger shop; aurora job stop db; aurora job start db")
-    assert "shop" not in lingering_users(host) and not jobs_at_risk(host)
+    wait_for("the new task to clear", lambda: "shop/prod/db" not in jobs_at_risk(host))
+    assert "shop" not in lingering_users(host)
     host.run(f"rm {policy}; systemctl restart systemd-logind")
     wait_for("the repair", lambda: "shop" in lingering_users(host), timeout=120)
     wait_for("the problem", lambda: "shop/prod/db" in jobs_at_risk(host))

@@ -169,7 +169,7 @@ impl TaskHost {
     fn resume_resources(&self, task: &TaskId, order: &Order, directory: &TaskDirectory) {
         let shared = &self.shared;
         shared.limiter.resume(task, order, &directory.sandbox());
-        shared.lingering.add(task, order);
+        shared.lingering.add(task, order, directory.path());
         let ports = order.ports.iter().map(|(_, port)| *port);
         shared.ports.adopt(task, ports.collect());
         let fixed = order.runtime.fixed_ports().collect();

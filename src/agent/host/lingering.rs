@@ -10,12 +10,14 @@ use aurora_protocol::order::Order;
 use nix::unistd::User;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
 
 /// In the work directory. Has an empty file for each user that the agent made linger, so that a purge can undo that.
 const DIRECTORY: &str = "lingering";
+/// In a task's directory, so that the risk is still reported after a restart of the agent.
+const AT_RISK_FILE: &str = "shared-memory-at-risk";
 /// Shorter than the 10 seconds that logind waits after a logout.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Interval between requests to logind for a user that does not linger.
@@ -38,6 +40,7 @@ struct Task {
     uid: u32,
     /// Its user has not lingered at some time. Nothing shows whether logind deleted anything then, so this stays set.
     is_at_risk: bool,
+    marker: PathBuf,
 }
 
 /// The tasks whose user must linger.
@@ -49,16 +52,20 @@ pub(super) struct Lingering {
 }
 
 impl Lingering {
-    /// Adds a task if its user must linger, and returns whether it must.
-    pub(super) fn add(&self, task: &TaskId, order: &Order) -> bool {
-        let is_needed = linger::applies_to(&order.identity) && linger::shares_host_ipc(order);
-        if is_needed {
-            let (uid, is_at_risk) = (order.identity.uid, false);
-            self.tasks
-                .lock()
-                .insert(task.clone(), Task { uid, is_at_risk });
+    /// Watches a task if its user must linger.
+    pub(super) fn add(&self, task: &TaskId, order: &Order, directory: &Path) {
+        if is_needed(order) {
+            let (uid, marker) = (order.identity.uid, directory.join(AT_RISK_FILE));
+            let is_at_risk = marker.exists();
+            self.tasks.lock().insert(
+                task.clone(),
+                Task {
+                    uid,
+                    is_at_risk,
+                    marker,
+                },
+            );
         }
-        is_needed
     }
 
     pub(super) fn remove(&self, task: &TaskId) {
@@ -73,14 +80,32 @@ impl Lingering {
     fn mark_at_risk(&self, uid: u32) -> bool {
         let mut has_changed = false;
         for task in self.tasks.lock().values_mut().filter(|it| it.uid == uid) {
-            has_changed |= !std::mem::replace(&mut task.is_at_risk, true);
+            if !std::mem::replace(&mut task.is_at_risk, true) {
+                has_changed = true;
+                if let Err(error) = File::create(&task.marker) {
+                    log::warn!("cannot write to {}: {error}", task.marker.display());
+                }
+            }
         }
         has_changed
     }
 }
 
-/// Makes a user linger. A failure is reported and retried, and does not prevent a launch.
-pub(super) async fn ensure(host: &Shared, uid: u32) {
+fn is_needed(order: &Order) -> bool {
+    linger::applies_to(&order.identity) && linger::shares_host_ipc(order)
+}
+
+/// Makes the user of a new task linger if that is needed. A failure does not prevent the launch.
+pub(super) async fn prepare(host: &Shared, task: &TaskId, order: &Order, directory: &Path) {
+    if is_needed(order) {
+        // ORDER: a gap that this call finds and closes did not affect the new task.
+        ensure(host, order.identity.uid).await;
+        host.lingering.add(task, order, directory);
+    }
+}
+
+/// Makes a user linger, and marks its tasks if it did not. A failure is retried.
+async fn ensure(host: &Shared, uid: u32) {
     let unchecked = || Arc::new(State::Due(Instant::ZERO).into());
     let user = Arc::clone(
         host.lingering
@@ -90,7 +115,7 @@ pub(super) async fn ensure(host: &Shared, uid: u32) {
             .or_insert_with(unchecked),
     );
     let mut state = user.lock().await;
-    let was_safe = matches!(*state, State::Enabled(_) | State::Unnecessary(..));
+    let mut was_safe = matches!(*state, State::Enabled(_) | State::Unnecessary(..));
     let is_due = match &*state {
         State::Enabled(name) if linger::is_enabled(name) => return,
         State::Failed(name, at) => clock::now() >= *at || linger::is_enabled(name),
@@ -100,7 +125,9 @@ pub(super) async fn ensure(host: &Shared, uid: u32) {
     };
     if is_due {
         let directory = host.config.work_dir.join(DIRECTORY);
-        *state = rt::unblock(move || enable(uid, &directory)).await;
+        let is_restored;
+        (*state, is_restored) = rt::unblock(move || enable(uid, &directory)).await;
+        was_safe |= is_restored;
     }
     let name = match &*state {
         State::Failed(name, _) => name,
@@ -121,22 +148,24 @@ fn logind_state() -> Option<SystemTime> {
     fs::metadata("/run/systemd/seats").ok()?.modified().ok()
 }
 
-/// Blocks.
-fn enable(uid: u32, directory: &Path) -> State {
+/// Also returns whether it restored the setting of an earlier agent. Blocks.
+fn enable(uid: u32, directory: &Path) -> (State, bool) {
     let (retry, logind) = (clock::now() + RETRY_INTERVAL, logind_state());
     let user = User::from_uid(uid.into()).inspect_err(|error| {
         log::error!("cannot enable lingering for uid {uid}: cannot look up the user: {error}")
     });
     // The user of a container may have no account, and then cannot log in.
     let Ok(Some(User { name, .. })) = user else {
-        return State::Due(retry);
+        return (State::Due(retry), false);
     };
+    let mut is_restored = false;
     match linger::enable(&name) {
         Ok(false) => {}
         Ok(true) => {
             log::info!(
                 "enabled lingering for user {name}, so that its tasks keep their shared memory"
             );
+            is_restored = directory.join(&name).exists();
             let created = fs::create_dir_all(directory);
             if let Err(error) = created.and_then(|()| File::create(directory.join(&name))) {
                 log::warn!("cannot write to {}: {error}", directory.display());
@@ -144,13 +173,13 @@ fn enable(uid: u32, directory: &Path) -> State {
         }
         Err(message) => {
             log::error!("{message}");
-            return State::Failed(name, retry);
+            return (State::Failed(name, retry), false);
         }
     }
     if linger::is_enabled(&name) {
-        State::Enabled(name)
+        (State::Enabled(name), is_restored)
     } else {
-        State::Unnecessary(logind, retry)
+        (State::Unnecessary(logind, retry), false)
     }
 }
 

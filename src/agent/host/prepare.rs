@@ -27,9 +27,7 @@ pub(super) async fn prepare(task: &LocalTask) -> io::Result<Prepared> {
     let order = rt::unblock(move || directory.read_order()).await?;
     let corrupt = || io::Error::other("the task's order file is corrupt");
     let order = Box::new(order.ok_or_else(corrupt)?);
-    if task.shared.lingering.add(&task.id, &order) {
-        super::lingering::ensure(&task.shared, order.identity.uid).await;
-    }
+    super::lingering::prepare(&task.shared, &task.id, &order, task.directory.path()).await;
     let fetched = task.directory.path().join(paths::FETCHED);
     let has_files = !order.uris.is_empty() || !order.runtime.files.is_empty();
     if has_files && !fetched.exists() {

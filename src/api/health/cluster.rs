@@ -297,7 +297,8 @@ fn shared_memory(job: &JobKey, host: &str) -> Finding {
         "logind may have deleted the shared memory of {job} on {host}, or may do so at a logout"
     );
     let remedy = format!(
-        "Its user did not linger while it ran. Run 'sudo loginctl enable-linger {}' on that host, and restart the job.",
+        "Its user did not linger while it ran. Run 'sudo loginctl enable-linger {}' on that host (with the agent's \
+         user instead, if the agent is not root), and restart the job.",
         job.role()
     );
     let subject = Subject::Job(job.clone());
