@@ -1,5 +1,6 @@
 //! Authentication and authorization of requests. Each entry in the route table has a [`RouteGuard`].
 
+use super::extensions::Repeatable;
 use super::state::Shared;
 use super::{extensions, origin, path};
 use aurora_access::{Access, AccessError, Caller, Claim, Entry, Requirement};
@@ -56,6 +57,10 @@ pub(super) async fn guard(
     };
     if let Some(token) = final_token {
         response.insert_header("www-authenticate", token);
+    }
+    // Even a GET has an effect here, and is audited.
+    if matches!(guard, RouteGuard::Operate(_)) {
+        response.insert_ext(Repeatable(false));
     }
     response.insert_ext(identified);
     Ok(response)

@@ -89,7 +89,7 @@ fn wrong_password_is_rejected_by_every_method() {
     }
 }
 
-fn command(work: Work) -> TaskCall {
+pub(super) fn command(work: Work) -> TaskCall {
     TaskCall::Command(CommandCall {
         task: "web-0".to_owned(),
         command: "one".to_owned(),

@@ -79,7 +79,7 @@ fn to_response(app: &Shared, reply: ApiReply) -> Response {
         return response;
     }
     if reply.is_read {
-        response.insert_ext(Repeatable);
+        response.insert_ext(Repeatable(true));
     }
     if reply.status == 503 {
         response.insert_header("retry-after", "1");

@@ -2,7 +2,7 @@
 
 use super::state::Shared;
 use super::vars::json_response;
-use super::{extensions, path, stream};
+use super::{access, extensions, path, stream};
 use aurora_base::address::HostPort;
 use aurora_base::clock;
 use aurora_base::frame;
@@ -40,7 +40,8 @@ pub(super) async fn endpoints(request: Request<Shared>) -> tide::Result {
         drop((found, jobs));
         let change = async { changed.recv().await.unwrap_or_default() };
         let disconnect = async {
-            incoming.disconnect.wait().await;
+            let is_authenticated = access::caller(&request).is_authenticated();
+            incoming.disconnect.wait_as(is_authenticated).await;
             until = clock::now();
         };
         change.or(disconnect).or(rt::sleep(left)).await;

@@ -12,9 +12,9 @@ pub(super) type Incoming = Arc<http1::Request>;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CloseConnection;
 
-/// Response extension for a request that changed nothing, although its method or body would allow that.
+/// Response extension that says whether the request may run again, if its HTTP method does not show that.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Repeatable;
+pub(super) struct Repeatable(pub(super) bool);
 
 /// Returns the request as parsed by the codec.
 ///

@@ -257,6 +257,34 @@ pub(super) fn site_with(source: Fixed, change: impl FnOnce(&mut HttpState)) -> T
     }
 }
 
+/// Returns a request from a TCP client.
+pub(super) fn request(
+    method: Method,
+    target: &str,
+    headers: &[(&str, &str)],
+    body: &[u8],
+) -> Request {
+    let mut text = String::new();
+    let mut entries = Vec::new();
+    for (name, value) in headers {
+        let start = text.len();
+        text.push_str(name);
+        let middle = text.len();
+        text.push_str(value);
+        entries.push((start..middle, middle..text.len()));
+    }
+    Request {
+        method,
+        target: target.to_owned(),
+        version: Version::Http11,
+        headers: Headers::from_parts(text, entries),
+        body: body.to_vec(),
+        peer: Peer::from(SocketAddr::from(([127, 0, 0, 1], 1))),
+        upload: None,
+        disconnect: Default::default(),
+    }
+}
+
 impl TestRoutes {
     pub(super) fn send(
         &self,
@@ -265,26 +293,7 @@ impl TestRoutes {
         headers: &[(&str, &str)],
         body: &[u8],
     ) -> HandlerOutcome {
-        let mut text = String::new();
-        let mut entries = Vec::new();
-        for (name, value) in headers {
-            let start = text.len();
-            text.push_str(name);
-            let middle = text.len();
-            text.push_str(value);
-            entries.push((start..middle, middle..text.len()));
-        }
-        let request = Request {
-            method,
-            target: target.to_owned(),
-            version: Version::Http11,
-            headers: Headers::from_parts(text, entries),
-            body: body.to_vec(),
-            peer: Peer::from(SocketAddr::from(([127, 0, 0, 1], 1))),
-            upload: None,
-            disconnect: Default::default(),
-        };
-        rt::block_on(self.adapter.handle(request))
+        rt::block_on(self.adapter.handle(request(method, target, headers, body)))
     }
 
     /// Returns the pattern, methods and guard of every route.

@@ -54,10 +54,14 @@ pub(super) async fn call(request: Request<Shared>) -> tide::Result {
         if !is_long_poll {
             std::future::pending::<()>().await;
         }
-        incoming.disconnect.wait().await;
-        Ok(TaskResponse::Unreachable(
-            "the client closed the connection".to_owned(),
-        ))
+        let is_authenticated = access::caller(&request).is_authenticated();
+        incoming.disconnect.wait_as(is_authenticated).await;
+        // The client of an evicted poll is still connected, and calls again after either response.
+        Ok(if is_read {
+            TaskResponse::Logs(Vec::new())
+        } else {
+            TaskResponse::Unreachable("the scheduler stopped waiting for the command".to_owned())
+        })
     };
     let forwarded = authorize_and_forward(&request, call);
     let response = match futures_lite::future::or(forwarded, abandoned).await {
@@ -65,9 +69,7 @@ pub(super) async fn call(request: Request<Shared>) -> tide::Result {
         Err(rejected) => return Ok(rejected),
     };
     let mut response = with_body(200, "application/octet-stream", response.encode());
-    if is_read {
-        response.insert_ext(Repeatable);
-    }
+    response.insert_ext(Repeatable(is_read));
     Ok(response)
 }
 

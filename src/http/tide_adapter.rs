@@ -328,7 +328,10 @@ impl Exchange {
             let pool = self.budget.responses(is_authenticated);
             let granted = if size <= PIECE_BYTES && routed.rest.is_none() {
                 Some(Reservation::default())
-            } else if reservation.is_granted() || !routed.is_repeatable {
+            } else if reservation.is_granted() {
+                reservation.resize(size);
+                Some(mem::take(&mut reservation))
+            } else if !routed.is_repeatable {
                 Some(pool.charge(size))
             } else {
                 pool.try_reserve(size)
@@ -340,10 +343,17 @@ impl Exchange {
             caller = routed.caller.clone();
             drop(routed);
             let abandoned = async {
-                self.request.disconnect.wait().await;
+                self.request.disconnect.wait_as(is_authenticated).await;
                 None
             };
-            reservation = match pool.reserve(size).or(abandoned).await {
+            // A large body keeps its reservation meanwhile, for which other requests do not wait as long.
+            let limit = if self.request.body.len() > http1::SMALL_BODY_BYTES {
+                self.budget.bodies(is_authenticated).wait_timeout()
+            } else {
+                pool.wait_timeout()
+            };
+            let reserved = rt::timeout(limit, pool.reserve(size).or(abandoned)).await;
+            reservation = match reserved.ok().flatten() {
                 Some(reservation) => reservation,
                 None => return Budget::rejection().into(),
             };
@@ -372,7 +382,10 @@ impl Exchange {
         let extensions = routed.ext_mut();
         let (rest, caller) = (extensions.remove(), extensions.remove());
         let streamed = extensions.remove::<StreamedBody>();
-        let is_repeatable = extensions.contains::<Repeatable>() || forward::is_read(&self.request);
+        let is_repeatable = match extensions.remove() {
+            Some(Repeatable(is_repeatable)) => is_repeatable,
+            None => forward::is_read(&self.request),
+        };
         let HandlerOutcome::Reply(mut response) = outer_response(routed).await else {
             return Err(HandlerOutcome::Hangup);
         };
@@ -524,9 +537,14 @@ impl Statuses {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::access_tests::command;
     use crate::api_service::{ApiCall, ApiService, BoxFuture};
-    use crate::fixture::{cluster, site_with, unpack};
+    use crate::fixture::{cluster, request, site, site_with, unpack};
+    use crate::state::TaskPeers;
     use aurora_api::ApiReply;
+    use aurora_model::AgentId;
+    use aurora_protocol::task_calls::{LogQuery, TaskCall, TaskPosition, TaskResponse, Work};
+    use std::pin::Pin;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     /// Counts its calls, and returns a large response to each.
@@ -564,5 +582,95 @@ mod tests {
         });
         assert_eq!((post("/apibeta/read").0, calls()), (200, 2));
         assert!(post("/apibeta/busy").1.contains("retry-after: 1\n"));
+    }
+
+    #[test]
+    fn read_with_a_large_body_waits_only_as_long_as_a_body() {
+        let mut site = site_with(cluster(), |state| state.api = Arc::new(LargeApi::default()));
+        site.adapter.budget = Budget::new(&Limits {
+            budget_timeout: Duration::ZERO,
+            transfer_grace: Duration::ZERO,
+            ..Limits::default()
+        });
+        let stalled = site.adapter.budget.responses(false).charge(100 << 20);
+        // The third demand frees the pool, and only a request that keeps waiting repeats its demand.
+        let _evicted = rt::spawn("stalled reader", async move {
+            stalled.transfer(std::future::pending::<()>()).await;
+            stalled.transfer(std::future::pending::<()>()).await;
+            stalled.transfer(std::future::pending::<()>()).await
+        });
+        let post =
+            |size| unpack(site.send(Method::Post, "/apibeta/read", &[], &vec![b' '; size])).0;
+        assert_eq!((post(PIECE_BYTES), post(2)), (503, 200));
+    }
+
+    fn logs(wait_ms: u32) -> Vec<u8> {
+        let task = TaskPosition {
+            task: "web-0".to_owned(),
+            positions: Vec::new(),
+            begin: Default::default(),
+        };
+        let query = LogQuery {
+            tasks: vec![task],
+            process: None,
+            output: None,
+            one_by_one: false,
+            wait_ms,
+            bytes_max: 100,
+            options: Default::default(),
+        };
+        TaskCall::Logs(query).encode()
+    }
+
+    #[test]
+    fn commands_and_operator_routes_are_never_repeated() {
+        let adapter = site(cluster()).adapter;
+        let is_repeatable = |method, path, body: &[u8]| {
+            let exchange = Exchange {
+                routes: Arc::clone(&adapter.routes),
+                worker: adapter.worker.clone(),
+                budget: adapter.budget.clone(),
+                request: Arc::new(request(method, path, &[], body)),
+                forwarded: None,
+                metrics: None,
+            };
+            rt::block_on(exchange.run(None)).ok().unwrap().is_repeatable
+        };
+        assert!(is_repeatable(Method::Get, "/vars", b""));
+        assert!(!is_repeatable(Method::Get, "/backup", b""));
+        assert!(is_repeatable(Method::Post, "/tasks", &logs(0)));
+        for work in [Work::Run(Vec::new()), Work::Continue] {
+            assert!(!is_repeatable(
+                Method::Post,
+                "/tasks",
+                &command(work).encode()
+            ));
+        }
+    }
+
+    /// Agents that never respond.
+    struct SilentPeers;
+
+    impl TaskPeers for SilentPeers {
+        fn call(
+            &self,
+            _: AgentId,
+            _: Vec<u8>,
+            _: Duration,
+        ) -> Pin<Box<dyn Future<Output = Result<Vec<u8>, String>> + Send>> {
+            Box::pin(std::future::pending())
+        }
+    }
+
+    #[test]
+    fn evicted_log_poll_returns_an_empty_result() {
+        let site = site_with(cluster(), |state| state.tasks = Arc::new(SilentPeers));
+        let watcher = http1::DisconnectWatcher::default();
+        let mut poll = request(Method::Post, "/tasks", &[], &logs(5_000));
+        poll.disconnect = watcher.signal.clone();
+        let evicted = watcher.watch(|_| async {});
+        let (status, _, body) = unpack(rt::block_on(site.adapter.handle(poll).or(evicted)));
+        assert_eq!(status, 200);
+        assert_eq!(body.as_bytes(), TaskResponse::Logs(Vec::new()).encode());
     }
 }

@@ -47,6 +47,29 @@ fn accept_header_selects_the_response_protocol() {
     }
 }
 
+#[test]
+fn only_replies_to_reads_allow_a_repetition() {
+    let (api, _) = services(Tables::default(), View::default(), Ok(Reply::ok()));
+    let caller = Caller::default();
+    for (request, is_read) in [
+        (Request::GetTierConfigs(Box::default()), true),
+        (Request::KillTasks(Box::default()), false),
+        (Request::SetQuota(Box::default()), false),
+    ] {
+        let body = encode_call(Protocol::Binary, 1, &request);
+        let thrift = block_on(api.serve(&caller, Some(BINARY), None, None, &body));
+        let json = block_on(api.serve_beta(&caller, request.name(), None, b"{}"));
+        for reply in [thrift, json] {
+            assert_eq!(
+                (reply.status, reply.is_read),
+                (200, is_read),
+                "{}",
+                request.name()
+            );
+        }
+    }
+}
+
 /// Calls `method` in plain JSON, and returns the status and the body.
 fn call_json(api: &Api, caller: &Caller, method: &str, body: &str) -> (u16, String) {
     let reply = block_on(api.serve_beta(caller, method, None, body.as_bytes()));

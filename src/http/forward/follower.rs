@@ -392,7 +392,8 @@ async fn send_rest(
     is_reusable: &mut bool,
 ) -> io::Result<()> {
     let Some(upload) = &request.upload else {
-        request.disconnect.wait().await;
+        // Only the leader verifies credentials, so a follower knows only local users.
+        request.disconnect.wait_as(request.peer.uid.is_some()).await;
         *is_reusable = false;
         return link::send(writer, &Message::Disconnected).await;
     };

@@ -124,7 +124,7 @@ async fn exchange(
         }
         // Only `Disconnected` or the end of the link can arrive here.
         let disconnected = async { drop(link::receive(reader).await) };
-        watcher.watch(disconnected.or(shutdown.wait())).await
+        watcher.watch(|_| disconnected.or(shutdown.wait())).await
     };
     let is_read = is_read(&request);
     let routed = adapter.route(request, Some(head.forwarded.clone()));

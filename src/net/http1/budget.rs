@@ -161,6 +161,17 @@ struct PoolState {
 }
 
 impl Pool {
+    /// The most that an admitted reservation counts as. A response can be larger than the pool, and must neither wait
+    /// until that is empty nor block the smaller ones. This is more than half, so only one such response fits.
+    fn share_max(&self) -> usize {
+        self.capacity / 8 * 5
+    }
+
+    /// How long [`Pool::reserve`] waits.
+    pub fn wait_timeout(&self) -> Duration {
+        self.wait_timeout
+    }
+
     /// Reserves `bytes` if they are available.
     pub fn try_reserve(&self, bytes: usize) -> Option<Reservation> {
         // Each size class leaves room for the smaller ones.
@@ -169,9 +180,8 @@ impl Pool {
             _ if bytes <= MEDIUM_BYTES => self.capacity / 16,
             _ => self.capacity / 4,
         };
-        // A response can be larger than the pool, and must not have to wait until that is empty.
-        let needed = bytes.min(self.capacity / 8 * 5) + headroom;
-        let take = |used: usize| (used + needed <= self.capacity).then_some(used + bytes);
+        let bytes = bytes.min(self.share_max());
+        let take = |used: usize| (used + bytes + headroom <= self.capacity).then_some(used + bytes);
         self.state.used.fetch_update(SeqCst, SeqCst, take).ok()?;
         let pool = Some(self.clone());
         Some(Reservation { pool, bytes })
@@ -215,9 +225,12 @@ impl Reservation {
         self.pool.is_some()
     }
 
-    /// Changes the size, like [`Pool::charge`].
-    pub fn resize(&mut self, bytes: usize) {
+    /// Changes the size, like [`Pool::charge`]. A reservation that has the largest share of its pool does not grow.
+    pub fn resize(&mut self, mut bytes: usize) {
         if let Some(pool) = &self.pool {
+            if self.bytes == pool.share_max() {
+                bytes = bytes.min(self.bytes);
+            }
             pool.state.used.fetch_add(bytes, SeqCst);
             pool.state.used.fetch_sub(self.bytes, SeqCst);
             if std::mem::replace(&mut self.bytes, bytes) > bytes {
@@ -261,6 +274,27 @@ mod tests {
         assert_eq!(held.each_ref().map(Vec::len), [3, 3, 16]);
         drop(held);
         assert_eq!(fill(100 << 20).len(), 1);
+    }
+
+    #[test]
+    fn oversized_response_leaves_room_unless_it_was_not_admitted() {
+        let budget = Budget::new(&Limits::default());
+        let pool = budget.responses(false);
+        let sizes = [0, MEDIUM_BYTES, 4 << 20, 36 << 20];
+        let fitting = || sizes.map(|it| pool.try_reserve(it).is_some());
+        let mut admitted = pool.try_reserve(36 << 20).unwrap();
+        assert_eq!(fitting(), [true, true, true, false]);
+        admitted.resize(37 << 20);
+        assert_eq!(fitting(), [true, true, true, false]);
+        drop(admitted);
+        let change = pool.charge(36 << 20);
+        assert_eq!(fitting(), [false; 4]);
+        drop(change);
+        let mut grown = pool.try_reserve(MEDIUM_BYTES).unwrap();
+        grown.resize(36 << 20);
+        assert_eq!(fitting(), [false; 4]);
+        drop(grown);
+        assert_eq!(pool.state.used.load(SeqCst), 0);
     }
 
     #[test]

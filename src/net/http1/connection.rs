@@ -281,7 +281,13 @@ where
             match &mut source {
                 // Boxed, so that the fibers of other connections stay small.
                 Some(source) => Box::pin(source.serve(wire, &shared.limits)).await,
-                None => disconnect.watch(abandoned(wire, shared, held)).await,
+                None => {
+                    // Anonymous clients must not evict an authenticated one.
+                    let held = |is_authenticated| if is_authenticated { 0 } else { held };
+                    disconnect
+                        .watch(|it| abandoned(wire, shared, held(it)))
+                        .await
+                }
             }
         };
         let response = match self.shared.handler.handle(request).or(watching).await {

@@ -5,17 +5,25 @@ use std::future::{Future, pending};
 
 /// Signals that the client of a request has closed its side of the connection. The default never fires.
 #[derive(Clone, Debug, Default)]
-pub struct Disconnect(Option<Sender<Sender<()>>>);
+pub struct Disconnect(Option<Sender<Waiter>>);
+
+/// The sender whose drop releases a handler, and whether its caller is authenticated.
+type Waiter = (Sender<()>, bool);
 
 impl Disconnect {
     /// Waits for the disconnect. A half-close looks the same, so the handler should stop waiting but still return
-    /// a valid response.
+    /// a valid response. Also returns if the request is evicted because its memory is needed.
     pub async fn wait(&self) {
+        self.wait_as(false).await;
+    }
+
+    /// Like [`Disconnect::wait`], but the request of an authenticated caller is not evicted.
+    pub async fn wait_as(&self, is_authenticated: bool) {
         let Some(waiters) = &self.0 else {
             return pending().await;
         };
         let (waiter, released) = bounded(1);
-        if waiters.send(waiter).await.is_ok() {
+        if waiters.send((waiter, is_authenticated)).await.is_ok() {
             // Returns when the watcher drops the sender.
             released.recv().await.unwrap_or_default();
         }
@@ -27,7 +35,7 @@ impl Disconnect {
 pub struct DisconnectWatcher {
     /// The handler's side.
     pub signal: Disconnect,
-    waiters: Receiver<Sender<()>>,
+    waiters: Receiver<Waiter>,
 }
 
 impl Default for DisconnectWatcher {
@@ -41,10 +49,11 @@ impl Default for DisconnectWatcher {
 impl DisconnectWatcher {
     /// Releases all waiters once `closed` completes. Never returns.
     ///
-    /// `closed` is not polled until a handler waits, so ordinary requests cost no extra system calls.
-    pub async fn watch<T>(&self, closed: impl Future<Output = ()>) -> T {
+    /// `closed` is not called until a handler waits, so ordinary requests cost no extra system calls. Its argument is
+    /// whether the caller is authenticated.
+    pub async fn watch<T, F: Future<Output = ()>>(&self, closed: impl FnOnce(bool) -> F) -> T {
         let first = self.waiters.recv().await;
-        closed.await;
+        closed(matches!(first, Ok((_, true)))).await;
         drop(first);
         while self.waiters.recv().await.is_ok() {}
         pending().await

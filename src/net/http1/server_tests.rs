@@ -46,7 +46,8 @@ impl Handler for Echo {
             "/nothing" => Response::empty(204).into(),
             "/poll" => {
                 self.entered.send(()).await.unwrap();
-                request.disconnect.wait().await;
+                let is_authenticated = self.is_authenticated(&request).await;
+                request.disconnect.wait_as(is_authenticated).await;
                 Response::text(200, "released\n").into()
             }
             "/slow" => {
@@ -467,6 +468,28 @@ fn longest_waiting_connection_is_evicted_when_buffers_are_full() {
     head.write_all(&request[..15_000]).unwrap();
     assert_status(&read_to_end(&sender), 503);
     assert_status(&exchange(&rig, &post("/", 100, "")), 200);
+}
+
+#[test]
+fn authenticated_long_poll_is_not_charged() {
+    let rig = start(Limits {
+        buffers_bytes_max: 30_000,
+        ..long_timeouts()
+    });
+    let padding = format!("Padding: {}\r\n", "x".repeat(20_000));
+    let poll = |headers: &str| {
+        let mut stream = connect(&rig);
+        stream.write_all(&post("/poll", 0, headers)).unwrap();
+        rig.entered.recv_blocking().unwrap();
+        assert_status(&exchange(&rig, &post("/", 0, "")), 200);
+        stream
+    };
+    let authenticated = poll(&format!("{padding}Authorization: x\r\n"));
+    let anonymous = [poll(&padding), poll(&padding)];
+    assert!(read_to_end(&anonymous[0]).ends_with("released\n"));
+    authenticated.set_nonblocking(true).unwrap();
+    let error = authenticated.peek(&mut [0]).unwrap_err();
+    assert_eq!(error.kind(), io::ErrorKind::WouldBlock);
 }
 
 #[test]
