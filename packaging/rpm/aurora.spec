@@ -378,6 +378,7 @@ fi
 - The RPMs no longer create /etc/init.d. Their init scripts are in /usr/lib/aurora/init.d, and the upgrade updates
   monit's recipes
 - flag_max_schedule_attempts_per_sec is in /vars again
+- The new problem kind shared_memory_at_risk is stored at feature level 6
 
 * Sat Dec 26 2026 The Aurora developers <aurora@aurora.invalid> - 0.5.0-1
 - Container jobs without processes run the image as built, in a user namespace and with Docker's isolation. Expose can
