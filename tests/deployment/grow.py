@@ -157,8 +157,11 @@ def dead_host_is_replaced(cluster):
     cluster.hosts.remove(two)
     crash(cluster, two)
     with load(cluster, hosts=[one]):
+        # A task on it would be another reason for the rejection.
+        one.run("sudo aurora host drain three")
         refused = one.attempt("sudo aurora host remove three")
         assert refused.returncode != 0 and "quorum" in refused.stderr, refused
+        one.run("sudo aurora host activate three")
         three.run("sudo aurora host remove two")
         join(cluster, four, one)
         wait_for_three_voters(cluster)
