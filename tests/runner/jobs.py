@@ -43,6 +43,8 @@ class Job:
     is_background: bool = False
     # It uses fixed ports, so only one such job runs at a time.
     is_exclusive: bool = False
+    # It waits while this many jobs of its stage are running.
+    stage_slots: int = SLOTS_MAX
     # It starts even after the time budget.
     is_essential: bool = False
     # It starts when these have succeeded.
@@ -147,6 +149,7 @@ def run_all(jobs: list[Job], logs: Path, deadline: float, finished: Callable[[Ru
         return (
             time.monotonic() < deadline + (GRACE_SECS - 1 if job.is_essential else 0)
             and all(it.status == 0 for it in job.after)
+            and sum(run.job.stage == job.stage for run in running) < job.stage_slots
             and not (job.is_exclusive and any(run.job.is_exclusive for run in running))
         )
 

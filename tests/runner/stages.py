@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import build
-from jobs import Job
+from jobs import CORES, Job
 
 WORK = Path("target/tests")
 PYTHON = [sys.executable, "-B", "-u"]
@@ -169,7 +169,9 @@ def deployment() -> Iterator[Job]:
         raise Unavailable("needs namespaces and a cgroup2 file system")
     packages = Job("build", "deployment packages", ["sh", "tests/deployment/prepare", "packages"], after=[programs()])
     for name in subprocess.check_output([*PYTHON, "tests/deployment/main.py"], text=True).split():
-        yield Job("deployment", name, ["sh", "tests/deployment/run", name], "lines", after=[packages])
+        command = ["sh", "tests/deployment/run", name]
+        # Scenarios begin with long waits, so the spare time would admit more than can later run without starving.
+        yield Job("deployment", name, command, "lines", after=[packages], stage_slots=2 * CORES)
 
 
 def packages() -> Iterator[Job]:
