@@ -80,7 +80,7 @@ mod tests {
         assert_eq!(text.len(), BYTES);
         assert_eq!(
             text.split_whitespace().collect::<Vec<_>>(),
-            ["aurora's", "stamp:", "10.2.3-rc1", "005"]
+            ["aurora's", "stamp:", "10.2.3-rc1", "006"]
         );
     }
 }

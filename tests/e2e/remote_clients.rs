@@ -161,7 +161,7 @@ fn keep_alive_client_of_a_0_5_0_forwarder_stops_appearing_as_loopback() {
     };
     let mut world = World::new("old-forwarder");
     let old = releases::install("aea4e6b", &world.path("old"));
-    world.start_scheduler_by(&old, &world.scheduler_args());
+    world.start_scheduler();
     let mut old_agent = world.spawn(&old, "old-agent", &world.agent_args());
     world.wait_for_leader();
     let [_, http] = deploy(&world);
