@@ -117,10 +117,11 @@ fn log_poll_ends_on_disconnect() {
         let stream = send(world.http_port, &[head.into_bytes(), body].concat());
         TaskResponse::decode(&half_close(stream)).unwrap()
     };
-    assert!(matches!(poll(0), TaskResponse::Logs(_)));
-    wait("a cancelled poll", || {
-        matches!(poll(5_000), TaskResponse::Unreachable(_))
-    });
+    assert!(matches!(poll(0), TaskResponse::Logs(it) if !it.is_empty()));
+    wait(
+        "a cancelled poll",
+        || matches!(poll(5_000), TaskResponse::Logs(it) if it.is_empty()),
+    );
 }
 
 fn peak_memory_mb(world: &World) -> usize {
