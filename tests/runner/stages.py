@@ -95,11 +95,17 @@ def lint() -> Iterator[Job]:
 
 
 def unit() -> Iterator[Job]:
+    # A port that a test has found free could be taken by another process before the test binds it.
+    isolate = ISOLATE if succeeds(*ISOLATE, "true") else []
     # As in the simulators, the default seed is fixed, so that a failure belongs to the change that caused it.
     os.environ.setdefault(*(("PROPTEST_CASES", "50000") if is_long() else ("PROPTEST_RNG_SEED", "1")))
     for program in build.artifacts():
         if program.is_unit_test:
-            yield from rust_tests("unit", program)
+            for job in rust_tests("unit", program):
+                job.command[:0] = isolate
+                # The log's tests restart replicas on the same ports.
+                job.is_exclusive = not isolate and program.name == "aurora_replog"
+                yield job
 
 
 def integration() -> Iterator[Job]:
