@@ -13,7 +13,8 @@ OUT_OF_TIME = "time budget exhausted"
 LONG_ONLY = "long mode only"
 SKIPPED_LINE = re.compile(r"^skipped: (.*?): (.*)$|^\S+ \((\S+)\).* \.\.\. skipped ['\"](.*)['\"]$", re.M)
 FAILED_LINE = re.compile(r"^(?:FAILED|FAIL|ERROR): ", re.M)
-LIBTEST_SUMMARY = re.compile(r"^test result: \w+\. (\d+) passed; (\d+) failed", re.M)
+# libtest writes its summary in pieces, between which a test's threads can still print. This piece is one write.
+LIBTEST_SUMMARY = re.compile(r"\. (\d+) passed; (\d+) failed; \d+ ignored; \d+ measured")
 # The virtual machine repeats tests as an unprivileged user, and fails on a skip that it does not expect.
 GUEST_SKIPS = re.compile(r"^guest: expected skips: (\d+)", re.M)
 # A job that takes this long is printed when it ends, and moved forward in the queue.

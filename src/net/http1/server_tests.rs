@@ -52,7 +52,8 @@ impl Handler for Echo {
             }
             "/slow" => {
                 self.entered.send(()).await.unwrap();
-                self.gate.recv().await.unwrap();
+                // A test may end without opening the gate.
+                self.gate.recv().await.unwrap_or_default();
                 Response::text(200, "slow\n").into()
             }
             _ => Response::text(200, "OK\n").into(),
