@@ -10,7 +10,7 @@ import tutorial
 from cluster import request
 from hosts import PROJECT, documented, wait_for
 from load import load
-from setup import STATE
+from setup import STATE, enable_ssh_access
 
 SITE_PORT = 8001
 SITE = "local/shop/prod/site/0"
@@ -107,12 +107,7 @@ def installation_is_private(cluster):
 
 def laptop_works_through_ssh(cluster):
     server, laptop = cluster.follower(), new_host(cluster, "laptop", "aurora-tools_*.deb")
-    server.run("systemctl unmask ssh; systemctl start ssh")
-    key = laptop.run("ssh-keygen -q -t ed25519 -N '' -f ~/.ssh/id_ed25519; cat .ssh/id_ed25519.pub", "shop")
-    server.run(f"mkdir -m 0700 .ssh; echo '{key}' > .ssh/authorized_keys", "shop")
-    clusters = json.dumps([{"name": "local", "scheduler_uri": f"ssh://shop@{server.name}"}])
-    laptop.run(f"ssh-keyscan {server.name} > .ssh/known_hosts; mkdir .aurora", "shop")
-    laptop.run(f"echo '{clusters}' > .aurora/clusters.json", "shop")
+    enable_ssh_access(laptop, "shop", server)
     deploy_site(laptop, server)
     laptop.run(f"aurora task logs -f {SITE} > followed 2>&1 & echo $! > pid", "shop")
     request(server.address, SITE_PORT, "/followed")

@@ -6,6 +6,7 @@ They run on the single host of `tutorial.install_one_host`.
 import json
 import time
 
+import setup
 import tutorial
 from hosts import documented, wait_for
 
@@ -45,12 +46,8 @@ def jobs_at_risk(host):
 def tutorial_is_deployed_through_ssh(cluster):
     [host] = cluster.hosts
     host.run(documented(tutorial.PAGE, "useradd").splitlines()[-1])
-    host.run("useradd --create-home developer; systemctl unmask ssh; systemctl start ssh")
-    key = host.run("ssh-keygen -q -t ed25519 -N '' -f ~/.ssh/id_ed25519; cat .ssh/id_ed25519.pub", "developer")
-    host.run(f"mkdir -m 0700 .ssh; echo '{key}' > .ssh/authorized_keys", "shop")
-    clusters = json.dumps([{"name": "local", "scheduler_uri": f"ssh://shop@{host.name}"}])
-    host.run(f"ssh-keyscan {host.name} > .ssh/known_hosts; mkdir .aurora", "developer")
-    host.run(f"echo '{clusters}' > .aurora/clusters.json", "developer")
+    host.run("useradd --create-home developer")
+    setup.enable_ssh_access(host, "developer", host)
     copy, deploy = (documented(tutorial.PAGE, text) for text in ("cp -r", "aurora secret set"))
     host.run(f"{copy}{tutorial.SHORTEN_WATCH}\n{deploy}", "developer")
     assert host.run("ssh shop@one 'echo $XDG_SESSION_ID'", "developer"), "sshd must open logind sessions"

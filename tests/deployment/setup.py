@@ -86,6 +86,16 @@ def enable_tls_and_authentication(cluster):
     restart_daemons(cluster)
 
 
+def enable_ssh_access(client, user, server):
+    """Makes the login of `shop` on `server` the cluster of `user` on `client`."""
+    server.run("systemctl unmask ssh; systemctl start ssh")
+    key = client.run("ssh-keygen -q -t ed25519 -N '' -f ~/.ssh/id_ed25519; cat .ssh/id_ed25519.pub", user)
+    server.run(f"mkdir -m 0700 .ssh; echo '{key}' > .ssh/authorized_keys", "shop")
+    clusters = json.dumps([{"name": "local", "scheduler_uri": f"ssh://shop@{server.name}"}])
+    client.run(f"ssh-keyscan {server.name} > .ssh/known_hosts; mkdir .aurora", user)
+    client.run(f"echo '{clusters}' > .aurora/clusters.json", user)
+
+
 def enable_monit(cluster):
     for host in cluster.hosts:
         # Shorter cycles and the control socket; the recipes are unedited.

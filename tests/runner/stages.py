@@ -6,6 +6,7 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import build
@@ -30,6 +31,20 @@ def is_long() -> bool:
 
 def succeeds(*command: str) -> bool:
     return bool(shutil.which(command[0])) and subprocess.run(command, capture_output=True).returncode == 0
+
+
+@functools.cache
+def can_isolate() -> bool:
+    return succeeds(*ISOLATE, "true")
+
+
+def isolated(job: Job, has_fixed_ports: bool = True) -> Job:
+    """Gives a job its own network. Without privileges, jobs with fixed ports take turns instead."""
+    if can_isolate():
+        job.command[:0] = ISOLATE
+    else:
+        job.is_exclusive = has_fixed_ports
+    return job
 
 
 def require(*programs: str) -> None:
@@ -61,16 +76,6 @@ def rust_tests(stage: str, program: build.Artifact) -> Iterator[Job]:
         yield Job(stage, prefix + name, command, "libtest", program.directory, timeout_secs=900)
 
 
-def server_tests(stage: str, may_isolate: bool = True) -> list[Job]:
-    may_isolate = may_isolate and succeeds(*ISOLATE, "true")
-    jobs = list(rust_tests(stage, build.find("test", stage)))
-    for job in jobs:
-        if may_isolate:
-            job.command[:0] = ISOLATE
-        job.is_exclusive = not may_isolate
-    return jobs
-
-
 def formatting() -> Iterator[Job]:
     if not succeeds("cargo", "fmt", "--version"):
         raise Unavailable("rustfmt is not installed")
@@ -95,17 +100,13 @@ def lint() -> Iterator[Job]:
 
 
 def unit() -> Iterator[Job]:
-    # A port that a test has found free could be taken by another process before the test binds it.
-    isolate = ISOLATE if succeeds(*ISOLATE, "true") else []
     # As in the simulators, the default seed is fixed, so that a failure belongs to the change that caused it.
     os.environ.setdefault(*(("PROPTEST_CASES", "50000") if is_long() else ("PROPTEST_RNG_SEED", "1")))
     for program in build.artifacts():
         if program.is_unit_test:
             for job in rust_tests("unit", program):
-                job.command[:0] = isolate
-                # The log's tests restart replicas on the same ports.
-                job.is_exclusive = not isolate and program.name == "aurora_replog"
-                yield job
+                # Another process could take a port that a test has found free. The log's tests even reuse theirs.
+                yield isolated(job, has_fixed_ports=program.name == "aurora_replog")
 
 
 def integration() -> Iterator[Job]:
@@ -123,13 +124,14 @@ def loader() -> Iterator[Job]:
 
 def e2e() -> Iterator[Job]:
     # Without the earlier releases, the upgrade tests build them, which needs the network.
-    releases = Path(os.environ.get("AURORA_RELEASES", "target/releases"))
-    yield from server_tests("e2e", may_isolate=(releases / "8173d58").is_dir())
+    has_releases = Path(os.environ.get("AURORA_RELEASES", "target/releases"), "8173d58").is_dir()
+    for job in rust_tests("e2e", build.find("test", "e2e")):
+        yield isolated(job) if has_releases else replace(job, is_exclusive=True)
 
 
 def mesos() -> Iterator[Job]:
     require_download(Path(os.environ.get("MESOS_BUILD", "target/mesos/build")), "Mesos")
-    for job in server_tests("mesos"):
+    for job in map(isolated, rust_tests("mesos", build.find("test", "mesos"))):
         job.command[:0] = ["env", f"AURORA_TEST_EXECUTOR={WORK.resolve()}/programs/aurora-executor"]
         job.after = [programs()]
         yield job
@@ -160,9 +162,7 @@ def web() -> Iterator[Job]:
     require_download(modules / "html-validate", "npm packages")
     require("node", "chromium", "openssl", "nginx")
     variables = [f"AURORA_NODE_MODULES={modules}", f"AURORA_PROGRAM={build.find('bin', 'aurora').path}"]
-    may_isolate = succeeds(*ISOLATE, "true")
-    command = [*(ISOLATE if may_isolate else []), "env", *variables, "node", "tests/web/stories.mjs"]
-    yield Job("web", "stories", command, "lines", is_exclusive=not may_isolate)
+    yield isolated(Job("web", "stories", ["env", *variables, "node", "tests/web/stories.mjs"], "lines"))
 
 
 def deployment() -> Iterator[Job]:
