@@ -6,6 +6,7 @@ import sys
 import traceback
 from pathlib import Path
 
+import flood
 import grow
 import health
 import images
@@ -92,7 +93,7 @@ SCENARIOS = {
         tutorial.purge_keeps_the_data,
     ],
     "default": [*INSTALL, *OPERATE],
-    "secure": [*INSTALL, setup.enable_tls_and_authentication, *OPERATE],
+    "secure": [*INSTALL, setup.enable_tls_and_authentication, flood.anonymous_requests_take_bounded_memory, *OPERATE],
     "single": [
         single.readme_commands_work_for_root,
         operations.anonymous_changes_are_rejected,
