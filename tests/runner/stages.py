@@ -114,7 +114,7 @@ def integration() -> Iterator[Job]:
         if program.kind == "test" and not program.is_unit_test and program.name not in ("e2e", "mesos"):
             for job in rust_tests("integration", program):
                 job.is_background = program.name.startswith("sim")
-                yield job
+                yield isolated(job, has_fixed_ports=False)
 
 
 def loader() -> Iterator[Job]:

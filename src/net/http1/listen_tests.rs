@@ -6,7 +6,7 @@ use crate::rt::{self, Shutdown, ShutdownTrigger};
 use crate::tls::ServerTls;
 use crate::tls::tests::{RSA, TestCa};
 use aurora_testkit::require_program;
-use std::io::{Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::net::UnixListener;
 use std::process::{Command, Stdio};
@@ -146,23 +146,31 @@ fn slow_handshakes_time_out_and_count_as_connections() {
     if require_program("openssl").is_none() || require_program("curl").is_none() {
         return;
     }
-    let limits = Limits {
-        head_timeout: Duration::from_millis(500),
-        connections_max: 1,
-        ..Limits::default()
+    let stall = |head_timeout| {
+        let limits = Limits {
+            head_timeout,
+            connections_max: 1,
+            ..Limits::default()
+        };
+        let rig = start(RSA, limits);
+        // Send only the start of a handshake. The timeout may already have closed the connection.
+        let mut slow = TcpStream::connect(("127.0.0.1", rig.port)).unwrap();
+        slow.write_all(&[0x16, 3, 1]).unwrap_or_default();
+        (rig, slow)
     };
-    let rig = start(RSA, limits);
-    // Send only the start of a handshake.
-    let mut slow = TcpStream::connect(("127.0.0.1", rig.port)).unwrap();
-    slow.write_all(&[0x16, 3, 1]).unwrap();
+    let (rig, slow) = stall(Duration::from_secs(60));
     let uri = format!("https://localhost:{}/", rig.port);
-    let status = |rig: &TestServer| curl(rig, &["-o", "/dev/null", "-w", "%{http_code}", &uri]);
-    assert_eq!(status(&rig), "503");
+    let status = || curl(&rig, &["-o", "/dev/null", "-w", "%{http_code}", &uri]);
+    assert_eq!(status(), "503");
+    drop(slow);
+    assert!((0..100).any(|_| status() == "200"));
+
+    let (_rig, mut slow) = stall(Duration::from_millis(50));
     slow.set_read_timeout(Some(Duration::from_secs(20)))
         .unwrap();
     // An alert may arrive before the connection closes.
-    slow.read_to_end(&mut Vec::new()).unwrap_or_default();
-    assert_eq!(status(&rig), "200");
+    let end = slow.read_to_end(&mut Vec::new());
+    assert!(!end.is_err_and(|it| it.kind() == ErrorKind::WouldBlock));
 }
 
 #[test]

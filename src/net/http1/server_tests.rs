@@ -126,6 +126,17 @@ fn exchange(rig: &TestServer, bytes: &[u8]) -> String {
     read_to_end(&stream)
 }
 
+/// Like [`exchange`], for a server whose head timeout may close a new connection before `bytes` are sent.
+fn exchange_in_time(rig: &TestServer, bytes: &[u8]) -> String {
+    let attempt = |_| {
+        let (mut stream, mut text) = (connect(rig), String::new());
+        stream.write_all(bytes).ok()?;
+        stream.read_to_string(&mut text).ok()?;
+        Some(text).filter(|it| !it.is_empty())
+    };
+    (0..10).find_map(attempt).expect("a response")
+}
+
 /// Reads one response with a Content-Length, and leaves the connection open.
 fn read_response(mut stream: &TcpStream) -> String {
     let mut text = Vec::new();
@@ -190,8 +201,8 @@ fn bare_http_1_1_request_line_times_out() {
         head_timeout: Duration::from_millis(50),
         ..long_timeouts()
     });
-    assert_status(&exchange(&rig, b"GET /health HTTP/1.1\r\n"), 408);
-    assert_status(&exchange(&rig, b"POST /health HTTP/1.0\r\n"), 408);
+    assert_status(&exchange_in_time(&rig, b"GET /health HTTP/1.1\r\n"), 408);
+    assert_status(&exchange_in_time(&rig, b"POST /health HTTP/1.0\r\n"), 408);
 }
 
 #[test]
@@ -307,8 +318,8 @@ fn slow_heads_and_bodies_get_408() {
         body_timeout: Duration::from_millis(50),
         ..long_timeouts()
     });
-    assert_status(&exchange(&rig, b"GET / HT"), 408);
-    let response = exchange(
+    assert_status(&exchange_in_time(&rig, b"GET / HT"), 408);
+    let response = exchange_in_time(
         &rig,
         b"POST /echo HTTP/1.1\r\nHost: a\r\nContent-Length: 5\r\n\r\nhel",
     );
