@@ -232,7 +232,7 @@ fn anonymous_requests_to_every_route_take_bounded_memory() {
     }
     // JSON takes six bytes for each of these characters.
     let echoed = largest_job("\u{1}", "\u{1}".repeat(1 << 20));
-    flood(&world, &case("/api", "POST /api", BINARY, &echoed), 1);
+    flood(&world, &case("/api", "POST /api", BINARY, &echoed), 2);
 
     let largest = job::create("largest", 4_000, true, &"x".repeat(1_000_000));
     let job::Outcome::Responded(response) = job::call(&world, &largest, None) else {

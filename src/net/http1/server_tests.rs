@@ -429,6 +429,11 @@ fn large_request_waits_for_the_budget() {
     first.write_all(&post("/slow", LARGE, "")).unwrap();
     rig.entered.recv_blocking().unwrap();
     second.write_all(&post_chunked(LARGE)).unwrap();
+    assert_status(&exchange(&rig, &post("/", 0, "")), 200);
+    second.set_nonblocking(true).unwrap();
+    let error = second.peek(&mut [0]).unwrap_err();
+    assert_eq!(error.kind(), io::ErrorKind::WouldBlock);
+    second.set_nonblocking(false).unwrap();
     rig.open.send_blocking(()).unwrap();
     assert_status(&read_to_end(&first), 200);
     assert!(read_to_end(&second).ends_with(&"x".repeat(LARGE)));
@@ -618,6 +623,7 @@ fn peer_that_stops_reading_is_dropped() {
     stream
         .write_all(b"GET /big HTTP/1.1\r\nHost: a\r\n\r\n")
         .unwrap();
+    stream.peek(&mut [0]).unwrap();
     rig.trigger.fire();
     // Nothing is read here, so the server can only finish by dropping the connection.
     assert_eq!(rt::block_on(rig.server.join()).unwrap(), Drained { cut: 0 });
