@@ -12,12 +12,8 @@ type Waiter = (Sender<()>, bool);
 
 impl Disconnect {
     /// Waits for the disconnect. A half-close looks the same, so the handler should stop waiting but still return
-    /// a valid response. Also returns if the request is evicted because its memory is needed.
-    pub async fn wait(&self) {
-        self.wait_as(false).await;
-    }
-
-    /// Like [`Disconnect::wait`], but the request of an authenticated caller is not evicted.
+    /// a valid response. Also returns if the request is evicted because its memory is needed, which does not happen
+    /// to an authenticated caller.
     pub async fn wait_as(&self, is_authenticated: bool) {
         let Some(waiters) = &self.0 else {
             return pending().await;

@@ -19,7 +19,7 @@ struct Scheme;
 impl Handler for Scheme {
     async fn handle(&self, request: Request) -> HandlerOutcome {
         if request.path() == "/poll" {
-            request.disconnect.wait().await;
+            request.disconnect.wait_as(false).await;
         }
         let scheme = match request.peer {
             Peer { tls: true, .. } => "https".to_owned(),
