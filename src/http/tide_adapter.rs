@@ -424,6 +424,9 @@ impl Exchange {
             response = response.with("allow", self.routes.allowed(request.path()));
         } else if accepts_gzip {
             response = gzip::compress_response(response).await;
+            if let Body::Bytes(bytes) = &response.body {
+                reservation.resize(bytes.capacity());
+            }
         }
         response.reservation = reservation;
         response
@@ -582,6 +585,19 @@ mod tests {
         });
         assert_eq!((post("/apibeta/read").0, calls()), (200, 2));
         assert!(post("/apibeta/busy").1.contains("retry-after: 1\n"));
+    }
+
+    #[test]
+    fn compressed_response_reserves_only_its_size() {
+        let mut site = site_with(cluster(), |state| state.api = Arc::new(LargeApi::default()));
+        site.adapter.budget = Budget::new(&Limits {
+            responses_bytes_max: 4 * PIECE_BYTES,
+            ..Limits::default()
+        });
+        let gzip = [("accept-encoding", "gzip")];
+        let _unsent = site.send(Method::Post, "/apibeta/read", &gzip, b"{}");
+        let pool = site.adapter.budget.responses(false);
+        assert!(pool.try_reserve(2 * PIECE_BYTES).is_some());
     }
 
     #[test]
