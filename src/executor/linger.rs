@@ -59,6 +59,15 @@ pub fn is_enabled(user: &str) -> bool {
         .any(|it| Path::new(it).join(user).exists())
 }
 
+/// Requests logind's `RemoveIPC=` setting. Blocks for a few seconds at most.
+///
+/// # Errors
+///
+/// Fails if logind does not respond.
+pub fn removes_objects() -> io::Result<bool> {
+    Ok(loginctl(&["show-user", "--property=RemoveIPC", "--value"])? != "no")
+}
+
 /// Makes the user linger, unless it already does or logind has `RemoveIPC=no`. Returns whether it changed the
 /// setting. Blocks for a few seconds at most.
 ///
@@ -70,7 +79,7 @@ pub fn enable(user: &str) -> Result<bool, String> {
         return Ok(false);
     }
     let request = || -> io::Result<bool> {
-        if loginctl(&["show-user", "--property=RemoveIPC", "--value"])? == "no" {
+        if !removes_objects()? {
             return Ok(false);
         }
         loginctl(&["enable-linger", "--", user]).map(|_| true)

@@ -109,9 +109,15 @@ def change_of_the_policy_is_followed(cluster):
     [host] = cluster.hosts
     policy = "/etc/systemd/logind.conf.d/keep.conf"
     host.write(policy, "[Login]\nRemoveIPC=no\n")
-    host.run("systemctl restart systemd-logind; loginctl disable-linger shop; aurora job stop db; aurora job start db")
+    host.run("systemctl restart systemd-logind")
+    # If logind responds late, the agent makes the user linger again.
+    restart = "loginctl disable-linger shop; aurora job stop db; aurora job start db"
+    wait_for("a task without lingering", lambda: host.run(restart) is not None and "shop" not in lingering_users(host))
     wait_for("the new task to clear", lambda: "shop/prod/db" not in jobs_at_risk(host))
-    assert "shop" not in lingering_users(host)
+    # The agent requests the setting again when the seats change, and gets no response for two checks.
+    host.run("systemctl kill --signal=STOP systemd-logind; touch /run/systemd/seats; sleep 10")
+    host.run("systemctl kill --signal=CONT systemd-logind")
+    assert "shop" not in lingering_users(host) and "shop/prod/db" not in jobs_at_risk(host)
     host.run(f"rm {policy}; systemctl restart systemd-logind")
     wait_for("the repair", lambda: "shop" in lingering_users(host), timeout=120)
     wait_for("the problem", lambda: "shop/prod/db" in jobs_at_risk(host))

@@ -120,6 +120,8 @@ async fn ensure(host: &Shared, uid: u32) {
         State::Enabled(name) if linger::is_enabled(name) => return,
         State::Failed(name, at) => clock::now() >= *at || linger::is_enabled(name),
         State::Unnecessary(seen, at) if clock::now() < *at && *seen == logind_state() => return,
+        // A slow logind must not be mistaken for a changed setting. The next check requests it again.
+        State::Unnecessary(..) if rt::unblock(linger::removes_objects).await.is_err() => return,
         State::Enabled(_) | State::Unnecessary(..) => true,
         State::Due(at) => clock::now() >= *at,
     };
