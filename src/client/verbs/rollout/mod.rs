@@ -6,6 +6,7 @@
 pub(crate) mod batch;
 mod failure;
 pub(crate) mod restarts;
+mod running;
 pub(crate) mod service;
 mod tasks;
 mod watch;
