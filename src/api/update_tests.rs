@@ -53,6 +53,7 @@ fn with_updates(ids: &[(&str, aurora_model::UpdateStatus)]) -> Tables {
             status,
             user: Some("jane".into()),
             message: None,
+            failure: None,
         };
         let range = aurora_model::InstanceRange { first: 0, last: 1 };
         let settings = JobUpdateSettings {

@@ -241,6 +241,7 @@ fn update_event(event: &api::JobUpdateEvent) -> Option<UpdateEvent> {
         status: convert::update_status(event.status?),
         user: event.user.as_deref().map(Into::into),
         message: event.message.as_deref().map(Into::into),
+        failure: None,
     })
 }
 

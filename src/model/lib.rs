@@ -52,5 +52,6 @@ pub use task::{
 };
 pub use update::{
     InstanceConfig, InstanceRange, InstanceUpdateEvent, JobUpdate, PulseStatus, UpdateAction,
-    UpdateEvent, UpdateKey, UpdateSettings, UpdateStatus, UpdateStrategy,
+    UpdateEvent, UpdateFailure, UpdateFailureCause, UpdateKey, UpdateSettings, UpdateStatus,
+    UpdateStrategy,
 };

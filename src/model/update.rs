@@ -1,7 +1,7 @@
 //! Job updates: instructions, states and events.
 
 use super::job::JobKey;
-use super::task::{InstanceId, Metadata, TaskConfig};
+use super::task::{InstanceId, Metadata, TaskConfig, TaskId};
 use arcstr::ArcStr;
 use aurora_base::clock::Timestamp;
 use aurora_base::tagged::{DecodeError, Decoder, Encoder, Tagged};
@@ -9,6 +9,7 @@ use aurora_base::{tagged_enum, tagged_struct};
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The unique key of an update. Keys sort by job first.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -314,6 +315,58 @@ pub struct UpdateSettings {
     pub group_size: i32,
     /// `waitForBatchCompletion` as submitted. Older clients read it.
     pub wait_for_batch_completion: bool,
+    /// Whether the update protects the job's availability. `None` if the user did not choose, so that a revert can.
+    pub guarded: Option<bool>,
+    /// How long the update waits without progress before it fails.
+    pub progress_deadline_secs: Option<u32>,
+    /// Whether a replacement must be ready before the old task is stopped.
+    pub overlap: bool,
+}
+
+impl UpdateSettings {
+    /// The feature level from which `guarded`, `progress_deadline_secs`, `overlap` and [`UpdateFailure`] are stored.
+    pub const GUARDED_LEVEL: u32 = 6;
+
+    /// The progress deadline of a guarded update that specifies none.
+    const DEFAULT_DEADLINE_SECS: u32 = 300;
+
+    /// Whether the update protects the job's availability.
+    pub fn is_guarded(&self) -> bool {
+        self.guarded == Some(true)
+    }
+
+    /// Returns the progress deadline, or `None` if the update waits indefinitely.
+    pub fn progress_deadline(&self) -> Option<Duration> {
+        let default = self.is_guarded().then_some(Self::DEFAULT_DEADLINE_SECS);
+        let secs = self.progress_deadline_secs.or(default)?;
+        Some(Duration::from_secs(secs.into()))
+    }
+}
+
+/// Why the scheduler gave up on an update or on its rollback.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UpdateFailureCause {
+    /// A task terminated although no stop was requested.
+    TaskExited,
+    /// A task fits no host.
+    Unplaceable,
+    /// A task did not become ready within the progress deadline.
+    NotReady,
+    /// The host that an instance needs cannot be reached.
+    HostUnreachable,
+    /// An instance stayed down for the progress deadline, and stopping another would have exceeded the batch size.
+    InstanceDown,
+}
+
+/// The failure that ended an update or its rollback.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UpdateFailure {
+    /// The kind of failure.
+    pub cause: UpdateFailureCause,
+    /// The instance that caused it.
+    pub instance: InstanceId,
+    /// The instance's task. It may have been removed since.
+    pub task: Option<TaskId>,
 }
 
 /// The immutable instructions of an update. Progress is recorded in events.
@@ -352,6 +405,8 @@ pub struct UpdateEvent {
     pub user: Option<ArcStr>,
     /// The reason for the change.
     pub message: Option<ArcStr>,
+    /// The failure that made the scheduler roll back or give up.
+    pub failure: Option<UpdateFailure>,
 }
 
 /// An event of an instance in an update.
@@ -373,10 +428,11 @@ tagged_struct! {
     UpdateSettings {
         0 strategy, 1 max_per_instance_failures, 2 max_failed_instances, 3 min_wait_in_running_ms,
         4 rollback_on_failure, 5 only, 6 block_if_no_pulses_after_ms, 7 sla_aware, 8 group_size,
-        9 wait_for_batch_completion,
+        9 wait_for_batch_completion, 10 guarded since 6, 11 progress_deadline_secs since 6, 12 overlap since 6,
     }
     JobUpdate { 0 key, 1 user, 2 metadata, 3 initial, 4 desired, 5 settings }
-    UpdateEvent { 0 at, 1 status, 2 user, 3 message }
+    UpdateEvent { 0 at, 1 status, 2 user, 3 message, 4 failure since 6 }
+    UpdateFailure { 0 cause, 1 instance, 2 task }
     InstanceUpdateEvent { 0 instance, 1 at, 2 action, 3 message }
 }
 tagged_enum! {
@@ -387,6 +443,7 @@ tagged_enum! {
     UpdateAction {
         1 Updated, 2 RolledBack, 3 Updating, 4 RollingBack, 5 UpdateFailed, 6 RollbackFailed,
     }
+    UpdateFailureCause { 0 TaskExited, 1 Unplaceable, 2 NotReady, 3 HostUnreachable, 4 InstanceDown }
     PulseStatus { 0 Ok, 1 Finished }
     UpdateStrategy {
         0 Batch { 0 group_size, 1 autopause },

@@ -375,6 +375,9 @@ mod tests {
                 sla_aware: false,
                 group_size: 1,
                 wait_for_batch_completion: false,
+                guarded: None,
+                progress_deadline_secs: None,
+                overlap: false,
             },
         })
     }
@@ -385,6 +388,7 @@ mod tests {
             status,
             user: None,
             message: None,
+            failure: None,
         }
     }
 

@@ -60,6 +60,9 @@ pub fn check_settings(
     if settings.block_if_no_pulses_after_ms < 0 {
         return reject("blockIfNoPulsesAfterMs must be positive.");
     }
+    if settings.progress_deadline_secs == Some(0) {
+        return reject("progressDeadlineSecs must be positive.");
+    }
     if settings.sla_aware && config.sla_policy.is_none() {
         return reject("slaAware is true, but no task slaPolicy is specified.");
     }

@@ -178,6 +178,9 @@ fn settings(strategy: UpdateStrategy) -> UpdateSettings {
         sla_aware: false,
         group_size: 1,
         wait_for_batch_completion: false,
+        guarded: None,
+        progress_deadline_secs: None,
+        overlap: false,
     }
 }
 

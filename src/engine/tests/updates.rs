@@ -26,6 +26,9 @@ pub(super) fn settings(group_size: i32) -> UpdateSettings {
         sla_aware: false,
         group_size,
         wait_for_batch_completion: false,
+        guarded: None,
+        progress_deadline_secs: None,
+        overlap: false,
     }
 }
 

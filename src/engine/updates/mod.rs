@@ -87,6 +87,7 @@ fn set_status(
         status,
         user: user.map(Into::into),
         message: message.map(Into::into),
+        failure: None,
     };
     step.context.count(transition_counter(status), 1);
     step.apply(Op::Update(UpdateOp::Event {

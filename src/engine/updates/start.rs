@@ -41,6 +41,7 @@ pub(super) fn start(
         status,
         user: Some(user.into()),
         message: message.map(Into::into),
+        failure: None,
     };
     let key = update.key.clone();
     step.apply(Op::Update(UpdateOp::Start { update, event }));
@@ -99,6 +100,7 @@ fn check_quota(step: &Step<'_>, update: &Arc<JobUpdate>) -> Result<(), Reply> {
         status: UpdateStatus::RollingForward,
         user: None,
         message: None,
+        failure: None,
     };
     let update = Arc::clone(update);
     let op = Op::Update(UpdateOp::Start { update, event });

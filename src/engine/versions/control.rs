@@ -211,6 +211,9 @@ fn default_settings(config: &TaskConfig) -> UpdateSettings {
         sla_aware: false,
         group_size: 1,
         wait_for_batch_completion: false,
+        guarded: None,
+        progress_deadline_secs: None,
+        overlap: false,
     }
 }
 

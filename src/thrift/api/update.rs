@@ -1,7 +1,18 @@
 //! Job updates.
 
 use super::*;
-use crate::describe::{thrift_struct, thrift_union};
+use crate::describe::{thrift_enum, thrift_struct, thrift_union};
+
+thrift_enum! {
+    /// Why the scheduler gave up on an update or on its rollback.
+    JobUpdateFailureCause {
+        TaskExited "TASK_EXITED" = 0,
+        Unplaceable "UNPLACEABLE" = 1,
+        NotReady "NOT_READY" = 2,
+        HostUnreachable "HOST_UNREACHABLE" = 3,
+        InstanceDown "INSTANCE_DOWN" = 4,
+    }
+}
 
 thrift_struct! {
     /// The key that identifies an update.
@@ -50,6 +61,16 @@ thrift_struct! {
         9 block_if_no_pulses_after_ms "blockIfNoPulsesAfterMs": plain i32,
         10 sla_aware "slaAware": plain bool,
         11 update_strategy "updateStrategy": opt JobUpdateStrategy,
+        100 guarded "guarded": opt bool,
+        101 progress_deadline_secs "progressDeadlineSecs": opt i32,
+        102 overlap "overlap": opt bool,
+    }
+
+    /// The failure that ended an update or its rollback.
+    JobUpdateFailure {
+        1 cause "cause": opt JobUpdateFailureCause,
+        2 instance_id "instanceId": plain i32,
+        3 task_id "taskId": opt String,
     }
 
     /// A change of an update's state.
@@ -58,6 +79,7 @@ thrift_struct! {
         2 timestamp_ms "timestampMs": plain i64,
         3 user "user": opt String,
         4 message "message": opt String,
+        100 failure "failure": opt JobUpdateFailure,
     }
 
     /// An update event for one instance.

@@ -19,7 +19,7 @@ pub use to_wire::{
 };
 
 pub use update::{
-    instance_event_to_wire, metadata, ranges_to_wire, update_event_to_wire,
+    instance_event_to_wire, metadata, ranges_to_wire, update_event_to_wire, update_failure_to_wire,
     update_instructions_to_wire, update_key, update_key_to_wire, update_settings,
     update_settings_to_wire, update_state_to_wire, update_status, update_summary_to_wire,
 };

@@ -87,6 +87,12 @@ pub fn update_settings(
         sla_aware: settings.sla_aware,
         group_size,
         wait_for_batch_completion: settings.wait_for_batch_completion,
+        guarded: settings.guarded,
+        // Validation rejects zero.
+        progress_deadline_secs: settings
+            .progress_deadline_secs
+            .map(|secs| secs.max(0).cast_unsigned()),
+        overlap: settings.overlap == Some(true),
     })
 }
 
@@ -150,6 +156,25 @@ pub fn update_event_to_wire(event: &model::UpdateEvent) -> api::JobUpdateEvent {
         timestamp_ms: event.at.as_ms(),
         user: event.user.as_deref().map(str::to_owned),
         message: event.message.as_deref().map(str::to_owned),
+        failure: event.failure.as_ref().map(update_failure_to_wire),
+    }
+}
+
+/// Converts the failure of an update.
+pub fn update_failure_to_wire(failure: &model::UpdateFailure) -> api::JobUpdateFailure {
+    use api::JobUpdateFailureCause as Wire;
+    use model::UpdateFailureCause as Cause;
+    let cause = match failure.cause {
+        Cause::TaskExited => Wire::TaskExited,
+        Cause::Unplaceable => Wire::Unplaceable,
+        Cause::NotReady => Wire::NotReady,
+        Cause::HostUnreachable => Wire::HostUnreachable,
+        Cause::InstanceDown => Wire::InstanceDown,
+    };
+    api::JobUpdateFailure {
+        cause: Some(cause),
+        instance_id: failure.instance.cast_signed(),
+        task_id: failure.task.as_ref().map(ToString::to_string),
     }
 }
 
@@ -207,6 +232,9 @@ pub fn update_settings_to_wire(settings: &model::UpdateSettings) -> api::JobUpda
         block_if_no_pulses_after_ms: settings.block_if_no_pulses_after_ms,
         sla_aware: settings.sla_aware,
         update_strategy: Some(strategy),
+        guarded: settings.guarded,
+        progress_deadline_secs: settings.progress_deadline_secs.map(u32::cast_signed),
+        overlap: settings.overlap.then_some(true),
     }
 }
 

@@ -166,6 +166,9 @@ pub(crate) fn update(id: &str, events: u32, overrides: u32, metadata: u32) -> Ve
             sla_aware: false,
             group_size: 100,
             wait_for_batch_completion: false,
+            guarded: None,
+            progress_deadline_secs: None,
+            overlap: false,
         },
     };
     let happened = |instance| InstanceUpdateEvent {
@@ -179,6 +182,7 @@ pub(crate) fn update(id: &str, events: u32, overrides: u32, metadata: u32) -> Ve
         status: UpdateStatus::RolledForward,
         user: Some("bench".into()),
         message: None,
+        failure: None,
     };
     let update = Arc::new(update);
     let events = (0..events).map(happened).collect();

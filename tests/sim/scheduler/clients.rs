@@ -134,6 +134,9 @@ impl Clients {
             sla_aware: false,
             group_size,
             wait_for_batch_completion: false,
+            guarded: None,
+            progress_deadline_secs: None,
+            overlap: false,
         };
         let command = Command::Update(UpdateCommand::Start {
             request: Box::new(UpdateRequest {

@@ -57,7 +57,20 @@ pub(super) fn settings(config: &Value) -> Result<JobUpdateSettings, ValidationEr
         sla_aware: config["sla_aware"] == true,
         update_strategy: Some(strategy),
         update_only_these_instances: Vec::new(),
+        guarded: config["guarded"].as_bool(),
+        progress_deadline_secs: progress_deadline(config)?,
+        overlap: (config["overlap"] == true).then_some(true),
     })
+}
+
+fn progress_deadline(config: &Value) -> Result<Option<i32>, ValidationError> {
+    match config["progress_deadline_secs"].as_i64() {
+        Some(secs) if secs <= 0 => {
+            let message = format!("must be more than 0, got {secs}");
+            Err(ValidationError::new(".progress_deadline_secs", message))
+        }
+        secs => secs.map(|it| int32("progressDeadlineSecs", it)).transpose(),
+    }
 }
 
 fn int32(name: &str, value: i64) -> Result<i32, ValidationError> {

@@ -1,7 +1,7 @@
 //! Records with every operation, field and variant that feature level 6 added.
 
 use super::*;
-use aurora_model::{ProblemKind, Subject};
+use aurora_model::{ProblemKind, Subject, UpdateFailure, UpdateFailureCause};
 
 fn ops() -> Vec<Op> {
     let kind = ProblemKind::SharedMemoryAtRisk;
@@ -9,13 +9,53 @@ fn ops() -> Vec<Op> {
     vec![Op::RemoveAlert { kind, subject }]
 }
 
+fn guarded_update_ops() -> Vec<Op> {
+    use UpdateFailureCause::{HostUnreachable, InstanceDown, NotReady, TaskExited, Unplaceable};
+    let event = |failure| UpdateEvent {
+        at: Timestamp(7),
+        status: UpdateStatus::RollingBack,
+        user: None,
+        message: None,
+        failure,
+    };
+    let mut update = update(UpdateStrategy::Queue { group_size: 1 });
+    let settings = &mut Arc::make_mut(&mut update).settings;
+    (settings.guarded, settings.overlap) = (Some(true), true);
+    settings.progress_deadline_secs = Some(60);
+    let start = UpdateOp::Start {
+        update,
+        event: event(None),
+    };
+    let fail = |cause| UpdateOp::Event {
+        key: update_key(),
+        event: event(Some(UpdateFailure {
+            cause,
+            instance: 2,
+            task: Some(TaskId::new("t-1")),
+        })),
+    };
+    let failures = [
+        TaskExited,
+        Unplaceable,
+        NotReady,
+        HostUnreachable,
+        InstanceDown,
+    ]
+    .map(fail);
+    failures
+        .into_iter()
+        .chain([start])
+        .map(Op::Update)
+        .collect()
+}
+
 pub(super) fn records() -> Vec<Record> {
-    vec![batch(ops())]
+    vec![batch(ops()), batch(guarded_update_ops())]
 }
 
 #[test]
 fn every_operation_requires_level_6() {
-    for op in ops() {
+    for op in ops().into_iter().chain(guarded_update_ops()) {
         assert_eq!(required_level(std::slice::from_ref(&op)), 6, "{op:?}");
     }
 }

@@ -341,6 +341,9 @@ fn update(strategy: UpdateStrategy) -> Arc<JobUpdate> {
             sla_aware: true,
             group_size: 5,
             wait_for_batch_completion: true,
+            guarded: None,
+            progress_deadline_secs: None,
+            overlap: false,
         },
     })
 }
@@ -359,6 +362,7 @@ fn update_ops() -> Vec<Op> {
         status: UpdateStatus::RollBackAwaitingPulse,
         user: Some("someone".into()),
         message: Some("because".into()),
+        failure: None,
     };
     let instance = InstanceUpdateEvent {
         instance: 9,

@@ -191,6 +191,9 @@ impl SettingsV1 {
             sla_aware: self.sla_aware,
             group_size: self.group_size,
             wait_for_batch_completion: self.wait_for_batch_completion,
+            guarded: None,
+            progress_deadline_secs: None,
+            overlap: false,
         })
     }
 }
@@ -316,6 +319,7 @@ impl Reader {
             status: status.ok_or_else(|| invalid("update status", event.status))?,
             user: self.optional(event.user)?,
             message: self.optional(event.message)?,
+            failure: None,
         })
     }
 
