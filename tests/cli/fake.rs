@@ -408,6 +408,12 @@ impl State {
                 diff.remove.push(group);
             } else if same {
                 diff.unchanged.push(group);
+            } else if let Some(last) = diff
+                .update
+                .last_mut()
+                .filter(|it| it.config == group.config)
+            {
+                last.instances.extend(group.instances);
             } else {
                 diff.update.push(group);
             }

@@ -29,10 +29,7 @@ fn plan_lists_changes_and_can_be_applied() {
     let id = id_in(&done.out);
     let shown = format!(
         "{KEY}:
-  changed [0]
-      task.processes[hello].cmdline: echo hi; sleep 60 -> echo bye; sleep 60
-      task.resources.ram: 16 MB -> 32 MB
-  changed [1]
+  changed [0-1]
       task.processes[hello].cmdline: echo hi; sleep 60 -> echo bye; sleep 60
       task.resources.ram: 16 MB -> 32 MB
   new [2]

@@ -138,7 +138,9 @@ pub(super) fn changes(
     wanted: &TaskConfig,
 ) -> Option<Vec<Difference>> {
     let task = old.task_config.as_ref();
-    let mut fields = task.map_or_else(Vec::new, |it| current::changes(it, wanted));
+    let is_same_task = task.is_some_and(|it| is_equivalent(it, wanted));
+    let changed = task.filter(|_| !is_same_task);
+    let mut fields = changed.map_or_else(Vec::new, |it| current::changes(it, wanted));
     let instances = Difference {
         field: "instances".to_owned(),
         old: Some(old.instance_count.into()),
@@ -153,6 +155,5 @@ pub(super) fn changes(
             fields.push(change);
         }
     }
-    let is_same = fields.is_empty() && task.is_some_and(|it| is_equivalent(it, wanted));
-    (!is_same).then_some(fields)
+    (!is_same_task || !fields.is_empty()).then_some(fields)
 }

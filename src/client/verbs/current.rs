@@ -5,9 +5,11 @@ use crate::exit::{CommandError, Exit};
 use crate::key::ClusterJob;
 use crate::render::fields::{Difference, differences};
 use crate::session::Session;
+use aurora_domain::update::is_same_config;
 use aurora_thrift::api::{
     GetJobVersionsResult, GetJobsResult, JobArguments, JobConfiguration, TaskConfig,
 };
+use aurora_thrift::convert::task_config;
 use aurora_thrift::service::{GetJobs, Request};
 use serde_json::Value;
 
@@ -37,7 +39,7 @@ pub(super) fn versions(
     }
 }
 
-/// Returns the differences that affect tasks, ignoring the owner.
+/// Describes the differences between two configurations that are not [equivalent](is_equivalent).
 pub(super) fn changes(old: &TaskConfig, new: &TaskConfig) -> Vec<Difference> {
     let old = TaskConfig {
         owner: new.owner.clone(),
@@ -54,8 +56,12 @@ pub(super) fn changes(old: &TaskConfig, new: &TaskConfig) -> Vec<Difference> {
     found
 }
 
+/// Returns whether the scheduler treats two configurations as equal.
 pub(super) fn is_equivalent(old: &TaskConfig, new: &TaskConfig) -> bool {
-    old.runtime == new.runtime && changes(old, new).is_empty()
+    match (task_config(old), task_config(new)) {
+        (Ok(old), Ok(new)) => is_same_config(&old.into(), &new.into()),
+        _ => old == new,
+    }
 }
 
 /// Returns the configuration of a job's current version.

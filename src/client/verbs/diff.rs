@@ -1,19 +1,19 @@
 //! `aurora job diff`: compares a job file with the running job.
 
+use super::changes::{Changes, Replaced};
 use super::cron_job::{CronJob, schedule_changes, warn_about_time_zone};
-use super::plan::{instances, populated};
+use super::plan::{Update, populated, update_diff};
 use crate::args::Diff;
 use crate::convert;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::key::ClusterJob;
 use crate::render::diff::{dump, ranges};
-use crate::render::fields::{self, Difference, differences};
+use crate::render::fields::{self, Difference};
 use crate::session::{JobSource, Session};
 use aurora_thrift::api::ConfigSummaryResult;
 use aurora_thrift::api::{ConfigGroup, JobConfiguration, Range, TaskConfig};
 use aurora_thrift::service::{GetConfigSummary, Request};
 use serde_json::{Value, json};
-use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::process::Command;
 use tempfile::NamedTempFile;
@@ -33,14 +33,21 @@ pub(crate) fn diff(session: &mut Session<'_, '_>, args: &Diff) -> Outcome {
     } else {
         CronJob::scheduled(session, source)?
     };
-    // A cron job's tasks, if any, belong to its last run, so compare with the template.
-    let remote = match &cron {
-        Some(cron) => vec![template_group(&cron.config)],
-        None => remote_groups(session, source)?,
+    let only = args.spec.instances.as_ref();
+    let instances = match (&cron, &job.update) {
+        // A cron job's tasks, if any, belong to its last run, so compare with the template.
+        (Some(cron), _) => Changes::between(&[template_group(&cron.config)], &local, count, only),
+        (None, Ok(settings)) if source == key && !is_cron => {
+            let update = Update::new(&configuration, convert::update_settings(settings, only));
+            Changes::new(&update_diff(session, &key.cluster, &update)?, &local)
+        }
+        (None, _) => Changes::between(&remote_groups(session, source)?, &local, count, only),
     };
-    let mut change = Change::between(&local, count, &remote, args.spec.instances.as_ref());
-    change.is_stopped = cron.as_ref().is_some_and(|it| it.is_stopped);
-    change.schedule = schedule_changes(cron.as_ref().map(|it| &it.config), &configuration);
+    let change = Change {
+        instances,
+        schedule: schedule_changes(cron.as_ref().map(|it| &it.config), &configuration),
+        is_stopped: cron.is_some_and(|it| it.is_stopped),
+    };
     show(session, &local, &change)?;
     if is_cron {
         warn_about_time_zone(session, key, &configuration);
@@ -69,14 +76,9 @@ fn remote_groups(
     Ok(result.and_then(|it| it.summary).unwrap_or_default().groups)
 }
 
-/// The effect of an update on each instance.
-#[derive(Debug, Default)]
+/// The effect of a job file on a job.
 struct Change {
-    add: BTreeSet<u32>,
-    remove: BTreeSet<u32>,
-    unchanged: BTreeSet<u32>,
-    /// Instances to update with their current task configuration, keyed by its text form.
-    update: BTreeMap<String, (TaskConfig, BTreeSet<u32>)>,
+    instances: Changes,
     /// Changes to the cron schedule.
     schedule: Vec<Difference>,
     /// Whether the cron job is currently stopped.
@@ -84,48 +86,14 @@ struct Change {
 }
 
 impl Change {
-    fn between(
-        local: &TaskConfig,
-        count: u32,
-        remote: &[ConfigGroup],
-        only: Option<&BTreeSet<u32>>,
-    ) -> Self {
-        let concerned = |instance: &u32| only.is_none_or(|only| only.contains(instance));
-        let wanted = dump(local);
-        let mut change = Self {
-            add: (0..count).filter(concerned).collect(),
-            ..Self::default()
-        };
-        for group in remote {
-            let text = group.config.as_ref().map(dump).unwrap_or_default();
-            let all = instances(std::slice::from_ref(group));
-            for instance in all.into_iter().filter(concerned) {
-                change.add.remove(&instance);
-                let kind = if instance >= count {
-                    &mut change.remove
-                } else if text == wanted {
-                    &mut change.unchanged
-                } else {
-                    let entry = change.update.entry(text.clone());
-                    let new = || (group.config.clone().unwrap_or_default(), BTreeSet::new());
-                    &mut entry.or_insert_with(new).1
-                };
-                kind.insert(instance);
-            }
-        }
-        change
-    }
-
-    fn json(&self, local: &TaskConfig) -> Value {
-        let update = self.update.values().map(|(config, instances)| {
-            let fields = fields::json(&differences(config, local));
-            json!({"instances": instances, "fields": fields})
-        });
+    fn json(&self) -> Value {
+        let replaced =
+            |it: &Replaced| json!({"instances": it.instances, "fields": fields::json(&it.fields)});
         let mut json = json!({
-            "add": self.add,
-            "remove": self.remove,
-            "update": update.collect::<Vec<_>>(),
-            "unchanged": self.unchanged,
+            "add": self.instances.add,
+            "remove": self.instances.remove,
+            "update": self.instances.update.iter().map(replaced).collect::<Value>(),
+            "unchanged": self.instances.unchanged,
         });
         if !self.schedule.is_empty() {
             json["schedule"] = fields::json(&self.schedule);
@@ -143,7 +111,7 @@ fn show(
     change: &Change,
 ) -> Result<(), CommandError> {
     if session.ctx.json {
-        let text = change.json(local).to_string();
+        let text = change.json().to_string();
         session.ctx.print_json(&text);
         return Ok(());
     }
@@ -158,6 +126,7 @@ fn show(
             ctx.print(&format!("  {line}"));
         }
     }
+    let change = &change.instances;
     if !change.add.is_empty() {
         ctx.print(&format!("add instances: {}", ranges(&change.add)));
     }
@@ -165,14 +134,17 @@ fn show(
         ctx.print(&format!("remove instances: {}", ranges(&change.remove)));
     }
     let viewer = ctx.settings.diff_viewer.clone();
-    for (remote, (config, instances)) in &change.update {
-        ctx.print(&format!("update instances: {}", ranges(instances)));
+    for replaced in &change.update {
+        ctx.print(&format!(
+            "update instances: {}",
+            ranges(&replaced.instances)
+        ));
         ctx.print("with diff:\n");
 
         match &viewer {
             // The viewer may add colors; its input is already escaped.
-            Some(viewer) => ctx.print_raw(&compare(viewer, remote, &dump(local))?),
-            None => ctx.print(&(fields::text(&differences(config, local)).join("\n") + "\n")),
+            Some(viewer) => ctx.print_raw(&compare(viewer, &dump(&replaced.config), &dump(local))?),
+            None => ctx.print(&(fields::text(&replaced.fields).join("\n") + "\n")),
         }
     }
     if !change.unchanged.is_empty() {
@@ -217,29 +189,6 @@ fn compare(program: &str, remote: &str, local: &str) -> Result<String, CommandEr
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn instances_are_classified_by_change() {
-        let group = |priority, first, last| ConfigGroup {
-            config: Some(TaskConfig {
-                priority,
-                ..TaskConfig::default()
-            }),
-            instances: vec![Range { first, last }],
-        };
-        let local = group(1, 0, 0).config.unwrap();
-        let remote = [group(1, 0, 1), group(2, 2, 5)];
-        let change = Change::between(&local, 4, &remote, None);
-        assert!(change.add.is_empty());
-        assert_eq!(change.unchanged, BTreeSet::from([0, 1]));
-        assert_eq!(change.remove, BTreeSet::from([4, 5]));
-        let (_, updated) = change.update.values().next().unwrap();
-        assert_eq!(*updated, BTreeSet::from([2, 3]));
-        let change = Change::between(&local, 8, &remote, Some(&BTreeSet::from([0, 7])));
-        assert_eq!(change.add, BTreeSet::from([7]));
-        assert_eq!(change.unchanged, BTreeSet::from([0]));
-        assert!(change.update.is_empty() && change.remove.is_empty());
-    }
 
     #[test]
     fn external_diff_output_and_failures_are_reported() {

@@ -2,6 +2,7 @@
 
 mod add;
 mod backup;
+mod changes;
 mod config;
 mod copy;
 mod create;

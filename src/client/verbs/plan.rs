@@ -1,6 +1,8 @@
 //! `aurora job plan`: previews an update without starting it.
 
+use super::changes::Changes;
 use super::cron_job::{self, CronJob};
+use super::current::is_equivalent;
 use crate::admin::cluster::quoted;
 use crate::args::{JobPlan, UpdateStart};
 use crate::convert;
@@ -9,7 +11,7 @@ use crate::jobfile::LoadedJob;
 use crate::key::{Binding, ClusterJob, InstanceSpec};
 use crate::plans::{Plan, fingerprint};
 use crate::render::diff::ranges;
-use crate::render::fields::{self, differences};
+use crate::render::fields;
 use crate::render::to_json;
 use crate::session::{JobSource, Session};
 use aurora_base::rng::Rng;
@@ -234,7 +236,7 @@ pub(crate) fn is_as_checked(
             if same.is_some_and(|same| std::ptr::eq(same, checked)) {
                 continue;
             }
-            if !differences(checked, config).is_empty() {
+            if !is_equivalent(checked, config) {
                 return false;
             }
             same = Some(checked);
@@ -330,14 +332,15 @@ pub(crate) fn plan(session: &mut Session<'_, '_>, args: &JobPlan) -> Outcome {
         };
         let job = intent.load(session)?;
         let (changes, id, command) = if job.config.cron_schedule.is_some() {
-            let changes = Changes::of_cron_job(session, &intent.spec.key, &job.config)?;
+            let changes = Rows::of_cron_job(session, &intent.spec.key, &job.config)?;
             let command = changes.any().then(|| intent.schedule_command());
             (changes, None, command)
         } else {
             let update = intent.update_to(&job)?;
             let cluster = &intent.spec.key.cluster;
             let diff = update_diff(session, cluster, &update)?;
-            let changes = Changes::new(&diff, &populated(session, cluster, job.config)?);
+            let wanted = populated(session, cluster, job.config)?;
+            let changes = Rows::new(Changes::new(&diff, &wanted));
             let plan = intent.planned(&update, &diff);
             let id = (changes.any() && plan.save(session.ctx)).then(|| plan.id());
             let command = id
@@ -384,7 +387,7 @@ fn all_jobs(
 }
 
 /// The effect of an update on a set of instances.
-struct Change {
+struct Row {
     /// Kind of change.
     rule: &'static str,
     instances: BTreeSet<u32>,
@@ -392,24 +395,21 @@ struct Change {
     fields: Vec<fields::Difference>,
 }
 
-struct Changes(Vec<Change>);
+struct Rows(Vec<Row>);
 
-impl Changes {
-    fn new(diff: &GetJobUpdateDiffResult, wanted: &TaskConfig) -> Self {
-        let whole = |rule, groups: &[ConfigGroup]| Change {
+impl Rows {
+    fn new(changes: Changes) -> Self {
+        let row = |rule, instances, fields| Row {
             rule,
-            instances: instances(groups),
-            fields: Vec::new(),
+            instances,
+            fields,
         };
-        let changed = diff.update.iter().map(|group| Change {
-            fields: differences(&group.config.clone().unwrap_or_default(), wanted),
-            ..whole("changed", std::slice::from_ref(group))
-        });
-        let mut all: Vec<Change> = changed.collect();
-        all.push(whole("new", &diff.add));
-        all.push(whole("removed", &diff.remove));
-        all.push(whole("unchanged", &diff.unchanged));
-        all.retain(|change| !change.instances.is_empty());
+        let changed = changes.update.into_iter();
+        let mut all = Vec::from_iter(changed.map(|it| row("changed", it.instances, it.fields)));
+        all.push(row("new", changes.add, Vec::new()));
+        all.push(row("removed", changes.remove, Vec::new()));
+        all.push(row("unchanged", changes.unchanged, Vec::new()));
+        all.retain(|row| !row.instances.is_empty());
         Self(all)
     }
 
@@ -435,7 +435,7 @@ impl Changes {
             }
         };
         cron_job::warn_about_time_zone(session, key, job);
-        Ok(Self(vec![Change {
+        Ok(Self(vec![Row {
             rule,
             instances: (0..u32::try_from(job.instance_count).unwrap_or(0)).collect(),
             fields,
@@ -462,7 +462,7 @@ impl Changes {
     }
 
     fn json(&self) -> Value {
-        let one = |change: &Change| {
+        let one = |change: &Row| {
             json!({
                 "rule": change.rule,
                 "instances": change.instances,

@@ -7,16 +7,16 @@ use crate::progress::Progress;
 use crate::render::fields::Difference;
 use crate::scheduler::{COMMAND_FAILURE, Retry};
 use crate::session::{Session, instance_of, task_query};
+use crate::verbs::changes::Changes;
 use crate::verbs::cron_job;
 use crate::verbs::current::{changes, current_job, current_version, is_equivalent, versions};
-use crate::verbs::plan::{Update, instances, numbers, populated, update_diff};
+use crate::verbs::plan::{Update, numbers, populated, update_diff};
 use crate::verbs::rollout::service::{paused, status_of};
 use crate::verbs::rollout::{config_of, is_active};
 use crate::verbs::update::{active, update_details};
 use aurora_thrift::api::{
-    GetJobUpdateDiffResult, GetJobVersionsResult, JobConfiguration, JobUpdateDetails, JobUpdateKey,
-    JobUpdateSettings, JobUpdateStatus, ScheduleStatus, ScheduleStatusResult, ScheduledTask,
-    TaskConfig,
+    GetJobVersionsResult, JobConfiguration, JobUpdateDetails, JobUpdateKey, JobUpdateSettings,
+    JobUpdateStatus, ScheduleStatus, ScheduleStatusResult, ScheduledTask, TaskConfig,
 };
 use aurora_thrift::service::{GetTasksStatus, PopulateJobConfig, Request};
 use std::collections::BTreeSet;
@@ -110,6 +110,10 @@ pub(super) struct Step {
     pub fields: Vec<Difference>,
     /// A note on the action, such as the reason why nothing is done.
     pub note: Option<String>,
+    /// Risks of the action. The plan shows each on a line of its own.
+    pub warnings: Vec<String>,
+    /// Other lines for the plan, such as a pointer to a safer setting.
+    pub hints: Vec<String>,
     /// An update that must finish its rollback first.
     pub rollback: Option<JobUpdateKey>,
 }
@@ -133,6 +137,8 @@ impl Step {
             current_count: 0,
             fields: Vec::new(),
             note: None,
+            warnings: Vec::new(),
+            hints: Vec::new(),
             rollback: None,
             key,
             job,
@@ -215,13 +221,8 @@ impl Step {
     ) -> Result<(), CommandError> {
         let key = &self.key;
         let diff = update_diff(session, &key.cluster, &self.update()?)?;
-        let existing = [&diff.update, &diff.remove, &diff.unchanged];
-        self.current_count = existing.iter().map(|it| instances(it).len()).sum();
-        for old in diff.update.iter().filter_map(|group| group.config.as_ref()) {
-            let mut found = changes(old, wanted);
-            found.retain(|it| !self.fields.contains(it));
-            self.fields.append(&mut found);
-        }
+        let diff = Changes::new(&diff, wanted);
+        (self.current_count, self.fields) = (diff.current_count(), diff.fields());
         self.action = if self.current_count == 0 {
             Action::Create
         } else if !diff.update.is_empty() {
@@ -241,7 +242,7 @@ impl Step {
         &mut self,
         session: &mut Session<'_, '_>,
         wanted: &TaskConfig,
-        diff: &GetJobUpdateDiffResult,
+        diff: &Changes,
         update: JobUpdateKey,
     ) -> Result<(), CommandError> {
         use JobUpdateStatus as S;
@@ -402,12 +403,7 @@ fn await_kills(
 
 /// Returns whether an active update results in `count` instances of `wanted`. `diff` is the current difference from
 /// that state.
-fn leads_to(
-    details: &JobUpdateDetails,
-    diff: &GetJobUpdateDiffResult,
-    wanted: &TaskConfig,
-    count: u32,
-) -> bool {
+fn leads_to(details: &JobUpdateDetails, diff: &Changes, wanted: &TaskConfig, count: u32) -> bool {
     let Some(instructions) = details
         .update
         .as_ref()
@@ -424,10 +420,10 @@ fn leads_to(
             .iter()
             .flat_map(|it| &it.instances),
     );
-    let outstanding = [&diff.add, &diff.update, &diff.remove];
-    let mut outstanding = outstanding.into_iter().flat_map(|groups| instances(groups));
     config.is_none_or(|config| is_equivalent(config, wanted))
         && kept.iter().all(|instance| *instance < count)
         && initial.difference(&kept).all(|instance| *instance >= count)
-        && outstanding.all(|instance| kept.contains(&instance) || initial.contains(&instance))
+        && diff
+            .affected()
+            .all(|it| kept.contains(it) || initial.contains(it))
 }

@@ -8,7 +8,7 @@ use aurora_base::format;
 use aurora_thrift::api::ExposedPort;
 use serde_json::{Value, json};
 
-/// Formats the plan: one line per job, followed by its changed fields.
+/// Formats the plan: one line per job, followed by its changed fields and its warnings.
 pub(super) fn plan(steps: &[Step]) -> String {
     let row = |step: &Step| {
         [
@@ -25,6 +25,12 @@ pub(super) fn plan(steps: &[Step]) -> String {
             let changed = fields::text(&step.fields);
             lines.extend(changed.iter().map(|line| format!("      {line}")));
         }
+        lines.extend(
+            step.warnings
+                .iter()
+                .map(|it| format!("      Warning: {it}")),
+        );
+        lines.extend(step.hints.iter().map(|it| format!("      Note: {it}")));
     }
     lines.join("\n")
 }
@@ -96,6 +102,8 @@ pub(super) fn json(steps: &[Step], results: &[&str]) -> Value {
             "cron_schedule": step.job.config.cron_schedule,
             "cron_timezone": step.job.config.cron_timezone,
             "expose": exposed_ports(&step.job).iter().map(port).collect::<Value>(),
+            "warnings": step.warnings,
+            "notes": step.hints,
             "result": results.get(at),
         })
     };
