@@ -58,6 +58,10 @@ impl Readiness {
         tasks
     }
 
+    pub(super) fn has_unreachable(&self) -> bool {
+        !self.unreachable.is_empty()
+    }
+
     pub(super) fn is_unreachable(&self, task: &ScheduledTask) -> bool {
         let agent = task.agent.as_ref();
         agent.is_some_and(|agent| self.unreachable.contains(agent))
@@ -68,6 +72,12 @@ impl Engine {
     /// The readiness that matches the committed tables. The pointer changes whenever the content does.
     pub fn readiness(&self) -> &Arc<Readiness> {
         &self.readiness
+    }
+
+    /// Whether a task fails its checks. A first such report counts even while it is waiting for the log.
+    pub(super) fn is_reported_unready(&self, task: &ScheduledTask) -> bool {
+        let reported = self.readiness.reports.get(&task.id);
+        reported.map_or_else(|| self.unready_seen.contains(&task.id), |it| it.is_unready)
     }
 
     /// Starts a term in which every task counts as ready until its agent reports otherwise or misses the reconnect

@@ -4,8 +4,10 @@ use super::Engine;
 use super::readiness::{Readiness, ReadinessUpdate};
 use super::timers::Timer;
 use aurora_base::clock::Now;
-use aurora_domain::lifecycle::is_presumed_lost;
-use aurora_model::{AgentId, ExposedPort, JobKey, ScheduleStatus, ScheduledTask};
+use aurora_domain::update::InjectedBug;
+use aurora_model::{
+    AgentId, Cause, ExposedPort, InstanceId, JobKey, ScheduleStatus, ScheduledTask,
+};
 use aurora_protocol::routes::{Backend, Route, RouteTable};
 use aurora_storage::Tables;
 use std::cmp::Reverse;
@@ -46,11 +48,12 @@ impl Routes {
 impl Engine {
     pub(super) fn begin_routes(&mut self, now: Now) {
         let tables = Arc::clone(&self.committed);
+        let mut lost = LostTasks::new(&tables);
         for task in tables.exposed_tasks() {
             self.routes.expected.extend(task.agent.clone());
             // The previous leader considered this agent lost, unless it has running tasks again.
             let is_running = |task: &Arc<ScheduledTask>| task.status == ScheduleStatus::Running;
-            if let Some(agent) = lost_ancestor(&tables, task).and_then(|it| it.agent.as_ref())
+            if let Some(agent) = lost.before(task).and_then(|it| it.agent.as_ref())
                 && !tables.tasks_on_agent(agent).any(is_running)
             {
                 self.routes.expected.insert(agent.clone());
@@ -104,8 +107,10 @@ fn task_routes(tables: &Tables, readiness: &Readiness) -> BTreeMap<u16, Route> {
         (task.status == ScheduleStatus::Killing, Reverse(created))
     });
     let mut by_port = BTreeMap::new();
+    let mut lost = LostTasks::new(tables);
     for task in tasks {
-        let candidate = lost_ancestor(tables, task).unwrap_or(task);
+        let predecessor = readiness.has_unreachable().then(|| lost.before(task));
+        let candidate = predecessor.flatten().unwrap_or(task);
         for exposed in &task.config.runtime.expose {
             let route = route_of(&mut by_port, task.job(), exposed);
             if route.job == *task.job() {
@@ -118,12 +123,50 @@ fn task_routes(tables: &Tables, readiness: &Readiness) -> BTreeMap<u16, Route> {
     by_port
 }
 
-/// Returns the ancestor of an unplaced task if it was presumed lost with its agent. It may still be running, and an
-/// instance with data cannot start anywhere else.
-fn lost_ancestor<'a>(tables: &'a Tables, task: &ScheduledTask) -> Option<&'a ScheduledTask> {
-    let ancestor = task.ancestor.as_ref().filter(|_| task.agent.is_none())?;
-    let ancestor = tables.task(ancestor)?;
-    is_presumed_lost(ancestor).then_some(&**ancestor)
+/// Finds the tasks that were given up because their agent did not respond. They may still be running, and an instance
+/// with data cannot start anywhere else.
+struct LostTasks<'a> {
+    tables: &'a Tables,
+    /// The latest terminal task of each instance, for the jobs that were searched.
+    latest: BTreeMap<&'a JobKey, BTreeMap<InstanceId, &'a Arc<ScheduledTask>>>,
+}
+
+impl<'a> LostTasks<'a> {
+    fn new(tables: &'a Tables) -> Self {
+        let latest = BTreeMap::new();
+        Self { tables, latest }
+    }
+
+    /// Returns the lost predecessor of an unplaced task. A task that an update has added has no ancestor.
+    fn before(&mut self, task: &'a ScheduledTask) -> Option<&'a ScheduledTask> {
+        if task.agent.is_some() {
+            return None;
+        }
+        let tables = self.tables;
+        let previous = match &task.ancestor {
+            Some(ancestor) => tables.task(ancestor)?,
+            None if InjectedBug::DropRouteEarly.is_on() => return None,
+            None => {
+                let ended = tables.job(task.job())?.ended();
+                let ended = ended.filter_map(|(_, id)| tables.task(id));
+                let latest = self.latest.entry(task.job());
+                let latest = latest.or_insert_with(|| ended.map(|it| (it.instance, it)).collect());
+                *latest.get(&task.instance)?
+            }
+        };
+        let mut history = previous.events.iter().rev();
+        let last = history
+            .next()
+            .filter(|it| it.status == ScheduleStatus::Lost)?;
+        let was_silent = |status| {
+            matches!(
+                status,
+                ScheduleStatus::Assigned | ScheduleStatus::Partitioned
+            )
+        };
+        (last.cause == Some(Cause::Timeout) || was_silent(history.next()?.status))
+            .then_some(&**previous)
+    }
 }
 
 /// Adds the routes of active updates. An update adds an instance's new task only after the old one has terminated, and
@@ -156,15 +199,19 @@ fn route_of<'a>(
 }
 
 fn backend(task: &ScheduledTask, exposed: &ExposedPort, readiness: &Readiness) -> Option<Backend> {
-    let has_run = || {
-        task.events
-            .iter()
-            .any(|it| it.status == ScheduleStatus::Running)
+    use ScheduleStatus::{Draining, Killing, Lost, Partitioned, Preempting, Restarting, Running};
+    // A kill order has not reached an unreachable agent, but a user who kills a task wants no more traffic to it.
+    let may_serve = || {
+        let mut events = task.events.iter();
+        events.clone().any(|it| it.status == Running)
+            && events.all(|it| it.status != Killing || it.cause == Some(Cause::Update))
     };
     let is_fallback = match task.status {
-        ScheduleStatus::Running => readiness.is_unreachable(task),
-        ScheduleStatus::Partitioned => has_run(),
-        ScheduleStatus::Lost => readiness.is_unreachable(task) && has_run(),
+        Running => readiness.is_unreachable(task),
+        Partitioned => may_serve(),
+        Draining | Killing | Lost | Preempting | Restarting => {
+            readiness.is_unreachable(task) && may_serve()
+        }
         _ => false,
     };
     if !is_fallback && !readiness.is_ready(task) {

@@ -13,9 +13,20 @@
 //! not take down too many. A task that was stopped on request (by a drain, a preemption, or the update itself before
 //! the rollback) does not count as a failure. Failure counts survive failovers. And an update is blocked as soon as its
 //! pulse timeout expires, not at its next event.
+//!
+//! A guarded update adds these rules:
+//!
+//! - Instances that are down go first, and count against the batch size, whether the update changes them or not.
+//! - Instances that are new or down at the start begin together.
+//! - An instance is done only while it is ready, and its failures count until the update ends.
+//! - Every wait has a deadline, except for pulses and SLA policies.
+//! - A rollback skips unchanged instances, and does not wait for a host.
+//!
+//! Its order depends on the state of the job, so a new updater restores the instances in progress from the events.
 
 mod config_match;
 mod diff;
+mod injected_bug;
 mod instance;
 mod settings;
 mod status;
@@ -23,9 +34,11 @@ mod strategy;
 #[cfg(test)]
 mod tests;
 mod updater;
+mod view;
 
 pub use config_match::{group_by_config, is_same_config};
 pub use diff::{Diff, diff, group};
+pub use injected_bug::InjectedBug;
 pub use instance::NextStep;
 #[cfg(test)]
 pub(crate) use instance::need;
@@ -34,3 +47,4 @@ pub use status::{awaiting, can_transition, failed, paused, resumed};
 #[cfg(test)]
 pub(crate) use strategy::next_group;
 pub use updater::{Direction, InstanceAction, Turn, TurnOutcome, UpdateHistory, Updater};
+pub use view::{Availability, JobView};

@@ -2,7 +2,7 @@
 
 use aurora_model::UpdateStrategy;
 
-/// Returns how many idle instances to start next.
+/// Returns how many instances may be started next, which can be more than are idle.
 ///
 /// `total` is the number that were idle when the updater was created. `forward` is false during a rollback, which
 /// undoes variable batches in reverse order.
@@ -14,7 +14,7 @@ pub(crate) fn next_group(
     working: usize,
 ) -> usize {
     let size = |size: i32| usize::try_from(size).unwrap_or(0).max(1);
-    let wanted = match strategy {
+    match strategy {
         UpdateStrategy::Queue { group_size } => size(*group_size).saturating_sub(working),
         _ if working > 0 => 0,
         UpdateStrategy::Batch { group_size, .. } => size(*group_size),
@@ -26,8 +26,7 @@ pub(crate) fn next_group(
                 going_back(&sizes, idle)
             }
         }
-    };
-    wanted.min(idle)
+    }
 }
 
 /// The size of the batch that comes after `done` instances.

@@ -250,7 +250,7 @@ fn diff_classifies_added_removed_updated_and_unchanged() {
 fn groups(strategy: &UpdateStrategy, forward: bool, total: usize) -> Vec<usize> {
     let (mut idle, mut sizes) = (total, Vec::new());
     while idle > 0 {
-        let size = next_group(strategy, forward, total, idle, 0);
+        let size = next_group(strategy, forward, total, idle, 0).min(idle);
         sizes.push(size);
         idle -= size;
     }
@@ -261,7 +261,6 @@ fn groups(strategy: &UpdateStrategy, forward: bool, total: usize) -> Vec<usize> 
 fn batch_sizes_follow_the_strategy() {
     let queue = UpdateStrategy::Queue { group_size: 3 };
     assert_eq!(next_group(&queue, true, 9, 9, 1), 2);
-    assert_eq!(next_group(&queue, true, 9, 1, 0), 1);
     assert_eq!(next_group(&queue, true, 9, 5, 3), 0);
     let autopause = false;
     let batch = UpdateStrategy::Batch {
@@ -288,6 +287,44 @@ struct Job {
     now: i64,
 }
 
+impl JobView for Job {
+    fn active_task(&self, instance: InstanceId) -> Option<Arc<ScheduledTask>> {
+        self.tasks.get(&instance).cloned()
+    }
+
+    fn active_tasks(&self) -> impl Iterator<Item = &Arc<ScheduledTask>> {
+        self.tasks.values()
+    }
+
+    fn task(&self, _: &TaskId) -> Option<&Arc<ScheduledTask>> {
+        None
+    }
+
+    fn availability(&self, _: &ScheduledTask) -> Availability {
+        Availability::Up
+    }
+
+    fn will_place(&self, _: &ScheduledTask) -> bool {
+        true
+    }
+
+    fn now(&self) -> aurora_base::clock::Instant {
+        aurora_base::clock::Instant::ZERO
+    }
+
+    fn age(&self, at: Timestamp) -> Duration {
+        Timestamp(self.now).since(at)
+    }
+
+    fn idle_time(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    fn term_age(&self) -> Duration {
+        Duration::ZERO
+    }
+}
+
 impl Job {
     fn running(count: u32) -> Self {
         let task = |i| (i, Arc::new(task(i, &config(0), T::Running, 0)));
@@ -304,11 +341,7 @@ impl Job {
 
     /// Runs one turn and applies its actions: killed tasks disappear and added tasks are pending.
     fn turn(&mut self, updater: &mut Updater, changed: &[InstanceId]) -> Turn {
-        let look = |i| self.tasks.get(&i).cloned();
-        let now = self.now;
-        let turn = updater.evaluate(changed.iter().copied(), look, &|at| {
-            Timestamp(now).since(at)
-        });
+        let turn = updater.evaluate(changed.iter().copied(), self);
         for act in &turn.actions {
             match act.need {
                 NextStep::Kill => {
@@ -359,12 +392,9 @@ impl Job {
 #[test]
 fn additions_precede_removals_and_rollback_reverses_order() {
     let update = update(3, 5, settings(UpdateStrategy::Queue { group_size: 9 }));
-    let look = |_| None;
     let started = |direction| {
         let mut updater = Updater::new(&update, direction, &UpdateHistory::default());
-        let acts = updater
-            .evaluate([], look, &|at| Timestamp(0).since(at))
-            .actions;
+        let acts = updater.evaluate([], &Job::running(0)).actions;
         let waits = acts.into_iter().filter(|act| act.event.is_some());
         waits.map(|act| act.instance).collect::<Vec<_>>()
     };
@@ -404,7 +434,7 @@ fn autopause_applies_only_between_batches() {
                 past = UpdateHistory::default();
             }
             TurnOutcome::Succeeded => break,
-            TurnOutcome::Failed(instance) => panic!("{instance} failed"),
+            TurnOutcome::Failed(failure) => panic!("{failure:?}"),
         }
     }
     assert_eq!(pauses, 1);
@@ -433,13 +463,17 @@ fn requested_kills_and_other_configs_are_not_failures() {
     };
     let mut successor = Updater::new(&update, Direction::Forward, &past);
     let turn = job.turn(&mut successor, &[]);
+    let failed = TurnOutcome::Failed(aurora_model::UpdateFailure {
+        cause: aurora_model::UpdateFailureCause::TaskExited,
+        instance: 0,
+        task: Some(exit.id.clone()),
+    });
     assert_eq!(
-        turn.outcome,
-        TurnOutcome::Failed(0),
+        turn.outcome, failed,
         "a new leader starts without this state"
     );
     updater.handle_exit(&exit);
-    assert_eq!(job.turn(&mut updater, &[0]).outcome, TurnOutcome::Failed(0));
+    assert_eq!(job.turn(&mut updater, &[0]).outcome, failed);
 }
 
 fn random_strategy(rng: &mut Rng) -> (UpdateStrategy, usize) {

@@ -195,6 +195,38 @@ fn lost_task_is_a_fallback_while_its_replacement_waits_for_the_agent() {
 }
 
 #[test]
+fn task_that_an_update_cannot_stop_stays_a_fallback() {
+    let mut world = World::with_running_exposed_task();
+    world.agent_down("a");
+    let fallback = Some(vec![(8000, vec![true])]);
+    assert_eq!(world.routes(), fallback);
+    world.submit(&start(exposed(8000, 1), 1, settings(1)));
+    assert_eq!(world.routes(), None, "the kill order has not arrived");
+    world.wait(world.options.unreachable_agent_grace);
+    world.run_until_idle();
+    assert!(
+        world
+            .statuses(&key("web"))
+            .contains(&ScheduleStatus::Pending)
+    );
+    assert_eq!(world.routes(), None);
+    world.crash(0);
+    world.run_until_idle();
+    assert_eq!(world.routes(), fallback);
+    world.agent_up("a");
+    world.run_until_idle();
+    assert_eq!(world.routes(), Some(vec![(8000, vec![])]));
+}
+
+#[test]
+fn killed_task_is_no_fallback() {
+    let mut world = World::with_running_exposed_task();
+    world.agent_down("a");
+    world.submit(&kill("web"));
+    assert_eq!(world.routes(), Some(vec![(8000, vec![])]));
+}
+
+#[test]
 fn rebooted_host_does_not_relist_its_lost_task() {
     let mut world = World::with_running_exposed_task();
     world.agent_down("a");

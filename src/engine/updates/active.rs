@@ -17,6 +17,8 @@ pub(super) struct Rolling {
     pub(super) updater: Updater,
     /// Time of the next pulse check, if the update requires pulses.
     pub(super) pulse_check: Instant,
+    /// Time of the next periodic turn, if the update has a progress deadline.
+    pub(super) next_poll: Instant,
     /// Instances whose kill is or was blocked by an SLA policy.
     pub(super) protected: BTreeMap<InstanceId, Protection>,
 }
@@ -25,6 +27,7 @@ pub(super) struct Rolling {
 #[derive(Debug, Default)]
 pub(crate) struct ActiveUpdates {
     pub(super) rolling: BTreeMap<JobKey, Rolling>,
+    pub(super) term_start: Instant,
     marked: BTreeMap<JobKey, BTreeSet<InstanceId>>,
     due: BTreeSet<(Instant, JobKey, Option<InstanceId>)>,
 }
@@ -41,6 +44,7 @@ pub(super) enum Protection {
 impl ActiveUpdates {
     /// Resumes the rolling updates at the start of a term.
     pub(crate) fn begin(&mut self, now: Now, tables: &Tables, pulses: &mut Pulses) {
+        self.term_start = now.mono;
         for record in tables.updates().active() {
             let last = record.events().last();
             if let Some(at) = last.and_then(|event| super::recovered(event, now)) {
@@ -90,6 +94,7 @@ impl ActiveUpdates {
             key: record.key().clone(),
             updater: Updater::new(record.update(), direction, &past(tables, record, direction)),
             pulse_check: Instant::ZERO,
+            next_poll: Instant::ZERO,
             protected: BTreeMap::new(),
         };
         self.rolling.insert(job.clone(), rolling);
@@ -159,9 +164,12 @@ impl ActiveUpdates {
     }
 }
 
-/// Derives an update's progress since it last started rolling from its events and the task history.
+/// Derives an update's progress from its events and the task history.
 fn past(tables: &Tables, record: &UpdateRecord, direction: Direction) -> UpdateHistory {
-    let mut past = UpdateHistory::default();
+    let mut past = UpdateHistory {
+        resumed_at: record.events().last().map(|it| it.at).unwrap_or_default(),
+        ..UpdateHistory::default()
+    };
     for event in record.instance_events_since_change() {
         if event.action == direction.done() {
             past.done.insert(event.instance);
@@ -173,17 +181,31 @@ fn past(tables: &Tables, record: &UpdateRecord, direction: Direction) -> UpdateH
     }
     let (updates, job) = (record.update(), &record.key().job);
     let groups = updates.initial.iter().chain(&updates.desired);
+    let instances = || groups.clone().flat_map(|group| group.instances());
     let is_up = |i: &InstanceId| {
         let task = tables.active_instance(job, *i);
         task.is_some_and(|task| task.status == ScheduleStatus::Running)
     };
-    past.down = groups
-        .flat_map(|group| group.instances())
-        .filter(|i| !is_up(i))
-        .collect();
-    let since = record.events().last().map(|event| event.at);
-    if let Some(job) = tables.job(job).filter(|_| !past.touched.is_empty()) {
-        let ended = job.ended().filter(|(at, _)| Some(*at) >= since);
+    past.down = instances().filter(|i| !is_up(i)).collect();
+    let mut since = past.resumed_at;
+    if updates.settings.is_guarded() {
+        let with = |action| {
+            instances()
+                .filter(|i| record.has_action(*i, action))
+                .collect()
+        };
+        past.begun = with(direction.started());
+        (past.done, past.failed) = (with(direction.done()), with(direction.failed()));
+        match direction {
+            Direction::Forward => since = record.created(),
+            Direction::Back => {
+                past.unchanged = instances().filter(|i| !record.has_any_action(*i)).collect()
+            }
+        }
+    }
+    let has_started = !past.touched.is_empty() || !past.begun.is_empty();
+    if let Some(job) = tables.job(job).filter(|_| has_started) {
+        let ended = job.ended().filter(|(at, _)| *at >= since);
         past.ended = ended
             .filter_map(|(_, id)| tables.task(id).cloned())
             .collect();

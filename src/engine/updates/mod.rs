@@ -10,6 +10,7 @@ mod change;
 mod prune;
 mod start;
 mod turn;
+mod view;
 mod waits;
 
 pub(super) use active::ActiveUpdates;
@@ -18,7 +19,9 @@ use super::step::Step;
 use super::versions;
 use crate::command::UpdateCommand;
 use aurora_base::clock::{Instant, Now};
-use aurora_model::{JobUpdate, UpdateAction, UpdateEvent, UpdateKey, UpdateStatus};
+use aurora_model::{
+    JobUpdate, UpdateAction, UpdateEvent, UpdateFailure, UpdateKey, UpdateSettings, UpdateStatus,
+};
 use aurora_storage::Reply;
 use aurora_storage::{Op, UpdateOp};
 use std::collections::BTreeMap;
@@ -80,6 +83,18 @@ fn set_status(
     user: Option<&str>,
     message: Option<&str>,
 ) {
+    set_status_after(step, key, status, user, message, None);
+}
+
+/// Like [`set_status`], and records the failure that caused the transition if the feature level can store it.
+fn set_status_after(
+    step: &mut Step<'_>,
+    key: &UpdateKey,
+    status: UpdateStatus,
+    user: Option<&str>,
+    message: Option<&str>,
+    failure: Option<UpdateFailure>,
+) {
     let record = step.tables.updates().get(key);
     let last = record.map(|record| record.modified()).unwrap_or_default();
     let event = UpdateEvent {
@@ -87,7 +102,7 @@ fn set_status(
         status,
         user: user.map(Into::into),
         message: message.map(Into::into),
-        failure: None,
+        failure: failure.filter(|_| step.context.level >= UpdateSettings::GUARDED_LEVEL),
     };
     step.context.count(transition_counter(status), 1);
     step.apply(Op::Update(UpdateOp::Event {

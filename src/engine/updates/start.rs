@@ -6,7 +6,9 @@ use super::transition_counter;
 use crate::command::UpdateRequest;
 use aurora_domain::quota;
 use aurora_domain::update::{Diff, diff, irrelevant};
-use aurora_model::{InstanceConfig, JobKey, JobUpdate, UpdateEvent, UpdateKey, UpdateStatus};
+use aurora_model::{
+    InstanceConfig, JobKey, JobUpdate, UpdateEvent, UpdateKey, UpdateSettings, UpdateStatus,
+};
 use aurora_storage::{Op, ReplyResult, UpdateOp};
 use aurora_storage::{Reply, ReplyCode};
 use std::sync::Arc;
@@ -72,6 +74,11 @@ fn changes(step: &Step<'_>, request: &UpdateRequest) -> Result<Diff, Reply> {
 
 fn planned(step: &mut Step<'_>, request: &UpdateRequest, diff: &Diff, user: &str) -> JobUpdate {
     let instances = diff.desired();
+    let mut settings = request.settings.clone();
+    if step.context.level < UpdateSettings::GUARDED_LEVEL {
+        // Every deploy asks for these. Its client enforces the deadline if the stored update has none.
+        (settings.guarded, settings.progress_deadline_secs) = (None, None);
+    }
     JobUpdate {
         key: UpdateKey {
             job: request.config.job.clone(),
@@ -84,7 +91,7 @@ fn planned(step: &mut Step<'_>, request: &UpdateRequest, diff: &Diff, user: &str
             config: Arc::clone(&request.config),
             instances,
         }),
-        settings: request.settings.clone(),
+        settings,
     }
 }
 

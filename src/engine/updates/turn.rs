@@ -5,7 +5,8 @@ use super::super::affinity::fits_in_place;
 use super::super::maintenance::Coordination;
 use super::super::step::{Outgoing, Step};
 use super::active::{Protection, Rolling};
-use super::{instance_counter, lacks_pulse, pulse_ends, set_status};
+use super::view::UpdatedJob;
+use super::{instance_counter, lacks_pulse, pulse_ends, set_status, set_status_after};
 use crate::command::SlaRequest;
 use crate::step::Reason;
 use aurora_base::clock::Now;
@@ -24,6 +25,9 @@ use std::time::Duration;
 
 const PULSE_TIMEOUT_MESSAGE: &str = "Pulses from external service have timed out.";
 
+/// Interval between the turns of an update that has a progress deadline.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
 impl Engine {
     /// Advances all marked updates as far as possible.
     pub(crate) fn run_updates(&mut self, now: Now) {
@@ -35,40 +39,52 @@ impl Engine {
         }
     }
 
-    fn run_update(&mut self, now: Now, job: &JobKey, instances: BTreeSet<InstanceId>) {
-        let Some(rolling) = self.updates.rolling.get_mut(job) else {
+    fn run_update(&mut self, now: Now, job: &JobKey, mut instances: BTreeSet<InstanceId>) {
+        let Some(rolling) = self.updates.rolling.get(job) else {
             return;
         };
         let Some(record) = self.head.updates().get(&rolling.key).cloned() else {
             return;
         };
         let update = record.update();
-        let mut step = Step::new(now, &mut self.context, &self.head);
-        if lacks_pulse(update, &step.context.pulses, now) {
-            let to = awaiting(record.status());
-            set_status(
-                &mut step,
-                &rolling.key,
-                to,
-                None,
-                Some(PULSE_TIMEOUT_MESSAGE),
-            );
-            let done = step.done();
-            return self.apply_step(now, done);
+        if lacks_pulse(update, &self.context.pulses, now) {
+            let (to, message) = (awaiting(record.status()), Some(PULSE_TIMEOUT_MESSAGE));
+            return self.run_step(now, |step| set_status(step, &update.key, to, None, message));
         }
+        // Taken out for the turn, in which the updater reads the engine.
+        let Some(mut rolling) = self.updates.rolling.remove(job) else {
+            return;
+        };
         let mut after = TurnEffects::default();
         if rolling.pulse_check <= now.mono
-            && let Some(ends) = pulse_ends(update, &step.context.pulses)
+            && let Some(ends) = pulse_ends(update, &self.context.pulses)
         {
             rolling.pulse_check = ends;
             after.later.push((ends.since(now.mono), None));
         }
-        let head = &self.head;
-        let active_task = |i| head.active_instance(job, i).cloned();
-        let turn = rolling
-            .updater
-            .evaluate(instances, active_task, &|at| step.age(at));
-        apply_turn(&mut step, rolling, &record, &turn, &mut after);
+        if rolling.next_poll <= now.mono
+            && let Some(polled) = rolling.updater.polled()
+        {
+            rolling.next_poll = now.mono + POLL_INTERVAL;
+            after.later.push((POLL_INTERVAL, None));
+            instances.extend(polled);
+        }
+        let view = UpdatedJob::new(self, &record, now);
+        let turn = rolling.updater.evaluate(instances, &view);
+        let explanation = match &turn.outcome {
+            TurnOutcome::Failed(failure) => Some(view.explain(failure)),
+            TurnOutcome::Pause | TurnOutcome::Succeeded | TurnOutcome::Working => None,
+        };
+        let mut step = Step::new(now, &mut self.context, &self.head);
+        apply_turn(&mut step, &mut rolling, &record, &turn, &mut after);
+        apply_outcome(
+            &mut step,
+            &rolling,
+            &record,
+            turn.outcome,
+            explanation.as_deref(),
+        );
+        self.updates.rolling.insert(job.clone(), rolling);
         query_coordinators(&mut step, &mut self.coordination, after.sla_requests);
         let done = step.done();
         for (pause, instance) in after.later {
@@ -162,24 +178,37 @@ fn apply_turn(
         let key = rolling.key.clone();
         step.apply(Op::Update(UpdateOp::InstanceEvents { key, events }));
     }
-    let from = record.status();
-    let (to, message) = match turn.outcome {
+}
+
+/// Transitions the update if the turn has ended or paused it. `explanation` describes a failure.
+fn apply_outcome(
+    step: &mut Step<'_>,
+    rolling: &Rolling,
+    record: &UpdateRecord,
+    outcome: TurnOutcome,
+    explanation: Option<&str>,
+) {
+    let (to, message, failure) = match outcome {
         TurnOutcome::Working => return,
         TurnOutcome::Pause => (
             UpdateStatus::RollForwardPaused,
-            Some("Update auto paused".to_owned()),
+            Some("Update auto paused"),
+            None,
         ),
         TurnOutcome::Succeeded => match rolling.updater.direction() {
-            Direction::Forward => (UpdateStatus::RolledForward, None),
-            Direction::Back => (UpdateStatus::RolledBack, None),
+            Direction::Forward => (UpdateStatus::RolledForward, None, None),
+            Direction::Back => (UpdateStatus::RolledBack, None, None),
         },
-        TurnOutcome::Failed(instance) => {
+        TurnOutcome::Failed(failure) => {
             let rollback = record.update().settings.rollback_on_failure;
-            let message = format!("Latest failure: instance {instance} exited.");
-            (failed(from, rollback), Some(message))
+            (
+                failed(record.status(), rollback),
+                explanation,
+                Some(failure),
+            )
         }
     };
-    set_status(step, &rolling.key, to, None, message.as_deref());
+    set_status_after(step, &rolling.key, to, None, message, failure);
 }
 
 /// Clears the flapping penalty of an instance whose turn starts and that already has its target configuration.

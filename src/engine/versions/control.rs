@@ -5,6 +5,7 @@ use crate::command::{JobAction, JobCommand, UpdateChange, UpdateCommand, UpdateR
 use crate::commands::{check_quota, check_size};
 use crate::step::{Reason, Step};
 use crate::{cron_runs, secrets, updates};
+use aurora_domain::update::is_same_config;
 use aurora_model::{
     Cause, CronJob, CronOutcome, InstanceId, InstanceRange, JobConfiguration, JobKey,
     ScheduleStatus, TaskConfig, UpdateSettings, UpdateStrategy,
@@ -76,6 +77,7 @@ fn revert(
             "Job {key} is a batch job. Only services and cron jobs can be reverted."
         )));
     }
+    let number = number.or_else(|| unfinished_rollback(step, record));
     let is_repeat = current.reverts_to != 0 && number.is_none_or(|it| it == current.reverts_to);
     if let Some(update) = step.tables.updates().active_of(key)
         && is_repeat
@@ -160,6 +162,16 @@ fn revert_target(record: &JobRecord, number: Option<u32>) -> Result<&JobVersion,
     }
 }
 
+/// Returns the current version if it is good, but a rollback to it has left instances on a newer one.
+fn unfinished_rollback(step: &Step<'_>, record: &JobRecord) -> Option<u32> {
+    let (current, newest) = (record.current(), record.newest());
+    let mut tasks = step.tables.active_tasks_of_job(record.key());
+    let is_left = current.is_good
+        && !newest.matches(&current.job)
+        && tasks.any(|task| is_same_config(&newest.job.task, &task.config));
+    is_left.then_some(current.number)
+}
+
 /// Starts an update of the existing instances to version `number`. Returns `None` if they already run it.
 fn roll_to(
     step: &mut Step<'_>,
@@ -177,6 +189,7 @@ fn roll_to(
     settings.only = InstanceRange::of(instances.into_iter().filter(|_| count != end));
     // The service that pulsed the original update does not know about this one.
     settings.block_if_no_pulses_after_ms = 0;
+    settings.guarded.get_or_insert(true);
     settings.sla_aware &= config.sla_policy.is_some();
     let command = UpdateCommand::Start {
         request: Box::new(UpdateRequest {

@@ -33,7 +33,7 @@ pub struct Forecast {
 }
 
 impl Engine {
-    pub(super) fn forecast(&self) -> Forecast {
+    pub(crate) fn forecast(&self) -> Forecast {
         Forecast {
             options: Arc::clone(&self.context.options),
             hosts: self.hosts.snapshot(),

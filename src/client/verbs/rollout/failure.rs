@@ -9,7 +9,7 @@ use aurora_base::format;
 use aurora_protocol::task_calls::{
     LOG_BYTES_MAX, LogQuery, LogStart, LogState, Output, TaskCall, TaskPosition, TaskResponse,
 };
-use aurora_thrift::api::{ScheduleStatus, ScheduledTask};
+use aurora_thrift::api::{JobUpdateEvent, JobUpdateFailureCause, ScheduleStatus, ScheduledTask};
 use std::collections::BTreeMap;
 
 /// Number of lines shown per process.
@@ -67,6 +67,32 @@ impl Failure {
                 detail.unwrap_or_default()
             ))
         }
+    }
+
+    /// Describes the failure that the scheduler recorded in an event of an update, if any.
+    pub(super) fn of_event(
+        session: &mut Session<'_, '_>,
+        key: &ClusterJob,
+        event: &JobUpdateEvent,
+        tasks: &[ScheduledTask],
+    ) -> Option<Self> {
+        use JobUpdateFailureCause::{InstanceDown, NotReady, TaskExited};
+        let failure = event.failure.as_ref()?;
+        let task = tasks
+            .iter()
+            .find(|it| Some(id_of(it)) == failure.task_id.as_deref());
+        let mut found = Self::new(event.message.clone()?);
+        match (failure.cause, task) {
+            (Some(TaskExited), Some(task)) => return Some(Self::of_task(session, key, task)),
+            (Some(InstanceDown | NotReady), _) => {
+                found.exit = Exit::Timeout;
+                found
+                    .output
+                    .extend(task.map(|task| output(session, key, task, None)));
+            }
+            _ => {}
+        }
+        Some(found)
     }
 
     /// Describes a task that will not start.

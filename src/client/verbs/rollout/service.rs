@@ -6,13 +6,14 @@ use super::tasks::{changed_at, has_exited, is_active, label, newest};
 use super::watch::Watch;
 use crate::exit::{CommandError, Exit};
 use crate::key::ClusterJob;
+use crate::render::diff::ranges;
 use crate::scheduler::{Retry, expect_ok};
 use crate::session::{Session, instance_of};
 use crate::verbs::plan::{Update, numbers};
 use crate::verbs::update::{submit, update_details};
 use aurora_thrift::api::{
-    JobUpdateAction, JobUpdateDetails, JobUpdateKey, JobUpdateSettings, JobUpdateStatus,
-    ResponseCode, ScheduleStatus, ScheduledTask,
+    JobUpdateAction, JobUpdateDetails, JobUpdateFailure, JobUpdateFailureCause, JobUpdateKey,
+    JobUpdateSettings, JobUpdateStatus, ResponseCode, ScheduleStatus, ScheduledTask,
 };
 use aurora_thrift::service::{AbortJobUpdate, Request, RollbackJobUpdate};
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,7 +23,7 @@ use std::time::Duration;
 const MESSAGE_CHARS_MAX: usize = 900;
 
 /// Starts an update, waits for it, and waits until all instances are running. Returns its key, or `None` if the job
-/// needed no change.
+/// needed no change. Unless its settings say otherwise, the update is guarded and `timeout` is its progress deadline.
 ///
 /// # Errors
 ///
@@ -30,10 +31,14 @@ const MESSAGE_CHARS_MAX: usize = 900;
 pub(crate) fn update(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
-    update: Update,
+    mut update: Update,
     message: Option<&str>,
     timeout: Duration,
 ) -> Result<Option<JobUpdateKey>, CommandError> {
+    let settings = update.request.settings.get_or_insert_default();
+    settings.guarded.get_or_insert(true);
+    let secs = i32::try_from(timeout.as_secs()).unwrap_or(i32::MAX);
+    settings.progress_deadline_secs.get_or_insert(secs);
     let (started, _) = submit(session, key, update, message, None)?;
     if let Some(started) = &started {
         await_update(session, key, started, timeout)?;
@@ -42,8 +47,10 @@ pub(crate) fn update(
     Ok(started)
 }
 
-/// Waits for an update to finish, including any rollback. The update is rolled back if a task cannot be scheduled or
-/// makes no progress within `timeout`.
+/// Waits for an update to finish, including any rollback.
+///
+/// An update has no progress deadline below feature level 6, or if `update start` began it. This client then rolls it
+/// back if a task cannot be scheduled or makes no progress within `timeout`.
 ///
 /// # Errors
 ///
@@ -95,12 +102,9 @@ pub(crate) fn follow(
             S::RollingForward | S::RollingBack => {
                 pulsed_at = now;
                 let is_forward = status == S::RollingForward;
-                let (mut heading, working) = progress(&details, is_forward);
-                let mut awaited = newest(&tasks);
-                awaited.retain(|instance, task| working.contains(instance) && is_active(task));
-                let awaited: Vec<_> = awaited.into_values().collect();
-                heading.extend(running_note(&details, &awaited));
-                if let Some(obstacle) = watch.check(session, &heading, &awaited)? {
+                let (heading, awaited) = awaited(&details, &tasks, is_forward);
+                let obstacle = watch.check(session, &heading, &awaited)?;
+                if let Some(obstacle) = obstacle.filter(|_| !has_deadline(&details)) {
                     let found = Failure::of_obstacle(session, key, &obstacle);
                     let rolls_back =
                         is_forward && settings_of(&details).is_none_or(|it| it.rollback_on_failure);
@@ -160,6 +164,31 @@ fn without_pulse(key: &ClusterJob) -> CommandError {
 fn settings_of(details: &JobUpdateDetails) -> Option<&JobUpdateSettings> {
     let instructions = details.update.as_ref()?.instructions.as_ref()?;
     instructions.settings.as_ref()
+}
+
+fn has_deadline(details: &JobUpdateDetails) -> bool {
+    settings_of(details)
+        .is_some_and(|it| it.guarded == Some(true) || it.progress_deadline_secs.is_some())
+}
+
+/// Returns a summary of the update's progress, and the tasks that it is waiting for.
+fn awaited<'t>(
+    details: &JobUpdateDetails,
+    tasks: &'t [ScheduledTask],
+    is_forward: bool,
+) -> (String, Vec<&'t ScheduledTask>) {
+    let (mut heading, working) = progress(details, is_forward);
+    let mut active = newest(tasks);
+    active.retain(|_, task| is_active(task));
+    if working.is_empty() && settings_of(details).is_some_and(|it| it.guarded == Some(true)) {
+        heading.push_str(", waiting for the other instances to be ready");
+        active.retain(|_, task| task.status != Some(ScheduleStatus::Running));
+        return (heading, active.into_values().collect());
+    }
+    active.retain(|instance, _| working.contains(instance));
+    let awaited: Vec<_> = active.into_values().collect();
+    heading.extend(running_note(details, &awaited));
+    (heading, awaited)
 }
 
 /// Explains why an update is waiting although all `awaited` tasks are running.
@@ -237,6 +266,9 @@ fn cause(
     use JobUpdateStatus::{Aborted, Error, Failed, RollingBack};
     let mut events = details.update_events.iter();
     let end = events.find(|it| matches!(it.status, Some(Aborted | Error | Failed | RollingBack)));
+    if let Some(failure) = end.and_then(|event| Failure::of_event(session, key, event, tasks)) {
+        return failure;
+    }
     let (user, message) = end.map_or((None, None), |it| (it.user.as_ref(), it.message.as_ref()));
     if user.is_none()
         && let Some(task) = failed_task(details, tasks, JobUpdateAction::InstanceUpdateFailed)
@@ -275,11 +307,28 @@ fn final_state(
 ) -> String {
     let crashed = failed_task(details, tasks, JobUpdateAction::InstanceRollbackFailed);
     let crashed = crashed.map(|task| format!("{} exited", label(task)));
+    let events = details.update_events.iter();
+    let recorded = events.skip_while(|it| it.status != Some(JobUpdateStatus::RollingBack));
+    let recorded = recorded.skip(1).find(|it| it.failure.is_some());
+    let is_exit = |it: &JobUpdateFailure| it.cause == Some(JobUpdateFailureCause::TaskExited);
+    let recorded = recorded.filter(|it| !it.failure.as_ref().is_some_and(is_exit));
+    let recorded = recorded.and_then(|it| it.message.clone());
     let is_rolled_back = status_of(details) == Some(JobUpdateStatus::RolledBack);
-    match rollback_failure.or(crashed) {
+    let is_pending = |it: &&ScheduledTask| it.status == Some(ScheduleStatus::Pending);
+    let pending: BTreeSet<_> = tasks
+        .iter()
+        .filter(is_pending)
+        .filter_map(instance_of)
+        .collect();
+    match rollback_failure.or(recorded).or(crashed) {
         _ if is_rolled_back && !tasks.iter().any(is_active) => {
             "The update was rolled back: the job has no instances, as before.".to_owned()
         }
+        _ if is_rolled_back && !pending.is_empty() => format!(
+            "The update was rolled back. Instances {} start with their previous configuration when a host can run \
+             them.",
+            ranges(&pending)
+        ),
         _ if is_rolled_back => "The update was rolled back.".to_owned(),
         Some(cause) => format!("The rollback failed too: {cause}"),
         None => {

@@ -1,0 +1,46 @@
+//! Bugs that the scheduler simulation must find, one for each rule of guarded updates.
+//!
+//! Unlike those of [`aurora_base::injected_bug`], they exist in every debug build, so that the tests need no second
+//! build of the engine. In release builds the compiler removes the injection points.
+
+use std::cell::Cell;
+
+/// A broken rule.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum InjectedBug {
+    /// Instances that are down do not count against the batch size.
+    IgnoreDownInstances,
+    /// Instances that are down wait for their regular turn.
+    UpdateInOrder,
+    /// A new leader assumes that the tasks of agents that have not connected are up.
+    TrustUnseenAgents,
+    /// An instance that is done can no longer fail.
+    IgnoreLateFailures,
+    /// A new leader does not count the failures of instances that are done.
+    ForgetLateFailures,
+    /// The progress deadline never expires.
+    WaitForever,
+    /// The progress deadline restarts with each leader.
+    RestartDeadline,
+    /// New instances start one batch at a time.
+    StartInBatches,
+    /// The route of a task is dropped when its kill is ordered, even if the agent is unreachable.
+    DropRouteEarly,
+}
+
+thread_local! {
+    static ACTIVE: Cell<Option<InjectedBug>> = const { Cell::new(None) };
+}
+
+impl InjectedBug {
+    /// Enables one bug on this thread, or none.
+    pub fn set(bug: Option<Self>) {
+        ACTIVE.set(bug);
+    }
+
+    /// Whether this bug is enabled.
+    #[inline]
+    pub fn is_on(self) -> bool {
+        cfg!(debug_assertions) && ACTIVE.get() == Some(self)
+    }
+}

@@ -1,0 +1,92 @@
+//! Decides when an update stops waiting.
+//!
+//! Deadlines are measured from stored events, so they survive a failover.
+
+use super::Updater;
+use crate::update::{Availability, InjectedBug, JobView};
+use aurora_model::{
+    InstanceId, ScheduleStatus, ScheduledTask, UpdateFailure, UpdateFailureCause as Cause,
+};
+use std::time::Duration;
+
+/// Time for which a task must fit no host. Covers the lag of the agents' user lookups.
+const UNPLACEABLE_GRACE: Duration = Duration::from_secs(3);
+
+/// Time in which a new leader lets no deadline expire, because agents have yet to report what happened meanwhile.
+const TERM_GRACE: Duration = Duration::from_secs(5);
+
+impl Updater {
+    /// Returns the failure of an instance that has its target configuration, but is not going to run it in time.
+    pub(super) fn obstacle(
+        &mut self,
+        instance: InstanceId,
+        job: &impl JobView,
+    ) -> Option<UpdateFailure> {
+        use ScheduleStatus::{Assigned, Partitioned, Pending, Running, Starting};
+        let deadline = self.deadline?;
+        let unplaceable_since = self.unplaceable.remove(&instance);
+        let task = job
+            .active_task(instance)
+            .filter(|task| self.is_target(task))?;
+        let limit = match task.status {
+            Assigned | Partitioned | Pending | Starting => deadline,
+            Running => deadline + self.min_wait,
+            // The other states have their own timeouts.
+            _ => return None,
+        };
+        let mut is_unplaceable = false;
+        if task.status == Pending && !job.will_place(&task) {
+            let since = unplaceable_since.unwrap_or(job.now());
+            self.unplaceable.insert(instance, since);
+            is_unplaceable = job.now().since(since) >= UNPLACEABLE_GRACE;
+        }
+        let waited = time_without_progress(&task, job).min(job.age(self.resumed_at));
+        if !is_unplaceable && !has_expired(waited, limit, job) {
+            return None;
+        }
+        let cause = match job.availability(&task) {
+            Availability::Unknown => Cause::HostUnreachable,
+            _ if is_unplaceable => Cause::Unplaceable,
+            Availability::Down | Availability::Up => Cause::NotReady,
+        };
+        let task = Some(task.id.clone());
+        Some(UpdateFailure {
+            cause,
+            instance,
+            task,
+        })
+    }
+
+    /// Returns the failure of an update that has been blocked by a down `instance` for too long.
+    pub(super) fn blockage(
+        &self,
+        instance: InstanceId,
+        job: &impl JobView,
+    ) -> Option<UpdateFailure> {
+        let is_stuck = self.working.is_empty() && has_expired(job.idle_time(), self.deadline?, job);
+        is_stuck.then(|| UpdateFailure {
+            cause: Cause::InstanceDown,
+            instance,
+            task: job.active_task(instance).map(|task| task.id.clone()),
+        })
+    }
+}
+
+fn has_expired(mut waited: Duration, limit: Duration, job: &impl JobView) -> bool {
+    if InjectedBug::RestartDeadline.is_on() {
+        waited = waited.min(job.term_age());
+    }
+    waited >= limit && job.term_age() >= TERM_GRACE && !InjectedBug::WaitForever.is_on()
+}
+
+/// Every event of a task is progress, except that hosts could reject it and its replacements forever.
+fn time_without_progress<'a>(mut task: &'a ScheduledTask, job: &'a impl JobView) -> Duration {
+    let is_pending = task.status == ScheduleStatus::Pending;
+    while let Some(ancestor) = task.ancestor.as_ref().and_then(|id| job.task(id))
+        && is_pending
+        && ancestor.events.last().is_some_and(|it| it.is_rejection())
+    {
+        task = ancestor;
+    }
+    job.age(task.last_event_at().unwrap_or_default())
+}

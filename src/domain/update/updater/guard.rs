@@ -1,0 +1,79 @@
+//! Chooses the next instances of a guarded update, so that no more are down than the batch size allows.
+
+use super::{Direction, Updater};
+use crate::update::strategy::next_group;
+use crate::update::{Availability, InjectedBug, JobView};
+use aurora_model::InstanceId;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The instances to start next.
+#[derive(Debug, Default)]
+pub(super) struct Group {
+    pub(super) instances: Vec<InstanceId>,
+    /// An instance that is down, and because of which the group is smaller than the strategy allows.
+    pub(super) blocker: Option<InstanceId>,
+}
+
+impl Updater {
+    /// Returns up to `slots` idle instances, or more if none of them is serving.
+    pub(super) fn guarded_group(&self, slots: usize, job: &impl JobView) -> Group {
+        let tasks = job.active_tasks();
+        let states: BTreeMap<_, _> = tasks
+            .map(|it| (it.instance, job.availability(it)))
+            .collect();
+        let state = |i: &InstanceId| states.get(i).copied().unwrap_or(Availability::Down);
+        let mut idle = Vec::from(self.idle.clone());
+        if self.starts_together() {
+            // Rolling back a creation leaves nothing to keep available.
+            let is_free = |i: &InstanceId| self.only_adds || state(i) == Availability::Down;
+            let instances: Vec<_> = idle.iter().copied().filter(is_free).collect();
+            if instances.len() > slots {
+                return Group {
+                    instances,
+                    blocker: None,
+                };
+            }
+        }
+        if !InjectedBug::UpdateInOrder.is_on() {
+            idle.sort_by_key(state);
+        }
+        // The user has chosen to tolerate the failed instances.
+        let is_down = |i: &InstanceId| state(i) != Availability::Up && !self.failed.contains(i);
+        let down = states.keys().copied().filter(is_down);
+        let mut down: BTreeSet<_> = down.chain(self.working.iter().copied()).collect();
+        if InjectedBug::IgnoreDownInstances.is_on() {
+            down.clear();
+        }
+        let mut group = Group::default();
+        for instance in idle.into_iter().take(slots) {
+            let is_exempt = match state(&instance) {
+                Availability::Down => true,
+                Availability::Unknown => false,
+                // The user has asked for fewer instances.
+                Availability::Up => self.target(instance).is_none(),
+            };
+            let others = down.len() - usize::from(down.contains(&instance));
+            if !is_exempt && others >= self.batch_size() {
+                group.blocker = down.into_iter().find(|it| *it != instance);
+                break;
+            }
+            down.insert(instance);
+            group.instances.push(instance);
+        }
+        group
+    }
+
+    /// Whether all instances that are new or down start at once: the members of a quorum only become ready together.
+    ///
+    /// This applies only at the start, because such members also turn unready together whenever they elect a leader.
+    fn starts_together(&self) -> bool {
+        let is_canary = self.pauses() && !self.only_adds;
+        self.touched.is_empty() && !is_canary && !InjectedBug::StartInBatches.is_on()
+    }
+
+    /// Returns the number of instances that the strategy currently allows to be down.
+    fn batch_size(&self) -> usize {
+        let forward = self.direction == Direction::Forward;
+        next_group(&self.strategy, forward, self.batched, self.idle.len(), 0)
+    }
+}

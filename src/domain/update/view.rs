@@ -1,0 +1,47 @@
+//! What an updater knows about its job.
+
+use aurora_base::clock::{Instant, Timestamp};
+use aurora_model::{InstanceId, ScheduledTask, TaskId};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Whether an instance serves its clients. A guarded update takes instances in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Availability {
+    /// The instance is not running or not ready, so replacing it costs nothing.
+    Down,
+    /// Its host cannot be reached. It counts as down, but may still be serving.
+    Unknown,
+    /// The instance is running and ready.
+    Up,
+}
+
+/// The state of a job at the time of a turn.
+pub trait JobView {
+    /// Returns the active task of an instance.
+    fn active_task(&self, instance: InstanceId) -> Option<Arc<ScheduledTask>>;
+
+    /// Returns the active tasks of all instances, including those that the update does not change.
+    fn active_tasks(&self) -> impl Iterator<Item = &Arc<ScheduledTask>>;
+
+    /// Returns a task by its ID.
+    fn task(&self, id: &TaskId) -> Option<&Arc<ScheduledTask>>;
+
+    /// Returns the availability of an active task's instance.
+    fn availability(&self, task: &ScheduledTask) -> Availability;
+
+    /// Whether a pending task will be placed without intervention.
+    fn will_place(&self, task: &ScheduledTask) -> bool;
+
+    /// Returns the current time.
+    fn now(&self) -> Instant;
+
+    /// Returns the age of a stored timestamp.
+    fn age(&self, at: Timestamp) -> Duration;
+
+    /// Returns the age of the update's latest event.
+    fn idle_time(&self) -> Duration;
+
+    /// Returns how long this scheduler has been the leader.
+    fn term_age(&self) -> Duration;
+}

@@ -1,0 +1,378 @@
+//! Guarded updates and progress deadlines. The scheduler simulation combines these rules with random faults.
+
+use super::updates::{change, settings, start, version, with_job};
+use super::world::{World, create, key};
+use crate::command::{Command, JobAction, JobCommand, UpdateChange};
+use aurora_model::{
+    AgentId, Capability, DataDirectory, MilliCpus, ScheduleStatus as T, ScheduledTask, TaskConfig,
+    TaskState, UpdateFailureCause as Cause, UpdateKey, UpdateSettings, UpdateStatus as S,
+    UpdateStrategy,
+};
+use aurora_protocol::driver::DriverEvent;
+use std::sync::Arc;
+use std::time::Duration;
+
+fn guarded(batch_size: i32) -> UpdateSettings {
+    UpdateSettings {
+        guarded: Some(true),
+        progress_deadline_secs: Some(100),
+        ..settings(batch_size)
+    }
+}
+
+fn with_data(number: i64) -> TaskConfig {
+    let mut config = version("j", number);
+    // One instance per host.
+    config.resources.ram_mb = 3_000;
+    let (name, path) = ("d".to_owned(), None);
+    config.runtime.data = vec![DataDirectory { name, path }];
+    config
+}
+
+impl World {
+    /// Returns a world in which version 0 of a job with data runs on three hosts.
+    fn with_quorum() -> Self {
+        let mut world = Self::new(3);
+        for name in ["a", "b", "c"] {
+            let profile = &mut world.agents.entry(AgentId::new(name)).or_default().profile;
+            profile.capabilities = profile.capabilities.with(Capability::Runtime);
+            world.agent_up(name);
+        }
+        world.submit(&create(with_data(0), 3));
+        world.run_all();
+        world.run_all();
+        assert_eq!(world.members(), [(0, T::Running); 3]);
+        world
+    }
+
+    fn member(&self, instance: u32) -> Arc<ScheduledTask> {
+        let tables = self.tables();
+        Arc::clone(tables.active_instance(&key("j"), instance).unwrap())
+    }
+
+    /// Returns the version and state of each instance.
+    fn members(&self) -> Vec<(i64, T)> {
+        let (tables, job) = (self.tables(), key("j"));
+        let mut tasks: Vec<_> = tables.active_tasks_of_job(&job).collect();
+        tasks.sort_by_key(|it| it.instance);
+        let summary = |it: &Arc<ScheduledTask>| (it.config.resources.cpus.0 - 100, it.status);
+        tasks.into_iter().map(summary).collect()
+    }
+
+    fn set_member(&mut self, instance: u32, state: TaskState) {
+        let task = self.member(instance);
+        self.report(task.agent.as_ref().unwrap(), &task.id, state);
+        self.run_until_idle();
+    }
+
+    fn set_unready(&mut self, instance: u32, is_unready: bool) {
+        let task = self.member(instance);
+        let agent = task.agent.clone().unwrap();
+        let report = self
+            .agents
+            .get_mut(&agent)
+            .unwrap()
+            .tasks
+            .get_mut(&task.id)
+            .unwrap();
+        (report.sequence, report.is_unready) = (report.sequence + 1, is_unready);
+        let report = report.clone();
+        self.engine
+            .handle_driver(self.now, DriverEvent::Status { agent, report });
+    }
+
+    /// Disconnects the host of an instance, and returns its name.
+    fn cut_off_member(&mut self, instance: u32) -> String {
+        let host = self.member(instance).host.as_ref().unwrap().to_string();
+        self.agent_down(&host);
+        host
+    }
+
+    fn skip(&mut self, secs: u64) {
+        self.pass(Duration::from_secs(secs));
+        self.run_until_idle();
+    }
+
+    /// Lets all tasks become ready until the update ends. Returns its state and the failures that it recorded.
+    fn conclude(&mut self, update: &UpdateKey) -> (S, Vec<(Cause, u32)>) {
+        for _ in 0..30 {
+            if self.state(update).is_active() {
+                self.run_all();
+                self.skip(20);
+            }
+        }
+        let record = self.record(update);
+        let failures = record.events().iter().filter_map(|it| it.failure.as_ref());
+        (
+            record.status(),
+            failures.map(|it| (it.cause, it.instance)).collect(),
+        )
+    }
+}
+
+#[test]
+fn new_instances_start_together_and_share_one_watch_period() {
+    let mut world = World::new(7);
+    world.agent_up("a");
+    for (count, old) in [(3, 0), (6, 3)] {
+        let update = world.started(&start(version("j", 1), count, guarded(1)));
+        world.run_until_idle();
+        assert_eq!(world.members()[old..], [(1, T::Starting); 3]);
+        world.run_all();
+        world.skip(20);
+        assert_eq!(world.state(&update), S::RolledForward);
+    }
+}
+
+#[test]
+fn failed_creation_is_removed_at_once() {
+    let mut world = World::new(7);
+    world.agent_up("a");
+    let update = world.started(&start(version("j", 1), 4, guarded(1)));
+    world.run_all();
+    world
+        .agents
+        .values_mut()
+        .for_each(|it| it.stopping = Some(Default::default()));
+    world.set_member(0, TaskState::Failed);
+    assert_eq!(world.state(&update), S::RollingBack);
+    assert_eq!(world.members(), [(1, T::Killing); 3]);
+}
+
+#[test]
+fn canary_limits_the_new_instances_too() {
+    let mut world = with_job(2);
+    let (group_sizes, autopause) = (vec![1, 5], true);
+    let strategy = UpdateStrategy::VariableBatch {
+        group_sizes,
+        autopause,
+    };
+    let update = world.started(&start(
+        version("j", 1),
+        6,
+        UpdateSettings {
+            strategy,
+            ..guarded(1)
+        },
+    ));
+    world.run_all();
+    world.skip(20);
+    assert_eq!(world.state(&update), S::RollForwardPaused);
+    assert_eq!(world.members(), [0, 0, 1].map(|it| (it, T::Running)));
+    // The canary fails during the pause.
+    world.set_member(2, TaskState::Failed);
+    world.submit(&change(&update, UpdateChange::Resume));
+    assert_eq!(
+        world.conclude(&update),
+        (S::RolledBack, vec![(Cause::TaskExited, 2)])
+    );
+}
+
+#[test]
+fn late_failure_rolls_back_only_a_guarded_update() {
+    for (settings, expected) in [(guarded(1), S::RolledBack), (settings(1), S::RolledForward)] {
+        let mut world = with_job(3);
+        let untouched = world.member(2);
+        let update = world.started(&start(version("j", 1), 3, settings));
+        world.run_all();
+        world.skip(20);
+        assert_eq!(world.members()[..2], [(1, T::Running), (1, T::Starting)]);
+        world.set_member(0, TaskState::Failed);
+        assert_eq!(world.conclude(&update).0, expected);
+        assert_eq!(world.member(2) == untouched, expected == S::RolledBack);
+    }
+}
+
+#[test]
+fn deadline_survives_a_failover_and_records_its_cause() {
+    let mut world = with_job(2);
+    let settings = UpdateSettings {
+        guarded: None,
+        ..guarded(1)
+    };
+    let update = world.started(&start(version("j", 1), 2, settings));
+    world.skip(0);
+    world.skip(70);
+    world.crash(0);
+    world.agent_up("a");
+    world.skip(10);
+    assert_eq!(world.state(&update), S::RollingForward);
+    world.skip(15);
+    let event = world.record(&update).events()[1].clone();
+    let message = "instance 0 on a is not ready after 1m 40s; it is STARTING";
+    assert_eq!(
+        (event.user, event.message.as_deref()),
+        (None, Some(message))
+    );
+    assert_eq!(
+        world.conclude(&update),
+        (S::RolledBack, vec![(Cause::NotReady, 0)])
+    );
+}
+
+#[test]
+fn new_leader_hears_the_agents_before_a_deadline_expires() {
+    let mut world = with_job(1);
+    let update = world.started(&start(version("j", 1), 1, guarded(1)));
+    world.run_until_idle();
+    world.pass(Duration::from_secs(600));
+    world.crash(0);
+    world.set_member(0, TaskState::Running);
+    world.agent_up("a");
+    assert_eq!(world.conclude(&update), (S::RolledForward, vec![]));
+}
+
+#[test]
+fn task_that_fits_no_host_fails_before_the_deadline() {
+    let mut world = with_job(2);
+    world.skip(30);
+    let mut huge = version("j", 1);
+    huge.resources.cpus = MilliCpus(9_000);
+    let update = world.started(&start(huge, 2, guarded(1)));
+    world.skip(0);
+    world.skip(3);
+    let message = world.record(&update).events()[1].message.clone().unwrap();
+    assert!(
+        message.starts_with("instance 0 does not fit on any host: Insufficient: CPU"),
+        "{message}"
+    );
+    assert_eq!(
+        world.conclude(&update),
+        (S::RolledBack, vec![(Cause::Unplaceable, 0)])
+    );
+}
+
+#[test]
+fn down_instances_go_first_and_together() {
+    let mut world = with_job(4);
+    world.set_member(1, TaskState::Failed);
+    world.set_unready(3, true);
+    world.started(&start(version("j", 1), 4, guarded(1)));
+    world.run_until_idle();
+    let (old, new) = ((0, T::Running), (1, T::Starting));
+    assert_eq!(world.members(), [old, new, old, new]);
+}
+
+#[test]
+fn members_that_turn_unready_during_the_update_are_not_stopped_together() {
+    let mut world = with_job(3);
+    world.started(&start(version("j", 1), 3, guarded(1)));
+    world.run_all();
+    world.set_unready(1, true);
+    world.set_unready(2, true);
+    world.skip(20);
+    assert_eq!(
+        world.members(),
+        [(1, T::Running), (1, T::Starting), (0, T::Running)]
+    );
+}
+
+#[test]
+fn unready_instance_is_not_done() {
+    let mut world = with_job(2);
+    // The first reconciliation would reset the readiness.
+    world.skip(120);
+    let update = world.started(&start(version("j", 1), 2, guarded(1)));
+    world.run_all();
+    world.set_unready(0, true);
+    world.skip(60);
+    assert_eq!(world.members(), [(1, T::Running), (0, T::Running)]);
+    assert_eq!(
+        world.conclude(&update),
+        (S::RolledBack, vec![(Cause::NotReady, 0)])
+    );
+}
+
+#[test]
+fn update_with_a_host_down_rolls_back_without_stopping_another_member() {
+    // The task is still RUNNING, or its replacement is PENDING.
+    for down_secs in [0, 100] {
+        let mut world = World::with_quorum();
+        let others = [world.member(0), world.member(1)];
+        let host = world.cut_off_member(2);
+        world.skip(down_secs);
+        let update = world.started(&start(with_data(1), 3, guarded(1)));
+        assert_eq!(
+            world.conclude(&update),
+            (S::RolledBack, vec![(Cause::HostUnreachable, 2)])
+        );
+        assert_eq!([world.member(0), world.member(1)], others);
+        world.agent_up(&host);
+        world.run_all();
+        assert_eq!(world.members(), [(0, T::Running); 3]);
+    }
+}
+
+#[test]
+fn tolerated_host_converges_to_the_new_version() {
+    let mut world = World::with_quorum();
+    let host = world.cut_off_member(2);
+    let settings = UpdateSettings {
+        max_failed_instances: 1,
+        ..guarded(1)
+    };
+    let update = world.started(&start(with_data(1), 3, settings));
+    assert_eq!(world.conclude(&update), (S::RolledForward, vec![]));
+    world.agent_up(&host);
+    world.run_all();
+    assert_eq!(world.members(), [(1, T::Running); 3]);
+}
+
+#[test]
+fn host_lost_midway_fails_the_update_and_revert_leaves_that_state() {
+    let mut world = World::with_quorum();
+    let update = world.started(&start(with_data(1), 3, guarded(1)));
+    world.run_all();
+    let host = world.cut_off_member(2);
+    let failures = vec![(Cause::HostUnreachable, 2), (Cause::InstanceDown, 2)];
+    assert_eq!(world.conclude(&update), (S::Failed, failures));
+    assert_eq!(
+        world.members(),
+        [(1, T::Running), (0, T::Running), (0, T::Pending)]
+    );
+    world.agent_up(&host);
+    world.run_all();
+    let revert = world.started(&revert());
+    assert_eq!(world.conclude(&revert), (S::RolledForward, vec![]));
+    assert_eq!(world.members(), [(0, T::Running); 3]);
+}
+
+fn revert() -> Command {
+    Command::Job(JobCommand {
+        job: key("j"),
+        action: JobAction::Revert(None),
+        user: "joe".into(),
+    })
+}
+
+#[test]
+fn revert_is_guarded_unless_the_version_opted_out() {
+    for choice in [None, Some(false)] {
+        let mut world = with_job(1);
+        let update = world.started(&start(
+            version("j", 1),
+            1,
+            UpdateSettings {
+                guarded: choice,
+                ..settings(1)
+            },
+        ));
+        world.conclude(&update);
+        let revert = world.started(&revert());
+        assert_eq!(
+            world.record(&revert).update().settings.is_guarded(),
+            choice.is_none()
+        );
+    }
+}
+
+#[test]
+fn below_level_6_an_update_stores_no_rules_and_no_failure() {
+    let mut world = with_job(1);
+    world.engine.set_level(5);
+    let update = world.started(&start(version("j", 1), 1, guarded(1)));
+    assert_eq!(world.record(&update).update().settings, settings(1));
+    world.run_until_idle();
+    world.set_member(0, TaskState::Failed);
+    assert_eq!(world.conclude(&update), (S::RolledBack, vec![]));
+}

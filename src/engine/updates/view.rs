@@ -1,0 +1,161 @@
+//! The engine's state as an updater sees it, and the explanation of a failure.
+
+use super::super::Engine;
+use crate::view::Forecast;
+use aurora_base::clock::{Instant, Now, Timestamp};
+use aurora_base::format;
+use aurora_domain::lifecycle::is_presumed_lost;
+use aurora_domain::placement::PendingReason;
+use aurora_domain::update::{Availability, InjectedBug, JobView};
+use aurora_model::{
+    AgentId, InstanceId, ScheduleStatus, ScheduledTask, TaskConfig, TaskId, UpdateFailure,
+    UpdateFailureCause as Cause,
+};
+use aurora_storage::UpdateRecord;
+use std::cell::{Cell, OnceCell};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The job of an update, for the duration of one turn.
+pub(super) struct UpdatedJob<'a> {
+    engine: &'a Engine,
+    record: &'a UpdateRecord,
+    now: Now,
+    forecast: OnceCell<Forecast>,
+    /// The latest forecast for tasks without data, which holds for all that share their configuration.
+    placeable: Cell<Option<(*const TaskConfig, bool)>>,
+}
+
+impl<'a> UpdatedJob<'a> {
+    pub(super) fn new(engine: &'a Engine, record: &'a UpdateRecord, now: Now) -> Self {
+        Self {
+            engine,
+            record,
+            now,
+            forecast: OnceCell::new(),
+            placeable: Cell::new(None),
+        }
+    }
+
+    /// Unlike routing, an update must not assume that an agent is well until it has connected to this leader.
+    fn is_reachable(&self, agent: &AgentId) -> bool {
+        match self.engine.hosts.get(agent) {
+            Some(host) => host.connected,
+            // Mesos does not announce a host that has nothing to offer.
+            None => {
+                let options = &self.engine.context.options;
+                options.agent_reconnect_timeout.is_none() || InjectedBug::TrustUnseenAgents.is_on()
+            }
+        }
+    }
+
+    /// Whether an unplaced task's instance may still be running on a host that cannot be reached.
+    fn awaits_host(&self, task: &ScheduledTask) -> bool {
+        let (head, hosts) = (&self.engine.head, &self.engine.hosts);
+        if let Some(pin) = head.pin_of(task) {
+            return crate::data::pinned_host(pin, head, hosts).is_none();
+        }
+        let ancestor = task.ancestor.as_ref().and_then(|id| head.task(id));
+        let lost = ancestor.filter(|it| is_presumed_lost(it));
+        lost.and_then(|it| it.agent.as_ref())
+            .is_some_and(|agent| !self.is_reachable(agent))
+    }
+
+    /// Returns the message for the event that records a failure.
+    pub(super) fn explain(&self, failure: &UpdateFailure) -> String {
+        let instance = failure.instance;
+        let task = self.active_task(instance);
+        let name = match task.as_ref().and_then(|task| task.host.as_ref()) {
+            Some(host) => format!("instance {instance} on {host}"),
+            None => format!("instance {instance}"),
+        };
+        let status = task
+            .as_ref()
+            .map_or(ScheduleStatus::Pending, |it| it.status);
+        let detail = task.and_then(|task| self.detail(&task));
+        let detail = detail.map(|it| format!(": {it}")).unwrap_or_default();
+        let deadline = self.record.update().settings.progress_deadline();
+        let deadline = format::duration(deadline.unwrap_or_default());
+        match failure.cause {
+            Cause::TaskExited => format!("Latest failure: instance {instance} exited."),
+            Cause::Unplaceable => format!("{name} does not fit on any host{detail}"),
+            Cause::NotReady => {
+                format!("{name} is not ready after {deadline}; it is {status}{detail}")
+            }
+            Cause::HostUnreachable => format!("{name} needs a host that cannot be reached{detail}"),
+            Cause::InstanceDown => format!(
+                "{name} is still down after {deadline}, so no other instance can be stopped; it is {status}{detail}"
+            ),
+        }
+    }
+
+    /// Returns why a task is in its state.
+    fn detail(&self, task: &ScheduledTask) -> Option<String> {
+        let pending = &self.engine.pending;
+        let group = pending
+            .group_of(task)
+            .filter(|_| task.status == ScheduleStatus::Pending);
+        let text = match group.and_then(|id| pending.get(id)) {
+            Some(group) => PendingReason::join(&self.engine.reasons(group, self.now), ", "),
+            None => task.events.last()?.message.as_ref()?.to_string(),
+        };
+        (!text.is_empty()).then_some(text)
+    }
+}
+
+impl JobView for UpdatedJob<'_> {
+    fn active_task(&self, instance: InstanceId) -> Option<Arc<ScheduledTask>> {
+        let job = &self.record.key().job;
+        self.engine.head.active_instance(job, instance).cloned()
+    }
+
+    fn active_tasks(&self) -> impl Iterator<Item = &Arc<ScheduledTask>> {
+        self.engine.head.active_tasks_of_job(&self.record.key().job)
+    }
+
+    fn task(&self, id: &TaskId) -> Option<&Arc<ScheduledTask>> {
+        self.engine.head.task(id)
+    }
+
+    fn availability(&self, task: &ScheduledTask) -> Availability {
+        let is_unknown = match &task.agent {
+            Some(agent) => task.status == ScheduleStatus::Partitioned || !self.is_reachable(agent),
+            None => self.awaits_host(task),
+        };
+        if is_unknown {
+            Availability::Unknown
+        } else if task.status == ScheduleStatus::Running && !self.engine.is_reported_unready(task) {
+            Availability::Up
+        } else {
+            Availability::Down
+        }
+    }
+
+    fn will_place(&self, task: &ScheduledTask) -> bool {
+        let forecast = self.forecast.get_or_init(|| self.engine.forecast());
+        if self.engine.head.is_pinned(task) {
+            return forecast.will_place(task);
+        }
+        let config = Arc::as_ptr(&task.config);
+        let known = self.placeable.get().filter(|(it, _)| *it == config);
+        let will_place = known.map_or_else(|| forecast.will_place(task), |(_, it)| it);
+        self.placeable.set(Some((config, will_place)));
+        will_place
+    }
+
+    fn now(&self) -> Instant {
+        self.now.mono
+    }
+
+    fn age(&self, at: Timestamp) -> Duration {
+        self.engine.context.ages.of(self.now, at)
+    }
+
+    fn idle_time(&self) -> Duration {
+        self.age(self.record.modified())
+    }
+
+    fn term_age(&self) -> Duration {
+        self.now.mono.since(self.engine.updates.term_start)
+    }
+}
