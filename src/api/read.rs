@@ -24,8 +24,11 @@ impl Api {
     ) -> Listing {
         let found = fetch(&task_query(query)?, &*self.scheduler.read().await?);
         let hidden = self.hidden(caller, found.iter().map(job_of)).await?;
+        let usage = self.scheduler.usage().clone();
+        let readiness = Arc::clone(&self.scheduler.view().readiness);
         let rows = Rows::new(found, move |task| {
             let mut wire = to_wire(task);
+            wire.last_probe = usage.last_probe(task, &readiness);
             if hidden.contains(&task.config.job) {
                 redact::task(&mut wire);
             }

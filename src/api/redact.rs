@@ -50,6 +50,7 @@ pub(super) fn job(job: &mut JobConfiguration) {
 pub(super) fn task(task: &mut ScheduledTask) {
     let assigned = task.assigned_task.iter_mut();
     assigned.flat_map(|it| &mut it.task).for_each(config);
+    task.last_probe = None;
     for event in &mut task.task_events {
         event.message = None;
     }
@@ -67,5 +68,20 @@ pub(super) fn update(details: &mut JobUpdateDetails) {
     }
     for event in &mut details.instance_events {
         event.message = None;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn probe_result_is_hidden() {
+        let mut wire = ScheduledTask {
+            last_probe: Some("a response body".to_owned()),
+            ..ScheduledTask::default()
+        };
+        task(&mut wire);
+        assert_eq!(wire.last_probe, None);
     }
 }

@@ -62,7 +62,8 @@ impl Readiness {
         !self.unreachable.is_empty()
     }
 
-    pub(super) fn is_unreachable(&self, task: &ScheduledTask) -> bool {
+    /// Whether the agent of the task has timed out, or has not reconnected in this term.
+    pub fn is_unreachable(&self, task: &ScheduledTask) -> bool {
         let agent = task.agent.as_ref();
         agent.is_some_and(|agent| self.unreachable.contains(agent))
     }

@@ -372,7 +372,7 @@ impl Runner {
                 Exit::Signal(signal) => -signal,
             });
             probe.cancel();
-            self.start.supervisor.handle_checked(now, check, outcome);
+            self.handle_checked(now, check, outcome);
         }
     }
 
@@ -405,7 +405,24 @@ impl Runner {
             if let Some(probe) = self.probes.remove(&check) {
                 probe.cancel();
             }
-            self.start.supervisor.handle_checked(now, check, outcome);
+            self.handle_checked(now, check, outcome);
+        }
+    }
+
+    fn handle_checked(&mut self, now: Instant, check: CheckId, failure: Option<String>) {
+        // Later, only changes of readiness are recorded: a response that varies would cause reports forever.
+        if let Some(failure) = &failure
+            && !self.start.supervisor.has_started()
+        {
+            self.record_probe(failure);
+        }
+        self.start.supervisor.handle_checked(now, check, failure);
+    }
+
+    fn record_probe(&mut self, result: &str) {
+        // The result is only for display, so a failed write is ignored.
+        if let Some(Ok(true)) = self.readiness.as_mut().map(|it| it.write_probe(result)) {
+            self.start.listener.nudge();
         }
     }
 
@@ -430,6 +447,7 @@ impl Runner {
                 Effect::Leave => self.record_readiness(true),
                 Effect::Post(endpoint) => self.post(endpoint),
                 Effect::Readiness(failure) => {
+                    self.record_probe(failure.as_deref().unwrap_or_default());
                     self.record_readiness(failure.is_some());
                     if self.sequence - self.start.order.reserved_sequence <= READINESS_LOG_LINES_MAX
                     {
@@ -468,6 +486,7 @@ impl Runner {
     }
 
     fn record_task(&mut self, state: TaskState, message: Option<String>) {
+        self.record_probe("");
         if state.is_terminal() {
             self.logs.finish();
         }
@@ -596,10 +615,7 @@ impl Runner {
         };
         match started {
             Ok(probe) => drop(self.probes.insert(check, probe)),
-            Err(reason) => self
-                .start
-                .supervisor
-                .handle_checked(now, check, Some(reason)),
+            Err(reason) => self.handle_checked(now, check, Some(reason)),
         }
     }
 

@@ -123,12 +123,12 @@ fn event(status: ScheduleStatus, message: Option<&str>) -> TaskEvent {
     TaskEvent {
         message: message.map(Into::into),
         scheduler: Some("here".into()),
-        ..tasks::event(status, Timestamp(clock::wall().as_ms() - 60_000))
+        ..tasks::event(status, Timestamp(clock::wall().as_ms() - 1_000))
     }
 }
 
-/// Returns a cluster with `www-data/prod/web`: instance 0 is running and has a failed predecessor, and instance 1 is
-/// pending.
+/// Returns a cluster with `www-data/prod/web`: instance 0 is running and has two failed predecessors, and instance 1
+/// is pending.
 pub(super) fn cluster() -> Fixed {
     let config = config(web());
     Fixed {
@@ -144,7 +144,7 @@ fn tables(config: &Arc<TaskConfig>) -> Tables {
     let mut apply = |op: &Op| tables.apply(op).unwrap();
     apply(&Op::AddTasks {
         config: Arc::clone(config),
-        tasks: vec![(0, id("old-0")), (1, id("web-1"))],
+        tasks: vec![(0, id("first-0")), (1, id("web-1"))],
         event: event(ScheduleStatus::Pending, None),
     });
     let assign = |task: &str| Op::Assign {
@@ -159,13 +159,16 @@ fn tables(config: &Arc<TaskConfig>) -> Tables {
         event: event(status, message),
         failed,
     };
-    apply(&assign("old-0"));
-    apply(&enter("old-0", ScheduleStatus::Failed, Some(EVIL), true));
-    apply(&Op::ReplaceTask {
-        ancestor: id("old-0"),
-        task: id("web-0"),
-        event: event(ScheduleStatus::Pending, Some("Rescheduled")),
-    });
+    for (failed, next) in [("first-0", "old-0"), ("old-0", "web-0")] {
+        apply(&assign(failed));
+        apply(&enter(failed, ScheduleStatus::Running, None, false));
+        apply(&enter(failed, ScheduleStatus::Failed, Some(EVIL), true));
+        apply(&Op::ReplaceTask {
+            ancestor: id(failed),
+            task: id(next),
+            event: event(ScheduleStatus::Pending, Some("Rescheduled")),
+        });
+    }
     apply(&assign("web-0"));
     apply(&enter("web-0", ScheduleStatus::Running, None, false));
     apply(&Op::SetQuota {

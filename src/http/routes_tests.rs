@@ -179,7 +179,7 @@ fn vars_are_served_as_sorted_lines_and_json() {
         "scheduler_lifecycle_ACTIVE 1",
         "scheduler_lifecycle_IDLE 0",
         "scheduler_resource_offers 12",
-        "task_store_FAILED 1",
+        "task_store_FAILED 2",
         "task_store_LOST 0",
         "task_store_RUNNING 1",
         "http_500_responses_events 0",
@@ -316,7 +316,10 @@ const PAGES: &[(&str, &[&str])] = &[
         &["broken", "www-data/prod/web", "service", "3 GB"],
     ),
     ("/scheduler/www-data/prod", &["web"]),
-    ("/jobs?state=broken", &["www-data/prod/web", "1 of 2"]),
+    (
+        "/jobs?state=broken",
+        &["www-data/prod/web", "data-state=\"crash_loop\"", "1 of 2"],
+    ),
     ("/jobs?q=WEB&sort=cores", &["www-data/prod/web"]),
     ("/jobs?q=none", &["No matching jobs."]),
     (
@@ -331,6 +334,9 @@ const PAGES: &[(&str, &[&str])] = &[
         "/scheduler/www-data/prod/web",
         &[
             "0 of 2 running, 1 failing, 1 pending",
+            "<li>crash loop: &lt;script&gt;",
+            "?do=stop",
+            "?do=scale",
             "RUNNING",
             "PENDING",
             "Insufficient: cpus; Host &lt;busy&gt;",
@@ -345,7 +351,7 @@ const PAGES: &[(&str, &[&str])] = &[
     ),
     (
         "/scheduler/www-data/prod/web/0",
-        &["old-0", "web-0", "2 tasks", "Replaces "],
+        &["old-0", "web-0", "3 tasks", "Replaces "],
     ),
     ("/agents", &["host-1", "rack=[a, b]", "0.25", " of 4", "UP"]),
     (

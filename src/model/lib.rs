@@ -40,7 +40,7 @@ pub use image_process::ImageProcess;
 pub use job::{CronCollisionPolicy, JobConfiguration, JobKey};
 pub use launch::{ExecutorSetup, LaunchOrder, TaskReport, TaskState};
 pub use notify::NotifyUrl;
-pub use problem::{Problem, ProblemKey, ProblemKind, Severity, Subject};
+pub use problem::{JobCondition, Problem, ProblemKey, ProblemKind, Severity, Subject};
 pub use quota::Quota;
 pub use read_policy::ReadPolicy;
 pub use resources::{MilliCpus, NamedPorts, PortRange, Ports, Resources};

@@ -1,8 +1,74 @@
-//! Problems that the health model finds.
+//! The job states and problems that the health model finds.
 
 use super::job::JobKey;
 use aurora_base::clock::Timestamp;
 use aurora_base::{tagged_enum, tagged_struct};
+
+/// The state of a job. If several apply, it has the first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum JobCondition {
+    /// Instances, or processes within them, keep failing.
+    CrashLoop,
+    /// Instances fail before they are ready, or do not finish starting.
+    NeverReady,
+    /// The last run failed or was missed, or the first deploy failed.
+    Failed,
+    /// No instance is reachable and ready.
+    Down,
+    /// Some instances are pending, unreachable or not ready, or a port is blocked on some hosts.
+    Degraded,
+    /// The job is waiting for hosts.
+    Pending,
+    /// An update is active.
+    Deploying,
+    /// Some instances do not run the current version.
+    MixedVersions,
+    /// An instance failed recently, and has not been stable since.
+    Recovering,
+    /// Some instances are starting.
+    Starting,
+    /// All instances are running and ready.
+    Healthy,
+    /// A cron job between its runs.
+    Scheduled,
+    /// A batch job whose instances have all finished.
+    Succeeded,
+    /// A service without instances.
+    ScaledToZero,
+    /// Stopped until it is started again.
+    Stopped,
+    /// Killed or descheduled.
+    Killed,
+}
+
+impl JobCondition {
+    /// Returns the name used in the API, JSON and metric labels.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::CrashLoop => "crash_loop",
+            Self::NeverReady => "never_ready",
+            Self::Failed => "failed",
+            Self::Down => "down",
+            Self::Degraded => "degraded",
+            Self::Pending => "pending",
+            Self::Deploying => "deploying",
+            Self::MixedVersions => "mixed_versions",
+            Self::Recovering => "recovering",
+            Self::Starting => "starting",
+            Self::Healthy => "healthy",
+            Self::Scheduled => "scheduled",
+            Self::Succeeded => "succeeded",
+            Self::ScaledToZero => "scaled_to_zero",
+            Self::Stopped => "stopped",
+            Self::Killed => "killed",
+        }
+    }
+
+    /// Whether the job is meant to run, and at least part of it does not.
+    pub fn is_failing(self) -> bool {
+        self <= Self::Degraded
+    }
+}
 
 /// A class of problem. The order is the order of display: causes come before their effects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

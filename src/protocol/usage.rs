@@ -2,8 +2,8 @@
 //!
 //! An agent with [`Hello::reports_usage`](crate::agent::Hello::reports_usage) sends one in reply to each
 //! [`Order::ReportUsage`](crate::agent::Order::ReportUsage). After the first order on a connection, it also sends one
-//! every [`REPORT_INTERVAL`], and shortly after a task starts or exits or one of its processes fails or restarts.
-//! Reports are not acknowledged and never enter the log.
+//! every [`REPORT_INTERVAL`], and shortly after a task starts or exits, one of its processes fails or restarts, or its
+//! probe result changes. Reports are not acknowledged and never enter the log.
 
 use aurora_base::clock::Timestamp;
 use aurora_base::tagged_struct;
@@ -64,6 +64,8 @@ pub struct TaskSample {
     pub failure: Option<ProcessFailure>,
     /// Whether its user needs to linger, and has not done so at some time since the task started.
     pub is_shared_memory_at_risk: bool,
+    /// Why the last probe failed, while the task is starting or not ready. It may quote the task.
+    pub last_probe: Option<String>,
 }
 
 /// A failed run of a process.
@@ -86,6 +88,7 @@ tagged_struct! {
     DiskSpace { 0 path, 1 free_bytes, 2 total_bytes }
     TaskSample {
         0 task, 1 cpu_milli, 2 memory_bytes, 3 disk_bytes, 4 process_restarts, 5 failure, 6 is_shared_memory_at_risk,
+        7 last_probe,
     }
     ProcessFailure { 0 process, 1 streak, 2 at, 3 exit, 4 restarted_at }
 }

@@ -224,6 +224,21 @@ fn task_that_cannot_start_is_rolled_back_or_cancelled() {
     );
 }
 
+fn await_status(world: &World, part: &str) {
+    wait(part, || text(&world.client(&["status"])).contains(part));
+}
+
+#[test]
+fn unchanged_service_that_keeps_failing_fails_the_deploy() {
+    let world = started("deploy-unchanged");
+    let web = "service('web', 'until [ -e {{dir}}/broken ]; do sleep 0.1; done; sleep 5; exit 1', watch=0)";
+    deploy(&world, web, &[], 0);
+    fs::write(world.path("broken"), "").unwrap();
+    await_status(&world, "status 1");
+    let output = deploy(&world, web, &[], 4);
+    assert_has(&output, &["has been failing", "The job is unchanged"]);
+}
+
 #[test]
 fn restarts_inside_a_task_are_reported_with_the_failing_process() {
     let world = started("deploy-restarts");
@@ -244,10 +259,22 @@ fn restarts_inside_a_task_are_reported_with_the_failing_process() {
     let output = deploy(&world, &looping, &[], 0);
     assert_has(
         &output,
-        &["process main of instance 0", "crash loop", "| no flask"],
+        &[
+            "instance 0",
+            "process main failed",
+            "crash loop",
+            "| no flask",
+        ],
     );
+    await_status(&world, "crash_loop");
+    assert_has(&deploy(&world, &looping, &[], 0), &["web: crash_loop"]);
     let silent = web("exit 0", "daemon=True, min_duration=1");
-    assert_has(&deploy(&world, &silent, &[], 0), &["crash loop"]);
+    deploy(&world, &silent, &[], 0);
+    await_status(&world, "was restarted");
+    assert_has(
+        &deploy(&world, &silent, &[], 0),
+        &["crash loop", "web: running"],
+    );
 
     let two = "job('two', '')(task=SequentialTask(resources=Resources(cpu=0.1, ram=32*MB, disk=32*MB), processes=[
                  Process(name='setup', cmdline='echo harmless >&2'),

@@ -200,6 +200,39 @@ fn status_reports_the_port_and_an_instance_that_stops_being_ready() {
     wait("no problem", || status()["problems"] == json!([]));
     fs::remove_file(root.join("up")).unwrap();
     wait("unready", || status()["problems"][0]["kind"] == "unready");
+    assert_eq!(status()["health"], "down");
+}
+
+#[test]
+fn starting_instance_shows_its_last_probe_without_log_entries() {
+    let fixture = Fixture::new("job-probe");
+    let root = fixture.0.path("www");
+    create_shared_dir(&root);
+    let serve = format!(
+        "exec python3 -m http.server -d {} {{{{thermos.ports[http]}}}}",
+        root.display()
+    );
+    assert!(fixture.submit("job create", "exposed", &serve));
+    let (key, result) = (format!("{}/devel/exposed", role()), "returned status 404");
+    wait("the probe", || fixture.expect(0, "status").contains(result));
+    assert_eq!(fixture.status("exposed")["health"], "starting");
+    let tasks = fixture.expect(0, &format!("job status local/{key}"));
+    let lines = Vec::from_iter(tasks.lines().filter(|it| it.contains(result)));
+    assert!(
+        matches!(lines[..], [it] if it.contains("last probe: ")),
+        "{tasks}"
+    );
+    let page = fixture.0.get(&format!("/scheduler/{key}/0")).unwrap().1;
+    assert!(page.contains(result), "{page}");
+    fs::write(root.join("up"), "").unwrap();
+    wait("health", || {
+        fixture.status("exposed")["health"] == "healthy"
+    });
+    assert!(
+        !fixture
+            .expect(0, &format!("job status local/{key}"))
+            .contains(result)
+    );
 }
 
 #[test]

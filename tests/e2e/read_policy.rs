@@ -141,6 +141,12 @@ impl Cluster {
             assert!(self.get(Some(OWNER), &path).1.contains(MARKER), "{path}");
             assert!(!self.get(user, &path).1.contains(MARKER), "{path}");
         }
+        let hidden = self.get(user, &format!("{jobs}/sick/0")).1;
+        let hint = "(private: log in, or run \u{201c}aurora ui\u{201d})";
+        assert!(
+            hidden.contains(user.map_or(hint, |_| "(private)")),
+            "{hidden}"
+        );
         let host = self.field(
             "getTasksStatus",
             r#"{"query":{}}"#,

@@ -92,6 +92,26 @@ export async function changingStories(cluster, story) {
     includes(await text(page, "#versions + .scroll"), "3 current", "Revert to version 1");
   });
 
+  await story("a job is scaled, stopped and started", async (page) => {
+    const reach = (state) => wait(state, async () => {
+      await page.reload();
+      return (await text(page, ".lead")).includes(state);
+    });
+    await page.goto(`${cluster.url}/scheduler/www-data/devel/colors`);
+    await click(page, "Scale");
+    assert.equal(await page.$eval("#count", (input) => input.value), "1");
+    await page.$eval("#count", (input) => { input.value = "2"; });
+    await click(page, "Scale");
+    await reach("healthy 2 of 2 running");
+    await click(page, "Stop");
+    includes(await text(page), "Its versions and data are kept");
+    await click(page, "Stop");
+    await reach("stopped This job has no active tasks");
+    await click(page, "Start");
+    await click(page, "Start");
+    await reach("healthy 2 of 2 running");
+  });
+
   await story("a host is drained and activated", async (page) => {
     await page.goto(`${cluster.url}/agents/rack-3.localhost`);
     await click(page, "Drain");

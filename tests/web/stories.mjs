@@ -183,7 +183,8 @@ async function addresses(page) {
   const colors = await page.$eval("a[href*='/logs/']", (link) => link.href);
   const task = output.replace("/logs/", "/task/");
   const own = [
-    "/scheduler", "/jobs", "/jobs?state=broken&sort=name", "/search?q=prod", "/search?q=%3Cnothing%3E", "/updates",
+    "/scheduler", "/jobs", "/jobs?state=broken&sort=name",
+    "/scheduler/www-data/prod/checkout?do=scale", "/search?q=prod", "/search?q=%3Cnothing%3E", "/updates",
     "/agents", "/agents/rack-1.localhost", "/scheduler/www-data", "/scheduler/www-data/prod",
     "/scheduler/www-data/prod/checkout", "/scheduler/www-data/prod/checkout/3", "/scheduler/www-data/devel/tiny",
     "/scheduler/www-data/devel/evil", "/scheduler/backup/prod/verify", "/scheduler/nobody", "/logconfig",

@@ -9,7 +9,7 @@ use aurora_executor::checkpoint::{
 };
 use aurora_executor::confined::{Root, remove_tree};
 use aurora_executor::os::proc;
-use aurora_executor::readiness::ReadinessRecord;
+use aurora_executor::readiness::{self, ReadinessRecord};
 use aurora_executor::{paths, states};
 use aurora_model::{TaskId, TaskReport, TaskState};
 use aurora_protocol::order::{Identity, Order};
@@ -373,6 +373,11 @@ impl TaskDirectory {
             at: clock::wall(),
             ..to_report(task, last)
         }))
+    }
+
+    /// Returns why the last probe failed, while the task is starting or not ready.
+    pub(super) fn read_last_probe(&self) -> Option<String> {
+        readiness::last_probe(&fs::read(self.path.join(paths::READINESS)).ok()?)
     }
 
     /// Whether an executor holds the lock. Must not be called while one is being started.

@@ -96,7 +96,8 @@ impl LocalTask {
         if let Some((pid, start_ticks)) = self.history.executor(&self.directory) {
             let limiter = &self.shared.limiter;
             limiter.set_executor(&self.id, pid, start_ticks);
-            self.shared.usage.update(&self.id, &self.history.restarts);
+            let (restarts, probe) = (&self.history.restarts, self.directory.read_last_probe());
+            self.shared.usage.update(&self.id, restarts, probe);
         }
         let last = self.history.last.as_ref();
         Ok(last.is_some_and(|last| to_report(&self.id, last).state.is_terminal()))

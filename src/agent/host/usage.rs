@@ -49,6 +49,7 @@ pub(super) struct UsageTracker {
 struct TrackedTask {
     restarts: u32,
     failure: Option<ProcessFailure>,
+    last_probe: Option<String>,
     reading: Option<Reading>,
 }
 
@@ -72,13 +73,16 @@ impl Default for UsageTracker {
 
 impl UsageTracker {
     /// Adds or updates a task whose executor is running.
-    pub(super) fn update(&self, task: &TaskId, restarts: &Restarts) {
+    pub(super) fn update(&self, task: &TaskId, restarts: &Restarts, last_probe: Option<String>) {
         let mut tasks = self.tasks.lock();
         let current = (restarts.count, restarts.latest_failure());
         let known = tasks.get(task);
-        if known.is_none_or(|it| (it.restarts, it.failure.as_ref()) != current) {
+        if known.is_none_or(|it| {
+            (it.restarts, it.failure.as_ref()) != current || it.last_probe != last_probe
+        }) {
             let tracked = tasks.entry(task.clone()).or_default();
             (tracked.restarts, tracked.failure) = (current.0, current.1.cloned());
+            tracked.last_probe = last_probe;
             self.signal_change();
         }
     }
@@ -117,6 +121,7 @@ impl UsageTracker {
             disk_bytes: meter.disk_bytes,
             process_restarts: tracked.restarts,
             failure: tracked.failure.clone(),
+            last_probe: tracked.last_probe.clone(),
         })
     }
 }

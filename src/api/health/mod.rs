@@ -1,27 +1,31 @@
 //! The health model behind the overview page, `aurora status`, `aurora doctor`, metrics and notifications.
 //!
-//! [`evaluate`] turns the leader's [`Facts`] into findings. The [`Tracker`] promotes each persistent finding to a
-//! problem, and decides which notifications are due. Neither performs I/O or reads a clock; the daemon's monitor drives
-//! them.
+//! [`JobStates`] computes the state of each job. [`evaluate`] turns those and the leader's other [`Facts`] into
+//! findings. The [`Tracker`] promotes each persistent finding to a problem, and decides which notifications are due.
+//! None performs I/O or reads a clock; the daemon's monitor drives them.
 
 mod cluster;
-mod failures;
+mod instances;
 mod jobs;
 mod message;
+mod outcomes;
+mod state;
 #[cfg(test)]
 mod tests;
 mod tracker;
 
 pub use cluster::no_leader;
-pub use failures::{UnhealthyJob, is_failure, of_job};
+pub use instances::is_failure;
 pub use message::{Notification, Receiver};
+pub use state::{CauseKind, JobCause, JobHealth, JobStates};
 pub use tracker::{DeliveryError, Tracker};
 
 use aurora_base::clock::Timestamp;
 use aurora_base::terminal;
 use aurora_engine::view::View;
-use aurora_model::{Exit, JobKey, Problem, ProblemKey, ProblemKind, Severity, Subject, TaskId};
+use aurora_model::{JobKey, Problem, ProblemKey, ProblemKind, Severity, Subject};
 use aurora_scheduler::backups::BackupStatus;
+use aurora_scheduler::usage::Usage;
 use aurora_storage::Tables;
 use aurora_thrift::api::MemberSummary;
 use std::collections::BTreeSet;
@@ -46,6 +50,8 @@ pub struct Facts<'a> {
     pub members: &'a [MemberSummary],
     /// The latest reports of agents.
     pub reports: &'a [HostReport],
+    /// The latest samples of tasks.
+    pub usage: &'a Usage,
     /// The leader itself.
     pub leader: &'a Leader,
     /// The open problems. Some have a different threshold for clearing than for opening.
@@ -86,8 +92,6 @@ pub struct HostReport {
     pub disks: Vec<Disk>,
     /// Expiry time of the TLS certificate.
     pub certificate_expiry: Option<Timestamp>,
-    /// Processes that have failed and not succeeded since.
-    pub failing: Vec<FailingProcess>,
     /// Jobs with a task whose shared memory logind may have deleted, or may delete.
     pub shared_memory_at_risk: BTreeSet<JobKey>,
 }
@@ -101,23 +105,6 @@ pub struct Disk {
     pub free_bytes: u64,
     /// The total size.
     pub total_bytes: u64,
-}
-
-/// A process that failed within its task.
-#[derive(Clone, Debug)]
-pub struct FailingProcess {
-    /// The task.
-    pub task: TaskId,
-    /// The process name.
-    pub name: String,
-    /// Number of consecutive failures.
-    pub streak: u32,
-    /// The last exit status.
-    pub exit: Option<Exit>,
-    /// Time of the last failure.
-    pub failed_at: Timestamp,
-    /// Start time of the current run.
-    pub restarted_at: Option<Timestamp>,
 }
 
 /// A condition that becomes a problem once it has lasted for `grace`.

@@ -1,12 +1,16 @@
 use super::*;
 use aurora_base::clock::{Instant, Now};
+use aurora_domain::placement::PendingReason;
 use aurora_engine::view::{AgentView, PendingGroup};
+use aurora_model::JobCondition as C;
 use aurora_model::ProblemKind as K;
 use aurora_model::ScheduleStatus as S;
 use aurora_model::{
-    AgentId, AgentProfile, AgentSession, Cause, CronJob, CronOutcome, CronRun, CronTrigger,
-    HostAttributes, JobKey, MaintenanceMode, NotifyUrl,
+    AgentId, AgentProfile, AgentSession, Cause, CronJob, CronOutcome, CronRun, CronTrigger, Exit,
+    HostAttributes, JobKey, MaintenanceMode, NotifyUrl, TaskId,
 };
+use aurora_protocol::usage::{ProcessFailure, TaskSample, UsageReport};
+use aurora_scheduler::usage::UsageStore;
 use aurora_storage::{AlertStatus, JobVersion, Op, VersionOp, VersionOutcome};
 use aurora_testkit::{agents, tasks};
 use aurora_thrift::api::MemberRole;
@@ -39,6 +43,7 @@ struct Cluster {
     view: View,
     members: Vec<MemberSummary>,
     report: HostReport,
+    usage: Usage,
     leader: Leader,
     open: BTreeSet<ProblemKey>,
 }
@@ -111,8 +116,54 @@ impl Cluster {
                 .map(|it| TaskId::new(&format!("t{it}")));
             (fields.agent, fields.host) = (Some(AgentId::new("a")), Some("a".into()));
             fields.events[0].cause = *cause;
+            // A timeout stands for a task that failed without an exit, like one that is never ready.
+            let has_exited = *status == S::Failed && *cause != Some(Cause::Timeout);
+            fields.events[0].exit = has_exited.then_some(Exit::Status(1));
             self.tables.apply(&Op::RestoreTask(task)).unwrap();
         }
+    }
+
+    /// Adds another instance, which runs the configuration with this priority.
+    fn add_instance(&mut self, instance: usize, status: S, priority: i32) {
+        let mut task = tasks::task(instance, status, at(0).as_ms(), |it| {
+            it.is_service = true;
+            it.priority += priority;
+        });
+        Arc::make_mut(&mut task).id = TaskId::new(&format!("i{instance}"));
+        self.tables.apply(&Op::RestoreTask(task)).unwrap();
+    }
+
+    /// Reports a sample of the first task.
+    fn set_sample(&mut self, change: impl FnOnce(&mut TaskSample)) {
+        let mut sample = TaskSample {
+            task: TaskId::new("t0"),
+            cpu_milli: 0,
+            memory_bytes: 0,
+            disk_bytes: 0,
+            process_restarts: 0,
+            failure: None,
+            is_shared_memory_at_risk: false,
+            last_probe: None,
+        };
+        change(&mut sample);
+        let report = UsageReport {
+            at: at(0),
+            tasks: vec![sample],
+            ..UsageReport::default()
+        };
+        let mut store = UsageStore::default();
+        store.handle_report(now(0), &self.tables, &AgentId::new("a"), "a", report);
+        self.usage = store.into();
+    }
+
+    /// Returns the state of the job, which a search through the indexes must find too.
+    fn health(&self, secs: i64) -> JobHealth {
+        let open = self.open.iter().cloned();
+        let mut states = JobStates::new(at(secs), &self.tables, &self.view, &self.usage, open);
+        let health = states.of_key(&job());
+        states.suspects = Some(instances::suspects(&states));
+        assert_eq!(states.of_key(&job()).condition, health.condition);
+        health
     }
 
     fn set_cron_runs(&mut self, outcomes: &[CronOutcome]) {
@@ -144,6 +195,7 @@ impl Cluster {
             view: &self.view,
             members: &self.members,
             reports: std::slice::from_ref(&self.report),
+            usage: &self.usage,
             leader: &self.leader,
             open: &self.open,
         })
@@ -333,6 +385,7 @@ fn task_crash_loop_needs_repeated_failures_and_clears_with_uptime() {
         let mut cluster = Cluster::new();
         cluster.add_tasks(&history);
         assert_eq!(cluster.kinds(0) == [K::CrashLoop], is_found, "{history:?}");
+        assert_eq!(cluster.health(0).condition == C::CrashLoop, is_found);
         if history.last().unwrap().0 == S::Running {
             assert_eq!(cluster.kinds(60), [], "{history:?}");
         }
@@ -349,14 +402,16 @@ fn process_crash_loop_is_detected_in_running_task() {
     ] {
         let mut cluster = Cluster::new();
         cluster.add_tasks(&[(status, -100, None)]);
-        cluster.report.failing = vec![FailingProcess {
-            task: TaskId::new("t0"),
-            name: "main".to_owned(),
-            streak,
-            exit: Some(Exit::Status(1)),
-            failed_at: at(0),
-            restarted_at: Some(at(0)),
-        }];
+        cluster.set_sample(|it| {
+            it.failure = Some(ProcessFailure {
+                process: "main".to_owned(),
+                streak,
+                exit: Some(Exit::Status(1)),
+                at: at(0),
+                restarted_at: Some(at(0)),
+            });
+        });
+        assert_eq!(cluster.health(secs).condition == C::CrashLoop, is_found);
         assert_eq!(
             cluster.kinds(secs) == [K::CrashLoop],
             is_found,
@@ -372,16 +427,111 @@ fn instances_are_missing_while_pending_or_on_a_lost_host() {
     assert_eq!(cluster.kinds(0), []);
     cluster.set_agent(false, "1");
     assert_eq!(cluster.kinds(0), [K::HostDown, K::InstancesMissing]);
+    assert_eq!(cluster.health(0).condition, C::Down);
+    cluster.add_instance(1, S::Running, 0);
+    assert_eq!(cluster.health(0).condition, C::Degraded);
     for is_service in [true, false] {
-        cluster.set_agent(true, "1");
+        let mut cluster = Cluster::new();
+        let task = tasks::task(0, S::Pending, at(0).as_ms(), |it| {
+            it.is_service = is_service
+        });
         cluster.view.pending = vec![PendingGroup {
-            config: Arc::new(tasks::config("j", |it| it.is_service = is_service)),
-            tasks: vec![TaskId::new("t0")],
+            config: Arc::clone(&task.config),
+            tasks: vec![task.id.clone()],
             penalty: Duration::ZERO,
-            reasons: Vec::new(),
+            reasons: vec![PendingReason::Text("full".into())],
         }];
+        cluster.tables.apply(&Op::RestoreTask(task)).unwrap();
         assert_eq!(cluster.kinds(0) == [K::InstancesMissing], is_service);
+        let health = cluster.health(0);
+        assert_eq!(health.condition, C::Pending);
+        assert_eq!(health.causes[0].summary, "1 pending: full");
     }
+}
+
+#[test]
+fn state_and_findings_agree_on_failures() {
+    let (failed, unready) = ((S::Failed, -1, None), (S::Failed, -1, Some(Cause::Timeout)));
+    let (starting, running) = ((S::Starting, 0, None), (S::Running, 0, None));
+    for (history, secs, condition, kinds) in [
+        (vec![running], 0, C::Healthy, vec![]),
+        (vec![starting], 600, C::Starting, vec![]),
+        (
+            vec![starting],
+            601,
+            C::NeverReady,
+            vec![K::InstancesMissing],
+        ),
+        (vec![failed, failed, running], 0, C::Recovering, vec![]),
+        (vec![failed, failed, running], 60, C::Healthy, vec![]),
+        (
+            vec![unready, starting],
+            0,
+            C::NeverReady,
+            vec![K::InstancesMissing],
+        ),
+        (
+            vec![unready, unready, unready, starting],
+            0,
+            C::NeverReady,
+            vec![K::CrashLoop],
+        ),
+        (
+            vec![unready, unready, unready, running],
+            0,
+            C::Recovering,
+            vec![],
+        ),
+    ] {
+        let mut cluster = Cluster::new();
+        cluster.add_tasks(&history);
+        let found = (cluster.health(secs).condition, cluster.kinds(secs));
+        assert_eq!(found, (condition, kinds), "{history:?} {secs}");
+    }
+}
+
+#[test]
+fn probe_result_is_the_private_detail_of_a_starting_instance() {
+    let mut cluster = Cluster::new();
+    cluster.add_tasks(&[(S::Starting, 0, None)]);
+    cluster.set_sample(|it| it.last_probe = Some("status 400\u{1b}".to_owned()));
+    let cause = cluster.health(0).causes.remove(0);
+    assert_eq!(cause.message(true), "1 starting: status 400");
+    assert_eq!(cause.message(false), "1 starting");
+}
+
+#[test]
+fn successful_restarts_of_a_process_are_noted_only_at_first() {
+    let mut cluster = Cluster::new();
+    cluster.add_tasks(&[(S::Running, 0, None)]);
+    cluster.set_sample(|it| it.process_restarts = 50);
+    let found = [59, 60].map(|secs| cluster.health(secs));
+    let found = found.map(|it| (it.condition, it.causes.len()));
+    assert_eq!(found, [(C::Healthy, 1), (C::Healthy, 0)]);
+}
+
+#[test]
+fn instances_of_another_version_are_named() {
+    let mut cluster = Cluster::new();
+    cluster.add_tasks(&[(S::Running, 0, None)]);
+    let config = &cluster.tables.active_instance(&job(), 0).unwrap().config;
+    let config = JobVersion::configuration(config, 3);
+    let mut version = JobVersion::new(config, "ann", at(0), VersionOutcome::Failed);
+    version.number = 2;
+    let put = Op::Version(VersionOp::Put(Arc::new(version)));
+    cluster.tables.apply(&put).unwrap();
+    cluster.add_instance(1, S::Killing, 1);
+    assert_eq!(cluster.health(0).condition, C::Healthy);
+    cluster.add_instance(2, S::Running, 1);
+    assert_eq!(cluster.health(0).condition, C::MixedVersions);
+    cluster.set_agent(false, "1");
+    let health = cluster.health(0);
+    let causes = Vec::from_iter(health.causes.iter().map(|it| &it.summary));
+    assert_eq!(health.condition, C::Degraded);
+    assert_eq!(
+        causes,
+        ["host a is unreachable", "instance 2 does not run version 2"]
+    );
 }
 
 fn ended(failed: u32) -> CronOutcome {

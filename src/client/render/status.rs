@@ -120,6 +120,9 @@ fn task(out: &mut String, task: &ScheduledTask, zone: &TimeZone, no_message: &st
     for event in &task.task_events {
         line(format!("   {}", self::event(event, zone, no_message)));
     }
+    if let Some(probe) = &task.last_probe {
+        line(format!("  last probe: {probe}"));
+    }
     if !config.metadata.is_empty() {
         line("  metadata:".to_owned());
         for pair in &config.metadata {

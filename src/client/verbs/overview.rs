@@ -71,6 +71,12 @@ fn matches(filter: &str, key: &ClusterJob) -> bool {
     })
 }
 
+/// Returns the job's state. Schedulers before 0.6.0 report only whether it is meant to run.
+pub(crate) fn health(status: &JobStatus) -> &str {
+    status.health.as_deref().unwrap_or(state(status))
+}
+
+/// Returns whether the job is meant to run.
 pub(crate) fn state(status: &JobStatus) -> &'static str {
     match status.state {
         Some(JobState::Active) if status.kind == Some(JobKind::Cron) && status.active == 0 => {
@@ -104,7 +110,7 @@ fn row(key: &ClusterJob, status: &JobStatus, zone: &TimeZone) -> [String; 10] {
         .collect();
     [
         key.job.to_string(),
-        state(status).to_owned(),
+        health(status).to_owned(),
         format!("{}/{}", status.running, status.desired),
         status.version.to_string(),
         status.restarts.to_string(),
@@ -142,6 +148,7 @@ fn to_json(key: &ClusterJob, status: &JobStatus, zone: &TimeZone) -> Value {
         "job": key.to_string(),
         "kind": status.kind.map(|kind| kind.name().to_lowercase()),
         "state": state(status),
+        "health": health(status),
         "running": status.running,
         "desired": status.desired,
         "version": status.version,

@@ -244,11 +244,12 @@ fn await_batch(session: &mut Session<'_, '_>, key: &ClusterJob) -> Result<(), Co
 /// Reports the state in which the command left the job.
 fn finish(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome {
     let status = status(session, key)?;
-    let state = overview::state(&status);
+    let (state, health) = (overview::state(&status), overview::health(&status));
     let (running, desired, version) = (status.running, status.desired, status.version);
-    let text = format!("{key}: {state}, version {version}, {running}/{desired} running");
+    let text = format!("{key}: {health}, version {version}, {running}/{desired} running");
     session.ctx.print(&text);
     session.ctx.report("state", state);
+    session.ctx.report("health", health);
     for (name, value) in [
         ("version", version),
         ("running", running),

@@ -2,7 +2,7 @@
 
 use crate::daemon::flags::SchedulerPlan;
 use aurora_api::LogMembers;
-use aurora_api::health::{self, Disk, Evaluation, Facts, FailingProcess, HostReport, Leader};
+use aurora_api::health::{self, Disk, Evaluation, Facts, HostReport, Leader};
 use aurora_base::clock::Timestamp;
 use aurora_base::version;
 use aurora_model::ProblemKey;
@@ -81,6 +81,7 @@ impl Sources {
             view: &self.scheduler.view(),
             members: &self.members.list(),
             reports: &reports,
+            usage,
             leader: &leader,
             open,
         })
@@ -121,24 +122,12 @@ fn report(host: &HostUsage) -> HostReport {
         free_bytes: it.free_bytes,
         total_bytes: it.total_bytes,
     });
-    let failing = host.tasks.iter().filter_map(|task| {
-        let failure = task.failure.as_ref()?;
-        Some(FailingProcess {
-            task: task.task.clone(),
-            name: failure.process.clone(),
-            streak: failure.streak,
-            exit: failure.exit,
-            failed_at: failure.at,
-            restarted_at: failure.restarted_at,
-        })
-    });
     let at_risk = host.tasks.iter().filter(|it| it.is_shared_memory_at_risk);
     HostReport {
         host: host.host.clone(),
         clock_offset_ms: host.clock_offset_ms,
         disks: disks.collect(),
         certificate_expiry: host.certificate_expiry,
-        failing: failing.collect(),
         shared_memory_at_risk: at_risk.map(|it| it.job.clone()).collect(),
     }
 }

@@ -212,6 +212,11 @@ impl Supervisor {
         }
     }
 
+    /// Whether the task has been reported as running.
+    pub(crate) fn has_started(&self) -> bool {
+        self.is_running
+    }
+
     /// Handles the start of a run.
     pub(crate) fn handle_started(&mut self, now: Instant, run: Run) {
         debug_assert_eq!(self.plan.active_run(run.process), Some(run.number));

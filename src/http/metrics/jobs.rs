@@ -2,15 +2,17 @@
 
 use super::exposition::{Exposition, Labels, metrics};
 use super::{cores, limit, seconds};
+use aurora_api::health::JobStates;
 use aurora_base::clock::{self, Timestamp};
 use aurora_domain::cron::next_run;
 use aurora_engine::view::View;
-use aurora_model::{CronJob, CronOutcome, JobKey, Resources, ScheduleStatus};
+use aurora_model::{CronJob, CronOutcome, JobKey, Problem, Resources, ScheduleStatus};
 use aurora_scheduler::usage::{Amounts, Usage};
 use aurora_storage::{JobKind, JobRecord, JobState, Tables};
 use std::collections::BTreeSet;
 
 metrics! {
+    STATE "job_state" "The state of a job, as in aurora status.",
     DESIRED "job_instances_desired" "Instances that a job should run now.",
     RUNNING "job_instances_running" "Instances of a job that are running.",
     TASK_RESTARTS "job_task_restarts_total" "Tasks that were replaced after they failed, exited or were lost.",
@@ -25,7 +27,15 @@ metrics! {
     CRON_NEXT "cron_next_run_timestamp_seconds" "When the next run of a cron job is due.",
 }
 
-pub(super) fn add(tables: &Tables, view: &View, usage: &Usage, out: &mut Exposition) {
+pub(super) fn add(
+    tables: &Tables,
+    view: &View,
+    usage: &Usage,
+    problems: &[Problem],
+    out: &mut Exposition,
+) {
+    let open = problems.iter().map(Problem::key);
+    let states = JobStates::new(clock::wall(), tables, view, usage, open).for_all_jobs();
     let active = tables
         .jobs_from(None)
         .filter(|(_, it)| it.active_count() > 0);
@@ -58,6 +68,8 @@ pub(super) fn add(tables: &Tables, view: &View, usage: &Usage, out: &mut Exposit
             ("aurora_job", key.name()),
             ("kind", kind),
         ];
+        let state = [("state", states.of(&record).condition.name())];
+        out.add(STATE, &[&labels[..], &state].concat(), 1.0);
         add_tasks(tables, &record, usage, &labels, out);
         let restarts = view.job_restarts.get(key).copied().unwrap_or(0);
         out.add(TASK_RESTARTS, &labels, restarts as f64);

@@ -97,7 +97,13 @@ async fn collect(app: &Shared) -> Exposition {
         let (tables, view) = (config.source.tables(), config.source.view());
         cluster::add_members_and_problems(config, &mut out);
         cluster::add_backup(config, &mut out);
-        jobs::add(&tables, &view, &config.usage, &mut out);
+        jobs::add(
+            &tables,
+            &view,
+            &config.usage,
+            &config.health.problems(),
+            &mut out,
+        );
         hosts::add(&tables, &view, &config.usage, &mut out);
         add_own_certificate(&app, &mut out);
         out

@@ -48,6 +48,8 @@ fn unmeasured_usage_is_absent_and_pending_tasks_reserve_nothing() {
         let line = format!("aurora_job_{name}{labels} {value}\n");
         assert!(text.contains(&line), "{line} in {text}");
     }
+    let state = labels.replace('}', r#",state="crash_loop"} 1"#);
+    assert!(text.contains(&format!("aurora_job_state{state}")), "{text}");
     assert!(!text.contains("aurora_job_cpu_used_cores"));
 }
 

@@ -28,10 +28,13 @@ pub(super) enum JobAction {
     Revert,
     RollBack,
     Run,
+    Scale,
+    Start,
+    Stop,
 }
 
 impl JobAction {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 11] = [
         Self::Abort,
         Self::Kill,
         Self::Pause,
@@ -40,6 +43,9 @@ impl JobAction {
         Self::Revert,
         Self::RollBack,
         Self::Run,
+        Self::Scale,
+        Self::Start,
+        Self::Stop,
     ];
 
     /// Returns the name used in URLs and forms.
@@ -53,6 +59,9 @@ impl JobAction {
             Self::Revert => "revert",
             Self::RollBack => "rollback",
             Self::Run => "run",
+            Self::Scale => "scale",
+            Self::Start => "start",
+            Self::Stop => "stop",
         }
     }
 
@@ -66,6 +75,9 @@ impl JobAction {
             Self::Revert => "Revert",
             Self::RollBack => "Roll back",
             Self::Run => "Run now",
+            Self::Scale => "Scale",
+            Self::Start => "Start",
+            Self::Stop => "Stop",
         }
     }
 
@@ -80,6 +92,9 @@ impl JobAction {
             Self::Revert => "revertJob",
             Self::RollBack => "rollbackJobUpdate",
             Self::Run => "startCronJob",
+            Self::Scale => "scaleJob",
+            Self::Start => "startJob",
+            Self::Stop => "stopJob",
         }
     }
 
@@ -106,6 +121,8 @@ struct JobChange {
     update: Option<String>,
     /// The target of a revert.
     version: Option<u32>,
+    /// The instance count to scale to. The confirmation page asks for it.
+    count: Option<u32>,
 }
 
 impl JobChange {
@@ -121,6 +138,7 @@ impl JobChange {
             },
             update: field("update").filter(|id| id.len() <= UPDATE_ID_BYTES_MAX),
             version: field("version").and_then(|number| number.parse().ok()),
+            count: field("count").and_then(|number| number.parse().ok()),
         };
         let is_complete = plan.action.is_of_update() == plan.update.is_some()
             && (plan.action == JobAction::Revert) == plan.version.is_some();
@@ -169,6 +187,15 @@ impl JobChange {
             JobAction::Run => {
                 format!("A run of {job} will start now, in addition to its scheduled runs.")
             }
+            JobAction::Scale => format!(
+                "{job} will have this number of instances. Scaling down kills the highest instances and keeps their \
+                 data. The next deploy restores the number in the job file."
+            ),
+            JobAction::Start => format!("{job} will start again with its current version."),
+            JobAction::Stop => format!(
+                "All tasks of {job} will be killed, and no new ones will start. Its versions and data are kept, so it \
+                 can be started again."
+            ),
         }
     }
 }
@@ -193,6 +220,17 @@ impl Change for JobChange {
         html! {
             p.lead { (self.summary(&context.tables)) }
             (self.version.and_then(preview).unwrap_or_default())
+        }
+    }
+
+    fn inputs(&self, context: &Context) -> Markup {
+        let record = context.tables.job_record(&self.job);
+        html! {
+            @if self.action == JobAction::Scale {
+                label for="count" { "Instances" }
+                input #count type="number" name="count" min="0" required
+                    value=[record.map(|it| context.tables.desired_count(&it))];
+            }
         }
     }
 
@@ -231,7 +269,8 @@ impl Change for JobChange {
             .active_tasks_of_job(&self.job)
             .map(|task| task.instance);
         match (self.action, self.instance) {
-            (JobAction::Run, _) => json!({ "job": key }),
+            (JobAction::Run | JobAction::Start | JobAction::Stop, _) => json!({ "job": key }),
+            (JobAction::Scale, _) => json!({"job": key, "instanceCount": self.count}),
             (JobAction::Revert, _) => json!({"job": key, "version": self.version}),
             (JobAction::Kill, one) => {
                 json!({"job": key, "instances": Vec::from_iter(one), "message": "From the web page"})

@@ -33,6 +33,11 @@ pub(super) trait Change: Send + Sized + 'static {
     /// Describes the effect of the change.
     fn consequence(&self, context: &Context) -> Markup;
 
+    /// Renders the fields that the user fills in.
+    fn inputs(&self, _: &Context) -> Markup {
+        html! {}
+    }
+
     /// Returns the name of the API method.
     fn method(&self) -> &'static str;
 
@@ -95,6 +100,7 @@ fn form(context: &Context, change: &impl Change, secret: &str) -> Page {
             }
             input type="hidden" name="secret" value=(secret);
             input type="hidden" name="id" value=(id);
+            (change.inputs(context))
             button.danger type="submit" { (change.verb()) }
             a.button href=(change.result_path()) { "Cancel" }
         }

@@ -5,16 +5,17 @@ use super::super::state::Shared;
 use super::actions::JobAction;
 use super::cron as schedule;
 use super::grid::{GridCell, grid};
-use super::job_summary::{Kind, Severity};
+use super::job_summary::{Kind, Severity, state_chip};
 use super::layout::{Context, Page, not_found, render};
 use super::links::{crumbs, job_of, job_path, update_path};
 use super::parts::pager;
 use super::update_list::{self, Progress};
 use super::{actions, changes, config, history, job_versions, tasks, text, usage};
-use aurora_api::health::{self, UnhealthyJob};
-use aurora_model::{InstanceId, JobKey, ScheduledTask};
+use aurora_api::health::JobHealth;
+use aurora_model::{InstanceId, JobCondition, JobKey, ScheduledTask};
 use maud::{Markup, html};
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use tide::Request;
 
@@ -22,6 +23,9 @@ use tide::Request;
 const PAGE: usize = 100;
 /// Maximum number of tasks shown for one instance.
 const HISTORY_MAX: usize = 200;
+
+/// The instances that have failed recently.
+type Failing = BTreeSet<InstanceId>;
 
 /// Serves a job page, or the confirmation page for an action on the job.
 pub(crate) async fn job(request: Request<Shared>) -> tide::Result {
@@ -52,11 +56,9 @@ fn job_page(context: &Context, key: &JobKey) -> Page {
     let tables = &context.tables;
     let active: Vec<Arc<ScheduledTask>> = tables.active_tasks_of_job(key).cloned().collect();
     let cron = tables.cron_job(key);
-    let is_stopped = tables
-        .stored_record(key)
-        .is_some_and(|it| tables.is_stopped(it));
+    let is_recorded = tables.stored_record(key).is_some();
     let updated = tables.updates().of_job(key).next().is_some();
-    if tables.job(key).is_none() && cron.is_none() && !updated && !is_stopped {
+    if tables.job(key).is_none() && cron.is_none() && !updated && !is_recorded {
         let text = "No such job, and none of its tasks are in the history.";
         let page = not_found(text, crumbs(key, None));
         // If a job has disappeared, the change history shows who killed it.
@@ -64,14 +66,17 @@ fn job_page(context: &Context, key: &JobKey) -> Page {
             html! { (page.body) @if context.shows_config(key) { (changes::of_job(context, key)) } };
         return Page { body, ..page };
     }
-    let broken = health::of_job(tables, key, context.now).unwrap_or_default();
+    let health = context.job_states().of_key(key);
+    let (broken, kind) = (health.failing(), Kind::of(tables, key));
     let mut available = Vec::from_iter(cron.map(|_| JobAction::Run));
+    available.extend(controls(context, key, kind, &health));
     if !active.is_empty() {
         available.extend([JobAction::Restart, JobAction::Kill]);
     }
     let body = html! {
-        h1 { (key.name()) small { (Kind::of(tables, key).name()) } }
-        p.lead { (state_of(&active, &broken)) }
+        h1 { (key.name()) small { (kind.name()) } }
+        p.lead { (state_chip(&health)) " " (task_counts(&active, &broken)) }
+        (causes(context, key, &health))
         (actions::for_job(context, key, &available, None))
         (update_banner(context, key))
         (super::problems::section(context, Some(key)))
@@ -90,21 +95,47 @@ fn job_page(context: &Context, key: &JobKey) -> Page {
     Page::new(key.to_string(), body).with_crumbs(crumbs(key, None))
 }
 
-/// Summarizes the state of the job in one sentence.
-fn state_of(active: &[Arc<ScheduledTask>], broken: &UnhealthyJob) -> String {
-    let fails = broken.instances.len();
+/// Returns which of stop, start and scale apply to a job.
+fn controls(context: &Context, key: &JobKey, kind: Kind, health: &JobHealth) -> Vec<JobAction> {
+    let is_scheduled = context.tables.cron_job(key).is_some();
+    let switch = match health.condition {
+        // The scheduler rejects all three during an update.
+        _ if context.tables.updates().active_of(key).is_some() => return Vec::new(),
+        JobCondition::Stopped => Some(JobAction::Start),
+        JobCondition::ScaledToZero => None,
+        _ if health.active > 0 || is_scheduled => Some(JobAction::Stop),
+        _ => return Vec::new(),
+    };
+    let scale = (kind != Kind::Batch).then_some(JobAction::Scale);
+    switch.into_iter().chain(scale).collect()
+}
+
+/// Renders the causes of the job's state.
+fn causes(context: &Context, key: &JobKey, health: &JobHealth) -> Markup {
+    html! {
+        @if !health.causes.is_empty() {
+            ul #causes { @for cause in &health.causes {
+                li {
+                    (cause.summary)
+                    @if let Some(detail) = &cause.detail { ": " (context.visible(key, detail)) }
+                }
+            } }
+        }
+    }
+}
+
+/// Counts the active tasks by their state.
+fn task_counts(active: &[Arc<ScheduledTask>], broken: &Failing) -> String {
+    let fails = broken.len();
     if active.is_empty() {
-        return match fails {
-            0 => "This job has no active tasks.".to_owned(),
-            _ => format!("{} failed.", text::count(fails, "instance", "instances")),
-        };
+        return "This job has no active tasks.".to_owned();
     }
     let count = |severity: Severity| {
         let alike = active
             .iter()
             .filter(|task| Severity::of(task.status) == severity);
         alike
-            .filter(|task| !broken.instances.contains(&task.instance))
+            .filter(|task| !broken.contains(&task.instance))
             .count()
     };
     let mut parts = vec![format!(
@@ -144,9 +175,9 @@ fn update_banner(context: &Context, key: &JobKey) -> Markup {
 }
 
 /// Renders one cell for each active instance.
-fn overview(key: &JobKey, active: &[Arc<ScheduledTask>], broken: &UnhealthyJob) -> Markup {
+fn overview(key: &JobKey, active: &[Arc<ScheduledTask>], broken: &Failing) -> Markup {
     let square = |task: &Arc<ScheduledTask>| {
-        let fails = broken.instances.contains(&task.instance);
+        let fails = broken.contains(&task.instance);
         GridCell {
             instance: task.instance,
             severity: if fails {
@@ -190,8 +221,8 @@ impl Filter {
         }
     }
 
-    fn matches(&self, task: &ScheduledTask, broken: &UnhealthyJob) -> bool {
-        let fails = broken.instances.contains(&task.instance);
+    fn matches(&self, task: &ScheduledTask, broken: &Failing) -> bool {
+        let fails = broken.contains(&task.instance);
         let shown = match self.show.as_deref() {
             Some("failing") => fails,
             Some("running") => !fails && Severity::of(task.status) == Severity::Good,
@@ -208,7 +239,7 @@ impl Filter {
 }
 
 /// Renders the active instances, failing ones first, with a filter form.
-fn instances(context: &Context, active: &[Arc<ScheduledTask>], broken: &UnhealthyJob) -> Markup {
+fn instances(context: &Context, active: &[Arc<ScheduledTask>], broken: &Failing) -> Markup {
     if active.is_empty() {
         return html! {};
     }
@@ -218,7 +249,7 @@ fn instances(context: &Context, active: &[Arc<ScheduledTask>], broken: &Unhealth
     // Instances that are not running are the most relevant, so they come first.
     listed.sort_by_key(|task| {
         let runs = Severity::of(task.status) == Severity::Good;
-        (!broken.instances.contains(&task.instance), runs)
+        (!broken.contains(&task.instance), runs)
     });
     let (from, shown) = context.paginate(&listed, PAGE);
     html! {

@@ -1,11 +1,12 @@
 //! Aggregates for job lists, computed from the tables without scanning every task.
 
 use super::layout::Context;
-use aurora_api::health::{self, UnhealthyJob};
+use aurora_api::health::{CauseKind, JobHealth, JobStates};
 use aurora_domain::quota::Consumption;
-use aurora_model::{CronRun, JobKey, ProblemKind, Resources, ScheduleStatus};
-use aurora_storage::Tables;
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use aurora_model::{CronRun, JobCondition, JobKey, Problem, Resources, ScheduleStatus};
+use aurora_storage::{JobKind, Tables};
+use maud::{Markup, html};
+use std::collections::{BTreeMap, HashMap};
 
 /// Severity of a task state, most severe first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -75,16 +76,17 @@ impl Kind {
         if tables.cron_job(job).is_some() {
             return Self::Cron;
         }
-        match tables.tasks_of_job(job).next() {
-            Some(task) if task.config.is_service => Self::Service,
-            _ => Self::Batch,
+        match tables.job_record(job).map(|it| it.current().kind()) {
+            Some(JobKind::Service) => Self::Service,
+            Some(JobKind::Cron) => Self::Cron,
+            Some(JobKind::Batch) | None => Self::Batch,
         }
     }
 }
 
-/// The overall state of a job. States that need attention sort first.
+/// A group of job states, by which lists are filtered. Those that need attention sort first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum State {
+pub(super) enum Group {
     Broken,
     Waiting,
     Running,
@@ -93,7 +95,7 @@ pub(super) enum State {
     Ended,
 }
 
-impl State {
+impl Group {
     pub(super) const ALL: [Self; 5] = [
         Self::Broken,
         Self::Waiting,
@@ -112,13 +114,39 @@ impl State {
         }
     }
 
-    pub(super) const fn severity(self) -> Severity {
-        match self {
-            Self::Broken => Severity::Bad,
-            Self::Waiting => Severity::Waiting,
-            Self::Running => Severity::Good,
-            Self::Scheduled | Self::Ended => Severity::Done,
+    pub(super) fn of(health: &JobHealth) -> Self {
+        use JobCondition as C;
+        match health.condition {
+            C::Degraded if health.causes[0].kind == CauseKind::Pending => Self::Waiting,
+            C::CrashLoop | C::NeverReady | C::Failed | C::Down | C::Degraded => Self::Broken,
+            C::Pending | C::Starting => Self::Waiting,
+            C::Deploying | C::MixedVersions | C::Recovering | C::Healthy => Self::Running,
+            C::Scheduled => Self::Scheduled,
+            C::Succeeded | C::ScaledToZero | C::Stopped | C::Killed => Self::Ended,
         }
+    }
+}
+
+/// Renders the state of a job as a colored label.
+pub(super) fn state_chip(health: &JobHealth) -> Markup {
+    let severity = match Group::of(health) {
+        Group::Broken => Severity::Bad,
+        Group::Waiting => Severity::Waiting,
+        Group::Running if health.condition == JobCondition::Healthy => Severity::Good,
+        Group::Running => Severity::Transitioning,
+        Group::Scheduled | Group::Ended => Severity::Done,
+    };
+    let name = health.condition.name();
+    html! { span class={ "chip " (severity.class()) } data-state=(name) { (name.replace('_', " ")) } }
+}
+
+impl Context {
+    pub(super) fn job_states(&self) -> JobStates<'_> {
+        let (usage, open) = (
+            &self.app.config.usage,
+            self.problems.iter().map(Problem::key),
+        );
+        JobStates::new(self.now, &self.tables, &self.view, usage, open)
     }
 }
 
@@ -126,21 +154,12 @@ impl State {
 #[derive(Clone, Debug)]
 pub(super) struct JobRow {
     pub(super) key: JobKey,
-    pub(super) state: State,
-    /// Number of failing instances.
-    pub(super) broken: usize,
+    pub(super) health: JobHealth,
+    pub(super) group: Group,
     pub(super) waiting: usize,
-    pub(super) active: usize,
     pub(super) used: Resources,
     /// The last run of a cron job.
     pub(super) run: Option<CronRun>,
-}
-
-/// Index of all jobs, built once per page for repeated lookups.
-pub(super) struct Jobs<'a> {
-    tables: &'a Tables,
-    pub(super) broken: BTreeMap<JobKey, UnhealthyJob>,
-    waiting: HashMap<&'a JobKey, usize>,
 }
 
 /// Returns the total resources of a job's tasks, excluding executors.
@@ -150,68 +169,29 @@ pub(super) fn sum(used: &Consumption) -> Resources {
         .plus(used.non_prod_dedicated)
 }
 
-/// Whether a problem of this kind makes its job count as broken.
-pub(super) fn is_job_failure(kind: ProblemKind) -> bool {
-    use ProblemKind::{CrashLoop, CronFailed, CronMissed, RunFailed};
-    matches!(kind, CrashLoop | CronFailed | CronMissed | RunFailed)
-}
-
-impl<'a> Jobs<'a> {
-    pub(super) fn new(context: &'a Context) -> Self {
-        let mut waiting = HashMap::new();
-        for group in &context.view.pending {
-            *waiting.entry(&group.config.job).or_default() += group.tasks.len();
-        }
-        let broken = context.problems.iter().filter(|it| is_job_failure(it.kind));
-        let broken = broken.filter_map(|it| it.subject.job());
-        let details = |key: &JobKey| {
-            let failures = health::of_job(&context.tables, key, context.now);
-            (key.clone(), failures.unwrap_or_default())
-        };
-        Self {
-            tables: &context.tables,
-            broken: broken.map(details).collect(),
-            waiting,
-        }
+/// Summarizes the jobs that `is_wanted` selects, ordered by key.
+pub(super) fn rows(context: &Context, is_wanted: impl Fn(&JobKey) -> bool) -> Vec<JobRow> {
+    let (tables, states) = (&context.tables, context.job_states().for_all_jobs());
+    let mut waiting = HashMap::<_, usize>::new();
+    for group in &context.view.pending {
+        *waiting.entry(&group.config.job).or_default() += group.tasks.len();
     }
-
-    /// Returns the sorted keys of cron jobs and jobs with tasks, optionally limited to one role.
-    pub(super) fn keys(&self, role: Option<&str>) -> BTreeSet<JobKey> {
-        let crons = self.tables.cron_jobs().map(|cron| &cron.job.key);
-        let crons = crons.filter(|key| role.is_none_or(|role| key.role() == role));
-        match role {
-            Some(role) => self
-                .tables
-                .jobs_of_role(role)
-                .chain(crons)
-                .cloned()
-                .collect(),
-            None => self.tables.jobs().chain(crons).cloned().collect(),
-        }
-    }
-
-    pub(super) fn row(&self, key: &JobKey) -> JobRow {
-        let tasks = self.tables.job(key);
-        let cron = self.tables.cron_job(key);
-        let active = tasks.map_or(0, |tasks| tasks.active_count());
-        let waiting = self.waiting.get(key).copied().unwrap_or(0);
-        let state = match (active, cron) {
-            _ if self.broken.contains_key(key) => State::Broken,
-            (0, Some(_)) => State::Scheduled,
-            (0, None) => State::Ended,
-            _ if waiting > 0 => State::Waiting,
-            _ => State::Running,
-        };
+    let row = |key: &JobKey| {
+        let health = states.of_key(key);
         JobRow {
             key: key.clone(),
-            state,
-            broken: self.broken.get(key).map_or(0, |job| job.instances.len()),
-            waiting,
-            active,
-            used: tasks.map(|tasks| sum(tasks.usage())).unwrap_or_default(),
-            run: cron.and_then(|cron| cron.runs.last().cloned()),
+            group: Group::of(&health),
+            health,
+            waiting: waiting.get(key).copied().unwrap_or(0),
+            used: tables
+                .job(key)
+                .map(|it| sum(it.usage()))
+                .unwrap_or_default(),
+            run: tables.cron_job(key).and_then(|it| it.runs.last().cloned()),
         }
-    }
+    };
+    let keys = states.keys().into_iter();
+    keys.filter(|key| is_wanted(key)).map(row).collect()
 }
 
 /// Summary of a role.
@@ -225,20 +205,20 @@ pub(super) struct RoleRow {
 }
 
 /// Summarizes every role that has a job, a cron job or a quota.
-pub(super) fn roles(jobs: &Jobs<'_>) -> BTreeMap<String, RoleRow> {
+pub(super) fn roles(tables: &Tables, jobs: &[JobRow]) -> BTreeMap<String, RoleRow> {
     let mut rows: BTreeMap<String, RoleRow> = BTreeMap::new();
-    for (role, _) in jobs.tables.quotas() {
+    for (role, _) in tables.quotas() {
         rows.entry(role.clone()).or_default();
     }
-    for key in jobs.keys(None) {
-        let job = jobs.row(&key);
+    for job in jobs {
+        let key = &job.key;
         let row = match rows.get_mut(key.role()) {
             Some(row) => row,
             None => rows.entry(key.role().to_owned()).or_default(),
         };
         row.jobs += 1;
-        row.active += job.active;
-        row.broken += usize::from(job.state == State::Broken);
+        row.active += job.health.active;
+        row.broken += usize::from(job.group == Group::Broken);
         row.waiting += job.waiting;
         row.used = row.used.plus(job.used);
     }

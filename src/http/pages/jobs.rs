@@ -3,7 +3,7 @@
 
 use super::super::path::parameter;
 use super::super::state::Shared;
-use super::job_summary::{JobRow, Jobs, Kind, State};
+use super::job_summary::{Group, JobRow, Kind, state_chip};
 use super::layout::{Context, Page, not_found, render};
 use super::links::job_path;
 use super::links::role_path;
@@ -28,7 +28,7 @@ struct Scope<'a> {
 pub(crate) async fn jobs(request: Request<Shared>) -> tide::Result {
     render(request, |context| {
         let title = "Jobs".to_owned();
-        let list = list(context, &Jobs::new(context), Scope::default());
+        let list = list(context, Scope::default());
         let body =
             html! { h1 { (title) } (list.unwrap_or_else(|| html! { p.soft { "No jobs yet." } })) };
         Page::new(title, body)
@@ -67,7 +67,7 @@ fn role_page(context: &Context, role: &str, environment: Option<&str>) -> Page {
         role: role_only,
         environment,
     };
-    let list = list(context, &Jobs::new(context), scope);
+    let list = list(context, scope);
     if list.is_none() && quota.is_none() {
         return not_found("This role has no jobs.", crumbs);
     }
@@ -117,34 +117,37 @@ pub(super) fn matches(key: &JobKey, term: &str) -> bool {
 }
 
 /// Renders one page of the jobs in `scope`, with filters. Returns `None` if the scope has no jobs.
-fn list(context: &Context, jobs: &Jobs<'_>, scope: Scope<'_>) -> Option<Markup> {
-    let mut keys = jobs.keys(scope.role);
-    keys.retain(|key| scope.environment.is_none_or(|it| key.environment() == it));
-    if keys.is_empty() {
+fn list(context: &Context, scope: Scope<'_>) -> Option<Markup> {
+    let mut rows = job_summary::rows(context, |key| {
+        scope.role.is_none_or(|it| key.role() == it)
+            && scope.environment.is_none_or(|it| key.environment() == it)
+    });
+    if rows.is_empty() {
         return None;
     }
     let term = context.param("q").unwrap_or_default().to_lowercase();
     let kind = context.param("kind");
     let is_cron = |key: &JobKey| context.tables.cron_job(key).is_some();
-    keys.retain(|key| matches(key, &term) && (kind.as_deref() != Some("cron") || is_cron(key)));
-    let mut rows: Vec<JobRow> = keys.iter().map(|key| jobs.row(key)).collect();
+    rows.retain(|it| {
+        matches(&it.key, &term) && (kind.as_deref() != Some("cron") || is_cron(&it.key))
+    });
     // A cron job stays scheduled while it runs or fails.
     let is_in =
-        |row: &JobRow, state| row.state == state || state == State::Scheduled && is_cron(&row.key);
-    let counts = State::ALL.map(|state| rows.iter().filter(|row| is_in(row, state)).count());
+        |row: &JobRow, state| row.group == state || state == Group::Scheduled && is_cron(&row.key);
+    let counts = Group::ALL.map(|state| rows.iter().filter(|row| is_in(row, state)).count());
     let all = rows.len();
     let state = context.param("state");
     if let Some(name) = &state {
-        let wanted = State::ALL.into_iter().find(|it| it.name() == name);
+        let wanted = Group::ALL.into_iter().find(|it| it.name() == name);
         rows.retain(|row| wanted.is_some_and(|state| is_in(row, state)));
     }
     let sort = context.param("sort").unwrap_or_default();
     match sort.as_str() {
         "name" => {}
-        "tasks" => rows.sort_by_key(|row| Reverse(row.active)),
+        "tasks" => rows.sort_by_key(|row| Reverse(row.health.active)),
         "cores" => rows.sort_by_key(|row| Reverse(row.used.cpus)),
         "memory" => rows.sort_by_key(|row| Reverse(row.used.ram_mb)),
-        _ => rows.sort_by_key(|row| row.state),
+        _ => rows.sort_by_key(|row| (row.group, row.health.condition)),
     }
     let (from, shown) = context.paginate(&rows, PAGE);
     Some(html! {
@@ -168,7 +171,7 @@ fn filters(context: &Context, now: Option<&str>, all: usize, counts: &[usize]) -
     html! {
         nav.filters aria-label="state" {
             (link("", "all", all))
-            @for (state, number) in State::ALL.into_iter().zip(counts) {
+            @for (state, number) in Group::ALL.into_iter().zip(counts) {
                 @if *number > 0 || now == Some(state.name()) { (link(state.name(), state.name(), *number)) }
             }
         }
@@ -199,11 +202,10 @@ fn table(context: &Context, rows: &[JobRow], sort: &str) -> Markup {
 }
 
 fn job_row(context: &Context, row: &JobRow) -> Markup {
-    let detail = match row.state {
-        State::Broken if row.broken > 0 => {
-            format!("{} of {}", row.broken, row.active.max(row.broken))
-        }
-        State::Waiting => text::count(row.waiting, "task", "tasks"),
+    let (failing, active) = (row.health.failing().len(), row.health.active);
+    let detail = match row.group {
+        _ if failing > 0 => format!("{failing} of {}", active.max(failing)),
+        Group::Waiting if row.waiting > 0 => text::count(row.waiting, "task", "tasks"),
         _ => String::new(),
     };
     let run = row.run.as_ref();
@@ -211,11 +213,11 @@ fn job_row(context: &Context, row: &JobRow) -> Markup {
         tr data-key=(row.key) {
             th scope="row" { a href=(job_path(&row.key)) { (row.key) } }
             td data-label="State" {
-                span class={ "chip " (row.state.severity().class()) } { (row.state.name()) }
+                (state_chip(&row.health))
                 @if !detail.is_empty() { " " span.soft { (detail) } }
             }
             td.soft.nowrap data-label="Kind" { (Kind::of(&context.tables, &row.key).name()) }
-            td.number data-label="Tasks" { (text::grouped(row.active)) }
+            td.number data-label="Tasks" { (text::grouped(active)) }
             td.number data-label="Cores" { (text::cores(row.used.cpus)) }
             td.number data-label="Memory" { (text::size(row.used.ram_mb)) }
             td data-label="Last run" {

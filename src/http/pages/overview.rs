@@ -2,23 +2,27 @@
 
 use super::super::state::Shared;
 use super::super::state::is_serving;
-use super::job_summary::{Jobs, RoleRow, is_job_failure, roles};
+use super::job_summary::{self, Group, JobRow, RoleRow, roles};
 use super::layout::{Context, Page, render};
 use super::links::{job_path, role_path, update_path};
 use super::{hosts, pending, problems, text, update_list};
-use aurora_api::health::UnhealthyJob;
-use aurora_model::{JobKey, Problem, ProblemKind, ScheduleStatus};
+use aurora_api::health::is_failure;
+use aurora_model::{JobKey, Problem, ProblemKind, ScheduleStatus, ScheduledTask};
 use maud::{Markup, html};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 use tide::Request;
 
 /// Maximum number of rows in each section.
 const SECTION_ROWS_MAX: usize = 25;
+/// The period in which failures are counted.
+const HOUR: Duration = Duration::from_secs(3_600);
 
 pub(crate) async fn now(request: Request<Shared>) -> tide::Result {
     render(request, |context| {
-        let jobs = Jobs::new(context);
-        let roles = roles(&jobs);
+        let mut jobs = job_summary::rows(context, |_| true);
+        let roles = roles(&context.tables, &jobs);
+        jobs.retain(|it| it.group == Group::Broken);
         let updates = update_list::noteworthy(context);
         let unavailable = hosts::unavailable(context);
         // A failed update stays listed for a day, but counts only while it is a problem.
@@ -28,7 +32,7 @@ pub(crate) async fn now(request: Request<Shared>) -> tide::Result {
             h1 { (headline) }
             (numbers(context))
             (problems::section(context, None))
-            (broken(context, &jobs.broken))
+            (broken(context, &jobs))
             (pending::section(context, SECTION_ROWS_MAX))
             @if !updates.is_empty() {
                 h2 { "Updates" small { a href="/updates" { "all updates" } } }
@@ -43,7 +47,7 @@ pub(crate) async fn now(request: Request<Shared>) -> tide::Result {
 }
 
 /// Summarizes the state of the cluster in one sentence.
-fn headline(context: &Context, jobs: &Jobs<'_>, updates: usize, unavailable: usize) -> String {
+fn headline(context: &Context, broken: &[JobRow], updates: usize, unavailable: usize) -> String {
     let waiting: BTreeSet<_> = context.view.pending.iter().map(|g| &g.config.job).collect();
     let mut parts = Vec::new();
     let mut add = |number: usize, one: &str, many: &str| {
@@ -57,7 +61,7 @@ fn headline(context: &Context, jobs: &Jobs<'_>, updates: usize, unavailable: usi
         "scheduler is down",
         "schedulers are down",
     );
-    add(jobs.broken.len(), "job is broken", "jobs are broken");
+    add(broken.len(), "job is broken", "jobs are broken");
     add(
         waiting.len(),
         "job is waiting for a host",
@@ -68,10 +72,11 @@ fn headline(context: &Context, jobs: &Jobs<'_>, updates: usize, unavailable: usi
         "host is out of service",
         "hosts are out of service",
     );
+    let is_broken = |job: &JobKey| broken.binary_search_by(|it| it.key.cmp(job)).is_ok();
     let is_counted = |it: &&Problem| match it.kind {
         ProblemKind::MemberDown | ProblemKind::HostDown => true,
-        ProblemKind::InstancesMissing => it.subject.job().is_some_and(|job| waiting.contains(job)),
-        kind => is_job_failure(kind),
+        ProblemKind::Rollback | ProblemKind::NotificationFailed => false,
+        _ => (it.subject.job()).is_some_and(|job| waiting.contains(job) || is_broken(job)),
     };
     let others = context.problems.iter().filter(|it| !is_counted(it)).count();
     if others > 0 {
@@ -113,18 +118,17 @@ fn numbers(context: &Context) -> Markup {
 }
 
 /// Renders the failing jobs. Services with all instances down come first.
-fn broken(context: &Context, jobs: &BTreeMap<JobKey, UnhealthyJob>) -> Markup {
-    let mut rows: Vec<(&JobKey, &UnhealthyJob, usize)> = jobs
+fn broken(context: &Context, jobs: &[JobRow]) -> Markup {
+    let mut rows: Vec<(&JobRow, &ScheduledTask)> = jobs
         .iter()
-        .filter(|(_, job)| job.last.is_some())
-        .map(|(key, job)| {
-            let tasks = context.tables.job(key);
-            (key, job, tasks.map_or(0, |tasks| tasks.active_count()))
+        .filter_map(|job| {
+            let mut tasks = job.health.failures().filter_map(|it| it.task.as_deref());
+            Some((job, tasks.find(|it| it.status.is_terminal())?))
         })
         .collect();
-    rows.sort_by_key(|(_, job, active)| {
-        let healthy = active.saturating_sub(job.instances.len());
-        (*active == 0, healthy > 0)
+    rows.sort_by_cached_key(|(job, _)| {
+        let active = job.health.active;
+        (active == 0, active > job.health.failing().len())
     });
     html! {
         @if !rows.is_empty() {
@@ -135,8 +139,8 @@ fn broken(context: &Context, jobs: &BTreeMap<JobKey, UnhealthyJob>) -> Markup {
                     th { "Last reason" } th { "Output" }
                 } }
                 tbody {
-                    @for (key, job, active) in rows.iter().take(SECTION_ROWS_MAX) {
-                        (broken_row(context, key, job, *active))
+                    @for (job, last) in rows.iter().take(SECTION_ROWS_MAX) {
+                        (broken_row(context, job, last))
                     }
                 }
             } }
@@ -147,17 +151,23 @@ fn broken(context: &Context, jobs: &BTreeMap<JobKey, UnhealthyJob>) -> Markup {
     }
 }
 
-fn broken_row(context: &Context, key: &JobKey, job: &UnhealthyJob, active: usize) -> Markup {
-    let last = job.last.as_deref();
-    let which = match (job.instances.first(), job.instances.len()) {
+fn broken_row(context: &Context, job: &JobRow, last: &ScheduledTask) -> Markup {
+    let (key, failing) = (&job.key, job.health.failing());
+    let which = match (failing.first(), failing.len()) {
         (None, _) => "last run failed".to_owned(),
-        (Some(_), number) if active == 0 => {
-            text::count(number, "instance failed", "instances failed")
-        }
         (Some(only), 1) => format!("instance {only}"),
-        (Some(_), number) => format!("{number} of {active} instances"),
+        (Some(_), number) => format!("{number} of {} instances", job.health.active),
     };
-    let output = last.and_then(|task| context.task_page(task.host.as_deref()?, "logs", &task.id));
+    let ended = context
+        .tables
+        .job(key)
+        .into_iter()
+        .flat_map(|it| it.ended().rev());
+    let recent = ended.take_while(|(at, _)| context.now.since(*at) < HOUR);
+    let failures =
+        recent.filter(|(_, id)| context.tables.task(id).is_some_and(|it| is_failure(it)));
+    let host = last.host.as_deref();
+    let output = host.and_then(|host| context.task_page(host, "logs", &last.id));
     let deployed = update_list::latest_of(context, key);
     html! {
         tr data-key={ "broken " (key) } {
@@ -171,14 +181,14 @@ fn broken_row(context: &Context, key: &JobKey, job: &UnhealthyJob, active: usize
                 }
             }
             td data-label="Instances" { span.count.bad { (which) } }
-            td.number data-label="Failures in the last hour" { (job.failures) }
+            td.number data-label="Failures in the last hour" { (failures.count()) }
             td data-label="Last reason" {
                 (reason(context, last))
                 span.under {
-                    (context.ago(job.at)) " ago"
-                    @if let Some(host) = last.and_then(|task| task.host.as_deref()) { " on " (context.host_link(host)) }
+                    (context.ago(last.last_event_at().unwrap_or_default())) " ago"
+                    @if let Some(host) = host { " on " (context.host_link(host)) }
                 }
-                @if let Some(task) = last { (context.stderr(task)) }
+                (context.stderr(last))
             }
             td data-label="Output" {
                 @match output {
@@ -191,8 +201,8 @@ fn broken_row(context: &Context, key: &JobKey, job: &UnhealthyJob, active: usize
 }
 
 /// Returns the message of a task's last event.
-fn reason(context: &Context, task: Option<&aurora_model::ScheduledTask>) -> String {
-    let message = task.and_then(|task| super::tasks::last_message(context, task));
+fn reason(context: &Context, task: &ScheduledTask) -> String {
+    let message = super::tasks::last_message(context, task);
     let message = message.unwrap_or("No reason was reported.");
     text::truncate(message, 300)
 }

@@ -53,7 +53,9 @@ fn row(context: &Context, problem: &Problem) -> Markup {
                     Some(link) => { a href=(link) { (problem.summary) } },
                     None => (problem.summary),
                 }
-                @if let Some(detail) = problem.detail.as_ref().filter(|_| shows_detail()) { span.under { (detail) } }
+                @if let Some(detail) = &problem.detail {
+                    span.under { @if shows_detail() { (detail) } @else { (context.placeholder()) } }
+                }
             }
             td data-label="Severity" { span class=(class) { (problem.severity.name()) } }
             td.nowrap data-label="Since" { span { (context.ago(problem.since)) " ago" } }

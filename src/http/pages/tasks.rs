@@ -58,6 +58,11 @@ fn pending_reason(context: &Context, task: &ScheduledTask) -> Markup {
     let summary = last_message(context, task);
     // The message of a healthy task is not informative.
     let summary = summary.filter(|_| waits.is_empty() && task.status != ScheduleStatus::Running);
+    let probe = (context.app.config.usage).last_probe(task, &context.view.readiness);
+    let summary = probe
+        .as_deref()
+        .map(|it| context.visible(task.job(), it))
+        .or(summary);
     html! {
         @if !waits.is_empty() { span.reason { (waits) } }
         @if let Some(summary) = summary { (text::truncate(summary, CHARS)) }
@@ -85,7 +90,10 @@ fn process_failure(context: &Context, task: &ScheduledTask) -> Option<Markup> {
     let is_stable = failure
         .restarted_at
         .is_some_and(|at| context.now.since(at) >= STABLE_RUN);
-    (!is_stable && context.shows_config(task.job())).then(|| {
+    (!is_stable).then(|| {
+        if !context.shows_config(task.job()) {
+            return html! { span.under { "A process failed " (context.placeholder()) } };
+        }
         html! {
             span.under {
                 "Process " code { (text::truncate(&failure.process, CHARS)) } " failed " (context.ago(failure.at)) " ago"
@@ -146,7 +154,7 @@ fn details(context: &Context, task: &ScheduledTask) -> Markup {
 
 /// Renders a task's events, newest first.
 fn timeline(context: &Context, task: &ScheduledTask) -> Markup {
-    let (events, shows_messages) = (&task.events, context.shows_config(&task.config.job));
+    let events = &task.events;
     html! {
         ol.timeline {
             @for (index, event) in events.iter().enumerate().rev() {
@@ -155,7 +163,7 @@ fn timeline(context: &Context, task: &ScheduledTask) -> Markup {
                     b class=(Severity::of(event.status).class()) { (event.status) } " "
                     time { (text::stamp(event.at)) }
                     span.soft { " for " (text::age(until, event.at)) }
-                    @if let Some(message) = event.message.as_ref().filter(|_| shows_messages) { " \u{b7} " (message) }
+                    @if let Some(message) = &event.message { " \u{b7} " (context.visible(task.job(), message)) }
                     @if let Some(scheduler) = &event.scheduler { span.soft { " \u{b7} by " (scheduler) } }
                 }
             }
@@ -173,6 +181,5 @@ pub(super) fn end<'a>(context: &Context, task: &'a ScheduledTask) -> (Markup, &'
 /// and its output.
 pub(super) fn last_message<'a>(context: &Context, task: &'a ScheduledTask) -> Option<&'a str> {
     let message = task.events.last()?.message.as_deref()?;
-    let is_shown = context.shows_config(&task.config.job);
-    Some(if is_shown { message } else { "(private)" })
+    Some(context.visible(task.job(), message))
 }

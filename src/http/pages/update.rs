@@ -57,7 +57,7 @@ fn page(context: &Context, record: &UpdateRecord) -> Page {
     let progress = Progress::of(record);
 
     let message = record.events().front().and_then(|it| it.message.as_deref());
-    let message = message.filter(|_| context.shows_config(&key.job));
+    let message = message.map(|it| context.visible(&key.job, it));
     let body = html! {
         h1 { "Update of " (key.job.name()) " " (chip(record)) }
         p.lead { (progress.summary(record.status().is_active())) }

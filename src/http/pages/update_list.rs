@@ -201,7 +201,7 @@ pub(super) fn table(context: &Context, records: &[Arc<UpdateRecord>], with_job: 
                             @if with_job { (record.key().job) } @else { (text::stamp(record.created())) }
                         }
                         @let message = record.events().front().and_then(|event| event.message.as_deref());
-                        @if let Some(message) = message.filter(|_| context.shows_config(&record.key().job)) {
+                        @if let Some(message) = message.map(|it| context.visible(&record.key().job, it)) {
                             span.under { (text::truncate(message, 120)) }
                         }
                     }

@@ -15,7 +15,8 @@ pub use store::{Amounts, HISTORIES_MAX, HostUsage, JobUsage, TaskUsage, Totals, 
 use crate::Handle;
 use aurora_base::clock::{self, Instant};
 use aurora_base::sync::Mutex;
-use aurora_model::AgentId;
+use aurora_engine::Readiness;
+use aurora_model::{AgentId, ScheduleStatus, ScheduledTask};
 use aurora_net::rt::{self, Notified, Notify};
 use aurora_protocol::driver::Driver;
 use aurora_protocol::usage::{UsageReport, UsageSink};
@@ -50,10 +51,34 @@ impl fmt::Debug for Usage {
     }
 }
 
+impl From<UsageStore> for Usage {
+    fn from(store: UsageStore) -> Self {
+        let usage = Self::default();
+        *usage.0.store.lock() = store;
+        usage
+    }
+}
+
 impl Usage {
     /// Reads the buffer. This blocks incoming reports, so `read` must be quick.
     pub fn read<T>(&self, read: impl FnOnce(&UsageStore) -> T) -> T {
         read(&self.0.store.lock())
+    }
+
+    /// Returns the latest sample of a task.
+    pub fn of_task(&self, task: &ScheduledTask) -> Option<TaskUsage> {
+        let agent = task.agent.as_ref()?;
+        self.read(|it| it.host(agent)?.task(&task.id).cloned())
+    }
+
+    /// Returns why the last probe of a task failed, unless the task has become ready or stopped since the sample.
+    pub fn last_probe(&self, task: &ScheduledTask, readiness: &Readiness) -> Option<String> {
+        let is_probed = matches!(
+            task.status,
+            ScheduleStatus::Starting | ScheduleStatus::Running
+        );
+        let unready = (is_probed && !readiness.is_ready(task)).then_some(task)?;
+        Some(self.of_task(unready)?.last_probe?.into())
     }
 
     /// Completes at the next report or lost agent.

@@ -96,6 +96,8 @@ pub struct TaskUsage {
     pub failure: Option<Box<ProcessFailure>>,
     /// Whether logind may have deleted its shared memory, or may do so.
     pub is_shared_memory_at_risk: bool,
+    /// Why the last probe failed, while the task was starting or not ready. The read policy applies.
+    pub last_probe: Option<Box<str>>,
 }
 
 /// The latest report of an agent.
@@ -299,6 +301,7 @@ fn resolve_tasks(
             process_restarts: sample.process_restarts,
             failure: failure.map(Box::new),
             is_shared_memory_at_risk: sample.is_shared_memory_at_risk,
+            last_probe: sample.last_probe.as_deref().map(Into::into),
         })
     });
     let mut tasks: Vec<TaskUsage> = resolved.collect();

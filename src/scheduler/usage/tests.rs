@@ -44,6 +44,7 @@ impl Fixture {
             disk_bytes: 0,
             process_restarts: *restarts,
             failure: None,
+            last_probe: None,
             is_shared_memory_at_risk: false,
         };
         let report = UsageReport {

@@ -263,5 +263,7 @@ thrift_struct! {
         6 times_partitioned "timesPartitioned": plain i32,
         4 task_events "taskEvents": list TaskEvent,
         5 ancestor_id "ancestorId": opt String,
+        // Why the last readiness or health probe failed, while the task is starting or not ready.
+        101 last_probe "lastProbe": opt String,
     }
 }

@@ -21,7 +21,7 @@ thrift_enum! {
         Cron "CRON" = 2,
     }
 
-    /// The overall state of a job.
+    /// Whether a job is meant to run.
     JobState {
         Active "ACTIVE" = 0,
         Stopped "STOPPED" = 1,
@@ -41,6 +41,9 @@ thrift_enum! {
         Unreachable "UNREACHABLE" = 6,
         PortBlocked "PORT_BLOCKED" = 7,
         PortUnavailable "PORT_UNAVAILABLE" = 8,
+        NeverReady "NEVER_READY" = 9,
+        Restarted "RESTARTED" = 10,
+        MixedVersions "MIXED_VERSIONS" = 11,
     }
 }
 
@@ -70,6 +73,9 @@ thrift_struct! {
     JobProblem {
         1 kind "kind": opt JobProblemKind,
         2 message "message": opt String,
+        // The task whose output explains a failure, and the failed process if the task is still active.
+        3 task_id "taskId": opt String,
+        4 process "process": opt String,
     }
 
     /// Measured and reserved resources, summed over the tasks of a job that have been measured.
@@ -94,6 +100,10 @@ thrift_struct! {
         10 next_cron_run_ms "nextCronRunMs": opt i64,
         11 problems "problems": list JobProblem,
         12 usage "usage": opt JobUsage,
+        // The job's state. It is a string, so that older clients can display new ones.
+        13 health "health": opt String,
+        // Whether that state means that at least part of the job does not run.
+        14 is_failing "isFailing": plain bool,
     }
 
     /// The status of jobs, ordered by key.

@@ -51,6 +51,7 @@ pub fn quota_to_wire(quota: aurora_model::Quota) -> api::ResourceAggregate {
 pub fn scheduled_task_to_wire(task: &aurora_model::ScheduledTask) -> api::ScheduledTask {
     let ports = task.ports.iter();
     api::ScheduledTask {
+        last_probe: None,
         assigned_task: Some(api::AssignedTask {
             task_id: Some(task.id.as_str().to_owned()),
             slave_id: task.agent.as_ref().map(|agent| agent.as_str().to_owned()),

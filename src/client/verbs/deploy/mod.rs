@@ -52,8 +52,11 @@ pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
         let step = &steps[at];
         let applied = applied.and_then(|()| ports::check(session, step));
         let applied = applied.and_then(|()| check_restarts(session, step));
-        let result = applied.as_ref().map_or("failed", |()| render::result(step));
-        results.push(result);
+        let result = match &applied {
+            Ok(failing) => failing.clone().unwrap_or(render::result(step).to_owned()),
+            Err(_) => "failed".to_owned(),
+        };
+        results.push(result.clone());
         session.ctx.report("jobs", render::json(&steps, &results));
         applied.map_err(|error| with_skipped(error, &steps[at + 1..]))?;
         let took = time.now().since(start);
@@ -108,10 +111,14 @@ fn describe(problems: &[(ClusterJob, CommandError)]) -> String {
     groups.into_iter().map(text).collect::<Vec<_>>().join("\n")
 }
 
-fn check_restarts(session: &mut Session<'_, '_>, step: &Step) -> Result<(), CommandError> {
+/// Returns the state of a service that is failing although its tasks are running.
+fn check_restarts(
+    session: &mut Session<'_, '_>,
+    step: &Step,
+) -> Result<Option<String>, CommandError> {
     match &step.job.config.task_config {
         Some(config) if step.kind == Kind::Service => restarts::check(session, &step.key, config),
-        _ => Ok(()),
+        _ => Ok(None),
     }
 }
 

@@ -90,7 +90,7 @@ pub(super) fn ports(steps: &[Step]) -> Option<String> {
 }
 
 /// Formats the plan as JSON. `results` holds the results of the steps completed so far.
-pub(super) fn json(steps: &[Step], results: &[&str]) -> Value {
+pub(super) fn json(steps: &[Step], results: &[String]) -> Value {
     let port = |it: &ExposedPort| json!({"name": it.name, "port": it.port, "public": it.is_public});
     let job = |(at, step): (usize, &Step)| {
         json!({

@@ -1,6 +1,7 @@
 //! Waits until the instances of a service are running.
 
 use super::failure::Failure;
+use super::restarts::status;
 use super::tasks::{changed_at, ended_ids, has_exited, id_of, is_active};
 use super::watch::Watch;
 use crate::convert;
@@ -15,6 +16,8 @@ use std::time::Duration;
 
 /// How long a restarted task must stay up before it counts as running: a crash loop passes through RUNNING too.
 const STABLE_AFTER: Duration = Duration::from_secs(3);
+/// Upper bound of that time for a service that has been failing.
+const STABLE_AFTER_MAX: Duration = Duration::from_secs(60);
 /// Number of lost tasks after which an instance counts as failed. A single loss is attributed to the host.
 const LOSSES_MAX: usize = 3;
 
@@ -33,6 +36,10 @@ pub(crate) fn await_running(
     let mut watch = Watch::new(session, key, timeout);
     let tasks = watch.poll(session)?;
     let earlier = ended_ids(&tasks);
+    // ORDER: a restart resets the failures of an instance.
+    let stable_after = stable_after(session, key, &tasks)
+        .min(timeout)
+        .max(STABLE_AFTER);
     skip_penalties(session, key, &tasks)?;
     loop {
         let tasks = watch.poll(session)?;
@@ -44,7 +51,7 @@ pub(crate) fn await_running(
             let up_ms = u64::try_from(time.wall().as_ms() - changed_at(task)).unwrap_or(0);
             // The local observation bounds the wait if the clocks differ.
             let up = Duration::from_millis(up_ms).max(watch.age(time.now(), task));
-            task.ancestor_id.is_none() || up >= STABLE_AFTER
+            task.ancestor_id.is_none() || up >= stable_after
         };
         let is_up =
             |task: &&ScheduledTask| task.status == Some(ScheduleStatus::Running) && is_stable(task);
@@ -59,6 +66,35 @@ pub(crate) fn await_running(
         }
         watch.pause(session);
     }
+}
+
+/// Returns how long an instance must stay up to clearly outlast the failed task that the scheduler reports, if any.
+fn stable_after(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    tasks: &[ScheduledTask],
+) -> Duration {
+    let has_failed = tasks.iter().any(has_exited);
+    let status = has_failed.then(|| status(session, key)).flatten();
+    let found = status
+        .iter()
+        .flat_map(|it| &it.problems)
+        .find_map(|problem| {
+            let id = problem.task_id.as_deref()?;
+            let task = tasks.iter().find(|it| id_of(it) == id && has_exited(it))?;
+            Some((task, problem.message.as_deref()?))
+        });
+    let Some((task, message)) = found else {
+        return Duration::ZERO;
+    };
+    let name = key.job.name();
+    session.ctx.warn(&format!(
+        "{name} has been failing, and must now stay up: {message}"
+    ));
+    let mut events = task.task_events.iter();
+    let started = events.find(|it| it.status == Some(ScheduleStatus::Running));
+    let ran_ms = started.map_or(0, |it| changed_at(task) - it.timestamp);
+    Duration::from_millis(ran_ms.unsigned_abs().saturating_mul(2)).min(STABLE_AFTER_MAX)
 }
 
 /// Returns a task that shows that the service does not stay up, ignoring the `earlier` tasks.

@@ -36,8 +36,10 @@ pub(super) fn changed_at(task: &ScheduledTask) -> i64 {
     task.task_events.last().map_or(0, |event| event.timestamp)
 }
 
+/// Returns the result of the last failed probe, or else the message of the last event.
 pub(super) fn message_of(task: &ScheduledTask) -> Option<&str> {
     let message = task.task_events.last()?.message.as_deref();
+    let message = task.last_probe.as_deref().or(message);
     message.filter(|message| !message.is_empty())
 }
 

@@ -1,0 +1,298 @@
+//! The causes that the instances of a job contribute to its state.
+//!
+//! At any instant, a crash-looping instance has a task that is running or waiting. An instance therefore counts as
+//! failing until a task has been stable, regardless of the state of its current one.
+
+use super::state::{CauseKind, JobCause, JobStates, VISITED_MAX};
+use aurora_base::clock::Timestamp;
+use aurora_domain::update::is_same_config;
+use aurora_model::{AgentId, Exit, InstanceId, JobKey, ProblemKind, ScheduleStatus, ScheduledTask};
+use aurora_scheduler::usage::TaskUsage;
+use aurora_storage::{JobKind, JobRecord};
+use std::collections::{BTreeMap, BTreeSet};
+use std::iter::successors;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Older failures do not count.
+const FAILURE_WINDOW: Duration = Duration::from_secs(3_600);
+/// Consecutive failures that make a crash loop.
+const LOOP_FAILURES: usize = 3;
+/// One fewer failure suffices once the replacement has been throttled for this long.
+const LONG_THROTTLE: Duration = Duration::from_secs(5);
+/// Minimum uptime that clears a failure.
+const STABLE: Duration = Duration::from_secs(60);
+/// A process that has not been restarted for this long has exhausted its retries.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(600);
+/// Time for a task to pull its image and pass its first health check.
+const START_TIMEOUT: Duration = Duration::from_secs(600);
+/// A task that is pending for this long without a reason has had no host to try.
+const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum number of ancestors visited per task.
+const ANCESTORS_MAX: usize = 100;
+/// Maximum number of instances that a summary names.
+const NAMED_MAX: usize = 3;
+
+/// Whether a task terminated unexpectedly. For a service, that includes a successful exit.
+pub fn is_failure(task: &ScheduledTask) -> bool {
+    match task.status {
+        ScheduleStatus::Failed => true,
+        ScheduleStatus::Lost => !task.events.last().is_some_and(|it| it.is_rejection()),
+        ScheduleStatus::Finished => task.config.is_service,
+        _ => false,
+    }
+}
+
+/// The instances of a job that may have a cause.
+#[derive(Debug, Default)]
+pub(super) struct Suspects {
+    instances: BTreeSet<InstanceId>,
+    /// Pending instances that are not listed, because the first of their group stands for them.
+    more_pending: usize,
+}
+
+/// Finds suspects from indexes and recent failures, so that a large cluster is never visited task by task.
+pub(super) fn suspects<'a>(states: &JobStates<'a>) -> BTreeMap<&'a JobKey, Suspects> {
+    let (tables, view) = (states.tables, states.view);
+    let mut found = BTreeMap::<_, Suspects>::new();
+    for group in &view.pending {
+        let suspects = found.entry(&group.config.job).or_default();
+        suspects.more_pending += group.tasks.len().saturating_sub(1);
+    }
+    let pending = view.pending.iter().filter_map(|it| it.tasks.first());
+    let since = Timestamp(states.now.as_ms() - FAILURE_WINDOW.as_millis() as i64);
+    let ended = tables.ended_after(since).rev().take(VISITED_MAX);
+    let failed = ended.filter_map(|(_, id)| tables.task(id));
+    let reported: Vec<_> = states.usage.read(|store| {
+        let samples = store.hosts().flat_map(|(_, host)| &host.tasks);
+        let failing = samples.filter(|it| it.failure.is_some());
+        failing.map(|it| it.task.clone()).collect()
+    });
+    let (lost, connected): (Vec<_>, Vec<_>) = tables
+        .loaded_agents()
+        .partition(|it| is_connected(states, it) != Some(true));
+    let tasks_on = |agents: Vec<&'a AgentId>| {
+        let tasks = agents.into_iter().flat_map(|it| tables.tasks_on_agent(it));
+        tasks.take(VISITED_MAX)
+    };
+    let tasks = (pending.chain(&reported).filter_map(|id| tables.task(id)))
+        .chain(failed.filter(|it| is_failure(it)))
+        .chain(tasks_on(lost))
+        .chain(tasks_on(connected).filter(|it| !view.readiness.is_ready(it)));
+    for task in tasks {
+        let suspects = found.entry(task.job()).or_default();
+        suspects.instances.insert(task.instance);
+    }
+    found
+}
+
+/// Returns the causes of a job's instances, and the number of instances that are missing.
+pub(super) fn causes(states: &JobStates<'_>, record: &JobRecord) -> (Vec<JobCause>, usize) {
+    let (tables, job, none) = (states.tables, record.key(), Suspects::default());
+    let suspects = states.suspects.as_ref();
+    let suspects = suspects.map(|all| all.get(job).unwrap_or(&none));
+    let tasks: Vec<_> = match suspects {
+        Some(it) => (it.instances.iter())
+            .filter_map(|instance| tables.active_instance(job, *instance))
+            .collect(),
+        None => tables.active_tasks_of_job(job).collect(),
+    };
+    let (mut found, mut missing) = (BTreeMap::<_, JobCause>::new(), BTreeSet::new());
+    for task in tasks.iter().filter(|it| is_kept(it)) {
+        let sample = states.usage.of_task(task);
+        let causes = [
+            task_failure(states, task),
+            sample
+                .as_ref()
+                .and_then(|it| process_failure(states, task, it)),
+            availability(states, task, sample.as_ref()),
+        ];
+        for cause in causes.into_iter().flatten() {
+            missing.extend(cause.kind.is_missing().then_some(task.instance));
+            let is_loop = cause.is_loop;
+            let first = found.entry(cause.kind).or_insert(cause);
+            first.instances.insert(task.instance);
+            first.is_loop |= is_loop;
+        }
+    }
+    let more_pending = suspects.filter(|_| found.contains_key(&CauseKind::Pending));
+    let more_pending = more_pending.map_or(0, |it| it.more_pending);
+    for cause in found.values_mut() {
+        let count = match cause.kind {
+            CauseKind::Pending => cause.instances.len() + more_pending,
+            CauseKind::Starting | CauseKind::Unready => cause.instances.len(),
+            _ => continue,
+        };
+        cause.summary = format!("{count} {}", cause.summary);
+    }
+    let causes = found.into_values().chain(mixed_versions(states, record));
+    (causes.collect(), missing.len() + more_pending)
+}
+
+fn is_kept(task: &ScheduledTask) -> bool {
+    task.status != ScheduleStatus::Killing
+}
+
+fn age(states: &JobStates<'_>, task: &ScheduledTask) -> Duration {
+    states.now.since(task.last_event_at().unwrap_or_default())
+}
+
+/// Returns `None` for an agent that this leader has not seen.
+fn is_connected(states: &JobStates<'_>, agent: &AgentId) -> Option<bool> {
+    let agents = &states.view.agents;
+    let index = agents.binary_search_by(|it| it.agent.cmp(agent)).ok()?;
+    Some(agents[index].connected)
+}
+
+/// Returns why a task is not running and ready.
+fn availability(
+    states: &JobStates<'_>,
+    task: &ScheduledTask,
+    sample: Option<&TaskUsage>,
+) -> Option<JobCause> {
+    let readiness = &states.view.readiness;
+    let agent = task.agent.as_ref();
+    if task.status == ScheduleStatus::Partitioned
+        || readiness.is_unreachable(task)
+        || agent.is_some_and(|it| is_connected(states, it) == Some(false))
+    {
+        let host = task.host.as_deref().unwrap_or_default();
+        let summary = format!("host {host} is unreachable");
+        return Some(JobCause::new(CauseKind::Unreachable, &summary));
+    }
+    let probe = sample.and_then(|it| it.last_probe.as_deref());
+    let (kind, summary) = match task.status {
+        ScheduleStatus::Running if readiness.is_ready(task) => return None,
+        ScheduleStatus::Running => (CauseKind::Unready, "not ready".to_owned()),
+        ScheduleStatus::Starting if age(states, task) > START_TIMEOUT => {
+            (CauseKind::NeverReady, "still starting".to_owned())
+        }
+        ScheduleStatus::Pending => match states.pending.of(task) {
+            reason if !reason.is_empty() => (CauseKind::Pending, format!("pending: {reason}")),
+            _ if age(states, task) > PLACEMENT_TIMEOUT => {
+                (CauseKind::Pending, "pending".to_owned())
+            }
+            _ => (CauseKind::Starting, "starting".to_owned()),
+        },
+        _ => (CauseKind::Starting, "starting".to_owned()),
+    };
+    let progress = task.events.last().and_then(|it| it.message.as_deref());
+    let progress = progress.filter(|_| task.status == ScheduleStatus::Starting);
+    Some(JobCause::new(kind, &summary).with_detail(probe.or(progress)))
+}
+
+/// Judges the predecessors of a task. An update or a restart resets the count, because it ends the chain of failures.
+fn task_failure(states: &JobStates<'_>, task: &ScheduledTask) -> Option<JobCause> {
+    let ancestor = |it: &ScheduledTask| states.tables.task(it.ancestor.as_ref()?);
+    let mut failures = successors(ancestor(task), |it| ancestor(it))
+        .take(ANCESTORS_MAX)
+        .take_while(|it| is_failure(it) && age(states, it) < FAILURE_WINDOW)
+        // A lost task is the fault of its host.
+        .filter(|it| it.status != ScheduleStatus::Lost && it.config == task.config);
+    let last = failures.next()?;
+    let (mut events, end) = (last.events.iter(), last.events.last()?);
+    let started = events.find(|it| it.status == ScheduleStatus::Running);
+    let ran = started.map_or(Duration::ZERO, |it| end.at.since(it.at));
+    let is_running = task.status == ScheduleStatus::Running;
+    // The task must clearly outlast the previous run, or a slow loop would clear between failures.
+    if is_running && age(states, task) >= STABLE.max(ran * 2) {
+        return None;
+    }
+    let is_throttled =
+        task.status == ScheduleStatus::Throttled && age(states, task) >= LONG_THROTTLE;
+    let is_open = states.is_open(ProblemKind::CrashLoop, task.job());
+    let needed = LOOP_FAILURES - usize::from(is_throttled || is_open);
+    let is_loop = 1 + failures.take(needed).count() >= needed;
+    // No process exited, so a check or the preparation of the task failed.
+    let was_never_ready = started.is_none() && end.exit.is_none();
+    let (kind, summary) = match (was_never_ready, is_loop) {
+        (true, _) if !is_running => (CauseKind::NeverReady, "never ready"),
+        (false, true) => (CauseKind::CrashLoop, "crash loop"),
+        _ => (CauseKind::Restarted, "restarted after a failure"),
+    };
+    let mut cause = JobCause::new(kind, summary).with_task(last);
+    cause.is_loop = is_loop && kind != CauseKind::Restarted;
+    Some(cause)
+}
+
+/// Judges the processes that the executor restarts within a task.
+fn process_failure(
+    states: &JobStates<'_>,
+    task: &Arc<ScheduledTask>,
+    sample: &TaskUsage,
+) -> Option<JobCause> {
+    use ScheduleStatus::{Running, Starting};
+    let task = Some(Arc::clone(task)).filter(|it| matches!(it.status, Starting | Running))?;
+    let Some(failure) = &sample.failure else {
+        let repeats = sample.process_restarts > 0 && age(states, &task) < STABLE;
+        let mut cause = JobCause::new(
+            CauseKind::ProcessRepeats,
+            "a process exited and was restarted",
+        );
+        cause.task = Some(task);
+        return repeats.then_some(cause);
+    };
+    let is_over = match failure.restarted_at {
+        Some(at) => states.now.since(at) >= STABLE,
+        None => states.now.since(failure.at) >= RESTART_TIMEOUT,
+    };
+    let exit = match failure.exit {
+        Some(Exit::Status(status)) => format!(" with exit status {status}"),
+        Some(Exit::Signal(signal)) => format!(" by signal {signal}"),
+        None => String::new(),
+    };
+    let (name, streak) = (&failure.process, failure.streak);
+    let detail = match (streak, exit.as_str()) {
+        (1, _) => format!("process {name} failed{exit}"),
+        (_, "") => format!("process {name} failed {streak} times in a row"),
+        _ => format!("process {name} failed {streak} times in a row, last{exit}"),
+    };
+    let is_loop = streak as usize >= LOOP_FAILURES;
+    let cause = if is_loop {
+        JobCause::new(CauseKind::CrashLoop, "crash loop")
+    } else {
+        JobCause::new(CauseKind::Restarted, "restarted after a failure")
+    };
+    (!is_over).then(|| JobCause {
+        task: Some(task),
+        process: Some(name.clone()),
+        is_loop,
+        ..cause.with_detail(Some(&detail))
+    })
+}
+
+/// Finds instances of a service that do not run its current version, although no update is active.
+fn mixed_versions(states: &JobStates<'_>, record: &JobRecord) -> Option<JobCause> {
+    let (tables, job, current) = (states.tables, record.key(), record.current());
+    if current.kind() != JobKind::Service || tables.updates().active_of(job).is_some() {
+        return None;
+    }
+    // In a large cluster, only a job whose update did not succeed is searched.
+    let has_succeeded = record.newest().outcome.is_good();
+    if states.suspects.is_some() && has_succeeded {
+        return None;
+    }
+    // Neighbors usually share one allocation, which saves comparing their contents.
+    let mut last = (&current.job.task, true);
+    let other = tables.active_tasks_of_job(job).filter(|task| {
+        if !Arc::ptr_eq(last.0, &task.config) {
+            last = (
+                &task.config,
+                is_same_config(&current.job.task, &task.config),
+            );
+        }
+        !last.1 && is_kept(task)
+    });
+    let numbers = other.map(|it| it.instance.to_string());
+    let mut named: Vec<_> = numbers.take(NAMED_MAX + 1).collect();
+    if let Some(surplus) = named.get_mut(NAMED_MAX) {
+        "...".clone_into(surplus);
+    }
+    let subject = match named.as_slice() {
+        [] => return None,
+        [only] => format!("instance {only} does"),
+        _ => format!("instances {} do", named.join(", ")),
+    };
+    let summary = format!("{subject} not run version {}", current.number);
+    Some(JobCause::new(CauseKind::MixedVersions, &summary))
+}

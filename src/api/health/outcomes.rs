@@ -1,0 +1,136 @@
+//! The causes that the runs and updates of a job contribute to its state.
+
+use super::state::{CauseKind, JobCause, JobStates, VISITED_MAX};
+use aurora_base::clock::Timestamp;
+use aurora_model::{
+    Cause, CronJob, CronOutcome, JobKey, ProblemKind, ScheduleStatus, ScheduledTask, UpdateStatus,
+};
+use aurora_storage::{JobKind, JobRecord, JobState, VersionOutcome};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long a failed update counts, unless instances still run what it left behind.
+pub(super) const UPDATE_SHOWN: Duration = Duration::from_secs(24 * 3_600);
+/// A catch-up run may complete before a missed run has been reported.
+const MISSED_SHOWN_MIN: Duration = Duration::from_secs(60);
+
+/// Returns the failures of a batch or cron job.
+pub(super) fn of_runs(states: &JobStates<'_>, record: &JobRecord) -> Vec<JobCause> {
+    if let Some(cron) = states.tables.cron_job(record.key()) {
+        let failed = cron_failed(states, cron).into_iter();
+        return failed.chain(cron_missed(states, cron)).collect();
+    }
+    let current = record.current();
+    if current.kind() != JobKind::Batch || current.outcome != VersionOutcome::Failed {
+        return Vec::new();
+    }
+    let cause = JobCause::new(CauseKind::RunFailed, "run failed");
+    let mut tasks = unfinished(states, record.key(), Timestamp(0)..=Timestamp(i64::MAX));
+    vec![match tasks.next() {
+        Some(task) => cause.with_task(task),
+        None => cause,
+    }]
+}
+
+/// Returns the tasks of a job that terminated without success in this period, latest first.
+fn unfinished<'a>(
+    states: &JobStates<'a>,
+    job: &JobKey,
+    period: RangeInclusive<Timestamp>,
+) -> impl Iterator<Item = &'a Arc<ScheduledTask>> + use<'a> {
+    let (tables, (from, to)) = (states.tables, period.into_inner());
+    let ended = tables.job(job).into_iter().flat_map(|it| it.ended().rev());
+    ended
+        .take(VISITED_MAX)
+        .skip_while(move |(at, _)| *at > to)
+        .take_while(move |(at, _)| *at >= from)
+        .filter_map(|(_, id)| tables.task(id))
+        .filter(|it| it.status != ScheduleStatus::Finished)
+}
+
+fn cron_failed(states: &JobStates<'_>, cron: &CronJob) -> Option<JobCause> {
+    let job = &cron.job.key;
+    let (run, period, failed) = cron.runs.iter().rev().find_map(|run| match run.outcome {
+        CronOutcome::Ended {
+            started,
+            ended,
+            failed,
+        } => Some((run, started..=ended, failed)),
+        _ => None,
+    })?;
+    if run.unplaced > 0 {
+        let cause = JobCause::new(CauseKind::CronFailed, "last run found no host");
+        return Some(cause.with_detail(Some("no host was available before the next run")));
+    }
+    if failed == 0 {
+        return None;
+    }
+    let cause = JobCause::new(CauseKind::CronFailed, "last run failed");
+    let was_killed = |it: &ScheduledTask| it.events.iter().any(|it| it.cause == Some(Cause::Kill));
+    let mut tasks = unfinished(states, job, period).peekable();
+    // Without tasks, the run was killed while it was pending, or its failed tasks have been pruned since.
+    let was_reported = tasks.peek().is_none() && states.is_open(ProblemKind::CronFailed, job);
+    match tasks.find(|it| !was_killed(it)) {
+        Some(task) => Some(cause.with_task(task)),
+        None => was_reported.then_some(cause),
+    }
+}
+
+fn cron_missed(states: &JobStates<'_>, cron: &CronJob) -> Option<JobCause> {
+    let mut has_run_since = false;
+    let (run, count) = cron.runs.iter().rev().find_map(|run| {
+        has_run_since |= matches!(run.outcome, CronOutcome::Ended { .. });
+        match run.outcome {
+            CronOutcome::Missed { count, .. } => Some((run, count)),
+            _ => None,
+        }
+    })?;
+    let is_over = has_run_since && states.now.since(run.decided) >= MISSED_SHOWN_MIN;
+    (!is_over).then(|| JobCause::new(CauseKind::CronMissed(count), "last run was missed"))
+}
+
+/// Describes the latest update, if it is active or did not succeed. `is_mixed` is whether versions are mixed.
+pub(super) fn of_update(
+    states: &JobStates<'_>,
+    record: &JobRecord,
+    is_mixed: bool,
+) -> Option<JobCause> {
+    let updates = states.tables.updates().of_job(record.key());
+    let update = updates.max_by_key(|it| (it.status().is_active(), it.created()))?;
+    let (newest, status) = (record.newest(), update.status());
+    if status.is_active() {
+        let summary = match status {
+            UpdateStatus::RollingForward => "update in progress",
+            UpdateStatus::RollingBack => "update is rolling back",
+            _ if status.is_awaiting_pulse() => "update is waiting for a pulse",
+            _ => "update is paused",
+        };
+        return Some(JobCause::new(CauseKind::Updating, summary));
+    }
+    let is_own = newest.update.as_ref() == Some(&update.key().id);
+    if *record.state() == JobState::Killed || !is_own && update.created() < newest.created {
+        return None;
+    }
+    let is_in_effect = is_mixed || is_own && newest.number == record.current().number;
+    let is_recent = states.now.since(update.modified()) < UPDATE_SHOWN;
+    let what = match status {
+        UpdateStatus::RolledBack if is_recent || is_mixed => "was rolled back",
+        UpdateStatus::Failed | UpdateStatus::Error if is_recent || is_in_effect => "failed",
+        UpdateStatus::Aborted if is_in_effect => "was aborted",
+        _ => return None,
+    };
+    let summary = if is_own {
+        format!("update to version {} {what}", newest.number)
+    } else {
+        format!("last update {what}")
+    };
+    let events = update.events();
+    let end = events
+        .iter()
+        .find(|it| it.status == UpdateStatus::RollingBack);
+    let detail = end.or(events.last()).and_then(|it| it.message.as_deref());
+    let mut cause = JobCause::new(CauseKind::UpdateFailed, &summary).with_detail(detail);
+    cause.update = Some(Arc::clone(update));
+    Some(cause)
+}
