@@ -3,9 +3,10 @@
 use super::state::{CauseKind, JobCause, JobStates, VISITED_MAX};
 use aurora_base::clock::Timestamp;
 use aurora_model::{
-    Cause, CronJob, CronOutcome, JobKey, ProblemKind, ScheduleStatus, ScheduledTask, UpdateStatus,
+    Cause, CronJob, CronOutcome, JobKey, ProblemKind, ScheduleStatus, ScheduledTask,
+    UpdateFailureCause, UpdateStatus,
 };
-use aurora_storage::{JobKind, JobRecord, JobState, VersionOutcome};
+use aurora_storage::{JobKind, JobRecord, JobState, UpdateRecord, VersionOutcome};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
@@ -125,12 +126,35 @@ pub(super) fn of_update(
     } else {
         format!("last update {what}")
     };
+    Some(explain(states, update, &summary))
+}
+
+/// Adds the failure that ended an update. The instance and the kind of failure are public, unlike messages.
+fn explain(states: &JobStates<'_>, update: &Arc<UpdateRecord>, summary: &str) -> JobCause {
+    use UpdateFailureCause as F;
     let events = update.events();
-    let end = events
+    let rollback = events
         .iter()
         .find(|it| it.status == UpdateStatus::RollingBack);
-    let detail = end.or(events.last()).and_then(|it| it.message.as_deref());
+    let end = rollback.or(events.last());
+    let (mut summary, mut detail) = (summary.to_owned(), end.and_then(|it| it.message.as_deref()));
+    if let Some(failure) = end.and_then(|it| it.failure.as_ref()) {
+        let what = match failure.cause {
+            F::TaskExited => "exited",
+            F::Unplaceable => "fits no host",
+            F::NotReady => "was not ready",
+            F::HostUnreachable => "needs an unreachable host",
+            F::InstanceDown => "was down",
+        };
+        summary.push_str(&format!(" (instance {} {what})", failure.instance));
+        let task = failure
+            .task
+            .as_ref()
+            .filter(|_| failure.cause == F::TaskExited);
+        let exit = task.and_then(|id| states.tables.task(id)?.events.last()?.message.as_deref());
+        detail = exit.or(detail);
+    }
     let mut cause = JobCause::new(CauseKind::UpdateFailed, &summary).with_detail(detail);
     cause.update = Some(Arc::clone(update));
-    Some(cause)
+    cause
 }

@@ -7,11 +7,12 @@ use aurora_model::ProblemKind as K;
 use aurora_model::ScheduleStatus as S;
 use aurora_model::{
     AgentId, AgentProfile, AgentSession, Cause, CronJob, CronOutcome, CronRun, CronTrigger, Exit,
-    HostAttributes, JobKey, MaintenanceMode, NotifyUrl, TaskId,
+    HostAttributes, JobKey, JobUpdate, MaintenanceMode, NotifyUrl, TaskId, UpdateEvent,
+    UpdateFailure, UpdateFailureCause, UpdateKey,
 };
 use aurora_protocol::usage::{ProcessFailure, TaskSample, UsageReport};
 use aurora_scheduler::usage::UsageStore;
-use aurora_storage::{AlertStatus, JobVersion, Op, VersionOp, VersionOutcome};
+use aurora_storage::{AlertStatus, JobVersion, Op, UpdateOp, VersionOp, VersionOutcome};
 use aurora_testkit::{agents, tasks};
 use aurora_thrift::api::MemberRole;
 use std::sync::Arc;
@@ -131,6 +132,45 @@ impl Cluster {
         });
         Arc::make_mut(&mut task).id = TaskId::new(&format!("i{instance}"));
         self.tables.apply(&Op::RestoreTask(task)).unwrap();
+    }
+
+    fn add_failed_update(&mut self) {
+        let (job, id) = (job(), "u".into());
+        let update = Arc::new(JobUpdate {
+            key: UpdateKey { job, id },
+            user: "ann".to_owned(),
+            metadata: BTreeSet::new(),
+            initial: Vec::new(),
+            desired: None,
+            settings: aurora_model::UpdateSettings {
+                strategy: aurora_model::UpdateStrategy::Queue { group_size: 1 },
+                max_per_instance_failures: 0,
+                max_failed_instances: 0,
+                min_wait_in_running_ms: 0,
+                rollback_on_failure: false,
+                only: Vec::new(),
+                block_if_no_pulses_after_ms: 0,
+                sla_aware: false,
+                group_size: 1,
+                wait_for_batch_completion: false,
+                guarded: None,
+                progress_deadline_secs: None,
+                overlap: false,
+            },
+        });
+        let event = UpdateEvent {
+            at: at(0),
+            status: aurora_model::UpdateStatus::Failed,
+            user: None,
+            message: None,
+            failure: Some(UpdateFailure {
+                cause: UpdateFailureCause::HostUnreachable,
+                instance: 0,
+                task: None,
+            }),
+        };
+        let start = Op::Update(UpdateOp::Start { update, event });
+        self.tables.apply(&start).unwrap();
     }
 
     /// Reports a sample of the first task.
@@ -511,7 +551,7 @@ fn successful_restarts_of_a_process_are_noted_only_at_first() {
 }
 
 #[test]
-fn instances_of_another_version_are_named() {
+fn mixed_versions_are_reported_until_they_end() {
     let mut cluster = Cluster::new();
     cluster.add_tasks(&[(S::Running, 0, None)]);
     let config = &cluster.tables.active_instance(&job(), 0).unwrap().config;
@@ -524,13 +564,20 @@ fn instances_of_another_version_are_named() {
     assert_eq!(cluster.health(0).condition, C::Healthy);
     cluster.add_instance(2, S::Running, 1);
     assert_eq!(cluster.health(0).condition, C::MixedVersions);
+    assert_eq!(cluster.kinds(0), [], "a canary is deliberate");
+    cluster.add_failed_update();
+    assert_eq!(cluster.kinds(9 * DAY), [K::Rollback]);
     cluster.set_agent(false, "1");
     let health = cluster.health(0);
     let causes = Vec::from_iter(health.causes.iter().map(|it| &it.summary));
     assert_eq!(health.condition, C::Degraded);
     assert_eq!(
         causes,
-        ["host a is unreachable", "instance 2 does not run version 2"]
+        [
+            "host a is unreachable",
+            "last update failed (instance 0 needs an unreachable host)",
+            "instance 2 does not run version 2"
+        ]
     );
 }
 
