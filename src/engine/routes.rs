@@ -1,7 +1,7 @@
 //! Derives the route table from the committed tables and readiness.
 
 use super::Engine;
-use super::readiness::{Readiness, ReadinessUpdate};
+use super::readiness::Readiness;
 use super::timers::Timer;
 use aurora_base::clock::Now;
 use aurora_domain::update::InjectedBug;
@@ -29,6 +29,8 @@ pub(super) struct Routes {
     provisional: Option<u64>,
     /// Agents that delay the first table.
     expected: BTreeSet<AgentId>,
+    /// Those that missed the first table and have not connected since.
+    absent: BTreeSet<AgentId>,
 }
 
 impl Routes {
@@ -38,10 +40,11 @@ impl Routes {
 
     pub(super) fn stop_awaiting(&mut self, agent: &AgentId) {
         self.expected.remove(agent);
+        self.is_stale |= self.absent.remove(agent);
     }
 
     pub(super) fn stop_awaiting_all(&mut self) {
-        self.expected.clear();
+        self.absent.append(&mut self.expected);
     }
 }
 
@@ -50,15 +53,8 @@ impl Engine {
         let tables = Arc::clone(&self.committed);
         let mut lost = LostTasks::new(&tables);
         for task in tables.exposed_tasks() {
+            let task = lost.before(task).unwrap_or(task);
             self.routes.expected.extend(task.agent.clone());
-            // The previous leader considered this agent lost, unless it has running tasks again.
-            let is_running = |task: &Arc<ScheduledTask>| task.status == ScheduleStatus::Running;
-            if let Some(agent) = lost.before(task).and_then(|it| it.agent.as_ref())
-                && !tables.tasks_on_agent(agent).any(is_running)
-            {
-                self.routes.expected.insert(agent.clone());
-                self.apply_readiness(ReadinessUpdate::Unreachable(agent.clone()));
-            }
         }
         if !self.routes.expected.is_empty() {
             let at = now.mono + FIRST_TABLE_DELAY_MAX;
@@ -87,7 +83,7 @@ impl Engine {
         if !self.has_stale_routes() {
             return None;
         }
-        let mut by_port = task_routes(&self.committed, &self.readiness);
+        let mut by_port = task_routes(&self.committed, &self.readiness, &self.routes.absent);
         let from_tasks = by_port.len();
         add_update_routes(&mut by_port, &self.committed);
         self.routes.is_stale = false;
@@ -99,7 +95,11 @@ impl Engine {
     }
 }
 
-fn task_routes(tables: &Tables, readiness: &Readiness) -> BTreeMap<u16, Route> {
+fn task_routes(
+    tables: &Tables,
+    readiness: &Readiness,
+    absent: &BTreeSet<AgentId>,
+) -> BTreeMap<u16, Route> {
     let mut tasks: Vec<_> = tables.exposed_tasks().collect();
     // The first task of a port decides its job and settings: the newest one that is not being killed.
     tasks.sort_by_key(|task| {
@@ -108,15 +108,16 @@ fn task_routes(tables: &Tables, readiness: &Readiness) -> BTreeMap<u16, Route> {
     });
     let mut by_port = BTreeMap::new();
     let mut lost = LostTasks::new(tables);
+    let misses_agents = readiness.has_unreachable() || !absent.is_empty();
     for task in tasks {
-        let predecessor = readiness.has_unreachable().then(|| lost.before(task));
+        let predecessor = misses_agents.then(|| lost.before(task));
         let candidate = predecessor.flatten().unwrap_or(task);
         for exposed in &task.config.runtime.expose {
             let route = route_of(&mut by_port, task.job(), exposed);
             if route.job == *task.job() {
                 route
                     .backends
-                    .extend(backend(candidate, exposed, readiness));
+                    .extend(backend(candidate, exposed, readiness, absent));
             }
         }
     }
@@ -198,7 +199,12 @@ fn route_of<'a>(
     })
 }
 
-fn backend(task: &ScheduledTask, exposed: &ExposedPort, readiness: &Readiness) -> Option<Backend> {
+fn backend(
+    task: &ScheduledTask,
+    exposed: &ExposedPort,
+    readiness: &Readiness,
+    absent: &BTreeSet<AgentId>,
+) -> Option<Backend> {
     use ScheduleStatus::{Draining, Killing, Lost, Partitioned, Preempting, Restarting, Running};
     // A kill order has not reached an unreachable agent, but a user who kills a task wants no more traffic to it.
     let may_serve = || {
@@ -210,7 +216,7 @@ fn backend(task: &ScheduledTask, exposed: &ExposedPort, readiness: &Readiness) -
         Running => readiness.is_unreachable(task),
         Partitioned => may_serve(),
         Draining | Killing | Lost | Preempting | Restarting => {
-            readiness.is_unreachable(task) && may_serve()
+            (readiness.is_unreachable(task) || absent.contains(task.agent.as_ref()?)) && may_serve()
         }
         _ => false,
     };

@@ -24,6 +24,8 @@ pub enum InjectedBug {
     RestartDeadline,
     /// New instances start one batch at a time.
     StartInBatches,
+    /// A failed update ends before it has replaced the tasks that it stopped.
+    AbandonInstances,
     /// The route of a task is dropped when its kill is ordered, even if the agent is unreachable.
     DropRouteEarly,
 }

@@ -20,6 +20,7 @@
 //! - Instances that are new or down at the start begin together.
 //! - An instance is done only while it is ready, and its failures count until the update ends.
 //! - Every wait has a deadline, except for pulses and SLA policies.
+//! - Even a failed update replaces every task that it has stopped.
 //! - A rollback skips unchanged instances, and does not wait for a host.
 //!
 //! Its order depends on the state of the job, so a new updater restores the instances in progress from the events.

@@ -140,6 +140,34 @@ fn failed_creation_is_removed_at_once() {
 }
 
 #[test]
+fn failed_update_replaces_the_tasks_that_it_has_stopped() {
+    let mut world = with_job(3);
+    let settings = UpdateSettings {
+        rollback_on_failure: false,
+        ..guarded(1)
+    };
+    let update = world.started(&start(version("j", 1), 3, settings));
+    world.run_all();
+    world
+        .agents
+        .values_mut()
+        .for_each(|it| it.stopping = Some(Default::default()));
+    world.skip(20);
+    world.set_member(0, TaskState::Failed);
+    world.crash(0);
+    world.agent_up("a");
+    world.set_member(1, TaskState::Killed);
+    assert_eq!(
+        world.conclude(&update),
+        (S::Failed, vec![(Cause::TaskExited, 0)])
+    );
+    assert_eq!(
+        Vec::from_iter(world.members().iter().map(|it| it.0)),
+        [1, 1, 0]
+    );
+}
+
+#[test]
 fn canary_limits_the_new_instances_too() {
     let mut world = with_job(2);
     let (group_sizes, autopause) = (vec![1, 5], true);

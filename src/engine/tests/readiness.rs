@@ -202,6 +202,9 @@ fn task_that_an_update_cannot_stop_stays_a_fallback() {
     assert_eq!(world.routes(), fallback);
     world.submit(&start(exposed(8000, 1), 1, settings(1)));
     assert_eq!(world.routes(), None, "the kill order has not arrived");
+    world.crash(0);
+    world.run_until_idle();
+    assert_eq!(world.routes(), fallback);
     world.wait(world.options.unreachable_agent_grace);
     world.run_until_idle();
     assert!(

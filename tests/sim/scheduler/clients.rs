@@ -80,6 +80,32 @@ pub fn job(task: TaskConfig, instances: u32, schedule: Option<&str>) -> JobConfi
     }
 }
 
+/// Returns the settings of an unguarded update with a random strategy.
+pub fn settings(rng: &mut Rng) -> UpdateSettings {
+    let group_size = 1 + rng.index(2) as i32;
+    UpdateSettings {
+        strategy: match rng.one_in(2) {
+            true => UpdateStrategy::Queue { group_size },
+            false => UpdateStrategy::Batch {
+                group_size,
+                autopause: false,
+            },
+        },
+        max_per_instance_failures: 0,
+        max_failed_instances: 0,
+        min_wait_in_running_ms: 1_000,
+        rollback_on_failure: true,
+        only: Vec::new(),
+        block_if_no_pulses_after_ms: 0,
+        sla_aware: false,
+        group_size,
+        wait_for_batch_completion: false,
+        guarded: None,
+        progress_deadline_secs: None,
+        overlap: false,
+    }
+}
+
 impl Clients {
     pub fn submit(&mut self, command: Command, promise: Acknowledged) {
         self.next += 1;
@@ -116,27 +142,11 @@ impl Clients {
 
     pub fn start_update(&mut self, rng: &mut Rng) {
         self.version += 1;
-        let group_size = 1 + rng.index(2) as i32;
         let settings = UpdateSettings {
-            strategy: match rng.one_in(2) {
-                true => UpdateStrategy::Queue { group_size },
-                false => UpdateStrategy::Batch {
-                    group_size,
-                    autopause: false,
-                },
-            },
-            max_per_instance_failures: 0,
-            max_failed_instances: 0,
-            min_wait_in_running_ms: 1_000,
-            rollback_on_failure: true,
-            only: Vec::new(),
-            block_if_no_pulses_after_ms: 0,
-            sla_aware: false,
-            group_size,
-            wait_for_batch_completion: false,
-            guarded: None,
-            progress_deadline_secs: None,
-            overlap: false,
+            guarded: Some(self.version % 2 == 0),
+            // Clock jumps must not fail an update.
+            progress_deadline_secs: Some(3_600),
+            ..settings(rng)
         };
         let command = Command::Update(UpdateCommand::Start {
             request: Box::new(UpdateRequest {

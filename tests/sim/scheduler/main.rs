@@ -3,7 +3,7 @@
 //!
 //! Every simulated host has an engine that applies what its replica learns, and leads when its replica does. Cron jobs,
 //! services, updates and jobs with data are active throughout. A checker reads the chosen entries from the ledger,
-//! independently of the engines.
+//! independently of the engines. [`deploys`] checks the rules of guarded updates in depth.
 //!
 //! `AURORA_SEED=n cargo test -p aurora-sim-scheduler --test sim_scheduler replay` reruns one seed. By default the test
 //! runs until 600 leaders have been lost, or 10,000 with `AURORA_LONG=1`, starting at the seed `AURORA_FIRST_SEED` if
@@ -13,6 +13,7 @@
 mod agents;
 mod clients;
 mod data;
+mod deploys;
 mod log_checker;
 mod process;
 mod simulation;

@@ -3,7 +3,7 @@
 use super::{Direction, Updater};
 use crate::update::strategy::next_group;
 use crate::update::{Availability, InjectedBug, JobView};
-use aurora_model::InstanceId;
+use aurora_model::{InstanceId, ScheduleStatus, ScheduledTask};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The instances to start next.
@@ -17,9 +17,14 @@ pub(super) struct Group {
 impl Updater {
     /// Returns up to `slots` idle instances, or more if none of them is serving.
     pub(super) fn guarded_group(&self, slots: usize, job: &impl JobView) -> Group {
-        let tasks = job.active_tasks();
-        let states: BTreeMap<_, _> = tasks
-            .map(|it| (it.instance, job.availability(it)))
+        // A task that is being killed needs its replacement now, even if its host has not received the order.
+        let of_task = |task: &ScheduledTask| match task.status {
+            ScheduleStatus::Killing => Availability::Down,
+            _ => job.availability(task),
+        };
+        let states: BTreeMap<_, _> = job
+            .active_tasks()
+            .map(|it| (it.instance, of_task(it)))
             .collect();
         let state = |i: &InstanceId| states.get(i).copied().unwrap_or(Availability::Down);
         let mut idle = Vec::from(self.idle.clone());
@@ -61,6 +66,19 @@ impl Updater {
             group.instances.push(instance);
         }
         group
+    }
+
+    /// Whether a failed update must go on, because it has stopped a task that nothing else would replace.
+    pub(super) fn must_finish_replacing(&self, job: &impl JobView) -> bool {
+        let is_vacant = |instance: &InstanceId| {
+            let task = job.active_task(*instance);
+            self.target(*instance).is_some()
+                && task.is_none_or(|it| it.status == ScheduleStatus::Killing)
+        };
+        self.is_guarded
+            && !self.rolls_back
+            && self.working.iter().any(is_vacant)
+            && !InjectedBug::AbandonInstances.is_on()
     }
 
     /// Whether all instances that are new or down start at once: the members of a quorum only become ready together.

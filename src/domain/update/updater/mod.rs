@@ -124,6 +124,8 @@ pub struct Updater {
     max_failed: usize,
     min_wait: Duration,
     is_guarded: bool,
+    /// Whether a failure is followed by a rollback.
+    rolls_back: bool,
     deadline: Option<Duration>,
     resumed_at: Timestamp,
     /// Whether the update changes and removes no instance.
@@ -178,6 +180,7 @@ impl Updater {
                 u64::try_from(settings.min_wait_in_running_ms).unwrap_or(0),
             ),
             is_guarded: settings.is_guarded(),
+            rolls_back: settings.rollback_on_failure && direction == Direction::Forward,
             deadline: settings.progress_deadline(),
             resumed_at: past.resumed_at,
             only_adds: initial.is_empty(),
@@ -197,15 +200,27 @@ impl Updater {
             // Added instances start together, and must not use up the small first batches.
             updater.batched = initial.len();
         }
+        updater.recall_failures(past);
+        updater
+    }
+
+    fn recall_failures(&mut self, past: &UpdateHistory) {
         for task in &past.ended {
             let is_done = past.done.contains(&task.instance);
-            if updater.is_guarded && !(is_done && InjectedBug::ForgetLateFailures.is_on()) {
-                updater.handle_exit(task);
+            if self.is_guarded && !(is_done && InjectedBug::ForgetLateFailures.is_on()) {
+                self.handle_exit(task);
             } else if past.touched.contains(&task.instance) && !is_done {
-                updater.count_failure(task);
+                self.count_failure(task);
             }
         }
-        updater
+        // Only the transition of the update stores a cause, and that may have been waiting for a replacement.
+        let mut ended = past.ended.iter();
+        let task =
+            ended.rfind(|it| it.instance == self.last_failure.instance && self.is_target(it));
+        self.last_failure.task = task.map(|it| it.id.clone());
+        if task.is_none() {
+            self.last_failure.cause = UpdateFailureCause::NotReady;
+        }
     }
 
     /// Returns the direction.
@@ -293,6 +308,9 @@ impl Updater {
         }
         let outcome = loop {
             if self.failed.len() > self.max_failed {
+                if self.must_finish_replacing(job) {
+                    break TurnOutcome::Working;
+                }
                 break TurnOutcome::Failed(self.last_failure.clone());
             }
             if self.idle.is_empty() && self.working.is_empty() {

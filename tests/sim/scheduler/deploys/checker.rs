@@ -1,0 +1,148 @@
+//! Checks the scheduler's decisions against the log and the agents, independently of the engine.
+
+use crate::agents::Agent;
+use aurora_model::{
+    Cause, InstanceId, ScheduleStatus, ScheduledTask, TaskId, TaskState, UpdateKey, UpdateStatus,
+};
+use aurora_protocol::routes::RouteTable;
+use aurora_storage::stored::{Record, decode};
+use aurora_storage::{Op, Tables, UpdateOp};
+use std::collections::BTreeMap;
+
+/// A broken guarantee.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Violation {
+    /// A serving task was stopped although the batch size was used up.
+    TooManyDown,
+    /// An update continued after an instance exceeded its failure limit.
+    FailureIgnored,
+    /// A task that serves on an unreachable host lost its route.
+    RouteDropped,
+    NoEnd,
+    /// The instances do not have the configuration that the update's state implies.
+    WrongEnd,
+    GoodReleaseFailed,
+    BadReleaseDeployed,
+    NoConvergence,
+}
+
+#[derive(Default)]
+pub struct Checker {
+    /// The result of the committed entries.
+    pub tables: Tables,
+    /// The task of each instance that was placed last.
+    placed: BTreeMap<InstanceId, TaskId>,
+    /// The crashes of the latest update's tasks.
+    crashes: BTreeMap<InstanceId, i32>,
+}
+
+fn is_running(agent: &Agent, task: &TaskId) -> bool {
+    agent
+        .tasks
+        .get(task)
+        .is_some_and(|it| it.state == TaskState::Running)
+}
+
+impl Checker {
+    /// Applies an entry, at the moment of its decisions.
+    pub fn entry(&mut self, entry: &[u8], agents: &[Agent]) -> Result<(), Violation> {
+        let Record::Ops { ops, .. } = decode(entry).unwrap() else {
+            return Ok(());
+        };
+        for op in &ops {
+            match op {
+                Op::Update(UpdateOp::Start { .. }) => self.crashes.clear(),
+                Op::Assign { task, .. } => {
+                    let instance = self.tables.task(task).unwrap().instance;
+                    self.placed.insert(instance, task.clone());
+                }
+                Op::SetStatus { task, event, .. } => {
+                    let task = self.tables.task(task).unwrap().clone();
+                    match (event.status, event.cause) {
+                        (ScheduleStatus::Killing, Some(Cause::Update)) => {
+                            self.check_kill(&task, agents)?
+                        }
+                        (ScheduleStatus::Failed, _) => self.count_crash(&task),
+                        _ => {}
+                    }
+                }
+                _ => {}
+            }
+            self.tables.apply(op).unwrap();
+        }
+        Ok(())
+    }
+
+    fn count_crash(&mut self, task: &ScheduledTask) {
+        let record = self.tables.updates().active().next();
+        let desired = record.and_then(|it| it.update().desired.as_ref());
+        if desired.is_some_and(|it| it.config == task.config) {
+            *self.crashes.entry(task.instance).or_default() += 1;
+        }
+    }
+
+    fn check_kill(&self, victim: &ScheduledTask, agents: &[Agent]) -> Result<(), Violation> {
+        let update = self.tables.updates().active().next().unwrap().update();
+        if !agents.iter().any(|agent| is_running(agent, &victim.id)) {
+            return Ok(());
+        }
+        let is_up = |task: &ScheduledTask| {
+            let mut reachable = agents.iter().filter(|agent| !agent.is_partitioned);
+            task.status != ScheduleStatus::Killing
+                && reachable.any(|agent| is_running(agent, &task.id))
+        };
+        let tasks = self.tables.active_tasks_of_job(victim.job());
+        let up = tasks
+            .filter(|task| task.id != victim.id && is_up(task))
+            .count();
+        let down = update.desired.as_ref().unwrap().count() as usize - up;
+        if down > update.settings.group_size as usize {
+            return Err(Violation::TooManyDown);
+        }
+        Ok(())
+    }
+
+    /// Checks the state after a leader has done all that is due.
+    pub fn check_idle(&self, routes: &RouteTable, agents: &[Agent]) -> Result<(), Violation> {
+        if let Some(record) = self.tables.updates().active().next() {
+            let limit = record.update().settings.max_per_instance_failures;
+            if record.status() == UpdateStatus::RollingForward
+                && self.crashes.values().any(|it| *it > limit)
+            {
+                return Err(Violation::FailureIgnored);
+            }
+        }
+        for task in self.placed.values().filter_map(|id| self.tables.task(id)) {
+            let has_run = task
+                .events
+                .iter()
+                .any(|it| it.status == ScheduleStatus::Running);
+            let is_cut_off = agents
+                .iter()
+                .any(|it| it.is_partitioned && is_running(it, &task.id));
+            let mut backends = routes.routes.iter().flat_map(|route| &route.backends);
+            if has_run && is_cut_off && !backends.any(|it| it.task == task.id) {
+                return Err(Violation::RouteDropped);
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks the configurations with which an update has left the instances.
+    pub fn check_end(&self, key: &UpdateKey) -> Result<(), Violation> {
+        let record = self.tables.updates().get(key).unwrap();
+        let update = record.update();
+        let groups = match record.status() {
+            UpdateStatus::RolledForward => update.desired.as_slice(),
+            UpdateStatus::RolledBack => &update.initial,
+            _ => &[],
+        };
+        let is_right = groups.iter().all(|group| {
+            let mut tasks = group
+                .instances()
+                .map(|i| self.tables.active_instance(&key.job, i));
+            tasks.all(|task| task.is_some_and(|it| it.config == group.config))
+        });
+        is_right.then_some(()).ok_or(Violation::WrongEnd)
+    }
+}

@@ -1,0 +1,114 @@
+//! Guarded deploys of good, late-crashing and never-ready versions, under partitions and failovers.
+//!
+//! The log is reduced to a list whose tail a failover loses, and connected agents report without delay. The checks can
+//! therefore compare each decision with what was really running at that moment.
+//!
+//! `AURORA_SEED=n cargo test -p aurora-sim-scheduler replay_deploys` reruns one seed.
+
+mod checker;
+mod cluster;
+
+use aurora_domain::update::InjectedBug;
+use aurora_model::UpdateStatus;
+use checker::Violation;
+use cluster::{Cluster, Release};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+const DEPLOYS: u32 = 4;
+/// Time within which an update must end, while the faults continue.
+const ENDS_WITHIN: Duration = Duration::from_secs(400);
+/// Time within which the hosts must run what is recorded, once the faults have ended.
+const CONVERGES_WITHIN: Duration = Duration::from_secs(60);
+
+/// Runs one seed, and returns how its updates ended.
+fn run(seed: u64) -> Result<Vec<UpdateStatus>, Violation> {
+    live(&mut Cluster::new(seed))
+}
+
+fn live(cluster: &mut Cluster) -> Result<Vec<UpdateStatus>, Violation> {
+    let mut ends = vec![deploy(cluster, Release::Good)?];
+    for _ in 0..DEPLOYS {
+        let releases = [Release::Good, Release::CrashesLate, Release::NeverReady];
+        let release = releases[cluster.rng.index(releases.len())];
+        cluster.has_partitions = cluster.rng.one_in(2);
+        if cluster.rng.one_in(4) {
+            cluster.break_instance();
+        }
+        let lead = cluster
+            .rng
+            .duration(Duration::ZERO, Duration::from_secs(20));
+        cluster.run(lead, |_| false)?;
+        ends.push(deploy(cluster, release)?);
+        cluster.heal();
+        if !cluster.run(CONVERGES_WITHIN, Cluster::has_converged)? {
+            return Err(Violation::NoConvergence);
+        }
+    }
+    Ok(ends)
+}
+
+fn deploy(cluster: &mut Cluster, release: Release) -> Result<UpdateStatus, Violation> {
+    let key = cluster.deploy(release)?;
+    let status = |it: &Cluster| it.checker.tables.updates().get(&key).unwrap().status();
+    if !cluster.run(ENDS_WITHIN, |it| !status(it).is_active())? {
+        return Err(Violation::NoEnd);
+    }
+    let status = status(cluster);
+    cluster.checker.check_end(&key)?;
+    match (release, status == UpdateStatus::RolledForward) {
+        (Release::Good, false) if !cluster.has_partitions => Err(Violation::GoodReleaseFailed),
+        (Release::NeverReady, true) => Err(Violation::BadReleaseDeployed),
+        _ => Ok(status),
+    }
+}
+
+#[test]
+fn deploys_keep_the_service_available_and_end() {
+    let first = crate::number("AURORA_FIRST_SEED").unwrap_or(0);
+    let count = if crate::is_long() { 3_000 } else { 60 };
+    let run = |seed| run(seed).unwrap_or_else(|it| panic!("seed {seed}: {it:?}"));
+    let ends: BTreeSet<_> = (first..first + count).flat_map(run).collect();
+    let expected = [
+        UpdateStatus::RolledForward,
+        UpdateStatus::RolledBack,
+        UpdateStatus::Failed,
+    ];
+    assert_eq!(ends, expected.into());
+}
+
+#[test]
+fn replay_deploys() {
+    let mut cluster = Cluster::new(crate::number("AURORA_SEED").unwrap_or(1));
+    if let Err(violation) = live(&mut cluster) {
+        panic!("{violation:?}\n{}", cluster.describe());
+    }
+}
+
+#[test]
+#[cfg_attr(
+    not(debug_assertions),
+    ignore = "release builds have no injection points"
+)]
+fn every_broken_rule_is_found() {
+    let bugs = [
+        (InjectedBug::IgnoreDownInstances, Violation::TooManyDown),
+        (InjectedBug::UpdateInOrder, Violation::GoodReleaseFailed),
+        (InjectedBug::TrustUnseenAgents, Violation::TooManyDown),
+        (InjectedBug::IgnoreLateFailures, Violation::FailureIgnored),
+        (InjectedBug::ForgetLateFailures, Violation::FailureIgnored),
+        (InjectedBug::WaitForever, Violation::NoEnd),
+        (InjectedBug::RestartDeadline, Violation::NoEnd),
+        (InjectedBug::StartInBatches, Violation::GoodReleaseFailed),
+        (InjectedBug::AbandonInstances, Violation::NoConvergence),
+        (InjectedBug::DropRouteEarly, Violation::RouteDropped),
+    ];
+    for (bug, expected) in bugs {
+        InjectedBug::set(Some(bug));
+        let seed = (0..300).find(|seed| run(*seed) == Err(expected));
+        InjectedBug::set(None);
+        let seed = seed.unwrap_or_else(|| panic!("{bug:?} was not found"));
+        assert_eq!(run(seed).err(), None, "seed {seed} fails without {bug:?}");
+        println!("seed {seed} finds {bug:?}");
+    }
+}
