@@ -50,7 +50,7 @@ impl<'a> UpdatedJob<'a> {
     }
 
     /// Whether an unplaced task's instance may still be running on a host that cannot be reached.
-    fn awaits_host(&self, task: &ScheduledTask) -> bool {
+    fn needs_absent_host(&self, task: &ScheduledTask) -> bool {
         let (head, hosts) = (&self.engine.head, &self.engine.hosts);
         if let Some(pin) = head.pin_of(task) {
             return crate::data::pinned_host(pin, head, hosts).is_none();
@@ -120,7 +120,7 @@ impl JobView for UpdatedJob<'_> {
     fn availability(&self, task: &ScheduledTask) -> Availability {
         let is_unknown = match &task.agent {
             Some(agent) => task.status == ScheduleStatus::Partitioned || !self.is_reachable(agent),
-            None => self.awaits_host(task),
+            None => self.needs_absent_host(task),
         };
         if is_unknown {
             Availability::Unknown
