@@ -280,7 +280,8 @@ impl Updates {
     fn index(&mut self, record: &UpdateRecord) {
         let key = record.key();
         if record.status.is_active() {
-            self.active.insert(key.job.clone(), key.clone());
+            // A snapshot replays the history of finished updates, which must not displace the active one.
+            self.active.entry(key.job.clone()).or_insert(key.clone());
         } else if self.active.get(&key.job) == Some(key) {
             self.active.remove(&key.job);
         }
@@ -434,6 +435,28 @@ mod tests {
         }
         assert_eq!(portions, 4);
         assert!(updates.all().eq(again.all()));
+    }
+
+    #[test]
+    fn active_update_survives_a_snapshot_with_finished_ones() {
+        let mut updates = Updates::default();
+        for (id, status) in [
+            ("a", UpdateStatus::RolledForward),
+            ("c", UpdateStatus::RolledForward),
+            ("b", UpdateStatus::RollForwardPaused),
+        ] {
+            let update = update(id);
+            let (key, last) = (update.key.clone(), event(status, 2));
+            let event = event(UpdateStatus::RollingForward, 1);
+            updates.apply(&UpdateOp::Start { update, event }).unwrap();
+            updates
+                .apply(&UpdateOp::Event { key, event: last })
+                .unwrap();
+        }
+        let (mut ops, mut loaded) = (Vec::new(), Updates::default());
+        assert!(Cursor::default().next_chunk(&updates, &mut ops));
+        ops.iter().for_each(|op| loaded.apply(op).unwrap());
+        assert!(loaded.active().eq(updates.active()));
     }
 
     #[test]
