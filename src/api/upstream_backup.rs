@@ -139,6 +139,7 @@ impl Reader {
             status: convert::schedule_status(status),
             failure_count: task.failure_count,
             times_partitioned: task.times_partitioned,
+            is_secondary: false,
             ancestor: task.ancestor_id.as_deref().map(TaskId::new),
             agent: assigned.slave_id.as_deref().map(AgentId::new),
             host: assigned.slave_host.as_deref().map(Into::into),

@@ -134,6 +134,7 @@ mod tests {
             status: S::Failed,
             failure_count: 0,
             times_partitioned: 0,
+            is_secondary: false,
             ancestor: name.checked_sub(1).map(|n| TaskId::new(&n.to_string())),
             agent: None,
             host: None,

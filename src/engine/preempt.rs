@@ -224,7 +224,9 @@ impl Engine {
 
     fn has_waited(&self, task: &ScheduledTask, now: Now) -> bool {
         let since = task.last_event_at().unwrap_or_default();
-        self.context.ages.of(now, since) >= self.context.options.preemption_delay
+        // A secondary task gets its room from the task that it replaces.
+        !task.is_secondary
+            && self.context.ages.of(now, since) >= self.context.options.preemption_delay
     }
 
     fn build_index(&mut self, options: &EngineOptions) {

@@ -37,9 +37,10 @@ pub(super) enum ReadinessUpdate {
 }
 
 impl Readiness {
-    /// Whether the task is RUNNING, passes its checks, and has a reachable agent.
+    /// Whether the task is RUNNING, represents its instance, passes its checks, and has a reachable agent.
     pub fn is_ready(&self, task: &ScheduledTask) -> bool {
         task.status == ScheduleStatus::Running
+            && !task.is_secondary
             && !self.is_unreachable(task)
             && !self.reports.get(&task.id).is_some_and(|it| it.is_unready)
     }

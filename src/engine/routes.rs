@@ -100,7 +100,8 @@ fn task_routes(
     readiness: &Readiness,
     absent: &BTreeSet<AgentId>,
 ) -> BTreeMap<u16, Route> {
-    let mut tasks: Vec<_> = tables.exposed_tasks().collect();
+    let tasks = tables.exposed_tasks().filter(|task| !task.is_secondary);
+    let mut tasks: Vec<_> = tasks.collect();
     // The first task of a port decides its job and settings: the newest one that is not being killed.
     tasks.sort_by_key(|task| {
         let created = task.events.first().map(|event| event.at);

@@ -258,6 +258,9 @@ pub struct ScheduledTask {
     pub ports: NamedPorts,
     /// The event history, oldest first.
     pub events: Vec<TaskEvent>,
+    /// Whether another task represents the instance. In an update with `overlap`, this holds for the new task until
+    /// the handover, and for the old one after it. A secondary task gets no traffic.
+    pub is_secondary: bool,
 }
 
 impl ScheduledTask {
@@ -285,7 +288,7 @@ tagged_struct! {
     }
     ScheduledTask {
         0 id, 1 config, 2 instance, 3 status, 4 failure_count, 5 times_partitioned, 6 ancestor, 7 agent,
-        8 host, 9 ports, 10 events,
+        8 host, 9 ports, 10 events, 11 is_secondary since 6,
     }
 }
 tagged_enum! {

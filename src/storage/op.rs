@@ -30,6 +30,22 @@ pub enum Op {
         /// The first event, which sets the tasks' status.
         event: TaskEvent,
     },
+    /// Adds a [secondary](ScheduledTask::is_secondary) task to an instance.
+    AddSecondaryTask {
+        /// The task configuration.
+        config: Arc<TaskConfig>,
+        /// The instance.
+        instance: InstanceId,
+        /// The ID of the new task.
+        task: TaskId,
+        /// The first event, which sets the task's status.
+        event: TaskEvent,
+    },
+    /// Lets a secondary task represent its instance. The task that did so becomes secondary.
+    HandOver {
+        /// The secondary task.
+        task: TaskId,
+    },
     /// Assigns a task to an agent.
     Assign {
         /// The task.
@@ -67,7 +83,7 @@ pub enum Op {
         /// The task.
         task: TaskId,
     },
-    /// Replaces a terminal task with a new one that has the same configuration and instance.
+    /// Replaces a terminal task with a new one that has the same configuration, instance and `is_secondary`.
     ReplaceTask {
         /// The terminal task.
         ancestor: TaskId,
@@ -242,6 +258,8 @@ tagged_enum! {
         41 ReadmitHost { 0 host } since 4,
         48 SetAlert(alert) since 5,
         49 RemoveAlert { 0 kind, 1 subject } since 5,
+        56 AddSecondaryTask { 0 config, 1 instance, 2 task, 3 event } since 6,
+        57 HandOver { 0 task } since 6,
     }
 }
 tagged_struct!(Leader { 0 term, 1 http, 2 agents });

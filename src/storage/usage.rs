@@ -12,6 +12,9 @@ impl Tables {
             if self.cron_job(job).is_some() {
                 continue;
             }
+            for task in self.secondary_in(Some(tasks), 0) {
+                sum.add(&task.config, 1);
+            }
             // Use the per-job sum; otherwise adding a job would scan every task of its role.
             let Some(update) = self.updates().active_of(job) else {
                 sum.merge(tasks.usage());

@@ -78,6 +78,7 @@ fn many(count: u64) -> Tables {
                 status: ScheduleStatus::Running,
                 failure_count: 0,
                 times_partitioned: 0,
+                is_secondary: false,
                 ancestor: None,
                 agent: Some(AgentId::new(&host)),
                 host: Some(host.as_str().into()),

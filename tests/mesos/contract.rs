@@ -130,6 +130,7 @@ fn task(name: &str, offer: &AgentOffer) -> Arc<ScheduledTask> {
         status: ScheduleStatus::Assigned,
         failure_count: 0,
         times_partitioned: 0,
+        is_secondary: false,
         ancestor: None,
         agent: Some(offer.agent.clone()),
         host: Some(offer.host.as_str().into()),

@@ -66,6 +66,7 @@ pub fn task(
         status,
         failure_count: 0,
         times_partitioned: 0,
+        is_secondary: false,
         ancestor: None,
         agent: None,
         host: None,

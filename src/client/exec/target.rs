@@ -96,7 +96,12 @@ impl InstanceName {
         };
         let instances = self.instance.map(|it| BTreeSet::from([it]));
         let mut tasks = session.tasks(&key, states, instances.as_ref(), Exit::Api)?;
-        tasks.sort_by_key(|task| task.task_events.first().map(|it| it.timestamp));
+        tasks.sort_by_key(|task| {
+            // Of two active tasks, the one that represents the instance comes last.
+            let is_active = task.status.is_some_and(|it| ACTIVE_STATES.contains(&it));
+            let created = task.task_events.first().map(|it| it.timestamp);
+            (is_active && task.is_secondary.is_none(), created)
+        });
         let describe = |task: &ScheduledTask| {
             let assigned = task.assigned_task.as_ref()?;
             let found = TargetTask {

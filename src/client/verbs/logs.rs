@@ -182,9 +182,12 @@ impl<'a> Reader<'a> {
 
     /// Keeps only the requested tasks of the initial set, and sets their start positions.
     fn keep_wanted(&mut self, tasks: &[ScheduledTask]) {
+        // After a failed update with `overlap`, the active task is not the newest.
+        let active = self.tasks.iter().filter(|(_, it)| it.end.is_none());
         let latest: BTreeMap<u32, (i64, String)> = self
             .tasks
             .iter()
+            .chain(active)
             .map(|(name, it)| (it.instance, name.clone()))
             .collect();
         let is_recent = |id: &str| {
@@ -196,7 +199,8 @@ impl<'a> Reader<'a> {
                 .is_some_and(|since| last.is_some_and(|last| last >= since))
         };
         self.tasks.retain(|name, it| {
-            self.args.history || latest.get(&it.instance) == Some(name) || is_recent(&name.1)
+            let is_current = it.end.is_none() || latest.get(&it.instance) == Some(name);
+            self.args.history || is_current || is_recent(&name.1)
         });
         let last_lines = match self.args.tail {
             Some(Lines::All) => None,
@@ -272,8 +276,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Builds the next query: the oldest unfinished task of each instance, least recently read first. Without
-    /// `--follow`, tasks are read one at a time.
+    /// Builds the next query: each instance's unfinished tasks up to the first terminal one, least recently read first.
+    /// Without `--follow`, tasks are read one at a time.
     fn query(&mut self, now: Instant) -> LogQuery {
         self.round += 1;
         let mut busy = BTreeSet::new();
@@ -282,10 +286,11 @@ impl<'a> Reader<'a> {
             if busy.contains(&task.instance) {
                 continue;
             }
-            // The successor's output must not wait for a host that may never come back.
-            if task
-                .unreachable
-                .is_none_or(|(since, _)| now.since(since) < PREDECESSOR_TIMEOUT)
+            // The successor's output must not wait for a host that may never come back, nor for an active task.
+            if task.end.is_some()
+                && task
+                    .unreachable
+                    .is_none_or(|(since, _)| now.since(since) < PREDECESSOR_TIMEOUT)
             {
                 busy.insert(task.instance);
             }

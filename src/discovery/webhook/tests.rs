@@ -37,6 +37,7 @@ fn task(number: u32) -> Arc<ScheduledTask> {
         status: ScheduleStatus::Running,
         failure_count: 0,
         times_partitioned: 0,
+        is_secondary: false,
         ancestor: None,
         agent: Some(AgentId::new("agent")),
         host: Some("host".into()),

@@ -158,6 +158,7 @@ fn task(instance: InstanceId, config: &Arc<TaskConfig>, status: T, at: i64) -> S
         status,
         failure_count: 0,
         times_partitioned: 0,
+        is_secondary: false,
         ancestor: None,
         agent: None,
         host: None,

@@ -97,6 +97,7 @@ fn launch(name: &str) -> DriverCommand {
             status: ScheduleStatus::Assigned,
             failure_count: 0,
             times_partitioned: 0,
+            is_secondary: false,
             ancestor: None,
             agent: Some(AgentId::new("S0")),
             host: Some("one".into()),

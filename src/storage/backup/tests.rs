@@ -21,6 +21,7 @@ fn task(config: &Arc<TaskConfig>, id: &str, instance: u32) -> Op {
         status: ScheduleStatus::Running,
         failure_count: 1,
         times_partitioned: 0,
+        is_secondary: false,
         ancestor: None,
         agent: Some(AgentId::new("agent")),
         host: Some("host".into()),

@@ -53,6 +53,17 @@ impl Tables {
                 tasks,
                 event,
             } => self.add_tasks(config, tasks, event, observer)?,
+            Op::AddSecondaryTask {
+                config,
+                instance,
+                task,
+                event,
+            } => {
+                let mut task = fresh(task.clone(), config, *instance, event);
+                task.is_secondary = true;
+                self.put_new(Arc::new(task), observer)?;
+            }
+            Op::HandOver { task } => self.hand_over(task, observer)?,
             Op::Assign {
                 task,
                 agent,
@@ -141,6 +152,14 @@ impl Tables {
         Ok(())
     }
 
+    fn hand_over(&mut self, id: &TaskId, observer: Observer<'_>) -> Result<(), ApplyError> {
+        let new = self.known(id)?;
+        if let Some(old) = self.active_instance(new.job(), new.instance) {
+            self.change(&old.id.clone(), observer, |old| old.is_secondary = true)?;
+        }
+        self.change(id, observer, |new| new.is_secondary = false)
+    }
+
     fn remove_task(&mut self, id: &TaskId, observer: Observer<'_>) -> Result<(), ApplyError> {
         self.known(id)?;
         let old = self.tasks.remove(id.as_str());
@@ -160,6 +179,7 @@ impl Tables {
         let old = self.known(ancestor)?;
         let mut new = fresh(id.clone(), &old.config, old.instance, event);
         new.failure_count = old.failure_count;
+        new.is_secondary = old.is_secondary;
         new.ancestor = Some(ancestor.clone());
         self.put(Arc::new(new), observer);
         Ok(())
@@ -320,7 +340,7 @@ impl Tables {
             job.active.remove(&task.instance);
             job.usage.remove(&task.config);
         } else {
-            job.displaced.remove(id);
+            job.others.remove(&(task.instance, id.clone()));
         }
     }
 
@@ -370,6 +390,7 @@ impl Tables {
 #[derive(PartialEq)]
 enum JobIndexEntry {
     Active(InstanceId),
+    Secondary(InstanceId),
     Ended(Timestamp),
 }
 
@@ -377,6 +398,8 @@ impl JobIndexEntry {
     fn of(task: &ScheduledTask) -> Self {
         if task.status.is_terminal() {
             Self::Ended(task.last_event_at().unwrap_or_default())
+        } else if task.is_secondary {
+            Self::Secondary(task.instance)
         } else {
             Self::Active(task.instance)
         }

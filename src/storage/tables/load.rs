@@ -39,9 +39,10 @@ impl Loader {
     pub(crate) fn apply(&mut self, op: Op) -> Result<(), ApplyError> {
         match op {
             Op::RestoreTask(task) => self.restore(task),
-            Op::Assign { task, .. } | Op::RemoveTask { task } | Op::SetStatus { task, .. } => {
-                Err(ApplyError::UnknownTask(task))
-            }
+            Op::Assign { task, .. }
+            | Op::HandOver { task }
+            | Op::RemoveTask { task }
+            | Op::SetStatus { task, .. } => Err(ApplyError::UnknownTask(task)),
             Op::Version(VersionOp::Put(mut version)) => {
                 let job = &mut Arc::make_mut(&mut version).job;
                 job.task = self.shared(&job.task);
@@ -142,6 +143,7 @@ mod tests {
                 });
                 let own = Arc::make_mut(&mut task);
                 own.id = TaskId::new(&format!("r-e-{name}-{}-{number}", own.instance));
+                own.is_secondary = rng.one_in(5);
                 if status != S::Pending {
                     let agent = rng.index(5);
                     let host = format!("h{}", if rng.one_in(9) { 9 } else { agent });

@@ -107,8 +107,8 @@ pub struct JobTasks {
     job: JobKey,
     active: OrdMap<InstanceId, TaskId>,
     ended: OrdSet<(Timestamp, TaskId)>,
-    /// Active tasks whose instance was taken over by another task. Rare.
-    displaced: OrdSet<TaskId>,
+    /// Active tasks that do not represent their instance: secondary tasks, and duplicates from a damaged backup.
+    others: OrdSet<(InstanceId, TaskId)>,
     /// Resources that the tasks in `active` use.
     usage: Consumption,
 }
@@ -119,18 +119,23 @@ impl JobTasks {
             job: job.clone(),
             active: OrdMap::new(),
             ended: OrdSet::new(),
-            displaced: OrdSet::new(),
+            others: OrdSet::new(),
             usage: Consumption::default(),
         }
     }
 
     fn ids(&self) -> impl Iterator<Item = &TaskId> {
         let ended = self.ended.iter().map(|(_, id)| id);
-        self.active.values().chain(ended).chain(&self.displaced)
+        self.active_ids().chain(ended)
+    }
+
+    fn active_ids(&self) -> impl Iterator<Item = &TaskId> {
+        let others = self.others.iter().map(|(_, id)| id);
+        self.active.values().chain(others)
     }
 
     fn is_empty(&self) -> bool {
-        self.active.is_empty() && self.ended.is_empty() && self.displaced.is_empty()
+        self.active.is_empty() && self.ended.is_empty() && self.others.is_empty()
     }
 
     /// Adds a task to the indexes. `find` looks up the task that was previously active in its instance.
@@ -145,12 +150,16 @@ impl JobTasks {
             self.ended.insert((at, id.clone()));
             return;
         }
+        if task.is_secondary {
+            self.others.insert((task.instance, id.clone()));
+            return;
+        }
         self.usage.add(&task.config, 1);
         if let Some(displaced) = self.active.insert(task.instance, id.clone()) {
             if let Some(other) = find(&displaced) {
                 self.usage.remove(&other.config);
             }
-            self.displaced.insert(displaced);
+            self.others.insert((task.instance, displaced));
         }
     }
 
@@ -321,19 +330,19 @@ impl Tables {
         self.tasks.len()
     }
 
-    /// Returns all tasks of a job: active ones by instance, then terminal ones, oldest first.
+    /// Returns all tasks of a job: active ones by instance, secondary ones, then terminal ones, oldest first.
     pub fn tasks_of_job(&self, job: &JobKey) -> impl Iterator<Item = &Arc<ScheduledTask>> {
         let ids = self.job(job).into_iter().flat_map(|job| job.ids());
         ids.filter_map(|id| self.task(id))
     }
 
-    /// Returns the active tasks of a job, ordered by instance.
+    /// Returns the active tasks of a job, ordered by instance. Excludes secondary tasks.
     pub fn active_tasks_of_job(&self, job: &JobKey) -> impl Iterator<Item = &Arc<ScheduledTask>> {
         let ids = self.job(job).into_iter().flat_map(|j| j.active.values());
         ids.filter_map(|id| self.task(id))
     }
 
-    /// Returns the active task of an instance.
+    /// Returns the active task that represents an instance.
     pub fn active_instance(
         &self,
         job: &JobKey,
@@ -341,6 +350,35 @@ impl Tables {
     ) -> Option<&Arc<ScheduledTask>> {
         let id = self.job(job)?.active.get(&instance)?;
         self.task(id)
+    }
+
+    /// Returns the active [secondary](ScheduledTask::is_secondary) tasks of a job, ordered by instance.
+    pub fn secondary_tasks(&self, job: &JobKey) -> impl Iterator<Item = &Arc<ScheduledTask>> {
+        self.secondary_in(self.job(job), 0)
+    }
+
+    /// Returns the active secondary tasks of one instance.
+    pub fn secondary_tasks_of(
+        &self,
+        job: &JobKey,
+        instance: InstanceId,
+    ) -> impl Iterator<Item = &Arc<ScheduledTask>> {
+        let tasks = self.secondary_in(self.job(job), instance);
+        tasks.take_while(move |task| task.instance == instance)
+    }
+
+    pub(crate) fn secondary_in<'a>(
+        &'a self,
+        job: Option<&'a JobTasks>,
+        first: InstanceId,
+    ) -> impl Iterator<Item = &'a Arc<ScheduledTask>> + use<'a> {
+        let job = job.filter(|job| !job.others.is_empty());
+        let others = job.map(|job| job.others.range((first, TaskId::new(""))..));
+        let tasks = others
+            .into_iter()
+            .flatten()
+            .filter_map(|(_, id)| self.task(id));
+        tasks.filter(|task| task.is_secondary)
     }
 
     /// Returns the tasks assigned to the host with this name, including terminal ones.

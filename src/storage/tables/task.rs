@@ -22,6 +22,7 @@ pub(super) fn fresh(
         host: None,
         ports: Default::default(),
         events: vec![event.clone()],
+        is_secondary: false,
     }
 }
 
@@ -41,6 +42,7 @@ pub(super) fn clone_with_capacity(task: &ScheduledTask) -> ScheduledTask {
         host: task.host.clone(),
         ports: task.ports.clone(),
         events,
+        is_secondary: task.is_secondary,
     }
 }
 

@@ -87,7 +87,7 @@ impl Tables {
     /// directions, cron jobs and retained versions. May contain duplicates.
     pub fn referenced_configs(&self) -> impl Iterator<Item = &Arc<TaskConfig>> {
         let ids = self.jobs.iter();
-        let ids = ids.flat_map(|job| job.active.values().chain(&job.displaced));
+        let ids = ids.flat_map(|job| job.active_ids());
         let mut last = None;
         let tasks = ids
             .filter_map(|id| self.task(id).map(|task| &task.config))

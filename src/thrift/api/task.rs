@@ -265,5 +265,7 @@ thrift_struct! {
         5 ancestor_id "ancestorId": opt String,
         // Why the last readiness or health probe failed, while the task is starting or not ready.
         101 last_probe "lastProbe": opt String,
+        // Set while another task represents the instance, during an update with `overlap`.
+        100 is_secondary "isSecondary": opt bool,
     }
 }

@@ -67,6 +67,7 @@ pub fn scheduled_task_to_wire(task: &aurora_model::ScheduledTask) -> api::Schedu
         times_partitioned: task.times_partitioned,
         task_events: task.events.iter().map(task_event).collect(),
         ancestor_id: task.ancestor.as_ref().map(|id| id.as_str().to_owned()),
+        is_secondary: task.is_secondary.then_some(true),
     }
 }
 

@@ -86,6 +86,7 @@ fn scheduled(n: usize) -> Arc<ScheduledTask> {
         status: ScheduleStatus::Assigned,
         failure_count: 0,
         times_partitioned: 0,
+        is_secondary: false,
         ancestor: None,
         agent: None,
         host: None,

@@ -49,13 +49,40 @@ fn guarded_update_ops() -> Vec<Op> {
         .collect()
 }
 
+fn overlap_ops() -> Vec<Op> {
+    let secondary = ScheduledTask {
+        is_secondary: true,
+        ..task()
+    };
+    vec![
+        Op::AddSecondaryTask {
+            config: config(3),
+            instance: 4,
+            task: TaskId::new("t-3"),
+            event: event(ScheduleStatus::Pending),
+        },
+        Op::HandOver {
+            task: TaskId::new("t-3"),
+        },
+        Op::RestoreTask(Arc::new(secondary)),
+    ]
+}
+
 pub(super) fn records() -> Vec<Record> {
-    vec![batch(ops()), batch(guarded_update_ops())]
+    vec![
+        batch(ops()),
+        batch(guarded_update_ops()),
+        batch(overlap_ops()),
+    ]
 }
 
 #[test]
 fn every_operation_requires_level_6() {
-    for op in ops().into_iter().chain(guarded_update_ops()) {
+    for op in ops()
+        .into_iter()
+        .chain(guarded_update_ops())
+        .chain(overlap_ops())
+    {
         assert_eq!(required_level(std::slice::from_ref(&op)), 6, "{op:?}");
     }
 }

@@ -157,6 +157,7 @@ fn task() -> ScheduledTask {
         status: ScheduleStatus::Running,
         failure_count: 2,
         times_partitioned: 1,
+        is_secondary: false,
         ancestor: Some(TaskId::new("t-1")),
         agent: Some(AgentId::new("agent")),
         host: Some("host".into()),

@@ -336,6 +336,7 @@ impl Reader {
             status: status(task.status)?,
             failure_count: task.failure_count,
             times_partitioned: task.times_partitioned,
+            is_secondary: false,
             ancestor: task.ancestor.map(TaskId::new),
             agent: self.optional(task.agent)?.map(AgentId::from),
             host: self.optional(task.host)?,
