@@ -20,6 +20,7 @@ pub mod health;
 mod hosts;
 mod invitations;
 mod media;
+mod overlap;
 mod problems;
 mod query;
 mod read;

@@ -1,5 +1,6 @@
 //! Methods that read job updates.
 
+use super::overlap;
 use super::redact::{self, Hidden};
 use super::respond::Handled;
 use super::respond::{self, Listing, ReadResult, Rejection};
@@ -184,6 +185,16 @@ impl Api {
         let running = tasks.map(|task| (task.instance, Arc::clone(&task.config)));
         let (count, only) = (request.instance_count, &request.settings.only);
         let diff = diff(running, &request.config, count, only);
+        let overlap = if request.settings.overlap {
+            Some(overlap::forecast(
+                &self.forecast()?,
+                &tables,
+                &request,
+                &diff,
+            ))
+        } else {
+            None
+        };
         let added = InstanceConfig {
             config: Arc::clone(&request.config),
             instances: diff.add,
@@ -194,6 +205,7 @@ impl Api {
             remove: groups(&diff.remove),
             update: groups(&diff.update),
             unchanged: groups(&diff.unchanged),
+            overlap,
         }))
     }
 }

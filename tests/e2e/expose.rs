@@ -234,6 +234,73 @@ fn no_request_fails_during_updates_restarts_and_an_upgrade() {
     TcpListener::bind(("127.0.0.1", port)).unwrap();
 }
 
+/// Deploys the job `web` after replacing strings in its file. Returns whether that succeeded, and the output.
+fn deploy_edited(
+    world: &World,
+    version: &str,
+    port: u16,
+    edits: &[(&str, &str)],
+    options: &[&str],
+) -> (bool, String) {
+    let [_, file] = job(world, "web", version, &port.to_string());
+    let edit = |text: String, (old, new): &(&str, &str)| text.replace(old, new);
+    let edited = edits.iter().fold(fs::read_to_string(&file).unwrap(), edit);
+    fs::write(&file, edited).unwrap();
+    let output = world.client(&[&["deploy", &file], options].concat());
+    (output.status.success(), text(&output))
+}
+
+#[test]
+fn overlap_hides_a_broken_release_from_clients() {
+    const OVERLAP: (&str, &str) = ("watch_secs=1", "watch_secs=1, overlap=True");
+    let mut world = World::new("overlap");
+    world.start_all();
+    let (port, key) = (free_port(), format!("local/{}/prod/web", role()));
+    deploy(&world, "v1", &port.to_string());
+    let plan = |edits: &[_]| deploy_edited(&world, "v2", port, edits, &["--dry-run"]).1;
+    let with_data = ("expose=", "data=[Data('db')], expose=");
+    let too_many = ("expose=", "instances=2000, expose=");
+    for (plan, line) in [
+        (plan(&[]), "UpdateConfig(overlap=True) avoids that"),
+        (plan(&[OVERLAP, with_data]), "no overlap, because two tasks"),
+        (plan(&[OVERLAP, too_many]), "no overlap, because the hosts"),
+    ] {
+        assert!(plan.contains(line), "{plan}");
+    }
+    let active = || {
+        let output = world.client(&["job", "status", &key, "--json"]);
+        let jobs: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+        jobs[0]["active"].as_array().unwrap().clone()
+    };
+    let (before, load) = (active(), Load::start(port));
+
+    let never_ready = [
+        OVERLAP,
+        ("exec python3", "echo broken; exec sleep 600;"),
+        (
+            "expose=",
+            "health_check_config=HealthCheckConfig(ready_timeout_secs=2), expose=",
+        ),
+    ];
+    let (is_deployed, output) = deploy_edited(&world, "v2", port, &never_ready, &[]);
+    assert!(
+        !is_deployed && output.contains("was rolled back"),
+        "{output}"
+    );
+    assert!(!output.contains("stops first"), "{output}");
+    load.check("a release that never becomes ready");
+    assert_eq!(active(), before, "the old task must be untouched");
+    let logs = succeed(&world, &["task", "logs", &key]);
+    assert!(!logs.contains("broken"), "{logs}");
+
+    let (is_deployed, output) = deploy_edited(&world, "v3", port, &[OVERLAP], &[]);
+    assert!(is_deployed, "{output}");
+    load.check("a good release");
+    assert_eq!(request("localhost", port).unwrap(), "v3");
+    assert_eq!(active().len(), 1);
+    load.stop();
+}
+
 #[test]
 fn conflicting_and_blocked_ports_are_reported() {
     let mut world = World::new("ports");

@@ -29,6 +29,7 @@ mod config_match;
 mod diff;
 mod injected_bug;
 mod instance;
+mod overlap;
 mod settings;
 mod status;
 mod strategy;
@@ -43,6 +44,7 @@ pub use injected_bug::InjectedBug;
 pub use instance::NextStep;
 #[cfg(test)]
 pub(crate) use instance::need;
+pub use overlap::{OverlapConflict, overlap_conflict};
 pub use settings::{check_metadata, check_settings, irrelevant};
 pub use status::{awaiting, can_transition, failed, paused, resumed};
 #[cfg(test)]

@@ -18,7 +18,7 @@ pub enum Availability {
 
 /// The state of a job at the time of a turn.
 pub trait JobView {
-    /// Returns the active task of an instance.
+    /// Returns the active task of an instance. With `overlap`, it is the secondary one while the update waits for that.
     fn active_task(&self, instance: InstanceId) -> Option<Arc<ScheduledTask>>;
 
     /// Returns the active tasks of all instances, including those that the update does not change.

@@ -19,6 +19,7 @@ mod levels;
 mod maintenance;
 mod messages;
 mod offers;
+mod overlap;
 mod placing;
 mod preempt;
 mod readiness;

@@ -8,7 +8,7 @@ use aurora_protocol::driver::DriverEvent;
 use aurora_protocol::routes::RouteTable;
 use std::time::Duration;
 
-fn exposed(port: u16, priority: i32) -> TaskConfig {
+pub(super) fn exposed(port: u16, priority: i32) -> TaskConfig {
     config("web", |config| {
         (config.is_service, config.priority) = (true, priority);
         config.partition_policy = Some(PartitionPolicy {
@@ -110,7 +110,7 @@ impl World {
         report
     }
 
-    fn deliver_report(&mut self, report: TaskReport) {
+    pub(super) fn deliver_report(&mut self, report: TaskReport) {
         let agent = AgentId::new("a");
         let event = DriverEvent::Status { agent, report };
         self.engine.handle_driver(self.now, event);

@@ -1,5 +1,6 @@
 //! Randomized invariant tests of updates with crashes.
 
+use super::overlap::check_secondary_tasks;
 use super::updates::{change, pulse, settings, start, version};
 use super::world::{World, create, key, seeds};
 use crate::command::UpdateChange;
@@ -98,7 +99,10 @@ impl StressTest {
             settings.block_if_no_pulses_after_ms = 2_000;
         }
         self.version += 1;
-        self.most = most;
+        // The hosts have room for every replacement, so `overlap` takes nothing down.
+        settings.overlap = rng.one_in(3);
+        settings.guarded = Some(settings.overlap && rng.one_in(2));
+        self.most = if settings.overlap { 0 } else { most };
         let config = version("j", self.version);
         let command = start(config, self.instances, settings);
         self.world.command(None, &command);
@@ -191,6 +195,7 @@ impl StressTest {
                 self.most
             );
         }
+        check_secondary_tasks(&self.world.tables(), &key("j"));
         for record in self.world.tables().updates().all() {
             check_record(record);
         }
@@ -250,6 +255,7 @@ fn storm(seed: u64, faults: FaultProfile, events: usize) -> BTreeSet<S> {
     }
     storm.settle();
     let tables = storm.world.tables();
+    assert_eq!(tables.secondary_tasks(&key("j")).count(), 0, "seed {seed}");
     let all = tables.updates().all();
     all.flat_map(|record| record.events().iter().map(|e| e.status))
         .collect()

@@ -7,6 +7,7 @@
 
 mod active;
 mod change;
+mod overlap;
 mod prune;
 mod start;
 mod turn;
@@ -96,6 +97,7 @@ fn set_status_after(
     failure: Option<UpdateFailure>,
 ) {
     let record = step.tables.updates().get(key);
+    let from = record.map_or(status, |record| record.status());
     let last = record.map(|record| record.modified()).unwrap_or_default();
     let event = UpdateEvent {
         at: step.now.wall.max(last + Duration::from_millis(1)),
@@ -109,6 +111,7 @@ fn set_status_after(
         key: key.clone(),
         event,
     }));
+    overlap::follow_status(step, key, from, status);
     versions::follow_update(step, key, status);
 }
 

@@ -5,6 +5,7 @@ use super::super::affinity::fits_in_place;
 use super::super::maintenance::Coordination;
 use super::super::step::{Outgoing, Step};
 use super::active::{Protection, Rolling};
+use super::overlap;
 use super::view::UpdatedJob;
 use super::{instance_counter, lacks_pulse, pulse_ends, set_status, set_status_after};
 use crate::command::SlaRequest;
@@ -25,7 +26,7 @@ use std::time::Duration;
 
 const PULSE_TIMEOUT_MESSAGE: &str = "Pulses from external service have timed out.";
 
-/// Interval between the turns of an update that has a progress deadline.
+/// Interval between the turns of an update that has a progress deadline or uses `overlap`.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Engine {
@@ -165,6 +166,9 @@ fn apply_turn(
         if act.event == Some(rolling.updater.direction().started()) {
             skip_penalty(step, rolling, act.instance);
         }
+        if act.event == Some(rolling.updater.direction().failed()) {
+            overlap::cancel(step, &rolling.key, act.instance);
+        }
         let notes = ActionOutputs {
             events: &mut events,
             after,
@@ -260,9 +264,14 @@ fn apply_action(
             let Some(task) = step.tables.active_instance(job, instance).cloned() else {
                 return;
             };
-            if !is_allowed(step, rolling, record, &task, &mut notes) {
+            let next = rolling.updater.target(instance);
+            let beside = next.filter(|_| record.update().settings.overlap);
+            if beside.is_some_and(|next| overlap::start_beside(step, &task, next))
+                || !is_allowed(step, rolling, record, &task, &mut notes)
+            {
                 return;
             }
+            let is_placed = overlap::hand_over(step, &task);
             let reason = format!("Killed for job update {}", record.key().id);
             step.transition(
                 &task.id,
@@ -272,6 +281,7 @@ fn apply_action(
             let next = rolling.updater.target(instance);
             let agent = task.agent.clone().filter(|_| task.status.is_assigned());
             if let Some(agent) = agent
+                && !is_placed
                 && next.is_some_and(|next| fits_in_place(&task.config, next))
             {
                 let key = (task.job().clone(), instance);

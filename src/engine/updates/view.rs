@@ -18,8 +18,8 @@ use std::time::Duration;
 
 /// The job of an update, for the duration of one turn.
 pub(super) struct UpdatedJob<'a> {
-    engine: &'a Engine,
-    record: &'a UpdateRecord,
+    pub(super) engine: &'a Engine,
+    pub(super) record: &'a UpdateRecord,
     now: Now,
     forecast: OnceCell<Forecast>,
     /// The latest forecast for tasks without data, which holds for all that share their configuration.
@@ -35,6 +35,10 @@ impl<'a> UpdatedJob<'a> {
             forecast: OnceCell::new(),
             placeable: Cell::new(None),
         }
+    }
+
+    pub(super) fn forecast(&self) -> &Forecast {
+        self.forecast.get_or_init(|| self.engine.forecast())
     }
 
     /// Unlike routing, an update must not assume that an agent is well until it has connected to this leader.
@@ -106,7 +110,8 @@ impl<'a> UpdatedJob<'a> {
 impl JobView for UpdatedJob<'_> {
     fn active_task(&self, instance: InstanceId) -> Option<Arc<ScheduledTask>> {
         let job = &self.record.key().job;
-        self.engine.head.active_instance(job, instance).cloned()
+        let task = self.engine.head.active_instance(job, instance)?;
+        Some(Arc::clone(self.task_to_watch(task)))
     }
 
     fn active_tasks(&self) -> impl Iterator<Item = &Arc<ScheduledTask>> {
@@ -132,7 +137,7 @@ impl JobView for UpdatedJob<'_> {
     }
 
     fn will_place(&self, task: &ScheduledTask) -> bool {
-        let forecast = self.forecast.get_or_init(|| self.engine.forecast());
+        let forecast = self.forecast();
         if self.engine.head.is_pinned(task) {
             return forecast.will_place(task);
         }

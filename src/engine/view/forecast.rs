@@ -59,8 +59,9 @@ impl Forecast {
             need: needs(config, self.options.executor_overhead),
         };
         let limits = self.lasting_limits(config);
+        let preempts = self.options.preemption_initial_delay.is_some();
         let fits = |agent_host: &AgentHost| {
-            let capacity = || self.eventual_capacity(agent_host, config);
+            let capacity = || self.eventual_capacity(agent_host, config, preempts);
             let holder = crate::fixed_ports::holder(&self.tables, &agent_host.agent, config);
             holder.is_none_or(|(_, task)| is_stopping(task))
                 && evaluate(&demand, &agent_host.candidate(), limits.as_ref(), capacity).is_none()
@@ -72,6 +73,40 @@ impl Forecast {
         let mut candidates = hosts.filter(|it| it.connected || self.expects_agents);
         candidates.any(|agent_host| fits(agent_host))
             || self.expects_agents && self.has_unseen_hosts()
+    }
+
+    /// Whether a pending task will be placed if `other` is stopped.
+    pub(crate) fn will_place_without(&self, task: &ScheduledTask, other: &ScheduledTask) -> bool {
+        let mut without = self.clone();
+        let task_id = other.id.clone();
+        let removed = without.tables.apply(&Op::RemoveTask { task: task_id });
+        // Stopping a task cannot be undone, so only hosts that are connected count.
+        without.expects_agents = false;
+        removed.is_ok() && without.will_place(task)
+    }
+
+    /// Whether `count` more tasks will fit without preemption. They must have neither data nor fixed ports.
+    pub fn has_room(&self, config: &TaskConfig, mut count: u32) -> bool {
+        let need = needs(config, self.options.executor_overhead);
+        let (demand, mut limits) = (Demand { config, need }, self.lasting_limits(config));
+        for agent_host in self
+            .hosts
+            .values()
+            .filter(|it| it.connected || self.expects_agents)
+        {
+            let host = agent_host.candidate();
+            let mut free = self.eventual_capacity(agent_host, config, false);
+            while count > 0 && evaluate(&demand, &host, limits.as_ref(), || free).is_none() {
+                (count, free) = (count - 1, free.minus(need));
+                if let Some(limits) = &mut limits {
+                    limits.add(&agent_host.attributes);
+                }
+            }
+            if count == 0 {
+                return true;
+            }
+        }
+        self.expects_agents && self.has_unseen_hosts()
     }
 
     /// Runs a command on a copy of `tables` and returns its reply. Nothing is stored.
@@ -113,6 +148,7 @@ impl Forecast {
     fn lasting_limits(&self, config: &TaskConfig) -> Option<Limits> {
         let mut limits = Limits::of(config)?;
         let tasks = self.tables.active_tasks_of_job(&config.job);
+        let tasks = tasks.chain(self.tables.secondary_tasks(&config.job));
         let staying = tasks.filter(|task| task.status.is_assigned() && !is_stopping(task));
         for host in staying.filter_map(|task| self.tables.host(task.host.as_ref()?)) {
             limits.add(&host.attributes);
@@ -121,14 +157,18 @@ impl Forecast {
     }
 
     /// Returns the resources that a host will have for a task once stopping tasks and eligible victims have exited.
-    fn eventual_capacity(&self, agent_host: &AgentHost, config: &TaskConfig) -> Resources {
+    fn eventual_capacity(
+        &self,
+        agent_host: &AgentHost,
+        config: &TaskConfig,
+        preempts: bool,
+    ) -> Resources {
         let options = &*self.options;
         let is_revocable = is_revocable(config, options);
         let victims = VictimFilter {
             waiting: config,
             tiers: &options.tiers,
         };
-        let preempts = options.preemption_initial_delay.is_some();
         let tasks = self.tables.tasks_on_agent(&agent_host.agent);
         let leaving =
             tasks.filter(|it| is_stopping(it) || preempts && victims.can_preempt(&it.config));

@@ -106,6 +106,8 @@ thrift_struct! {
         2 remove "remove": set ConfigGroup,
         3 update "update": set ConfigGroup,
         4 unchanged "unchanged": set ConfigGroup,
+        // Set only if the request has `overlap`.
+        100 overlap "overlap": opt OverlapForecast,
     }
 
     /// The tier configuration.

@@ -12,6 +12,15 @@ thrift_enum! {
         HostUnreachable "HOST_UNREACHABLE" = 3,
         InstanceDown "INSTANCE_DOWN" = 4,
     }
+
+    /// Whether an update can start each new task before it stops the old one, or why not.
+    OverlapForecast {
+        Possible "POSSIBLE" = 1,
+        Data "DATA" = 2,
+        FixedPort "FIXED_PORT" = 3,
+        NoRoom "NO_ROOM" = 4,
+        NoQuota "NO_QUOTA" = 5,
+    }
 }
 
 thrift_struct! {

@@ -3,6 +3,7 @@
 //! The client keeps no state. Each plan is derived from the cluster, so a deploy can be interrupted and repeated.
 
 mod load;
+mod overlap;
 mod pin;
 mod plan;
 mod ports;

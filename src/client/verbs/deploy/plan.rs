@@ -162,6 +162,7 @@ impl Step {
         if step.action.is_change() && step.rollback.is_none() {
             step.dry_run(session)?;
         }
+        super::overlap::annotate(session, &mut step)?;
         Ok(step)
     }
 

@@ -126,6 +126,7 @@ pub struct Updater {
     is_guarded: bool,
     /// Whether a failure is followed by a rollback.
     rolls_back: bool,
+    overlaps: bool,
     deadline: Option<Duration>,
     resumed_at: Timestamp,
     /// Whether the update changes and removes no instance.
@@ -181,6 +182,7 @@ impl Updater {
             ),
             is_guarded: settings.is_guarded(),
             rolls_back: settings.rollback_on_failure && direction == Direction::Forward,
+            overlaps: settings.overlap,
             deadline: settings.progress_deadline(),
             resumed_at: past.resumed_at,
             only_adds: initial.is_empty(),
@@ -247,7 +249,7 @@ impl Updater {
     /// Returns the instances that must be evaluated periodically, because deadlines and readiness have no events.
     /// Returns `None` if the update needs no such turns.
     pub fn polled(&self) -> Option<&BTreeSet<InstanceId>> {
-        self.deadline.map(|_| &self.waiting)
+        (self.deadline.is_some() || self.overlaps).then_some(&self.waiting)
     }
 
     /// Records that a task has terminated. This counts as a failure if its instance is being updated, it ran the target
@@ -377,8 +379,9 @@ impl Updater {
             self.min_wait,
             &|at| job.age(at),
         );
+        let is_secondary = task.as_ref().is_some_and(|task| task.is_secondary);
         let is_down = || task.is_some_and(|task| job.availability(&task) != Availability::Up);
-        if self.is_guarded && step == NextStep::Nothing && is_down() {
+        if step == NextStep::Nothing && (is_secondary || self.is_guarded && is_down()) {
             return NextStep::Wait;
         }
         step
@@ -429,11 +432,14 @@ impl Updater {
 
     /// Whether a rollback can do no more for an instance: it has its previous configuration, and starts when a host
     /// returns or has room.
-    fn is_restored(&self, failure: &UpdateFailure) -> bool {
+    fn is_restored(&self, failure: &UpdateFailure, job: &impl JobView) -> bool {
         use UpdateFailureCause::{HostUnreachable, Unplaceable};
         self.is_guarded
             && self.direction == Direction::Back
             && matches!(failure.cause, HostUnreachable | Unplaceable)
+            && job
+                .active_task(failure.instance)
+                .is_some_and(|task| !task.is_secondary)
     }
 
     fn advance(
@@ -444,7 +450,7 @@ impl Updater {
         actions: &mut Vec<InstanceAction>,
     ) {
         let event = match self.failure(instance, need, job) {
-            Some(failure) if !self.is_restored(&failure) => {
+            Some(failure) if !self.is_restored(&failure, job) => {
                 self.failed.insert(instance);
                 self.last_failure = failure;
                 Some(self.direction.failed())

@@ -1,0 +1,58 @@
+//! The plan's line on whether an update starts each new task before it stops the old one.
+
+use super::load::exposed_ports;
+use super::plan::{Action, Step};
+use crate::exit::CommandError;
+use crate::session::Session;
+use crate::verbs::plan::update_diff;
+use aurora_thrift::api::OverlapForecast;
+
+/// Adds a line if the update cannot use `overlap` as requested, or if it interrupts an exposed service.
+pub(super) fn annotate(session: &mut Session<'_, '_>, step: &mut Step) -> Result<(), CommandError> {
+    if step.action != Action::Update {
+        return Ok(());
+    }
+    let mut update = step.update()?;
+    let settings = update.request.settings.get_or_insert_default();
+    let is_requested = settings.overlap.replace(true) == Some(true);
+    // Added instances start first, and surplus ones stop last.
+    let is_interrupted =
+        step.current_count == 1 && step.count() == 1 && !exposed_ports(&step.job).is_empty();
+    if !is_requested && !is_interrupted {
+        return Ok(());
+    }
+    let forecast = update_diff(session, &step.key.cluster, &update)?.overlap;
+    let lines = if is_requested {
+        &mut step.warnings
+    } else {
+        &mut step.hints
+    };
+    lines.extend(text(is_requested, is_interrupted, forecast));
+    Ok(())
+}
+
+fn text(
+    is_requested: bool,
+    is_interrupted: bool,
+    forecast: Option<OverlapForecast>,
+) -> Option<String> {
+    let obstacle = match forecast {
+        Some(OverlapForecast::Possible) => None,
+        Some(OverlapForecast::Data) => Some("two tasks cannot share Data"),
+        Some(OverlapForecast::FixedPort) => Some("the task listens on a fixed port of its host"),
+        Some(OverlapForecast::NoRoom) => Some("the hosts have no room for the additional tasks"),
+        Some(OverlapForecast::NoQuota) => Some("the quota has no room for the additional tasks"),
+        None => Some("the scheduler does not support it"),
+    };
+    let effect = if is_interrupted {
+        "the only instance stops first, which interrupts the service"
+    } else {
+        "instances stop before their replacements start"
+    };
+    match (is_requested, obstacle) {
+        (true, None) => None,
+        (true, Some(obstacle)) => Some(format!("no overlap, because {obstacle}: {effect}")),
+        (false, None) => Some(format!("{effect}; UpdateConfig(overlap=True) avoids that")),
+        (false, Some(_)) => Some(effect.to_owned()),
+    }
+}

@@ -1,0 +1,22 @@
+//! The configurations that rule out two tasks of one instance.
+
+use aurora_model::TaskConfig;
+
+/// Something that only one task of an instance can have at a time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OverlapConflict {
+    /// A data directory.
+    Data,
+    /// A fixed port of the host.
+    FixedPort,
+}
+
+/// Returns why a task with configuration `new` cannot start beside one with `old`, if there is a reason.
+pub fn overlap_conflict(old: &TaskConfig, new: &TaskConfig) -> Option<OverlapConflict> {
+    let both = [&old.runtime, &new.runtime];
+    if both.iter().any(|it| !it.data.is_empty()) {
+        return Some(OverlapConflict::Data);
+    }
+    let has_fixed_port = both.iter().any(|it| it.fixed_ports().next().is_some());
+    has_fixed_port.then_some(OverlapConflict::FixedPort)
+}
