@@ -143,6 +143,7 @@ pub(super) fn job_key(request: &Request) -> Option<&JobKey> {
         Request::RevertJob(args) => args.job.as_ref(),
         Request::ScaleJob(args) => args.job.as_ref(),
         Request::StopJob(args) | Request::StartJob(args) => args.job.as_ref(),
+        Request::RemoveJob(args) | Request::SetJobApplication(args) => args.job.as_ref(),
         Request::AddInstances(args) => args.key.as_ref()?.job_key.as_ref(),
         Request::StartJobUpdate(args) => updated(&args.request),
         Request::PauseJobUpdate(args) => args.key.as_ref()?.job.as_ref(),
@@ -181,7 +182,9 @@ mod tests {
             "revertJob" | "scaleJob" | "stopJob" | "startJob" => format!(r#"{{"job":{key}}}"#),
             "setSecret" | "removeSecret" => format!(r#"{{"key":{key}}}"#),
             "listSecrets" => r#"{"role":"www","environment":"prod"}"#.to_owned(),
-            "removeData" | "moveData" => format!(r#"{{"job":{key}}}"#),
+            "removeData" | "moveData" | "removeJob" | "setJobApplication" => {
+                format!(r#"{{"job":{key}}}"#)
+            }
             _ => "{}".to_owned(),
         }
     }

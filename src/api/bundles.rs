@@ -16,7 +16,11 @@ impl Api {
 
     /// Rejects a command whose new configuration references a bundle that is not on a quorum.
     pub(super) async fn require_bundles(&self, command: &Command) -> Result<(), Rejection> {
-        let config = match command {
+        let change = match command {
+            Command::Deploy(deploy) => deploy.change.as_ref(),
+            _ => None,
+        };
+        let config = match change.unwrap_or(command) {
             Command::CreateJob { job, .. } | Command::ScheduleCronJob { job, .. } => &job.task,
             Command::Update(UpdateCommand::Start { request, .. }) => &request.config,
             _ => return Ok(()),

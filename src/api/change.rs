@@ -30,8 +30,10 @@ impl Api {
                 "Cron jobs may only be created/updated by calling scheduleCronJob.",
             ));
         }
-        let user = origin.user();
-        self.submit(origin, Command::CreateJob { job, user }).await
+        let (key, user) = (job.key.clone(), origin.user());
+        let command = Command::CreateJob { job, user };
+        self.submit_deployed(origin, key, command, args.deployment)
+            .await
     }
 
     pub(super) async fn add_instances(&self, origin: Origin<'_>, args: AddInstances) -> Handled {

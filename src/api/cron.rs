@@ -16,6 +16,7 @@ impl Api {
         origin: Origin<'_>,
         description: Option<api::JobConfiguration>,
         replace: bool,
+        deployment: Option<api::Deployment>,
     ) -> Handled {
         let description = respond::required(description.as_ref(), "description")?;
         respond::asserted_key(description.key.as_ref())?;
@@ -27,9 +28,9 @@ impl Api {
         {
             return Err(respond::invalid(error.explained()));
         }
-        let user = origin.user();
+        let (key, user) = (job.key.clone(), origin.user());
         let command = Command::ScheduleCronJob { job, replace, user };
-        self.submit(origin, command).await
+        self.submit_deployed(origin, key, command, deployment).await
     }
 
     pub(super) async fn deschedule_cron_job(

@@ -70,6 +70,7 @@ fn invalid_key_is_an_error_except_in_a_job_configuration() {
     let (config, description) = (bad_description(), bad_description);
     for request in [
         Request::ScheduleCronJob(Box::new(ScheduleCronJob {
+            deployment: None,
             description: description(),
         })),
         Request::ReplaceCronTemplate(Box::new(ReplaceCronTemplate { config })),
@@ -81,6 +82,7 @@ fn invalid_key_is_an_error_except_in_a_job_configuration() {
     }
     for request in [
         Request::CreateJob(Box::new(CreateJob {
+            deployment: None,
             description: description(),
         })),
         Request::PopulateJobConfig(Box::new(PopulateJobConfig {

@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 mod admin;
+mod application;
 mod authorize;
 mod bundles;
 mod call_metrics;
@@ -275,13 +276,18 @@ impl Api {
             R::GetJobUpdateDiff(args) => self.get_job_update_diff(&args).await?.into(),
             R::GetTierConfigs(_) => self.get_tier_configs().into(),
             R::CreateJob(args) => self.create_job(by, *args).await?,
-            R::ScheduleCronJob(args) => self.schedule_cron_job(by, args.description, false).await?,
+            R::ScheduleCronJob(it) => {
+                self.schedule_cron_job(by, it.description, false, it.deployment)
+                    .await?
+            }
             R::DescheduleCronJob(args) => self.deschedule_cron_job(by, *args).await?,
             R::StartCronJob(args) => self.start_cron_job(by, *args).await?,
             R::RestartShards(args) => self.restart_shards(by, *args).await?,
             R::KillTasks(args) => self.kill_tasks(by, *args).await?,
             R::AddInstances(args) => self.add_instances(by, *args).await?,
-            R::ReplaceCronTemplate(args) => self.schedule_cron_job(by, args.config, true).await?,
+            R::ReplaceCronTemplate(args) => {
+                self.schedule_cron_job(by, args.config, true, None).await?
+            }
             R::StartJobUpdate(args) => self.start_job_update(by, *args).await?,
             R::PauseJobUpdate(it) => change(To::Pause, it.key, it.message).await?,
             R::ResumeJobUpdate(it) => change(To::Resume, it.key, it.message).await?,
@@ -295,6 +301,9 @@ impl Api {
             R::ScaleJob(args) => self.scale_job(by, *args).await?,
             R::StopJob(args) => self.control_job(by, args.job, JobAction::Stop).await?,
             R::StartJob(args) => self.control_job(by, args.job, JobAction::Start).await?,
+            R::RemoveJob(args) => self.remove_job(by, *args).await?,
+            R::SetJobApplication(args) => self.set_job_application(by, *args).await?,
+            R::GetApplication(args) => self.get_application(&args).await?.into(),
             R::SetSecret(args) => self.set_secret(by, *args).await?,
             R::RemoveSecret(args) => self.remove_secret(by, &args).await?,
             R::ListSecrets(args) => self.list_secrets(by, &args).await?.into(),

@@ -24,12 +24,14 @@ impl Api {
     ) -> Handled {
         let message = message(args.message)?;
         let request = self.update_request(args.request.as_ref(), true)?;
+        let job = request.config.job.clone();
         let command = UpdateCommand::Start {
             request: Box::new(request),
             message,
             user: origin.user(),
         };
-        self.submit(origin, Command::Update(command)).await
+        self.submit_deployed(origin, job, Command::Update(command), args.deployment)
+            .await
     }
 
     pub(super) async fn change_update(

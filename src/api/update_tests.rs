@@ -30,6 +30,7 @@ fn request(change: impl FnOnce(&mut JobUpdateRequest)) -> JobUpdateRequest {
 
 fn start(request: JobUpdateRequest) -> Request {
     Request::StartJobUpdate(Box::new(StartJobUpdate {
+        deployment: None,
         request: Some(request),
         message: Some("why".into()),
     }))

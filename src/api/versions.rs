@@ -22,8 +22,19 @@ impl Api {
             current_version: record.current().number.cast_signed(),
             instance_count: tables.desired_count(&record).cast_signed(),
             is_stopped: tables.is_stopped(&record),
+            revision: None,
+            application: record.application().map(|it| api::Application {
+                name: Some(it.name.clone()),
+                is_explicit: it.is_explicit,
+            }),
+            replaced_data: (record.application().iter())
+                .flat_map(|it| it.replaced_data.iter().map(convert::job_key_to_wire))
+                .collect(),
         });
-        Ok(respond::found(result.unwrap_or_default()))
+        Ok(respond::found(GetJobVersionsResult {
+            revision: Some(tables.revision(&job)),
+            ..result.unwrap_or_default()
+        }))
     }
 
     pub(super) async fn revert_job(&self, origin: Origin<'_>, args: RevertJob) -> Handled {

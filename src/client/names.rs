@@ -5,7 +5,7 @@ use super::exit::{CommandError, Exit};
 use super::key::{ClusterJob, InstanceSpec, KeyError, parse_instances};
 use super::session::Session;
 use aurora_base::argv;
-use aurora_model::JobKey;
+use aurora_model::{JobKey, is_identifier};
 use aurora_thrift::api::{GetJobStatuses, GetJobStatusesResult, JobState, JobStatus, Problem};
 use aurora_thrift::service::Request;
 use std::collections::BTreeSet;
@@ -150,6 +150,54 @@ impl fmt::Display for JobName {
             Self::Name(name) => f.write_str(name),
             Self::Key(job) => write!(f, "{job}"),
             Self::Full(key) => write!(f, "{key}"),
+        }
+    }
+}
+
+/// One job of a file, or all of its jobs in a role and environment.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum JobSelector {
+    Job(JobName),
+    /// `ROLE/ENV`
+    Environment(String, String),
+}
+
+impl JobSelector {
+    /// Returns the selected candidates.
+    ///
+    /// # Errors
+    ///
+    /// See [`JobName::select`].
+    pub(crate) fn select<'k>(
+        &self,
+        candidates: &'k [ClusterJob],
+        place: &str,
+    ) -> Result<Vec<&'k ClusterJob>, CommandError> {
+        let (role, environment) = match self {
+            Self::Job(name) => return Ok(vec![name.select(candidates, place)?]),
+            Self::Environment(role, environment) => (role, environment),
+        };
+        let is_in = |it: &&ClusterJob| it.job.role() == role && it.job.environment() == environment;
+        let found: Vec<_> = candidates.iter().filter(is_in).collect();
+        if found.is_empty() {
+            return Err(CommandError::parameter(format!(
+                "No job in '{role}/{environment}' in {place}. Available jobs:{}",
+                listed(&candidates.iter().collect())
+            )));
+        }
+        Ok(found)
+    }
+}
+
+impl FromStr for JobSelector {
+    type Err = KeyError;
+
+    fn from_str(text: &str) -> Result<Self, KeyError> {
+        match text.split_once('/') {
+            Some((role, environment)) if is_identifier(role) && is_identifier(environment) => {
+                Ok(Self::Environment(role.to_owned(), environment.to_owned()))
+            }
+            _ => text.parse().map(Self::Job),
         }
     }
 }

@@ -50,6 +50,7 @@ pub(super) fn run(step: &mut Step<'_>, command: &Command) -> Reply {
         } => add_instances(step, job, *instance, *count, user),
         Command::CreateJob { job, user } => create_job(step, job, user),
         Command::Data(command) => data::run(step, command),
+        Command::Deploy(command) => return versions::deploy(step, command),
         Command::DescheduleCronJob { job, user: _ } => cron_runs::deschedule(step, job),
         Command::KillTasks {
             job,

@@ -113,6 +113,9 @@ pub(crate) fn remove(step: &mut Step<'_>, removal: &HostRemoval) -> Result<Reply
         reply.messages.push(format!("Forgot this data:\n{pins}"));
     }
     for pin in &found.pins {
+        for name in pin.directories.keys() {
+            crate::versions::follow_data_removal(step, pin, name);
+        }
         let (job, instance) = pin.key();
         step.apply(Op::RemoveDataPin { job, instance });
     }

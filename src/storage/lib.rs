@@ -31,4 +31,6 @@ pub use replay::{Replay, ReplayError};
 pub use reply::{CachedReply, Reply, ReplyCode, ReplyResult};
 pub use tables::{AgentLoad, JobTasks, Snapshot, Tables};
 pub use updates::{UpdateOp, UpdateRecord, Updates};
-pub use versions::{JobKind, JobRecord, JobState, JobVersion, VersionOp, VersionOutcome};
+pub use versions::{
+    Application, JobKind, JobRecord, JobState, JobVersion, VersionOp, VersionOutcome,
+};

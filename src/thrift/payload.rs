@@ -24,7 +24,7 @@ macro_rules! payloads {
 }
 
 payloads! {
-    GetProblemsResult
+    GetApplicationResult GetProblemsResult
     ListSecretsResult SetSecretResult
     ConfigSummaryResult DrainHostsResult EndMaintenanceResult GetJobStatusesResult
     GetJobUpdateDetailsResult GetJobUpdateDiffResult GetJobUpdateSummariesResult

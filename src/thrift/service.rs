@@ -177,11 +177,13 @@ thrift_struct! {
     /// The arguments of `createJob`.
     CreateJob {
         1 description "description": opt JobConfiguration,
+        100 deployment "deployment": opt Deployment,
     }
 
     /// The arguments of `scheduleCronJob`.
     ScheduleCronJob {
         1 description "description": opt JobConfiguration,
+        100 deployment "deployment": opt Deployment,
     }
 
     /// The arguments of `descheduleCronJob`.
@@ -222,6 +224,7 @@ thrift_struct! {
     StartJobUpdate {
         1 request "request": opt JobUpdateRequest,
         3 message "message": opt String,
+        100 deployment "deployment": opt Deployment,
     }
 
     /// The arguments of `pauseJobUpdate`.
@@ -376,6 +379,9 @@ service! {
     ScaleJob(ScaleJob) "scaleJob" Job,
     StopJob(JobArguments) "stopJob" Job,
     StartJob(JobArguments) "startJob" Job,
+    RemoveJob(DeployedJob) "removeJob" Job,
+    SetJobApplication(DeployedJob) "setJobApplication" Job,
+    GetApplication(GetApplication) "getApplication" Open,
     SetSecret(SetSecret) "setSecret" Job,
     RemoveSecret(RemoveSecret) "removeSecret" Job,
     ListSecrets(ListSecrets) "listSecrets" Job,

@@ -65,6 +65,7 @@ pub(crate) fn create(port: u16, name: &str, instances: u64, service: bool) -> bo
         ..JobConfiguration::default()
     };
     let request = Request::CreateJob(Box::new(CreateJob {
+        deployment: None,
         description: Some(description),
     }));
     call(port, name, &request)

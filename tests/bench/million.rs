@@ -91,6 +91,7 @@ async fn create(live: &Live, number: u64, instances: u64) {
         cron_timezone: None,
     };
     let args = CreateJob {
+        deployment: None,
         description: Some(job_configuration_to_wire(&job)),
     };
     call(&live.api, Request::CreateJob(Box::new(args))).await;

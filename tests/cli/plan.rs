@@ -116,3 +116,18 @@ task.processes[hello].cmdline: echo hi; sleep 60 -> echo bye; sleep 60
 ";
     done.expect(0, out, "");
 }
+
+#[test]
+fn diff_ignores_who_submitted_the_job() {
+    let fixture = running();
+    for task in &mut fixture.fake.state().tasks {
+        let config = task.assigned_task.as_mut().unwrap().task.as_mut().unwrap();
+        config.owner.as_mut().unwrap().user = Some("someone-else".to_owned());
+    }
+    let done = fixture.run(&format!("job diff {KEY} JOB --bind greeting=hi"));
+    done.expect(
+        0,
+        "This job update will:\nnot change instances: [0-1]\n",
+        "",
+    );
+}

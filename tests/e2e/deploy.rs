@@ -23,14 +23,14 @@ def service(name, cmd='exec sleep 600', **more):
   return job(name, cmd, service=True, **more)
 ";
 
-fn started(name: &str) -> World {
+pub(crate) fn started(name: &str) -> World {
     let mut world = World::new(name);
     world.start_all();
     world
 }
 
 /// Writes a job file and returns the command that deploys it. `{{dir}}` is the world's directory.
-fn command(world: &World, jobs: &str, more: &[&str]) -> Command {
+pub(crate) fn command(world: &World, jobs: &str, more: &[&str]) -> Command {
     let file = world.path("app.aurora");
     fs::write(&file, format!("{PRELUDE}jobs = [{jobs}]\n")).unwrap();
     let mut command = Command::new(AURORA);
@@ -48,7 +48,7 @@ fn command(world: &World, jobs: &str, more: &[&str]) -> Command {
 
 /// Deploys, checks the exit status, and returns both outputs with runs of spaces collapsed.
 #[track_caller]
-fn deploy(world: &World, jobs: &str, more: &[&str], status: i32) -> String {
+pub(crate) fn deploy(world: &World, jobs: &str, more: &[&str], status: i32) -> String {
     let output = command(world, jobs, more).output().unwrap();
     let printed = text(&output);
     assert_eq!(output.status.code(), Some(status), "{printed}");
@@ -63,18 +63,18 @@ fn spawn_deploy(world: &World, jobs: &str) -> Child {
 }
 
 #[track_caller]
-fn assert_has(output: &str, parts: &[&str]) {
+pub(crate) fn assert_has(output: &str, parts: &[&str]) {
     for part in parts {
         assert!(output.contains(part), "no {part:?} in:\n{output}");
     }
 }
 
-fn key(name: &str) -> String {
+pub(crate) fn key(name: &str) -> String {
     format!("local/{}/prod/{name}", role())
 }
 
 /// The states of a job's active tasks.
-fn active(world: &World, name: &str) -> Vec<String> {
+pub(crate) fn active(world: &World, name: &str) -> Vec<String> {
     let output = world.client(&["job", "status", &key(name), "--json"]);
     let jobs: Value = serde_json::from_slice(&output.stdout).unwrap();
     let tasks = jobs[0]["active"].as_array().into_iter().flatten();
@@ -83,7 +83,7 @@ fn active(world: &World, name: &str) -> Vec<String> {
         .collect()
 }
 
-fn read(world: &World, name: &str) -> String {
+pub(crate) fn read(world: &World, name: &str) -> String {
     fs::read_to_string(world.path(name)).unwrap_or_default()
 }
 
@@ -112,7 +112,15 @@ fn jobs_are_applied_in_order_and_only_when_they_differ() {
     let changed = deploy(&world, &app("b", 1), &[], 0);
     assert_has(&changed, &["update web", "task.processes[main].cmdline"]);
     let back = deploy(&world, &app("a", 1), &[], 0);
-    assert_has(&back, &["already succeeded as version 1"]);
+    assert_has(
+        &back,
+        &[
+            "already succeeded as version 1",
+            "latest run was of version 2",
+            "--rerun",
+        ],
+    );
+    assert!(!again.contains("Warning"), "{again}");
     let expected = "migrate a\nweb a\nmigrate b\nweb b\nweb a\n";
     assert_eq!(read(&world, "order"), expected);
 
@@ -140,7 +148,7 @@ fn invalid_job_stops_deploy_before_any_change() {
         "service('new'), job('web', 'true'), service('tidy'), service('big', production=True),
                    job('late', 'true', cron_schedule='61 * * * *'), job('keyed', 'true', env={'K': Secret('nope')})";
     let output = deploy(&world, invalid, &[], 4);
-    let kinds = ["aurora job killall web", "aurora cron deschedule tidy"];
+    let kinds = ["aurora job remove web", "aurora job remove tidy"];
     assert_has(&output, &kinds);
     assert_has(&output, &["rejected keyed", "nope"]);
     assert_has(

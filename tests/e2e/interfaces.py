@@ -87,6 +87,7 @@ deploy --dry-run jobs.aurora web --bind version=3
 doctor
 host list
 job diff @web jobs.aurora --bind version=3
+job diff @web jobs.aurora --bind version=3 --from @failing
 job history @web
 job inspect @web jobs.aurora --bind version=3
 job inspect --raw @web jobs.aurora --bind version=3

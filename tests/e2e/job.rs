@@ -94,6 +94,7 @@ pub(crate) fn create(name: &str, instances: i32, service: bool, cmdline: &str) -
         ..JobConfiguration::default()
     };
     Request::CreateJob(Box::new(CreateJob {
+        deployment: None,
         description: Some(description),
     }))
 }

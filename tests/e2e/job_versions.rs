@@ -98,9 +98,12 @@ fn service_is_scaled_reverted_stopped_and_started_by_name() {
         (status.lines().count(), &fixture.status("web")["version"]),
         (2, &json!(2))
     );
-    for _ in 0..2 {
-        assert_eq!(fixture.change("job revert web"), json!(["active", 4, 2, 2]));
-    }
+    assert_eq!(fixture.change("job revert web"), json!(["active", 4, 2, 2]));
+    assert!(
+        fixture
+            .expect(10, "job revert web")
+            .contains("already reverted")
+    );
     let versions = fixture.json("job versions web");
     assert_eq!(
         (&versions[0]["reverts_to"], &versions[1]["outcome"]),
@@ -284,7 +287,9 @@ fn revert_and_start_use_the_current_secret_value() {
     deploy("old");
     set("two");
     deploy("old");
-    let unchanged = fixture.expect(0, "job revert secretive");
+    let unchanged = fixture.expect(10, "job revert secretive");
+    let remedy = format!("aurora secret set local/{}/devel/db", role());
+    assert!(unchanged.contains(&remedy), "{unchanged}");
     assert!(unchanged.contains("only in secret values"), "{unchanged}");
     deploy("new");
     fixture.expect(0, "job revert secretive 1");

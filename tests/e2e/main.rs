@@ -6,6 +6,7 @@
     reason = "process tests use the real clock, print skips and panic on errors"
 )]
 
+mod application;
 mod backup;
 mod chaos;
 mod config_files;

@@ -13,6 +13,7 @@ fn cron_calls_become_commands() {
     };
     for request in [
         Request::ScheduleCronJob(Box::new(ScheduleCronJob {
+            deployment: None,
             description: cron(),
         })),
         Request::ReplaceCronTemplate(Box::new(ReplaceCronTemplate { config: cron() })),
@@ -55,7 +56,10 @@ fn invalid_schedule_is_rejected_with_the_reason() {
         let mut job = description("web");
         job.cron_schedule = Some(text.to_owned());
         let description = Some(job);
-        let request = Request::ScheduleCronJob(Box::new(ScheduleCronJob { description }));
+        let request = Request::ScheduleCronJob(Box::new(ScheduleCronJob {
+            deployment: None,
+            description,
+        }));
         let expected = (ResponseCode::InvalidRequest, vec![said_of_it]);
         assert_eq!(code_and_messages(&call(&api, request)), expected);
     }

@@ -132,6 +132,7 @@ pub(super) fn code_and_messages(response: &Response) -> (ResponseCode, Vec<&str>
 
 fn create(job: JobConfiguration) -> Request {
     Request::CreateJob(Box::new(CreateJob {
+        deployment: None,
         description: Some(job),
     }))
 }

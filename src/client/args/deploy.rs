@@ -2,7 +2,7 @@
 
 use crate::duration::Span;
 use crate::key::Binding;
-use crate::names::JobName;
+use crate::names::{JobName, JobSelector};
 use argh::{ArgsInfo, FromArgs};
 use std::path::PathBuf;
 
@@ -18,15 +18,21 @@ pub(crate) struct Deploy {
     /// the job file
     #[argh(positional, arg_name = "config_file")]
     pub config_file: PathBuf,
-    /// deploy only these jobs, each as NAME, ROLE/ENV/NAME or CLUSTER/ROLE/ENV/NAME
+    /// deploy only these jobs, each as NAME, ROLE/ENV, ROLE/ENV/NAME or CLUSTER/ROLE/ENV/NAME
     #[argh(positional, arg_name = "job")]
-    pub jobs: Vec<JobName>,
+    pub jobs: Vec<JobSelector>,
     /// do not prompt for confirmation
     #[argh(switch, short = 'y')]
     pub yes: bool,
     /// show the plan without applying it
     #[argh(switch)]
     pub dry_run: bool,
+    /// remove the jobs that have left the file, which must set 'application'
+    #[argh(switch)]
+    pub prune: bool,
+    /// run this batch job even if it has already succeeded; may be repeated
+    #[argh(option, arg_name = "job")]
+    pub rerun: Vec<JobName>,
     /// do not resolve image tags to digests
     #[argh(switch)]
     pub no_pin: bool,

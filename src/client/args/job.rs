@@ -1,6 +1,6 @@
 //! `aurora job`.
 
-use super::versions::{JobRevert, JobScale, JobStart, JobStop, JobVersions};
+use super::versions::{JobRemove, JobRevert, JobScale, JobStart, JobStop, JobVersions};
 use crate::key::{Binding, ClusterJob, InstanceSpec, PageKey, PartialKey, TaskInstance};
 use argh::{ArgsInfo, FromArgs};
 use std::path::PathBuf;
@@ -41,6 +41,7 @@ pub(crate) enum JobVerb {
     Scale(JobScale),
     Stop(JobStop),
     Start(JobStart),
+    Remove(JobRemove),
 }
 
 /// The state to wait for.

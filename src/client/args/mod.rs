@@ -39,4 +39,6 @@ pub(crate) use ui::Ui;
 pub(crate) use update::{
     UpdateInfo, UpdateList, UpdateRollback, UpdateStart, UpdateVerb, UpdateWait,
 };
-pub(crate) use versions::{JobRevert, JobScale, JobStart, JobStop, JobVersions, Overview};
+pub(crate) use versions::{
+    JobRemove, JobRevert, JobScale, JobStart, JobStop, JobVersions, Overview,
+};

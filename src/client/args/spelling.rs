@@ -412,7 +412,7 @@ mod tests {
                 "job",
                 "aurora job: a verb is missing; choose from create, status, list, inspect, kill, \
                      killall, restart, add, diff, open, plan, history, versions, revert, \
-                     scale, stop, start",
+                     scale, stop, start, remove",
             ),
             (
                 "job kill c/r/e/n --batchsize=3",

@@ -72,3 +72,18 @@ pub(crate) struct JobStart {
     #[argh(positional)]
     pub job: JobName,
 }
+
+/// Remove jobs in any state. Their data stays.
+#[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
+#[argh(subcommand, name = "remove", example = "aurora job remove mailer")]
+pub(crate) struct JobRemove {
+    /// the job, as NAME, ROLE/ENV/NAME or CLUSTER/ROLE/ENV/NAME
+    #[argh(positional)]
+    pub job: JobName,
+    /// further jobs
+    #[argh(positional)]
+    pub more: Vec<JobName>,
+    /// do not prompt for confirmation
+    #[argh(switch, short = 'y')]
+    pub yes: bool,
+}

@@ -39,6 +39,7 @@ pub(super) fn read(request: &LoadRequest, exports: &Value) -> Result<JobFile, Lo
     }
     let invalid = |message| error(FileErrorKind::Type, message, None);
     let bindings = bindings(&request.bindings).map_err(invalid)?;
+    let application = data["application"].as_str().map(str::to_owned);
     let given = entries(data).map_err(invalid)?;
     let given = given.into_iter().map(|(root, value)| RawJob {
         source_map: SourceMap::Text {
@@ -50,7 +51,9 @@ pub(super) fn read(request: &LoadRequest, exports: &Value) -> Result<JobFile, Lo
         value,
         problem: None,
     });
-    JobFile::shape(&file, given, bindings)
+    let mut file = JobFile::shape(&file, given, bindings)?;
+    file.application = application;
+    Ok(file)
 }
 
 /// Builds a job file from a task. A task without resources gets defaults, because jobs require them.
@@ -84,6 +87,12 @@ fn entries(data: Value) -> Result<Vec<(String, Value)>, String> {
     let Some(jobs) = members.remove("jobs") else {
         return Ok(vec![("Job".to_owned(), Value::Object(members))]);
     };
+    if members
+        .remove("application")
+        .is_some_and(|it| !it.is_string())
+    {
+        return Err("application: expected a string".to_owned());
+    }
     if let Some(extra) = members.keys().next() {
         return Err(format!("unexpected key '{extra}' next to \"jobs\""));
     }

@@ -18,6 +18,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(120);
 struct LoaderResponse {
     jobs: Option<Vec<EvaluatedJob>>,
     hooks: Vec<String>,
+    application: Option<String>,
 }
 
 /// A job as evaluated by the loader.
@@ -78,13 +79,18 @@ pub(super) fn evaluate(
 /// Parses the loader's response.
 pub(super) fn from_response(request: &LoadRequest, response: Value) -> Result<JobFile, LoadError> {
     let response = super::loader::check_response(response)?;
-    let LoaderResponse { jobs, hooks } = serde_json::from_value(response)
+    let LoaderResponse {
+        jobs,
+        hooks,
+        application,
+    } = serde_json::from_value(response)
         .map_err(|error| super::loader::invalid_response(&error))?;
     let sets_jobs = jobs.is_some();
     let given = jobs.into_iter().flatten().map(EvaluatedJob::into_raw);
     // The loader has already applied the bindings.
     let mut file = JobFile::shape(&request.file.to_string_lossy(), given, Vec::new())?;
     file.hooks = hooks;
+    file.application = application;
     if !sets_jobs {
         file.empty_message = "the file does not define `jobs`; it must end with jobs = [...]";
     }

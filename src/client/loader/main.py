@@ -21,7 +21,8 @@ Answer:
        {"job": {...},                as in a JSON job file; null stands for Empty
         "places": {FIELD: [FILE, LINE], ...},
         "problem": [FIELD, TEXT] | null}, ...],     a reference that cannot be followed
-     "hooks": [NAME, ...]}
+     "hooks": [NAME, ...],
+     "application": TEXT | null}     the file's variable `application`, if it is an ASCII string
 
 FIELD is a path such as ".task.resources.cpu", whose line gave the attribute; with a dot at its end it
 is that of a struct, whose line made it. Text still has its `{{&escapes}}`, and the references that have
@@ -82,7 +83,11 @@ class Loader(object):
         self._are_made = False
         jobs = handover.jobs_of(names, file, request.get("bindings") or [])
         self._jobs = jobs or []
+        application = names.get("application")
+        # Older files may use the variable for something else, which must not fail their loading.
+        is_name = type(application) is str and all(ord(char) < 128 for char in application)
         return {
+            "application": application if is_name else None,
             "jobs": None if jobs is None else [handover.of_job(job) for job in jobs],
             "hooks": [hooks.name_of(hook) for hook in self._hooks],
         }

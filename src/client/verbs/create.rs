@@ -31,6 +31,7 @@ pub(crate) fn create(session: &mut Session<'_, '_>, args: &Create) -> Outcome {
         .ctx
         .info(&format!("Creating job {}", key.job.name()));
     let request = Request::CreateJob(Box::new(CreateJob {
+        deployment: None,
         description: Some(job.config.clone()),
     }));
     let heading = (Exit::CommandFailure, "Job creation failed due to error:");

@@ -28,6 +28,7 @@ pub(crate) fn schedule(session: &mut Session<'_, '_>, args: &CronSchedule) -> Ou
     }
     files::upload(session, &job)?;
     let request = Request::ScheduleCronJob(Box::new(ScheduleCronJob {
+        deployment: None,
         description: Some(job.config.clone()),
     }));
     let heading = format!("Error scheduling cron job {key}:");

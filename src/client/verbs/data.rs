@@ -20,7 +20,7 @@ use std::time::Duration;
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-fn fetch(
+pub(super) fn fetch(
     session: &mut Session<'_, '_>,
     cluster: &str,
     query: ListData,
@@ -30,7 +30,7 @@ fn fetch(
     Ok(found.unwrap_or_default().directories)
 }
 
-fn job_of(directory: &DataStatus) -> Option<JobKey> {
+pub(super) fn job_of(directory: &DataStatus) -> Option<JobKey> {
     convert::model_key(directory.job.as_ref()?)
 }
 

@@ -130,6 +130,7 @@ fn run_job(session: &mut Session<'_, '_>, verb: &JobVerb) -> Outcome {
         JobVerb::Scale(args) => versions::scale(session, args),
         JobVerb::Stop(args) => versions::stop(session, args),
         JobVerb::Start(args) => versions::start(session, args),
+        JobVerb::Remove(args) => versions::remove(session, args),
     }
 }
 

@@ -17,8 +17,8 @@ use crate::session::{JobSource, Session};
 use aurora_base::rng::Rng;
 use aurora_thrift::api::PopulateJobResult;
 use aurora_thrift::api::{
-    ConfigGroup, GetJobUpdateDiffResult, JobConfiguration, JobUpdateInstructions, JobUpdateRequest,
-    JobUpdateSettings, Metadata, Range, TaskConfig,
+    ConfigGroup, Deployment, GetJobUpdateDiffResult, JobConfiguration, JobUpdateInstructions,
+    JobUpdateRequest, JobUpdateSettings, Metadata, Range, TaskConfig,
 };
 use aurora_thrift::service::{GetJobUpdateDiff, PopulateJobConfig, Request};
 use serde_json::{Value, json};
@@ -48,6 +48,8 @@ pub(crate) struct Update {
     pub request: JobUpdateRequest,
     /// Metadata that identifies the update.
     pub mark: Metadata,
+    /// The conditions of the deploy that the update is part of.
+    pub deployment: Option<Deployment>,
 }
 
 impl Update {
@@ -63,7 +65,11 @@ impl Update {
             settings: Some(settings),
             metadata: vec![mark.clone()],
         };
-        Self { request, mark }
+        Self {
+            request,
+            mark,
+            deployment: None,
+        }
     }
 }
 

@@ -81,6 +81,7 @@ pub(super) fn submit(
     instances: Option<&BTreeSet<u32>>,
 ) -> Result<(Option<JobUpdateKey>, String), CommandError> {
     let mut request = Request::StartJobUpdate(Box::new(StartJobUpdate {
+        deployment: update.deployment,
         request: Some(update.request),
         message: message.map(str::to_owned),
     }));

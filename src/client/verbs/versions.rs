@@ -1,9 +1,9 @@
-//! `aurora job versions`, `revert`, `scale`, `stop` and `start`.
+//! `aurora job versions`, `revert`, `scale`, `stop`, `start` and `remove`.
 
 use super::instances_of;
 use super::overview;
 use super::rollout::{DEFAULT_TIMEOUT, batch, service};
-use crate::args::{JobRevert, JobScale, JobStart, JobStop, JobVersions};
+use crate::args::{JobRemove, JobRevert, JobScale, JobStart, JobStop, JobVersions};
 use crate::convert;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::key::ClusterJob;
@@ -16,12 +16,13 @@ use crate::scheduler::{Retry, details};
 use crate::session::Session;
 use aurora_base::format;
 use aurora_thrift::api::{
-    GetJobStatuses, GetJobVersionsResult, JobArguments, JobKind, JobState, JobStatus, JobVersion,
-    ResponseCode, ResponseResult, RevertJob, ScaleJob, ScheduleStatus,
+    DeployedJob, Deployment, GetJobStatuses, GetJobVersionsResult, JobArguments, JobKind, JobState,
+    JobStatus, JobVersion, ResponseCode, ResponseResult, RevertJob, ScaleJob, ScheduleStatus,
 };
 use aurora_thrift::service::Request;
 use jiff::tz::TimeZone;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Time for which new instances are watched once running, to catch a process that exits immediately.
@@ -149,6 +150,44 @@ pub(crate) fn start(session: &mut Session<'_, '_>, args: &JobStart) -> Outcome {
         Some(JobKind::Cron) | None => {}
     }
     finish(session, &key)
+}
+
+pub(crate) fn remove(session: &mut Session<'_, '_>, args: &JobRemove) -> Outcome {
+    // A mistyped name must not leave the removal half done.
+    let mut keys = BTreeSet::new();
+    for name in std::iter::once(&args.job).chain(&args.more) {
+        let key = name.resolve(session)?;
+        status(session, &key)?;
+        keys.insert(key);
+    }
+    if !args.yes {
+        let names = Vec::from_iter(keys.iter().map(ToString::to_string));
+        super::deploy::confirm(session, &format!("Remove {}?", names.join(", ")))?;
+    }
+    let mut removed = Vec::new();
+    for key in &keys {
+        remove_job(session, key, None)?;
+        removed.push(key.to_string());
+        session.ctx.report("removed", removed.clone());
+    }
+    Ok(Exit::Ok)
+}
+
+/// Removes a job if it still has `revision`, and waits until its tasks have exited.
+pub(super) fn remove_job(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    revision: Option<String>,
+) -> Result<(), CommandError> {
+    let request = Request::RemoveJob(Box::new(DeployedJob {
+        job: Some(convert::job_key(&key.job)),
+        deployment: Some(Deployment {
+            revision,
+            ..Deployment::default()
+        }),
+    }));
+    submit(session, key, &request)?;
+    await_killed(session, key)
 }
 
 fn arguments(key: &ClusterJob) -> Box<JobArguments> {

@@ -1,6 +1,8 @@
-//! Commands that change a job without a new configuration from the client.
+//! Commands that change a job without a new configuration from the client, and the conditions of a deploy.
 
+use super::Command;
 use aurora_model::JobKey;
+use aurora_storage::Application;
 
 /// A change to an existing job.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,7 +15,7 @@ pub struct JobCommand {
     pub user: String,
 }
 
-/// The action of a [`JobCommand`]. Each is a successful no-op if the job is already in that state.
+/// The action of a [`JobCommand`]. Each except a revert is a successful no-op if the job is already in that state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JobAction {
     /// Redeploys the given version, or by default the previous successful one.
@@ -24,4 +26,21 @@ pub enum JobAction {
     Stop,
     /// Undoes a stop.
     Start,
+    /// Ends the job in any state. Its data stays.
+    Remove,
+}
+
+/// One step of a deploy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DeployCommand {
+    /// The job.
+    pub job: JobKey,
+    /// The [revision](aurora_storage::Tables::revision) that the job must have.
+    pub revision: Option<String>,
+    /// The application to record.
+    pub application: Option<Application>,
+    /// Whether the change starts an empty data directory in place of an earlier one.
+    pub replaces_data: bool,
+    /// The change to the job, if any.
+    pub change: Option<Command>,
 }

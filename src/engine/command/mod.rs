@@ -9,7 +9,7 @@ pub use admin::{
     AdminCommand, AlertChanges, HostRemoval, Restored, SlaDecision, SlaReply, SlaRequest,
 };
 pub use data::DataCommand;
-pub use job::{JobAction, JobCommand};
+pub use job::{DeployCommand, JobAction, JobCommand};
 pub use update::{UpdateChange, UpdateCommand, UpdateRequest};
 
 use aurora_base::frame;
@@ -42,6 +42,8 @@ pub enum Command {
     },
     /// Removes or moves data directories.
     Data(DataCommand),
+    /// Changes a job only if it is as a plan saw it.
+    Deploy(Box<DeployCommand>),
     /// Removes a cron job. Its active tasks keep running.
     DescheduleCronJob {
         /// The job.
@@ -73,7 +75,7 @@ pub enum Command {
     Secret(SecretCommand),
     /// An operator command.
     Admin(AdminCommand),
-    /// Reverts, scales, stops or starts a job.
+    /// Reverts, scales, stops, starts or removes a job.
     Job(JobCommand),
     /// Starts or changes a job update.
     Update(UpdateCommand),

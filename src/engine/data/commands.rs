@@ -61,6 +61,7 @@ fn remove(
         for name in selected.filter(|name| names.is_empty() || names.contains(*name)) {
             check_unused(step, &old, name)?;
             is_found = true;
+            crate::versions::follow_data_removal(step, &old, name);
             if forget {
                 pin.directories.remove(name);
             } else {

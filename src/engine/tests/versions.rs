@@ -1,13 +1,15 @@
-//! Job versions, and the commands that revert, scale, stop and start a job.
+//! Job versions, and the commands that revert, scale, stop, start and remove a job.
 
 use super::cron::{cron_config, minutes, schedule};
 use super::updates::{settings, start, version, with_job};
 use super::world::{World, create, key, kill};
-use crate::command::{Command, JobAction, JobCommand};
+use crate::command::{Command, DeployCommand, JobAction, JobCommand, UpdateChange, UpdateCommand};
 use aurora_base::clock::Timestamp;
 use aurora_model::{AgentId, CronCollisionPolicy, CronOutcome, MilliCpus, TaskState, UpdateStatus};
 use aurora_storage::backup::{Decoder, Encoder, Header};
-use aurora_storage::{JobRecord, JobState, Reply, ReplyCode, VersionOutcome as Outcome};
+use aurora_storage::{
+    Application, JobRecord, JobState, Reply, ReplyCode, VersionOutcome as Outcome,
+};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -121,7 +123,7 @@ fn failed_deploys_keep_the_good_versions() {
 }
 
 #[test]
-fn revert_keeps_the_instances_and_is_idempotent() {
+fn revert_keeps_the_instances_and_fails_without_a_change() {
     let mut world = with_job(1);
     deploy(&mut world, 1, 3);
     let mut kill = kill("j");
@@ -137,8 +139,11 @@ fn revert_keeps_the_instances_and_is_idempotent() {
         first.result
     );
     settle(&mut world);
-    assert!(control(&mut world, JobAction::Revert(None)).contains("already reverted"));
-    assert!(control(&mut world, JobAction::Revert(Some(1))).contains("already has"));
+    for (version, text) in [(None, "already reverted"), (Some(1), "already has")] {
+        let reply = request(&mut world, JobAction::Revert(version));
+        assert_eq!(reply.code, ReplyCode::InvalidRequest);
+        assert!(reply.messages[0].contains(text), "{reply:?}");
+    }
     assert_eq!(running(&world), [(0, 0), (2, 0)]);
     assert_eq!(
         (numbers(&world), record(&world).current().reverts_to),
@@ -313,6 +318,8 @@ fn batch_success_from_below_level_3_is_stored_before_pruning() {
 fn backup_holds_versions_and_state() {
     let mut world = with_job(2);
     deploy(&mut world, 100, 2);
+    world.submit(&planned(&world, None));
+    assert!(record(&world).application().is_some());
     control(&mut world, JobAction::Stop);
     assert!(matches!(record(&world).state(), JobState::Stopped { .. }));
     let header = Header::of(&world.tables(), "test", Timestamp(0));
@@ -322,4 +329,126 @@ fn backup_holds_versions_and_state() {
     }
     let restored = decoder.finish().unwrap().tables;
     assert_eq!(restored.job_record(&key("j")), Some(record(&world)));
+}
+
+/// Returns a step of a deploy that is based on the job's current state.
+fn planned(world: &World, change: Option<Command>) -> Command {
+    Command::Deploy(Box::new(DeployCommand {
+        job: key("j"),
+        revision: Some(world.tables().revision(&key("j"))),
+        application: Some(Application {
+            name: "shop".to_owned(),
+            is_explicit: true,
+            replaced_data: Default::default(),
+        }),
+        replaces_data: false,
+        change,
+    }))
+}
+
+#[test]
+fn deploy_is_rejected_after_any_change_that_its_plan_did_not_see() {
+    let changes: [fn(&mut World); 6] = [
+        |world| deploy(world, 2, 2),
+        |world| deploy(world, 1, 1),
+        |world| drop(control(world, JobAction::Revert(None))),
+        |world| drop(control(world, JobAction::Scale(3))),
+        |world| drop(control(world, JobAction::Stop)),
+        |world| drop(control(world, JobAction::Remove)),
+    ];
+    for (index, change) in changes.into_iter().enumerate() {
+        for level in [5, 6] {
+            let mut world = World::new(1);
+            world.engine.set_level(level);
+            world.agent_up("a");
+            deploy(&mut world, 0, 2);
+            deploy(&mut world, 1, 2);
+            let update = || Some(start(version("j", 9), 2, settings(2)));
+            let stale = planned(&world, update());
+            change(&mut world);
+            assert_eq!(
+                world.submit(&stale).code,
+                ReplyCode::InvalidRequest,
+                "{index}"
+            );
+            assert!(record(&world).application().is_none());
+            assert_eq!(world.submit(&planned(&world, update())).code, ReplyCode::Ok);
+            assert_eq!(record(&world).application().is_some(), level == 6);
+        }
+    }
+}
+
+#[test]
+fn revision_survives_restarts_failovers_and_the_end_of_a_rollback() {
+    let mut world = with_job(2);
+    let update = world.started(&start(version("j", 1), 3, settings(3)));
+    world.run_until_idle();
+    world.run_all();
+    world.submit(&Command::Update(UpdateCommand::Change {
+        key: update.clone(),
+        change: UpdateChange::Rollback,
+        message: None,
+        user: "jane".to_owned(),
+    }));
+    assert_eq!(world.state(&update), UpdateStatus::RollingBack);
+    let revision = world.tables().revision(&key("j"));
+    settle(&mut world);
+    end_instance(&mut world, 0, TaskState::Failed);
+    world.crash(0);
+    assert_eq!(world.tables().revision(&key("j")), revision);
+}
+
+#[test]
+fn batch_job_does_not_run_again_under_a_plan_from_before_its_success() {
+    let mut world = World::new(1);
+    world.agent_up("a");
+    run_batch(&mut world, 1);
+    end_instance(&mut world, 0, TaskState::Failed);
+    let stale = planned(&world, Some(create(cron_config("j", |_| {}), 1)));
+    run_batch(&mut world, 1);
+    end_instance(&mut world, 0, TaskState::Finished);
+    assert_eq!(world.submit(&stale).code, ReplyCode::InvalidRequest);
+}
+
+#[test]
+fn job_is_removed_in_any_state() {
+    let states: [fn(&mut World); 6] = [
+        |world| deploy(world, 1, 2),
+        |world| drop(world.started(&start(version("j", 1), 2, settings(1)))),
+        |world| deploy(world, 100, 1),
+        |world| run_batch(world, 1),
+        |world| {
+            run_batch(world, 1);
+            end_instance(world, 0, TaskState::Finished);
+        },
+        |world| {
+            let policy = CronCollisionPolicy::KillExisting;
+            world.submit(&schedule(cron_config("j", |_| {}), "* * * * *", policy, 1));
+            minutes(world, 1);
+        },
+    ];
+    for (index, state) in states.into_iter().enumerate() {
+        for is_stopped in [false, true] {
+            let mut world = World::new(1);
+            world.agent_up("a");
+            state(&mut world);
+            world.submit(&planned(&world, None));
+            if is_stopped {
+                control(&mut world, JobAction::Stop);
+            }
+            control(&mut world, JobAction::Remove);
+            let record = record(&world);
+            assert_eq!(
+                (record.state(), record.application()),
+                (&JobState::Killed, None)
+            );
+            assert!(
+                record.current().job.task.is_service
+                    || record.current().job.cron_schedule.is_some()
+                    || !record.current().is_good
+            );
+            prune(&mut world);
+            assert!(world.tables().is_blank(), "{index}");
+        }
+    }
 }

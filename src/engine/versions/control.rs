@@ -1,6 +1,8 @@
-//! The commands that revert, scale, stop and start a job.
+//! The commands that revert, scale, stop, start and remove a job.
 
-use super::{adopt, apply, record_cron, record_update, set_outcome, set_state, submit};
+use super::{
+    adopt, application, apply, record_cron, record_update, set_outcome, set_state, submit,
+};
 use crate::command::{JobAction, JobCommand, UpdateChange, UpdateCommand, UpdateRequest};
 use crate::commands::{check_quota, check_size};
 use crate::step::{Reason, Step};
@@ -21,13 +23,14 @@ use std::sync::Arc;
 pub(crate) fn run(step: &mut Step<'_>, command: &JobCommand) -> Result<Reply, Reply> {
     let JobCommand { job, action, user } = command;
     let Some(record) = adopt(step, job) else {
-        return Err(Reply::invalid(format!("Job {job} does not exist.")));
+        return Err(super::no_such_job(job));
     };
     match *action {
         JobAction::Revert(number) => revert(step, &record, number, user),
         JobAction::Scale(count) => scale(step, &record, count, user),
         JobAction::Stop => stop(step, &record, user),
         JobAction::Start => start(step, &record, user),
+        JobAction::Remove => remove(step, &record, user),
     }
 }
 
@@ -88,10 +91,10 @@ fn revert(
     }
     check_not_updating(step, key)?;
     if is_repeat && number.is_none() && current.is_good {
-        return ok(format!(
+        return Err(Reply::invalid(format!(
             "Job {key} was already reverted to version {}. To revert it again, specify a version.",
             current.reverts_to
-        ));
+        )));
     }
     let target = revert_target(record, number)?;
     let job = JobConfiguration {
@@ -99,20 +102,15 @@ fn revert(
         ..refreshed(step, &target.job)?
     };
     let number = target.number;
-    let unchanged = if current.matches(&target.job) {
-        format!("Job {key} already has the configuration of version {number}.")
-    } else {
-        format!("Version {number} of {key} differs only in secret values, which a revert keeps.")
-    };
     if current.kind() == JobKind::Service && !is_idle(step, key) {
         let settings = target.settings.as_ref().or(current.settings.as_ref());
         return match roll_to(step, &job.task, settings, number, user)? {
             Some(started) => Ok(started),
-            None => ok(unchanged),
+            None => Err(nothing_to_revert(step, current, target)),
         };
     }
     if current.matches(&job) {
-        return ok(unchanged);
+        return Err(nothing_to_revert(step, current, target));
     }
     if step.tables.cron_job(key).is_some() {
         cron_runs::schedule(step, &job, true)?;
@@ -129,6 +127,28 @@ fn revert(
     ok(format!(
         "Reverted {key} to version {number}. The job is not running and was not started."
     ))
+}
+
+fn nothing_to_revert(step: &Step<'_>, current: &JobVersion, target: &JobVersion) -> Reply {
+    let (key, number) = (&current.job.key, target.number);
+    if current.matches(&target.job) {
+        return Reply::invalid(format!(
+            "Job {key} already has the configuration of version {number}."
+        ));
+    }
+    let mut reply = Reply::invalid(format!(
+        "Version {number} of {key} differs only in secret values, which a revert does not restore. Set the earlier \
+         values and repeat this command, or specify another version."
+    ));
+    let secrets = target.job.task.runtime.secrets.iter();
+    let changed =
+        secrets.filter(|(name, it)| current.job.task.runtime.secrets.get(*name) != Some(it));
+    let names: BTreeSet<&String> = changed.map(|(_, it)| &it.name).collect();
+    let (cluster, role, environment) =
+        (&step.context.options.cluster, key.role(), key.environment());
+    let command = |name| format!("Run: aurora secret set {cluster}/{role}/{environment}/{name}");
+    reply.messages.extend(names.into_iter().map(command));
+    reply
 }
 
 fn revert_target(record: &JobRecord, number: Option<u32>) -> Result<&JobVersion, Reply> {
@@ -396,6 +416,30 @@ fn stop(step: &mut Step<'_>, record: &JobRecord, user: &str) -> Result<Reply, Re
     ok(message)
 }
 
+/// Ends a job. Like that of a killed job, its record stays until its last task is pruned.
+fn remove(step: &mut Step<'_>, record: &JobRecord, user: &str) -> Result<Reply, Reply> {
+    let key = record.key();
+    check_level(step, "Removing a job")?;
+    stop(step, record, user)?;
+    set_state(step, key, JobState::Killed);
+    application::set(step, record, None);
+    // Otherwise, whether a deploy runs the job again would depend on when the record is pruned.
+    for version in record.versions() {
+        if version.kind() == JobKind::Batch && version.is_good {
+            let mut version = JobVersion::clone(version);
+            version.is_good = false;
+            apply(step, VersionOp::Put(Arc::new(version)));
+        }
+    }
+    if step.tables.data().of_job(key).next().is_none() {
+        return ok(format!("Removed {key}."));
+    }
+    let cluster = &step.context.options.cluster;
+    ok(format!(
+        "Removed {key}. Its data stays; to delete it, run 'aurora data remove {cluster}/{key}'."
+    ))
+}
+
 /// Removes the job's cron entry and returns it, with its open runs cancelled.
 fn suspend_cron_entry(step: &mut Step<'_>, job: &JobKey) -> Option<Arc<CronJob>> {
     let mut cron = CronJob::clone(step.tables.cron_job(job)?);
@@ -441,6 +485,7 @@ fn start(step: &mut Step<'_>, record: &JobRecord, user: &str) -> Result<Reply, R
         JobState::Active | JobState::Killed => {
             if current.kind() == JobKind::Batch {
                 set_outcome(step, current, VersionOutcome::InProgress);
+                application::follow_run(step, key);
             }
             (0..current.job.instance_count).collect()
         }

@@ -3,9 +3,11 @@
 //! Below feature level 3 nothing is stored, and readers get a record derived from the other tables. The first change to
 //! such a job at level 3 stores that record.
 
+mod application;
 mod control;
 mod prune;
 
+pub(super) use application::{deploy, follow_data_removal};
 pub(super) use control::run;
 
 use super::step::Step;
@@ -41,6 +43,10 @@ fn adopt(step: &mut Step<'_>, job: &JobKey) -> Option<Arc<JobRecord>> {
         record.ops().for_each(|op| apply(step, op));
     }
     Some(record)
+}
+
+fn no_such_job(job: &JobKey) -> Reply {
+    Reply::invalid(format!("Job {job} does not exist."))
 }
 
 fn set_state(step: &mut Step<'_>, job: &JobKey, state: JobState) {
@@ -150,6 +156,7 @@ fn record_created(step: &mut Step<'_>, job: &JobConfiguration, user: &str) {
     let key = job.key.clone();
     submit(step, JobVersion::new(job, user, step.now.wall, outcome));
     set_state(step, &key, JobState::Active);
+    application::follow_run(step, &key);
 }
 
 fn record_cron(step: &mut Step<'_>, key: &JobKey, user: &str, reverts_to: u32) {

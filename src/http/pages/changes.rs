@@ -133,7 +133,7 @@ fn causes(method: &str, recorded: &str) -> bool {
             ("revertJob", "startJobUpdate")
                 | ("scaleJob", "addInstances" | "killTasks")
                 | ("startJob", "createJob")
-                | ("stopJob", "killTasks")
+                | ("stopJob" | "removeJob", "killTasks")
         )
 }
 

@@ -4,6 +4,7 @@ use super::Tables;
 use super::trie::Keyed;
 use crate::op::ApplyError;
 use crate::versions::{JobKind, JobRecord, JobState, VersionOp, VersionOutcome};
+use aurora_base::{frame, tagged::Encoder};
 use aurora_model::{CronJob, InstanceId, InstanceRange, JobKey, ScheduleStatus, TaskConfig};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -29,6 +30,35 @@ impl Tables {
     pub fn job_record(&self, job: &JobKey) -> Option<Arc<JobRecord>> {
         let stored = self.stored_record(job).cloned();
         stored.or_else(|| JobRecord::implied(self, job).map(Arc::new))
+    }
+
+    /// Returns an opaque value that changes when a job is deployed, reverted, scaled, stopped or removed, and when a
+    /// batch run ends. It is empty for an unknown job. It is derived, so that it exists at every feature level.
+    pub fn revision(&self, job: &JobKey) -> String {
+        let Some(record) = self.job_record(job) else {
+            return String::new();
+        };
+        let (newest, current) = (record.newest().number, record.current());
+        // Nothing here changes during a rollback, for which a deploy may be waiting.
+        let count = match record.state() {
+            JobState::Active => Some(self.desired_count(&record)),
+            JobState::ScaledToZero => Some(0),
+            JobState::Stopped { .. } | JobState::Killed => None,
+        };
+        let outcome = (current.kind() == JobKind::Batch).then_some(current.outcome);
+        let is_killed = *record.state() == JobState::Killed;
+        let mut bytes = Encoder::message(vec![is_killed.into()]).finish(&current.job);
+        bytes = Encoder::message(bytes).finish(&count);
+        bytes = Encoder::message(bytes).finish(&outcome);
+        if let Some(application) = record.application() {
+            bytes.push(application.is_explicit.into());
+            bytes.extend(application.name.bytes());
+        }
+        format!(
+            "{newest}.{}.{:08x}",
+            current.number,
+            frame::checksum(&bytes)
+        )
     }
 
     /// Returns the instances with an active task that is not being killed.

@@ -8,6 +8,7 @@ use aurora_domain::update::is_same_config;
 use aurora_model::{
     CronJob, InstanceRange, JobConfiguration, JobKey, UpdateSettings, UpdateStatus,
 };
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// One configuration of a job.
@@ -147,6 +148,22 @@ pub enum JobState {
     Killed,
 }
 
+/// The application that deployed a job. Its name is unique only within the job's role and environment.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Application {
+    /// An identifier.
+    pub name: String,
+    /// Whether the job file sets the name. Otherwise it is the file's name, which unrelated files may share.
+    pub is_explicit: bool,
+    /// For a batch job, the jobs of its role and environment whose data was replaced since its latest run started.
+    pub replaced_data: BTreeSet<JobKey>,
+}
+
+impl Application {
+    /// The feature level that introduced applications.
+    pub const LEVEL: u32 = 6;
+}
+
 /// The versions and the state of one job.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JobRecord {
@@ -154,6 +171,7 @@ pub struct JobRecord {
     versions: Vec<Arc<JobVersion>>,
     current: u32,
     state: JobState,
+    application: Option<Application>,
 }
 
 impl JobRecord {
@@ -165,6 +183,7 @@ impl JobRecord {
             current: version.number,
             versions: vec![version],
             state: JobState::Active,
+            application: None,
         }
     }
 
@@ -200,6 +219,11 @@ impl JobRecord {
         &self.state
     }
 
+    /// Returns the application that last deployed the job.
+    pub fn application(&self) -> Option<&Application> {
+        self.application.as_ref()
+    }
+
     /// Returns the operations that recreate this record.
     pub fn ops(&self) -> impl Iterator<Item = VersionOp> {
         let job = || self.key().clone();
@@ -211,7 +235,14 @@ impl JobRecord {
             state: state.clone(),
         });
         let versions = self.versions.iter().cloned().map(VersionOp::Put);
-        versions.chain(current).chain(state)
+        let application = self
+            .application
+            .is_some()
+            .then(|| VersionOp::SetApplication {
+                job: job(),
+                application: self.application.clone(),
+            });
+        versions.chain(current).chain(state).chain(application)
     }
 
     pub(crate) fn apply(&mut self, op: &VersionOp) {
@@ -233,6 +264,9 @@ impl JobRecord {
             }
             VersionOp::SetCurrent { number, .. } => self.current = *number,
             VersionOp::SetState { state, .. } => self.state = state.clone(),
+            VersionOp::SetApplication { application, .. } => {
+                self.application.clone_from(application)
+            }
             VersionOp::Evict { number, .. } if versions.len() > 1 => {
                 versions.retain(|it| it.number != *number);
             }
@@ -269,6 +303,13 @@ pub enum VersionOp {
         /// The new state.
         state: JobState,
     },
+    /// Sets or clears the job's application.
+    SetApplication {
+        /// The job.
+        job: JobKey,
+        /// The new value.
+        application: Option<Application>,
+    },
     /// Removes a version, unless it is the only one.
     Evict {
         /// The job.
@@ -291,6 +332,7 @@ impl VersionOp {
             Self::SetOutcome { job, .. }
             | Self::SetCurrent { job, .. }
             | Self::SetState { job, .. }
+            | Self::SetApplication { job, .. }
             | Self::Evict { job, .. }
             | Self::Remove { job } => job,
         }
@@ -302,6 +344,7 @@ tagged_struct! {
         0 number, 1 created, 2 user, 3 job, 4 settings, 5 update, 6 replaces, 7 reverts_to,
         8 outcome, 9 is_good,
     }
+    Application { 0 name, 1 is_explicit, 2 replaced_data }
 }
 tagged_enum! {
     VersionOutcome { 0 InProgress, 1 Deployed, 2 Succeeded, 3 RolledBack, 4 Failed, 5 Aborted }
@@ -313,5 +356,6 @@ tagged_enum! {
         3 SetState { 0 job, 1 state },
         4 Evict { 0 job, 1 number },
         5 Remove { 0 job },
+        6 SetApplication { 0 job, 1 application } since 6,
     }
 }

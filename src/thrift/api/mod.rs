@@ -2,6 +2,7 @@
 //!
 //! Rust names follow Rust conventions; an enum's `name()` and plain JSON use the IDL names.
 
+mod application;
 mod data;
 mod enums;
 mod hosts;
@@ -15,6 +16,7 @@ mod task;
 mod update;
 mod versions;
 
+pub use application::*;
 pub use data::*;
 pub use enums::*;
 pub use hosts::*;

@@ -145,6 +145,7 @@ thrift_union! {
         101 ListSecretsResult "listSecretsResult": ListSecretsResult,
         105 GetJobVersionsResult "getJobVersionsResult": GetJobVersionsResult,
         106 GetJobStatusesResult "getJobStatusesResult": GetJobStatusesResult,
+        107 GetApplicationResult "getApplicationResult": GetApplicationResult,
         110 ListDataResult "listDataResult": ListDataResult,
         130 InviteHostResult "inviteHostResult": InviteHostResult,
         135 ListHostsResult "listHostsResult": ListHostsResult,

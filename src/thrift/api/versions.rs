@@ -67,6 +67,10 @@ thrift_struct! {
         2 current_version "currentVersion": plain i32,
         3 instance_count "instanceCount": plain i32,
         4 is_stopped "isStopped": plain bool,
+        5 revision "revision": opt String,
+        6 application "application": opt Application,
+        // The jobs whose data was replaced since the latest run of this batch job.
+        7 replaced_data "replacedData": list JobKey,
     }
 
     /// A reason why a job needs attention, with a description for display.

@@ -174,6 +174,7 @@ async fn create_live(live: &Live, mut config: aurora_model::TaskConfig) {
         cron_timezone: None,
     };
     let args = CreateJob {
+        deployment: None,
         description: Some(job_configuration_to_wire(&job)),
     };
     call(&live.api, Request::CreateJob(Box::new(args))).await;

@@ -61,6 +61,8 @@ pub struct JobFile {
     bindings: Vec<Binding>,
     /// Names of the file's hooks.
     pub(super) hooks: Vec<String>,
+    /// The value of the file-level `application`, which need not be a valid name.
+    pub(crate) application: Option<String>,
     /// Error message to use if there are no jobs.
     pub(super) empty_message: &'static str,
 }
@@ -77,6 +79,7 @@ impl JobFile {
             jobs: Vec::new(),
             bindings,
             hooks: Vec::new(),
+            application: None,
             empty_message: "`jobs` is empty",
         };
         for (at, mut given) in given.into_iter().enumerate() {

@@ -1,18 +1,26 @@
 //! Loads the jobs to deploy, and rejects conflicts among them.
 
+use super::application::Application;
+use super::plan::Kind;
 use crate::args::Deploy;
 use crate::exit::{CommandError, Exit};
 use crate::jobfile::LoadedJob;
 use crate::key::ClusterJob;
+use crate::names::JobName;
 use crate::session::{JobSource, Session};
 use aurora_thrift::api::ExposedPort;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// A job file, with the jobs that the command line selects.
+pub(super) struct Loaded {
+    pub application: Application,
+    pub jobs: Vec<(ClusterJob, LoadedJob)>,
+    /// The batch jobs to run in any case.
+    pub rerun: BTreeSet<ClusterJob>,
+}
+
 /// Evaluates the file once and returns the selected jobs in file order. Other jobs may be invalid.
-pub(super) fn jobs(
-    session: &mut Session<'_, '_>,
-    args: &Deploy,
-) -> Result<Vec<(ClusterJob, LoadedJob)>, CommandError> {
+pub(super) fn jobs(session: &mut Session<'_, '_>, args: &Deploy) -> Result<Loaded, CommandError> {
     let source = JobSource::new(&args.config_file, &args.bind, args.read_json);
     let request = session.load_request(&source, None);
     let mut file = session.read_file(&request)?;
@@ -22,8 +30,9 @@ pub(super) fn jobs(
     let place = args.config_file.display().to_string();
     let mut wanted = BTreeSet::new();
     for name in &args.jobs {
-        wanted.insert(name.select(&valid, &place)?.to_string());
+        wanted.extend(name.select(&valid, &place)?.iter().map(ToString::to_string));
     }
+    let application = Application::new(&file, &valid, args.prune)?;
     let selected = keys
         .iter()
         .filter(|key| wanted.is_empty() || wanted.contains(&key.to_string()));
@@ -44,12 +53,35 @@ pub(super) fn jobs(
         }
     }
     check_ports(&jobs)?;
+    let rerun = rerun(args, &jobs)?;
     if !args.no_pin {
         super::pin::pin_all(session, &mut jobs)?;
     }
     let with_tier =
         |(key, job): (ClusterJob, _)| session.with_tiers(&key.cluster, job).map(|job| (key, job));
-    jobs.into_iter().map(with_tier).collect()
+    Ok(Loaded {
+        application,
+        jobs: jobs.into_iter().map(with_tier).collect::<Result<_, _>>()?,
+        rerun,
+    })
+}
+
+fn rerun(
+    args: &Deploy,
+    jobs: &[(ClusterJob, LoadedJob)],
+) -> Result<BTreeSet<ClusterJob>, CommandError> {
+    let batch = jobs
+        .iter()
+        .filter(|(_, job)| Kind::of(&job.config) == Kind::Batch);
+    let keys: Vec<_> = batch.map(|(key, _)| key.clone()).collect();
+    let select = |name: &JobName| {
+        if !keys.iter().any(|key| name.matches(key)) {
+            let message = format!("--rerun: '{name}' is not a batch job of this deploy");
+            return Err(CommandError::parameter(message));
+        }
+        name.select(&keys, "this deploy").cloned()
+    };
+    args.rerun.iter().map(select).collect()
 }
 
 pub(super) fn exposed_ports(job: &LoadedJob) -> &[ExposedPort] {

@@ -2,6 +2,8 @@
 //!
 //! The client keeps no state. Each plan is derived from the cluster, so a deploy can be interrupted and repeated.
 
+mod application;
+mod data;
 mod load;
 mod overlap;
 mod pin;
@@ -17,6 +19,7 @@ use crate::files;
 use crate::key::ClusterJob;
 use crate::scheduler::{COMMAND_FAILURE, Retry};
 use crate::session::Session;
+use application::Leftover;
 use aurora_base::format;
 use aurora_thrift::service::{Request, ScheduleCronJob};
 use plan::{Action, Kind, Step};
@@ -31,19 +34,30 @@ pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
     if timeout.is_zero() {
         return Err(CommandError::parameter("--timeout must be at least 1s"));
     }
-    let mut steps = plan_all(session, args, timeout)?;
+    let (mut steps, leftovers) = plan_all(session, args, timeout)?;
     session.ctx.report("jobs", render::json(&steps, &[]));
-    let plan = render::plan(&steps);
+    session.ctx.report(
+        "leftovers",
+        render::leftovers_json(&leftovers, args.prune, 0),
+    );
+    let plan = render::plan(&steps, &leftovers, args.prune);
     session.ctx.print(&plan);
     for step in steps.iter().filter(|step| step.kind == Kind::Cron) {
         cron_job::warn_about_time_zone(session, &step.key, &step.job.config);
     }
-    let has_changes = steps.iter().any(|step| step.action.is_change());
+    let has_changes = steps.iter().any(|step| step.action.is_change())
+        || args.prune && leftovers.iter().any(|it| it.is_prunable);
     if args.dry_run {
         return Ok(Exit::Ok);
     }
     if has_changes && !args.yes {
-        confirm(session, &plan)?;
+        if is_interactive(session) && (!std::io::stdout().is_terminal() || session.ctx.json) {
+            session.ctx.print_error(&plan);
+        }
+        confirm(session, "Apply this plan?")?;
+    }
+    for step in &steps {
+        application::record(session, step);
     }
     let time = session.ctx.time();
     let mut results = Vec::new();
@@ -67,10 +81,24 @@ pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
         };
         session.ctx.print(&format!("{}: {result}{took}", step.key));
     }
+    // Last, so that a failed deploy does not remove the job that a new one was to replace.
+    if args.prune {
+        prune(session, &leftovers)?;
+    }
     if let Some(ports) = render::ports(&steps) {
         session.ctx.print(&ports);
     }
     Ok(Exit::Ok)
+}
+
+fn prune(session: &mut Session<'_, '_>, leftovers: &[Leftover]) -> Result<(), CommandError> {
+    for (done, leftover) in (1..).zip(leftovers).filter(|(_, it)| it.is_prunable) {
+        super::versions::remove_job(session, &leftover.key, leftover.revision.clone())?;
+        session
+            .ctx
+            .report("leftovers", render::leftovers_json(leftovers, true, done));
+    }
+    Ok(())
 }
 
 /// Plans every job. Reports the problems of all jobs at once, so that one round of fixes is enough.
@@ -78,10 +106,17 @@ fn plan_all(
     session: &mut Session<'_, '_>,
     args: &Deploy,
     timeout: Duration,
-) -> Result<Vec<Step>, CommandError> {
+) -> Result<(Vec<Step>, Vec<Leftover>), CommandError> {
+    let file = load::jobs(session, args)?;
     let (mut steps, mut problems) = (Vec::new(), Vec::new());
-    for (key, job) in load::jobs(session, args)? {
-        match Step::plan(session, key.clone(), job, timeout) {
+    for (key, job) in file.jobs {
+        match Step::plan(
+            session,
+            key.clone(),
+            job,
+            file.rerun.contains(&key),
+            timeout,
+        ) {
             Ok(step) => steps.push(step),
             Err(error) if matches!(error.exit, Exit::Api | Exit::CommandFailure) => {
                 problems.push((key, error))
@@ -89,11 +124,22 @@ fn plan_all(
             Err(error) => return Err(error),
         }
     }
-    let Some((_, first)) = problems.first() else {
-        return Ok(steps);
-    };
-    let message = format!("{}\nNothing was changed.", describe(&problems));
-    Err(CommandError::new(first.exit, message))
+    if let Some((_, first)) = problems.first() {
+        let message = format!("{}\nNothing was changed.", describe(&problems));
+        return Err(CommandError::new(first.exit, message));
+    }
+    let leftovers = file.application.plan(session, &mut steps)?;
+    if args.prune
+        && let Some(step) = steps.iter().find(|it| it.application.is_none())
+    {
+        return Err(CommandError::failure(format!(
+            "--prune needs schedulers of version 0.6.0 or later at feature level 6, which cluster {} does not have. \
+             Nothing was changed.",
+            step.key.cluster
+        )));
+    }
+    data::plan(session, &file.application, leftovers.as_deref(), &mut steps);
+    Ok((steps, leftovers.unwrap_or_default()))
 }
 
 /// Lists each distinct problem once. A rejection by the scheduler names all jobs that it applies to.
@@ -123,16 +169,17 @@ fn check_restarts(
     }
 }
 
-/// Prompts for confirmation of the plan if there is a terminal.
-fn confirm(session: &mut Session<'_, '_>, plan: &str) -> Result<(), CommandError> {
-    let ctx = &mut *session.ctx;
-    if !ctx.settings.interactive || !std::io::stdin().is_terminal() {
+fn is_interactive(session: &Session<'_, '_>) -> bool {
+    session.ctx.settings.interactive && std::io::stdin().is_terminal()
+}
+
+/// Prompts for confirmation if there is a terminal.
+pub(super) fn confirm(session: &mut Session<'_, '_>, question: &str) -> Result<(), CommandError> {
+    if !is_interactive(session) {
         return Ok(());
     }
-    if !std::io::stdout().is_terminal() || ctx.json {
-        ctx.print_error(plan);
-    }
-    ctx.write_error(b"Apply this plan? [y/N] ");
+    let ctx = &mut *session.ctx;
+    ctx.write_error(format!("{question} [y/N] ").as_bytes());
     match ctx.read_line().map(|it| it.to_ascii_lowercase()).as_deref() {
         Some("y" | "yes") => Ok(()),
         _ => Err(CommandError::failure("Cancelled. Nothing was changed.")),
@@ -156,28 +203,50 @@ fn converge(
         // The outcome counts even if the update or run has already finished.
         return apply(session, args, step, timeout);
     }
-    let attempt = replan(session, step, timeout).and_then(|present| {
-        if !present.action.is_change() {
-            *step = present;
-        } else if step.action.is_change() {
-            step.rollback = present.rollback;
-        } else {
+    let present = replan(session, step, timeout);
+    let attempt = present.and_then(|present| refresh(session, step, present));
+    match attempt.and_then(|()| apply(session, args, step, timeout)) {
+        // A concurrent deploy may have changed the job a moment earlier.
+        Err(error) if error.exit == Exit::Api && step.action.is_change() => {
+            let present = replan(session, step, timeout).ok();
+            let present = present.filter(|it| !it.action.is_change() || !it.has_same_basis(step));
+            refresh(session, step, present.ok_or(error)?)?;
+            apply(session, args, step, timeout)
+        }
+        result => result,
+    }
+}
+
+/// Updates a step from a new plan. Fails if that would overwrite a change that the original plan did not see.
+fn refresh(
+    session: &mut Session<'_, '_>,
+    step: &mut Step,
+    present: Step,
+) -> Result<(), CommandError> {
+    if present.action.is_change() {
+        if !step.action.is_change() || !present.has_same_basis(step) {
             return Err(CommandError::failure(format!(
                 "{} was changed after the plan was made. Deploy again to see the new plan.",
                 step.key
             )));
         }
-        apply(session, args, step, timeout)
-    });
-    match attempt {
-        // A concurrent deploy may have submitted the same change a moment earlier.
-        Err(error) if error.exit == Exit::Api && step.action.is_change() => {
-            let present = replan(session, step, timeout).ok();
-            *step = present.filter(|it| !it.action.is_change()).ok_or(error)?;
-            apply(session, args, step, timeout)
-        }
-        result => result,
+        step.rollback = present.rollback;
+        return Ok(());
     }
+    let mut warnings = std::mem::take(&mut step.warnings);
+    for warning in &present.warnings {
+        if !warnings.contains(warning) {
+            session
+                .ctx
+                .print_error(&format!("Warning: {}: {warning}", step.key));
+            warnings.push(warning.clone());
+        }
+    }
+    *step = Step {
+        warnings,
+        ..present
+    };
+    Ok(())
 }
 
 fn replan(
@@ -185,8 +254,14 @@ fn replan(
     step: &Step,
     timeout: Duration,
 ) -> Result<Step, CommandError> {
-    Step::plan(session, step.key.clone(), step.job.clone(), timeout)
-        .map_err(|error| CommandError::new(error.exit, describe(&[(step.key.clone(), error)])))
+    Step::plan(
+        session,
+        step.key.clone(),
+        step.job.clone(),
+        step.is_rerun,
+        timeout,
+    )
+    .map_err(|error| CommandError::new(error.exit, describe(&[(step.key.clone(), error)])))
 }
 
 fn apply(
@@ -213,10 +288,11 @@ fn apply(
             service::await_running(session, key, timeout)
         }
         Action::Unchanged => Ok(()),
-        Action::Run => batch::run(session, key, config, timeout),
+        Action::Run => batch::run(session, key, config, step.deployment(), timeout),
         Action::AwaitRun(tasks) => batch::attach(session, key, step.count(), tasks, timeout),
         Action::Schedule => {
             let request = Request::ScheduleCronJob(Box::new(ScheduleCronJob {
+                deployment: Some(step.deployment()),
                 description: Some(config.clone()),
             }));
             let heading = format!("{key} cannot be scheduled:");

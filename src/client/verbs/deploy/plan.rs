@@ -15,8 +15,9 @@ use crate::verbs::rollout::service::{paused, status_of};
 use crate::verbs::rollout::{config_of, is_active};
 use crate::verbs::update::{active, update_details};
 use aurora_thrift::api::{
-    GetJobVersionsResult, JobConfiguration, JobUpdateDetails, JobUpdateKey, JobUpdateSettings,
-    JobUpdateStatus, ScheduleStatus, ScheduleStatusResult, ScheduledTask, TaskConfig,
+    Application, Deployment, GetJobVersionsResult, JobConfiguration, JobUpdateDetails,
+    JobUpdateKey, JobUpdateSettings, JobUpdateStatus, ScheduleStatus, ScheduleStatusResult,
+    ScheduledTask, TaskConfig, VersionOutcome,
 };
 use aurora_thrift::service::{GetTasksStatus, PopulateJobConfig, Request};
 use std::collections::BTreeSet;
@@ -34,7 +35,7 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    fn of(config: &JobConfiguration) -> Self {
+    pub(super) fn of(config: &JobConfiguration) -> Self {
         if config.cron_schedule.is_some() {
             Self::Cron
         } else if config.task_config.as_ref().is_some_and(|it| it.is_service) {
@@ -116,6 +117,14 @@ pub(super) struct Step {
     pub hints: Vec<String>,
     /// An update that must finish its rollback first.
     pub rollback: Option<JobUpdateKey>,
+    /// The versions that the plan is based on.
+    pub versions: Option<GetJobVersionsResult>,
+    /// Whether a batch job runs even if it has succeeded.
+    pub is_rerun: bool,
+    /// The application to record, if the cluster supports that.
+    pub application: Option<Application>,
+    /// Whether the job starts with an empty data directory in place of an earlier one.
+    pub replaces_data: bool,
 }
 
 impl Step {
@@ -128,6 +137,7 @@ impl Step {
         session: &mut Session<'_, '_>,
         key: ClusterJob,
         job: LoadedJob,
+        is_rerun: bool,
         timeout: Duration,
     ) -> Result<Self, CommandError> {
         let wanted = populated(session, &key.cluster, job.config.clone())?;
@@ -140,6 +150,10 @@ impl Step {
             warnings: Vec::new(),
             hints: Vec::new(),
             rollback: None,
+            versions: None,
+            is_rerun,
+            application: None,
+            replaces_data: false,
             key,
             job,
         };
@@ -147,6 +161,8 @@ impl Step {
         if update.is_none() && step.kind != Kind::Cron {
             await_kills(session, &step.key, timeout)?;
         }
+        // Read before the comparison, so that a change in between invalidates the plan.
+        step.versions = versions(session, &step.key)?;
         let current = current_job(session, &step.key)?;
         let updating = update.as_ref().map(|_| Kind::Service);
         step.check_kind(current.as_ref().map(Kind::of).or(updating))?;
@@ -155,7 +171,7 @@ impl Step {
             Kind::Batch => step.plan_batch(session, &wanted)?,
             Kind::Cron => step.plan_cron(current, &wanted),
         }
-        if let Some(versions) = versions(session, &step.key)?.filter(|it| it.is_stopped) {
+        if let Some(versions) = step.versions.clone().filter(|it| it.is_stopped) {
             step.note_stopped(&versions, &wanted);
         }
         // During a rollback the scheduler would reject the dry run, as it would any update.
@@ -172,7 +188,47 @@ impl Step {
 
     /// Returns the request that updates a service.
     pub(super) fn update(&self) -> Result<Update, CommandError> {
-        Ok(Update::new(&self.job.config, self.update_settings()?))
+        Ok(Update {
+            deployment: Some(self.deployment()),
+            ..Update::new(&self.job.config, self.update_settings()?)
+        })
+    }
+
+    /// Returns the conditions under which the scheduler applies the step.
+    pub(super) fn deployment(&self) -> Deployment {
+        Deployment {
+            revision: self.versions.as_ref().and_then(|it| it.revision.clone()),
+            application: self.application.clone(),
+            replaces_data: self.replaces_data,
+        }
+    }
+
+    /// Returns whether two plans saw the same versions. Schedulers before 0.6.0 report only their numbers.
+    pub(super) fn has_same_basis(&self, other: &Self) -> bool {
+        let basis = |step: &Self| {
+            let it = step.versions.as_ref()?;
+            let newest = it.versions.first().map(|it| it.number);
+            Some((it.revision.clone(), newest, it.current_version))
+        };
+        basis(self) == basis(other)
+    }
+
+    pub(super) fn recorded_application(&self) -> Option<&Application> {
+        self.versions.as_ref()?.application.as_ref()
+    }
+
+    /// Returns the cluster, role and environment.
+    pub(super) fn scope(&self) -> (String, String, String) {
+        let ClusterJob { cluster, job } = &self.key;
+        (cluster.clone(), job.role().into(), job.environment().into())
+    }
+
+    /// Warns that a batch job is skipped although its effect may be gone.
+    pub(super) fn warn_skipped(&mut self, reason: &str) {
+        let job = &self.key.job;
+        self.warnings.push(format!(
+            "skipped, although {reason}. To run it, add --rerun {job}"
+        ));
     }
 
     fn update_settings(&self) -> Result<JobUpdateSettings, CommandError> {
@@ -187,13 +243,9 @@ impl Step {
             return Ok(());
         };
         let key = &self.key;
-        let remedy = match current {
-            Kind::Cron => "cron deschedule",
-            Kind::Service | Kind::Batch => "job killall",
-        };
         Err(CommandError::failure(format!(
-            "{key} is a {} job in the cluster, but a {} job in the file. A deploy never removes a job: \
-             run \"aurora {remedy} {key}\" first, or give the job another name.",
+            "{key} is a {} job in the cluster, but a {} job in the file. A deploy never changes the kind of a \
+             job: run \"aurora job remove {key}\" first, or give the job another name.",
             current.name(),
             self.kind.name(),
         )))
@@ -285,8 +337,7 @@ impl Step {
             session.query(&key.cluster, &request)?.unwrap_or_default();
         let (tasks, count) = (found.tasks, self.count());
         // Read after the tasks, so that a run that finishes in between appears as either active or succeeded.
-        let versions = versions(session, key)?;
-        let versions = versions.as_ref();
+        self.versions = versions(session, key)?;
         let has_hooks = session.hooks.apply_to(&self.job);
         let is_wanted = |old: &TaskConfig| {
             let mut old = old.clone();
@@ -317,10 +368,9 @@ impl Step {
             }
             self.note = Some("a run of this configuration is in progress".to_owned());
             self.action = Action::AwaitRun(tasks);
-        } else if let Some(number) = versions.and_then(|it| self.succeeded_version(it, &is_wanted))
-        {
-            self.note = Some(format!("already succeeded as version {number}"));
-        } else if versions.is_none() && covers_all(&is_finished) {
+        } else if let Some(number) = self.succeeded_version(&is_wanted) {
+            self.skip_batch(number);
+        } else if self.versions.is_none() && !self.is_rerun && covers_all(&is_finished) {
             self.note = Some("already succeeded".to_owned());
         } else {
             let created_at =
@@ -334,11 +384,8 @@ impl Step {
 
     /// Finds a matching version that has succeeded. Any retained version counts, not only the last: after going back
     /// from B to A, A's migration must not run again.
-    fn succeeded_version(
-        &self,
-        versions: &GetJobVersionsResult,
-        is_wanted: &dyn Fn(&TaskConfig) -> bool,
-    ) -> Option<i32> {
+    fn succeeded_version(&self, is_wanted: &dyn Fn(&TaskConfig) -> bool) -> Option<i32> {
+        let versions = self.versions.as_ref().filter(|_| !self.is_rerun)?;
         let is_same = |old: &JobConfiguration| {
             Kind::of(old) == Kind::Batch
                 && old.instance_count == self.job.config.instance_count
@@ -347,6 +394,19 @@ impl Step {
         let mut succeeded = versions.versions.iter().filter(|it| it.has_succeeded);
         let found = succeeded.find(|it| it.configuration.as_ref().is_some_and(is_same));
         found.map(|version| version.number)
+    }
+
+    /// Skips a batch job that has succeeded as version `number`.
+    fn skip_batch(&mut self, number: i32) {
+        self.note = Some(format!("already succeeded as version {number}"));
+        let latest = self.versions.as_ref().and_then(|it| it.versions.first());
+        match latest.map(|it| (it.number, it.outcome)) {
+            Some((latest, _)) if latest != number => {
+                self.warn_skipped(&format!("its latest run was of version {latest}"));
+            }
+            Some((_, Some(VersionOutcome::Succeeded))) => {}
+            _ => self.warn_skipped("its latest run did not succeed"),
+        }
     }
 
     fn plan_cron(&mut self, current: Option<JobConfiguration>, wanted: &TaskConfig) {

@@ -1,5 +1,6 @@
 //! Formats the plan and the result of a deploy.
 
+use super::application::Leftover;
 use super::load::exposed_ports;
 use super::pin;
 use super::plan::{Action, Kind, Step};
@@ -9,7 +10,7 @@ use aurora_thrift::api::ExposedPort;
 use serde_json::{Value, json};
 
 /// Formats the plan: one line per job, followed by its changed fields and its warnings.
-pub(super) fn plan(steps: &[Step]) -> String {
+pub(super) fn plan(steps: &[Step], leftovers: &[Leftover], prune: bool) -> String {
     let row = |step: &Step| {
         [
             step.action.name().to_owned(),
@@ -17,9 +18,13 @@ pub(super) fn plan(steps: &[Step]) -> String {
             summary(step),
         ]
     };
-    let rows: Vec<_> = steps.iter().map(row).collect();
+    let rows = steps
+        .iter()
+        .map(row)
+        .chain(leftovers.iter().map(|it| leftover_row(it, prune)));
+    let mut table = format::table(&rows.collect::<Vec<_>>()).into_iter();
     let mut lines = vec!["Plan:".to_owned()];
-    for (step, line) in steps.iter().zip(format::table(&rows)) {
+    for (step, line) in steps.iter().zip(&mut table) {
         lines.push(format!("  {line}"));
         if step.action.is_change() && !step.fields.is_empty() {
             let changed = fields::text(&step.fields);
@@ -32,7 +37,29 @@ pub(super) fn plan(steps: &[Step]) -> String {
         );
         lines.extend(step.hints.iter().map(|it| format!("      Note: {it}")));
     }
+    lines.extend(table.map(|line| format!("  {line}")));
     lines.join("\n")
+}
+
+fn leftover_row(leftover: &Leftover, prune: bool) -> [String; 3] {
+    let (action, note) = match (leftover.is_prunable, prune) {
+        (true, true) => ("remove", "no longer in the file"),
+        (true, false) => ("keep", "no longer in the file; --prune removes it"),
+        (false, _) => (
+            "keep",
+            "no longer in the file, or from another file of this name; \"aurora job remove\" removes it",
+        ),
+    };
+    [action.to_owned(), leftover.key.to_string(), note.to_owned()]
+}
+
+/// Formats the jobs that have left the file as JSON. The first `done` of them have been handled.
+pub(super) fn leftovers_json(leftovers: &[Leftover], prune: bool, done: usize) -> Value {
+    let job = |(at, it): (usize, &Leftover)| {
+        let [action, job, _] = leftover_row(it, prune);
+        json!({"job": job, "action": action, "removed": it.is_prunable && at < done})
+    };
+    leftovers.iter().enumerate().map(job).collect()
 }
 
 fn summary(step: &Step) -> String {

@@ -10,7 +10,9 @@ use crate::key::ClusterJob;
 use crate::render::diff::ranges;
 use crate::scheduler::{Retry, expect_ok};
 use crate::session::{Session, instance_of, wire_instances};
-use aurora_thrift::api::{JobConfiguration, ResponseCode, ScheduleStatus, ScheduledTask};
+use aurora_thrift::api::{
+    Deployment, JobConfiguration, ResponseCode, ScheduleStatus, ScheduledTask,
+};
 use aurora_thrift::service::{CreateJob, KillTasks, Request};
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -29,11 +31,13 @@ pub(crate) fn run(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
     config: &JobConfiguration,
+    deployment: Deployment,
     timeout: Duration,
 ) -> Result<(), CommandError> {
     let mut watch = Watch::new(session, key, timeout);
     let earlier = ended_ids(&watch.poll(session)?);
     let mut request = Request::CreateJob(Box::new(CreateJob {
+        deployment: Some(deployment),
         description: Some(config.clone()),
     }));
     let hooked = HookedCall {

@@ -68,11 +68,25 @@ fn overlap_ops() -> Vec<Op> {
     ]
 }
 
+fn application_ops() -> Vec<Op> {
+    let application = crate::Application {
+        name: "shop".into(),
+        is_explicit: true,
+        replaced_data: [update_key().job].into(),
+    };
+    let set = |application| crate::VersionOp::SetApplication {
+        job: update_key().job,
+        application,
+    };
+    Vec::from([Some(application), None].map(set).map(Op::Version))
+}
+
 pub(super) fn records() -> Vec<Record> {
     vec![
         batch(ops()),
         batch(guarded_update_ops()),
         batch(overlap_ops()),
+        batch(application_ops()),
     ]
 }
 
@@ -82,6 +96,7 @@ fn every_operation_requires_level_6() {
         .into_iter()
         .chain(guarded_update_ops())
         .chain(overlap_ops())
+        .chain(application_ops())
     {
         assert_eq!(required_level(std::slice::from_ref(&op)), 6, "{op:?}");
     }

@@ -1,0 +1,150 @@
+//! Warns about jobs that would start with empty data, and about batch jobs that are skipped although it was replaced.
+
+use super::application::{Application, Leftover};
+use super::plan::{Action, Kind, Step};
+use crate::convert;
+use crate::session::Session;
+use crate::verbs::current::current_version;
+use crate::verbs::data::{fetch, job_of};
+use aurora_model::JobKey;
+use aurora_thrift::api::{DataStatus, DataUsage, JobConfiguration, ListData};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Adds the warnings to a plan. `leftovers` is `None` if applications are not recorded.
+pub(super) fn plan(
+    session: &mut Session<'_, '_>,
+    application: &Application,
+    leftovers: Option<&[Leftover]>,
+    steps: &mut [Step],
+) {
+    let mut listings = BTreeMap::new();
+    for at in 0..steps.len() {
+        let step = &steps[at];
+        if !step.action.is_change() || declared(&step.job.config).is_empty() {
+            continue;
+        }
+        let cluster = &step.key.cluster;
+        let listing = listings.entry(cluster.clone());
+        // A user who may deploy may still lack the permission to list data.
+        let listing = listing.or_insert_with(|| fetch(session, cluster, ListData::default()));
+        let warnings = match listing {
+            Ok(directories) => {
+                let context = Context {
+                    application,
+                    leftovers,
+                    steps,
+                    directories,
+                };
+                context.empty_directories(step)
+            }
+            Err(error) => {
+                let hint = format!("its data was not checked: {}", error.message);
+                steps[at].hints.push(hint);
+                continue;
+            }
+        };
+        steps[at].replaces_data = !warnings.is_empty();
+        steps[at].warnings.extend(warnings);
+    }
+    let replaced = steps.iter().filter(|it| it.replaces_data);
+    let replaced: Vec<_> = replaced
+        .map(|it| (it.scope(), it.key.job.clone()))
+        .collect();
+    let is_skipped = |it: &&mut Step| it.kind == Kind::Batch && it.action == Action::Unchanged;
+    for step in steps.iter_mut().filter(is_skipped) {
+        let earlier = step.versions.iter().flat_map(|it| &it.replaced_data);
+        let earlier = earlier
+            .filter_map(convert::model_key)
+            .filter(|it| application.jobs.contains(it));
+        let planned = replaced.iter().filter(|(scope, _)| *scope == step.scope());
+        let jobs: BTreeSet<_> = earlier.chain(planned.map(|(_, job)| job.clone())).collect();
+        if !jobs.is_empty() {
+            let names = Vec::from_iter(jobs.iter().map(JobKey::name)).join(", ");
+            step.warn_skipped(&format!(
+                "its latest run predates the replacement of the data of {names}"
+            ));
+        }
+    }
+}
+
+fn declared(job: &JobConfiguration) -> BTreeSet<&str> {
+    let runtime = job.task_config.iter().flat_map(|it| &it.runtime);
+    runtime
+        .flat_map(|it| &it.data)
+        .filter_map(|it| it.name.as_deref())
+        .collect()
+}
+
+struct Context<'a> {
+    application: &'a Application,
+    leftovers: Option<&'a [Leftover]>,
+    steps: &'a [Step],
+    /// The directories of the cluster.
+    directories: &'a [DataStatus],
+}
+
+impl Context<'_> {
+    /// Returns a warning for each directory of a job that would be created in place of an earlier one.
+    fn empty_directories(&self, step: &Step) -> Vec<String> {
+        let key = &step.key.job;
+        let kept = self
+            .directories
+            .iter()
+            .filter(|it| it.usage != Some(DataUsage::Removing));
+        let mut beside: Vec<_> = kept
+            .filter_map(|it| Some((job_of(it)?, it.name.as_deref()?, it)))
+            .collect();
+        beside
+            .retain(|(job, ..)| (job.role(), job.environment()) == (key.role(), key.environment()));
+        let versions = step
+            .versions
+            .as_ref()
+            .filter(|_| step.kind == Kind::Service);
+        let has_run = versions.filter(|it| it.versions.iter().any(|it| it.has_succeeded));
+        let before = has_run
+            .and_then(current_version)
+            .map(declared)
+            .unwrap_or_default();
+        let warning = |name: &str| {
+            if beside.iter().any(|it| it.0 == *key && it.1 == name) {
+                return None;
+            }
+            let old = beside
+                .iter()
+                .filter(|(job, _, it)| self.may_precede(step, name, job, it));
+            let old: BTreeSet<_> = old
+                .map(|(job, name, _)| format!("'{name}' of {}", job.name()))
+                .collect();
+            if old.is_empty() {
+                let warning = format!("data '{name}' no longer exists, and starts empty");
+                return before.contains(name).then_some(warning);
+            }
+            Some(format!(
+                "data '{name}' starts empty, while {} stays behind. Data belongs to the names of its job and \
+                 directory: to keep using it, keep both names",
+                Vec::from_iter(old).join(", ")
+            ))
+        };
+        declared(&step.job.config)
+            .into_iter()
+            .filter_map(warning)
+            .collect()
+    }
+
+    /// Returns whether a directory of `job` may be what the step's new directory `name` was called before.
+    fn may_precede(&self, step: &Step, name: &str, job: &JobKey, directory: &DataStatus) -> bool {
+        let old = directory.name.as_deref().unwrap_or_default();
+        let is_job = |it: &crate::key::ClusterJob| it.cluster == step.key.cluster && it.job == *job;
+        if let Some(owner) = self.steps.iter().find(|it| is_job(&it.key)) {
+            let is_dropped = !declared(&owner.job.config).contains(old);
+            return is_dropped && (owner.key == step.key || old == name);
+        }
+        let has_left = self
+            .leftovers
+            .is_some_and(|all| all.iter().any(|it| is_job(&it.key)));
+        // The job may be removed, or predate the recording of applications.
+        let may_have_left = !self.application.jobs.contains(job)
+            && (self.leftovers.is_none() || directory.usage != Some(DataUsage::InUse));
+        has_left || may_have_left && old == name
+    }
+}

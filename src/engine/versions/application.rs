@@ -1,0 +1,78 @@
+//! The precondition of a deploy, and the application that a job belongs to.
+
+use super::{adopt, apply};
+use crate::command::DeployCommand;
+use crate::commands;
+use crate::step::Step;
+use aurora_model::JobKey;
+use aurora_storage::{Application, DataPin, JobKind, JobRecord, Reply, VersionOp};
+
+/// Runs a step of a deploy. The check and the change are one step of the engine, so nothing can come between them.
+pub(crate) fn deploy(step: &mut Step<'_>, command: &DeployCommand) -> Reply {
+    let job = &command.job;
+    let revision = command.revision.as_ref();
+    if revision.is_some_and(|it| *it != step.tables.revision(job)) {
+        return Reply::invalid(format!("Job {job} was changed after the plan was made."));
+    }
+    if command.replaces_data {
+        mark_data_replaced(step, job);
+    }
+    let change = command.change.as_ref();
+    let reply = change.map_or_else(Reply::ok, |change| commands::run(step, change));
+    if let Some(application) = &command.application {
+        let Some(record) = adopt(step, job) else {
+            return change.map_or_else(|| super::no_such_job(job), |_| reply);
+        };
+        let mut application = application.clone();
+        if let Some(old) = record.application() {
+            application.replaced_data.clone_from(&old.replaced_data);
+        }
+        set(step, &record, Some(application));
+    }
+    reply
+}
+
+pub(super) fn set(step: &mut Step<'_>, record: &JobRecord, application: Option<Application>) {
+    if step.context.level >= Application::LEVEL && record.application() != application.as_ref() {
+        let job = record.key().clone();
+        apply(step, VersionOp::SetApplication { job, application });
+    }
+}
+
+/// Records the removal of a directory, unless its job no longer needs it.
+pub(crate) fn follow_data_removal(step: &mut Step<'_>, pin: &DataPin, name: &str) {
+    let is_needed = step.tables.job_record(&pin.job).is_none_or(|record| {
+        let job = &record.current().job;
+        let last = step.tables.active_instances(&pin.job).pop_last();
+        let count = last.map_or(job.instance_count, |it| it + 1);
+        pin.instance < count && job.task.runtime.data.iter().any(|it| it.name == name)
+    });
+    if is_needed {
+        mark_data_replaced(step, &pin.job);
+    }
+}
+
+/// Marks the deployed batch jobs beside `job`. The job may have no record, so the plan decides whether it is part of
+/// their application.
+fn mark_data_replaced(step: &mut Step<'_>, job: &JobKey) {
+    let records = step.tables.stored_records().filter(|it| {
+        (it.key().role(), it.key().environment()) == (job.role(), job.environment())
+            && it.current().kind() == JobKind::Batch
+    });
+    for record in records.cloned().collect::<Vec<_>>() {
+        if let Some(mut application) = record.application().cloned() {
+            application.replaced_data.insert(job.clone());
+            set(step, &record, Some(application));
+        }
+    }
+}
+
+/// Clears the marks of a batch job, all of whose instances run again.
+pub(super) fn follow_run(step: &mut Step<'_>, job: &JobKey) {
+    if let Some(record) = step.tables.stored_record(job).cloned()
+        && let Some(mut application) = record.application().cloned()
+    {
+        application.replaced_data.clear();
+        set(step, &record, Some(application));
+    }
+}
