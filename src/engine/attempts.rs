@@ -9,6 +9,7 @@ use super::options::EngineOptions;
 use super::pending::Group;
 use super::preempt::Preemption;
 use super::revocable::Revocable;
+use super::spread::Spread;
 use super::step::{Step, StepResult};
 use super::strays::Strays;
 use super::timers::Timer;
@@ -29,6 +30,7 @@ struct GroupSearch<'a> {
     demand: Demand<'a>,
     is_revocable: bool,
     limits: Option<Limits>,
+    spread: Spread<'a>,
     scan: Scan,
     /// Time of the last full scan.
     scanned: Instant,
@@ -54,6 +56,7 @@ impl<'a> GroupSearch<'a> {
             },
             is_revocable: is_revocable(config, options),
             limits,
+            spread: Spread::new(&config.job, group.tasks.len()),
             scan: Scan {
                 seen: group.seen,
                 rejected: group.rejected,
@@ -74,6 +77,13 @@ impl<'a> GroupSearch<'a> {
             search.searched = None;
         }
         search
+    }
+
+    fn record_placement(&mut self, agent_host: &AgentHost) {
+        if let Some(limits) = &mut self.limits {
+            limits.add(&agent_host.attributes);
+        }
+        self.spread.add(&agent_host.agent);
     }
 }
 
@@ -151,6 +161,7 @@ impl<'e> PlacementContext<'e> {
             },
             order: &self.options.offer_order,
             rank: &rank,
+            instances: &|it| search.spread.instances(tables, &it.agent),
         };
         let found = self
             .hosts
@@ -210,9 +221,7 @@ impl Engine {
                 break;
             };
             step.assign(&task, &agent_host.agent, &agent_host.host, ports);
-            if let Some(limits) = &mut search.limits {
-                limits.add(&agent_host.attributes);
-            }
+            search.record_placement(agent_host);
             let agent = agent_host.agent.clone();
             self.hosts.record_placement(&agent);
             if let Some(at) = self.failing.record_placement(&agent, &config, now) {

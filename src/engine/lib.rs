@@ -47,6 +47,7 @@ mod resume_tasks;
 mod revocable;
 mod routes;
 mod secrets;
+mod spread;
 mod step;
 mod strays;
 mod task_map;

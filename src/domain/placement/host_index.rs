@@ -15,6 +15,8 @@
 //! leaves another host. A search therefore compares its counts with those of the previous search, and restarts if they
 //! have decreased.
 //!
+//! If the first suitable host already has an instance of the job, a search visits a few more for one with fewer.
+//!
 //! Only [`HostIndex::iter`] visits all hosts.
 
 use super::order::{OfferOrder, Ranked};
@@ -34,6 +36,9 @@ const FEW_HOSTS: usize = 1_000;
 
 /// Maximum number of improved hosts that are collected and sorted separately.
 const FEW_CHANGES: usize = 64;
+
+/// Maximum number of further hosts that a search visits to spread a job's instances.
+const SPREAD_LOOKAHEAD: usize = 16;
 
 /// A host whose agent is or was connected.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -142,6 +147,8 @@ pub struct Search<'a, F, S> {
     pub order: &'a [OfferOrder],
     /// Returns a host's free non-revocable and revocable resources, for ranking only.
     pub rank: &'a dyn Fn(&AgentHost) -> (Resources, Resources),
+    /// Returns the number of the job's other instances on a host. Among hosts of equal rank, the lowest is chosen.
+    pub instances: &'a dyn Fn(&AgentHost) -> usize,
 }
 
 impl<F, S> Search<'_, F, S> {
@@ -159,7 +166,9 @@ impl<F, S> Search<'_, F, S> {
             let (new, known) = (ranked(new.1), ranked(known.1));
             OfferOrder::compare(self.order, &new, &known)
         };
-        new.0.cmp(&known.0).then_with(by_order).is_lt()
+        let by_instances = || (self.instances)(new.1).cmp(&(self.instances)(known.1));
+        let order = new.0.cmp(&known.0).then_with(by_order);
+        order.then_with(by_instances).is_lt()
     }
 }
 
@@ -386,7 +395,14 @@ impl HostIndex {
         S: Fn(&AgentHost) -> bool,
     {
         let mut last_resort: Option<(bool, &AgentHost)> = None;
+        let mut lookahead = SPREAD_LOOKAHEAD;
         for (at, agent_host) in self.changed(scan.seen, scan.rejected) {
+            if search.order.is_empty() && last_resort.is_some_and(|(is_leaving, _)| !is_leaving) {
+                if lookahead == 0 {
+                    break;
+                }
+                lookahead -= 1;
+            }
             if (search.skip)(agent_host) {
                 // Safe to skip next time too, because releasing a reservation counts as a change.
                 if last_resort.is_none() {
@@ -399,7 +415,7 @@ impl HostIndex {
             let free = || (search.free)(agent_host);
             let Some(rejection) = evaluate(&search.demand, &host, search.limits, free) else {
                 let is_leaving = agent_host.mode != MaintenanceMode::None;
-                if !is_leaving && search.order.is_empty() {
+                if !is_leaving && search.order.is_empty() && (search.instances)(agent_host) == 0 {
                     return Some(agent_host);
                 }
                 let is_first =
@@ -467,6 +483,7 @@ mod tests {
             skip: |agent_host: &AgentHost| agent_host.agent.as_str() == "kept",
             order: &[],
             rank: &|_: &AgentHost| Default::default(),
+            instances: &|it: &AgentHost| usize::from(it.host.starts_with("used")),
         };
         let found = hosts.find(&search, &mut NearestFit::default(), scan);
         found.map(|agent_host| agent_host.host.to_string())
@@ -594,5 +611,22 @@ mod tests {
             Some("leaving".to_owned())
         );
         assert_eq!(hosts.connected(), 2);
+    }
+
+    #[test]
+    fn spreading_visits_a_bounded_number_of_hosts() {
+        for (used, expected) in [(SPREAD_LOOKAHEAD, "free"), (1_000, "used0")] {
+            let mut hosts = HostIndex::default();
+            let names = (0..used).map(|n| format!("used{n}"));
+            for name in names.chain(["free".to_owned()]) {
+                hosts.put(agent_host(&name, MaintenanceMode::None));
+            }
+            let mut scan = Scan::default();
+            assert_eq!(find(&hosts, 1, &mut scan).unwrap(), expected);
+            assert_eq!(
+                (scan.evaluated, scan.seen),
+                (SPREAD_LOOKAHEAD as u64 + 1, 0)
+            );
+        }
     }
 }

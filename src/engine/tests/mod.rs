@@ -28,6 +28,7 @@ mod restore;
 mod resume_tasks;
 mod scenarios;
 mod secrets;
+mod spread;
 mod strays;
 mod stress;
 mod update_stress;
