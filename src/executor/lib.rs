@@ -44,6 +44,7 @@ pub mod paths;
 mod probe;
 mod process_setup;
 pub mod readiness;
+pub mod recent_runs;
 pub mod root;
 mod runner;
 pub mod secrets;

@@ -4,6 +4,8 @@
 pub const ORDER: &str = "order";
 /// The checkpoint, written by the executor.
 pub const CHECKPOINT: &str = "checkpoint";
+/// The latest runs of daemon processes, written by the executor.
+pub const RECENT_RUNS: &str = "recent-runs";
 /// Whether the running task should get traffic, written by the executor.
 pub const READINESS: &str = "readiness";
 /// Locked by the executor for its lifetime.

@@ -20,6 +20,7 @@ use super::paths::{LOGS, SHARED_MEMORY_LIMIT};
 use super::probe::Probe;
 use super::process_setup::ProcessSetup;
 use super::readiness::{ReadinessRecord, ReadinessWriter};
+use super::recent_runs::RecentRuns;
 use super::states;
 use super::terminate::{Terminator, is_draining_output};
 use crate::supervise::{CheckId, Effect, Endpoint, Exit, KillReason, Run, Supervisor};
@@ -91,6 +92,8 @@ pub(super) struct Runner {
     probes: BTreeMap<CheckId, Probe>,
     /// Set if the task can become unready and runs under the native agent.
     readiness: Option<ReadinessWriter>,
+    /// Set if the task has a daemon process.
+    recent_runs: Option<RecentRuns>,
     terminator: Terminator,
     /// The cgroup's OOM kill count at the last process failure.
     oom_kills: u64,
@@ -111,8 +114,10 @@ impl Runner {
         let definition = &start.definition;
         let has_readiness = definition.task.is_announced || !definition.probes.is_empty();
         let readiness = (has_readiness && start.link.is_none()).then(ReadinessWriter::create);
+        let has_daemon = definition.task.processes.iter().any(|it| it.daemon);
         let mut new = Self {
             readiness: readiness.transpose()?,
+            recent_runs: has_daemon.then(RecentRuns::create).transpose()?,
             logs: Logs::new(&directory, &start.order, definition)?,
             disk_limit: None,
             sequence: start.order.reserved_sequence,
@@ -527,7 +532,12 @@ impl Runner {
             event,
             at_ms: clock::wall().as_ms(),
         };
-        self.start.writer.push(&Record::Process(record));
+        let recent = self.recent_runs.as_mut();
+        if recent.is_none_or(|it| it.push(run.process, &record)) {
+            self.start.writer.push(&Record::Process(record));
+        } else {
+            self.start.listener.nudge();
+        }
     }
 
     fn start_run(&mut self, run: Run) {

@@ -92,7 +92,7 @@ const SAME: &[(&str, &str)] = &[
         "daemon_restarts_and_ephemerals_are_not_awaited",
     ),
     (
-        "after 100 runs a process has failed",
+        "after 100 failed runs a process has failed",
         "crash_loop_stops_after_a_hundred_runs",
     ),
     ("max_concurrency", "concurrency_is_limited"),
@@ -276,6 +276,11 @@ const DIFFERENT: &[(&str, &str, Option<&str>)] = &[
         "a run killed by a signal is restarted without counting, up to 100 times",
         "it counts as a failure, so that completed work is not repeated indefinitely",
         Some("death_by_signal_counts_as_failure"),
+    ),
+    (
+        "successful runs of a daemon count toward the limit of 100",
+        "they do not, so that a periodic helper does not fail its task",
+        Some("daemon_with_many_runs_has_bounded_records_and_logs"),
     ),
     (
         "only the shell and processes orphaned before the stop get SIGTERM",

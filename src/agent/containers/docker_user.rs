@@ -18,11 +18,12 @@ use std::path::Path;
 /// The directory for the executor's sockets, if the task directory is read-only for it.
 const SOCKETS: &str = "sockets";
 /// The files that the executor writes.
-const FILES: [&str; 4] = [
+const FILES: [&str; 5] = [
     paths::CHECKPOINT,
     paths::JOURNAL,
     paths::LOCK,
     paths::READINESS,
+    paths::RECENT_RUNS,
 ];
 
 /// The Docker tasks that run as their image's user instead of their role (`-docker_image_user`).

@@ -55,13 +55,16 @@ pub(super) struct History {
     executor: Option<(i32, u64)>,
     /// PIDs and start times of the shells, by process and run.
     running: BTreeMap<(String, u32), (i32, u64)>,
+    /// The same for the latest run of each process that the checkpoint may omit.
+    recent: BTreeMap<String, (i32, u64)>,
     pub(super) restarts: Restarts,
 }
 
 impl History {
     /// Returns the sessions that may still be running.
     pub(super) fn sessions(&self) -> BTreeMap<i32, u64> {
-        self.running.values().copied().collect()
+        let all = self.running.values().chain(self.recent.values());
+        all.copied().collect()
     }
 
     /// Returns the host PID and start time of the executor in `directory`.
@@ -344,11 +347,26 @@ impl TaskDirectory {
         let Some(file) = File::open(self.path.join(paths::CHECKPOINT)).missing_ok()? else {
             return Ok(Vec::new());
         };
+        for record in self.read_recent_runs() {
+            if let Record::Process(record) = record
+                && let ProcessEvent::Running { pid, start_ticks } = record.event
+            {
+                history.restarts.count_run(&record);
+                history.recent.insert(record.process, (pid, start_ticks));
+            }
+        }
         let records = history.tail.poll(&file)?;
         Ok(records
             .into_iter()
             .filter_map(|it| history.apply(it))
             .collect())
+    }
+
+    /// Reads the latest runs of daemon processes. Errors are ignored, because no state of the task depends on them.
+    pub(crate) fn read_recent_runs(&self) -> Vec<Record> {
+        let file = self.open_file(paths::RECENT_RUNS).ok().flatten();
+        let records = file.and_then(|it| Tail::default().poll(&it).ok());
+        records.unwrap_or_default()
     }
 
     /// Returns a report if the readiness of a running task is newer than its `history`.

@@ -10,20 +10,23 @@ use std::collections::BTreeMap;
 #[derive(Debug, Default)]
 pub(super) struct Restarts {
     pub(super) count: u32,
+    /// The highest run number of each process.
+    runs: BTreeMap<String, u32>,
     /// The latest failure of each process that has not succeeded since.
     failures: BTreeMap<String, ProcessFailure>,
 }
 
 impl Restarts {
+    /// Counts the restarts up to this run. Idempotent, and independent of the order of records.
+    pub(super) fn count_run(&mut self, record: &ProcessRecord) {
+        let known = self.runs.entry(record.process.clone()).or_default();
+        self.count = self.count.saturating_add(record.run.saturating_sub(*known));
+        *known = record.run.max(*known);
+    }
+
     pub(super) fn apply(&mut self, record: &ProcessRecord) {
         let at = Timestamp(record.at_ms);
-        let is_start = matches!(
-            record.event,
-            ProcessEvent::Running { .. } | ProcessEvent::NotStarted { .. }
-        );
-        if is_start && record.run > 0 {
-            self.count = self.count.saturating_add(1);
-        }
+        self.count_run(record);
         let exit = match record.event {
             ProcessEvent::Running { .. } => {
                 if let Some(failure) = self.failures.get_mut(&record.process) {

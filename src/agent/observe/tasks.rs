@@ -6,6 +6,7 @@ use aurora_executor::checkpoint::{
     Header, ProcessEvent, Record, Tail, TaskRecord, TaskStateRecord,
 };
 use aurora_executor::paths;
+use aurora_executor::recent_runs::RUNS_MAX;
 use aurora_model::ImageProcess;
 use aurora_model::TaskId;
 use aurora_model::job_data::JobData;
@@ -160,8 +161,14 @@ fn read(directory: &TaskDirectory) -> io::Result<Option<TaskView>> {
         header: None,
     };
     if let Some(file) = directory.open_file(paths::CHECKPOINT)? {
-        let records = Tail::default().poll(&file)?;
-        records.into_iter().for_each(|r| apply_record(&mut view, r));
+        let records = Tail::default().poll(&file)?.into_iter();
+        let records = records.chain(directory.read_recent_runs());
+        records.for_each(|r| apply_record(&mut view, r));
+    }
+    for Process { runs, .. } in view.processes.values_mut() {
+        // The logs of older runs have been deleted.
+        runs.sort_by_key(|it| it.number);
+        runs.drain(..runs.len().saturating_sub(RUNS_MAX));
     }
     // The agent's verdict, for a task whose executor recorded no terminal state.
     view.states.extend(directory.read_verdict()?);

@@ -463,3 +463,18 @@ fn large_directories_are_paginated() {
     assert!(page("").contains("?from=1000") && !page("").contains("f1000"));
     assert!(page("from=1000").contains("f1000") && !page("from=1000").contains("f0999"));
 }
+
+#[test]
+fn recent_runs_replace_the_oldest_of_the_checkpoint() {
+    let temp = temp_dir("observe-recent");
+    let observer = observer(&temp);
+    let mut bytes = Vec::new();
+    (500..600).for_each(|run| process(run, ProcessEvent::Success).encode(&mut bytes));
+    let directory = temp.path().join("agent/tasks/t1");
+    fs::write(directory.join(paths::RECENT_RUNS), bytes).unwrap();
+    let has_run = |run: u32| {
+        let (_, body) = get(&observer, &format!("/j/process/t1/run%20%3Cit%3E/{run}"));
+        body.contains("process_run")
+    };
+    assert!(has_run(500) && has_run(599) && !has_run(1));
+}

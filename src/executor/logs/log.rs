@@ -8,13 +8,11 @@ use super::file::{DISK_BLOCK_BYTES, LogFile};
 use crate::log_index;
 use crate::logger::Rotation;
 use crate::paths::CONSOLE;
+use crate::recent_runs::RUNS_MAX;
 use std::collections::{BTreeMap, VecDeque};
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-
-/// Maximum number of finished runs that a rotated log keeps. Bounds the executor's memory.
-pub(super) const RUNS_MAX: usize = 1_000;
 
 /// A file that is no longer written.
 #[derive(Clone, Copy, Debug)]
@@ -69,7 +67,7 @@ pub(super) struct Log {
     rotation: Option<Rotation>,
     /// By run. There are several if a child of an earlier run still holds its pipe.
     active: BTreeMap<u32, LogFile>,
-    /// Oldest first. Empty without rotation.
+    /// Oldest first.
     archive: VecDeque<Archived>,
 }
 
@@ -170,9 +168,9 @@ impl Log {
         }));
     }
 
-    /// Closes the file of a run whose pipe has no writer left.
+    /// Closes the file of a run whose pipe has no writer left, and deletes the oldest runs beyond the limit.
     pub(super) fn close(&mut self, run: u32) {
-        let Some(file) = self.active.remove(&run).filter(|_| self.rotation.is_some()) else {
+        let Some(file) = self.active.remove(&run) else {
             return;
         };
         self.push_archived(run, 0, &file);

@@ -2,10 +2,10 @@
 
 use super::clock::OutputClock;
 use super::file::RETRY_DELAY;
-use super::log::RUNS_MAX;
 use super::store::{LogStore, Source};
 use crate::log_index::{IndexReader, Stamp, file_name};
 use crate::logger::{Destination, Logger};
+use crate::recent_runs::RUNS_MAX;
 use crate::supervise::Run;
 use crate::supervise::limits::MB;
 use aurora_base::clock::{Instant, Now, Timestamp};
@@ -158,14 +158,14 @@ fn cap_holds_after_every_write_across_processes_runs_and_the_console() {
 }
 
 #[test]
-fn only_rotated_logs_lose_old_runs() {
+fn only_recent_runs_keep_their_logs() {
     for logger in [rotating(MB, 1), Logger::default()] {
         let mut logs = Fixture::new(logger, 0);
         for run in 0..=RUNS_MAX as u32 {
             logs.write_to(source(0, run, 0), "");
             logs.store.close(source(0, run, 0));
         }
-        assert_eq!(logs.path("a/0").exists(), !logger.rotates);
+        assert!(!logs.path("a/0").exists());
         assert!(logs.path("a/1/stdout").exists());
     }
 }

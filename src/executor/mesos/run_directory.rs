@@ -20,13 +20,14 @@ use std::path::{Path, PathBuf};
 /// The executor's output, which the Mesos agent creates.
 const OUTPUT_FILES: [&str; 2] = ["stdout", "stderr"];
 /// Names that the executor or the observer trusts. Fetched files with these names move into the sandbox.
-const RESERVED: [&str; 8] = [
+const RESERVED: [&str; 9] = [
     paths::CHECKPOINT,
     paths::CONTROL,
     paths::LAYER,
     paths::LOCK,
     paths::ORDER,
     paths::READINESS,
+    paths::RECENT_RUNS,
     paths::SHARED_MEMORY_LIMIT,
     paths::VERDICT,
 ];

@@ -5,8 +5,8 @@ use super::exit::Exit;
 use aurora_base::clock::Instant;
 use aurora_model::job_data::{PlanError, predecessors};
 
-/// Maximum number of runs of a process. After that it has failed, regardless of its own limits.
-const RUNS_MAX: u32 = 100;
+/// Maximum number of failed runs of a process. After that it has failed, regardless of its own limits.
+const FAILURES_MAX: u32 = 100;
 
 /// The two plans of a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,7 +39,7 @@ pub(super) enum RunOutcome {
 #[derive(Clone, Debug)]
 struct Entry {
     state: ProcessState,
-    /// Number of runs started.
+    /// Number of runs started. Wraps around, because a daemon has no limit.
     runs: u32,
     failures: u32,
     last: Option<RunOutcome>,
@@ -85,7 +85,7 @@ impl Plan {
 
     /// Returns the zero-based number of the active run.
     pub(super) fn active_run(&self, at: usize) -> Option<u32> {
-        (self.state(at) == ProcessState::Active).then(|| self.entries[at].runs - 1)
+        (self.state(at) == ProcessState::Active).then(|| self.entries[at].runs.wrapping_sub(1))
     }
 
     pub(super) fn active(&self) -> impl Iterator<Item = usize> + '_ {
@@ -112,7 +112,7 @@ impl Plan {
         let entry = &mut self.entries[at];
         let run = entry.runs;
         entry.state = ProcessState::Active;
-        entry.runs += 1;
+        entry.runs = run.wrapping_add(1);
         Some((at, run))
     }
 
@@ -121,7 +121,7 @@ impl Plan {
         let entry = &mut self.entries[at];
         debug_assert_eq!(entry.state, ProcessState::Active);
         entry.state = ProcessState::Waiting(now);
-        entry.runs -= 1;
+        entry.runs = entry.runs.wrapping_sub(1);
     }
 
     /// Returns the earliest start time among the processes that wait only for their restart delay.
@@ -160,7 +160,7 @@ impl Plan {
                 (true, false) => ProcessState::Failed,
             }
         };
-        if matches!(next, ProcessState::Waiting(_)) && entry.runs >= RUNS_MAX {
+        if matches!(next, ProcessState::Waiting(_)) && entry.failures >= FAILURES_MAX {
             next = ProcessState::Failed;
         }
         entry.last = Some(end);
@@ -227,17 +227,15 @@ impl Plan {
         let (entry, more) = (&self.entries[at], failed.count());
         let what = match entry.last.as_ref()? {
             RunOutcome::NotStarted(reason) => format!("could not be started: {reason}"),
-            RunOutcome::Exit(Exit::Code(0)) => "exited successfully".to_owned(),
             RunOutcome::Exit(exit) => exit.to_string(),
         };
-        let what = if entry.runs >= RUNS_MAX {
-            format!("ran {RUNS_MAX} times, which is the limit; the last run {what}")
+        let what = if entry.failures >= FAILURES_MAX {
+            format!("failed {FAILURES_MAX} times, which is the limit; the last run {what}")
         } else {
             what
         };
         let times = match entry.failures {
-            _ if entry.runs >= RUNS_MAX => String::new(),
-            0 | 1 => String::new(),
+            0 | 1 | FAILURES_MAX => String::new(),
             failures => format!(" in the last of {failures} failed runs"),
         };
         let others = match more {
@@ -264,7 +262,7 @@ impl Plan {
             );
         }
         for entry in &self.entries {
-            assert!(entry.runs <= RUNS_MAX, "{} runs", entry.runs);
+            assert!(entry.failures <= FAILURES_MAX, "{entry:?}");
         }
     }
 }

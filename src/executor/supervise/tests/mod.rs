@@ -399,7 +399,7 @@ fn failure_message_includes_process_and_exit() {
         world.exit(0, Exit::Code(3));
         world.tick();
     }
-    let expected = "Task failed. Process 'main' ran 100 times, which is the limit; the last run failed \
+    let expected = "Task failed. Process 'main' failed 100 times, which is the limit; the last run failed \
                     with status 3.";
     assert_eq!(message(&world), expected);
 }
@@ -415,6 +415,20 @@ fn terminating_task_starts_no_process() {
     assert_eq!(world.starts.iter().map(|it| it.0).collect::<Vec<_>>(), [0]);
     while !world.is_over {
         assert!(world.tick(), "nothing moves");
+    }
+    assert_eq!(world.end(), TaskState::Failed);
+}
+
+#[test]
+fn successful_runs_of_a_daemon_are_unlimited() {
+    let mut definition = task(vec![process("helper")]);
+    definition.processes[0].daemon = true;
+    definition.processes[0].max_failures = 0;
+    let mut world = World::new(definition);
+    for run in 0..300 {
+        assert!(!world.is_over, "run {run}");
+        world.exit(0, Exit::Code(i32::from(run >= 200)));
+        world.tick();
     }
     assert_eq!(world.end(), TaskState::Failed);
 }

@@ -178,7 +178,7 @@ impl Checker<'_> {
             "{run:?} {seen:?}"
         );
         assert_eq!(run.number, seen.starts);
-        assert!(seen.starts < 100);
+        assert!(seen.failures < 100);
         let rest = seen
             .ended_at
             .is_none_or(|end| now - end >= process.min_duration);
@@ -238,7 +238,7 @@ impl Checker<'_> {
                 seen.failed = is_spent && !process.ephemeral;
             }
         }
-        seen.failed |= !seen.finished && seen.starts >= 100;
+        seen.failed |= !seen.finished && seen.failures >= 100;
     }
 
     fn check_started(&mut self, now: Instant, id: CheckId) {
