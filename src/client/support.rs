@@ -27,6 +27,10 @@ fn level_5_feature(runtime: &RuntimeConfig) -> Option<&'static str> {
         .or(target)
 }
 
+fn level_6_feature(runtime: &RuntimeConfig) -> Option<&'static str> {
+    runtime.stop_timeout_secs.map(|_| "stop_timeout_secs")
+}
+
 /// Fails if the job uses fields that its scheduler does not support.
 pub(crate) fn check(session: &mut Session<'_, '_>, job: &LoadedJob) -> Result<(), CommandError> {
     let runtime = job
@@ -43,6 +47,7 @@ pub(crate) fn check(session: &mut Session<'_, '_>, job: &LoadedJob) -> Result<()
     probe.task_config.get_or_insert_default().runtime = Some(RuntimeConfig {
         env: [("PROBE".to_owned(), String::new())].into(),
         image_process: runtime.and_then(|it| it.image_process.clone()),
+        stop_timeout_secs: runtime.and_then(|it| it.stop_timeout_secs),
         expose: runtime
             .iter()
             .flat_map(|it| &it.expose)
@@ -67,12 +72,18 @@ pub(crate) fn check(session: &mut Session<'_, '_>, job: &LoadedJob) -> Result<()
     let known = result.task_config.unwrap_or_default();
     let dropped_notify = (has_notify && known.notify.is_none()).then_some("notify");
     let known = known.runtime;
-    let dropped = runtime
-        .and_then(level_5_feature)
-        .filter(|_| known.as_ref().and_then(level_5_feature).is_none());
-    if let Some(feature) = dropped.or(dropped_notify) {
+    let dropped = |feature: fn(&RuntimeConfig) -> Option<&'static str>| {
+        runtime
+            .and_then(feature)
+            .filter(|_| known.as_ref().and_then(feature).is_none())
+    };
+    let level_6 = dropped(level_6_feature).zip(Some("0.6.0"));
+    let level_5 = dropped(level_5_feature)
+        .or(dropped_notify)
+        .zip(Some("0.5.0"));
+    if let Some((feature, release)) = level_6.or(level_5) {
         let message = format!(
-            "The scheduler of cluster {} is too old for {}, which has {feature}. Upgrade it to 0.5.0 or later.",
+            "The scheduler of cluster {} is too old for {}, which has {feature}. Upgrade it to {release} or later.",
             job.key.cluster, job.key
         );
         return Err(CommandError::new(Exit::InvalidConfiguration, message));
@@ -80,6 +91,10 @@ pub(crate) fn check(session: &mut Session<'_, '_>, job: &LoadedJob) -> Result<()
     if known.is_some() || runtime.is_none() && has_notify {
         return Ok(());
     }
+    Err(level_3_error(job, runtime))
+}
+
+fn level_3_error(job: &LoadedJob, runtime: Option<&RuntimeConfig>) -> CommandError {
     let is_used = |name: &&str| {
         job.job
             .get(name)
@@ -98,5 +113,5 @@ pub(crate) fn check(session: &mut Session<'_, '_>, job: &LoadedJob) -> Result<()
         job.key,
         used.join(", ")
     );
-    Err(CommandError::new(Exit::InvalidConfiguration, message))
+    CommandError::new(Exit::InvalidConfiguration, message)
 }

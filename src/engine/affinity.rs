@@ -109,7 +109,9 @@ impl Engine {
         hold: Duration,
     ) {
         for (instance, agent) in kept {
-            let until = now.mono + hold;
+            let old = self.head.active_instance(&instance.0, instance.1);
+            let stop = old.map(|it| it.config.runtime.stop_timeout());
+            let until = now.mono + hold + stop.unwrap_or_default();
             let timer = Timer::Affinity {
                 instance: instance.clone(),
             };

@@ -22,13 +22,13 @@ impl Engine {
     pub(super) fn set_task_timer(&mut self, now: Now, task: &ScheduledTask) {
         use ScheduleStatus as S;
         let options = &self.context.options;
-        let limit = now.mono + options.transient_timeout;
+        let start_limit = now.mono + options.transient_timeout;
+        let limit = start_limit + task.config.runtime.stop_timeout();
         let age = |at| self.context.ages.of(now, at);
         let since = || age(task.last_event_at().unwrap_or_default());
         let (at, reason) = match task.status {
-            S::Assigned | S::Preempting | S::Restarting | S::Draining => {
-                (limit, TaskTimer::TimedOut)
-            }
+            S::Assigned => (start_limit, TaskTimer::TimedOut),
+            S::Preempting | S::Restarting | S::Draining => (limit, TaskTimer::TimedOut),
             S::Killing => {
                 let delay = options
                     .kill_retry

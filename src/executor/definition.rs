@@ -154,6 +154,7 @@ impl Definition {
                 max_concurrency: job.task.max_concurrency as usize,
                 finalization_wait: job.task.finalization_wait,
                 kill_wait: Duration::from_millis(order.kill_wait_ms),
+                signals_all: true,
                 lifecycle: shutdown.as_ref().map(|(_, http)| Lifecycle {
                     graceful_wait: http.graceful_shutdown_wait_secs,
                     shutdown_wait: http.shutdown_wait_secs,
@@ -182,6 +183,9 @@ impl Definition {
             announcement: job.announce.map(|it| (it, announce_timeout)),
         };
         definition.expose(&order.runtime.expose, &health)?;
+        definition
+            .task
+            .apply_stop_timeout(order.runtime.stop_timeout());
         Ok(definition)
     }
 
@@ -457,6 +461,7 @@ mod tests {
             max_concurrency: 2,
             finalization_wait: seconds(11),
             kill_wait: seconds(14),
+            signals_all: true,
             lifecycle: Some(Lifecycle {
                 graceful_wait: seconds(8),
                 shutdown_wait: seconds(9),

@@ -20,6 +20,8 @@ pub enum Capability {
     ImageProcess = 4,
     /// Implements [`ExposedPort::target`](crate::ExposedPort::target).
     FixedPorts = 5,
+    /// Implements [`RuntimeConfig::stop_timeout_secs`](crate::RuntimeConfig::stop_timeout_secs).
+    StopTimeout = 6,
 }
 
 impl Capability {
@@ -40,6 +42,7 @@ impl Capability {
             }
             Self::ImageProcess => "Agent cannot run a job without processes: upgrade it",
             Self::FixedPorts => "Agent does not support the target of Expose: upgrade it",
+            Self::StopTimeout => "Agent does not support stop_timeout_secs: upgrade it",
         }
     }
 }
@@ -81,6 +84,10 @@ impl Capabilities {
             (
                 Capability::FixedPorts,
                 config.runtime.fixed_ports().next().is_some(),
+            ),
+            (
+                Capability::StopTimeout,
+                config.runtime.stop_timeout_secs > 0,
             ),
         ];
         let is_lacking = |(it, is_needed): &(Capability, bool)| *is_needed && !self.has(*it);

@@ -4,6 +4,7 @@ use super::image_process::ImageProcess;
 use aurora_base::{format, tagged_newtype, tagged_struct};
 use std::collections::BTreeMap;
 use std::fmt;
+use std::time::Duration;
 
 /// The job fields that Apache Aurora does not have. Empty for a job that uses none of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -24,11 +25,16 @@ pub struct RuntimeConfig {
     pub has_stop_signal: bool,
     /// Set if the job has an image and no processes.
     pub image_process: Option<ImageProcess>,
+    /// Time from the stop signal to SIGKILL; 0 means the default.
+    pub stop_timeout_secs: u32,
 }
 
 impl RuntimeConfig {
     /// The feature level that introduced it.
     pub const LEVEL: u32 = 3;
+
+    /// Time from the stop signal to SIGKILL, unless the job has a `stop_timeout_secs`.
+    pub const DEFAULT_STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
     /// The valid values of a process's `stop_signal`.
     pub const STOP_SIGNALS: [&str; 10] = [
@@ -38,6 +44,11 @@ impl RuntimeConfig {
     /// Whether the job uses none of these fields.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
+    }
+
+    /// The job's `stop_timeout_secs`, or zero. Every timeout that includes the stop of a task is extended by it.
+    pub fn stop_timeout(&self) -> Duration {
+        Duration::from_secs(self.stop_timeout_secs.into())
     }
 
     /// The fixed ports that the task listens on. No other task on its host may have them.
@@ -83,9 +94,12 @@ impl RuntimeConfig {
             parts.push(format!("drain {}s", it.drain_secs));
             add("expose", &it.name, parts.join(", "));
         }
-        if self.timeout_secs > 0 {
-            all.push(("timeout_secs".to_owned(), self.timeout_secs.to_string()));
-        }
+        let timeouts = [
+            ("timeout_secs", self.timeout_secs),
+            ("stop_timeout_secs", self.stop_timeout_secs),
+        ];
+        let timeouts = timeouts.into_iter().filter(|(_, secs)| *secs > 0);
+        all.extend(timeouts.map(|(name, secs)| (name.to_owned(), secs.to_string())));
         all.extend(self.image_process.iter().flat_map(ImageProcess::describe));
         all
     }
@@ -160,6 +174,7 @@ tagged_newtype!(SecretValue);
 tagged_struct! {
     RuntimeConfig optional {
         0 env, 1 secrets, 2 files, 3 data, 4 expose, 5 timeout_secs, 6 has_stop_signal, 7 image_process since 5,
+        8 stop_timeout_secs since 6,
     }
     SecretRef { 0 name, 1 version }
     Bundle { 0 path, 1 digest, 2 size }

@@ -534,3 +534,21 @@ fn short_and_long_directory_names_are_both_adopted() {
         left.next().is_none().then_some(())
     });
 }
+
+#[test]
+fn stop_timeout_of_the_job_overrides_those_of_the_host() {
+    let root = Directory::new("host-stop-timeout");
+    let mut config = config(&root.0);
+    config.kill_wait = Duration::from_millis(50);
+    config.stop_timeout = Duration::from_millis(100);
+    let agent = Agent::open(config);
+    let script = "trap 'sleep 1; touch finished; exit' TERM; touch ready; sleep 1000 & wait";
+    let mut order = order("t", &data(script));
+    order.runtime.stop_timeout_secs = 600;
+    rt::block_on(agent.host.launch(order)).unwrap();
+    let has = |name: &str| agent.sandbox("t").join(name).exists();
+    until("the trap is set", || has("ready").then_some(()));
+    agent.kill("t");
+    agent.wait("t", TaskState::Killed);
+    assert!(has("finished"));
+}

@@ -111,15 +111,15 @@ fn daemon_with_many_runs_has_bounded_records_and_logs() {
     let script =
         "echo >>runs; case $(wc -l <runs) in 151) exit 1;; 251) touch last; exec sleep 1000;; esac";
     let mut task = Task::run(&directory.0, &data(script, more), |_| {});
-    task.wait("the last run starts", |it| {
-        it.sandbox().join("last").exists().then_some(())
+    until("the last run starts", || {
+        task.sandbox().join("last").exists().then_some(())
     });
     task.kill();
     task.wait_for(TaskStateRecord::Killed);
     let runs = task.processes().into_iter().map(|it| it.run);
     let late: Vec<u32> = runs.filter(|run| *run >= 100).collect();
     assert_eq!(late, [150, 151, 151, 250]);
-    let file = std::fs::File::open(task.directory.join("recent-runs")).unwrap();
+    let file = fs::File::open(task.directory.join("recent-runs")).unwrap();
     let recent = aurora_executor::checkpoint::Tail::default().poll(&file);
     assert_eq!(recent.unwrap().len(), 200);
     let logs = task.sandbox().join(".logs/main");

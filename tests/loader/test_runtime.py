@@ -122,6 +122,7 @@ class Syntax(LoaderTest):
             ("Job.expose[0].port", "1 to 65535", "expose=[Expose('a', 65536)]"),
             ("Job.expose[0].port", "required", "expose=[Expose('a')]"),
             ("Job.timeout_secs", "out of range", "timeout_secs=-1"),
+            ("Job.stop_timeout_secs", "out of range", "stop_timeout_secs=0"),
             ("Job.notify.url", "must start with https://", "notify=Notify('chat.example')"),
             ("Job.files[0]", "expected a Files", "files=['app']"),
             ("Job.env[A]", "one of String, Secret", "env={'A': None}"),
@@ -157,6 +158,7 @@ class Compatibility(LoaderTest):
 
     NAMES = (
         "env", "files", "data", "expose", "cron_timezone", "timeout_secs", "stop_signal", "image", "user", "notify",
+        "stop_timeout_secs",
     )  # fmt: skip
     TYPES = ("Secret", "Files", "Data", "Expose", "Notify")
 

@@ -276,6 +276,10 @@ impl Docker {
             // So that the engine creates it.
             container.insert("WorkingDir".to_owned(), json!(workdir));
         }
+        if let secs @ 1.. = start.order.runtime.stop_timeout_secs {
+            // Applies when the engine itself stops the container, such as before its restart.
+            container.entry("StopTimeout").or_insert(json!(secs));
+        }
         if let Some(memory) = host.get("Memory").cloned() {
             // The default is the task's own limit, which the engine rejects if it is lower.
             host.entry("MemorySwap").or_insert(memory);

@@ -56,7 +56,7 @@ impl HostConfig {
             hostname: hostname.to_owned(),
             allow_root_tasks: false,
             protected_keys: Vec::new(),
-            kill_wait: Duration::from_secs(60),
+            kill_wait: aurora_model::RuntimeConfig::DEFAULT_STOP_TIMEOUT,
             stop_timeout: Duration::from_secs(120),
             sandbox_age_max: Duration::from_secs(7 * 86_400),
             disk_headroom_percent: 10,

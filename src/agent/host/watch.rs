@@ -303,10 +303,11 @@ impl Watch {
             Some(own) => own + SLACK,
             None => config.stop_timeout.max(config.kill_wait),
         };
-        // Draining connections must not shorten the time for the shutdown itself.
         let order = self.task.directory.read_order().ok().flatten();
-        let exposed = order.iter().flat_map(|order| &order.runtime.expose);
-        stop + exposed.map(readiness::drain_time).max().unwrap_or_default()
+        let runtime = order.map(|it| it.runtime).unwrap_or_default();
+        // Draining connections must not shorten the time for the shutdown itself.
+        let drain = runtime.expose.iter().map(readiness::drain_time).max();
+        stop + runtime.stop_timeout() + drain.unwrap_or_default()
     }
 
     /// Kills an executor that has not terminated its task in time.

@@ -353,7 +353,8 @@ pub fn hello<R: TaskRunner>(runner: &R, config: &SessionConfig, offering: &Offer
                 .with(Capability::Runtime)
                 .with(Capability::ObserverRelay)
                 .with(Capability::ImageProcess)
-                .with(Capability::FixedPorts),
+                .with(Capability::FixedPorts)
+                .with(Capability::StopTimeout),
             state,
             revocable: config.revocable,
             observer: config.observer,

@@ -19,6 +19,8 @@ const DATA_NAME_MAX: usize = 64;
 const PATH_BYTES_MAX: usize = 1_024;
 /// The whole stop sequence must fit into the default `-transient_task_state_timeout`.
 const DRAIN_SECS_MAX: u32 = 120;
+/// Bounds how long one task can delay an update or a drain.
+const STOP_TIMEOUT_SECS_MAX: u32 = 86_400;
 
 impl Rules {
     /// Derives `has_stop_signal` and validates the rest.
@@ -30,8 +32,8 @@ impl Rules {
                 return Ok(());
             }
             return reject(format!(
-                "env, files, data, expose, timeout_secs and stop_signal require {EXECUTOR}; other executors \
-                 ignore them."
+                "env, files, data, expose, timeout_secs, stop_timeout_secs and stop_signal require {EXECUTOR}; \
+                 other executors ignore them."
             ));
         };
         let data = executor.data.as_deref().unwrap_or_default();
@@ -41,6 +43,11 @@ impl Rules {
             return reject(
                 "timeout_secs applies to batch and cron jobs; remove it from this service.",
             );
+        }
+        if config.runtime.stop_timeout_secs > STOP_TIMEOUT_SECS_MAX {
+            return reject(format!(
+                "stop_timeout_secs must be at most {STOP_TIMEOUT_SECS_MAX}."
+            ));
         }
         if self.is_mesos {
             check_for_mesos(&config.runtime)?;
@@ -321,6 +328,7 @@ mod tests {
             timeout_secs: 1,
             has_stop_signal: false,
             image_process: None,
+            stop_timeout_secs: STOP_TIMEOUT_SECS_MAX,
         };
         TaskConfig {
             runtime,
@@ -428,6 +436,7 @@ mod tests {
             ("task's ports", |it| it.expose[0].name = "other".into()),
             ("1 to 65535", |it| it.expose[0].port = 0),
             ("drain_secs", |it| it.expose[0].drain_secs += 1),
+            ("stop_timeout_secs", |it| it.stop_timeout_secs += 1),
         ];
         for (expected, change) in cases {
             assert_rejected(expected, |it| change(&mut it.runtime));

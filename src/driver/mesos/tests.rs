@@ -262,12 +262,23 @@ fn offers_expire_and_launches_time_out() {
 
 /// Returns the `TaskInfo` of a task with this container, in a cluster with one global mount.
 fn task_info(container: Container, executor_path: Option<&str>) -> Value {
+    task_info_with(container, executor_path, 0)
+}
+
+fn task_info_with(
+    container: Container,
+    executor_path: Option<&str>,
+    stop_timeout_secs: u32,
+) -> Value {
     let DriverCommand::Launch {
-        order, mut task, ..
+        mut order,
+        mut task,
+        ..
     } = launch("a")
     else {
         unreachable!("expected a launch");
     };
+    order.runtime.stop_timeout_secs = stop_timeout_secs;
     let config = Arc::make_mut(&mut Arc::make_mut(&mut task).config);
     config.container = container;
     config.executor.take_if(|_| executor_path.is_none());
@@ -286,6 +297,15 @@ fn task_info(container: Container, executor_path: Option<&str>) -> Value {
     shares.add(&offered.map(|it| it.as_object().unwrap().clone()));
     let launch = task_info::Launch { order, task };
     infos.build(&launch, &mut shares).unwrap()
+}
+
+#[test]
+fn stop_timeout_extends_the_shutdown_of_the_executor() {
+    let grace = |secs| {
+        let info = task_info_with(Container::default(), Some("/executor"), secs);
+        info["executor"]["shutdown_grace_period"]["nanoseconds"].as_u64()
+    };
+    assert_eq!((grace(0), grace(600)), (None, Some(630_000_000_000)));
 }
 
 fn mount_points(info: &Value) -> Vec<&str> {

@@ -29,6 +29,7 @@ mod resume_tasks;
 mod scenarios;
 mod secrets;
 mod spread;
+mod stopping;
 mod strays;
 mod stress;
 mod update_stress;

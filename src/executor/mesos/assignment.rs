@@ -4,16 +4,12 @@ use super::users;
 use crate::flags::ExecutorFlags;
 use aurora_base::base64;
 use aurora_base::clock;
-use aurora_model::TaskConfig;
+use aurora_model::{RuntimeConfig, TaskConfig};
 use aurora_protocol::order::Order;
 use aurora_thrift::Value as _;
 use aurora_thrift::api::AssignedTask;
 use aurora_thrift::protocol::binary::BinaryInput;
 use serde_json::Value;
-use std::time::Duration;
-
-/// Grace period between SIGTERM and SIGKILL when a task is killed.
-const KILL_WAIT: Duration = Duration::from_secs(60);
 
 /// A resource's amount in thousandths.
 fn milli(task: &Value, name: &str) -> i64 {
@@ -55,7 +51,8 @@ pub(super) fn order(info: &Value, hostname: &str, flags: &ExecutorFlags) -> Resu
     });
     let ports = assigned.assigned_ports.into_iter();
     let ports = ports.filter_map(|(name, port)| Some((name, u16::try_from(port).ok()?)));
-    let kill_wait = flags.stop_timeout.map_or(KILL_WAIT, |it| it.min(KILL_WAIT));
+    let kill_wait = RuntimeConfig::DEFAULT_STOP_TIMEOUT;
+    let kill_wait = flags.stop_timeout.map_or(kill_wait, |it| it.min(kill_wait));
     let destination = format!("{:?}", flags.logger.destination);
     Ok(Order {
         task: assigned.task_id.unwrap_or_default(),

@@ -71,6 +71,9 @@ pub(crate) struct TaskDefinition {
     pub finalization_wait: Duration,
     /// The same budget when the task is killed.
     pub kill_wait: Duration,
+    /// Whether all processes are signaled after half of the budget. Otherwise, top-level processes have all of it to
+    /// stop their own children.
+    pub signals_all: bool,
     /// Shutdown endpoints that are called before signals are sent, if the task has any.
     pub lifecycle: Option<Lifecycle>,
     /// Status checks. The task is running once all pass, and fails when one fails. Without any, it is running once a
@@ -82,4 +85,18 @@ pub(crate) struct TaskDefinition {
     pub is_announced: bool,
     /// The task fails if it is still active after this time.
     pub timeout: Option<Duration>,
+}
+
+impl TaskDefinition {
+    /// Applies the job's `stop_timeout_secs`, unless it is zero.
+    pub(crate) fn apply_stop_timeout(&mut self, timeout: Duration) {
+        if timeout.is_zero() {
+            return;
+        }
+        self.kill_wait = timeout;
+        // A worker is also stopped when another process of its task fails.
+        self.finalization_wait = self.finalization_wait.max(timeout);
+        // The children of a worker do the work that it waits for.
+        self.signals_all = false;
+    }
 }

@@ -13,8 +13,9 @@
 //!
 //! *Active* runs the regular plan. *Notifying* calls the task's shutdown endpoints. *Cleaning* sends SIGTERM once to
 //! each process and waits until none is left: first to the top-level processes, then to their orphans, and after half
-//! of the time to all, regardless of process group or session. *Finalizing* runs the final plan. *Killing* sends
-//! SIGKILL until no process is left. The terminal state is reported only then, so a terminal task has no processes.
+//! of the time to all, regardless of process group or session, unless the job has a `stop_timeout_secs`. *Finalizing*
+//! runs the final plan. *Killing* sends SIGKILL until no process is left. The terminal state is reported only then, so
+//! a terminal task has no processes.
 //!
 //! Invariants ([`Supervisor::check_invariants`]): a process has at most one active run, starts only after all its
 //! predecessors have finished, and never exceeds `max_concurrency`; regular processes start only in Active, final ones

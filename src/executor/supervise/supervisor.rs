@@ -516,10 +516,11 @@ impl Supervisor {
         if !self.is_childless {
             self.effects.push_back(Effect::Terminate);
         }
+        let halfway = now + budget / LEADER_BUDGET_DIVISOR;
         self.stage = Stage::Cleaning {
             until: now + budget,
             next_round: now + SIGNAL_INTERVAL,
-            signal_all_at: Some(now + budget / LEADER_BUDGET_DIVISOR),
+            signal_all_at: self.definition().signals_all.then_some(halfway),
         };
     }
 

@@ -13,6 +13,7 @@ thrift_struct! {
         6 timeout_secs "timeoutSecs": plain i32,
         7 has_stop_signal "hasStopSignal": plain bool,
         8 image_process "imageProcess": opt ImageProcess,
+        9 stop_timeout_secs "stopTimeoutSecs": opt i32,
     }
 
     /// The process of a job with an image and no processes. Fields that are set override the image's configuration.

@@ -63,6 +63,7 @@ pub fn runtime_config(wire: Option<&api::RuntimeConfig>) -> Converted<model::Run
         timeout_secs: number(wire.timeout_secs, "timeout_secs")?,
         has_stop_signal: wire.has_stop_signal,
         image_process,
+        stop_timeout_secs: number(wire.stop_timeout_secs.unwrap_or(0), "stop_timeout_secs")?,
     })
 }
 
@@ -118,5 +119,6 @@ pub fn runtime_config_to_wire(config: &model::RuntimeConfig) -> Option<api::Runt
         timeout_secs: config.timeout_secs.cast_signed(),
         has_stop_signal: config.has_stop_signal,
         image_process,
+        stop_timeout_secs: Some(config.stop_timeout_secs.cast_signed()).filter(|it| *it != 0),
     })
 }

@@ -119,6 +119,9 @@ pub(super) fn config(
     if job.get("timeout_secs").is_some() {
         config.timeout_secs = number(job, "timeout_secs", 0, i32::MAX.cast_unsigned())?;
     }
+    if job.get("stop_timeout_secs").is_some() {
+        config.stop_timeout_secs = number(job, "stop_timeout_secs", 1, i32::MAX.cast_unsigned())?;
+    }
     let mut processes = items(&job["task"]["processes"]);
     config.has_stop_signal = processes.any(|it| it.get("stop_signal").is_some());
     config.image_process = super::image::process(job)?;

@@ -432,3 +432,24 @@ fn successful_runs_of_a_daemon_are_unlimited() {
     }
     assert_eq!(world.end(), TaskState::Failed);
 }
+
+#[test]
+fn stop_timeout_is_not_shortened_by_signaling_children() {
+    let timeout = Duration::from_secs(200);
+    for is_killed in [true, false] {
+        let mut definition = task(vec![process("worker"), process("other")]);
+        definition.apply_stop_timeout(timeout);
+        let mut world = World::new(definition);
+        world.waiting.insert(0);
+        let start = world.now;
+        if is_killed {
+            world.kill();
+        } else {
+            world.exit(1, Exit::Code(1));
+        }
+        while world.runs().contains(&0) {
+            assert!(world.tick());
+        }
+        assert_eq!(world.now.since(start), timeout);
+    }
+}

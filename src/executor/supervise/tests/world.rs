@@ -24,6 +24,7 @@ pub(super) fn task(processes: Vec<Process>) -> TaskDefinition {
         max_concurrency: 0,
         finalization_wait: Duration::from_secs(30),
         kill_wait: Duration::from_secs(60),
+        signals_all: true,
         lifecycle: None,
         checks: Vec::new(),
         exposed: ExposedPorts::default(),

@@ -34,6 +34,7 @@ fn runtime() -> RuntimeConfig {
         timeout_secs: 600,
         has_stop_signal: true,
         image_process: None,
+        stop_timeout_secs: 0,
     }
 }
 

@@ -81,12 +81,28 @@ fn application_ops() -> Vec<Op> {
     Vec::from([Some(application), None].map(set).map(Op::Version))
 }
 
+fn stop_timeout() -> Op {
+    let mut config = TaskConfig::empty(JobKey::new("role", "prod", "job").unwrap());
+    config.runtime.stop_timeout_secs = 600;
+    Op::AddTasks {
+        config: Arc::new(config),
+        tasks: vec![(0, TaskId::new("t-0"))],
+        event: event(ScheduleStatus::Pending),
+    }
+}
+
+#[test]
+fn stop_timeout_requires_level_6() {
+    assert_eq!(required_level(&[stop_timeout()]), 6);
+}
+
 pub(super) fn records() -> Vec<Record> {
     vec![
         batch(ops()),
         batch(guarded_update_ops()),
         batch(overlap_ops()),
         batch(application_ops()),
+        batch(vec![stop_timeout()]),
     ]
 }
 
