@@ -3,7 +3,11 @@
 use super::maintenance::drain;
 use super::updates::{settings, start};
 use super::world::{World, config, create, key, kill};
-use aurora_model::{AgentId, Capability, ScheduleStatus as S, TaskConfig};
+use crate::command::Command;
+use aurora_model::{
+    AgentId, Capability, InstanceRange, ScheduleStatus as S, TaskConfig, UpdateSettings,
+    UpdateStatus,
+};
 use std::time::Duration;
 
 fn worker(priority: i32) -> TaskConfig {
@@ -13,14 +17,14 @@ fn worker(priority: i32) -> TaskConfig {
     })
 }
 
-fn with_worker() -> World {
+fn with_workers(count: u32) -> World {
     let mut world = World::with(1, |it| it.update_affinity = Some(Duration::from_secs(180)));
     let profile = &mut world.agents.entry(AgentId::new("a")).or_default().profile;
     profile.capabilities = [Capability::Runtime, Capability::StopTimeout]
         .into_iter()
         .collect();
     world.agent_up("a");
-    world.submit(&create(worker(0), 1));
+    world.submit(&create(worker(0), count));
     world.run_all();
     world
 }
@@ -38,7 +42,7 @@ fn linger(world: &mut World, minutes: u64) {
 #[test]
 fn stopping_task_is_lost_only_after_its_stop_timeout() {
     for (command, status) in [(kill("j"), S::Killing), (drain(&["a"], 0), S::Draining)] {
-        let mut world = with_worker();
+        let mut world = with_workers(1);
         world.command(None, &command);
         linger(&mut world, 64);
         assert_eq!(world.statuses(&key("j")), [status]);
@@ -49,7 +53,7 @@ fn stopping_task_is_lost_only_after_its_stop_timeout() {
 
 #[test]
 fn update_affinity_outlasts_the_stop_timeout() {
-    let mut world = with_worker();
+    let mut world = with_workers(1);
     world.command(None, &start(worker(1), 1, settings(1)));
     linger(&mut world, 60);
     assert_eq!(
@@ -67,4 +71,27 @@ fn agent_that_would_ignore_the_stop_timeout_is_not_used() {
     world.submit(&create(worker(0), 1));
     world.run_until_idle();
     assert_eq!(world.reasons(), [Capability::StopTimeout.missing_reason()]);
+}
+
+#[test]
+fn progress_deadline_does_not_expire_while_a_task_stops() {
+    // The task is stopped by the update itself, or by a restart that blocks the update.
+    for is_restarted in [false, true] {
+        let mut world = with_workers(2);
+        if is_restarted {
+            let (job, shards, user) = (key("j"), [1].into(), "user".to_owned());
+            world.command(None, &Command::RestartShards { job, shards, user });
+        }
+        let settings = UpdateSettings {
+            guarded: Some(true),
+            progress_deadline_secs: Some(100),
+            only: InstanceRange::of([0]),
+            ..settings(1)
+        };
+        world.command(None, &start(worker(1), 2, settings));
+        linger(&mut world, 60);
+        let tables = world.tables();
+        let status = tables.updates().active_of(&key("j")).map(|it| it.status());
+        assert_eq!(status, Some(UpdateStatus::RollingForward), "{is_restarted}");
+    }
 }

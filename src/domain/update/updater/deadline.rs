@@ -63,11 +63,15 @@ impl Updater {
         instance: InstanceId,
         job: &impl JobView,
     ) -> Option<UpdateFailure> {
-        let is_stuck = self.working.is_empty() && has_expired(job.idle_time(), self.deadline?, job);
+        let task = job.active_task(instance);
+        // The instance may be down because a drain or a restart is still stopping it.
+        let stop = task.as_ref().map(|it| it.config.runtime.stop_timeout());
+        let limit = self.deadline? + stop.unwrap_or_default();
+        let is_stuck = self.working.is_empty() && has_expired(job.idle_time(), limit, job);
         is_stuck.then(|| UpdateFailure {
             cause: Cause::InstanceDown,
             instance,
-            task: job.active_task(instance).map(|task| task.id.clone()),
+            task: task.map(|task| task.id.clone()),
         })
     }
 }
