@@ -5,23 +5,40 @@ use super::{Api, validate};
 use aurora_base::clock;
 use aurora_domain::cron::Schedule;
 use aurora_engine::command::{Command, UpdateCommand};
-use aurora_engine::view::Forecast;
+use aurora_engine::view::{Forecast, Remedy};
 use aurora_model::{JobKey, UNSECURE};
 use aurora_storage::ReplyCode;
-use aurora_thrift::api::{JobConfiguration, JobUpdateRequest};
+use aurora_thrift::api::{JobConfiguration, JobUpdateRequest, Misfit, PopulateJobResult};
 use aurora_thrift::convert;
 use aurora_thrift::service::PopulateJobConfig;
+use std::sync::Arc;
 
 impl Api {
     pub(super) async fn dry_run(&self, args: &PopulateJobConfig) -> ReadResult {
         let description = respond::required(args.description.as_ref(), "description")?;
-        let command = self.submission(without_files(description), args)?;
+        let description = without_files(description);
+        let job = validate::job(&self.config.rules, &description)?;
+        let (task, count) = (Arc::clone(&job.task), job.instance_count);
+        let command = self.submission(job, description, args)?;
         let tables = self.scheduler.read().await?;
-        let reply = self.forecast()?.dry_run(clock::both(), &tables, &command);
-        Ok(match reply.code {
-            ReplyCode::Ok => respond::replied(aurora_storage::Reply::ok()),
-            _ => respond::replied(reply),
-        })
+        let forecast = self.forecast()?;
+        let reply = forecast.dry_run(clock::both(), &tables, &command);
+        if reply.code != ReplyCode::Ok {
+            return Ok(respond::replied(reply));
+        }
+        let (remedy, misfit_reason) = forecast.misfit(&task, count).unzip();
+        let misfit = remedy.map(|remedy| match remedy {
+            // Offers omit the resources that other frameworks hold.
+            _ if self.config.rules.is_mesos => Misfit::Temporary,
+            Remedy::Nothing | Remedy::Waiting => Misfit::Temporary,
+            Remedy::StoppingServices => Misfit::Occupied,
+            Remedy::OtherHosts => Misfit::Permanent,
+        });
+        Ok(respond::found(PopulateJobResult {
+            task_config: None,
+            misfit,
+            misfit_reason,
+        }))
     }
 
     pub(super) fn forecast(&self) -> Result<Forecast, respond::Rejection> {
@@ -32,10 +49,10 @@ impl Api {
     /// Returns the command that would submit the job.
     fn submission(
         &self,
+        job: aurora_model::JobConfiguration,
         description: JobConfiguration,
         args: &PopulateJobConfig,
     ) -> Result<Command, respond::Rejection> {
-        let job = validate::job(&self.config.rules, &description)?;
         self.check_exposed_ports(&job.task)?;
         let user = UNSECURE.to_owned();
         if let Some(schedule) = &job.cron_schedule {

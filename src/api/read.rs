@@ -76,17 +76,20 @@ impl Api {
         let with_reason = |task: &Arc<ScheduledTask>| {
             let own = (!task.config.runtime.data.is_empty()).then_some(task.instance);
             let entry = reasons.entry((Arc::as_ptr(&task.config), own));
-            let (reason, is_temporary) = entry.or_insert_with(|| {
-                let is_temporary = forecast.map(|it| it.will_place(task));
-                (Arc::<str>::from(waiting.of(task)), is_temporary)
+            let reason = entry.or_insert_with(|| {
+                Arc::new(PendingReason {
+                    task_id: None,
+                    reason: Some(waiting.without_amounts(task)),
+                    is_temporary: forecast.map(|it| it.will_place(task)),
+                    amounts: waiting.amounts(task),
+                })
             });
-            (task.id.clone(), Arc::clone(reason), *is_temporary)
+            (task.id.clone(), Arc::clone(reason))
         };
         let found: Vec<_> = found.iter().map(with_reason).collect();
-        let rows = Rows::new(found, |(id, reason, is_temporary)| PendingReason {
+        let rows = Rows::new(found, |(id, reason)| PendingReason {
             task_id: Some(id.as_str().to_owned()),
-            reason: Some(reason.to_string()),
-            is_temporary: *is_temporary,
+            ..PendingReason::clone(reason)
         });
         let empty = GetPendingReasonResult::default();
         Ok((ResponseResult::GetPendingReasonResult(empty), rows))
@@ -139,6 +142,7 @@ impl Api {
         self.resolve_secrets(&mut job.task).await?;
         Ok(respond::found(PopulateJobResult {
             task_config: Some(task_config_to_wire(&job.task)),
+            ..PopulateJobResult::default()
         }))
     }
 }

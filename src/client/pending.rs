@@ -5,7 +5,7 @@ use super::key::ClusterJob;
 use super::render::diff::ranges;
 use super::scheduler::Retry;
 use super::session::{Session, instance_of, task_query};
-use aurora_thrift::api::{ResponseResult, ScheduledTask};
+use aurora_thrift::api::{PendingReason, ResponseResult, ScheduledTask};
 use aurora_thrift::service::{GetPendingReason, Request};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,8 +28,16 @@ pub(crate) fn reasons(
         return Ok(BTreeMap::new());
     };
     let reasons = result.reasons.into_iter();
-    let reasons = reasons.filter_map(|one| Some((one.task_id?, one.reason?)));
-    Ok(reasons.filter(|(_, reason)| !reason.is_empty()).collect())
+    Ok(reasons
+        .filter_map(|one| Some((one.task_id.clone()?, describe(&one)?)))
+        .collect())
+}
+
+/// Returns a reason with its amounts, or `None` if the scheduler has none yet.
+pub(crate) fn describe(pending: &PendingReason) -> Option<String> {
+    let reason = pending.reason.as_ref().filter(|it| !it.is_empty())?;
+    let amounts = pending.amounts.as_ref().map(|it| format!(" ({it})"));
+    Some(format!("{reason}{}", amounts.unwrap_or_default()))
 }
 
 /// Groups instances by reason, such as `[0-2]: Insufficient: CPU`.

@@ -320,7 +320,10 @@ impl State {
             Request::GetQuota(_) => ok(Some(quota())),
             Request::PopulateJobConfig(args) => {
                 let task_config = args.description.clone().unwrap().task_config;
-                let result = PopulateJobResult { task_config };
+                let result = PopulateJobResult {
+                    task_config,
+                    ..PopulateJobResult::default()
+                };
                 ok(Some(ResponseResult::PopulateJobResult(result)))
             }
             Request::GetConfigSummary(_) => ok(Some(self.summary())),
@@ -435,7 +438,7 @@ impl State {
         let reason = |task: &ScheduledTask| PendingReason {
             task_id: task.assigned_task.clone().unwrap().task_id,
             reason: Some("Insufficient: cpu".to_owned()),
-            is_temporary: None,
+            ..PendingReason::default()
         };
         let reasons = self.tasks.iter().filter(waits).map(reason).collect();
         ResponseResult::GetPendingReasonResult(GetPendingReasonResult { reasons })

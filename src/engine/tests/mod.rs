@@ -11,6 +11,7 @@ mod data;
 mod deploy;
 mod disruptions;
 mod failing;
+mod fit;
 mod guarded_updates;
 mod history;
 mod hosts;

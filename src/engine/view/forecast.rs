@@ -24,12 +24,12 @@ const RECONNECT_GRACE: Duration = Duration::from_secs(30);
 /// A snapshot of the engine's state. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Forecast {
-    options: Arc<EngineOptions>,
-    hosts: OrdMap<AgentId, Arc<AgentHost>>,
+    pub(super) options: Arc<EngineOptions>,
+    pub(super) hosts: OrdMap<AgentId, Arc<AgentHost>>,
     revocable: Revocable,
-    tables: Tables,
+    pub(super) tables: Tables,
     /// Whether an agent may be about to reconnect.
-    expects_agents: bool,
+    pub(super) expects_agents: bool,
 }
 
 impl Engine {
@@ -139,7 +139,7 @@ impl Forecast {
     }
 
     /// Whether a host has not connected to this leader yet, so that nothing is known about its resources.
-    fn has_unseen_hosts(&self) -> bool {
+    pub(super) fn has_unseen_hosts(&self) -> bool {
         let mut hosts = self.tables.hosts();
         self.hosts.is_empty() || hosts.any(|host| !self.hosts.contains_key(&host.agent))
     }
@@ -163,15 +163,26 @@ impl Forecast {
         config: &TaskConfig,
         preempts: bool,
     ) -> Resources {
-        let options = &*self.options;
-        let is_revocable = is_revocable(config, options);
         let victims = VictimFilter {
             waiting: config,
-            tiers: &options.tiers,
+            tiers: &self.options.tiers,
         };
+        self.capacity_without(agent_host, config, |it| {
+            is_stopping(it) || preempts && victims.can_preempt(&it.config)
+        })
+    }
+
+    /// Returns the resources that a host will have for a task once the tasks that `leaves` selects have exited.
+    pub(super) fn capacity_without(
+        &self,
+        agent_host: &AgentHost,
+        config: &TaskConfig,
+        leaves: impl Fn(&ScheduledTask) -> bool,
+    ) -> Resources {
+        let options = &*self.options;
+        let is_revocable = is_revocable(config, options);
         let tasks = self.tables.tasks_on_agent(&agent_host.agent);
-        let leaving =
-            tasks.filter(|it| is_stopping(it) || preempts && victims.can_preempt(&it.config));
+        let leaving = tasks.filter(|it| leaves(it));
         let left = self.revocable.left(&self.tables, agent_host, options);
         leaving.fold(
             left.seen_by(is_revocable, options.revocable),
@@ -187,7 +198,7 @@ impl Forecast {
     }
 }
 
-fn is_stopping(task: &ScheduledTask) -> bool {
+pub(super) fn is_stopping(task: &ScheduledTask) -> bool {
     use ScheduleStatus::{Draining, Killing, Preempting, Restarting};
     matches!(task.status, Draining | Killing | Preempting | Restarting)
 }

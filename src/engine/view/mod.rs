@@ -1,14 +1,18 @@
 //! The scheduler's in-memory state, as published for the web UI, the API and metrics.
 
 mod agents;
+mod amounts;
 mod build;
+mod fit;
 mod forecast;
 
 pub use agents::AgentViews;
+pub use amounts::MaxResources;
+pub use fit::Remedy;
 pub use forecast::Forecast;
 
 use aurora_base::clock::Instant;
-use aurora_domain::placement::PendingReason;
+use aurora_domain::placement::{PendingReason, Rejection};
 use aurora_model::{
     AgentId, AgentProfile, AgentSession, Attribute, JobKey, MaintenanceMode, Ports, Resources,
     ScheduledTask, TaskConfig, TaskId,
@@ -16,7 +20,7 @@ use aurora_model::{
 use aurora_protocol::routes::BlockedPort;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// The scheduler's lifecycle stage, with upstream's names.
@@ -146,11 +150,9 @@ pub struct View {
 
 impl View {
     /// Returns a task's pending reasons, joined by commas; empty if none is known.
-    ///
-    /// This searches all groups. For many tasks, use [`View::pending_reasons`].
     #[cfg(test)]
     pub(crate) fn pending_reason(&self, task: &ScheduledTask) -> String {
-        reason(self.pending.iter(), task)
+        self.pending_reasons().without_amounts(task)
     }
 
     /// Indexes the pending reasons for repeated lookups.
@@ -159,29 +161,75 @@ impl View {
         for group in &self.pending {
             by_job.entry(&group.config.job).or_default().push(group);
         }
-        PendingReasons(by_job)
+        let most = OnceLock::new();
+        PendingReasons {
+            view: self,
+            by_job,
+            most,
+        }
+    }
+
+    /// Returns the most that a task can request. Visits every host.
+    pub fn max_resources(&self) -> MaxResources {
+        MaxResources::among(self.agents.iter(), self.overhead())
+    }
+
+    fn overhead(&self) -> Resources {
+        let options = self.forecast.as_ref().map(|it| &it.options);
+        options.map(|it| it.executor_overhead).unwrap_or_default()
     }
 }
 
 /// Pending reasons, indexed by job.
 #[derive(Debug)]
-pub struct PendingReasons<'a>(BTreeMap<&'a JobKey, Vec<&'a PendingGroup>>);
-
-impl PendingReasons<'_> {
-    /// The reasons why a task is pending, joined by commas; empty if none is known.
-    pub fn of(&self, task: &ScheduledTask) -> String {
-        let groups = self.0.get(task.job());
-        reason(groups.into_iter().flatten().copied(), task)
-    }
+pub struct PendingReasons<'a> {
+    view: &'a View,
+    by_job: BTreeMap<&'a JobKey, Vec<&'a PendingGroup>>,
+    most: OnceLock<MaxResources>,
 }
 
-fn reason<'a>(mut groups: impl Iterator<Item = &'a PendingGroup>, task: &ScheduledTask) -> String {
-    let group = if task.config.runtime.data.is_empty() {
-        groups.find(|group| Arc::ptr_eq(&group.config, &task.config) || group.config == task.config)
-    } else {
-        groups.find(|group| group.tasks.first() == Some(&task.id))
-    };
-    group
-        .map(|g| PendingReason::join(&g.reasons, ","))
-        .unwrap_or_default()
+impl PendingReasons<'_> {
+    /// The reasons why a task is pending, followed by the amounts; empty if none is known.
+    pub fn of(&self, task: &ScheduledTask) -> String {
+        let reasons = self.without_amounts(task);
+        match self.amounts(task) {
+            Some(amounts) => format!("{reasons} ({amounts})"),
+            None => reasons,
+        }
+    }
+
+    /// The reasons in upstream's words, joined by commas.
+    pub fn without_amounts(&self, task: &ScheduledTask) -> String {
+        let reasons = self.group(task).map(|it| &it.reasons[..]);
+        PendingReason::join(reasons.unwrap_or_default(), ",")
+    }
+
+    /// The requested and the free amounts of the resources that a pending task lacks.
+    pub fn amounts(&self, task: &ScheduledTask) -> Option<String> {
+        let (view, group, need) = (self.view, self.group(task)?, task.config.resources);
+        let Some(pin) = view.forecast.as_ref().and_then(|it| it.tables.pin_of(task)) else {
+            let most = self.most.get_or_init(|| view.max_resources());
+            return most.explain_all(&group.reasons, &need);
+        };
+        // Only the host of its data counts.
+        let is_open = |it: &&AgentView| it.connected && it.mode == MaintenanceMode::None;
+        let host = view
+            .agents
+            .iter()
+            .filter(is_open)
+            .find(|it| it.host == pin.host)?;
+        let free = amounts::larger(host.free.minus(view.overhead()), Resources::default());
+        let vetoes = Rejection::Short { need, free }.vetoes().into_iter();
+        let reasons: Vec<_> = vetoes.map(|it| it.reason).collect();
+        MaxResources { total: need, free }.explain_all(&reasons, &need)
+    }
+
+    fn group(&self, task: &ScheduledTask) -> Option<&PendingGroup> {
+        let mut groups = self.by_job.get(task.job())?.iter().copied();
+        if task.config.runtime.data.is_empty() {
+            groups.find(|it| Arc::ptr_eq(&it.config, &task.config) || it.config == task.config)
+        } else {
+            groups.find(|it| it.tasks.first() == Some(&task.id))
+        }
+    }
 }

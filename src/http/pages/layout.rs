@@ -7,7 +7,6 @@ use super::super::state::is_serving;
 use super::super::state::{Leadership, Shared};
 use super::links::observer_root;
 use super::observer_links::ObserverLinks;
-use super::pending::MaxResources;
 use super::stderr::StderrBudget;
 use super::text;
 use super::version::tag_of;
@@ -57,7 +56,7 @@ pub(super) struct Context {
     /// The query string of the request, without the question mark.
     pub(super) query: String,
     /// The largest resources of any host, computed on first use.
-    pub(super) max_resources: OnceLock<MaxResources>,
+    pub(super) max_resources: OnceLock<aurora_engine::view::MaxResources>,
     pub(super) caller: Caller,
     /// Cached results of [`Context::shows_config`].
     pub(super) shown_jobs: RefCell<BTreeMap<JobKey, bool>>,

@@ -91,6 +91,8 @@ thrift_struct! {
         2 reason "reason": opt String,
         // Whether the reason resolves without intervention. Set only if the request has `forecast`.
         100 is_temporary "isTemporary": opt bool,
+        // The requested and the free amounts of the resources that are insufficient, for display.
+        101 amounts "amounts": opt String,
     }
 
     /// A request to drain a host while respecting the SLA policies of its jobs.

@@ -1,12 +1,24 @@
 //! API responses.
 
 use super::*;
-use crate::describe::{thrift_struct, thrift_union};
+use crate::describe::{thrift_enum, thrift_struct, thrift_union};
+
+thrift_enum! {
+    /// Why a job does not fit: a state that may pass, the tasks of other services, or the hosts themselves.
+    Misfit {
+        Temporary "TEMPORARY" = 0,
+        Occupied "OCCUPIED" = 1,
+        Permanent "PERMANENT" = 2,
+    }
+}
 
 thrift_struct! {
     /// The task configuration with defaults filled in.
     PopulateJobResult {
         2 task_config "taskConfig": opt TaskConfig,
+        // Set by a dry run if the instances would not all find a host. The reason continues the job's name.
+        100 misfit "misfit": opt Misfit,
+        101 misfit_reason "misfitReason": opt String,
     }
 
     /// A role's quota and consumption.

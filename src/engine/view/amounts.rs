@@ -1,0 +1,113 @@
+//! The amounts behind a pending reason such as `Insufficient: RAM`.
+
+use super::AgentView;
+use aurora_base::format;
+use aurora_domain::placement::{PendingReason, ResourceKind};
+use aurora_model::{MaintenanceMode, MilliCpus, Resources};
+
+/// The largest total and the largest free amount of each resource that a task can request on any one host.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct MaxResources {
+    pub(super) total: Resources,
+    pub(super) free: Resources,
+}
+
+impl MaxResources {
+    /// Considers the hosts that accept tasks.
+    pub(super) fn among<'a>(
+        agents: impl Iterator<Item = &'a AgentView>,
+        overhead: Resources,
+    ) -> Self {
+        let is_open = |mode| matches!(mode, MaintenanceMode::None | MaintenanceMode::Scheduled);
+        let usable = agents.filter(|agent| agent.connected && is_open(agent.mode));
+        usable.fold(Self::default(), |most, agent| Self {
+            total: larger(most.total, agent.total.minus(overhead)),
+            free: larger(most.free, agent.free.minus(overhead)),
+        })
+    }
+
+    /// Compares the requested amount of a resource with what the hosts have.
+    pub fn explain(&self, kind: ResourceKind, requested: &Resources) -> String {
+        let [requested, free, total] =
+            [requested, &self.free, &self.total].map(|it| amount(kind, it));
+        let show = |amount| show(kind, amount);
+        if requested <= free {
+            return format!(
+                "{} requested, which no suitable host has free",
+                show(requested)
+            );
+        }
+        let text = format!("{} requested, at most {} free", show(requested), show(free));
+        if requested <= total {
+            return text;
+        }
+        format!("{text}; no host has more than {}", show(total))
+    }
+
+    /// Explains each resource that `reasons` name. Returns `None` if they name none.
+    pub(super) fn explain_all(
+        &self,
+        reasons: &[PendingReason],
+        requested: &Resources,
+    ) -> Option<String> {
+        let texts = reasons.iter().filter_map(|reason| match reason {
+            PendingReason::Insufficient(kind) => Some(self.explain(*kind, requested)),
+            PendingReason::Text(_) => None,
+        });
+        Some(texts.collect::<Vec<_>>().join("; ")).filter(|it| !it.is_empty())
+    }
+}
+
+pub(super) fn larger(one: Resources, other: Resources) -> Resources {
+    Resources {
+        cpus: MilliCpus(one.cpus.0.max(other.cpus.0)),
+        ram_mb: one.ram_mb.max(other.ram_mb),
+        disk_mb: one.disk_mb.max(other.disk_mb),
+        ports: one.ports.max(other.ports),
+        gpus: one.gpus.max(other.gpus),
+    }
+}
+
+fn amount(kind: ResourceKind, resources: &Resources) -> i64 {
+    match kind {
+        ResourceKind::Cpu => resources.cpus.0,
+        ResourceKind::Ram => resources.ram_mb,
+        ResourceKind::Disk => resources.disk_mb,
+        ResourceKind::Ports => resources.ports.into(),
+        ResourceKind::Gpu => resources.gpus,
+    }
+}
+
+fn show(kind: ResourceKind, amount: i64) -> String {
+    match kind {
+        ResourceKind::Cpu => format!("{} cores", format::decimal(MilliCpus(amount).as_cores())),
+        ResourceKind::Ram => format!("{} memory", format::megabytes(amount)),
+        ResourceKind::Disk => format!("{} disk", format::megabytes(amount)),
+        ResourceKind::Ports => format!("{amount} ports"),
+        ResourceKind::Gpu => format!("{amount} GPUs"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn explanation_names_only_the_limits_that_are_exceeded() {
+        let of = |cores: i64| Resources {
+            cpus: MilliCpus(cores * 1000),
+            ..Resources::default()
+        };
+        let (total, free) = (of(8), of(6));
+        let explain = |cores| MaxResources { total, free }.explain(ResourceKind::Cpu, &of(cores));
+        assert_eq!(
+            explain(64),
+            "64 cores requested, at most 6 cores free; no host has more than 8 cores"
+        );
+        assert_eq!(explain(7), "7 cores requested, at most 6 cores free");
+        assert_eq!(
+            explain(2),
+            "2 cores requested, which no suitable host has free"
+        );
+    }
+}

@@ -1,0 +1,211 @@
+//! Predicts whether all instances of a job will find a host once they replace its current tasks.
+
+use super::amounts::{MaxResources, larger};
+use super::forecast::{Forecast, is_stopping};
+use crate::capacity::{is_revocable, needs};
+use crate::fixed_ports;
+use aurora_domain::placement::{
+    AgentHost, Demand, Host, Limits, NearestFit, PendingReason, Rejection,
+};
+use aurora_domain::placement::{evaluate, missing_user_reason};
+use aurora_domain::preemption::VictimFilter;
+use aurora_model::{AgentId, MaintenanceMode, Resources, ScheduledTask, TaskConfig};
+use aurora_storage::DataPin;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The most that must happen for a job to fit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Remedy {
+    /// The job's own tasks, stopping tasks and victims of preemption exit.
+    Nothing,
+    /// Hosts return or get the role's user, and batch jobs finish.
+    Waiting,
+    /// Other services stop.
+    StoppingServices,
+    /// A host is added or changed.
+    OtherHosts,
+}
+
+impl Forecast {
+    /// Returns what keeps `count` instances from being placed, with a description. `None` if they fit.
+    pub fn misfit(&self, config: &TaskConfig, count: u32) -> Option<(Remedy, String)> {
+        let obstacle = |assumed| Trial::new(self, config, assumed).run(count).err();
+        let mut found = (Remedy::Waiting, obstacle(Remedy::Nothing)?);
+        // Revocable resources come and go.
+        if self.has_unseen_hosts() || is_revocable(config, &self.options) {
+            return Some(found).filter(|_| !self.expects_agents);
+        }
+        for (assumed, next) in [
+            (Remedy::Waiting, Remedy::StoppingServices),
+            (Remedy::StoppingServices, Remedy::OtherHosts),
+        ] {
+            let Some(reason) = obstacle(assumed) else {
+                break;
+            };
+            found = (next, reason);
+        }
+        Some(found)
+    }
+}
+
+/// A simulated placement of a job's instances.
+struct Trial<'a> {
+    cluster: &'a Forecast,
+    demand: Demand<'a>,
+    assumed: Remedy,
+    limits: Option<Limits>,
+    /// The free resources of the hosts that have received an instance.
+    used: BTreeMap<&'a AgentId, Resources>,
+    nearest: NearestFit,
+    /// An obstacle that is not a veto.
+    other: Option<String>,
+    most: MaxResources,
+}
+
+impl<'a> Trial<'a> {
+    fn new(cluster: &'a Forecast, config: &'a TaskConfig, assumed: Remedy) -> Self {
+        let need = needs(config, cluster.options.executor_overhead);
+        Self {
+            cluster,
+            demand: Demand { config, need },
+            assumed,
+            limits: Limits::of(config),
+            used: BTreeMap::new(),
+            nearest: NearestFit::default(),
+            other: None,
+            most: MaxResources::default(),
+        }
+    }
+
+    fn run(mut self, count: u32) -> Result<(), String> {
+        let config = self.demand.config;
+        let pins = self.cluster.tables.data().of_job(&config.job);
+        let mut placed = 0;
+        for pin in pins.filter(|it| it.instance < count && !config.runtime.data.is_empty()) {
+            self.place_pinned(pin)?;
+            placed += 1;
+        }
+        for host in self.hosts() {
+            while placed < count && self.place(host) {
+                placed += 1;
+            }
+            if placed == count {
+                return Ok(());
+            }
+        }
+        let reason = self.reason("No host is connected");
+        Err(match placed {
+            0 => format!("does not fit on any host: {reason}"),
+            _ => format!("has room for only {placed} of {count} instances: {reason}"),
+        })
+    }
+
+    fn hosts(&self) -> impl Iterator<Item = &'a AgentHost> + use<'a> {
+        let cluster = self.cluster;
+        let includes_down = self.assumed >= Remedy::Waiting || cluster.expects_agents;
+        let removed = cluster.tables.removed_hosts();
+        let hosts = cluster.hosts.values().map(|it| &**it);
+        hosts.filter(move |it| (it.connected || includes_down) && !removed.is_retired(&it.agent))
+    }
+
+    fn place_pinned(&mut self, pin: &DataPin) -> Result<(), String> {
+        let hosts = self
+            .hosts()
+            .filter(|it| it.agent == pin.agent || *it.host == pin.host);
+        let fits = match hosts.max_by_key(|it| it.connected) {
+            Some(host) => self.place(host),
+            None => self.assumed >= Remedy::Waiting,
+        };
+        if fits {
+            return Ok(());
+        }
+        let (DataPin { instance, host, .. }, reason) =
+            (pin, self.reason("its agent is not connected"));
+        Err(format!(
+            "does not fit on host {host}, which has the data of instance {instance}: {reason}"
+        ))
+    }
+
+    /// Places one instance on a host, or records why that is impossible.
+    fn place(&mut self, agent_host: &'a AgentHost) -> bool {
+        let (Demand { config, need }, agent) = (self.demand, &agent_host.agent);
+        let no_users = BTreeSet::new();
+        let mut host = agent_host.candidate();
+        if self.assumed >= Remedy::Waiting {
+            let (mode, missing_users) = (MaintenanceMode::None, &no_users);
+            host = Host {
+                mode,
+                missing_users,
+                ..host
+            };
+        }
+        let used = self.used.get(agent).copied();
+        let free = used.unwrap_or_else(|| self.capacity(agent_host));
+        if let Some(rejection) = evaluate(&self.demand, &host, self.limits.as_ref(), || free) {
+            self.record(agent_host, &rejection);
+            return false;
+        }
+        let holder = fixed_ports::holder(&self.cluster.tables, agent, config);
+        let held = holder
+            .filter(|(_, task)| !self.leaves(task))
+            .map(|(port, _)| port);
+        if let Some(port) = held.or(used.and(config.runtime.fixed_ports().next())) {
+            self.other = Some(format!("only one task per host can listen on port {port}"));
+            return false;
+        }
+        // The instances of a batch job can run one after another.
+        if config.is_service {
+            self.used.insert(agent, free.minus(need));
+            self.limits
+                .iter_mut()
+                .for_each(|it| it.add(&agent_host.attributes));
+        }
+        true
+    }
+
+    /// Whether a task is assumed to free its resources.
+    fn leaves(&self, task: &ScheduledTask) -> bool {
+        let (waiting, options) = (self.demand.config, &self.cluster.options);
+        let victims = VictimFilter {
+            waiting,
+            tiers: &options.tiers,
+        };
+        *task.job() == waiting.job
+            || is_stopping(task)
+            || options.preemption_initial_delay.is_some() && victims.can_preempt(&task.config)
+            || self.assumed >= Remedy::Waiting && !task.config.is_service
+            || self.assumed >= Remedy::StoppingServices
+    }
+
+    fn capacity(&self, agent_host: &AgentHost) -> Resources {
+        self.cluster
+            .capacity_without(agent_host, self.demand.config, |task| self.leaves(task))
+    }
+
+    fn record(&mut self, agent_host: &AgentHost, rejection: &Rejection<'_>) {
+        let config = self.demand.config;
+        let overhead = self.demand.need.minus(config.resources);
+        if let Rejection::Short { free, .. } = rejection {
+            self.most.free = larger(self.most.free, free.minus(overhead));
+        }
+        if *rejection == Rejection::MissingUser {
+            self.other = Some(missing_user_reason(config.job.role(), &agent_host.host));
+        }
+        self.nearest.offer(rejection);
+    }
+
+    fn reason(&self, default: &str) -> String {
+        let requested = &self.demand.config.resources;
+        let overhead = self.demand.need.minus(*requested);
+        let totals = self.hosts().map(|it| it.total.minus(overhead));
+        let total = totals.fold(Resources::default(), larger);
+        let mut reasons = self.nearest.reasons();
+        reasons.extend(self.other.clone().map(PendingReason::Text));
+        let text = PendingReason::join(&reasons, ", ");
+        match (MaxResources { total, ..self.most }).explain_all(&reasons, requested) {
+            Some(amounts) => format!("{text} ({amounts})"),
+            None if text.is_empty() => default.to_owned(),
+            None => text,
+        }
+    }
+}
