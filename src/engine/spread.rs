@@ -1,6 +1,6 @@
 //! Counts a job's instances per host, so that placement can spread them.
 
-use aurora_model::{AgentId, JobKey};
+use aurora_model::{AgentId, JobKey, ScheduleStatus};
 use aurora_storage::Tables;
 use foldhash::HashMap;
 use std::cell::OnceCell;
@@ -46,9 +46,18 @@ impl<'a> Spread<'a> {
             return None;
         }
         let mut counts = HashMap::default();
-        if active > self.pending {
+        // With `overlap`, an instance counts where its new task is.
+        let secondary = tables.secondary_tasks(self.job);
+        let new: Vec<_> = secondary
+            .filter(|it| it.status != ScheduleStatus::Killing)
+            .collect();
+        if active > self.pending || !new.is_empty() {
             let tasks = tables.active_tasks_of_job(self.job);
-            for agent in tasks.filter_map(|it| it.agent.clone()) {
+            let staying = tasks.filter(|task| new.iter().all(|it| it.instance != task.instance));
+            for agent in staying
+                .chain(new.iter().copied())
+                .filter_map(|it| it.agent.clone())
+            {
                 *counts.entry(agent).or_default() += 1;
             }
         }

@@ -1,7 +1,9 @@
 //! Tests of the spreading of a job's instances.
 
+use super::updates::{settings, start, version};
 use super::world::{World, config, create, key};
-use aurora_model::{AgentId, TaskState};
+use aurora_model::{AgentId, TaskState, UpdateSettings, UpdateStatus};
+use std::time::Duration;
 
 fn hosts(world: &World) -> Vec<String> {
     let (tables, job) = (world.tables(), key("j"));
@@ -51,4 +53,28 @@ fn constraint_wins_over_spreading() {
     world.submit(&create(config("j", |_| {}), 2));
     world.run_all();
     assert_eq!(hosts(&world), ["a", "a"]);
+}
+
+#[test]
+fn instances_stay_apart_during_an_update_with_overlap() {
+    let mut world = World::new(1);
+    for name in ["a", "b", "c"] {
+        world.agent_up(name);
+    }
+    world.submit(&create(version("j", 0), 3));
+    world.run_all();
+    // Moves the rotation of hosts away from the order of the instances.
+    world.submit(&create(config("other", |_| {}), 1));
+    world.run_all();
+    let settings = UpdateSettings {
+        overlap: true,
+        ..settings(1)
+    };
+    let update = world.started(&start(version("j", 1), 3, settings));
+    for _ in 0..12 {
+        world.run_all();
+        assert_eq!(hosts(&world), ["a", "b", "c"]);
+        world.pass(Duration::from_secs(22));
+    }
+    assert_eq!(world.state(&update), UpdateStatus::RolledForward);
 }
