@@ -33,6 +33,7 @@ pub mod scheduler;
 mod secret_input;
 pub mod session;
 mod support;
+mod task;
 mod tty;
 mod tunnel;
 mod uptime;

@@ -7,12 +7,12 @@ use crate::progress::Progress;
 use crate::render::fields::Difference;
 use crate::scheduler::{COMMAND_FAILURE, Retry};
 use crate::session::{Session, instance_of, task_query};
+use crate::task::{config_of, is_active};
 use crate::verbs::changes::Changes;
 use crate::verbs::cron_job;
 use crate::verbs::current::{changes, current_job, current_version, is_equivalent, versions};
 use crate::verbs::plan::{Update, numbers, populated, update_diff};
 use crate::verbs::rollout::service::{paused, status_of};
-use crate::verbs::rollout::{config_of, is_active};
 use crate::verbs::update::{active, update_details};
 use aurora_thrift::api::{
     Application, Deployment, GetJobVersionsResult, JobConfiguration, JobUpdateDetails,

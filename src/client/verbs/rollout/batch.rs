@@ -1,7 +1,6 @@
 //! Runs a batch job and waits until it has succeeded.
 
 use super::failure::Failure;
-use super::tasks::{changed_at, config_of, ended_ids, has_exited, id_of, is_active, newest};
 use super::watch::{Obstacle, Watch};
 use crate::convert;
 use crate::exit::{CommandError, Exit};
@@ -10,6 +9,7 @@ use crate::key::ClusterJob;
 use crate::render::diff::ranges;
 use crate::scheduler::{Retry, expect_ok};
 use crate::session::{Session, instance_of, wire_instances};
+use crate::task::{changed_at, config_of, ended_ids, has_exited, id_of, is_active, newest};
 use aurora_thrift::api::{
     Deployment, JobConfiguration, ResponseCode, ScheduleStatus, ScheduledTask,
 };

@@ -1,10 +1,10 @@
 //! Explains a failure: what happened to the task, and the tail of its output.
 
-use super::tasks::{host_of, id_of, label, message_of};
 use super::watch::Obstacle;
 use crate::exit::{CommandError, Exit};
 use crate::key::ClusterJob;
 use crate::session::{Session, instance_of};
+use crate::task::{host_of, id_of, label, message_of};
 use aurora_base::format;
 use aurora_protocol::task_calls::{
     LOG_BYTES_MAX, LogQuery, LogStart, LogState, Output, TaskCall, TaskPosition, TaskResponse,

@@ -8,10 +8,7 @@ mod failure;
 pub(crate) mod restarts;
 mod running;
 pub(crate) mod service;
-mod tasks;
 mod watch;
-
-pub(crate) use tasks::{config_of, is_active};
 
 use std::time::Duration;
 

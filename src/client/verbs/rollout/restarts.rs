@@ -1,11 +1,11 @@
 //! Reports the state in which the scheduler finds a service after its deploy.
 
 use super::failure::{Failure, output};
-use super::tasks::{changed_at, has_exited, id_of, label};
 use crate::exit::{CommandError, Exit};
 use crate::key::ClusterJob;
 use crate::names;
 use crate::session::Session;
+use crate::task::{changed_at, has_exited, id_of, label};
 use aurora_thrift::api::{GetJobStatuses, JobProblemKind, JobStatus, ScheduleStatus, TaskConfig};
 use serde_json::Value;
 use std::time::Duration;

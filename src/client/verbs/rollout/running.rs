@@ -2,13 +2,13 @@
 
 use super::failure::Failure;
 use super::restarts::status;
-use super::tasks::{changed_at, ended_ids, has_exited, id_of, is_active};
 use super::watch::Watch;
 use crate::convert;
 use crate::exit::CommandError;
 use crate::key::ClusterJob;
 use crate::scheduler::Retry;
 use crate::session::{Session, instance_of, wire_instances};
+use crate::task::{changed_at, ended_ids, has_exited, id_of, is_active};
 use aurora_thrift::api::{ScheduleStatus, ScheduledTask};
 use aurora_thrift::service::{Request, RestartShards};
 use std::collections::{BTreeMap, BTreeSet};

@@ -2,13 +2,13 @@
 
 use super::failure::Failure;
 pub(crate) use super::running::await_running;
-use super::tasks::{changed_at, has_exited, is_active, label, newest};
 use super::watch::Watch;
 use crate::exit::{CommandError, Exit};
 use crate::key::ClusterJob;
 use crate::render::diff::ranges;
 use crate::scheduler::{Retry, expect_ok};
 use crate::session::{Session, instance_of};
+use crate::task::{changed_at, has_exited, is_active, label, newest};
 use crate::verbs::plan::{Update, numbers};
 use crate::verbs::update::{submit, update_details};
 use aurora_thrift::api::{

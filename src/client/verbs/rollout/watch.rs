@@ -1,11 +1,11 @@
 //! Polls the tasks of a job, shows their progress, and detects tasks that will not start.
 
-use super::tasks::{ended_ids, id_of, label, message_of, was_skipped};
 use crate::exit::{CommandError, Exit};
 use crate::key::ClusterJob;
 use crate::progress::Progress;
 use crate::render::diff::ranges;
 use crate::session::{Session, instance_of, task_query};
+use crate::task::{ended_ids, id_of, label, message_of, was_skipped};
 use aurora_base::clock::Instant;
 use aurora_thrift::api::{GetPendingReasonResult, PendingReason, ScheduleStatus, ScheduledTask};
 use aurora_thrift::service::{GetPendingReason, Request};

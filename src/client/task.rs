@@ -13,12 +13,12 @@ const STOPPING: [ScheduleStatus; 4] = [
     ScheduleStatus::Restarting,
 ];
 
-pub(super) fn id_of(task: &ScheduledTask) -> &str {
+pub(crate) fn id_of(task: &ScheduledTask) -> &str {
     let assigned = task.assigned_task.as_ref();
     assigned.and_then(|it| it.task_id.as_deref()).unwrap_or("")
 }
 
-pub(super) fn host_of(task: &ScheduledTask) -> Option<&str> {
+pub(crate) fn host_of(task: &ScheduledTask) -> Option<&str> {
     let host = task.assigned_task.as_ref()?.slave_host.as_deref();
     host.filter(|host| !host.is_empty())
 }
@@ -32,19 +32,19 @@ pub(crate) fn is_active(task: &ScheduledTask) -> bool {
 }
 
 /// Time of the last event, in milliseconds by the scheduler's clock.
-pub(super) fn changed_at(task: &ScheduledTask) -> i64 {
+pub(crate) fn changed_at(task: &ScheduledTask) -> i64 {
     task.task_events.last().map_or(0, |event| event.timestamp)
 }
 
 /// Returns the result of the last failed probe, or else the message of the last event.
-pub(super) fn message_of(task: &ScheduledTask) -> Option<&str> {
+pub(crate) fn message_of(task: &ScheduledTask) -> Option<&str> {
     let message = task.task_events.last()?.message.as_deref();
     let message = task.last_probe.as_deref().or(message);
     message.filter(|message| !message.is_empty())
 }
 
 /// Returns whether the task was rescheduled because its host does not have the role's user.
-pub(super) fn was_skipped(task: &ScheduledTask) -> bool {
+pub(crate) fn was_skipped(task: &ScheduledTask) -> bool {
     let cause = task.task_events.last().and_then(|it| it.cause.as_deref());
     cause == Some(Cause::MissingUser.name())
 }
@@ -56,13 +56,13 @@ fn was_rejected(task: &ScheduledTask) -> bool {
 }
 
 /// Returns whether the task terminated without being stopped.
-pub(super) fn has_exited(task: &ScheduledTask) -> bool {
+pub(crate) fn has_exited(task: &ScheduledTask) -> bool {
     let is_request = |event: &TaskEvent| event.status.is_some_and(|it| STOPPING.contains(&it));
     !is_active(task) && !was_rejected(task) && !task.task_events.iter().any(is_request)
 }
 
 /// Returns the newest task of each instance.
-pub(super) fn newest<'t>(
+pub(crate) fn newest<'t>(
     tasks: impl IntoIterator<Item = &'t ScheduledTask> + Clone,
 ) -> BTreeMap<u32, &'t ScheduledTask> {
     // Timestamps alone are not enough: a task and its replacement can terminate in the same millisecond.
@@ -77,13 +77,13 @@ pub(super) fn newest<'t>(
 }
 
 /// Returns the IDs of the terminal tasks.
-pub(super) fn ended_ids(tasks: &[ScheduledTask]) -> BTreeSet<String> {
+pub(crate) fn ended_ids(tasks: &[ScheduledTask]) -> BTreeSet<String> {
     let ended = tasks.iter().filter(|task| !is_active(task));
     ended.map(|task| id_of(task).to_owned()).collect()
 }
 
 /// Returns a user-facing label for a task: `instance 0 on host1`.
-pub(super) fn label(task: &ScheduledTask) -> String {
+pub(crate) fn label(task: &ScheduledTask) -> String {
     let instance = instance_of(task).unwrap_or_default();
     match host_of(task) {
         Some(host) => format!("instance {instance} on {host}"),
