@@ -5,6 +5,7 @@ use super::key::ClusterJob;
 use super::render::diff::ranges;
 use super::scheduler::Retry;
 use super::session::{Session, instance_of, task_query};
+use super::task::id_of;
 use aurora_thrift::api::{PendingReason, ResponseResult, ScheduledTask};
 use aurora_thrift::service::{GetPendingReason, Request};
 use std::collections::{BTreeMap, BTreeSet};
@@ -47,8 +48,7 @@ pub(crate) fn by_instance(
 ) -> Vec<String> {
     let mut groups: BTreeMap<&str, BTreeSet<u32>> = BTreeMap::new();
     for task in tasks {
-        let id = task.assigned_task.as_ref().and_then(|a| a.task_id.as_ref());
-        let reason = id.and_then(|id| reasons.get(id));
+        let reason = reasons.get(id_of(task));
         if let (Some(reason), Some(instance)) = (reason, instance_of(task)) {
             groups.entry(reason).or_default().insert(instance);
         }

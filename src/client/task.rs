@@ -4,6 +4,7 @@ use crate::session::instance_of;
 use aurora_model::Cause;
 use aurora_thrift::api::{ACTIVE_STATES, ScheduleStatus, ScheduledTask, TaskConfig, TaskEvent};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 /// States of a task that is being stopped.
 const STOPPING: [ScheduleStatus; 4] = [
@@ -25,6 +26,16 @@ pub(crate) fn host_of(task: &ScheduledTask) -> Option<&str> {
 
 pub(crate) fn config_of(task: &ScheduledTask) -> Option<&TaskConfig> {
     task.assigned_task.as_ref()?.task.as_ref()
+}
+
+/// The longest `stop_timeout_secs` among the active tasks, which extends a wait for their exit.
+pub(crate) fn stop_timeout(tasks: &[ScheduledTask]) -> Duration {
+    let configs = tasks
+        .iter()
+        .filter(|it| is_active(it))
+        .filter_map(config_of);
+    let secs = configs.filter_map(|it| it.runtime.as_ref()?.stop_timeout_secs);
+    Duration::from_secs(secs.max().unwrap_or(0).unsigned_abs().into())
 }
 
 pub(crate) fn is_active(task: &ScheduledTask) -> bool {

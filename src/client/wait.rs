@@ -1,19 +1,27 @@
-//! Waits until instances reach a state.
+//! Polls the scheduler until a goal is reached.
 
 use super::exit::{CommandError, Exit};
 use super::key::ClusterJob;
 use super::pending::reasons;
 use super::progress::Progress;
 use super::session::{Session, instance_of};
+use super::task::{id_of, newest, stop_timeout, was_skipped};
 use aurora_base::backoff::Backoff;
-use aurora_model::Cause;
+use aurora_base::clock::Instant;
 use aurora_thrift::api::{LIVE_STATES, ScheduleStatus, ScheduledTask, TERMINAL_STATES};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Initial polling interval.
+/// The first interval of [`Pace::Backoff`].
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const POLL_BACKOFF: Backoff = Backoff::new(POLL_INTERVAL, Duration::from_secs(10));
+/// Minimum and maximum interval of [`Pace::Adaptive`].
+const POLL_MIN: Duration = Duration::from_millis(50);
+const POLL_MAX: Duration = Duration::from_secs(1);
+/// The interval is the time since the last change divided by this, so that short waits finish promptly.
+const IDLE_DIVISOR: u32 = 20;
+/// The interval is at least this multiple of the time that a poll takes, which is long for large jobs.
+const COST_FACTOR: u32 = 5;
 /// Timeout for a kill: the sum of upstream's backoff delays.
 pub(crate) const KILL_TIMEOUT: Duration = Duration::from_secs(254);
 
@@ -22,6 +30,99 @@ const REASON_DELAY: Duration = Duration::from_secs(3);
 
 /// How long an agent may take to accept or reject a new task before the client stops watching.
 const LAUNCH_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The intervals between polls.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Pace {
+    /// Short after a change, and longer while nothing happens.
+    Adaptive,
+    /// Doubling, as in upstream's client.
+    Backoff,
+    Fixed(Duration),
+}
+
+/// The timing and the status line of one wait.
+pub(crate) struct Waiter {
+    pace: Pace,
+    /// Whether the status is logged by default if there is no terminal.
+    is_logged: bool,
+    progress: Option<Progress>,
+    started_at: Instant,
+    polled_at: Instant,
+    changed_at: Instant,
+    delay: Duration,
+}
+
+impl Waiter {
+    pub(crate) fn new(session: &Session<'_, '_>, pace: Pace, is_logged: bool) -> Self {
+        let now = session.ctx.time().now();
+        Self {
+            pace,
+            is_logged,
+            progress: None,
+            started_at: now,
+            polled_at: now,
+            changed_at: now,
+            delay: Duration::ZERO,
+        }
+    }
+
+    /// Calls `goal` until it returns a value or fails.
+    pub(crate) fn until<T>(
+        mut self,
+        session: &mut Session<'_, '_>,
+        mut goal: impl FnMut(&mut Session<'_, '_>, &mut Self) -> Result<Option<T>, CommandError>,
+    ) -> Result<T, CommandError> {
+        loop {
+            if let Some(result) = goal(session, &mut self)? {
+                return Ok(result);
+            }
+            self.pause(session);
+        }
+    }
+
+    /// Sleeps until the next poll is due.
+    pub(crate) fn pause(&mut self, session: &Session<'_, '_>) {
+        let time = session.ctx.time();
+        let now = time.now();
+        self.delay = match self.pace {
+            Pace::Adaptive => {
+                let idle = now.since(self.changed_at) / IDLE_DIVISOR;
+                let cost = now.since(self.polled_at) * COST_FACTOR;
+                idle.max(cost).clamp(POLL_MIN, POLL_MAX)
+            }
+            Pace::Backoff => POLL_BACKOFF.double(self.delay),
+            Pace::Fixed(interval) => interval,
+        };
+        time.sleep(self.delay);
+        self.polled_at = time.now();
+    }
+
+    /// Records that a poll has found a change.
+    pub(crate) fn note_change(&mut self, now: Instant) {
+        self.changed_at = now;
+    }
+
+    pub(crate) fn show(&mut self, session: &mut Session<'_, '_>, text: &str) {
+        let new = || Progress::new(session.ctx, self.is_logged);
+        self.progress
+            .get_or_insert_with(new)
+            .show(session.ctx, text);
+    }
+
+    pub(crate) fn is_showing(&self) -> bool {
+        self.progress.is_some()
+    }
+
+    /// Removes the status line, so that other output can be printed.
+    pub(crate) fn clear(&mut self) {
+        self.progress = None;
+    }
+
+    fn elapsed(&self, session: &Session<'_, '_>) -> Duration {
+        session.ctx.time().now().since(self.started_at)
+    }
+}
 
 /// The state to wait for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,7 +141,7 @@ impl TargetState {
 }
 
 /// Waits until the given instances, or all, have reached `goal`. Instances without a task count as done. Returns the
-/// instances that have not reached it when `limit` expires.
+/// instances that have not reached it when `limit`, extended by their `stop_timeout_secs`, expires.
 ///
 /// # Errors
 ///
@@ -52,41 +153,34 @@ pub(crate) fn wait(
     goal: TargetState,
     limit: Option<Duration>,
 ) -> Result<BTreeSet<u32>, CommandError> {
-    let time = session.ctx.time();
-    let start = time.now();
-    let mut delay = Duration::ZERO;
-    let mut progress = Progress::new(session.ctx, limit.is_none());
     let mut user_missing_since = None;
-    loop {
+    Waiter::new(session, Pace::Backoff, limit.is_none()).until(session, |session, waiter| {
         let tasks = session.tasks(key, &[], instances, Exit::Api)?;
-        let states = newest_states(&tasks);
+        let (states, waited) = (newest_states(&tasks), waiter.elapsed(session));
         let late = states
             .iter()
             .filter(|(_, status)| !goal.is_reached(**status));
         let late: BTreeSet<u32> = late.map(|(instance, _)| *instance).collect();
-        if late.is_empty() || limit.is_some_and(|limit| time.now().since(start) >= limit) {
-            return Ok(late);
+        if late.is_empty() || limit.is_some_and(|it| waited >= it + stop_timeout(&tasks)) {
+            return Ok(Some(late));
         }
         match missing_user(&tasks).filter(|_| limit.is_none()) {
             None => user_missing_since = None,
-            Some(message) => {
-                // Another host may have the user, so give the scheduler time to try it.
-                if time
-                    .now()
-                    .since(*user_missing_since.get_or_insert(time.now()))
-                    >= LAUNCH_TIMEOUT
-                {
-                    return Err(CommandError::failure(format!(
-                        "{key} is still pending. {message}"
-                    )));
-                }
+            // Another host may have the user, so give the scheduler time to try it.
+            Some(message)
+                if waited >= *user_missing_since.get_or_insert(waited) + LAUNCH_TIMEOUT =>
+            {
+                return Err(CommandError::failure(format!(
+                    "{key} is still pending. {message}"
+                )));
             }
+            Some(_) => {}
         }
         let mut text = format!("Waiting: {}", summary(&states));
         let pending = states
             .values()
             .any(|status| *status == ScheduleStatus::Pending);
-        if pending && time.now().since(start) >= REASON_DELAY {
+        if pending && waited >= REASON_DELAY {
             let reasons: BTreeSet<String> = reasons(session, key)?.into_values().collect();
             if !reasons.is_empty() {
                 let reasons: Vec<String> = reasons.into_iter().collect();
@@ -96,10 +190,35 @@ pub(crate) fn wait(
         if let Some(message) = launch_failure(&tasks) {
             text.push_str(&format!(" (last launch failed: {message})"));
         }
-        progress.show(session.ctx, &text);
-        delay = POLL_BACKOFF.double(delay);
-        time.sleep(delay);
-    }
+        waiter.show(session, &text);
+        Ok(None)
+    })
+}
+
+/// Waits until no task of the job is being killed, and shows the `status` of the remaining instances. Returns those
+/// and the timeout if `limit`, extended by their `stop_timeout_secs`, expires.
+pub(crate) fn await_kills(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    limit: Duration,
+    status: impl Fn(&BTreeSet<u32>) -> String,
+) -> Result<Option<(BTreeSet<u32>, Duration)>, CommandError> {
+    Waiter::new(session, Pace::Adaptive, true).until(session, |session, waiter| {
+        let tasks = session.tasks(key, &[ScheduleStatus::Killing], None, Exit::Api)?;
+        if tasks.is_empty() {
+            return Ok(Some(None));
+        }
+        let instances = tasks.iter().filter_map(instance_of).collect();
+        let limit = limit.saturating_add(stop_timeout(&tasks));
+        if waiter.elapsed(session) >= limit {
+            return Ok(Some(Some((instances, limit))));
+        }
+        waiter.show(
+            session,
+            &format!("{}: {}", key.job.name(), status(&instances)),
+        );
+        Ok(None)
+    })
 }
 
 /// Waits briefly for the first launch of a new job. Returns the agent's message if it rejects the task.
@@ -111,45 +230,41 @@ pub(crate) fn first_launch_failure(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
 ) -> Result<Option<String>, CommandError> {
-    let time = session.ctx.time();
-    let start = time.now();
-    loop {
+    Waiter::new(session, Pace::Fixed(POLL_INTERVAL), false).until(session, |session, waiter| {
         let tasks = session.tasks(key, &[], Some(&BTreeSet::from([0])), Exit::Api)?;
         let failure = launch_failure(&tasks);
         let is_launching = newest_states(&tasks)
             .values()
             .any(|status| matches!(status, ScheduleStatus::Pending | ScheduleStatus::Assigned));
         if failure.is_some() || !is_launching {
-            return Ok(failure.map(str::to_owned));
+            return Ok(Some(failure.map(str::to_owned)));
         }
-        if time.now().since(start) >= LAUNCH_TIMEOUT {
-            // Report this only after the timeout, because another host may have the user.
-            return Ok(missing_user(&tasks).map(str::to_owned));
-        }
-        time.sleep(POLL_INTERVAL);
-    }
+        // Report this only after the timeout, because another host may have the user.
+        let is_late = waiter.elapsed(session) >= LAUNCH_TIMEOUT;
+        Ok(is_late.then(|| missing_user(&tasks).map(str::to_owned)))
+    })
 }
 
 /// Returns the agent's message if an instance's latest launch failed before the task started.
 fn launch_failure(tasks: &[ScheduledTask]) -> Option<&str> {
-    let failures: BTreeMap<&String, &str> = tasks
+    let failures: BTreeMap<&str, &str> = tasks
         .iter()
         .filter_map(|task| match task.task_events.as_slice() {
             [.., before, last]
                 if before.status == Some(ScheduleStatus::Assigned)
                     && last.status == Some(ScheduleStatus::Failed) =>
             {
-                id_of(task).zip(last.message.as_deref())
+                Some((id_of(task), last.message.as_deref()?))
             }
             _ => None,
         })
         .collect();
-    newest_tasks(tasks).find_map(|(_, task)| {
+    newest(tasks).into_values().find_map(|task| {
         let attempt = match task.status? {
-            ScheduleStatus::Pending | ScheduleStatus::Throttled => task.ancestor_id.as_ref(),
+            ScheduleStatus::Pending | ScheduleStatus::Throttled => task.ancestor_id.as_deref()?,
             _ => id_of(task),
         };
-        failures.get(attempt?).copied()
+        failures.get(attempt).copied()
     })
 }
 
@@ -159,36 +274,18 @@ fn missing_user(tasks: &[ScheduledTask]) -> Option<&str> {
         .iter()
         .filter(|it| it.status == Some(ScheduleStatus::Pending));
     let ancestor = pending.find_map(|task| task.ancestor_id.as_ref())?;
-    let skipped = tasks.iter().find(|task| id_of(task) == Some(ancestor))?;
-    let event = skipped.task_events.last()?;
-    let is_missing = event.cause.as_deref() == Some(Cause::MissingUser.name());
-    event.message.as_deref().filter(|_| is_missing)
-}
-
-fn id_of(task: &ScheduledTask) -> Option<&String> {
-    task.assigned_task.as_ref()?.task_id.as_ref()
+    let skipped = tasks
+        .iter()
+        .find(|it| id_of(it) == ancestor && was_skipped(it))?;
+    skipped.task_events.last()?.message.as_deref()
 }
 
 /// Returns the state of each instance's newest task.
 fn newest_states(tasks: &[ScheduledTask]) -> BTreeMap<u32, ScheduleStatus> {
-    newest_tasks(tasks)
+    newest(tasks)
+        .into_iter()
         .filter_map(|(instance, task)| Some((instance, task.status?)))
         .collect()
-}
-
-fn newest_tasks(tasks: &[ScheduledTask]) -> impl Iterator<Item = (u32, &ScheduledTask)> {
-    let mut newest: BTreeMap<u32, (i64, &ScheduledTask)> = BTreeMap::new();
-    for task in tasks {
-        let Some(instance) = instance_of(task) else {
-            continue;
-        };
-        let created_at = task.task_events.first().map_or(i64::MIN, |e| e.timestamp);
-        let entry = newest.entry(instance).or_insert((created_at, task));
-        if created_at >= entry.0 {
-            *entry = (created_at, task);
-        }
-    }
-    newest.into_iter().map(|(i, (_, task))| (i, task))
 }
 
 /// Counts instances by state, such as `2 PENDING, 3 RUNNING`.

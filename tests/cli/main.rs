@@ -522,6 +522,25 @@ fn kill_times_out_on_stuck_tasks() {
 }
 
 #[test]
+fn kill_waits_for_the_stop_timeout() {
+    let fixture = Fixture::new();
+    fixture.fake.put("www", "hello", 1);
+    let mut state = fixture.fake.state();
+    state.hangs_on_kill = true;
+    let assigned = state.tasks[0].assigned_task.as_mut().unwrap();
+    let runtime = assigned
+        .task
+        .as_mut()
+        .unwrap()
+        .runtime
+        .get_or_insert_default();
+    runtime.stop_timeout_secs = Some(100);
+    drop(state);
+    let done = fixture.run("job killall west/www/prod/hello --no-batching");
+    assert!(done.took >= Duration::from_secs(354), "{:?}", done.took);
+}
+
+#[test]
 fn killall_without_tasks_succeeds() {
     let fixture = Fixture::new();
     let err = "No tasks to kill found for job west/www/prod/hello\n";

@@ -3,6 +3,7 @@
 use super::to_json;
 use crate::key::{ClusterJob, PartialKey};
 use crate::session::instance_of;
+use crate::task::id_of;
 use aurora_thrift::api::{
     ACTIVE_STATES, Mode, Resource, ScheduleStatus, ScheduledTask, TaskConfig, TaskEvent,
 };
@@ -50,8 +51,7 @@ impl JobTasks {
     /// Appends the pending reasons, keyed by task ID, to the messages of the tasks' events.
     pub(crate) fn explain(&mut self, reasons: &BTreeMap<String, String>) {
         for task in &mut self.active {
-            let id = task.assigned_task.as_ref().and_then(|a| a.task_id.as_ref());
-            let reason = id.and_then(|id| reasons.get(id));
+            let reason = reasons.get(id_of(task));
             if let (Some(event), Some(reason)) = (task.task_events.last_mut(), reason)
                 && event.status == Some(ScheduleStatus::Pending)
             {

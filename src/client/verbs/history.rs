@@ -7,6 +7,7 @@ use crate::exit::{CommandError, Exit, Outcome};
 use crate::key::ClusterJob;
 use crate::render::history::{Decision, Run, table};
 use crate::session::Session;
+use crate::task::id_of;
 use aurora_thrift::api::ScheduledTask;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -44,7 +45,7 @@ fn runs(tasks: Vec<ScheduledTask>, decisions: Vec<Decision>) -> Vec<Run> {
     let mut parents: BTreeMap<String, String> = BTreeMap::new();
     let mut created_at: BTreeMap<String, i64> = BTreeMap::new();
     for task in &tasks {
-        let Some(id) = id_of(task) else { continue };
+        let id = id_of(task).to_owned();
         created_at.insert(id.clone(), first_time(task));
         if let Some(ancestor) = &task.ancestor_id {
             parents.insert(id, ancestor.clone());
@@ -59,7 +60,7 @@ fn runs(tasks: Vec<ScheduledTask>, decisions: Vec<Decision>) -> Vec<Run> {
     let mut started: BTreeMap<i64, Decision> = started.collect();
     let mut runs: BTreeMap<i64, Vec<ScheduledTask>> = BTreeMap::new();
     for task in tasks {
-        let mut first = id_of(&task).unwrap_or_default();
+        let mut first = id_of(&task).to_owned();
         while let Some(ancestor) = parents
             .get(&first)
             .filter(|id| created_at.contains_key(*id))
@@ -81,10 +82,6 @@ fn runs(tasks: Vec<ScheduledTask>, decisions: Vec<Decision>) -> Vec<Run> {
     let without = started.into_values().chain(others);
     all.extend(without.map(|decision| Run::new(Vec::new(), Some(decision))));
     all
-}
-
-fn id_of(task: &ScheduledTask) -> Option<String> {
-    task.assigned_task.as_ref()?.task_id.clone()
 }
 
 fn first_time(task: &ScheduledTask) -> i64 {

@@ -10,6 +10,7 @@ use crate::exit::{CommandError, Exit, Outcome};
 use crate::key::InstanceSpec;
 use crate::render::logs::{Format, Names, Printer};
 use crate::session::{Session, instance_of, show_instances, task_query};
+use crate::task::{config_of, id_of, is_active};
 use aurora_base::clock::Instant;
 use aurora_model::job_data::JobData;
 use aurora_protocol::log_details::LogOptions;
@@ -18,7 +19,7 @@ use aurora_protocol::task_calls::{
     TaskPosition, TaskResponse,
 };
 use aurora_thrift::api::ScheduleStatusResult;
-use aurora_thrift::api::{ACTIVE_STATES, ScheduledTask, TaskQuery};
+use aurora_thrift::api::{ScheduledTask, TaskQuery};
 use aurora_thrift::service::{GetTasksStatus, Request};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
@@ -191,7 +192,7 @@ impl<'a> Reader<'a> {
             .map(|(name, it)| (it.instance, name.clone()))
             .collect();
         let is_recent = |id: &str| {
-            let of = tasks.iter().find(|it| id_of(it) == Some(id));
+            let of = tasks.iter().find(|it| id_of(it) == id);
             let last = of
                 .and_then(|it| it.task_events.last())
                 .map(|it| it.timestamp);
@@ -420,14 +421,6 @@ impl<'a> Reader<'a> {
     }
 }
 
-fn is_active(task: &ScheduledTask) -> bool {
-    task.status.is_some_and(|it| ACTIVE_STATES.contains(&it))
-}
-
-fn id_of(task: &ScheduledTask) -> Option<&str> {
-    task.assigned_task.as_ref()?.task_id.as_deref()
-}
-
 /// Returns the sort key and initial state for a task that has been assigned to a host.
 fn followed(task: &ScheduledTask) -> Option<((i64, String), FollowedTask)> {
     let assigned = task.assigned_task.as_ref()?;
@@ -495,7 +488,7 @@ fn names(
 
 /// Returns the names of a task's processes.
 fn processes(task: &ScheduledTask) -> Vec<String> {
-    let config = task.assigned_task.as_ref().and_then(|it| it.task.as_ref());
+    let config = config_of(task);
     let runtime = config.and_then(|it| it.runtime.as_ref());
     if runtime.is_some_and(|it| it.image_process.is_some()) {
         return vec![aurora_model::ImageProcess::NAME.to_owned()];

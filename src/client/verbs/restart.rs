@@ -6,9 +6,10 @@ use crate::convert;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::hooks::HookedCall;
 use crate::key::ClusterJob;
-use crate::progress::Progress;
 use crate::scheduler::Retry;
 use crate::session::{Session, instance_of, show_instances, wire_instances};
+use crate::task::id_of;
+use crate::wait::{Pace, Waiter};
 use aurora_base::clock::Instant;
 use aurora_thrift::api::{Response, ResponseCode, ScheduleStatus, ScheduledTask};
 use aurora_thrift::service::{Request, RestartShards};
@@ -134,23 +135,23 @@ fn watch(
     let mut open: BTreeMap<u32, WatchState> =
         batch.iter().map(|i| (*i, WatchState::Unseen)).collect();
     let mut failed = BTreeSet::new();
-    let mut progress = Progress::new(session.ctx, false);
-    loop {
+    Waiter::new(session, Pace::Fixed(interval), false).until(session, |session, waiter| {
         let running = session.tasks(key, &[ScheduleStatus::Running], Some(batch), Exit::Api)?;
         let now = time.now();
         for task in &running {
             observe(task, now, stay, &mut open, &mut failed);
         }
         if open.is_empty() {
-            return Ok(failed);
+            return Ok(Some(()));
         }
         let text = format!(
             "Waiting for instances {} to stay up",
             show_instances(open.keys())
         );
-        progress.show(session.ctx, &text);
-        time.sleep(interval);
-    }
+        waiter.show(session, &text);
+        Ok(None)
+    })?;
+    Ok(failed)
 }
 
 fn observe(
@@ -160,8 +161,8 @@ fn observe(
     open: &mut BTreeMap<u32, WatchState>,
     failed: &mut BTreeSet<u32>,
 ) {
-    let id = task.assigned_task.as_ref().and_then(|a| a.task_id.clone());
-    let (Some(instance), Some(id)) = (instance_of(task), id) else {
+    let id = id_of(task).to_owned();
+    let Some(instance) = instance_of(task) else {
         return;
     };
     let Some(watched) = open.get_mut(&instance) else {

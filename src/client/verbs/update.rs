@@ -9,11 +9,11 @@ use crate::files;
 use crate::hooks::HookedCall;
 use crate::key::ClusterJob;
 use crate::pending;
-use crate::progress::Progress;
 use crate::render::diff::ranges;
 use crate::render::update as render;
 use crate::scheduler::{Retry, details, expect_ok};
 use crate::session::Session;
+use crate::wait::{Pace, Waiter};
 use aurora_thrift::api::{
     ACTIVE_JOB_UPDATE_STATES, GetJobUpdateDiffResult, JobUpdateDetails, JobUpdateKey,
     JobUpdateQuery, JobUpdateStatus, JobUpdateSummary, Metadata, Response, ResponseCode,
@@ -245,8 +245,7 @@ fn wait_for(
     goal: JobUpdateStatus,
 ) -> Outcome {
     let mut last = None;
-    let mut progress: Option<Progress> = None;
-    loop {
+    Waiter::new(session, Pace::Fixed(POLL), true).until(session, |session, waiter| {
         let query = JobUpdateQuery {
             key: Some(update.clone()),
             ..JobUpdateQuery::default()
@@ -260,39 +259,37 @@ fn wait_for(
         let status = summary.state.as_ref().and_then(|state| state.status);
         let status = status.ok_or_else(|| CommandError::missing("state"))?;
         if last != Some(status) {
-            // Remove the progress line before printing.
-            progress = None;
+            waiter.clear();
             let text = format!("Current state {}", status.name());
             session.ctx.print(&text);
             session.ctx.report("state", status.name());
             last = Some(status);
         } else if ACTIVE_JOB_UPDATE_STATES.contains(&status) {
             let waiting = waiting(session, key)?;
-            if !waiting.is_empty() || progress.is_some() {
+            if !waiting.is_empty() || waiter.is_showing() {
                 let text = if waiting.is_empty() {
                     "Waiting for the instances".to_owned()
                 } else {
                     format!("Waiting: pending instances {}", waiting.join("; "))
                 };
-                let progress = progress.get_or_insert_with(|| Progress::new(session.ctx, true));
-                progress.show(session.ctx, &text);
+                waiter.show(session, &text);
             }
         }
         if !ACTIVE_JOB_UPDATE_STATES.contains(&status) {
             let exit = match status {
-                status if status == goal => return Ok(Exit::Ok),
+                status if status == goal => return Ok(Some(Exit::Ok)),
                 JobUpdateStatus::RolledForward | JobUpdateStatus::RolledBack => {
                     Exit::CommandFailure
                 }
                 _ => Exit::Unknown,
             };
             // The exit status must not depend on whether the cause can be read.
-            let details = update_details(session, &key.cluster, update).unwrap_or_default();
+            let details = update_details(session, &key.cluster, update.clone()).unwrap_or_default();
             let cause = details.and_then(|it| explain(session, key, &it, true));
-            return cause.map_or(Ok(exit), |cause| Err(CommandError::new(exit, cause)));
+            return cause.map_or(Ok(Some(exit)), |cause| Err(CommandError::new(exit, cause)));
         }
-        session.ctx.time().sleep(POLL);
-    }
+        Ok(None)
+    })
 }
 
 /// Returns the pending instances of a job, grouped by reason.

@@ -1,6 +1,5 @@
 //! `aurora job versions`, `revert`, `scale`, `stop`, `start` and `remove`.
 
-use super::instances_of;
 use super::overview;
 use super::rollout::{DEFAULT_TIMEOUT, batch, service};
 use crate::args::{JobRemove, JobRevert, JobScale, JobStart, JobStop, JobVersions};
@@ -8,16 +7,16 @@ use crate::convert;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::key::ClusterJob;
 use crate::names::{self, JobName};
-use crate::progress::Progress;
 use crate::render::diff::ranges;
 use crate::render::history::time;
 use crate::render::to_json;
 use crate::scheduler::{Retry, details};
 use crate::session::Session;
+use crate::wait;
 use aurora_base::format;
 use aurora_thrift::api::{
     DeployedJob, Deployment, GetJobStatuses, GetJobVersionsResult, JobArguments, JobKind, JobState,
-    JobStatus, JobVersion, ResponseCode, ResponseResult, RevertJob, ScaleJob, ScheduleStatus,
+    JobStatus, JobVersion, ResponseCode, ResponseResult, RevertJob, ScaleJob,
 };
 use aurora_thrift::service::Request;
 use jiff::tz::TimeZone;
@@ -29,8 +28,6 @@ use std::time::Duration;
 const CRASH_WATCH: Duration = Duration::from_secs(1);
 /// Exceeds the scheduler's default timeout, after which it marks the task as lost.
 const KILL_TIMEOUT: Duration = Duration::from_secs(330);
-const POLL_MIN: Duration = Duration::from_millis(50);
-const POLL_MAX: Duration = Duration::from_secs(1);
 
 pub(crate) fn versions(session: &mut Session<'_, '_>, args: &JobVersions) -> Outcome {
     let key = resolve(session, &args.job)?;
@@ -234,30 +231,16 @@ fn submit(
 
 /// Waits until the tasks that are being killed have exited, which frees their instances.
 fn await_killed(session: &mut Session<'_, '_>, key: &ClusterJob) -> Result<(), CommandError> {
-    let time = session.ctx.time();
-    let start = time.now();
-    let mut progress = Progress::new(session.ctx, true);
-    loop {
-        let tasks = session.tasks(key, &[ScheduleStatus::Killing], None, Exit::Api)?;
-        if tasks.is_empty() {
-            return Ok(());
-        }
-        let instances = ranges(&instances_of(&tasks));
-        let waited = time.now().since(start);
-        if waited >= KILL_TIMEOUT {
-            let message = format!(
-                "{key}: instances {instances} have not exited after {}. The scheduler keeps killing them.",
-                format::duration(KILL_TIMEOUT)
-            );
-            return Err(CommandError::new(Exit::Timeout, message));
-        }
-        let text = format!(
-            "{}: waiting for instances {instances} to exit",
-            key.job.name()
-        );
-        progress.show(session.ctx, &text);
-        time.sleep((waited / 10).clamp(POLL_MIN, POLL_MAX));
-    }
+    let status = |it: &_| format!("waiting for instances {} to exit", ranges(it));
+    let Some((late, limit)) = wait::await_kills(session, key, KILL_TIMEOUT, status)? else {
+        return Ok(());
+    };
+    let message = format!(
+        "{key}: instances {} have not exited after {}. The scheduler keeps killing them.",
+        ranges(&late),
+        format::duration(limit)
+    );
+    Err(CommandError::new(Exit::Timeout, message))
 }
 
 fn await_service(session: &mut Session<'_, '_>, key: &ClusterJob) -> Result<(), CommandError> {

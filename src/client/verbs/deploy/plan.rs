@@ -3,7 +3,6 @@
 use crate::exit::{CommandError, Exit};
 use crate::jobfile::LoadedJob;
 use crate::key::ClusterJob;
-use crate::progress::Progress;
 use crate::render::fields::Difference;
 use crate::scheduler::{COMMAND_FAILURE, Retry};
 use crate::session::{Session, instance_of, task_query};
@@ -14,6 +13,7 @@ use crate::verbs::current::{changes, current_job, current_version, is_equivalent
 use crate::verbs::plan::{Update, numbers, populated, update_diff};
 use crate::verbs::rollout::service::{paused, status_of};
 use crate::verbs::update::{active, update_details};
+use crate::wait;
 use aurora_thrift::api::{
     Application, Deployment, GetJobVersionsResult, JobConfiguration, JobUpdateDetails,
     JobUpdateKey, JobUpdateSettings, JobUpdateStatus, ScheduleStatus, ScheduleStatusResult,
@@ -22,9 +22,6 @@ use aurora_thrift::api::{
 use aurora_thrift::service::{GetTasksStatus, PopulateJobConfig, Request};
 use std::collections::BTreeSet;
 use std::time::Duration;
-
-/// Interval between polls for tasks that are being killed.
-const KILL_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The kinds of jobs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -441,25 +438,13 @@ fn await_kills(
     key: &ClusterJob,
     timeout: Duration,
 ) -> Result<(), CommandError> {
-    let time = session.ctx.time();
-    let start = time.now();
-    let mut progress = None;
-    while !session
-        .tasks(key, &[ScheduleStatus::Killing], None, Exit::Api)?
-        .is_empty()
-    {
-        if time.now().since(start) >= timeout {
-            let message = format!(
-                "{key} has tasks that are still being killed; see \"aurora job status {key}\""
-            );
-            return Err(CommandError::new(Exit::Timeout, message));
-        }
-        let text = format!("{}: waiting for killed tasks to exit", key.job.name());
-        let progress = progress.get_or_insert_with(|| Progress::new(session.ctx, true));
-        progress.show(session.ctx, &text);
-        time.sleep(KILL_POLL_INTERVAL);
+    let status = |_: &_| "waiting for killed tasks to exit".to_owned();
+    if wait::await_kills(session, key, timeout, status)?.is_none() {
+        return Ok(());
     }
-    Ok(())
+    let message =
+        format!("{key} has tasks that are still being killed; see \"aurora job status {key}\"");
+    Err(CommandError::new(Exit::Timeout, message))
 }
 
 /// Returns whether an active update results in `count` instances of `wanted`. `diff` is the current difference from

@@ -2,23 +2,17 @@
 
 use crate::exit::{CommandError, Exit};
 use crate::key::ClusterJob;
-use crate::progress::Progress;
+use crate::pending;
 use crate::render::diff::ranges;
 use crate::session::{Session, instance_of, task_query};
 use crate::task::{ended_ids, id_of, label, message_of, was_skipped};
+use crate::wait::{Pace, Waiter};
 use aurora_base::clock::Instant;
 use aurora_thrift::api::{GetPendingReasonResult, PendingReason, ScheduleStatus, ScheduledTask};
 use aurora_thrift::service::{GetPendingReason, Request};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Minimum and maximum polling interval.
-const POLL_MIN: Duration = Duration::from_millis(50);
-const POLL_MAX: Duration = Duration::from_secs(1);
-/// The interval is the time since the last change divided by this, so that short waits finish promptly.
-const IDLE_DIVISOR: u32 = 20;
-/// The interval is at least this multiple of the time that a poll takes, which is long for large jobs.
-const COST_FACTOR: u32 = 5;
 /// Delay before querying the scheduler for a task's pending reason.
 const REASON_DELAY: Duration = Duration::from_secs(1);
 /// Time for which a permanent reason must persist. Covers the lag of the scheduler's view and of agents' user lookups.
@@ -51,23 +45,18 @@ pub(super) struct Watch<'k> {
     /// Tasks that had terminated before the wait, or whose skipped host has been reported.
     reported: Option<BTreeSet<String>>,
     skipped_hosts: BTreeSet<String>,
-    progress: Option<Progress>,
-    polled_at: Instant,
-    changed_at: Instant,
+    waiter: Waiter,
 }
 
 impl<'k> Watch<'k> {
     pub(super) fn new(session: &Session<'_, '_>, key: &'k ClusterJob, timeout: Duration) -> Self {
-        let now = session.ctx.time().now();
         Self {
             key,
             timeout,
             observed: BTreeMap::new(),
             reported: None,
             skipped_hosts: BTreeSet::new(),
-            progress: None,
-            polled_at: now,
-            changed_at: now,
+            waiter: Waiter::new(session, Pace::Adaptive, true),
         }
     }
 
@@ -82,7 +71,7 @@ impl<'k> Watch<'k> {
             let message = message_of(task).unwrap_or_default();
             if reported.insert(id_of(task).to_owned()) && self.skipped_hosts.insert(message.into())
             {
-                self.progress = None;
+                self.waiter.clear();
                 let name = self.key.job.name();
                 session
                     .ctx
@@ -114,10 +103,7 @@ impl<'k> Watch<'k> {
             self.key.job.name(),
             states(awaited, &reasons)
         );
-        let progress = self
-            .progress
-            .get_or_insert_with(|| Progress::new(session.ctx, true));
-        progress.show(session.ctx, &text);
+        self.waiter.show(session, &text);
         let mut obstacles = awaited
             .iter()
             .filter_map(|task| self.find_obstacle(now, task, reasons.get(id_of(task))));
@@ -132,12 +118,7 @@ impl<'k> Watch<'k> {
 
     /// Sleeps until the next poll is due.
     pub(super) fn pause(&mut self, session: &Session<'_, '_>) {
-        let time = session.ctx.time();
-        let now = time.now();
-        let idle = now.since(self.changed_at) / IDLE_DIVISOR;
-        let cost = now.since(self.polled_at) * COST_FACTOR;
-        time.sleep(idle.max(cost).clamp(POLL_MIN, POLL_MAX));
-        self.polled_at = time.now();
+        self.waiter.pause(session);
     }
 
     fn observe(&mut self, now: Instant, awaited: &[&ScheduledTask]) {
@@ -147,7 +128,7 @@ impl<'k> Watch<'k> {
             let known = before.remove(id_of(task));
             let known = known.filter(|it| it.event_count == event_count);
             let observation = known.unwrap_or_else(|| {
-                self.changed_at = now;
+                self.waiter.note_change(now);
                 Observation {
                     event_count,
                     since: now,
@@ -166,7 +147,7 @@ impl<'k> Watch<'k> {
     ) -> Option<Obstacle> {
         use ScheduleStatus::{Assigned, Partitioned, Pending, Starting};
         let observed = self.observed.get_mut(id_of(task))?;
-        let text = || reason.and_then(|it| it.reason.clone());
+        let text = || reason.and_then(pending::describe);
         let grace = reason.and_then(|reason| match reason.is_temporary {
             Some(true) => None,
             Some(false) => Some(UNPLACEABLE_GRACE),
