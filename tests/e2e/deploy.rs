@@ -205,21 +205,40 @@ fn failure_stops_deploy_with_cause_and_output() {
 }
 
 #[test]
-fn task_that_cannot_start_is_rolled_back_or_cancelled() {
-    let world = started("deploy-stuck");
+fn plan_rejects_a_task_that_fits_no_host() {
+    let world = started("deploy-fit");
     deploy(&world, "service('web', watch=0)", &[], 0);
-    let large = deploy(&world, "service('web', cpu=1000, watch=0)", &[], 4);
-    assert_has(
-        &large,
-        &[
-            "does not fit on any host: Insufficient: CPU",
-            "was rolled back",
-        ],
-    );
+    let reason = "does not fit on any host: Insufficient: CPU (1000 cores requested, at most ";
+    for job in ["service('web', cpu=1000)", "job('once', 'true', cpu=1000)"] {
+        let output = deploy(&world, job, &[], 4);
+        assert_has(&output, &[reason, "Nothing was changed."]);
+    }
     assert_eq!(active(&world, "web"), ["RUNNING"]);
-    let batch = deploy(&world, "job('once', 'true', cpu=1000)", &[], 4);
-    assert_has(&batch, &["does not fit on any host", "cancelled"]);
     assert!(active(&world, "once").is_empty());
+    // The job fits an empty host, so the plan accepts it only after a job that may shrink.
+    let large = "service('large', cpu=255.95)";
+    let output = deploy(&world, large, &["--dry-run"], 4);
+    assert_has(&output, &["large does not fit on any host"]);
+    let both = format!("service('web', cpu=0.01), {large}");
+    let output = deploy(&world, &both, &["--dry-run"], 0);
+    assert_has(&output, &["Warning: the job currently does not fit"]);
+}
+
+#[test]
+fn plan_warns_about_a_finalization_wait_without_effect() {
+    let world = started("deploy-stop-timeout");
+    let plan = |more: &str| {
+        let job =
+            format!("service('web', task=service('web').task()(finalization_wait=300){more})");
+        deploy(&world, &job, &["--dry-run"], 0)
+    };
+    assert_has(&plan(""), &["set stop_timeout_secs=300"]);
+    assert!(!plan(", stop_timeout_secs=300").contains("Warning"));
+}
+
+#[test]
+fn task_that_is_never_ready_is_rolled_back() {
+    let world = started("deploy-stuck");
     let looping = format!(
         "service('loop', 'echo crash {{{{thermos.ports[p]}}}} >&2; exit 1', expose=[Expose('p', {})],
                  process=dict(max_failures=0, min_duration=1))",

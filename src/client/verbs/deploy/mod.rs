@@ -4,6 +4,7 @@
 
 mod application;
 mod data;
+mod fit;
 mod load;
 mod overlap;
 mod pin;
@@ -110,13 +111,14 @@ fn plan_all(
     let file = load::jobs(session, args)?;
     let (mut steps, mut problems) = (Vec::new(), Vec::new());
     for (key, job) in file.jobs {
-        match Step::plan(
+        let planned = Step::plan(
             session,
             key.clone(),
             job,
             file.rerun.contains(&key),
             timeout,
-        ) {
+        );
+        match planned.and_then(|step| fit::check(step, &steps)) {
             Ok(step) => steps.push(step),
             Err(error) if matches!(error.exit, Exit::Api | Exit::CommandFailure) => {
                 problems.push((key, error))
@@ -261,6 +263,7 @@ fn replan(
         step.is_rerun,
         timeout,
     )
+    .and_then(|step| fit::check(step, &[]))
     .map_err(|error| CommandError::new(error.exit, describe(&[(step.key.clone(), error)])))
 }
 

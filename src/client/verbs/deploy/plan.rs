@@ -16,8 +16,8 @@ use crate::verbs::update::{active, update_details};
 use crate::wait;
 use aurora_thrift::api::{
     Application, Deployment, GetJobVersionsResult, JobConfiguration, JobUpdateDetails,
-    JobUpdateKey, JobUpdateSettings, JobUpdateStatus, ScheduleStatus, ScheduleStatusResult,
-    ScheduledTask, TaskConfig, VersionOutcome,
+    JobUpdateKey, JobUpdateSettings, JobUpdateStatus, Misfit, ResponseResult, ScheduleStatus,
+    ScheduleStatusResult, ScheduledTask, TaskConfig, VersionOutcome,
 };
 use aurora_thrift::service::{GetTasksStatus, PopulateJobConfig, Request};
 use std::collections::BTreeSet;
@@ -110,6 +110,8 @@ pub(super) struct Step {
     pub note: Option<String>,
     /// Risks of the action. The plan shows each on a line of its own.
     pub warnings: Vec<String>,
+    /// Why the scheduler could not place all instances.
+    pub misfit: Option<(Misfit, String)>,
     /// Other lines for the plan, such as a pointer to a safer setting.
     pub hints: Vec<String>,
     /// An update that must finish its rollback first.
@@ -145,6 +147,7 @@ impl Step {
             fields: Vec::new(),
             note: None,
             warnings: Vec::new(),
+            misfit: None,
             hints: Vec::new(),
             rollback: None,
             versions: None,
@@ -419,7 +422,7 @@ impl Step {
     }
 
     /// Runs the checks that happen only on submission: permissions, quota, limits, update settings and cron schedule.
-    fn dry_run(&self, session: &mut Session<'_, '_>) -> Result<(), CommandError> {
+    fn dry_run(&mut self, session: &mut Session<'_, '_>) -> Result<(), CommandError> {
         let settings = (self.kind == Kind::Service).then(|| self.update_settings());
         let request = Request::PopulateJobConfig(Box::new(PopulateJobConfig {
             description: Some(self.job.config.clone()),
@@ -428,7 +431,10 @@ impl Step {
         }));
         let heading = (Exit::Api, COMMAND_FAILURE);
         let result = session.call_ok(&self.key.cluster, &request, Retry::Always, heading);
-        result.map(|_| ())
+        if let Some(ResponseResult::PopulateJobResult(found)) = result? {
+            self.misfit = found.misfit.zip(found.misfit_reason);
+        }
+        Ok(())
     }
 }
 
