@@ -17,9 +17,12 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 use std::time::Duration;
+use tempfile::NamedTempFile;
 
 const NOT_INCLUDED: &str = "Not included: the content of Data directories, and the keys. Secrets are encrypted: \
                             keep a copy of the schedulers' replica.key and agent.key elsewhere.";
+const DRAFT_PREFIX: &str = ".aurora-backup-";
+const DRAFT_SUFFIX_LENGTH: usize = 6;
 const RESTORE_FAILURE: &str = "The backup was not restored:";
 /// The leader exits after a restore, but its port may stay open for a moment.
 const EXIT_DELAY: Duration = Duration::from_millis(500);
@@ -97,6 +100,29 @@ fn progress_bar(ctx: &Context<'_>, template: &str, length: u64) -> ProgressBar {
         .with_finish(ProgressFinish::AndClear)
 }
 
+/// Creates a temporary file, and removes those of interrupted commands. A lock marks the ones in use.
+fn create_draft(directory: &Path) -> io::Result<NamedTempFile> {
+    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+        let name = entry.file_name();
+        let suffix = name.to_str().and_then(|it| it.strip_prefix(DRAFT_PREFIX));
+        // An empty one may not be locked yet.
+        if suffix.is_some_and(|it| it.len() == DRAFT_SUFFIX_LENGTH)
+            && entry
+                .metadata()
+                .is_ok_and(|it| it.is_file() && it.len() > 0)
+            && File::open(entry.path()).is_ok_and(|it| it.try_lock().is_ok())
+        {
+            fs::remove_file(entry.path()).unwrap_or_default();
+        }
+    }
+    let mut builder = tempfile::Builder::new();
+    builder.prefix(DRAFT_PREFIX).rand_bytes(DRAFT_SUFFIX_LENGTH);
+    let draft = builder.tempfile_in(directory)?;
+    // On a file system without locks, nothing is removed either.
+    draft.as_file().try_lock().unwrap_or_default();
+    Ok(draft)
+}
+
 /// Downloads into a private temporary file, which replaces the target only after it is verified and durable.
 fn save(session: &mut Session<'_, '_>, args: &BackupSave) -> Result<(), CommandError> {
     let cluster = host::cluster(session, args.cluster.as_ref())?;
@@ -107,8 +133,7 @@ fn save(session: &mut Session<'_, '_>, args: &BackupSave) -> Result<(), CommandE
     let existing = fs::metadata(&target).map_or(Ok(()), require_regular_file);
     existing.map_err(&failed)?;
     let directory = target.parent().unwrap_or(Path::new("/"));
-    let draft = tempfile::NamedTempFile::with_prefix_in(".aurora-backup-", directory);
-    let draft = draft.map_err(&failed)?;
+    let draft = create_draft(directory).map_err(&failed)?;
     let (scheduler, ctx) = session.connect(&cluster)?;
     let download = Download {
         file: draft.as_file(),
@@ -249,5 +274,25 @@ fn confirm(ctx: &mut Context<'_>, effects: &[String]) -> Result<(), CommandError
         None => Err(CommandError::usage(
             "Nothing was changed: confirm with --yes",
         )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::Write;
+
+    #[test]
+    fn only_abandoned_drafts_are_removed() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut running = create_draft(directory.path()).unwrap();
+        running.write_all(b"data").unwrap();
+        let [abandoned, other] =
+            [".aurora-backup-At2Use", ".aurora-backup-notes.txt"].map(|name| {
+                fs::write(directory.path().join(name), "data").unwrap();
+                directory.path().join(name)
+            });
+        create_draft(directory.path()).unwrap();
+        assert!(running.path().exists() && other.exists() && !abandoned.exists());
     }
 }
