@@ -39,6 +39,7 @@ impl Engine {
             .set(at(options.snapshot_interval), Timer::Snapshot);
         self.timers
             .set(at(options.update_pruning_interval), Timer::PruneUpdates);
+        self.abort_superseded_updates(now);
         let pulses = &mut self.context.pulses;
         self.updates.begin(now, &self.head, pulses);
         self.timers

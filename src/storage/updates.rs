@@ -283,7 +283,12 @@ impl Updates {
             // A snapshot replays the history of finished updates, which must not displace the active one.
             self.active.entry(key.job.clone()).or_insert(key.clone());
         } else if self.active.get(&key.job) == Some(key) {
-            self.active.remove(&key.job);
+            // Release 0.5.0 could leave a job with several active updates.
+            let other = self.of_job(&key.job).find(|it| it.status.is_active());
+            match other.map(|it| it.key().clone()) {
+                Some(other) => self.active.insert(key.job.clone(), other),
+                None => self.active.remove(&key.job),
+            };
         }
     }
 }

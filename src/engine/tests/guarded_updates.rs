@@ -404,3 +404,27 @@ fn below_level_6_an_update_stores_no_rules_and_no_failure() {
     world.set_member(0, TaskState::Failed);
     assert_eq!(world.conclude(&update), (S::RolledBack, vec![]));
 }
+
+#[test]
+fn update_that_an_earlier_release_lost_is_not_resumed() {
+    use aurora_storage::{Op, UpdateOp};
+    let mut world = World::with_quorum();
+    let lost = world.started(&start(with_data(1), 3, settings(1)));
+    world.submit(&change(&lost, UpdateChange::Pause));
+    world.pass(Duration::from_secs(5));
+    let record = world.record(&lost);
+    let (mut update, mut event) = (
+        aurora_model::JobUpdate::clone(record.update()),
+        record.events().last().unwrap().clone(),
+    );
+    (update.key.id, event.at) = ("later".into(), world.now.wall);
+    let (later, update) = (update.key.clone(), Arc::new(update));
+    let op = Op::Update(UpdateOp::Start { update, event });
+    world.engine.run_step(world.now, |step| step.apply(op));
+    world.run_until_idle();
+    world.crash(0);
+    world.run_until_idle();
+    assert_eq!(world.state(&lost), S::Aborted);
+    let active = world.tables().updates().active_of(&key("j")).cloned();
+    assert_eq!(active.unwrap().key(), &later);
+}

@@ -10,6 +10,7 @@ mod change;
 mod overlap;
 mod prune;
 mod start;
+mod superseded;
 mod turn;
 mod view;
 mod waits;
