@@ -49,6 +49,7 @@ impl UpdatedJob<'_> {
             // If the replacement could not start even without the old task, that one keeps running.
             return age >= PENDING_MIN
                 && (age >= PENDING_MAX || !self.forecast().has_room(&new.config, 1))
+                && self.engine.unavailable_secrets(&new.config).is_none()
                 && self.forecast().will_place_without(new, old);
         }
         let watch_ms = self.record.update().settings.min_wait_in_running_ms;
