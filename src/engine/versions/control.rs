@@ -184,11 +184,14 @@ fn revert_target(record: &JobRecord, number: Option<u32>) -> Result<&JobVersion,
 
 /// Returns the current version if it is good, but a rollback to it has left instances on a newer one.
 fn unfinished_rollback(step: &Step<'_>, record: &JobRecord) -> Option<u32> {
-    let (current, newest) = (record.current(), record.newest());
-    let mut tasks = step.tables.active_tasks_of_job(record.key());
-    let is_left = current.is_good
-        && !newest.matches(&current.job)
-        && tasks.any(|task| is_same_config(&newest.job.task, &task.config));
+    let current = record.current();
+    let is_running = |version: &JobVersion| {
+        let mut tasks = step.tables.active_tasks_of_job(record.key());
+        tasks.any(|task| is_same_config(&version.job.task, &task.config))
+    };
+    let versions = record.versions().iter();
+    let mut newer = versions.filter(|it| it.number > current.number && !it.matches(&current.job));
+    let is_left = current.is_good && newer.any(|it| is_running(it));
     is_left.then_some(current.number)
 }
 
