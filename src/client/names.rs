@@ -36,10 +36,18 @@ impl JobName {
         &self,
         session: &mut Session<'_, '_>,
     ) -> Result<ClusterJob, CommandError> {
+        // A killed job counts only if no other job has its name.
+        self.resolve_preferring(session, |status| status.state != Some(JobState::Killed))
+    }
+
+    /// Like [`JobName::resolve`]. The jobs that are not `is_live` count only if no other one matches.
+    pub(crate) fn resolve_preferring(
+        &self,
+        session: &mut Session<'_, '_>,
+        is_live: fn(&JobStatus) -> bool,
+    ) -> Result<ClusterJob, CommandError> {
         self.resolve_among(session, |session, cluster| {
             let mut jobs = statuses(session, cluster, GetJobStatuses::default())?;
-            // A killed job counts only if no other job has its name.
-            let is_live = |status: &JobStatus| status.state != Some(JobState::Killed);
             if jobs
                 .iter()
                 .any(|(key, it)| self.matches(key) && is_live(it))
@@ -254,6 +262,11 @@ impl FromStr for InstancesName {
         };
         Ok(Self { full, short })
     }
+}
+
+/// Whether `aurora status` lists a job. A killed one remains while it has a problem.
+pub(crate) fn is_listed(status: &JobStatus) -> bool {
+    status.state != Some(JobState::Killed) || !status.problems.is_empty()
 }
 
 /// Returns the name of the only configured cluster.

@@ -111,6 +111,17 @@ fn prune_removes_only_jobs_that_left_an_explicit_application() {
     let output = deploy(&world, &fewer, &["--prune", &format!("{}/test", role())], 0);
     assert!(!output.contains("unchanged b"), "{output}");
     assert!(listed(&world).ends_with("prod/moved test/a"));
+
+    // A job that is created again without a deploy is no longer part of the application.
+    run(&world, &format!("cron deschedule {}", key("b")), 0);
+    let path = world.path("app.aurora");
+    run(
+        &world,
+        &format!("cron schedule {} {}", key("b"), path.display()),
+        0,
+    );
+    deploy(&world, &file("'app'", &["prod/moved"]), &["--prune"], 0);
+    assert!(listed(&world).starts_with("prod/b "));
 }
 
 #[test]

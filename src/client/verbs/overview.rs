@@ -20,10 +20,7 @@ pub(crate) fn status(session: &mut Session<'_, '_>, args: &Overview) -> Outcome 
     };
     let (mut jobs, problems) =
         names::statuses_and_problems(session, &cluster, GetJobStatuses::default())?;
-    jobs.retain(|(key, status)| {
-        let is_gone = status.state == Some(JobState::Killed) && status.problems.is_empty();
-        !is_gone && matches(filter, key)
-    });
+    jobs.retain(|(key, status)| names::is_listed(status) && matches(filter, key));
     if jobs.is_empty() && args.filter.is_some() && filter != cluster {
         let message = format!("No job in cluster {cluster} matches '{filter}'");
         return Err(CommandError::parameter(message));

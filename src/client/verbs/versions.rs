@@ -153,7 +153,8 @@ pub(crate) fn remove(session: &mut Session<'_, '_>, args: &JobRemove) -> Outcome
     // A mistyped name must not leave the removal half done.
     let mut keys = BTreeSet::new();
     for name in std::iter::once(&args.job).chain(&args.more) {
-        let key = name.resolve(session)?;
+        // The name of a failed job must not select a healthy one in another environment.
+        let key = name.resolve_preferring(session, crate::names::is_listed)?;
         status(session, &key)?;
         keys.insert(key);
     }

@@ -45,6 +45,16 @@ fn adopt(step: &mut Step<'_>, job: &JobKey) -> Option<Arc<JobRecord>> {
     Some(record)
 }
 
+/// Like [`adopt`], for a command that creates the job. A killed job leaves its application, which could otherwise prune
+/// an unrelated job of that name. A deploy records its application afterwards.
+fn adopt_anew(step: &mut Step<'_>, job: &JobKey) -> Option<Arc<JobRecord>> {
+    let record = adopt(step, job)?;
+    if *record.state() == JobState::Killed && step.tables.updates().active_of(job).is_none() {
+        application::set(step, &record, None);
+    }
+    Some(record)
+}
+
 fn no_such_job(job: &JobKey) -> Reply {
     Reply::invalid(format!("Job {job} does not exist."))
 }
@@ -80,14 +90,14 @@ pub(super) fn prepare(step: &mut Step<'_>, command: &Command) {
         return;
     }
     match command {
-        Command::CreateJob { job, .. } => drop(adopt(step, &job.key)),
+        Command::CreateJob { job, .. } => drop(adopt_anew(step, &job.key)),
         Command::ScheduleCronJob { job, .. } => {
-            if let Some(record) = adopt(step, &job.key) {
+            if let Some(record) = adopt_anew(step, &job.key) {
                 control::restore_cron_entry(step, &record);
             }
         }
         Command::Update(UpdateCommand::Start { request, .. }) => {
-            adopt(step, &request.config.job);
+            adopt_anew(step, &request.config.job);
         }
         Command::DescheduleCronJob { job, .. } => {
             if let Some(record) = adopt(step, job) {
