@@ -2,6 +2,7 @@
 
 use super::respond::{self, Handled, ReadResult};
 use super::{Api, Origin};
+use aurora_access::Caller;
 use aurora_engine::command::{Command, DeployCommand, JobAction, JobCommand};
 use aurora_model::{JobKey, is_identifier};
 use aurora_storage::{Application, JobState};
@@ -52,21 +53,34 @@ impl Api {
         self.submit_deployed(origin, job, change, deployment).await
     }
 
-    pub(super) async fn get_application(&self, args: &GetApplication) -> ReadResult {
+    pub(super) async fn get_application(
+        &self,
+        caller: &Caller,
+        args: &GetApplication,
+    ) -> ReadResult {
         let role = respond::required(args.role.as_deref(), "role")?;
         let environment = respond::required(args.environment.as_deref(), "environment")?;
         let name = respond::required(args.name.as_deref(), "name")?;
         let tables = self.scheduler.read().await?;
-        let jobs = tables.stored_records().filter_map(|record| {
-            let (key, application) = (record.key(), record.application()?);
-            let is_member =
-                (key.role(), key.environment(), &*application.name) == (role, environment, name);
-            (is_member && *record.state() != JobState::Killed).then(|| ApplicationJob {
-                key: Some(convert::job_key_to_wire(key)),
-                is_explicit: application.is_explicit,
-                revision: Some(tables.revision(key)),
-            })
-        });
+        let keys = tables.stored_records().map(|it| it.key());
+        let keys: Vec<_> = keys
+            .filter(|it| (it.role(), it.environment()) == (role, environment))
+            .collect();
+        // A revision contains a checksum of the configuration.
+        let hidden = self.hidden(caller, keys).await?;
+        let records = tables.stored_records();
+        let jobs = records
+            .filter(|it| !hidden.contains(it.key()))
+            .filter_map(|record| {
+                let (key, application) = (record.key(), record.application()?);
+                let is_member = (key.role(), key.environment(), &*application.name)
+                    == (role, environment, name);
+                (is_member && *record.state() != JobState::Killed).then(|| ApplicationJob {
+                    key: Some(convert::job_key_to_wire(key)),
+                    is_explicit: application.is_explicit,
+                    revision: Some(tables.revision(key)),
+                })
+            });
         Ok(respond::found(GetApplicationResult {
             jobs: jobs.collect(),
             is_recorded: tables.level() >= Application::LEVEL,

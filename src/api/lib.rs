@@ -303,7 +303,7 @@ impl Api {
             R::StartJob(args) => self.control_job(by, args.job, JobAction::Start).await?,
             R::RemoveJob(args) => self.remove_job(by, *args).await?,
             R::SetJobApplication(args) => self.set_job_application(by, *args).await?,
-            R::GetApplication(args) => self.get_application(&args).await?.into(),
+            R::GetApplication(args) => self.get_application(by.caller, &args).await?.into(),
             R::SetSecret(args) => self.set_secret(by, *args).await?,
             R::RemoveSecret(args) => self.remove_secret(by, &args).await?,
             R::ListSecrets(args) => self.list_secrets(by, &args).await?.into(),
