@@ -73,9 +73,9 @@ fn problem(cause: &JobCause, shows_detail: bool) -> JobProblem {
         C::PortBlocked(_) => K::PortBlocked,
         C::Pending => K::Pending,
         C::RunFailed | C::CronFailed | C::CronMissed(_) => K::RunFailed,
-        C::CrashLoop => K::CrashLoop,
-        C::NeverReady => K::NeverReady,
-        C::Restarted | C::ProcessRepeats => K::Restarted,
+        // Scripts written for release 0.5.0 expect this kind for every recent failure.
+        C::CrashLoop | C::NeverReady | C::Restarted => K::CrashLoop,
+        C::ProcessRepeats => K::Restarted,
         C::Unreachable => K::Unreachable,
         C::Updating => K::Updating,
         C::UpdateFailed => K::UpdateFailed,

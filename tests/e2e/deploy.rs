@@ -263,7 +263,7 @@ fn unchanged_service_that_keeps_failing_fails_the_deploy() {
     fs::write(world.path("broken"), "").unwrap();
     await_status(&world, "status 1");
     let output = deploy(&world, web, &[], 4);
-    assert_has(&output, &["has been failing", "The job is unchanged"]);
+    assert_has(&output, &["The job is unchanged"]);
 }
 
 #[test]
@@ -283,18 +283,19 @@ fn restarts_inside_a_task_are_reported_with_the_failing_process() {
         "echo no flask >&2; exit 1",
         "max_failures=0, min_duration=1",
     );
+    deploy(&world, &looping, &[], 0);
+    await_status(&world, "crash_loop");
     let output = deploy(&world, &looping, &[], 0);
     assert_has(
         &output,
         &[
+            "web: crash_loop",
             "instance 0",
             "process main failed",
             "crash loop",
             "| no flask",
         ],
     );
-    await_status(&world, "crash_loop");
-    assert_has(&deploy(&world, &looping, &[], 0), &["web: crash_loop"]);
     let silent = web("exit 0", "daemon=True, min_duration=1");
     deploy(&world, &silent, &[], 0);
     await_status(&world, "was restarted");

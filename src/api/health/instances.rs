@@ -224,7 +224,7 @@ fn process_failure(
     use ScheduleStatus::{Running, Starting};
     let task = Some(Arc::clone(task)).filter(|it| matches!(it.status, Starting | Running))?;
     let Some(failure) = &sample.failure else {
-        let repeats = sample.process_restarts > 0 && age(states, &task) < STABLE;
+        let repeats = age(states, &task) < STABLE * sample.process_restarts;
         let mut cause = JobCause::new(
             CauseKind::ProcessRepeats,
             "a process exited and was restarted",

@@ -163,7 +163,9 @@ fn broken_row(context: &Context, job: &JobRow, last: &ScheduledTask) -> Markup {
         .job(key)
         .into_iter()
         .flat_map(|it| it.ended().rev());
-    let recent = ended.take_while(|(at, _)| context.now.since(*at) < HOUR);
+    let recent = ended
+        .take_while(|(at, _)| context.now.since(*at) < HOUR)
+        .take(10_000);
     let failures =
         recent.filter(|(_, id)| context.tables.task(id).is_some_and(|it| is_failure(it)));
     let host = last.host.as_deref();

@@ -41,9 +41,8 @@ thrift_enum! {
         Unreachable "UNREACHABLE" = 6,
         PortBlocked "PORT_BLOCKED" = 7,
         PortUnavailable "PORT_UNAVAILABLE" = 8,
-        NeverReady "NEVER_READY" = 9,
-        Restarted "RESTARTED" = 10,
-        MixedVersions "MIXED_VERSIONS" = 11,
+        Restarted "RESTARTED" = 9,
+        MixedVersions "MIXED_VERSIONS" = 10,
     }
 }
 

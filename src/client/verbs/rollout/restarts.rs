@@ -37,7 +37,7 @@ pub(crate) fn check(
     for problem in &status.problems {
         let hint = match problem.kind {
             Some(K::Restarted) => "; it may be in a crash loop",
-            Some(K::CrashLoop | K::NeverReady | K::Unreachable) => "",
+            Some(K::CrashLoop | K::Unreachable) => "",
             Some(K::Unready | K::Pending) if status.is_failing => "",
             _ => continue,
         };
