@@ -83,6 +83,7 @@ class Host:
             rm -f root/etc/apt/sources.list root/etc/resolv.conf root/var/lib/dbus/machine-id
             ln -sf /dev/null root/etc/systemd/system/postgresql.service
             ln -sf /dev/null root/etc/systemd/system/caddy.service
+            ln -sf /dev/null root/etc/systemd/system/etcd.service
             ln -sf /dev/null root/etc/systemd/system/ssh.service
             ip netns add {self.id}
             ip link add {self.id} up master br-{network.name} type veth peer name eth0 netns {self.id}

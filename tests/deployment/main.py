@@ -6,6 +6,7 @@ import sys
 import traceback
 from pathlib import Path
 
+import etcd
 import flood
 import grow
 import health
@@ -111,6 +112,12 @@ SCENARIOS = {
         images.data_survives_an_update,
         images.containers_outlive_a_package_upgrade,
         images.data_survives_a_reboot_without_the_registry,
+    ],
+    "etcd": [
+        *INSTALL,
+        etcd.members_form_a_cluster,
+        etcd.update_fails_no_write,
+        etcd.update_with_a_host_down_keeps_the_quorum,
     ],
     "logout": [
         tutorial.install_one_host,
