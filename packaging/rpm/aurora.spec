@@ -378,7 +378,14 @@ fi
 - The RPMs no longer create /etc/init.d. Their init scripts are in /usr/lib/aurora/init.d, and the upgrade updates
   monit's recipes
 - flag_max_schedule_attempts_per_sec is in /vars again
-- The new problem kind shared_memory_at_risk is stored at feature level 6
+- The scheduler rolls back a deploy without a client. A deploy counts instances that are down against the batch size,
+  and starts new instances together. UpdateConfig(overlap=True) starts a replacement before the old task stops
+- One job state in status, doctor, metrics and the web UI, which can stop, start and scale a job
+- A job file is an application: deploy --prune and --rerun, and job remove. A revert that changes nothing exits with
+  status 10
+- Replicas spread across hosts. New field stop_timeout_secs. Successful runs of a daemon process are unlimited
+- An active update is no longer lost when a snapshot is loaded. One that was lost and then superseded is aborted
+- New stored data needs feature level 6
 
 * Sat Dec 26 2026 The Aurora developers <aurora@aurora.invalid> - 0.5.0-1
 - Container jobs without processes run the image as built, in a user namespace and with Docker's isolation. Expose can
