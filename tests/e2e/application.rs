@@ -111,8 +111,14 @@ fn prune_removes_only_jobs_that_left_an_explicit_application() {
     let output = deploy(&world, &fewer, &["--prune", &format!("{}/test", role())], 0);
     assert!(!output.contains("unchanged b"), "{output}");
     assert!(listed(&world).ends_with("prod/moved test/a"));
+}
 
-    // A job that is created again without a deploy is no longer part of the application.
+#[test]
+fn job_that_is_created_again_without_a_deploy_is_not_pruned() {
+    let mut world = World::new("application-again");
+    world.start_scheduler();
+    world.wait_for_leader();
+    deploy(&world, &file("'app'", &["prod/b", "prod/moved"]), &[], 0);
     run(&world, &format!("cron deschedule {}", key("b")), 0);
     let path = world.path("app.aurora");
     run(

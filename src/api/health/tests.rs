@@ -541,11 +541,11 @@ fn probe_result_is_the_private_detail_of_a_starting_instance() {
 }
 
 #[test]
-fn successful_restarts_of_a_process_are_noted_only_at_first() {
+fn successful_restarts_of_a_process_are_noted_only_if_frequent() {
     let mut cluster = Cluster::new();
     cluster.add_tasks(&[(S::Running, 0, None)]);
     cluster.set_sample(|it| it.process_restarts = 50);
-    let found = [59, 60].map(|secs| cluster.health(secs));
+    let found = [2_999, 3_000].map(|secs| cluster.health(secs));
     let found = found.map(|it| (it.condition, it.causes.len()));
     assert_eq!(found, [(C::Healthy, 1), (C::Healthy, 0)]);
 }

@@ -154,7 +154,7 @@ pub(crate) fn remove(session: &mut Session<'_, '_>, args: &JobRemove) -> Outcome
     let mut keys = BTreeSet::new();
     for name in std::iter::once(&args.job).chain(&args.more) {
         // The name of a failed job must not select a healthy one in another environment.
-        let key = name.resolve_preferring(session, crate::names::is_listed)?;
+        let key = name.resolve_preferring(session, names::is_listed)?;
         status(session, &key)?;
         keys.insert(key);
     }
