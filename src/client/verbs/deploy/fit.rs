@@ -15,11 +15,18 @@ pub(super) fn check(mut step: Step, earlier: &[Step]) -> Result<Step, CommandErr
     let Some((misfit, reason)) = step.misfit.take().filter(|_| !is_shrinking) else {
         return Ok(step);
     };
-    let may_free_room = |it: &Step| matches!(it.action, Action::Update | Action::Scale);
+    let may_free_room = |it: &Step| {
+        matches!(
+            it.action,
+            Action::Update | Action::AwaitUpdate(_) | Action::Scale
+        )
+    };
     let is_rejected = match misfit {
+        // A cron job runs later, and scheduling it stops nothing.
+        _ if step.kind == Kind::Cron => false,
         Misfit::Permanent => true,
-        // A cron job runs later. Any other job is checked again just before it is applied.
-        Misfit::Occupied => step.kind != Kind::Cron && !earlier.iter().any(may_free_room),
+        // The job is checked again just before it is applied.
+        Misfit::Occupied => !earlier.iter().any(may_free_room),
         Misfit::Temporary => false,
     };
     if is_rejected {
