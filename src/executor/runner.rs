@@ -117,7 +117,8 @@ impl Runner {
         let has_daemon = definition.task.processes.iter().any(|it| it.daemon);
         let mut new = Self {
             readiness: readiness.transpose()?,
-            recent_runs: has_daemon.then(RecentRuns::create).transpose()?,
+            // An older agent may provide no writable file. All runs then go to the checkpoint.
+            recent_runs: has_daemon.then(RecentRuns::create).and_then(Result::ok),
             logs: Logs::new(&directory, &start.order, definition)?,
             disk_limit: None,
             sequence: start.order.reserved_sequence,
