@@ -38,7 +38,7 @@ async function stories() {
   });
 
   await story("a pending job shows the missing resources", async (page) => {
-    includes(await text(page, "#waiting + .scroll"), "64 cores requested", "no host has more than 8 cores");
+    includes(await text(page, "#waiting + .scroll"), "64 cores requested", "no host has more than 7.99 cores");
   });
 
   await story("an update shows its progress and its diff", async (page) => {
