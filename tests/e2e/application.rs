@@ -121,11 +121,9 @@ fn job_that_is_created_again_without_a_deploy_is_not_pruned() {
     deploy(&world, &file("'app'", &["prod/b", "prod/moved"]), &[], 0);
     run(&world, &format!("cron deschedule {}", key("b")), 0);
     let path = world.path("app.aurora");
-    run(
-        &world,
-        &format!("cron schedule {} {}", key("b"), path.display()),
-        0,
-    );
+    let (job, path) = (key("b"), path.display());
+    let schedule = format!("cron schedule --bind=who={} {job} {path}", role());
+    run(&world, &schedule, 0);
     deploy(&world, &file("'app'", &["prod/moved"]), &["--prune"], 0);
     assert!(listed(&world).starts_with("prod/b "));
 }
