@@ -259,11 +259,11 @@ fn overlap_hides_a_broken_release_from_clients() {
     deploy(&world, "v1", &port.to_string());
     let plan = |edits: &[_]| deploy_edited(&world, "v2", port, edits, &["--dry-run"]).1;
     let with_data = ("expose=", "data=[Data('db')], expose=");
-    let too_many = ("expose=", "instances=2000, expose=");
+    let too_large = ("ram=128*MB", "ram=65500*MB");
     for (plan, line) in [
         (plan(&[]), "UpdateConfig(overlap=True) avoids that"),
         (plan(&[OVERLAP, with_data]), "no overlap, because two tasks"),
-        (plan(&[OVERLAP, too_many]), "no overlap, because the hosts"),
+        (plan(&[OVERLAP, too_large]), "no overlap, because the hosts"),
     ] {
         assert!(plan.contains(line), "{plan}");
     }
