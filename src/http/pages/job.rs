@@ -13,6 +13,7 @@ use super::update_list::{self, Progress};
 use super::{actions, changes, config, history, job_versions, tasks, text, usage};
 use aurora_api::health::JobHealth;
 use aurora_model::{InstanceId, JobCondition, JobKey, ScheduledTask};
+use aurora_storage::JobState;
 use maud::{Markup, html};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -56,7 +57,8 @@ fn job_page(context: &Context, key: &JobKey) -> Page {
     let tables = &context.tables;
     let active: Vec<Arc<ScheduledTask>> = tables.active_tasks_of_job(key).cloned().collect();
     let cron = tables.cron_job(key);
-    let is_recorded = tables.stored_record(key).is_some();
+    let record = tables.stored_record(key);
+    let is_recorded = record.is_some_and(|it| *it.state() != JobState::Killed);
     let updated = tables.updates().of_job(key).next().is_some();
     if tables.job(key).is_none() && cron.is_none() && !updated && !is_recorded {
         let text = "No such job, and none of its tasks are in the history.";
