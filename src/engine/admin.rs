@@ -87,8 +87,8 @@ impl Engine {
             }
             AdminCommand::Snapshot => {
                 self.begin_snapshot();
-                if self.snapshot.is_some() {
-                    self.snapshot_waiters.push(token);
+                if self.leader.snapshot.is_some() {
+                    self.leader.snapshot_waiters.push(token);
                     return true;
                 }
             }
@@ -112,7 +112,7 @@ impl Engine {
     /// total duration.
     pub(super) fn reconcile(&mut self, now: Now, batch_size: usize) -> Duration {
         self.context.count("reconciliation_explicit_runs", 1);
-        let hosts = self.hosts.iter().filter(|host| host.connected);
+        let hosts = self.leader.hosts.iter().filter(|host| host.connected);
         let tasks = hosts.flat_map(|host| self.committed.tasks_on_agent(&host.agent));
         let tasks: Vec<TaskId> = tasks.map(|task| task.id.clone()).collect();
         let pauses = tasks.len().saturating_sub(1) / batch_size.max(1);
@@ -141,7 +141,8 @@ impl Engine {
         }
         if !tasks.is_empty() {
             let at = now.mono + self.context.options.reconcile_batch_delay;
-            self.timers
+            self.leader
+                .timers
                 .set(at, Timer::ReconcileMore { tasks, batch_size });
         }
     }
@@ -149,7 +150,7 @@ impl Engine {
     /// Requests a report of all tasks from each connected agent. Unknown tasks are then killed.
     pub(super) fn reconcile_implicitly(&mut self) {
         self.context.count("reconciliation_implicit_runs", 1);
-        for host in self.hosts.iter().filter(|host| host.connected) {
+        for host in self.leader.hosts.iter().filter(|host| host.connected) {
             let agent = host.agent.clone();
             let tasks = Vec::new();
             self.effects

@@ -115,14 +115,14 @@ impl Engine {
             let timer = Timer::Affinity {
                 instance: instance.clone(),
             };
-            self.affinity.reserve(instance, agent, until);
-            self.timers.set(until, timer);
+            self.leader.affinity.reserve(instance, agent, until);
+            self.leader.timers.set(until, timer);
         }
     }
 
     /// Releases a reservation if it has expired.
     pub(super) fn reservation_for_instance_expires(&mut self, now: Now, instance: &InstanceKey) {
-        let kept = self.affinity.by_instance.get(instance);
+        let kept = self.leader.affinity.by_instance.get(instance);
         if kept.is_some_and(|(_, until)| *until <= now.mono) {
             self.context
                 .count("update_affinity_cache_expiration_removals", 1);
@@ -133,7 +133,7 @@ impl Engine {
     /// Releases the reservations of instances that have been placed.
     pub(super) fn end_reservations(&mut self, now: Now, placed: &[InstanceKey]) {
         for instance in placed {
-            if self.affinity.by_instance.contains_key(instance) {
+            if self.leader.affinity.by_instance.contains_key(instance) {
                 self.context
                     .count("update_affinity_cache_explicit_removals", 1);
                 self.end_reservation(now, instance);
@@ -143,9 +143,9 @@ impl Engine {
 
     fn end_reservation(&mut self, now: Now, instance: &InstanceKey) {
         self.context.count("update_affinity_cache_removals", 1);
-        if let Some(agent) = self.affinity.release(instance) {
+        if let Some(agent) = self.leader.affinity.release(instance) {
             // Groups that skipped this host may retry it.
-            self.hosts.touch(&agent);
+            self.leader.hosts.touch(&agent);
             self.on_capacity_freed(now);
         }
     }

@@ -29,11 +29,12 @@ impl Engine {
     /// Applies a step: its tables become the head, and its changes are added to the open batch.
     pub(super) fn apply_step(&mut self, now: Now, done: StepResult) {
         self.head = done.tables;
-        self.limit_counts
+        self.leader
+            .limit_counts
             .follow(&self.head, &done.ops, &done.changes);
         for op in &done.ops {
             if let Op::SetHost(host) = op {
-                self.hosts.set_mode(&host.host, host.mode);
+                self.leader.hosts.set_mode(&host.host, host.mode);
             }
             if let Op::SetRemovedHost(record) = op {
                 self.retire_agents(record);
@@ -43,14 +44,14 @@ impl Engine {
             }
             if let Op::Update(op) = op {
                 let pulses = &mut self.context.pulses;
-                self.updates.follow_op(&self.head, op, pulses);
+                self.leader.updates.follow_op(&self.head, op, pulses);
             }
             if let Op::SetSecret(_) = op {
-                self.pending.retry_soon(now.mono, RETRY_WITHIN);
+                self.leader.pending.retry_soon(now.mono, RETRY_WITHIN);
             }
             if let Op::SetMaintenance(request) = op {
                 let host = request.host.clone();
-                self.timers.set(now.mono, Timer::Drain { host });
+                self.leader.timers.set(now.mono, Timer::Drain { host });
             }
         }
         self.open.weight += done.ops.iter().map(weight).sum::<usize>();
@@ -60,7 +61,7 @@ impl Engine {
         for change in &done.changes {
             self.follow(now, change);
             self.follow_holds(now, change);
-            self.updates.follow_task(change);
+            self.leader.updates.follow_task(change);
         }
         self.follow_cron_tasks(now, &done.changes);
         let changes = done.changes.into_iter().map(Outgoing::Changed);
@@ -78,17 +79,17 @@ impl Engine {
         let pending: fn(ScheduleStatus) -> bool = |s| s == ScheduleStatus::Pending;
         if let Some(task) = before.as_ref().or(after.as_ref()) {
             if is(before, has_timer) {
-                self.timers.cancel(&task.id);
+                self.leader.timers.cancel(&task.id);
             }
             if is(before, pending)
                 && !is(after, pending)
-                && let Some(group) = self.pending.remove(task)
+                && let Some(group) = self.leader.pending.remove(task)
             {
                 let agent = after.as_ref().and_then(|task| task.agent.as_ref());
                 self.release_group_reservations(now, group, agent);
             }
         }
-        if let Some(index) = self.preemption.index() {
+        if let Some(index) = self.leader.preemption.index() {
             index.change(before.as_deref(), after.as_deref());
         }
         if is(before, ScheduleStatus::is_assigned) != is(after, ScheduleStatus::is_assigned)
@@ -98,18 +99,18 @@ impl Engine {
                 .find_map(|task| task.agent.as_ref())
         {
             if is(before, ScheduleStatus::is_assigned) {
-                self.hosts.touch(agent);
+                self.leader.hosts.touch(agent);
                 self.on_capacity_freed(now);
             } else if !is(before, pending) {
                 // Placement attempts record their own placements.
-                self.hosts.record_placement(agent);
+                self.leader.hosts.record_placement(agent);
             }
         }
         if let Some(task) = after {
             self.count_termination(before.as_deref().map(|task| task.status), task);
             if is(after, pending) && !is(before, pending) {
                 let soon = self.context.options.first_schedule_delay;
-                self.pending.add(now.mono, task, soon);
+                self.leader.pending.add(now.mono, task, soon);
             }
             self.set_task_timer(now, task);
         }
@@ -147,11 +148,11 @@ impl Engine {
     /// Runs at most once per second, and not at all if many groups are pending, since it would add work to every task
     /// termination.
     pub(super) fn on_capacity_freed(&mut self, now: Now) {
-        if now.mono.since(self.last_retry_soon) >= RETRY_WITHIN
-            && self.pending.len() <= MAX_RETRIED_GROUPS
+        if now.mono.since(self.leader.last_retry_soon) >= RETRY_WITHIN
+            && self.leader.pending.len() <= MAX_RETRIED_GROUPS
         {
-            self.last_retry_soon = now.mono;
-            self.pending.retry_soon(now.mono, RETRY_WITHIN);
+            self.leader.last_retry_soon = now.mono;
+            self.leader.pending.retry_soon(now.mono, RETRY_WITHIN);
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Task placement attempts.
 
+use super::Engine;
 use super::affinity::{Affinity, Reserved};
 use super::capacity::{is_revocable, needs};
 use super::data::Holds;
@@ -13,9 +14,10 @@ use super::spread::Spread;
 use super::step::{Step, StepResult};
 use super::strays::Strays;
 use super::timers::Timer;
-use super::{Engine, HostIndex};
 use aurora_base::clock::{Instant, Now};
-use aurora_domain::placement::{AgentHost, Demand, Limits, NearestFit, Scan, Search, assign_ports};
+use aurora_domain::placement::{
+    AgentHost, Demand, HostIndex, Limits, NearestFit, Scan, Search, assign_ports,
+};
 use aurora_model::{InstanceKey, NamedPorts, ScheduleStatus, ScheduledTask, TaskConfig};
 use aurora_storage::Tables;
 use std::sync::Arc;
@@ -177,13 +179,13 @@ impl Engine {
             return;
         }
         let options = Arc::clone(&self.context.options);
-        let Some(group) = self.pending.get(id) else {
+        let Some(group) = self.leader.pending.get(id) else {
             return;
         };
         let config = Arc::clone(&group.config);
         let tasks = group.tasks.values().take(options.max_tasks_per_attempt);
         let tried = tasks.len();
-        self.limit_counts.track(&self.head, &config);
+        self.leader.limit_counts.track(&self.head, &config);
         let limits = self.limits_for_unpinned(&config);
         let mut search = GroupSearch::resume(now, id, group, &config, limits, &options);
         let pinned = self.place_pinned(now, group);
@@ -199,13 +201,13 @@ impl Engine {
             let context = PlacementContext {
                 now,
                 options: &options,
-                hosts: &self.hosts,
-                affinity: &self.affinity,
-                failing: &self.failing,
-                strays: &self.strays,
-                holds: &self.holds,
-                preemption: &self.preemption,
-                revocable: &self.revocable,
+                hosts: &self.leader.hosts,
+                affinity: &self.leader.affinity,
+                failing: &self.leader.failing,
+                strays: &self.leader.strays,
+                holds: &self.leader.holds,
+                preemption: &self.leader.preemption,
+                revocable: &self.leader.revocable,
             };
             let placement = match &pinned {
                 Some(only) => only.as_ref().map_or(Placement::Nowhere, Placement::Host),
@@ -216,16 +218,17 @@ impl Engine {
                 Placement::Later => continue,
                 Placement::Nowhere => break,
             };
-            let Some(ports) = free_ports(&mut step, &config, agent_host, &self.strays) else {
+            let Some(ports) = free_ports(&mut step, &config, agent_host, &self.leader.strays)
+            else {
                 step.context.count("schedule_attempts_failed", 1);
                 break;
             };
             step.assign(&task, &agent_host.agent, &agent_host.host, ports);
             search.record_placement(agent_host);
             let agent = agent_host.agent.clone();
-            self.hosts.record_placement(&agent);
-            if let Some(at) = self.failing.record_placement(&agent, &config, now) {
-                self.timers.set(at, Timer::Pause { agent });
+            self.leader.hosts.record_placement(&agent);
+            if let Some(at) = self.leader.failing.record_placement(&agent, &config, now) {
+                self.leader.timers.set(at, Timer::Pause { agent });
             }
             placed.push((config.job.clone(), task.instance));
         }
@@ -240,12 +243,12 @@ impl Engine {
             group.limits.is_none()
                 && group.config.runtime.data.is_empty()
                 && now.mono.since(group.scanned) < RESCAN_INTERVAL
-                && !self.hosts.has_improved_since(group.rejected)
-                && self.affinity.len() == 0
+                && !self.leader.hosts.has_improved_since(group.rejected)
+                && self.leader.affinity.len() == 0
         };
         let must_wait =
             |group: &&Group| is_stuck(group) || self.unavailable_secrets(&group.config).is_some();
-        let Some(group) = self.pending.get(id).filter(must_wait) else {
+        let Some(group) = self.leader.pending.get(id).filter(must_wait) else {
             return false;
         };
         let tried = group
@@ -259,14 +262,19 @@ impl Engine {
 
     /// Records an attempt in the metrics and schedules the group's next one.
     fn postpone(&mut self, now: Now, id: u64, scan: &Scan, tried: usize, placed: usize) {
-        let last = self.pending.get(id).map(|g| g.penalty).unwrap_or_default();
+        let last = self
+            .leader
+            .pending
+            .get(id)
+            .map(|g| g.penalty)
+            .unwrap_or_default();
         self.count_attempt(scan, last, tried, placed);
         let options = &self.context.options;
         let penalty = match placed {
             0 => options.schedule_penalty.next(last, &mut self.context.rng),
             _ => options.first_schedule_delay,
         };
-        self.pending.postpone(now.mono, id, penalty);
+        self.leader.pending.postpone(now.mono, id, penalty);
     }
 
     /// Applies the step of an attempt that covered `tried` tasks, and schedules the group's next attempt.
@@ -280,7 +288,7 @@ impl Engine {
     ) {
         let id = search.group;
         self.postpone(now, id, &search.scan, tried, placed.len());
-        if let Some(group) = self.pending.get_mut(id) {
+        if let Some(group) = self.leader.pending.get_mut(id) {
             (group.seen, group.rejected) = (search.scan.seen, search.scan.rejected);
             (group.scanned, group.nearest) = (search.scanned, search.nearest);
             (group.limits, group.searched) = (search.limits, search.searched);

@@ -88,12 +88,12 @@ impl Engine {
     pub(super) fn begin_cron(&mut self, now: Now) {
         let jobs: Vec<Arc<CronJob>> = self.head.cron_jobs().cloned().collect();
         for cron in &jobs {
-            if !self.cron.plan(cron) {
+            if !self.leader.cron.plan(cron) {
                 self.context.count("cron_job_launch_failures", 1);
             }
             self.close_cron_runs(now, &cron.job.key);
         }
-        self.cron.update_deadline(now);
+        self.leader.cron.update_deadline(now);
         // The previous leader's clock may have been ahead of this one.
         let last = self.head.ended_after(now.wall).next_back();
         self.context.set_back = Some(last.map_or(Duration::ZERO, |(at, _)| at.since(now.wall)));
@@ -105,12 +105,12 @@ impl Engine {
             self.rewind_cron(now, back);
         }
         while !self.is_full() {
-            let Some(job) = self.cron.first_due(now.wall) else {
+            let Some(job) = self.leader.cron.first_due(now.wall) else {
                 break;
             };
             self.decide_cron(now, &job);
         }
-        self.cron.update_deadline(now);
+        self.leader.cron.update_deadline(now);
     }
 
     /// Rewinds the jobs' cursors after the clock was set back by at least `back`.
@@ -121,7 +121,7 @@ impl Engine {
                 self.context.set_back = Some(back);
                 return;
             }
-            let planned = self.cron.jobs.get(&cron.job.key);
+            let planned = self.leader.cron.jobs.get(&cron.job.key);
             let cursor =
                 planned.and_then(|it| rewound(&it.schedule, &it.zone, &cron, now.wall, back));
             let Some(cursor) = cursor else {
@@ -140,10 +140,10 @@ impl Engine {
 
     /// Handles a job's scheduled times up to now.
     fn decide_cron(&mut self, now: Now, job: &JobKey) {
-        let planned = self.cron.jobs.get(job).cloned();
+        let planned = self.leader.cron.jobs.get(job).cloned();
         let cron = self.head.cron_job(job).cloned();
         let (Some(planned), Some(cron)) = (planned, cron) else {
-            return self.cron.forget(job);
+            return self.leader.cron.forget(job);
         };
         let default = self.context.options.cron_catch_up;
         // The window was validated when the job was stored.
@@ -164,7 +164,7 @@ impl Engine {
             }
         });
         if let Some(cron) = self.head.cron_job(job).cloned() {
-            self.cron.plan(&cron);
+            self.leader.cron.plan(&cron);
         }
     }
 
@@ -176,15 +176,15 @@ impl Engine {
                 Op::SetCronJob(cron) => self.plan_cron(&cron.job.key),
                 _ => continue,
             }
-            self.cron.update_deadline(now);
+            self.leader.cron.update_deadline(now);
         }
     }
 
     fn plan_cron(&mut self, job: &JobKey) {
         match self.head.cron_job(job).cloned() {
-            None => self.cron.forget(job),
+            None => self.leader.cron.forget(job),
             Some(cron) => {
-                if !self.cron.plan(&cron) {
+                if !self.leader.cron.plan(&cron) {
                     self.context.count("cron_job_parse_failures", 1);
                 }
             }

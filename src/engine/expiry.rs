@@ -61,7 +61,7 @@ impl Engine {
             S::Pending | S::Running | S::Starting => return,
         };
         let task = task.id.clone();
-        self.timers.set(at, Timer::Task { task, reason });
+        self.leader.timers.set(at, Timer::Task { task, reason });
     }
 
     pub(super) fn expire(&mut self, now: Now, timer: Timer) {
@@ -71,7 +71,7 @@ impl Engine {
                 self.reservation_for_instance_expires(now, &instance);
             }
             Timer::Agent { agent, session } => self.agent_gone(now, &agent, session),
-            Timer::FirstRoutes => self.routes.stop_awaiting_all(),
+            Timer::FirstRoutes => self.leader.routes.stop_awaiting_all(),
             Timer::Reconnect => self.reconnect_timeout_expires(),
             Timer::Housekeeping => {
                 let pause = if self.housekeeping(now) {
@@ -79,21 +79,27 @@ impl Engine {
                 } else {
                     HOUSEKEEPING_INTERVAL
                 };
-                self.timers.set(now.mono + pause, Timer::Housekeeping);
+                self.leader
+                    .timers
+                    .set(now.mono + pause, Timer::Housekeeping);
             }
             Timer::Reconcile => {
                 let batch_size = self.context.options.reconcile_batch;
                 let takes = self.reconcile(now, batch_size);
                 let interval = self.context.options.reconcile.1.max(takes);
-                self.timers.set(now.mono + interval, Timer::Reconcile);
+                self.leader
+                    .timers
+                    .set(now.mono + interval, Timer::Reconcile);
             }
             Timer::ReconcileMore { tasks, batch_size } => {
                 self.reconcile_some(now, tasks, batch_size)
             }
             Timer::Offers => {
-                self.timers.set(now.mono + OFFER_INTERVAL, Timer::Offers);
+                self.leader
+                    .timers
+                    .set(now.mono + OFFER_INTERVAL, Timer::Offers);
                 if self.receives_host_events {
-                    let connected = self.hosts.connected() as u64;
+                    let connected = self.leader.hosts.connected() as u64;
                     self.context.count("scheduler_resource_offers", connected);
                 }
             }
@@ -104,11 +110,13 @@ impl Engine {
                 } else {
                     self.context.options.update_pruning_interval
                 };
-                self.timers.set(now.mono + interval, Timer::PruneUpdates);
+                self.leader
+                    .timers
+                    .set(now.mono + interval, Timer::PruneUpdates);
             }
             Timer::Snapshot => {
                 let interval = self.context.options.snapshot_interval;
-                self.timers.set(now.mono + interval, Timer::Snapshot);
+                self.leader.timers.set(now.mono + interval, Timer::Snapshot);
                 self.begin_snapshot();
             }
             Timer::Task { task, reason } => self.expire_task(now, &task, reason),
@@ -119,7 +127,8 @@ impl Engine {
             Timer::Preemption => self.search_slots(now),
             Timer::ReconcileImplicitly => {
                 let interval = self.context.options.reconcile_implicitly.1;
-                self.timers
+                self.leader
+                    .timers
                     .set(now.mono + interval, Timer::ReconcileImplicitly);
                 self.reconcile_implicitly();
             }
@@ -137,7 +146,9 @@ impl Engine {
                     .next(delay, &mut self.context.rng);
                 let at = (now.mono + delay).min(limit);
                 let (task, why) = (id.clone(), TaskTimer::Kill { delay, limit });
-                self.timers.set(at, Timer::Task { task, reason: why });
+                self.leader
+                    .timers
+                    .set(at, Timer::Task { task, reason: why });
                 self.context.count("task_kill_retries", 1);
                 return self.run_step(now, |step| {
                     if let Some(task) = step.tables.task(id).cloned() {

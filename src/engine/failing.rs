@@ -108,7 +108,7 @@ impl Engine {
         let is_launch = matches!(before.status, Assigned | Starting);
         let is_new = is_launch
             || before.status == Running && self.context.ages.of(now, began) < EARLY_LOSS_WINDOW;
-        let losses = self.failing.0.get_mut(agent);
+        let losses = self.leader.failing.0.get_mut(agent);
         let losses =
             losses.filter(|it| it.health != AgentHealth::Proven && it.apply_to(&before.config));
         match (report.state, losses) {
@@ -128,14 +128,19 @@ impl Engine {
     }
 
     fn record_loss(&mut self, now: Now, agent: &AgentId, config: &Arc<TaskConfig>) {
-        let losses = self.failing.0.entry(agent.clone()).or_insert(Losses {
-            count: 0,
-            last: now.mono,
-            pause: Duration::ZERO,
-            until: now.mono,
-            health: AgentHealth::Proven,
-            lost: Vec::new(),
-        });
+        let losses = self
+            .leader
+            .failing
+            .0
+            .entry(agent.clone())
+            .or_insert(Losses {
+                count: 0,
+                last: now.mono,
+                pause: Duration::ZERO,
+                until: now.mono,
+                health: AgentHealth::Proven,
+                lost: Vec::new(),
+            });
         if now.mono.since(losses.last) >= RESET_AFTER {
             (losses.count, losses.pause) = (0, Duration::ZERO);
             losses.lost.clear();
@@ -152,12 +157,12 @@ impl Engine {
         losses.health = AgentHealth::Lost;
         losses.until = losses.last + losses.pause;
         let (at, agent) = (losses.until, agent.clone());
-        self.timers.set(at, Timer::Pause { agent });
+        self.leader.timers.set(at, Timer::Pause { agent });
     }
 
     /// Resumes a host if its backoff has expired.
     pub(super) fn pause_ends(&mut self, now: Now, agent: &AgentId) {
-        let losses = self.failing.0.get_mut(agent);
+        let losses = self.leader.failing.0.get_mut(agent);
         if let Some(losses) = losses.filter(|losses| losses.until <= now.mono) {
             // The trial task was not lost.
             if losses.health == AgentHealth::OnTrial {
@@ -169,12 +174,12 @@ impl Engine {
 
     /// Lets groups that skipped the host retry it.
     fn reopen(&mut self, now: Now, agent: &AgentId) {
-        self.hosts.touch(agent);
+        self.leader.hosts.touch(agent);
         self.on_capacity_freed(now);
     }
 
     /// Resets the backoff of a host whose agent has restarted, since it may have been repaired.
     pub(super) fn reset_backoff(&mut self, agent: &AgentId) {
-        self.failing.0.remove(agent);
+        self.leader.failing.0.remove(agent);
     }
 }

@@ -23,7 +23,7 @@ impl Engine {
         let renewed = self.future_dated_replies(now);
         let mut prune = self.too_old(now);
         self.add_too_many(now, &mut prune, SCAN_BATCH_SIZE);
-        let has_more = self.prune_cursor.is_some()
+        let has_more = self.leader.prune_cursor.is_some()
             || prune.len() >= PRUNE_BATCH_SIZE
             || renewed.len() >= PRUNE_BATCH_SIZE;
         if prune.is_empty() && forgotten.is_none() && renewed.is_empty() {
@@ -94,7 +94,7 @@ impl Engine {
         scan_limit: usize,
     ) {
         let options = &self.context.options;
-        let from = self.prune_cursor.take();
+        let from = self.leader.prune_cursor.take();
         let mut next: Option<JobKey> = None;
         for (looked, (key, job)) in self.head.jobs_from(from.as_ref()).enumerate() {
             if looked >= scan_limit || prune.len() >= PRUNE_BATCH_SIZE {
@@ -120,6 +120,6 @@ impl Engine {
                 break;
             }
         }
-        self.prune_cursor = next;
+        self.leader.prune_cursor = next;
     }
 }

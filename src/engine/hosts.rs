@@ -155,11 +155,11 @@ impl Engine {
     /// Stops placing tasks on the agents of a host that was just removed.
     pub(crate) fn retire_agents(&mut self, record: &RemovedHost) {
         for agent in &record.agents {
-            self.hosts.disconnect(agent);
-            if let Some(index) = self.preemption.index() {
+            self.leader.hosts.disconnect(agent);
+            if let Some(index) = self.leader.preemption.index() {
                 index.disconnect(agent);
             }
-            self.blocked_ports.remove(agent);
+            self.leader.blocked_ports.remove(agent);
         }
     }
 

@@ -66,34 +66,18 @@ pub use readiness::Readiness;
 
 use crate::command::{AdminCommand, SlaRequest};
 use crate::command::{Command, SubmitError, id_of};
-use affinity::Affinity;
-use aurora_base::clock::{Instant, Now, Timestamp};
+use aurora_base::clock::{Instant, Now};
 use aurora_base::rng::Rng;
 use aurora_base::version;
-use aurora_domain::placement::HostIndex;
-use aurora_model::{AgentId, JobKey, ScheduledTask, TaskId};
+use aurora_model::ScheduledTask;
 use aurora_protocol::driver::{DriverCommand, DriverEvent};
-use aurora_protocol::routes::BlockedPort;
 use aurora_storage::stored::{self, Record};
 use aurora_storage::{CachedReply, Leader, Op, Replay, ReplayError, Snapshot, Tables};
 use aurora_storage::{Reply, ReplyCode};
-use cron::CronQueue;
-use failing::FailingAgents;
-use limit_counts::LimitCounts;
-use maintenance::Coordination;
-use pending::Pending;
-use preempt::Preemption;
-use rename::HostNames;
-use restore::Restoring;
-use resume_tasks::ResumeTasks;
-use revocable::Revocable;
-use routes::Routes;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use step::{Outgoing, Step, StepContext};
-use strays::Strays;
-use timers::Timers;
-use updates::ActiveUpdates;
+use term::LeaderState;
 
 /// Maximum length of a request id including its digest, in bytes.
 const MAX_REQUEST_ID: usize = 256 + DIGEST;
@@ -204,44 +188,10 @@ pub struct Engine {
     in_flight: VecDeque<InFlightBatch>,
     next_ticket: u64,
     effects: VecDeque<Effect>,
-    hosts: HostIndex,
-    cron: CronQueue,
-    pending: Pending,
-    /// The tasks that have not been resumed in this term yet.
-    resuming: Option<ResumeTasks>,
-    /// Time at which the retries of pending groups were last moved forward.
-    last_retry_soon: Instant,
-    /// Time of the last agent disconnect, or the start of the term.
-    disconnected_at: Instant,
-    /// Start of the term.
-    leading_since: Instant,
-    timers: Timers,
-    updates: ActiveUpdates,
-    snapshot: Option<(Snapshot, u64)>,
-    /// Commands waiting for the snapshot to complete.
-    snapshot_waiters: Vec<u64>,
-    restoring: Option<Restoring>,
-    coordination: Coordination,
-    /// The announced start of unavailability, by host.
-    unavailable: BTreeMap<String, Timestamp>,
-    /// Exposed ports that agents cannot serve. Agents report them again to each leader.
-    blocked_ports: BTreeMap<AgentId, Vec<BlockedPort>>,
+    /// Empty while following.
+    leader: LeaderState,
     /// Whether the driver is receiving host events.
     receives_host_events: bool,
-    preemption: Preemption,
-    affinity: Affinity,
-    limit_counts: LimitCounts,
-    holds: data::Holds,
-    failing: FailingAgents,
-    strays: Strays,
-    host_names: HostNames,
-    revocable: Revocable,
-    readiness: Arc<Readiness>,
-    /// The tasks in `readiness`, including those whose update is still waiting for the log.
-    unready_seen: BTreeSet<TaskId>,
-    routes: Routes,
-    /// The job at which an unfinished history pruning pass resumes.
-    prune_cursor: Option<JobKey>,
     /// The time of the last [`Engine::handle_timeout`].
     seen_at: Now,
 }
@@ -251,7 +201,7 @@ impl Engine {
     pub fn new(options: EngineOptions, rng: Rng) -> Self {
         let options = Arc::new(options);
         Self {
-            pending: Pending::new(options.max_attempts_per_sec),
+            leader: LeaderState::default(),
             context: StepContext {
                 options,
                 rng,
@@ -272,33 +222,7 @@ impl Engine {
             in_flight: VecDeque::new(),
             next_ticket: 1,
             effects: VecDeque::new(),
-            hosts: HostIndex::default(),
-            cron: CronQueue::default(),
-            resuming: None,
-            last_retry_soon: Instant::ZERO,
-            disconnected_at: Instant::ZERO,
-            leading_since: Instant::ZERO,
-            timers: Timers::default(),
-            updates: ActiveUpdates::default(),
-            snapshot: None,
-            snapshot_waiters: Vec::new(),
-            restoring: None,
-            coordination: Coordination::default(),
-            unavailable: BTreeMap::new(),
-            blocked_ports: BTreeMap::new(),
             receives_host_events: true,
-            preemption: Preemption::default(),
-            affinity: Affinity::default(),
-            limit_counts: LimitCounts::default(),
-            holds: data::Holds::default(),
-            failing: FailingAgents::default(),
-            strays: Strays::default(),
-            host_names: HostNames::default(),
-            revocable: Revocable::default(),
-            readiness: Arc::default(),
-            unready_seen: BTreeSet::new(),
-            routes: Routes::default(),
-            prune_cursor: None,
             seen_at: Now::default(),
         }
     }
@@ -342,9 +266,6 @@ impl Engine {
         self.committed = Arc::new(self.head.clone());
         self.effects
             .push_back(Effect::Publish(Arc::clone(&self.committed)));
-        self.disconnected_at = now.mono;
-        self.leading_since = now.mono;
-        self.holds = data::Holds::of(&self.head, self.context.options.executor_overhead);
         self.begin(now);
         Ok(())
     }
@@ -530,8 +451,10 @@ impl Engine {
             DriverEvent::AgentOffers(offer) => self.agent_offers(now, offer),
             DriverEvent::AgentUp { offer, tasks } => self.agent_up(now, offer, &tasks),
             DriverEvent::BlockedPorts { agent, ports } => {
-                self.blocked_ports.insert(agent, ports);
-                self.blocked_ports.retain(|_, ports| !ports.is_empty());
+                self.leader.blocked_ports.insert(agent, ports);
+                self.leader
+                    .blocked_ports
+                    .retain(|_, ports| !ports.is_empty());
             }
             DriverEvent::Data { agent, report } => self.data_report(now, &agent, report),
             DriverEvent::Status { agent, report } => self.status(now, &agent, &report),
@@ -558,14 +481,14 @@ impl Engine {
         self.seen_at = now;
         self.context.observe_clock(now);
         self.resume_tasks(now);
-        while let Some(timer) = self.timers.pop(now.mono) {
+        while let Some(timer) = self.leader.timers.pop(now.mono) {
             self.expire(now, timer);
         }
         self.run_updates(now);
         self.run_cron(now);
         self.review_holds(now);
         while !self.is_full() {
-            let Some(group) = self.pending.take_due(now.mono) else {
+            let Some(group) = self.leader.pending.take_due(now.mono) else {
                 break;
             };
             self.attempt(now, group);
@@ -577,17 +500,23 @@ impl Engine {
         if !self.is_leading() || self.is_restoring() {
             return Instant::NEVER;
         }
-        if self.resuming.is_some() {
+        if self.leader.resuming.is_some() {
             return Instant::ZERO;
         }
-        let attempts = self.pending.deadline().filter(|_| !self.is_full());
-        let updates = self.updates.deadline();
+        let attempts = self.leader.pending.deadline().filter(|_| !self.is_full());
+        let updates = self.leader.updates.deadline();
         let standing = attempts
             .into_iter()
             .chain(updates)
-            .chain(self.cron.deadline());
+            .chain(self.leader.cron.deadline());
         let standing = standing.filter(|_| !self.is_full());
-        let first = self.timers.deadline().into_iter().chain(standing).min();
+        let first = self
+            .leader
+            .timers
+            .deadline()
+            .into_iter()
+            .chain(standing)
+            .min();
         first.unwrap_or(Instant::NEVER)
     }
 
@@ -624,7 +553,7 @@ impl Engine {
             let tables = Some(Arc::new(self.head.clone()));
             self.propose(record, tables, open.outbox, None);
         }
-        match self.restoring {
+        match self.leader.restoring {
             Some(_) => self.propose_restore(),
             None => self.propose_snapshot(),
         }
@@ -659,10 +588,10 @@ impl Engine {
 
     /// Starts a snapshot of the committed tables, unless one is in progress.
     pub(crate) fn begin_snapshot(&mut self) {
-        if self.is_leading() && self.snapshot.is_none() && self.committed.version() > 0 {
+        if self.is_leading() && self.leader.snapshot.is_none() && self.committed.version() > 0 {
             let attempt = self.context.rng.next_u64();
             let snapshot = Snapshot::new(Arc::clone(&self.committed), attempt);
-            self.snapshot = Some((snapshot, self.position));
+            self.leader.snapshot = Some((snapshot, self.position));
             let tables = Arc::clone(&self.committed);
             self.effects.push_back(Effect::Snapshot(tables));
         }
@@ -674,21 +603,21 @@ impl Engine {
         if waits || !self.has_window() {
             return;
         }
-        let Some((snapshot, position)) = &mut self.snapshot else {
+        let Some((snapshot, position)) = &mut self.leader.snapshot else {
             return;
         };
         let position = *position;
         let Some(chunk) = snapshot.next_chunk() else {
-            self.snapshot = None;
+            self.leader.snapshot = None;
             return;
         };
         let truncate = chunk.last.then_some(position);
         let mut outbox = Vec::new();
         if truncate.is_some() {
-            let waiters = std::mem::take(&mut self.snapshot_waiters);
+            let waiters = std::mem::take(&mut self.leader.snapshot_waiters);
             let ok = |token| Outgoing::reply(token, Reply::ok());
             outbox.extend(waiters.into_iter().map(ok));
-            self.snapshot = None;
+            self.leader.snapshot = None;
             self.context.count("scheduler_log_snapshots", 1);
         }
         self.propose(Record::Snapshot(chunk), None, outbox, truncate);

@@ -230,15 +230,17 @@ impl Engine {
     /// Retries all unfinished drains.
     pub(super) fn poll_maintenance(&mut self, now: Now) {
         let interval = self.context.options.maintenance_interval;
-        self.timers.set(now.mono + interval, Timer::Maintenance);
-        self.coordination.round.clear();
-        self.coordination.waits.clear();
+        self.leader
+            .timers
+            .set(now.mono + interval, Timer::Maintenance);
+        self.leader.coordination.round.clear();
+        self.leader.coordination.waits.clear();
         self.drain_all(now);
     }
 
     /// Continues drains that are waiting for a replacement.
     pub(super) fn pace_drains(&mut self, now: Now) {
-        self.coordination.is_pacing = false;
+        self.leader.coordination.is_pacing = false;
         self.drain_all(now);
     }
 
@@ -256,12 +258,14 @@ impl Engine {
         left(&mut step, host);
         if step.tables.maintenance(host).is_some() {
             let remaining = drain_host(&mut step, host);
-            if !remaining.waiting.is_empty() && !self.coordination.is_pacing {
-                self.coordination.is_pacing = true;
-                self.timers.set(now.mono + PACE_INTERVAL, Timer::DrainPace);
+            if !remaining.waiting.is_empty() && !self.leader.coordination.is_pacing {
+                self.leader.coordination.is_pacing = true;
+                self.leader
+                    .timers
+                    .set(now.mono + PACE_INTERVAL, Timer::DrainPace);
             }
             for query in remaining.queries {
-                if self.coordination.admit(&query, step.context) {
+                if self.leader.coordination.admit(&query, step.context) {
                     step.outbox
                         .push(Outgoing::QueryCoordinator(Box::new(query)));
                 }
@@ -273,7 +277,14 @@ impl Engine {
 
     /// Handles an SLA coordinator's response, or the failure of the request.
     pub fn handle_sla_reply(&mut self, now: Now, reply: &SlaReply) {
-        if !self.is_leading() || self.coordination.in_flight.remove(&reply.task).is_none() {
+        if !self.is_leading()
+            || self
+                .leader
+                .coordination
+                .in_flight
+                .remove(&reply.task)
+                .is_none()
+        {
             return;
         }
         let counter = match reply.decision {
@@ -302,10 +313,10 @@ impl Engine {
                 }
             });
             if !drained && let Some(task) = self.head.task(&reply.task) {
-                self.updates.grant(task);
+                self.leader.updates.grant(task);
             }
         }
-        if std::mem::take(&mut self.coordination.starved) {
+        if std::mem::take(&mut self.leader.coordination.starved) {
             self.drain_all(now);
         }
     }

@@ -79,7 +79,7 @@ impl Engine {
         {
             return None;
         }
-        let host = self.hosts.get(task.agent.as_ref()?)?;
+        let host = self.leader.hosts.get(task.agent.as_ref()?)?;
         // A task never starts without its secrets. It times out, and its replacement waits for them.
         let secrets = secrets::reader(&self.head, &self.context.options);
         let secret_values = secrets.values(&task.config).ok()?;

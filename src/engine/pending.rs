@@ -51,7 +51,7 @@ struct JobPendingTasks {
 }
 
 /// All pending tasks.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Pending {
     groups: BTreeMap<u64, Group>,
     by_job: HashMap<JobKey, JobPendingTasks>,
@@ -66,13 +66,8 @@ pub(super) struct Pending {
 impl Pending {
     pub(super) fn new(attempts_per_sec: Option<u32>) -> Self {
         Self {
-            groups: BTreeMap::new(),
-            by_job: HashMap::default(),
-            due: BTreeSet::new(),
-            next: 0,
             bucket: Bucket::new(attempts_per_sec),
-            is_blocked: false,
-            blocks: 0,
+            ..Self::default()
         }
     }
 
@@ -215,7 +210,7 @@ impl Pending {
 }
 
 /// A rate limiter for attempts, with a burst of one second's worth.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Bucket {
     /// Zero without a limit.
     interval: Duration,

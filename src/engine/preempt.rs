@@ -153,57 +153,57 @@ impl Engine {
     /// Searches for capacity for the next groups. A new search starts once all groups have been visited.
     pub(super) fn search_slots(&mut self, now: Now) {
         let options = Arc::clone(&self.context.options);
-        if self.preemption.queue.is_empty() {
+        if self.leader.preemption.queue.is_empty() {
             self.context.count("preemptor_task_processor_runs", 1);
-            self.preemption.next_search = now.mono + options.preemption_interval;
-            let waits = self.pending.iter().filter(|(_, group)| {
+            self.leader.preemption.next_search = now.mono + options.preemption_interval;
+            let waits = self.leader.pending.iter().filter(|(_, group)| {
                 let first = group.tasks.values().next();
                 let task = first.and_then(|id| self.head.task(id));
                 task.is_some_and(|task| self.has_waited(task, now))
             });
-            self.preemption.queue = waits.map(|(id, _)| id).collect();
+            self.leader.preemption.queue = waits.map(|(id, _)| id).collect();
         }
         let mut searched = 0;
         while searched < GROUPS_PER_BATCH && !self.is_full() {
-            let Some(id) = self.preemption.queue.pop_front() else {
+            let Some(id) = self.leader.preemption.queue.pop_front() else {
                 break;
             };
             searched += usize::from(self.search(now, id));
         }
-        let at = if self.preemption.queue.is_empty() {
-            self.preemption.next_search
+        let at = if self.leader.preemption.queue.is_empty() {
+            self.leader.preemption.next_search
         } else {
             now.mono + BATCH_DELAY
         };
-        self.timers.set(at, Timer::Preemption);
+        self.leader.timers.set(at, Timer::Preemption);
     }
 
     /// Searches for capacity for one group. Returns `false` if the group was skipped without any work.
     fn search(&mut self, now: Now, id: u64) -> bool {
-        let Some(group) = self.pending.get(id) else {
+        let Some(group) = self.leader.pending.get(id) else {
             return false;
         };
         if self.unavailable_secrets(&group.config).is_some() {
             return false;
         }
-        if group.searched == Some(self.hosts.latest()) {
+        if group.searched == Some(self.leader.hosts.latest()) {
             // Rechecking the limits also counts as work.
             if group.limits.is_none() {
                 return false;
             }
-            if !group.have_limits_fallen(&self.limit_counts, &self.head) {
+            if !group.have_limits_fallen(&self.leader.limit_counts, &self.head) {
                 return true;
             }
         }
         // Never preempt for tasks that already fit somewhere.
         self.attempt(now, id);
         let options = Arc::clone(&self.context.options);
-        let Some(group) = self.pending.get(id) else {
+        let Some(group) = self.leader.pending.get(id) else {
             return true;
         };
         let config = Arc::clone(&group.config);
         let wanted = options.preemption_batch;
-        let wanted = wanted.saturating_sub(self.preemption.reserved_for(id));
+        let wanted = wanted.saturating_sub(self.leader.preemption.reserved_for(id));
         let waiting = group.tasks.values().filter(|task| {
             let task = self.head.task(task);
             let task = task.filter(|task| task.status == ScheduleStatus::Pending);
@@ -215,8 +215,8 @@ impl Engine {
         }
         self.build_index(&options);
         let found = self.free_capacity(now, id, &config, &waiting);
-        let latest = self.hosts.latest();
-        if let Some(group) = self.pending.get_mut(id) {
+        let latest = self.leader.hosts.latest();
+        if let Some(group) = self.leader.pending.get_mut(id) {
             group.searched = (found == 0).then_some(latest);
         }
         true
@@ -230,11 +230,12 @@ impl Engine {
     }
 
     fn build_index(&mut self, options: &EngineOptions) {
-        if self.preemption.index.is_some() {
+        if self.leader.preemption.index.is_some() {
             return;
         }
         let mut index = Index::new(options.tiers.clone(), options.executor_overhead);
-        self.hosts
+        self.leader
+            .hosts
             .iter()
             .for_each(|agent_host| index.set_host(agent_host));
         for agent in self.head.loaded_agents() {
@@ -242,7 +243,7 @@ impl Engine {
                 index.change(None, Some(task));
             }
         }
-        self.preemption.index = Some(index);
+        self.leader.preemption.index = Some(index);
     }
 
     /// Frees capacity for each of these identical tasks, each on a different host. Returns the number of tasks for
@@ -255,26 +256,29 @@ impl Engine {
         waiting: &[TaskId],
     ) -> usize {
         let options = Arc::clone(&self.context.options);
-        let Some(index) = &self.preemption.index else {
+        let Some(index) = &self.leader.preemption.index else {
             return 0;
         };
         let demand = Demand {
             config,
             need: needs(config, options.executor_overhead),
         };
-        let (only, mut limits) = match self.pending.get(id).and_then(|it| self.pinned(it)) {
+        let (only, mut limits) = match self.leader.pending.get(id).and_then(|it| self.pinned(it)) {
             Some((task, pin)) => {
                 let agent_host = self.available_host(now, task, pin).ok();
                 let only: BTreeSet<_> = agent_host.iter().map(|it| it.agent.clone()).collect();
-                (Some(only), self.limit_counts.get(&self.head, config))
+                (Some(only), self.leader.limit_counts.get(&self.head, config))
             }
-            None => (self.hosts.only(config), self.limits_for_unpinned(config)),
+            None => (
+                self.leader.hosts.only(config),
+                self.limits_for_unpinned(config),
+            ),
         };
         let preemptor = Preemptor {
             config,
             need: demand.need,
             only: only.as_ref(),
-            after: self.preemption.after.as_ref(),
+            after: self.leader.preemption.after.as_ref(),
         };
         let mut step = Step::new(now, &mut self.context, &self.head);
         let mut found: Vec<AgentId> = Vec::new();
@@ -286,13 +290,13 @@ impl Engine {
             let Some(task) = waiting.get(found.len()) else {
                 break;
             };
-            let agent_host = self.hosts.get(agent);
+            let agent_host = self.leader.hosts.get(agent);
             let agent_host = agent_host.filter(|agent_host| {
                 agent_host.connected
-                    && !self.preemption.reservations.contains_key(agent)
-                    && !self.affinity.is_reserved(agent)
-                    && !self.failing.is_closed(agent, config, now)
-                    && !self.strays.blocks(agent, &config.job)
+                    && !self.leader.preemption.reservations.contains_key(agent)
+                    && !self.leader.affinity.is_reserved(agent)
+                    && !self.leader.failing.is_closed(agent, config, now)
+                    && !self.leader.strays.blocks(agent, &config.job)
                     && crate::fixed_ports::holder(&step.tables, agent, config).is_none()
             });
             let Some(agent_host) = agent_host else {
@@ -301,7 +305,7 @@ impl Engine {
             let victims = Victims {
                 demand: &demand,
                 options: &options,
-                revocable: &self.revocable,
+                revocable: &self.leader.revocable,
             };
             let Some(victims) = victims.find(agent_host, limits.as_ref(), &step.tables) else {
                 continue;
@@ -324,20 +328,23 @@ impl Engine {
 
     fn reserve(&mut self, now: Now, agent: AgentId, group: u64) {
         let until = now.mono + self.context.options.reservation;
-        self.preemption.after = Some(agent.clone());
+        self.leader.preemption.after = Some(agent.clone());
         let reservation = Reservation { group, until };
-        self.timers.set(
+        self.leader.timers.set(
             until,
             Timer::Reservation {
                 agent: agent.clone(),
             },
         );
-        self.preemption.reservations.insert(agent, reservation);
+        self.leader
+            .preemption
+            .reservations
+            .insert(agent, reservation);
     }
 
     /// Releases a reservation if it has expired and no victim is still stopping.
     pub(super) fn reservation_expires(&mut self, now: Now, agent: &AgentId) {
-        let Some(reservation) = self.preemption.reservations.get_mut(agent) else {
+        let Some(reservation) = self.leader.preemption.reservations.get_mut(agent) else {
             return;
         };
         if reservation.until > now.mono {
@@ -348,7 +355,7 @@ impl Engine {
             reservation.until = now.mono + EXTENSION;
             let agent = agent.clone();
             let until = reservation.until;
-            return self.timers.set(until, Timer::Reservation { agent });
+            return self.leader.timers.set(until, Timer::Reservation { agent });
         }
         self.context
             .count("reservation_cache_expiration_removals", 1);
@@ -364,15 +371,15 @@ impl Engine {
         agent: Option<&AgentId>,
     ) {
         let taken = agent.filter(|agent| {
-            let reservation = self.preemption.reservations.get(*agent);
+            let reservation = self.leader.preemption.reservations.get(*agent);
             reservation.is_some_and(|reservation| reservation.group == group)
         });
         if let Some(agent) = taken {
             self.context.count("reservation_cache_explicit_removals", 1);
             self.release_host(now, agent.clone());
         }
-        if self.pending.get(group).is_none() {
-            let of_group = self.preemption.reservations.iter();
+        if self.leader.pending.get(group).is_none() {
+            let of_group = self.leader.preemption.reservations.iter();
             let of_group = of_group.filter(|(_, reservation)| reservation.group == group);
             let agents: Vec<AgentId> = of_group.map(|(agent, _)| agent.clone()).collect();
             for agent in agents {
@@ -383,9 +390,9 @@ impl Engine {
 
     fn release_host(&mut self, now: Now, agent: AgentId) {
         self.context.count("reservation_cache_removals", 1);
-        self.preemption.reservations.remove(&agent);
+        self.leader.preemption.reservations.remove(&agent);
         // Groups that skipped this host may retry it.
-        self.hosts.touch(&agent);
+        self.leader.hosts.touch(&agent);
         self.on_capacity_freed(now);
     }
 }

@@ -73,13 +73,16 @@ impl Readiness {
 impl Engine {
     /// The readiness that matches the committed tables. The pointer changes whenever the content does.
     pub fn readiness(&self) -> &Arc<Readiness> {
-        &self.readiness
+        &self.leader.readiness
     }
 
     /// Whether a task fails its checks. A first such report counts even while it is waiting for the log.
     pub(super) fn is_reported_unready(&self, task: &ScheduledTask) -> bool {
-        let reported = self.readiness.reports.get(&task.id);
-        reported.map_or_else(|| self.unready_seen.contains(&task.id), |it| it.is_unready)
+        let reported = self.leader.readiness.reports.get(&task.id);
+        reported.map_or_else(
+            || self.leader.unready_seen.contains(&task.id),
+            |it| it.is_unready,
+        )
     }
 
     /// Starts a term in which every task counts as ready until its agent reports otherwise or misses the reconnect
@@ -88,14 +91,14 @@ impl Engine {
         if let Some(timeout) = self.context.options.agent_reconnect_timeout
             && self.committed.loaded_agents().next().is_some()
         {
-            self.timers.set(now.mono + timeout, Timer::Reconnect);
+            self.leader.timers.set(now.mono + timeout, Timer::Reconnect);
         }
     }
 
     /// Marks the agents that have not connected in this term as unreachable.
     pub(super) fn reconnect_timeout_expires(&mut self) {
         let agents = self.head.loaded_agents();
-        let missing = agents.filter(|agent| self.hosts.get(agent).is_none());
+        let missing = agents.filter(|agent| self.leader.hosts.get(agent).is_none());
         let updates = missing.cloned().map(ReadinessUpdate::Unreachable);
         self.open.outbox.extend(updates.map(Outgoing::Readiness));
     }
@@ -104,7 +107,7 @@ impl Engine {
     /// that applied the reports.
     pub(super) fn record_readiness(&mut self, agent: &AgentId, reports: &[TaskReport]) {
         for report in reports {
-            let is_relevant = report.is_unready || self.unready_seen.contains(&report.task);
+            let is_relevant = report.is_unready || self.leader.unready_seen.contains(&report.task);
             let is_own = |task: &Arc<ScheduledTask>| {
                 task.status.is_active() && task.agent.as_ref() == Some(agent)
             };
@@ -112,7 +115,7 @@ impl Engine {
                 && report.state == TaskState::Running
                 && self.head.task(&report.task).is_some_and(is_own)
             {
-                self.unready_seen.insert(report.task.clone());
+                self.leader.unready_seen.insert(report.task.clone());
                 let reported = Reported {
                     sequence: report.sequence,
                     is_unready: report.is_unready,
@@ -131,26 +134,28 @@ impl Engine {
     pub(super) fn apply_readiness(&mut self, update: ReadinessUpdate) {
         match update {
             ReadinessUpdate::Reachable(agent) => {
-                self.routes.stop_awaiting(&agent);
-                if !self.readiness.unreachable.contains(&agent) {
+                self.leader.routes.stop_awaiting(&agent);
+                if !self.leader.readiness.unreachable.contains(&agent) {
                     return;
                 }
-                let readiness = Arc::make_mut(&mut self.readiness);
+                let readiness = Arc::make_mut(&mut self.leader.readiness);
                 readiness.unreachable.remove(&agent);
             }
             ReadinessUpdate::Report(task, reported) => {
-                let known = self.readiness.reports.get(&task);
+                let known = self.leader.readiness.reports.get(&task);
                 if known.is_some_and(|known| known.sequence >= reported.sequence) {
                     return;
                 }
-                let readiness = Arc::make_mut(&mut self.readiness);
+                let readiness = Arc::make_mut(&mut self.leader.readiness);
                 readiness.reports.insert(task, reported);
             }
             ReadinessUpdate::Unreachable(agent) => {
-                Arc::make_mut(&mut self.readiness).unreachable.insert(agent);
+                Arc::make_mut(&mut self.leader.readiness)
+                    .unreachable
+                    .insert(agent);
             }
         }
-        self.routes.invalidate();
+        self.leader.routes.invalidate();
     }
 
     /// Updates readiness and routes after a committed task change.
@@ -159,11 +164,13 @@ impl Engine {
             return;
         };
         if !task.config.runtime.expose.is_empty() {
-            self.routes.invalidate();
+            self.leader.routes.invalidate();
         }
         let has_ended = change.after.is_none() || task.status.is_terminal();
-        if has_ended && self.unready_seen.remove(&task.id) {
-            Arc::make_mut(&mut self.readiness).reports.remove(&task.id);
+        if has_ended && self.leader.unready_seen.remove(&task.id) {
+            Arc::make_mut(&mut self.leader.readiness)
+                .reports
+                .remove(&task.id);
         }
     }
 }

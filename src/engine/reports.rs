@@ -32,7 +32,7 @@ impl Engine {
         let mut step = Step::new(now, &mut self.context, &self.head);
         store_host(&mut step, &agent_host);
         let rules = step.context.options.revocable;
-        self.revocable.set(&agent_host, rules);
+        self.leader.revocable.set(&agent_host, rules);
         let done = step.done();
         self.put_host(now, agent_host, done, &[]);
     }
@@ -60,8 +60,9 @@ impl Engine {
     pub(super) fn agent_up(&mut self, now: Now, offer: AgentOffer, reports: &[TaskReport]) {
         let mut agent_host = self.agent_host(offer);
         let mut step = Step::new(now, &mut self.context, &self.head);
-        self.host_names
-            .connect(&mut step, &self.hosts, &mut agent_host);
+        self.leader
+            .host_names
+            .connect(&mut step, &self.leader.hosts, &mut agent_host);
         store_host(&mut step, &agent_host);
         let agent = &agent_host.agent;
         let missing = missing_tasks(&self.head, agent, reports);
@@ -71,14 +72,15 @@ impl Engine {
             rename::move_tasks(&mut step, &agent_host);
         }
         let rules = step.context.options.revocable;
-        self.revocable.set(&agent_host, rules);
-        let strays = handle_strays(&mut step, &self.revocable, &agent_host, &strays);
-        self.strays.set(agent, strays);
+        self.leader.revocable.set(&agent_host, rules);
+        let strays = handle_strays(&mut step, &self.leader.revocable, &agent_host, &strays);
+        self.leader.strays.set(agent, strays);
         let left = self
+            .leader
             .revocable
             .left(&step.tables, &agent_host, &step.context.options);
         for task in missing {
-            let has_capacity = left.is_sound() && !self.strays.blocks(agent, task.job());
+            let has_capacity = left.is_sound() && !self.leader.strays.blocks(agent, task.job());
             if !recover(&mut step, &agent_host, &task, has_capacity) {
                 continue;
             }
@@ -89,7 +91,7 @@ impl Engine {
             }
         }
         if needs_review {
-            reclaim_revocable(&mut step, &self.revocable, &agent_host);
+            reclaim_revocable(&mut step, &self.leader.revocable, &agent_host);
         }
         data::agent_up(&mut step, &agent_host, reports);
         let (agent, done) = (agent.clone(), step.done());
@@ -105,34 +107,35 @@ impl Engine {
         done: StepResult,
         reports: &[TaskReport],
     ) {
-        let known = self.hosts.get(&agent_host.agent);
+        let known = self.leader.hosts.get(&agent_host.agent);
         let has_changed = known != Some(&agent_host);
         if known.is_none_or(|known| known.session != agent_host.session) {
             self.reset_backoff(&agent_host.agent);
         }
-        if let Some(index) = self.preemption.index() {
+        if let Some(index) = self.leader.preemption.index() {
             index.set_host(&agent_host);
         }
         let agent = agent_host.agent.clone();
-        self.hosts.put(agent_host);
+        self.leader.hosts.put(agent_host);
         self.apply_step(now, done);
         self.record_readiness(&agent, reports);
         if has_changed {
             let soon = self.context.options.first_schedule_delay;
-            self.pending.retry_soon(now.mono, soon);
+            self.leader.pending.retry_soon(now.mono, soon);
         }
     }
 
     pub(super) fn agent_down(&mut self, now: Now, agent: &AgentId, session: AgentSession) {
         if self
+            .leader
             .hosts
             .get(agent)
             .is_some_and(|m| m.session == session && m.connected)
         {
             self.context.count("offers_rescinded", 1);
-            self.hosts.disconnect(agent);
-            self.disconnected_at = now.mono;
-            if let Some(index) = self.preemption.index() {
+            self.leader.hosts.disconnect(agent);
+            self.leader.disconnected_at = now.mono;
+            if let Some(index) = self.leader.preemption.index() {
                 index.disconnect(agent);
             }
             self.watch_agent(now, agent.clone(), Some(session));
@@ -143,14 +146,14 @@ impl Engine {
     /// Starts the grace period after which a disconnected agent counts as unreachable.
     pub(super) fn watch_agent(&mut self, now: Now, agent: AgentId, session: Option<AgentSession>) {
         let at = now.mono + self.context.options.unreachable_agent_grace;
-        self.timers.set(at, Timer::Agent { agent, session });
+        self.leader.timers.set(at, Timer::Agent { agent, session });
     }
 
     /// Marks an agent's tasks as PARTITIONED after its grace period.
     ///
     /// ASSIGNED tasks have their own timeout.
     pub(super) fn agent_gone(&mut self, now: Now, agent: &AgentId, session: Option<AgentSession>) {
-        let agent_host = self.hosts.get(agent);
+        let agent_host = self.leader.hosts.get(agent);
         if agent_host.is_some_and(|m| m.connected || Some(m.session) != session) {
             return;
         }

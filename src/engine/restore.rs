@@ -59,8 +59,8 @@ impl Engine {
         }
         // The chunks of two snapshots must not interleave. Commands waiting for the other snapshot complete with this
         // one.
-        self.snapshot = None;
-        self.restoring = Some(Restoring {
+        self.leader.snapshot = None;
+        self.leader.restoring = Some(Restoring {
             tables,
             snapshot: None,
             position: 0,
@@ -72,7 +72,7 @@ impl Engine {
 
     /// Whether a restore is in progress or complete. The engine does nothing else in that state.
     pub(crate) fn is_restoring(&self) -> bool {
-        self.restoring.is_some()
+        self.leader.restoring.is_some()
     }
 
     /// Rejects commands while unknown tasks are running. With the first job the tables would no longer be blank, and
@@ -92,7 +92,7 @@ impl Engine {
     /// Proposes as many chunks of a restore as the in-flight window allows.
     pub(super) fn propose_restore(&mut self) {
         let is_open = !self.open.ops.is_empty() || !self.in_flight.is_empty();
-        let Some(restoring) = &mut self.restoring else {
+        let Some(restoring) = &mut self.leader.restoring else {
             return;
         };
         if restoring.snapshot.is_none() {
@@ -106,7 +106,7 @@ impl Engine {
             restoring.snapshot = Some(Snapshot::new(Arc::clone(&restoring.tables), attempt));
         }
         while self.has_window() {
-            let Some(restoring) = &mut self.restoring else {
+            let Some(restoring) = &mut self.leader.restoring else {
                 return;
             };
             let next = restoring.snapshot.as_mut().and_then(Snapshot::next_chunk);
@@ -117,7 +117,7 @@ impl Engine {
             if chunk.last {
                 tables = Some(Arc::clone(&restoring.tables));
                 truncate = Some(restoring.position);
-                let waiters = std::mem::take(&mut self.snapshot_waiters);
+                let waiters = std::mem::take(&mut self.leader.snapshot_waiters);
                 let waiters = restoring.token.take().into_iter().chain(waiters);
                 outbox.extend(waiters.map(|token| Outgoing::reply(token, Reply::ok())));
                 outbox.push(Outgoing::Restored);

@@ -35,7 +35,7 @@ impl Engine {
         let tables = Arc::clone(&self.committed);
         let concerned = ScheduleStatus::ALL.into_iter().filter(|s| concerns(*s));
         let left = concerned.map(|status| tables.count(status)).sum();
-        self.resuming = Some(ResumeTasks {
+        self.leader.resuming = Some(ResumeTasks {
             tables,
             last: None,
             left,
@@ -46,7 +46,7 @@ impl Engine {
 
     /// Handles the next batch of tasks.
     pub(super) fn resume_tasks(&mut self, now: Now) {
-        let Some(mut resuming) = self.resuming.take() else {
+        let Some(mut resuming) = self.leader.resuming.take() else {
             return;
         };
         let tables = Arc::clone(&resuming.tables);
@@ -57,7 +57,7 @@ impl Engine {
                 return;
             }
             if scanned == SCAN_BATCH_SIZE {
-                self.resuming = Some(resuming);
+                self.leader.resuming = Some(resuming);
                 return;
             }
             scanned += 1;
@@ -79,7 +79,7 @@ impl Engine {
         };
         if task.status == ScheduleStatus::Pending {
             // The task may have left this state and returned to it.
-            if self.pending.has(&task) {
+            if self.leader.pending.has(&task) {
                 return;
             }
             let options = &self.context.options;
@@ -90,7 +90,7 @@ impl Engine {
             let spread = self.context.rng.duration(Duration::ZERO, spread);
             let waited = now.mono.since(began);
             let penalty = spread.max(least).saturating_sub(waited);
-            self.pending.add(now.mono, &task, penalty);
+            self.leader.pending.add(now.mono, &task, penalty);
         }
         self.set_task_timer(now, &task);
     }

@@ -54,17 +54,17 @@ impl Engine {
         let mut lost = LostTasks::new(&tables);
         for task in tables.exposed_tasks() {
             let task = lost.before(task).unwrap_or(task);
-            self.routes.expected.extend(task.agent.clone());
+            self.leader.routes.expected.extend(task.agent.clone());
         }
-        if !self.routes.expected.is_empty() {
+        if !self.leader.routes.expected.is_empty() {
             let at = now.mono + FIRST_TABLE_DELAY_MAX;
-            self.timers.set(at, Timer::FirstRoutes);
+            self.leader.timers.set(at, Timer::FirstRoutes);
         }
     }
 
     /// Whether [`Engine::poll_routes`] would build a table.
     pub fn has_stale_routes(&self) -> bool {
-        let routes = &self.routes;
+        let routes = &self.leader.routes;
         if !self.is_leading() || self.is_restoring() || !routes.expected.is_empty() {
             return false;
         }
@@ -83,14 +83,19 @@ impl Engine {
         if !self.has_stale_routes() {
             return None;
         }
-        let mut by_port = task_routes(&self.committed, &self.readiness, &self.routes.absent);
+        let mut by_port = task_routes(
+            &self.committed,
+            &self.leader.readiness,
+            &self.leader.routes.absent,
+        );
         let from_tasks = by_port.len();
         add_update_routes(&mut by_port, &self.committed);
-        self.routes.is_stale = false;
-        self.routes.provisional = (by_port.len() > from_tasks).then(|| self.committed.version());
+        self.leader.routes.is_stale = false;
+        self.leader.routes.provisional =
+            (by_port.len() > from_tasks).then(|| self.committed.version());
         let routes = by_port.into_values().collect();
         let table = Arc::new(RouteTable { routes });
-        let previous = self.routes.last.replace(Arc::clone(&table));
+        let previous = self.leader.routes.last.replace(Arc::clone(&table));
         (previous.as_ref() != Some(&table)).then_some(table)
     }
 }

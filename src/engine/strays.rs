@@ -69,16 +69,16 @@ impl Strays {
 impl Engine {
     /// Releases what an exited task held, if it was a stray.
     pub(super) fn release_stray(&mut self, now: Now, agent: &AgentId, task: &TaskId) {
-        let Some(mut strays) = self.strays.0.remove(agent) else {
+        let Some(mut strays) = self.leader.strays.0.remove(agent) else {
             return;
         };
         if strays.remove(task).is_some() {
             self.resume_removals(agent);
-            self.hosts.touch(agent);
+            self.leader.hosts.touch(agent);
             let soon = self.context.options.first_schedule_delay;
-            self.pending.retry_soon(now.mono, soon);
+            self.leader.pending.retry_soon(now.mono, soon);
         }
-        self.strays.set(agent, strays);
+        self.leader.strays.set(agent, strays);
     }
 }
 

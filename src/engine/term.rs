@@ -1,58 +1,124 @@
 //! Start and end of a leadership term.
 
+use super::affinity::Affinity;
 use super::cron::CronQueue;
 use super::expiry::{HOUSEKEEPING_INTERVAL, OFFER_INTERVAL};
+use super::failing::FailingAgents;
+use super::limit_counts::LimitCounts;
+use super::maintenance::Coordination;
 use super::pending::Pending;
 use super::preempt::Preemption;
+use super::rename::HostNames;
 use super::restore::Restoring;
+use super::resume_tasks::ResumeTasks;
+use super::revocable::Revocable;
+use super::routes::Routes;
+use super::strays::Strays;
 use super::timers::{Timer, Timers};
-use super::{Affinity, Coordination, Effect, Engine, FailingAgents, HostNames, Revocable, Strays};
+use super::updates::ActiveUpdates;
+use super::{Effect, Engine, Readiness, data};
 use crate::command::SubmitError;
-use aurora_base::clock::Now;
+use aurora_base::clock::{Instant, Now, Timestamp};
 use aurora_domain::age::Ages;
 use aurora_domain::placement::HostIndex;
-use aurora_storage::{Replay, Tables};
+use aurora_model::{AgentId, JobKey, TaskId};
+use aurora_protocol::routes::BlockedPort;
+use aurora_storage::{Replay, Snapshot, Tables};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 /// Time for agents to connect to a new leader before drains continue.
 const DRAIN_RESUME_DELAY: Duration = Duration::from_secs(5);
 
+/// The in-memory state of one term. It is replaced as a whole, so that nothing leaks into the next term.
+#[derive(Debug, Default)]
+pub(super) struct LeaderState {
+    pub(super) hosts: HostIndex,
+    pub(super) cron: CronQueue,
+    pub(super) pending: Pending,
+    /// The tasks that have not been resumed in this term yet.
+    pub(super) resuming: Option<ResumeTasks>,
+    /// Time at which the retries of pending groups were last moved forward.
+    pub(super) last_retry_soon: Instant,
+    /// Time of the last agent disconnect, or the start of the term.
+    pub(super) disconnected_at: Instant,
+    /// Start of the term.
+    pub(super) leading_since: Instant,
+    pub(super) timers: Timers,
+    pub(super) updates: ActiveUpdates,
+    pub(super) snapshot: Option<(Snapshot, u64)>,
+    /// Commands waiting for the snapshot to complete.
+    pub(super) snapshot_waiters: Vec<u64>,
+    pub(super) restoring: Option<Restoring>,
+    pub(super) coordination: Coordination,
+    /// The announced start of unavailability, by host.
+    pub(super) unavailable: BTreeMap<String, Timestamp>,
+    /// Exposed ports that agents cannot serve. Agents report them again to each leader.
+    pub(super) blocked_ports: BTreeMap<AgentId, Vec<BlockedPort>>,
+    pub(super) preemption: Preemption,
+    pub(super) affinity: Affinity,
+    pub(super) limit_counts: LimitCounts,
+    pub(super) holds: data::Holds,
+    pub(super) failing: FailingAgents,
+    pub(super) strays: Strays,
+    pub(super) host_names: HostNames,
+    pub(super) revocable: Revocable,
+    pub(super) readiness: Arc<Readiness>,
+    /// The tasks in `readiness`, including those whose update is still waiting for the log.
+    pub(super) unready_seen: BTreeSet<TaskId>,
+    pub(super) routes: Routes,
+    /// The job at which an unfinished history pruning pass resumes.
+    pub(super) prune_cursor: Option<JobKey>,
+}
+
 impl Engine {
     /// Starts a term by rebuilding the in-memory state from the tables.
     pub(super) fn begin(&mut self, now: Now) {
         let tables = Arc::clone(&self.committed);
         let options = Arc::clone(&self.context.options);
+        self.leader.disconnected_at = now.mono;
+        self.leader.leading_since = now.mono;
+        self.leader.holds = data::Holds::of(&self.head, self.context.options.executor_overhead);
+        self.leader.pending = Pending::new(options.max_attempts_per_sec);
         self.context.ages = Ages::default();
         self.context.observe_clock(now);
-        self.host_names = HostNames::of(&tables);
+        self.leader.host_names = HostNames::of(&tables);
         self.begin_resuming(now);
         for agent in tables.loaded_agents() {
             self.watch_agent(now, agent.clone(), None);
         }
         let at = |after: Duration| now.mono + after;
-        self.timers
+        self.leader
+            .timers
             .set(at(HOUSEKEEPING_INTERVAL), Timer::Housekeeping);
-        self.timers.set(at(OFFER_INTERVAL), Timer::Offers);
-        self.timers.set(at(options.reconcile.0), Timer::Reconcile);
-        self.timers
+        self.leader.timers.set(at(OFFER_INTERVAL), Timer::Offers);
+        self.leader
+            .timers
+            .set(at(options.reconcile.0), Timer::Reconcile);
+        self.leader
+            .timers
             .set(at(options.snapshot_interval), Timer::Snapshot);
-        self.timers
+        self.leader
+            .timers
             .set(at(options.update_pruning_interval), Timer::PruneUpdates);
         self.abort_superseded_updates(now);
         let pulses = &mut self.context.pulses;
-        self.updates.begin(now, &self.head, pulses);
-        self.timers
+        self.leader.updates.begin(now, &self.head, pulses);
+        self.leader
+            .timers
             .set(at(options.maintenance_interval), Timer::Maintenance);
         if self.head.maintenance_requests().next().is_some() {
-            self.timers.set(at(DRAIN_RESUME_DELAY), Timer::DrainPace);
+            self.leader
+                .timers
+                .set(at(DRAIN_RESUME_DELAY), Timer::DrainPace);
         }
-        self.timers.set(
+        self.leader.timers.set(
             at(options.reconcile_implicitly.0),
             Timer::ReconcileImplicitly,
         );
         if let Some(delay) = options.preemption_initial_delay {
-            self.timers.set(at(delay), Timer::Preemption);
+            self.leader.timers.set(at(delay), Timer::Preemption);
         }
         self.begin_cron(now);
         self.begin_readiness(now);
@@ -72,35 +138,17 @@ impl Engine {
         }
         self.replay = Some(Replay::from(Tables::clone(&self.committed)));
         self.head = Tables::clone(&self.committed);
-        self.hosts = HostIndex::default();
-        self.cron = CronQueue::default();
-        self.pending = Pending::new(self.context.options.max_attempts_per_sec);
-        self.resuming = None;
-        self.timers = Timers::default();
-        self.updates = super::ActiveUpdates::default();
+        let ended = std::mem::take(&mut self.leader);
         self.context.pulses.clear();
         self.context.unknown_tasks.clear();
         self.context.kills_unknown = false;
-        self.snapshot = None;
-        if let Some(token) = self.restoring.take().and_then(Restoring::pending_token) {
+        if let Some(token) = ended.restoring.and_then(Restoring::pending_token) {
             let result = Err(SubmitError::NotReady);
             self.effects.push_back(Effect::Reply { token, result });
         }
-        for token in std::mem::take(&mut self.snapshot_waiters) {
+        for token in ended.snapshot_waiters {
             let result = Err(SubmitError::Unknown);
             self.effects.push_back(Effect::Reply { token, result });
         }
-        self.coordination = Coordination::default();
-        self.unavailable.clear();
-        self.blocked_ports.clear();
-        self.preemption = Preemption::default();
-        self.affinity = Affinity::default();
-        self.limit_counts = super::LimitCounts::default();
-        self.failing = FailingAgents::default();
-        self.strays = Strays::default();
-        self.revocable = Revocable::default();
-        self.readiness = Arc::default();
-        self.unready_seen.clear();
-        self.routes = super::Routes::default();
     }
 }

@@ -36,12 +36,15 @@ impl Engine {
                 }
                 let wait =
                     until(now, from).saturating_sub(step.context.options.unavailability_threshold);
-                self.unavailable.insert(host.clone(), from);
-                self.timers
+                self.leader.unavailable.insert(host.clone(), from);
+                self.leader
+                    .timers
                     .set(now.mono + wait, Timer::Unavailable { host });
             }
             // Only maintenance that an announcement started is ended; an operator's drain stays in effect.
-            None if self.unavailable.remove(&host).is_some() => maintenance::end(&mut step, &hosts),
+            None if self.leader.unavailable.remove(&host).is_some() => {
+                maintenance::end(&mut step, &hosts)
+            }
             None => {}
         }
         let done = step.done();
@@ -50,7 +53,7 @@ impl Engine {
 
     /// Drains a host whose unavailability is imminent.
     pub(super) fn drain_unavailable(&mut self, now: Now, host: &str) {
-        let Some(from) = self.unavailable.get(host) else {
+        let Some(from) = self.leader.unavailable.get(host) else {
             return;
         };
         let left = until(now, *from);

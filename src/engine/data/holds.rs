@@ -105,7 +105,9 @@ impl Engine {
         let before = change.before.as_deref().filter(on_host);
         match (before, change.after.as_deref().filter(on_host)) {
             (Some(task), None) if will_return(&self.head, &key_of(task)) => {
-                self.holds.add(task, self.context.options.executor_overhead);
+                self.leader
+                    .holds
+                    .add(task, self.context.options.executor_overhead);
             }
             (None, Some(task)) => {
                 if let Some(agent) = &task.agent {
@@ -118,12 +120,14 @@ impl Engine {
 
     /// Releases the holds of instances that will not return.
     pub(crate) fn review_holds(&mut self, now: Now) {
-        if self.holds.by_agent.is_empty() || now.mono.since(self.holds.reviewed) < REVIEW_INTERVAL {
+        if self.leader.holds.by_agent.is_empty()
+            || now.mono.since(self.leader.holds.reviewed) < REVIEW_INTERVAL
+        {
             return;
         }
-        self.holds.reviewed = now.mono;
+        self.leader.holds.reviewed = now.mono;
         let mut unneeded = Vec::new();
-        for (agent, holds) in &self.holds.by_agent {
+        for (agent, holds) in &self.leader.holds.by_agent {
             let keys = holds.keys().filter(|key| !will_return(&self.head, key));
             unneeded.extend(keys.map(|key| (agent.clone(), key.clone())));
         }
@@ -133,8 +137,8 @@ impl Engine {
     }
 
     fn release_hold(&mut self, now: Now, agent: &AgentId, key: &InstanceKey) {
-        if self.holds.remove(agent, key).is_some() {
-            self.hosts.touch(agent);
+        if self.leader.holds.remove(agent, key).is_some() {
+            self.leader.hosts.touch(agent);
             self.on_capacity_freed(now);
         }
     }

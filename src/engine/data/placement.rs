@@ -64,7 +64,7 @@ impl Engine {
     /// unassigned, because the task would otherwise take their slot permanently.
     pub(crate) fn limits_for_unpinned(&self, config: &TaskConfig) -> Option<Limits> {
         let tables = &self.head;
-        let mut limits = self.limit_counts.get(tables, config)?;
+        let mut limits = self.leader.limit_counts.get(tables, config)?;
         if config.runtime.data.is_empty() {
             return Some(limits);
         }
@@ -111,7 +111,7 @@ impl Engine {
         task: &ScheduledTask,
         pin: &DataPin,
     ) -> Result<&AgentHost, String> {
-        let Some(agent_host) = pinned_host(pin, &self.head, &self.hosts) else {
+        let Some(agent_host) = pinned_host(pin, &self.head, &self.leader.hosts) else {
             return Err(
                 "its agent is not connected. If the host is permanently gone, see 'aurora data move' and 'aurora data \
                  remove --forget'"
@@ -119,7 +119,7 @@ impl Engine {
             );
         };
         let agent = &agent_host.agent;
-        if self.strays.blocks(agent, task.job()) {
+        if self.leader.strays.blocks(agent, task.job()) {
             return Err("the host is still stopping a lost task".to_owned());
         }
         if let Some(conflict) = crate::fixed_ports::conflict(&self.head, agent, &task.config) {
@@ -136,11 +136,11 @@ impl Engine {
                 _ => {}
             }
         }
-        if self.failing.is_closed(agent, &task.config, now) {
+        if self.leader.failing.is_closed(agent, &task.config, now) {
             return Err("the host is paused because it recently lost a task".to_owned());
         }
-        let group = self.pending.group_of(task).unwrap_or_default();
-        if self.preemption.is_reserved_for_others(agent, group) {
+        let group = self.leader.pending.group_of(task).unwrap_or_default();
+        if self.leader.preemption.is_reserved_for_others(agent, group) {
             return Err("the host is reserved for a task that preempts others".to_owned());
         }
         Ok(agent_host)
@@ -155,15 +155,20 @@ impl Engine {
     fn check_capacity(&self, task: &ScheduledTask, agent_host: &AgentHost) -> Result<(), String> {
         let (config, options) = (&*task.config, &self.context.options);
         let need = needs(config, options.executor_overhead);
-        let limits = self.limit_counts.get(&self.head, config);
+        let limits = self.leader.limit_counts.get(&self.head, config);
         let free = || {
-            let left = self.revocable.left(&self.head, agent_host, options);
+            let left = self.leader.revocable.left(&self.head, agent_host, options);
             left.seen_by(is_revocable(config, options), options.revocable)
                 .minus(
-                    self.strays
+                    self.leader
+                        .strays
                         .held(&agent_host.agent, options.executor_overhead),
                 )
-                .minus(self.holds.held_against(&agent_host.agent, task, need))
+                .minus(
+                    self.leader
+                        .holds
+                        .held_against(&agent_host.agent, task, need),
+                )
         };
         let demand = Demand { config, need };
         match evaluate(&demand, &agent_host.candidate(), limits.as_ref(), free) {

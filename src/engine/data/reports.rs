@@ -94,7 +94,7 @@ pub(crate) fn agent_up(step: &mut Step<'_>, agent_host: &AgentHost, reports: &[T
 impl Engine {
     /// Requests the directories of a newly connected agent, and resends its pending deletions.
     pub(crate) fn sync_data(&mut self, agent: &AgentId) {
-        let agent_host = self.hosts.get(agent);
+        let agent_host = self.leader.hosts.get(agent);
         if self.context.level >= RuntimeConfig::LEVEL && agent_host.is_some_and(supports_data) {
             let list = DriverCommand::Data {
                 agent: agent.clone(),
@@ -108,7 +108,7 @@ impl Engine {
     /// Sends an agent's pending deletions.
     pub(crate) fn resume_removals(&mut self, agent: &AgentId) {
         for pin in self.head.data().removing() {
-            let agent_host = pinned_host(pin, &self.head, &self.hosts);
+            let agent_host = pinned_host(pin, &self.head, &self.leader.hosts);
             if agent_host.is_some_and(|it| it.agent == *agent) {
                 self.open.outbox.push(Outgoing::RemoveData(pin.key()));
             }
@@ -122,8 +122,8 @@ impl Engine {
             return Vec::new();
         };
         // A lost task may still use the directories; the order follows when it has exited.
-        let agent_host = pinned_host(pin, &self.head, &self.hosts)
-            .filter(|it| supports_data(it) && !self.strays.blocks(&it.agent, job));
+        let agent_host = pinned_host(pin, &self.head, &self.leader.hosts)
+            .filter(|it| supports_data(it) && !self.leader.strays.blocks(&it.agent, job));
         let Some(agent_host) = agent_host else {
             return Vec::new();
         };
@@ -146,10 +146,10 @@ impl Engine {
 
     /// Handles an agent's reply to a [`DataOrder`].
     pub(crate) fn data_report(&mut self, now: Now, agent: &AgentId, report: DataReport) {
-        let Some(agent_host) = self.hosts.get(agent) else {
+        let Some(agent_host) = self.leader.hosts.get(agent) else {
             return;
         };
-        let hosts = &self.hosts;
+        let hosts = &self.leader.hosts;
         let mut step = Step::new(now, &mut self.context, &self.head);
         let is_here = |step: &Step<'_>, pin: &DataPin| {
             pinned_host(pin, &step.tables, hosts).is_some_and(|it| it.agent == *agent)

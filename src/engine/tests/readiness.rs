@@ -150,7 +150,7 @@ fn backend_is_removed_on_kill_and_route_on_exit() {
     assert_eq!(world.engine.counted(illegal), 0);
     world.run_until_idle();
     assert_eq!(world.routes(), Some(vec![]));
-    assert!(world.engine.unready_seen.is_empty());
+    assert!(world.engine.leader.unready_seen.is_empty());
 }
 
 #[test]

@@ -7,7 +7,7 @@ use aurora_base::clock::Instant;
 const EACH: u32 = 4_000;
 
 fn waiting(world: &World) -> usize {
-    let groups = world.engine.pending.iter();
+    let groups = world.engine.leader.pending.iter();
     groups.map(|(_, group)| group.tasks.len()).sum()
 }
 
@@ -28,7 +28,7 @@ fn after_failover() -> World {
 fn settle(world: &mut World) {
     for _ in 0..10 {
         world.turn();
-        if world.engine.resuming.is_none() {
+        if world.engine.leader.resuming.is_none() {
             return;
         }
         assert_eq!(
@@ -69,7 +69,7 @@ fn changes_during_the_scan_are_preserved() {
 fn stepping_down_cancels_the_scan() {
     let mut world = after_failover();
     world.engine.handle_discarded();
-    assert!(world.engine.resuming.is_none());
+    assert!(world.engine.leader.resuming.is_none());
     world.engine.handle_leading(world.now).unwrap();
     settle(&mut world);
     assert_eq!(waiting(&world), 3 * EACH as usize);

@@ -33,7 +33,7 @@ impl Engine {
     /// Advances all marked updates as far as possible.
     pub(crate) fn run_updates(&mut self, now: Now) {
         while !self.is_full() {
-            let Some((job, instances)) = self.updates.take(now.mono) else {
+            let Some((job, instances)) = self.leader.updates.take(now.mono) else {
                 break;
             };
             self.run_update(now, &job, instances);
@@ -41,7 +41,7 @@ impl Engine {
     }
 
     fn run_update(&mut self, now: Now, job: &JobKey, mut instances: BTreeSet<InstanceId>) {
-        let Some(rolling) = self.updates.rolling.get(job) else {
+        let Some(rolling) = self.leader.updates.rolling.get(job) else {
             return;
         };
         let Some(record) = self.head.updates().get(&rolling.key).cloned() else {
@@ -53,7 +53,7 @@ impl Engine {
             return self.run_step(now, |step| set_status(step, &update.key, to, None, message));
         }
         // Taken out for the turn, in which the updater reads the engine.
-        let Some(mut rolling) = self.updates.rolling.remove(job) else {
+        let Some(mut rolling) = self.leader.updates.rolling.remove(job) else {
             return;
         };
         let mut after = TurnEffects::default();
@@ -85,11 +85,12 @@ impl Engine {
             turn.outcome,
             explanation.as_deref(),
         );
-        self.updates.rolling.insert(job.clone(), rolling);
-        query_coordinators(&mut step, &mut self.coordination, after.sla_requests);
+        self.leader.updates.rolling.insert(job.clone(), rolling);
+        query_coordinators(&mut step, &mut self.leader.coordination, after.sla_requests);
         let done = step.done();
         for (pause, instance) in after.later {
-            self.updates
+            self.leader
+                .updates
                 .mark_at(now.mono + pause, job.clone(), instance);
         }
         if let Some(hold) = self.context.options.update_affinity {

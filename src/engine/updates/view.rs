@@ -43,7 +43,7 @@ impl<'a> UpdatedJob<'a> {
 
     /// Unlike routing, an update must not assume that an agent is well until it has connected to this leader.
     fn is_reachable(&self, agent: &AgentId) -> bool {
-        match self.engine.hosts.get(agent) {
+        match self.engine.leader.hosts.get(agent) {
             Some(host) => host.connected,
             // Mesos does not announce a host that has nothing to offer.
             None => {
@@ -55,7 +55,7 @@ impl<'a> UpdatedJob<'a> {
 
     /// Whether an unplaced task's instance may still be running on a host that cannot be reached.
     fn needs_absent_host(&self, task: &ScheduledTask) -> bool {
-        let (head, hosts) = (&self.engine.head, &self.engine.hosts);
+        let (head, hosts) = (&self.engine.head, &self.engine.leader.hosts);
         if let Some(pin) = head.pin_of(task) {
             return crate::data::pinned_host(pin, head, hosts).is_none();
         }
@@ -95,7 +95,7 @@ impl<'a> UpdatedJob<'a> {
 
     /// Returns why a task is in its state.
     fn detail(&self, task: &ScheduledTask) -> Option<String> {
-        let pending = &self.engine.pending;
+        let pending = &self.engine.leader.pending;
         let group = pending
             .group_of(task)
             .filter(|_| task.status == ScheduleStatus::Pending);
@@ -161,6 +161,6 @@ impl JobView for UpdatedJob<'_> {
     }
 
     fn term_age(&self) -> Duration {
-        self.now.mono.since(self.engine.updates.term_start)
+        self.now.mono.since(self.engine.leader.updates.term_start)
     }
 }

@@ -13,10 +13,10 @@ const REPORT_DELAY: Duration = Duration::from_secs(10);
 impl Engine {
     /// Records a group's pending reasons in the update that is waiting for its tasks, once per reason.
     pub(crate) fn report_pending_to_update(&mut self, now: Now, group: u64) {
-        let Some(group) = self.pending.get(group) else {
+        let Some(group) = self.leader.pending.get(group) else {
             return;
         };
-        let Some(rolling) = self.updates.rolling.get(&group.config.job) else {
+        let Some(rolling) = self.leader.updates.rolling.get(&group.config.job) else {
             return;
         };
         let Some(record) = self.head.updates().get(&rolling.key).cloned() else {

@@ -20,7 +20,7 @@ const LISTED_WITHOUT_USER_MAX: usize = 10;
 impl Engine {
     /// Builds the view of pending groups, hosts and counters. The event loop fills in the rest.
     pub fn view(&self) -> View {
-        let pending = self.pending.groups().map(|group| PendingGroup {
+        let pending = self.leader.pending.groups().map(|group| PendingGroup {
             config: group.config.clone(),
             tasks: group.tasks.values().cloned().collect(),
             penalty: group.penalty,
@@ -28,14 +28,14 @@ impl Engine {
         });
         let reconnect_timeout = self.context.options.agent_reconnect_timeout;
         View {
-            reconnect_deadline: self.leading_since
+            reconnect_deadline: self.leader.leading_since
                 + reconnect_timeout.unwrap_or(OFFER_INTERVAL * 2),
             pending: pending.collect(),
             agents: self.agent_views(),
             forecast: Some(self.forecast()),
-            blocked_ports: self.blocked_ports.clone(),
+            blocked_ports: self.leader.blocked_ports.clone(),
             unknown_tasks: self.context.unknown_tasks.clone(),
-            readiness: Arc::clone(&self.readiness),
+            readiness: Arc::clone(&self.leader.readiness),
             counters: self.counters(),
             job_restarts: Arc::clone(&self.context.job_counters.restarts),
             ..View::default()
@@ -43,9 +43,9 @@ impl Engine {
     }
 
     fn agent_views(&self) -> AgentViews {
-        let (hosts, revocable) = (self.hosts.snapshot(), self.revocable.clone());
+        let (hosts, revocable) = (self.leader.hosts.snapshot(), self.leader.revocable.clone());
         let (tables, options) = (self.head.clone(), Arc::clone(&self.context.options));
-        AgentViews::lazy(self.hosts.connected(), move || {
+        AgentViews::lazy(self.leader.hosts.connected(), move || {
             let removed = tables.removed_hosts();
             let current = hosts.values().filter(|it| !removed.is_retired(&it.agent));
             let views = current.map(|agent_host| {
@@ -76,23 +76,27 @@ impl Engine {
         if let Some(found) = self.place_pinned(now, group) {
             return found.err().into_iter().collect();
         }
-        if self.hosts.connected() == 0 {
+        if self.leader.hosts.connected() == 0 {
             return vec![PendingReason::Text("No host is connected".to_owned())];
         }
-        let closed = self.failing.closed(&group.config, now).take(LISTED_MAX);
-        let hosts = closed.filter_map(|agent| self.hosts.get(agent));
+        let closed = self
+            .leader
+            .failing
+            .closed(&group.config, now)
+            .take(LISTED_MAX);
+        let hosts = closed.filter_map(|agent| self.leader.hosts.get(agent));
         let paused = hosts.map(|agent_host| {
             let host = &agent_host.host;
             format!("Host {host} is paused: it lost the last task started on it")
         });
-        let blocked = self.strays.blocked(&group.config.job);
-        let hosts = blocked.filter_map(|agent| self.hosts.get(agent));
+        let blocked = self.leader.strays.blocked(&group.config.job);
+        let hosts = blocked.filter_map(|agent| self.leader.hosts.get(agent));
         let hosts = hosts
             .filter(|agent_host| agent_host.connected)
             .take(LISTED_MAX);
         let stopping = hosts.map(|it| format!("Host {} is still stopping a lost task", it.host));
         let has_fixed_ports = group.config.runtime.fixed_ports().next().is_some();
-        let hosts = self.hosts.iter().take_while(|_| has_fixed_ports);
+        let hosts = self.leader.hosts.iter().take_while(|_| has_fixed_ports);
         let taken = hosts
             .filter(|agent_host| agent_host.connected)
             .filter_map(|agent_host| {
@@ -110,7 +114,12 @@ impl Engine {
 
     /// Lists the hosts on which a role's user does not exist.
     fn missing_user(&self, role: &str) -> Option<PendingReason> {
-        let mut hosts: Vec<&str> = self.hosts.without_user(role).map(|it| &*it.host).collect();
+        let mut hosts: Vec<&str> = self
+            .leader
+            .hosts
+            .without_user(role)
+            .map(|it| &*it.host)
+            .collect();
         hosts.sort_unstable();
         let others = hosts.len().saturating_sub(LISTED_WITHOUT_USER_MAX);
         hosts.truncate(LISTED_WITHOUT_USER_MAX);
@@ -139,21 +148,24 @@ impl Engine {
             let name = format!("task_store_{status}");
             all.insert(name, self.committed.count(status));
         }
-        all.insert("outstanding_offers".into(), count(self.hosts.connected()));
+        all.insert(
+            "outstanding_offers".into(),
+            count(self.leader.hosts.connected()),
+        );
         all.insert(
             "reservation_cache_size".into(),
-            count(self.preemption.reserved()),
+            count(self.leader.preemption.reserved()),
         );
         all.insert(
             "update_affinity_cache_size".into(),
-            count(self.affinity.len()),
+            count(self.leader.affinity.len()),
         );
         all.extend(self.maintenance_countdowns());
         let leads = i64::from(self.is_leading());
         all.insert("quartz_scheduler_running".into(), leads);
         all.insert("cron_jobs_loaded".into(), leads);
-        all.insert("timeout_queue_size".into(), count(self.timers.len()));
-        let blocks = i64::try_from(self.pending.blocks()).unwrap_or(i64::MAX);
+        all.insert("timeout_queue_size".into(), count(self.leader.timers.len()));
+        let blocks = i64::try_from(self.leader.pending.blocks()).unwrap_or(i64::MAX);
         all.insert("schedule_attempts_blocks".into(), blocks);
         let hosts = self.head.loaded_agents().count();
         all.insert("task_store_index_host_items".into(), count(hosts));

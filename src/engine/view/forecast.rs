@@ -36,10 +36,10 @@ impl Engine {
     pub(crate) fn forecast(&self) -> Forecast {
         Forecast {
             options: Arc::clone(&self.context.options),
-            hosts: self.hosts.snapshot(),
-            revocable: self.revocable.clone(),
+            hosts: self.leader.hosts.snapshot(),
+            revocable: self.leader.revocable.clone(),
             tables: self.head.clone(),
-            expects_agents: self.seen_at.mono.since(self.disconnected_at) < RECONNECT_GRACE,
+            expects_agents: self.seen_at.mono.since(self.leader.disconnected_at) < RECONNECT_GRACE,
         }
     }
 }
