@@ -3,9 +3,9 @@
 use super::Engine;
 use super::affinity::{Affinity, Reserved};
 use super::capacity::{is_revocable, needs};
-use super::data::Holds;
 use super::failing::FailingAgents;
 use super::fixed_ports;
+use super::holds::Holds;
 use super::options::EngineOptions;
 use super::pending::Group;
 use super::preempt::Preemption;

@@ -30,6 +30,7 @@ mod failing;
 mod fixed_ports;
 mod framework;
 mod history;
+mod holds;
 mod hosts;
 mod invitations;
 mod job_counters;

@@ -4,6 +4,7 @@ use super::affinity::Affinity;
 use super::cron::CronQueue;
 use super::expiry::{HOUSEKEEPING_INTERVAL, OFFER_INTERVAL};
 use super::failing::FailingAgents;
+use super::holds::Holds;
 use super::limit_counts::LimitCounts;
 use super::maintenance::Coordination;
 use super::pending::Pending;
@@ -16,7 +17,7 @@ use super::routes::Routes;
 use super::strays::Strays;
 use super::timers::{Timer, Timers};
 use super::updates::ActiveUpdates;
-use super::{Effect, Engine, Readiness, data};
+use super::{Effect, Engine, Readiness};
 use crate::command::SubmitError;
 use aurora_base::clock::{Instant, Now, Timestamp};
 use aurora_domain::age::Ages;
@@ -59,7 +60,7 @@ pub(super) struct LeaderState {
     pub(super) preemption: Preemption,
     pub(super) affinity: Affinity,
     pub(super) limit_counts: LimitCounts,
-    pub(super) holds: data::Holds,
+    pub(super) holds: Holds,
     pub(super) failing: FailingAgents,
     pub(super) strays: Strays,
     pub(super) host_names: HostNames,
@@ -79,7 +80,7 @@ impl Engine {
         let options = Arc::clone(&self.context.options);
         self.leader.disconnected_at = now.mono;
         self.leader.leading_since = now.mono;
-        self.leader.holds = data::Holds::of(&self.head, self.context.options.executor_overhead);
+        self.leader.holds = Holds::of(&self.head, self.context.options.executor_overhead);
         self.leader.pending = Pending::new(options.max_attempts_per_sec);
         self.context.ages = Ages::default();
         self.context.observe_clock(now);

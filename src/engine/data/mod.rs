@@ -11,12 +11,10 @@
 //! previous user of its directories.
 
 mod commands;
-mod holds;
 mod placement;
 mod reports;
 
 pub(crate) use commands::run;
-pub(crate) use holds::Holds;
 pub(crate) use placement::{existing, pin, pinned_host};
 pub(crate) use reports::{agent_up, handle_report};
 
