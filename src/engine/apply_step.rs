@@ -60,7 +60,7 @@ impl Engine {
         self.open.outbox.extend(done.outbox);
         for change in &done.changes {
             self.follow(now, change);
-            self.follow_holds(now, change);
+            self.follow_holds(change);
             self.leader.updates.follow_task(change);
         }
         self.follow_cron_tasks(now, &done.changes);

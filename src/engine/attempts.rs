@@ -131,7 +131,8 @@ impl<'e> PlacementContext<'e> {
                 .strays
                 .held(&agent_host.agent, self.options.executor_overhead);
             let left = left(agent_host).seen_by(is_revocable, self.options.revocable);
-            left.minus(held).minus(self.holds.held(&agent_host.agent))
+            let reserved = self.holds.held(tables, &agent_host.agent, demand.config);
+            left.minus(held).minus(reserved)
         };
         let is_closed = |agent_host: &AgentHost| {
             let config = demand.config;

@@ -1,12 +1,16 @@
-//! Holds keep the resources of a pinned instance reserved between one task and the next.
+//! Holds keep the resources of an instance reserved between one task and the next.
 //!
-//! The instance cannot run anywhere else, so an update or a restart must not release its capacity. Holds are not
-//! stored: a new leader derives them from the last task of each instance.
+//! A pinned instance cannot run anywhere else, so an update or a restart must not release its capacity. On a full
+//! cluster, neither can any instance of a guarded update, which also needs its previous room for a rollback.
+//!
+//! Holds are not stored: a new leader derives them from the terminal tasks.
 
 use crate::capacity::needs;
 use crate::{Engine, TaskChange};
 use aurora_base::clock::{Instant, Now};
-use aurora_model::{AgentId, InstanceKey, Resources, ScheduleStatus, ScheduledTask};
+use aurora_model::{
+    AgentId, InstanceKey, JobKey, Resources, ScheduleStatus, ScheduledTask, TaskConfig,
+};
 use aurora_storage::Tables;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,10 +18,12 @@ use std::time::Duration;
 /// Minimum interval between scans for holds that are no longer needed.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The resources that are reserved for pinned instances without an assigned task.
+/// The resources that are reserved for instances on the hosts that they have left.
 #[derive(Debug, Default)]
 pub(crate) struct Holds {
     by_agent: BTreeMap<AgentId, BTreeMap<InstanceKey, Resources>>,
+    /// The executor's share of each task.
+    overhead: Resources,
     reviewed: Instant,
 }
 
@@ -25,120 +31,131 @@ fn key_of(task: &ScheduledTask) -> InstanceKey {
     (task.job().clone(), task.instance)
 }
 
-/// Whether a pinned instance is about to get another task.
-fn will_return(tables: &Tables, (job, instance): &InstanceKey) -> bool {
-    match tables.active_instance(job, *instance) {
-        Some(task) => !task.status.is_assigned() && tables.is_pinned(task),
-        None => {
-            tables.updates().active_of(job).is_some() && tables.data().get(job, *instance).is_some()
-        }
-    }
+fn is_guarded(tables: &Tables, job: &JobKey) -> bool {
+    let update = tables.updates().active_of(job);
+    update.is_some_and(|it| it.update().settings.is_guarded())
 }
 
 impl Holds {
     /// Derives the holds from the tables.
     pub(crate) fn of(tables: &Tables, overhead: Resources) -> Self {
-        let mut holds = Self::default();
+        let mut holds = Self {
+            overhead,
+            ..Self::default()
+        };
+        let newest_first = |job| {
+            let ended = tables.job(job).into_iter().flat_map(|it| it.ended());
+            ended.rev().filter_map(|(_, id)| tables.task(id))
+        };
         for pin in tables.data().iter() {
-            if will_return(tables, &pin.key()) {
-                let ended = tables.job(&pin.job).into_iter().flat_map(|it| it.ended());
-                let mut newest_first = ended.rev().filter_map(|(_, id)| tables.task(id));
-                if let Some(last) = newest_first.find(|it| it.instance == pin.instance) {
-                    holds.add(last, overhead);
-                }
-            }
+            let last = newest_first(&pin.job).find(|it| it.instance == pin.instance);
+            last.inspect(|it| holds.add(tables, it));
+        }
+        for update in tables.updates().active() {
+            let ended = newest_first(&update.key().job);
+            let ended = ended.take_while(|it| it.last_event_at() >= Some(update.created()));
+            ended.for_each(|it| holds.add(tables, it));
         }
         holds
     }
 
-    /// Reserves the resources of a terminated task, unless it was preempted.
-    fn add(&mut self, task: &ScheduledTask, overhead: Resources) {
+    /// Reserves the resources of a terminated task if its instance needs them, unless it was preempted.
+    fn add(&mut self, tables: &Tables, task: &ScheduledTask) {
         let mut states = task.events.iter().map(|event| event.status);
+        let need = needs(&task.config, self.overhead);
         if let Some(agent) = &task.agent
+            && (tables.is_pinned(task) || is_guarded(tables, task.job()))
             && !states.any(|status| status == ScheduleStatus::Preempting)
+            && self.is_needed(tables, &key_of(task), need)
         {
             let on_agent = self.by_agent.entry(agent.clone()).or_default();
-            on_agent.insert(key_of(task), needs(&task.config, overhead));
+            let held = on_agent.entry(key_of(task)).or_default();
+            *held = held.max_each(need);
         }
     }
 
-    fn remove(&mut self, agent: &AgentId, key: &InstanceKey) -> Option<Resources> {
-        let on_agent = self.by_agent.get_mut(agent)?;
-        let removed = on_agent.remove(key);
-        if on_agent.is_empty() {
-            self.by_agent.remove(agent);
+    /// Whether an instance is about to get another task, or may be rolled back to a larger one.
+    fn is_needed(&self, tables: &Tables, (job, instance): &InstanceKey, held: Resources) -> bool {
+        match tables.active_instance(job, *instance) {
+            Some(task) if task.status.is_assigned() => {
+                is_guarded(tables, job) && !needs(&task.config, self.overhead).fits(&held)
+            }
+            Some(_) => true,
+            None => tables.updates().active_of(job).is_some(),
         }
-        removed
     }
 
-    /// Returns the total resources reserved on an agent.
-    pub(crate) fn held(&self, agent: &AgentId) -> Resources {
-        let holds = self.by_agent.get(agent).into_iter().flatten();
-        holds.fold(Resources::default(), |sum, (_, held)| sum.plus(*held))
+    /// Returns the reserved resources of an agent that are not in use, among the holds that `counts` selects.
+    fn sum(
+        &self,
+        tables: &Tables,
+        agent: &AgentId,
+        counts: impl Fn(&InstanceKey) -> bool,
+    ) -> Resources {
+        let (holds, none) = (self.by_agent.get(agent), Resources::default());
+        let holds = holds.into_iter().flatten().filter(|(key, _)| counts(key));
+        holds.fold(none, |sum, ((job, instance), held)| {
+            let task = tables.active_instance(job, *instance);
+            let task = task.filter(|it| it.agent.as_ref() == Some(agent));
+            let used = task.map_or(none, |it| needs(&it.config, self.overhead));
+            sum.plus(held.minus(used).max_each(none))
+        })
+    }
+
+    /// Returns the reserved resources that an unpinned task may not use. Such instances of a job share their holds.
+    pub(crate) fn held(&self, tables: &Tables, agent: &AgentId, config: &TaskConfig) -> Resources {
+        self.sum(tables, agent, |(job, instance)| {
+            *job != config.job
+                || !config.runtime.data.is_empty() && tables.data().get(job, *instance).is_some()
+        })
     }
 
     /// Returns the reserved resources that a pinned task may not use. This is zero if the task fits within its own
     /// hold, so that instances on a downsized host do not block each other.
-    pub(super) fn held_against(
+    pub(crate) fn held_against(
         &self,
+        tables: &Tables,
         agent: &AgentId,
         task: &ScheduledTask,
-        need: Resources,
     ) -> Resources {
-        let own = self
-            .by_agent
-            .get(agent)
-            .and_then(|it| it.get(&key_of(task)));
-        match own {
-            Some(own) if own.fits(&need) => Resources::default(),
-            own => self.held(agent).minus(own.copied().unwrap_or_default()),
-        }
+        let (key, need) = (key_of(task), needs(&task.config, self.overhead));
+        let own = self.by_agent.get(agent).and_then(|it| it.get(&key));
+        let fits = own.is_some_and(|own| own.fits(&need));
+        self.sum(tables, agent, |other| !fits && *other != key)
     }
 }
 
 impl Engine {
-    /// Creates a hold when a pinned task leaves its host, and releases it when the next one is assigned.
-    pub(crate) fn follow_holds(&mut self, now: Now, change: &TaskChange) {
-        let on_host = |task: &&ScheduledTask| {
-            !task.config.runtime.data.is_empty() && task.status.is_assigned()
-        };
-        let before = change.before.as_deref().filter(on_host);
-        match (before, change.after.as_deref().filter(on_host)) {
-            (Some(task), None) if will_return(&self.head, &key_of(task)) => {
-                self.leader
-                    .holds
-                    .add(task, self.context.options.executor_overhead);
-            }
-            (None, Some(task)) => {
-                if let Some(agent) = &task.agent {
-                    self.release_hold(now, agent, &key_of(task));
-                }
-            }
-            _ => {}
+    /// Creates a hold when a task leaves its host.
+    pub(crate) fn follow_holds(&mut self, change: &TaskChange) {
+        let is_on_host = |task: &&ScheduledTask| task.status.is_assigned();
+        if let Some(task) = change.before.as_deref().filter(is_on_host)
+            && change.after.as_deref().filter(is_on_host).is_none()
+        {
+            self.leader.holds.add(&self.head, task);
         }
     }
 
-    /// Releases the holds of instances that will not return.
+    /// Releases the holds that are no longer needed.
     pub(crate) fn review_holds(&mut self, now: Now) {
-        if self.leader.holds.by_agent.is_empty()
-            || now.mono.since(self.leader.holds.reviewed) < REVIEW_INTERVAL
-        {
+        let holds = &mut self.leader.holds;
+        if holds.by_agent.is_empty() || now.mono.since(holds.reviewed) < REVIEW_INTERVAL {
             return;
         }
-        self.leader.holds.reviewed = now.mono;
-        let mut unneeded = Vec::new();
-        for (agent, holds) in &self.leader.holds.by_agent {
-            let keys = holds.keys().filter(|key| !will_return(&self.head, key));
-            unneeded.extend(keys.map(|key| (agent.clone(), key.clone())));
+        holds.reviewed = now.mono;
+        let mut has_released = false;
+        for (agent, mut kept) in std::mem::take(&mut holds.by_agent) {
+            let before = kept.len();
+            kept.retain(|key, held| holds.is_needed(&self.head, key, *held));
+            if kept.len() < before {
+                self.leader.hosts.touch(&agent);
+                has_released = true;
+            }
+            if !kept.is_empty() {
+                holds.by_agent.insert(agent, kept);
+            }
         }
-        for (agent, key) in unneeded {
-            self.release_hold(now, &agent, &key);
-        }
-    }
-
-    fn release_hold(&mut self, now: Now, agent: &AgentId, key: &InstanceKey) {
-        if self.leader.holds.remove(agent, key).is_some() {
-            self.leader.hosts.touch(agent);
+        if has_released {
             self.on_capacity_freed(now);
         }
     }

@@ -63,6 +63,18 @@ impl Resources {
         }
     }
 
+    /// Returns the larger amount of each resource.
+    #[must_use]
+    pub fn max_each(self, other: Self) -> Self {
+        Self {
+            cpus: self.cpus.max(other.cpus),
+            ram_mb: self.ram_mb.max(other.ram_mb),
+            disk_mb: self.disk_mb.max(other.disk_mb),
+            ports: self.ports.max(other.ports),
+            gpus: self.gpus.max(other.gpus),
+        }
+    }
+
     /// Multiplies by `count`, saturating on overflow.
     #[must_use]
     pub fn times(self, count: u32) -> Self {

@@ -158,17 +158,10 @@ impl Engine {
         let limits = self.leader.limit_counts.get(&self.head, config);
         let free = || {
             let left = self.leader.revocable.left(&self.head, agent_host, options);
+            let (leader, agent) = (&self.leader, &agent_host.agent);
             left.seen_by(is_revocable(config, options), options.revocable)
-                .minus(
-                    self.leader
-                        .strays
-                        .held(&agent_host.agent, options.executor_overhead),
-                )
-                .minus(
-                    self.leader
-                        .holds
-                        .held_against(&agent_host.agent, task, need),
-                )
+                .minus(leader.strays.held(agent, options.executor_overhead))
+                .minus(leader.holds.held_against(&self.head, agent, task))
         };
         let demand = Demand { config, need };
         match evaluate(&demand, &agent_host.candidate(), limits.as_ref(), free) {

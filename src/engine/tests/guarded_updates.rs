@@ -270,6 +270,51 @@ fn task_that_fits_no_host_fails_before_the_deadline() {
     );
 }
 
+fn sized(name: &str, number: i64, ram_mb: i64) -> TaskConfig {
+    let mut config = version(name, number);
+    config.resources.ram_mb = ram_mb;
+    config
+}
+
+/// Returns a world with one host, most of whose memory the job's only instance uses.
+fn nearly_full() -> World {
+    let mut world = World::new(5);
+    world.agent_up("a");
+    world.submit(&create(sized("j", 0, 3_000), 1));
+    world.run_all();
+    world
+}
+
+#[test]
+fn pending_task_of_another_job_cannot_take_the_room_of_an_update() {
+    // The waiting task fits beside the smaller version, but the rollback would not.
+    for (ram_mb, fails_over) in [(3_000, false), (1_000, false), (1_000, true)] {
+        let mut world = nearly_full();
+        world.submit(&create(sized("other", 0, 2_000), 1));
+        let update = world.started(&start(sized("j", 1, ram_mb), 1, guarded(1)));
+        world.run_all();
+        if fails_over {
+            world.crash(0);
+            world.agent_up("a");
+        }
+        world.skip(5);
+        assert_eq!(world.statuses(&key("other")), [T::Pending]);
+        world.set_member(0, TaskState::Failed);
+        assert_eq!(world.conclude(&update).0, S::RolledBack);
+        assert_eq!(world.members(), [(0, T::Running)]);
+    }
+}
+
+#[test]
+fn finished_update_releases_the_room_that_it_no_longer_needs() {
+    let mut world = nearly_full();
+    world.submit(&create(sized("other", 0, 2_000), 1));
+    let update = world.started(&start(sized("j", 1, 1_000), 1, guarded(1)));
+    assert_eq!(world.conclude(&update).0, S::RolledForward);
+    world.run_all();
+    assert_eq!(world.statuses(&key("other")), [T::Running]);
+}
+
 #[test]
 fn down_instances_go_first_and_together() {
     let mut world = with_job(4);

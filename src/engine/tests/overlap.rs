@@ -236,8 +236,9 @@ fn rollback_fails_if_the_previous_version_fits_nowhere() {
     rollout.wait(20);
     rollout.change(UpdateChange::Pause);
     rollout.report(&rollout.old.clone(), TaskState::Killed);
-    rollout.world.submit(&create(other_job(2_000), 1));
-    rollout.wait(0);
+    let agent = rollout.world.agents.values_mut().next().unwrap();
+    agent.profile.missing_users.insert("role".into());
+    rollout.world.agent_up("a");
     rollout.change(UpdateChange::Rollback);
     rollout.wait(10);
     assert_eq!(rollout.state(), S::Failed);

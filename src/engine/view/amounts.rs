@@ -21,8 +21,8 @@ impl MaxResources {
         let is_open = |mode| matches!(mode, MaintenanceMode::None | MaintenanceMode::Scheduled);
         let usable = agents.filter(|agent| agent.connected && is_open(agent.mode));
         usable.fold(Self::default(), |most, agent| Self {
-            total: larger(most.total, agent.total.minus(overhead)),
-            free: larger(most.free, agent.free.minus(overhead)),
+            total: most.total.max_each(agent.total.minus(overhead)),
+            free: most.free.max_each(agent.free.minus(overhead)),
         })
     }
 
@@ -55,16 +55,6 @@ impl MaxResources {
             PendingReason::Text(_) => None,
         });
         Some(texts.collect::<Vec<_>>().join("; ")).filter(|it| !it.is_empty())
-    }
-}
-
-pub(super) fn larger(one: Resources, other: Resources) -> Resources {
-    Resources {
-        cpus: MilliCpus(one.cpus.0.max(other.cpus.0)),
-        ram_mb: one.ram_mb.max(other.ram_mb),
-        disk_mb: one.disk_mb.max(other.disk_mb),
-        ports: one.ports.max(other.ports),
-        gpus: one.gpus.max(other.gpus),
     }
 }
 

@@ -1,6 +1,6 @@
 //! Predicts whether all instances of a job will find a host once they replace its current tasks.
 
-use super::amounts::{MaxResources, larger};
+use super::amounts::MaxResources;
 use super::forecast::{Forecast, is_stopping};
 use crate::capacity::{is_revocable, needs};
 use crate::fixed_ports;
@@ -186,7 +186,7 @@ impl<'a> Trial<'a> {
         let config = self.demand.config;
         let overhead = self.demand.need.minus(config.resources);
         if let Rejection::Short { free, .. } = rejection {
-            self.most.free = larger(self.most.free, free.minus(overhead));
+            self.most.free = self.most.free.max_each(free.minus(overhead));
         }
         if *rejection == Rejection::MissingUser {
             self.other = Some(missing_user_reason(config.job.role(), &agent_host.host));
@@ -198,7 +198,7 @@ impl<'a> Trial<'a> {
         let requested = &self.demand.config.resources;
         let overhead = self.demand.need.minus(*requested);
         let totals = self.hosts().map(|it| it.total.minus(overhead));
-        let total = totals.fold(Resources::default(), larger);
+        let total = totals.fold(Resources::default(), Resources::max_each);
         let mut reasons = self.nearest.reasons();
         reasons.extend(self.other.clone().map(PendingReason::Text));
         let text = PendingReason::join(&reasons, ", ");

@@ -218,7 +218,10 @@ impl PendingReasons<'_> {
             .iter()
             .filter(is_open)
             .find(|it| it.host == pin.host)?;
-        let free = amounts::larger(host.free.minus(view.overhead()), Resources::default());
+        let free = host
+            .free
+            .minus(view.overhead())
+            .max_each(Resources::default());
         let vetoes = Rejection::Short { need, free }.vetoes().into_iter();
         let reasons: Vec<_> = vetoes.map(|it| it.reason).collect();
         MaxResources { total: need, free }.explain_all(&reasons, &need)
