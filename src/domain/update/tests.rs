@@ -309,6 +309,10 @@ impl JobView for Job {
         true
     }
 
+    fn can_replace(&self, _: &ScheduledTask, _: &Arc<TaskConfig>) -> bool {
+        true
+    }
+
     fn now(&self) -> aurora_base::clock::Instant {
         aurora_base::clock::Instant::ZERO
     }

@@ -1,7 +1,7 @@
 //! What an updater knows about its job.
 
 use aurora_base::clock::{Instant, Timestamp};
-use aurora_model::{InstanceId, ScheduledTask, TaskId};
+use aurora_model::{InstanceId, ScheduledTask, TaskConfig, TaskId};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,6 +32,9 @@ pub trait JobView {
 
     /// Whether a pending task will be placed without intervention.
     fn will_place(&self, task: &ScheduledTask) -> bool;
+
+    /// Whether a task with this configuration will be placed once `old` has stopped.
+    fn can_replace(&self, old: &ScheduledTask, config: &Arc<TaskConfig>) -> bool;
 
     /// Returns the current time.
     fn now(&self) -> Instant;

@@ -256,7 +256,11 @@ fn task_that_fits_no_host_fails_before_the_deadline() {
     world.skip(30);
     let mut huge = version("j", 1);
     huge.resources.cpus = MilliCpus(9_000);
-    let update = world.started(&start(huge, 2, guarded(1)));
+    let settings = UpdateSettings {
+        guarded: None,
+        ..guarded(1)
+    };
+    let update = world.started(&start(huge, 2, settings));
     world.skip(0);
     world.skip(3);
     let message = world.record(&update).events()[1].message.clone().unwrap();
@@ -283,6 +287,32 @@ fn nearly_full() -> World {
     world.submit(&create(sized("j", 0, 3_000), 1));
     world.run_all();
     world
+}
+
+#[test]
+fn serving_task_is_not_stopped_for_one_that_fits_no_host() {
+    let mut world = nearly_full();
+    let old = world.member(0);
+    let update = world.started(&start(sized("j", 1, 5_000), 1, guarded(1)));
+    let failures = vec![(Cause::Unplaceable, 0)];
+    assert_eq!(world.conclude(&update), (S::RolledBack, failures));
+    assert_eq!(world.member(0), old);
+}
+
+#[test]
+fn new_leader_waits_for_the_host_on_which_a_replacement_fits() {
+    let mut world = nearly_full();
+    world.submit(&create(sized("other", 0, 800), 1));
+    world.run_all();
+    world.agent_up("b");
+    world.crash(0);
+    world.agent_up("a");
+    let update = world.started(&start(sized("j", 1, 3_800), 1, guarded(1)));
+    world.skip(0);
+    world.skip(10);
+    assert_eq!(world.members(), [(0, T::Running)]);
+    world.agent_up("b");
+    assert_eq!(world.conclude(&update), (S::RolledForward, vec![]));
 }
 
 #[test]

@@ -82,6 +82,9 @@ impl<'a> UpdatedJob<'a> {
         let deadline = format::duration(deadline.unwrap_or_default());
         match failure.cause {
             Cause::TaskExited => format!("Latest failure: instance {instance} exited."),
+            Cause::Unplaceable if status == ScheduleStatus::Running => {
+                format!("{name} keeps running, because its replacement does not fit on any host")
+            }
             Cause::Unplaceable => format!("{name} does not fit on any host{detail}"),
             Cause::NotReady => {
                 format!("{name} is not ready after {deadline}; it is {status}{detail}")
@@ -146,6 +149,20 @@ impl JobView for UpdatedJob<'_> {
         let will_place = known.map_or_else(|| forecast.will_place(task), |(_, it)| it);
         self.placeable.set(Some((config, will_place)));
         will_place
+    }
+
+    fn can_replace(&self, old: &ScheduledTask, config: &Arc<TaskConfig>) -> bool {
+        let (head, hosts) = (&self.engine.head, &self.engine.leader.hosts);
+        let new = || ScheduledTask {
+            config: Arc::clone(config),
+            ..old.clone()
+        };
+        // With `overlap`, the replacement may already occupy its room. Mesos does not announce a full host.
+        head.secondary_tasks_of(old.job(), old.instance)
+            .next()
+            .is_some()
+            || old.agent.as_ref().is_some_and(|it| hosts.get(it).is_none())
+            || self.forecast().will_place_without(&new(), old)
     }
 
     fn now(&self) -> Instant {

@@ -16,7 +16,7 @@ const UNPLACEABLE_GRACE: Duration = Duration::from_secs(3);
 const TERM_GRACE: Duration = Duration::from_secs(5);
 
 impl Updater {
-    /// Returns the failure of an instance that has its target configuration, but is not going to run it in time.
+    /// Returns the failure of an instance that is not going to run its target configuration in time.
     pub(super) fn obstacle(
         &mut self,
         instance: InstanceId,
@@ -25,9 +25,11 @@ impl Updater {
         use ScheduleStatus::{Assigned, Partitioned, Pending, Running, Starting};
         let deadline = self.deadline?;
         let unplaceable_since = self.unplaceable.remove(&instance);
-        let task = job
-            .active_task(instance)
-            .filter(|task| self.is_target(task))?;
+        let task = job.active_task(instance)?;
+        let is_kept = self.must_keep(&task, job);
+        if !is_kept && !self.is_target(&task) {
+            return None;
+        }
         let limit = match task.status {
             Assigned | Partitioned | Pending | Starting => deadline,
             Running => deadline + self.min_wait,
@@ -35,13 +37,14 @@ impl Updater {
             _ => return None,
         };
         let mut is_unplaceable = false;
-        if task.status == Pending && !job.will_place(&task) {
+        if is_kept || task.status == Pending && !job.will_place(&task) {
             let since = unplaceable_since.unwrap_or(job.now());
             self.unplaceable.insert(instance, since);
-            is_unplaceable = job.now().since(since) >= UNPLACEABLE_GRACE;
+            is_unplaceable = job.now().since(since) >= UNPLACEABLE_GRACE
+                && (!is_kept || job.term_age() >= TERM_GRACE);
         }
         let waited = time_without_progress(&task, job).min(job.age(self.resumed_at));
-        if !is_unplaceable && !has_expired(waited, limit, job) {
+        if !is_unplaceable && (is_kept || !has_expired(waited, limit, job)) {
             return None;
         }
         let cause = match job.availability(&task) {

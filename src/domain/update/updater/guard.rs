@@ -68,6 +68,16 @@ impl Updater {
         group
     }
 
+    /// Whether a task must keep running, because it serves and its replacement would fit no host.
+    pub(super) fn must_keep(&self, task: &ScheduledTask, job: &impl JobView) -> bool {
+        let target = self.target(task.instance);
+        self.is_guarded
+            && self.direction == Direction::Forward
+            && !self.is_target(task)
+            && job.availability(task) == Availability::Up
+            && target.is_some_and(|it| !job.can_replace(task, it))
+    }
+
     /// Whether a failed update must go on, because it has stopped a task that nothing else would replace.
     pub(super) fn must_finish_replacing(&self, job: &impl JobView) -> bool {
         let is_vacant = |instance: &InstanceId| {

@@ -379,6 +379,9 @@ impl Updater {
             self.min_wait,
             &|at| job.age(at),
         );
+        if step == NextStep::Kill && task.as_ref().is_some_and(|it| self.must_keep(it, job)) {
+            return NextStep::Wait;
+        }
         let is_secondary = task.as_ref().is_some_and(|task| task.is_secondary);
         let is_down = || task.is_some_and(|task| job.availability(&task) != Availability::Up);
         if step == NextStep::Nothing && (is_secondary || self.is_guarded && is_down()) {
