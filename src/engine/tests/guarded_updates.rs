@@ -246,6 +246,7 @@ fn new_leader_hears_the_agents_before_a_deadline_expires() {
     world.pass(Duration::from_secs(600));
     world.crash(0);
     world.set_member(0, TaskState::Running);
+    world.skip(10);
     world.agent_up("a");
     assert_eq!(world.conclude(&update), (S::RolledForward, vec![]));
 }

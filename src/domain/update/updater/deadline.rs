@@ -13,7 +13,7 @@ use std::time::Duration;
 const UNPLACEABLE_GRACE: Duration = Duration::from_secs(3);
 
 /// Time in which a new leader lets no deadline expire, because agents have yet to report what happened meanwhile.
-const TERM_GRACE: Duration = Duration::from_secs(5);
+const TERM_GRACE: Duration = Duration::from_secs(30);
 
 impl Updater {
     /// Returns the failure of an instance that is not going to run its target configuration in time.
