@@ -408,6 +408,16 @@ fn update_with_a_host_down_rolls_back_without_stopping_another_member() {
 }
 
 #[test]
+fn members_on_unreachable_hosts_can_be_scaled_away() {
+    let mut world = World::with_quorum();
+    world.cut_off_member(1);
+    world.cut_off_member(2);
+    let update = world.started(&start(with_data(0), 1, guarded(1)));
+    assert_eq!(world.conclude(&update), (S::RolledForward, vec![]));
+    assert_eq!(world.members(), [(0, T::Running)]);
+}
+
+#[test]
 fn tolerated_host_converges_to_the_new_version() {
     let mut world = World::with_quorum();
     let host = world.cut_off_member(2);

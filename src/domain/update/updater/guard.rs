@@ -53,9 +53,8 @@ impl Updater {
         for instance in idle.into_iter().take(slots) {
             let is_exempt = match state(&instance) {
                 Availability::Down => true,
-                Availability::Unknown => false,
                 // The user has asked for fewer instances.
-                Availability::Up => self.target(instance).is_none(),
+                Availability::Unknown | Availability::Up => self.target(instance).is_none(),
             };
             let others = down.len() - usize::from(down.contains(&instance));
             if !is_exempt && others >= self.batch_size() {
