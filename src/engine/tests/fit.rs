@@ -3,7 +3,9 @@
 use super::maintenance::drain;
 use super::world::{World, config, create, key, total};
 use crate::view::Remedy;
-use aurora_model::{AgentId, Capability, Constraint, ConstraintKind, DataDirectory, TaskConfig};
+use aurora_model::{
+    AgentId, Attribute, Capability, Constraint, ConstraintKind, DataDirectory, TaskConfig,
+};
 use std::time::Duration;
 
 /// A service that needs this share of a host's memory.
@@ -83,6 +85,27 @@ fn all_instances_of_a_service_must_fit_together() {
         "does not fit on any host: Constraint not satisfied: rack"
     );
     assert_eq!(remedy, Remedy::OtherHosts);
+}
+
+#[test]
+fn job_with_crossing_limits_is_not_rejected() {
+    let mut world = with_hosts(&[]);
+    let mut job = sized("j", 10);
+    // Hosts b and c can take an instance each, but not if a has one.
+    for (host, rack, zone) in [("a", "1", "1"), ("b", "1", "2"), ("c", "2", "1")] {
+        for (name, value) in [("rack", rack), ("zone", zone)] {
+            let (name, values) = (name.to_owned(), [value.to_owned()].into());
+            let kind = ConstraintKind::Limit(1);
+            job.constraints.insert(Constraint {
+                name: name.clone(),
+                kind,
+            });
+            let agent = world.agents.entry(AgentId::new(host)).or_default();
+            agent.attributes.push(Attribute { name, values });
+        }
+        world.agent_up(host);
+    }
+    assert!(remedy(&mut world, &job, 2) <= Remedy::Waiting);
 }
 
 #[test]

@@ -9,7 +9,9 @@ use aurora_domain::placement::{
 };
 use aurora_domain::placement::{evaluate, missing_user_reason};
 use aurora_domain::preemption::VictimFilter;
-use aurora_model::{AgentId, MaintenanceMode, Resources, ScheduledTask, TaskConfig};
+use aurora_model::{
+    AgentId, ConstraintKind, MaintenanceMode, Resources, ScheduledTask, TaskConfig,
+};
 use aurora_storage::DataPin;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,17 +31,20 @@ pub enum Remedy {
 impl Forecast {
     /// Returns what keeps `count` instances from being placed, with a description. `None` if they fit.
     pub fn misfit(&self, config: &TaskConfig, count: u32) -> Option<(Remedy, String)> {
-        let obstacle = |assumed| Trial::new(self, config, assumed).run(count).err();
-        let mut found = (Remedy::Waiting, obstacle(Remedy::Nothing)?);
-        // Revocable resources come and go.
-        if self.has_unseen_hosts() || is_revocable(config, &self.options) {
+        let obstacle = |assumed, count| Trial::new(self, config, assumed).run(count).err();
+        let mut found = (Remedy::Waiting, obstacle(Remedy::Nothing, count)?);
+        let constraints = config.constraints.iter();
+        let limits = constraints.filter(|it| matches!(it.kind, ConstraintKind::Limit(_)));
+        // With several limits, another choice of hosts may fit more instances. Revocable resources come and go.
+        let is_uncertain = limits.count() > 1 && obstacle(Remedy::Nothing, 1).is_none();
+        if is_uncertain || self.has_unseen_hosts() || is_revocable(config, &self.options) {
             return Some(found).filter(|_| !self.expects_agents);
         }
         for (assumed, next) in [
             (Remedy::Waiting, Remedy::StoppingServices),
             (Remedy::StoppingServices, Remedy::OtherHosts),
         ] {
-            let Some(reason) = obstacle(assumed) else {
+            let Some(reason) = obstacle(assumed, count) else {
                 break;
             };
             found = (next, reason);
