@@ -20,8 +20,14 @@ pub const TASKS_PER_REPORT: usize = 10_000;
 /// Maximum number of file systems in one report.
 pub const DISKS_PER_REPORT: usize = 16;
 
-/// A run that lasts this long resets [`ProcessFailure::streak`].
+/// A run that lasts this long clears the failures of a process or an instance.
 pub const STABLE_RUN: Duration = Duration::from_secs(60);
+
+/// Consecutive failures that make a crash loop.
+pub const LOOP_FAILURES: usize = 3;
+
+/// A process that has not been restarted for this long has exhausted its retries.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The latest measurements of one agent. Replaces its previous report.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -81,6 +87,36 @@ pub struct ProcessFailure {
     pub exit: Option<Exit>,
     /// Start time of the current run, on the same clock; `None` until the process is restarted.
     pub restarted_at: Option<Timestamp>,
+}
+
+impl ProcessFailure {
+    /// Whether the process has been stable since, or is not going to be restarted.
+    pub fn is_over(&self, now: Timestamp) -> bool {
+        match self.restarted_at {
+            Some(at) => now.since(at) >= STABLE_RUN,
+            None => now.since(self.at) >= RESTART_TIMEOUT,
+        }
+    }
+
+    /// Whether the process has failed often enough for a crash loop.
+    pub fn is_loop(&self) -> bool {
+        self.streak as usize >= LOOP_FAILURES
+    }
+
+    /// Describes the failure in one line.
+    pub fn describe(&self) -> String {
+        let exit = match self.exit {
+            Some(Exit::Status(status)) => format!(" with exit status {status}"),
+            Some(Exit::Signal(signal)) => format!(" by signal {signal}"),
+            None => String::new(),
+        };
+        let name = &self.process;
+        match (self.streak, exit.as_str()) {
+            (1, _) => format!("process {name} failed{exit}"),
+            (streak, "") => format!("process {name} failed {streak} times in a row"),
+            (streak, _) => format!("process {name} failed {streak} times in a row, last{exit}"),
+        }
+    }
 }
 
 tagged_struct! {

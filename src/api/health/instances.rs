@@ -6,7 +6,8 @@
 use super::state::{CauseKind, JobCause, JobStates, VISITED_MAX};
 use aurora_base::clock::Timestamp;
 use aurora_domain::update::is_same_config;
-use aurora_model::{AgentId, Exit, InstanceId, JobKey, ProblemKind, ScheduleStatus, ScheduledTask};
+use aurora_model::{AgentId, InstanceId, JobKey, ProblemKind, ScheduleStatus, ScheduledTask};
+use aurora_protocol::usage::{LOOP_FAILURES, STABLE_RUN};
 use aurora_scheduler::usage::TaskUsage;
 use aurora_storage::{JobKind, JobRecord};
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,14 +17,8 @@ use std::time::Duration;
 
 /// Older failures do not count.
 const FAILURE_WINDOW: Duration = Duration::from_secs(3_600);
-/// Consecutive failures that make a crash loop.
-const LOOP_FAILURES: usize = 3;
-/// One fewer failure suffices once the replacement has been throttled for this long.
+/// One fewer failure makes a crash loop once the replacement has been throttled for this long.
 const LONG_THROTTLE: Duration = Duration::from_secs(5);
-/// Minimum uptime that clears a failure.
-const STABLE: Duration = Duration::from_secs(60);
-/// A process that has not been restarted for this long has exhausted its retries.
-const RESTART_TIMEOUT: Duration = Duration::from_secs(600);
 /// Time for a task to pull its image and pass its first health check.
 const START_TIMEOUT: Duration = Duration::from_secs(600);
 /// A task that is pending for this long without a reason has had no host to try.
@@ -195,7 +190,7 @@ fn task_failure(states: &JobStates<'_>, task: &ScheduledTask) -> Option<JobCause
     let ran = started.map_or(Duration::ZERO, |it| end.at.since(it.at));
     let is_running = task.status == ScheduleStatus::Running;
     // The task must clearly outlast the previous run, or a slow loop would clear between failures.
-    if is_running && age(states, task) >= STABLE.max(ran * 2) {
+    if is_running && age(states, task) >= STABLE_RUN.max(ran * 2) {
         return None;
     }
     let is_throttled =
@@ -224,7 +219,7 @@ fn process_failure(
     use ScheduleStatus::{Running, Starting};
     let task = Some(Arc::clone(task)).filter(|it| matches!(it.status, Starting | Running))?;
     let Some(failure) = &sample.failure else {
-        let repeats = age(states, &task) < STABLE * sample.process_restarts;
+        let repeats = age(states, &task) < STABLE_RUN * sample.process_restarts;
         let mut cause = JobCause::new(
             CauseKind::ProcessRepeats,
             "a process exited and was restarted",
@@ -232,32 +227,17 @@ fn process_failure(
         cause.task = Some(task);
         return repeats.then_some(cause);
     };
-    let is_over = match failure.restarted_at {
-        Some(at) => states.now.since(at) >= STABLE,
-        None => states.now.since(failure.at) >= RESTART_TIMEOUT,
-    };
-    let exit = match failure.exit {
-        Some(Exit::Status(status)) => format!(" with exit status {status}"),
-        Some(Exit::Signal(signal)) => format!(" by signal {signal}"),
-        None => String::new(),
-    };
-    let (name, streak) = (&failure.process, failure.streak);
-    let detail = match (streak, exit.as_str()) {
-        (1, _) => format!("process {name} failed{exit}"),
-        (_, "") => format!("process {name} failed {streak} times in a row"),
-        _ => format!("process {name} failed {streak} times in a row, last{exit}"),
-    };
-    let is_loop = streak as usize >= LOOP_FAILURES;
+    let is_loop = failure.is_loop();
     let cause = if is_loop {
         JobCause::new(CauseKind::CrashLoop, "crash loop")
     } else {
         JobCause::new(CauseKind::Restarted, "restarted after a failure")
     };
-    (!is_over).then(|| JobCause {
+    (!failure.is_over(states.now)).then(|| JobCause {
         task: Some(task),
-        process: Some(name.clone()),
+        process: Some(failure.process.clone()),
         is_loop,
-        ..cause.with_detail(Some(&detail))
+        ..cause.with_detail(Some(&failure.describe()))
     })
 }
 

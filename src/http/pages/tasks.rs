@@ -7,7 +7,6 @@ use super::parts::{chip, task_chip};
 use super::{pending, text};
 use aurora_api::health::is_failure;
 use aurora_model::{ScheduleStatus, ScheduledTask, TaskEvent};
-use aurora_protocol::usage::STABLE_RUN;
 use maud::{Markup, html};
 use std::sync::Arc;
 
@@ -87,10 +86,7 @@ fn process_failure(context: &Context, task: &ScheduledTask) -> Option<Markup> {
         let sample = store.host(task.agent.as_ref()?)?.task(&task.id)?;
         Some((sample.process_restarts, sample.failure.clone()?))
     })?;
-    let is_stable = failure
-        .restarted_at
-        .is_some_and(|at| context.now.since(at) >= STABLE_RUN);
-    (!is_stable).then(|| {
+    (!failure.is_over(context.now)).then(|| {
         if !context.shows_config(task.job()) {
             return html! { span.under { "A process failed " (context.placeholder()) } };
         }
