@@ -458,6 +458,9 @@ impl Engine {
                     .retain(|_, ports| !ports.is_empty());
             }
             DriverEvent::Data { agent, report } => self.data_report(now, &agent, report),
+            DriverEvent::ProcessFailures { agent, failures } => {
+                self.handle_process_failures(now, &agent, failures);
+            }
             DriverEvent::Status { agent, report } => self.status(now, &agent, &report),
             DriverEvent::TaskUnreachable {
                 agent,

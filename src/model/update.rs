@@ -335,6 +335,11 @@ impl UpdateSettings {
         self.guarded == Some(true)
     }
 
+    /// Returns how long a new task must stay running.
+    pub fn min_wait(&self) -> Duration {
+        Duration::from_millis(u64::try_from(self.min_wait_in_running_ms).unwrap_or(0))
+    }
+
     /// Returns the progress deadline, or `None` if the update waits indefinitely.
     pub fn progress_deadline(&self) -> Option<Duration> {
         let default = self.is_guarded().then_some(Self::DEFAULT_DEADLINE_SECS);
@@ -356,6 +361,8 @@ pub enum UpdateFailureCause {
     HostUnreachable,
     /// An instance stayed down for the progress deadline, and stopping another would have exceeded the batch size.
     InstanceDown,
+    /// A process kept failing within a running task.
+    CrashLoop,
 }
 
 /// The failure that ended an update or its rollback.
@@ -443,7 +450,9 @@ tagged_enum! {
     UpdateAction {
         1 Updated, 2 RolledBack, 3 Updating, 4 RollingBack, 5 UpdateFailed, 6 RollbackFailed,
     }
-    UpdateFailureCause { 0 TaskExited, 1 Unplaceable, 2 NotReady, 3 HostUnreachable, 4 InstanceDown }
+    UpdateFailureCause {
+        0 TaskExited, 1 Unplaceable, 2 NotReady, 3 HostUnreachable, 4 InstanceDown, 5 CrashLoop,
+    }
     PulseStatus { 0 Ok, 1 Finished }
     UpdateStrategy {
         0 Batch { 0 group_size, 1 autopause },

@@ -6,7 +6,7 @@
 
 use crate::data::{DataOrder, DataReport};
 use crate::routes::{BlockedPort, RouteTable};
-use crate::usage::UsageSink;
+use crate::usage::{ProcessFailure, UsageSink};
 use aurora_base::clock::Timestamp;
 use aurora_model::{
     AgentId, AgentProfile, AgentSession, Attribute, HostAttributes, LaunchOrder, Ports, Resources,
@@ -127,6 +127,13 @@ pub enum DriverEvent {
     FrameworkNeeded {
         /// The previous ID, if any. It is no longer usable, and all its tasks were terminated with it.
         instead_of: Option<String>,
+    },
+    /// Processes have failed recently within tasks that keep running. The same failure may be reported repeatedly.
+    ProcessFailures {
+        /// The reporting agent.
+        agent: AgentId,
+        /// The latest failure of each such task.
+        failures: Vec<(TaskId, ProcessFailure)>,
     },
     /// This scheduler can now use the hosts.
     Registered,

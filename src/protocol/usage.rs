@@ -42,6 +42,15 @@ pub struct UsageReport {
     pub tasks: Vec<TaskSample>,
 }
 
+impl UsageReport {
+    /// Returns the process failures that are not over.
+    pub fn recent_failures(&self) -> Vec<(TaskId, ProcessFailure)> {
+        let failure = |it: &TaskSample| Some((it.task.clone(), it.failure.clone()?));
+        let all = self.tasks.iter().filter_map(failure);
+        all.filter(|(_, it)| !it.is_over(self.at)).collect()
+    }
+}
+
 /// The capacity of a file system.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DiskSpace {

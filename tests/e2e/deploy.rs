@@ -267,10 +267,26 @@ fn unchanged_service_that_keeps_failing_fails_the_deploy() {
 }
 
 #[test]
+fn release_whose_process_loops_within_its_task_is_rolled_back() {
+    let world = started("deploy-process-loop");
+    deploy(&world, "service('web', watch=0)", &[], 0);
+    let looping = "service('web', 'echo no flask >&2; exit 1', watch=8, process=dict(max_failures=0, min_duration=1))";
+    assert_has(
+        &deploy(&world, looping, &[], 4),
+        &[
+            "is in a crash loop: process main failed",
+            "| no flask",
+            "rolled back",
+        ],
+    );
+}
+
+#[test]
 fn restarts_inside_a_task_are_reported_with_the_failing_process() {
     let world = started("deploy-restarts");
     let web = |cmd: &str, process: &str| {
-        format!("service('web', '{cmd}', watch=0, process=dict({process}))")
+        let unguarded = "UpdateConfig(watch_secs=0, guarded=False)";
+        format!("service('web', '{cmd}', update_config={unguarded}, process=dict({process}))")
     };
     let steady = deploy(
         &world,

@@ -55,6 +55,7 @@ impl DriverUnderTest<'_> {
             | DriverEvent::BlockedPorts { .. }
             | DriverEvent::Data { .. }
             | DriverEvent::FrameworkNeeded { .. }
+            | DriverEvent::ProcessFailures { .. }
             | DriverEvent::Registered
             | DriverEvent::TaskUnreachable { .. }
             | DriverEvent::Unavailable { .. }

@@ -145,6 +145,7 @@ fn explain(states: &JobStates<'_>, update: &Arc<UpdateRecord>, summary: &str) ->
             F::NotReady => "was not ready",
             F::HostUnreachable => "needs an unreachable host",
             F::InstanceDown => "was down",
+            F::CrashLoop => "was in a crash loop",
         };
         summary.push_str(&format!(" (instance {} {what})", failure.instance));
         let task = failure

@@ -448,10 +448,12 @@ impl Registration<'_> {
                     report,
                 }),
                 AgentMessage::Usage(report) => {
+                    let (agent, failures) = (self.agent.clone(), report.recent_failures());
                     if let Some(sink) = self.shared.usage.get() {
                         sink.handle_report(self.agent, self.host, report);
                     }
-                    None
+                    (!failures.is_empty())
+                        .then_some(DriverEvent::ProcessFailures { agent, failures })
                 }
                 AgentMessage::Hello(_) => return Err(LinkError::Unexpected("a second hello")),
                 AgentMessage::Tasks { .. } => {

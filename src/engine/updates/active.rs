@@ -1,10 +1,13 @@
 //! The in-memory state of updates.
 
 use super::Pulses;
+use super::processes::Restarting;
 use crate::TaskChange;
 use aurora_base::clock::{Instant, Now};
 use aurora_domain::update::{Direction, UpdateHistory, Updater};
-use aurora_model::{InstanceId, JobKey, ScheduleStatus, ScheduledTask, UpdateKey, UpdateStatus};
+use aurora_model::{
+    InstanceId, JobKey, ScheduleStatus, ScheduledTask, TaskId, UpdateKey, UpdateStatus,
+};
 use aurora_storage::{Tables, UpdateOp, UpdateRecord};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,6 +30,8 @@ pub(super) struct Rolling {
 #[derive(Debug, Default)]
 pub(crate) struct ActiveUpdates {
     pub(super) rolling: BTreeMap<JobKey, Rolling>,
+    /// The new tasks in which a process has failed.
+    pub(super) restarting: BTreeMap<TaskId, Restarting>,
     pub(super) term_start: Instant,
     marked: BTreeMap<JobKey, BTreeSet<InstanceId>>,
     due: BTreeSet<(Instant, JobKey, Option<InstanceId>)>,
@@ -72,6 +77,8 @@ impl ActiveUpdates {
         if let Some(record) = record {
             self.roll(tables, record);
         }
+        let is_rolling = |task: &Arc<ScheduledTask>| self.rolling.contains_key(task.job());
+        (self.restarting).retain(|id, _| tables.task(id).is_some_and(is_rolling));
     }
 
     /// Creates an updater for an update, if it is rolling.
@@ -133,7 +140,7 @@ impl ActiveUpdates {
     }
 
     /// Marks an instance for reevaluation, or with `None` only the update.
-    fn mark(&mut self, job: JobKey, instance: Option<InstanceId>) {
+    pub(super) fn mark(&mut self, job: JobKey, instance: Option<InstanceId>) {
         self.marked.entry(job).or_default().extend(instance);
     }
 

@@ -8,6 +8,7 @@
 mod active;
 mod change;
 mod overlap;
+mod processes;
 mod prune;
 mod start;
 mod superseded;

@@ -82,6 +82,7 @@ impl<'a> UpdatedJob<'a> {
         let deadline = format::duration(deadline.unwrap_or_default());
         match failure.cause {
             Cause::TaskExited => format!("Latest failure: instance {instance} exited."),
+            Cause::CrashLoop => format!("{name} is in a crash loop{detail}"),
             Cause::Unplaceable if status == ScheduleStatus::Running => {
                 format!("{name} keeps running, because its replacement does not fit on any host")
             }
@@ -98,6 +99,9 @@ impl<'a> UpdatedJob<'a> {
 
     /// Returns why a task is in its state.
     fn detail(&self, task: &ScheduledTask) -> Option<String> {
+        if let Some(restarting) = self.engine.leader.updates.restarting.get(&task.id) {
+            return Some(restarting.failure.describe());
+        }
         let pending = &self.engine.leader.pending;
         let group = pending
             .group_of(task)
@@ -130,9 +134,13 @@ impl JobView for UpdatedJob<'_> {
             Some(agent) => task.status == ScheduleStatus::Partitioned || !self.is_reachable(agent),
             None => self.needs_absent_host(task),
         };
+        let restarting = self.engine.leader.updates.restarting.get(&task.id);
         if is_unknown {
             Availability::Unknown
-        } else if task.status == ScheduleStatus::Running && !self.engine.is_reported_unready(task) {
+        } else if task.status == ScheduleStatus::Running
+            && !self.engine.is_reported_unready(task)
+            && restarting.is_none_or(|it| it.until <= self.now.mono)
+        {
             Availability::Up
         } else {
             Availability::Down

@@ -416,9 +416,9 @@ impl<L: LogPort> Loop<L> {
             Input::SlaReply(responded) => self.engine.handle_sla_reply(now, &responded),
             Input::Driver(event) => {
                 let kind = match &event {
-                    DriverEvent::AgentDown { .. } | DriverEvent::BlockedPorts { .. } => {
-                        Kind::Change
-                    }
+                    DriverEvent::AgentDown { .. }
+                    | DriverEvent::BlockedPorts { .. }
+                    | DriverEvent::ProcessFailures { .. } => Kind::Change,
                     DriverEvent::AgentOffers(_) | DriverEvent::AgentUp { .. } => Kind::Offer,
                     DriverEvent::Status { report, .. } => {
                         self.metrics.delivered(now.wall, report.at);

@@ -11,6 +11,7 @@ thrift_enum! {
         NotReady "NOT_READY" = 2,
         HostUnreachable "HOST_UNREACHABLE" = 3,
         InstanceDown "INSTANCE_DOWN" = 4,
+        CrashLoop "CRASH_LOOP" = 5,
     }
 
     /// Whether an update can start each new task before it stops the old one, or why not.

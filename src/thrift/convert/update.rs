@@ -170,6 +170,7 @@ pub fn update_failure_to_wire(failure: &model::UpdateFailure) -> api::JobUpdateF
         Cause::NotReady => Wire::NotReady,
         Cause::HostUnreachable => Wire::HostUnreachable,
         Cause::InstanceDown => Wire::InstanceDown,
+        Cause::CrashLoop => Wire::CrashLoop,
     };
     api::JobUpdateFailure {
         cause: Some(cause),

@@ -177,9 +177,7 @@ impl Updater {
             strategy: settings.strategy.clone(),
             max_failures: u32::try_from(settings.max_per_instance_failures).unwrap_or(0),
             max_failed: usize::try_from(settings.max_failed_instances).unwrap_or(0),
-            min_wait: Duration::from_millis(
-                u64::try_from(settings.min_wait_in_running_ms).unwrap_or(0),
-            ),
+            min_wait: settings.min_wait(),
             is_guarded: settings.is_guarded(),
             rolls_back: settings.rollback_on_failure && direction == Direction::Forward,
             overlaps: settings.overlap,
@@ -252,8 +250,9 @@ impl Updater {
         (self.deadline.is_some() || self.overlaps).then_some(&self.waiting)
     }
 
-    /// Records that a task has terminated. This counts as a failure if its instance is being updated, it ran the target
-    /// configuration, and no stop was requested (a kill may still be in flight when a rollback starts).
+    /// Records that a task has terminated, or is in a crash loop. This counts as a failure if its instance is being
+    /// updated, it ran the target configuration, and no stop was requested (a kill may still be in flight when a
+    /// rollback starts).
     ///
     /// A guarded update also counts it if the instance is done, and then watches the replacement.
     pub fn handle_exit(&mut self, task: &ScheduledTask) {
@@ -426,7 +425,11 @@ impl Updater {
     ) -> Option<UpdateFailure> {
         match self.failures.get(&instance) {
             Some((count, task)) if *count > self.max_failures => {
-                Some(exited(instance, Some(task.clone())))
+                let mut failure = exited(instance, Some(task.clone()));
+                if job.task(task).is_some_and(|it| it.status.is_active()) {
+                    failure.cause = UpdateFailureCause::CrashLoop;
+                }
+                Some(failure)
             }
             _ if need == NextStep::Wait => self.obstacle(instance, job),
             _ => None,

@@ -10,7 +10,9 @@ fn ops() -> Vec<Op> {
 }
 
 fn guarded_update_ops() -> Vec<Op> {
-    use UpdateFailureCause::{HostUnreachable, InstanceDown, NotReady, TaskExited, Unplaceable};
+    use UpdateFailureCause::{
+        CrashLoop, HostUnreachable, InstanceDown, NotReady, TaskExited, Unplaceable,
+    };
     let event = |failure| UpdateEvent {
         at: Timestamp(7),
         status: UpdateStatus::RollingBack,
@@ -40,6 +42,7 @@ fn guarded_update_ops() -> Vec<Op> {
         NotReady,
         HostUnreachable,
         InstanceDown,
+        CrashLoop,
     ]
     .map(fail);
     failures
