@@ -7,7 +7,7 @@ use super::{Api, Outcome, authorize};
 use aurora_access::Caller;
 use aurora_net::rt;
 use aurora_thrift::service::Scope;
-use aurora_thrift::{Input, Kind, Read, Request};
+use aurora_thrift::{Input, Read, Request};
 use smol::lock::{Mutex, MutexGuard};
 use std::cell::Cell;
 use std::time::Duration;
@@ -81,7 +81,6 @@ impl Api {
                 let Some((doc, Err(error))) = admitted else {
                     return read_within(LISTS_BYTES_MAX, method, input);
                 };
-                input.skip(Some(Kind::Struct))?;
                 denied.set(Some(((doc.name, doc.scope), authorize::rejected(error))));
                 Ok(None)
             });

@@ -113,6 +113,21 @@ fn large_change_is_not_decoded_without_authentication() {
 }
 
 #[test]
+fn large_thrift_change_gets_the_authentication_challenge() {
+    let (api, _) = services(Tables::default(), View::default(), Ok(Reply::ok()));
+    let api = api.with_access(aurora_access::fixture::basic(false));
+    let request = Request::KillTasks(Box::new(KillTasks {
+        message: Some("x".repeat(100_000)),
+        ..KillTasks::default()
+    }));
+    for protocol in Protocol::ALL {
+        let (media, body) = (media::name(protocol), encode_call(protocol, 1, &request));
+        let reply = block_on(api.serve(&Caller::default(), Some(media), None, None, &body));
+        assert_eq!(reply.status, 401, "{media}");
+    }
+}
+
+#[test]
 fn large_anonymous_call_delays_only_its_own_kind() {
     let (api, _) = services(Tables::default(), View::default(), Ok(Reply::ok()));
     let anonymous = Caller::default();
