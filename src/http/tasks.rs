@@ -34,9 +34,9 @@ const LOGS_BYTES_MIN: u32 = 4 << 10;
 
 pub(super) async fn call(request: Request<Shared>) -> tide::Result {
     let incoming = extensions::incoming(&request);
-    // The permission depends on the decoded tasks, but nobody has one without being allowed to read.
+    // The permission depends on the decoded tasks, but nobody has one without being allowed to read private data.
     if incoming.body.len() > SMALL_BODY_BYTES
-        && let Err(rejected) = access::require(&request, Requirement::Read, |_| {}).await
+        && let Err(rejected) = access::require(&request, Requirement::Internals, |_| {}).await
     {
         return Ok(rejected);
     }

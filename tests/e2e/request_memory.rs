@@ -266,6 +266,8 @@ fn packaged_scheduler_responds_to_every_anonymous_request() {
             case.route
         );
     }
+    // Decoding would give 400.
+    assert_eq!(world.post("/tasks", &[], &junk[..100_000]).unwrap().0, 403);
 }
 
 #[test]
