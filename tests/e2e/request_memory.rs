@@ -17,6 +17,8 @@ const CLIENTS: usize = 64;
 const BODY_BYTES: usize = 8 << 20;
 const PEAK_KB_MAX: u64 = 250_000;
 const TIMEOUT: Duration = Duration::from_secs(120);
+/// Just below the server's write timeout.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(29);
 const BINARY: &str = "Content-Type: application/vnd.apache.thrift.binary\r\n";
 const COMPACT: &str = "Content-Type: application/vnd.apache.thrift.compact\r\n";
 
@@ -193,6 +195,13 @@ fn stall(world: &World, count: usize, bytes: &[u8]) -> Vec<TcpStream> {
     (0..count).map(open).collect()
 }
 
+/// Returns the start of the response, if there is one.
+fn peek_status(stream: &TcpStream) -> Option<[u8; 12]> {
+    let mut start = [0; 12];
+    stream.set_nonblocking(true).unwrap();
+    (stream.peek(&mut start).ok()? == start.len()).then_some(start)
+}
+
 /// Checks that probes, and calls that are padded to each of `sizes`, succeed.
 fn check_calls(world: &World, sizes: &[usize]) {
     assert_eq!(world.get("/health").unwrap().0, 200);
@@ -322,13 +331,14 @@ fn large_responses_wait_for_memory_and_evict_stalled_readers() {
 
         // The budget fits at most five of them, so a sixth response proves an eviction.
         let stalled = stall(&world, 48, &bytes);
-        let has_response = |stream: &&TcpStream| {
-            stream.set_nonblocking(true).unwrap();
-            stream.peek(&mut [0]).is_ok()
-        };
+        let started = aurora_base::clock::now();
         wait("an eviction", || {
-            stalled.iter().filter(has_response).count() > 5
+            stalled.iter().filter_map(peek_status).count() > 5
         });
+        assert!(
+            aurora_base::clock::now().since(started) < WRITE_TIMEOUT,
+            "timeouts freed the memory"
+        );
         check_calls(&world, &[0, 20_000]);
         check_peak(&world, request.name());
     }
@@ -341,11 +351,13 @@ fn incomplete_requests_take_bounded_memory() {
     let bytes = case("/api", "POST /api", &padding, &[0; 16 << 10]).bytes;
     // Just over the budget, and within the usual limit of 1,024 open files.
     let stalled = stall(&world, 750, &bytes[..bytes.len() - 384]);
-    let has_response = |stream: &TcpStream| {
-        stream.set_nonblocking(true).unwrap();
-        stream.peek(&mut [0]).is_ok()
-    };
-    wait("an eviction", || stalled.iter().any(has_response));
+    // A timeout would give 408.
+    wait("an eviction", || {
+        stalled
+            .iter()
+            .filter_map(peek_status)
+            .any(|it| it == *b"HTTP/1.1 503")
+    });
     check_calls(&world, &[0, 16 << 10, 20_000]);
     check_peak(&world, "incomplete requests");
 }
