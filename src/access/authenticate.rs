@@ -51,34 +51,33 @@ impl Access {
     /// Whether a request has valid credentials, for use before its body is read. [`Access::identify`] must follow: it
     /// audits a failure.
     pub async fn preauthenticate(&self, claim: Claim<'_>) -> bool {
-        let Ok(caller) = self.authenticate(claim).await else {
-            return false;
-        };
-        let is_authenticated = caller.is_authenticated();
-        // Kerberos accepts a token only once.
-        if let (Some(_), Some(header), None) =
-            (&self.kerberos, claim.authorization, claim.forwarded)
+        let result = self.authenticate(claim).await;
+        let is_authenticated = result.as_ref().is_ok_and(Caller::is_authenticated);
+        // Kerberos accepts a token only once, and a wrong password must count as one attempt.
+        if result.is_ok() == self.kerberos.is_some()
+            && let Some(attempt) = self.attempt(claim)
         {
-            let ticket = self.ticket(claim.peer, header);
-            self.accepted_tickets.insert(ticket, caller, clock::now());
+            self.early_results.insert(attempt, result, clock::now());
         }
         is_authenticated
     }
 
-    /// Identifies a Kerberos token on one connection, so that it cannot be replayed on another.
-    fn ticket(&self, peer: Peer, header: &str) -> Fingerprint {
-        self.accepted_tickets
-            .fingerprint(&format!("{peer} {header}"))
+    /// Identifies credentials on one connection, so that their result cannot be replayed on another.
+    fn attempt(&self, claim: Claim<'_>) -> Option<Fingerprint> {
+        let attempt = format!("{} {}", claim.peer, claim.authorization?);
+        Some(self.early_results.fingerprint(&attempt))
     }
 
     async fn authenticate(&self, claim: Claim<'_>) -> Result<Caller, AccessError> {
+        let attempt = self.attempt(claim);
+        if let Some(result) = attempt.and_then(|it| self.early_results.take(&it, clock::now())) {
+            return result;
+        }
         let peer = claim.peer;
         let identity = claim.forwarded.and_then(|it| it.identity.as_ref());
         if let (Some(kerberos), Some(header)) = (&self.kerberos, claim.authorization) {
-            let ticket = self.ticket(peer, header);
-            return match (identity, self.accepted_tickets.take(&ticket, clock::now())) {
-                (Some(Identity::Kerberos { user }), _) => Ok(Caller::named(user, peer)),
-                (_, Some(caller)) => Ok(caller),
+            return match identity {
+                Some(Identity::Kerberos { user }) => Ok(Caller::named(user, peer)),
                 _ => negotiate(kerberos, peer, header).await,
             };
         }

@@ -203,8 +203,8 @@ pub struct Access {
     read_policy: ReadPolicy,
     local_users: LocalUsers,
     credential_cache: CredentialCache,
-    /// The Kerberos callers whose requests are between [`Access::preauthenticate`] and [`Access::identify`].
-    accepted_tickets: CredentialCache<Caller>,
+    /// The results for requests that are between [`Access::preauthenticate`] and [`Access::identify`].
+    early_results: CredentialCache<Result<Caller, AccessError>>,
     rate_limiter: RateLimiter,
     checks: Arc<Semaphore>,
     /// The audit log.
@@ -220,7 +220,7 @@ impl Default for Access {
             read_policy: ReadPolicy::Public,
             local_users: LocalUsers::default(),
             credential_cache: CredentialCache::default(),
-            accepted_tickets: CredentialCache::default(),
+            early_results: CredentialCache::default(),
             rate_limiter: RateLimiter::default(),
             checks: Arc::new(Semaphore::new(CONCURRENT_CHECKS_MAX)),
             audit: AuditLog::default(),

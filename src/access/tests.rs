@@ -200,6 +200,29 @@ fn claim(authorization: &str) -> Claim<'_> {
 }
 
 #[test]
+fn wrong_password_of_a_large_request_counts_once() {
+    let (access, wrong) = (basic(false), basic_header("sally:pear"));
+    let start = aurora_base::clock::now();
+    for _ in 0..4 {
+        let early = Claim {
+            peer: remote_peer(),
+            ..claim(&wrong)
+        };
+        assert!(!block_on(access.preauthenticate(early)));
+        assert!(identify(&access, Some(&wrong)).is_err());
+    }
+    let limiter = &access.rate_limiter;
+    let free = (0..9).take_while(|_| {
+        let later = start + Duration::from_secs(600);
+        limiter
+            .admit(remote_peer(), "sally", later, || None::<()>)
+            .is_ok()
+    });
+    // The fifth free attempt, and the one that starts the throttle.
+    assert_eq!(free.count(), 2);
+}
+
+#[test]
 fn throttle_applies_to_cached_credentials() {
     let (access, right) = (basic(false), basic_header("sally:apple"));
     identify(&access, Some(&right)).unwrap();

@@ -392,7 +392,7 @@ async fn send_rest(
     is_reusable: &mut bool,
 ) -> io::Result<()> {
     let Some(upload) = &request.upload else {
-        // Only the leader verifies credentials, so a follower knows only local users.
+        // The credentials of a forwarded request are the leader's concern, so only local users are known here.
         request.disconnect.wait_as(request.peer.uid.is_some()).await;
         *is_reusable = false;
         return link::send(writer, &Message::Disconnected).await;
