@@ -120,9 +120,19 @@ async fn ensure(host: &Shared, uid: u32) {
         State::Enabled(name) if linger::is_enabled(name) => return,
         State::Failed(name, at) => clock::now() >= *at || linger::is_enabled(name),
         State::Unnecessary(seen, at) if clock::now() < *at && *seen == logind_state() => return,
-        // A slow logind must not be mistaken for a changed setting. The next check requests it again.
-        State::Unnecessary(..) if rt::unblock(linger::removes_objects).await.is_err() => return,
-        State::Enabled(_) | State::Unnecessary(..) => true,
+        State::Unnecessary(..) => {
+            let unchanged = State::Unnecessary(logind_state(), clock::now() + RETRY_INTERVAL);
+            match rt::unblock(linger::removes_objects).await {
+                Ok(true) => true,
+                Ok(false) => {
+                    *state = unchanged;
+                    return;
+                }
+                // A slow logind must not be mistaken for a changed setting. The next check requests it again.
+                Err(_) => return,
+            }
+        }
+        State::Enabled(_) => true,
         State::Due(at) => clock::now() >= *at,
     };
     if is_due {
