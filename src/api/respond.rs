@@ -1,6 +1,7 @@
 //! Response builders.
 
 use super::Outcome;
+use aurora_base::format::shorten;
 use aurora_domain::validate::Invalid;
 use aurora_scheduler::NotReady;
 use aurora_storage::{Reply, ReplyCode};
@@ -29,10 +30,7 @@ pub(super) type Listing = Result<(ResponseResult, Rows), Rejection>;
 /// A response with these messages and no payload.
 pub(super) fn with(code: ResponseCode, messages: impl IntoIterator<Item = String>) -> Response {
     let detail = |message: String| ResponseDetail {
-        message: Some(match message.char_indices().nth(MESSAGE_CHARS_MAX) {
-            Some((end, _)) => format!("{}...", &message[..end]),
-            None => message,
-        }),
+        message: Some(shorten(&message, MESSAGE_CHARS_MAX)),
     };
     Response {
         response_code: Some(code),

@@ -4,6 +4,14 @@
 
 use std::time::Duration;
 
+/// Cuts `text` after `chars_max` characters, and marks the cut.
+pub fn shorten(text: &str, chars_max: usize) -> String {
+    match text.char_indices().nth(chars_max) {
+        Some((end, _)) => format!("{}...", &text[..end]),
+        None => text.to_owned(),
+    }
+}
+
 /// Aligns rows in columns that are two spaces apart. Returns one line per row.
 pub fn table<const N: usize>(rows: &[[String; N]]) -> Vec<String> {
     let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max();

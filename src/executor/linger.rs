@@ -5,6 +5,7 @@
 //! tasks and logins, and could not protect a task that is already running.
 
 use aurora_base::clock;
+use aurora_base::init_script::has_systemd;
 use aurora_model::Container;
 use aurora_protocol::order::{Identity, Order};
 use std::fs::{self, File};
@@ -86,7 +87,7 @@ pub fn enable(user: &str) -> Result<bool, String> {
     };
     // Root needs neither D-Bus nor a running logind.
     let create = || -> io::Result<bool> {
-        fs::metadata("/run/systemd/system")?;
+        has_systemd().then_some(()).ok_or(io::ErrorKind::NotFound)?;
         fs::create_dir_all(SYSTEMD_DIR)?;
         fs::set_permissions(SYSTEMD_DIR, PermissionsExt::from_mode(0o755))?;
         File::create(Path::new(SYSTEMD_DIR).join(user)).map(|_| true)

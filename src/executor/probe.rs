@@ -5,6 +5,7 @@ use super::definition::{HttpProbe, PortProbe};
 use super::http::{Call, Method, Response};
 use super::os::signal_group;
 use aurora_base::clock::Instant;
+use aurora_base::format::shorten;
 use nix::sys::signal::Signal;
 use std::os::fd::BorrowedFd;
 
@@ -234,13 +235,6 @@ fn describe(url: &str, response: &Response) -> String {
             let body = shorten(body, QUOTED_CHARS_MAX);
             format!("{url} returned status {status}: {body}")
         }
-    }
-}
-
-fn shorten(text: &str, chars_max: usize) -> String {
-    match text.char_indices().nth(chars_max) {
-        Some((end, _)) => format!("{}...", &text[..end]),
-        None => text.to_owned(),
     }
 }
 

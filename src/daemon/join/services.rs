@@ -1,15 +1,10 @@
 //! Controls the packaged services through systemd if it is running, and otherwise through the init scripts.
 
-use aurora_base::init_script;
-use std::path::Path;
+use aurora_base::init_script::{self, has_systemd};
 use std::process::{Command, Stdio};
 
 pub(super) const AGENT: &str = "aurora-agent";
 pub(super) const SCHEDULER: &str = "aurora-scheduler";
-
-fn has_systemd() -> bool {
-    Path::new("/run/systemd/system").is_dir()
-}
 
 /// Stops the services and waits for them to exit. Tasks keep running.
 pub(super) fn stop(services: &[&str]) -> Result<(), String> {

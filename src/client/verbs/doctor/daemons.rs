@@ -1,7 +1,7 @@
 //! Finds packaged daemons that should be running on this host but are not.
 
 use super::{DAEMON_DOWN, critical};
-use aurora_base::init_script;
+use aurora_base::init_script::{self, has_systemd};
 use aurora_thrift::api::Problem;
 use std::fs;
 use std::path::Path;
@@ -12,10 +12,6 @@ const AGENT: &str = "aurora-agent";
 
 /// Disables the scheduler on a host that joined as a worker.
 const WORKER_MARKER: &str = "/etc/aurora/joined/worker";
-
-fn has_systemd() -> bool {
-    Path::new("/run/systemd/system").is_dir()
-}
 
 pub(super) fn stopped() -> Vec<Problem> {
     let is_expected = |name: &&str| *name == AGENT || !Path::new(WORKER_MARKER).exists();

@@ -231,10 +231,7 @@ fn quoted(bytes: &[u8]) -> String {
     let text = String::from_utf8_lossy(bytes);
     let lines: Vec<&str> = text.lines().collect();
     let first = lines.len().saturating_sub(TAIL_LINES as usize);
-    let quote = |line: &&str| match line.char_indices().nth(LINE_CHARS_MAX) {
-        Some((end, _)) => format!("\n  | {}...", &line[..end]),
-        None => format!("\n  | {line}"),
-    };
+    let quote = |line: &&str| format!("\n  | {}", format::shorten(line, LINE_CHARS_MAX));
     lines[first..].iter().map(quote).collect()
 }
 
