@@ -112,7 +112,7 @@ impl Context<'_> {
             }),
             state: Some(health.lifecycle),
             health: Some(health.condition.name().to_owned()),
-            is_failing: health.condition.is_failing(),
+            is_failing: health.is_failing(record),
             running: count(running.count()),
             active: count(tasks.len()),
             desired: tables.desired_count(record).cast_signed(),

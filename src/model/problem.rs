@@ -63,11 +63,6 @@ impl JobCondition {
             Self::Killed => "killed",
         }
     }
-
-    /// Whether the job is meant to run, and at least part of it does not.
-    pub fn is_failing(self) -> bool {
-        self <= Self::Degraded
-    }
 }
 
 /// A class of problem. The order is the order of display: causes come before their effects.

@@ -145,6 +145,13 @@ pub struct JobHealth {
 }
 
 impl JobHealth {
+    /// Whether the job is meant to run, and at least part of it does not. Batch jobs are meant to queue.
+    pub fn is_failing(&self, record: &JobRecord) -> bool {
+        let is_waiting = self.condition == JobCondition::Pending;
+        self.condition <= JobCondition::Degraded
+            || is_waiting && record.current().kind() == JobKind::Service
+    }
+
     /// Returns the cause of this kind.
     pub fn cause(&self, kind: CauseKind) -> Option<&JobCause> {
         self.causes.iter().find(|it| it.kind == kind)

@@ -481,10 +481,13 @@ fn instances_are_missing_while_pending_or_on_a_lost_host() {
             penalty: Duration::ZERO,
             reasons: vec![PendingReason::Text("full".into())],
         }];
+        let job = task.job().clone();
         cluster.tables.apply(&Op::RestoreTask(task)).unwrap();
         assert_eq!(cluster.kinds(0) == [K::InstancesMissing], is_service);
         let health = cluster.health(0);
         assert_eq!(health.condition, C::Pending);
+        let record = cluster.tables.job_record(&job).unwrap();
+        assert_eq!(health.is_failing(&record), is_service);
         assert_eq!(health.causes[0].summary, "1 pending: full");
     }
 }
