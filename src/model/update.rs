@@ -323,6 +323,27 @@ pub struct UpdateSettings {
     pub overlap: bool,
 }
 
+impl Default for UpdateSettings {
+    /// Returns the defaults of a job file.
+    fn default() -> Self {
+        Self {
+            strategy: UpdateStrategy::Queue { group_size: 1 },
+            max_per_instance_failures: 0,
+            max_failed_instances: 0,
+            min_wait_in_running_ms: 45_000,
+            rollback_on_failure: true,
+            only: Vec::new(),
+            block_if_no_pulses_after_ms: 0,
+            sla_aware: false,
+            group_size: 1,
+            wait_for_batch_completion: false,
+            guarded: None,
+            progress_deadline_secs: None,
+            overlap: false,
+        }
+    }
+}
+
 impl UpdateSettings {
     /// The feature level from which `guarded`, `progress_deadline_secs`, `overlap` and [`UpdateFailure`] are stored.
     pub const GUARDED_LEVEL: u32 = 6;

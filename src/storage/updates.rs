@@ -358,7 +358,7 @@ impl Cursor {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use aurora_model::{UpdateSettings, UpdateStrategy};
+    use aurora_model::UpdateSettings;
 
     fn update(id: &str) -> Arc<JobUpdate> {
         Arc::new(JobUpdate {
@@ -371,19 +371,8 @@ mod tests {
             initial: Vec::new(),
             desired: None,
             settings: UpdateSettings {
-                strategy: UpdateStrategy::Queue { group_size: 1 },
-                max_per_instance_failures: 0,
-                max_failed_instances: 0,
                 min_wait_in_running_ms: 0,
-                rollback_on_failure: true,
-                only: Vec::new(),
-                block_if_no_pulses_after_ms: 0,
-                sla_aware: false,
-                group_size: 1,
-                wait_for_batch_completion: false,
-                guarded: None,
-                progress_deadline_secs: None,
-                overlap: false,
+                ..UpdateSettings::default()
             },
         })
     }

@@ -143,19 +143,9 @@ impl Cluster {
             initial: Vec::new(),
             desired: None,
             settings: aurora_model::UpdateSettings {
-                strategy: aurora_model::UpdateStrategy::Queue { group_size: 1 },
-                max_per_instance_failures: 0,
-                max_failed_instances: 0,
                 min_wait_in_running_ms: 0,
                 rollback_on_failure: false,
-                only: Vec::new(),
-                block_if_no_pulses_after_ms: 0,
-                sla_aware: false,
-                group_size: 1,
-                wait_for_batch_completion: false,
-                guarded: None,
-                progress_deadline_secs: None,
-                overlap: false,
+                ..aurora_model::UpdateSettings::default()
             },
         });
         let event = UpdateEvent {

@@ -170,18 +170,8 @@ fn task(instance: InstanceId, config: &Arc<TaskConfig>, status: T, at: i64) -> S
 fn settings(strategy: UpdateStrategy) -> UpdateSettings {
     UpdateSettings {
         strategy,
-        max_per_instance_failures: 0,
-        max_failed_instances: 0,
         min_wait_in_running_ms: 0,
-        rollback_on_failure: true,
-        only: Vec::new(),
-        block_if_no_pulses_after_ms: 0,
-        sla_aware: false,
-        group_size: 1,
-        wait_for_batch_completion: false,
-        guarded: None,
-        progress_deadline_secs: None,
-        overlap: false,
+        ..UpdateSettings::default()
     }
 }
 

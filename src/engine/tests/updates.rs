@@ -17,18 +17,9 @@ use std::time::Duration;
 pub(super) fn settings(group_size: i32) -> UpdateSettings {
     UpdateSettings {
         strategy: UpdateStrategy::Queue { group_size },
-        max_per_instance_failures: 0,
-        max_failed_instances: 0,
         min_wait_in_running_ms: 20_000,
-        rollback_on_failure: true,
-        only: Vec::new(),
-        block_if_no_pulses_after_ms: 0,
-        sla_aware: false,
         group_size,
-        wait_for_batch_completion: false,
-        guarded: None,
-        progress_deadline_secs: None,
-        overlap: false,
+        ..UpdateSettings::default()
     }
 }
 

@@ -10,7 +10,7 @@ use crate::{cron_runs, secrets, updates};
 use aurora_domain::update::is_same_config;
 use aurora_model::{
     Cause, CronJob, CronOutcome, InstanceId, InstanceRange, JobConfiguration, JobKey,
-    ScheduleStatus, TaskConfig, UpdateSettings, UpdateStrategy,
+    ScheduleStatus, TaskConfig, UpdateSettings,
 };
 use aurora_storage::{
     JobKind, JobRecord, JobState, JobVersion, Op, Reply, ReplyCode, ReplyResult, VersionOp,
@@ -237,19 +237,8 @@ fn roll_to(
 fn default_settings(config: &TaskConfig) -> UpdateSettings {
     let is_exposed = !config.runtime.expose.is_empty();
     UpdateSettings {
-        strategy: UpdateStrategy::Queue { group_size: 1 },
-        max_per_instance_failures: 0,
-        max_failed_instances: 0,
         min_wait_in_running_ms: if is_exposed { 2_000 } else { 45_000 },
-        rollback_on_failure: true,
-        only: Vec::new(),
-        block_if_no_pulses_after_ms: 0,
-        sla_aware: false,
-        group_size: 1,
-        wait_for_batch_completion: false,
-        guarded: None,
-        progress_deadline_secs: None,
-        overlap: false,
+        ..UpdateSettings::default()
     }
 }
 

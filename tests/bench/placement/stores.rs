@@ -157,18 +157,10 @@ pub(crate) fn update(id: &str, events: u32, overrides: u32, metadata: u32) -> Ve
         desired: Some(group(&config, 9)),
         settings: UpdateSettings {
             strategy: UpdateStrategy::Queue { group_size: 100 },
-            max_per_instance_failures: 0,
-            max_failed_instances: 0,
             min_wait_in_running_ms: 0,
-            rollback_on_failure: true,
             only: only.collect(),
-            block_if_no_pulses_after_ms: 0,
-            sla_aware: false,
             group_size: 100,
-            wait_for_batch_completion: false,
-            guarded: None,
-            progress_deadline_secs: None,
-            overlap: false,
+            ..UpdateSettings::default()
         },
     };
     let happened = |instance| InstanceUpdateEvent {
