@@ -127,6 +127,35 @@ fn daemon_with_many_runs_has_bounded_records_and_logs() {
 }
 
 #[test]
+fn daemon_with_many_runs_and_lingering_children_spares_the_server() {
+    let directory = Directory::new("bad-lingering");
+    // Only a child in its own session outlives its run.
+    let detach = |script| format!(r#"setsid sh -c "echo >up; {script}" & read line <up"#);
+    let server = detach("trap '' PIPE; read line <go; echo late; touch done; exec sleep 1000");
+    let server = format!("mkfifo up go; {server}");
+    let helper = format!(
+        "{}; echo >>runs; [ $(wc -l <runs) -lt 260 ] || {{ echo >go; wait; }}",
+        detach("exec sleep 1000")
+    );
+    let job = serde_json::json!({"task": {
+        "processes": [
+            {"name": "server", "cmdline": server},
+            {"name": "helper", "cmdline": helper, "daemon": true, "min_duration": 0},
+        ],
+        "constraints": [{"order": ["server", "helper"]}],
+    }});
+    let mut task = Task::run(&directory.0, &job.to_string(), |_| {});
+    let sandbox = task.sandbox();
+    until("the server writes", || {
+        sandbox.join("done").exists().then_some(())
+    });
+    task.kill();
+    task.wait_for(TaskStateRecord::Killed);
+    assert_eq!(task.log("server", 0, "stdout"), "late\n");
+    assert_eq!(task.journal().matches("held by children").count(), 1);
+}
+
+#[test]
 fn closed_streams_and_many_open_files_are_harmless() {
     let directory = Directory::new("bad-files");
     let script = "exec 0<&- 1>&- 2>&-; for n in $(seq 10 200); do eval \"exec $n</dev/null\"; done; \

@@ -173,9 +173,9 @@ impl LogFile {
         Ok(())
     }
 
-    /// Closes the file descriptor until the next write.
+    /// Closes the file descriptors until the next write.
     pub(super) fn close(&mut self) {
-        self.file = None;
+        (self.file, self.index_file) = (None, None);
     }
 
     /// Forgets the file, so that the next write starts a new one.
@@ -246,7 +246,8 @@ impl LogFile {
             Some(file) => file,
             None => {
                 let path = self.index_path().ok_or(ErrorKind::NotFound)?;
-                open_regular(&path, OpenOptions::new().write(true).truncate(true))?
+                let is_new = self.index.length() == 0;
+                open_regular(&path, OpenOptions::new().write(true).truncate(is_new))?
             }
         };
         self.index.push(self.index_file.insert(file), entry)

@@ -101,6 +101,8 @@ impl Log {
             // Many streams never produce output, so do not hold a file descriptor for them.
             file.close();
         }
+        // Hundreds of earlier runs may be active, and their files would exceed the usual limit of 1,024 descriptors.
+        self.active.values_mut().for_each(LogFile::close);
         self.active.insert(run, file);
     }
 

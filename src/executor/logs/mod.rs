@@ -47,7 +47,7 @@ const PUMP_TIME: Duration = Duration::from_millis(50);
 const SLOW_WRITE: Duration = Duration::from_millis(100);
 /// Reads per stream when its process exits: enough for the largest pipe, yet finite if a child keeps writing.
 const DRAIN_READS_MAX: usize = 32;
-/// Maximum number of streams that children of exited processes may hold open; beyond that the oldest is closed.
+/// Maximum number of streams that children of exited processes may hold open.
 const LINGERING_MAX: usize = 512;
 
 #[derive(Debug)]
@@ -68,6 +68,8 @@ pub(super) struct Logs {
     /// Keyed by an ID that increases with each new stream.
     streams: BTreeMap<u64, Stream>,
     next_id: u64,
+    /// Whether [`LINGERING_MAX`] has been exceeded, which is logged only once.
+    has_closed_excess: bool,
     /// The streams with unread output, earliest first.
     ready: VecDeque<u64>,
     buffer: MappedBuffer,
@@ -87,6 +89,7 @@ impl Logs {
             epoll: Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC)?,
             streams: BTreeMap::new(),
             next_id: 0,
+            has_closed_excess: false,
             ready: VecDeque::new(),
             buffer: MappedBuffer::new(BUFFER_BYTES)?,
             release_at: None,
@@ -159,14 +162,27 @@ impl Logs {
         for stream in self.streams.values_mut() {
             stream.is_lingering |= stream.source.run == run;
         }
-        let lingering = self.streams.iter().filter(|(_, it)| it.is_lingering);
-        let newest_first = lingering.rev().map(|(id, _)| *id);
-        for id in newest_first.skip(LINGERING_MAX).collect::<Vec<_>>() {
-            journal::note(format_args!(
-                "more than {LINGERING_MAX} streams are held by children of exited processes; closing the oldest"
-            ));
+        while let Some(id) = self.excess_stream() {
+            if !std::mem::replace(&mut self.has_closed_excess, true) {
+                journal::note(format_args!(
+                    "more than {LINGERING_MAX} streams are held by children of exited processes; closing the oldest"
+                ));
+            }
             self.close(id);
         }
+    }
+
+    /// If too many streams linger, returns the oldest one of the process that has the most. The oldest of all may
+    /// belong to a server that has daemonized, which would die of SIGPIPE.
+    fn excess_stream(&self) -> Option<u64> {
+        let mut by_process = BTreeMap::<_, Vec<u64>>::new();
+        for (id, stream) in self.streams.iter().filter(|(_, it)| it.is_lingering) {
+            let process = stream.source.run.process;
+            by_process.entry(process).or_default().push(*id);
+        }
+        let total: usize = by_process.values().map(Vec::len).sum();
+        let most = by_process.into_values().max_by_key(Vec::len)?;
+        (total > LINGERING_MAX).then(|| most[0])
     }
 
     /// Copies the remaining output of a terminated task.

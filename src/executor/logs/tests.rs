@@ -171,6 +171,22 @@ fn only_recent_runs_keep_their_logs() {
 }
 
 #[test]
+fn runs_with_lingering_children_share_two_descriptors() {
+    let mut logs = Fixture::new(Logger::default(), 0);
+    for run in (0..10).chain([0]) {
+        logs.advance(Duration::from_secs(1));
+        logs.write_to(source(0, run, 0), "x\n");
+    }
+    let descriptors = fs::read_dir("/proc/self/fd").unwrap();
+    let files = descriptors.filter_map(|it| fs::read_link(it.ok()?.path()).ok());
+    let directory = logs.path("a").canonicalize().unwrap();
+    assert_eq!(files.filter(|it| it.starts_with(&directory)).count(), 2);
+    assert_eq!(logs.read("a/0/stdout"), "x\nx\n");
+    let times = [0, 2].map(|offset| logs.stamp("stdout", "", offset).wall_ms() - START_MS);
+    assert_eq!(times, [1_000, 11_000]);
+}
+
+#[test]
 fn unwritable_log_drops_output_and_resumes_at_line_start() {
     let mut logs = Fixture::new(rotating(6, 2), 0);
     logs.write("first\n");
