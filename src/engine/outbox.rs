@@ -121,5 +121,6 @@ fn order(task: &ScheduledTask, tables: &Tables, context: &StepContext) -> Launch
         runtime: config.runtime.clone(),
         secret_values: BTreeMap::new(),
         existing_data: data::existing(tables, task),
+        is_secondary: task.is_secondary,
     }
 }

@@ -1,8 +1,8 @@
 //! Registers the task in ZooKeeper for as long as it runs.
 //!
-//! As upstream, the task is registered as soon as it starts, regardless of its health checks. If registration times
-//! out, the task fails, since it would not be discoverable. After the first registration, no ZooKeeper failure
-//! terminates the task.
+//! As upstream, the task is registered as soon as it starts, regardless of its health checks. Only a replacement
+//! that starts beside the old task waits until it is ready. If registration times out, the task fails, since it would
+//! not be discoverable. After the first registration, no ZooKeeper failure terminates the task.
 
 use super::capture::Capture;
 use super::definition::Definition;

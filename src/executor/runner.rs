@@ -80,6 +80,8 @@ pub(super) struct RunnerSetup {
 /// Runs one task.
 pub(super) struct Runner {
     start: RunnerSetup,
+    /// The announcer of a task that starts beside the one that it replaces, until the task is ready.
+    held_announcer: Option<Announcer>,
     sequence: u64,
     /// Running processes by PID.
     runs: BTreeMap<i32, Run>,
@@ -109,7 +111,7 @@ impl Runner {
     /// # Errors
     ///
     /// The write failed; no process may be started.
-    pub(super) fn begin(start: RunnerSetup) -> std::io::Result<Self> {
+    pub(super) fn begin(mut start: RunnerSetup) -> std::io::Result<Self> {
         let directory = start.sandbox.join(LOGS);
         let definition = &start.definition;
         let has_readiness = definition.task.is_announced || !definition.probes.is_empty();
@@ -121,6 +123,7 @@ impl Runner {
             recent_runs: has_daemon.then(RecentRuns::create).and_then(Result::ok),
             logs: Logs::new(&directory, &start.order, definition)?,
             disk_limit: None,
+            held_announcer: start.announcer.take_if(|_| start.order.is_secondary),
             sequence: start.order.reserved_sequence,
             start,
             runs: BTreeMap::new(),
@@ -434,6 +437,9 @@ impl Runner {
 
     fn apply_effects(&mut self) {
         while let Some(effect) = self.start.supervisor.poll_effect() {
+            if self.held_announcer.is_some() && self.start.supervisor.has_started() {
+                self.start.announcer = self.held_announcer.take();
+            }
             // Withdraw a terminating task from service discovery.
             if ends_task(&effect)
                 && let Some(announcer) = &mut self.start.announcer

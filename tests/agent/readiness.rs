@@ -79,6 +79,29 @@ fn check_decides_readiness_without_growing_the_checkpoint() {
 }
 
 #[test]
+fn replacement_is_announced_only_once_it_is_ready() {
+    for is_secondary in [false, true] {
+        let directory = Directory::new("ready-announce");
+        let [service, zookeeper] = [0; 2].map(|_| TcpListener::bind("127.0.0.1:0").unwrap());
+        zookeeper.set_nonblocking(true).unwrap();
+        let mut job = job(SLEEP, None);
+        job["announce"] = json!({"primary_port": "http"});
+        let mut task = Task::run(&directory.0, &job.to_string(), |order| {
+            order.ports = vec![("http".to_owned(), service.local_addr().unwrap().port())];
+            order.runtime.expose = vec![exposed(Some("/up"))];
+            order.flags = format!("--announcer-ensemble={}", zookeeper.local_addr().unwrap());
+            order.is_secondary = is_secondary;
+        });
+        respond(&service, 503);
+        respond(&service, 503);
+        assert_eq!(zookeeper.accept().is_err(), is_secondary);
+        respond(&service, 200);
+        task.wait_for(TaskStateRecord::Running);
+        until("the executor connects", || zookeeper.accept().ok());
+    }
+}
+
+#[test]
 fn closed_port_fails_the_task_with_the_probe_error() {
     let directory = Directory::new("never-ready");
     let mut job = job(SLEEP, None);

@@ -260,10 +260,12 @@ fn overlap_hides_a_broken_release_from_clients() {
     let plan = |edits: &[_]| deploy_edited(&world, "v2", port, edits, &["--dry-run"]).1;
     let with_data = ("expose=", "data=[Data('db')], expose=");
     let too_large = ("ram=128*MB", "ram=65500*MB");
+    let announced = ("expose=", "announce=Announcer(), expose=");
     for (plan, line) in [
         (plan(&[]), "UpdateConfig(overlap=True) avoids that"),
         (plan(&[OVERLAP, with_data]), "no overlap, because two tasks"),
         (plan(&[OVERLAP, too_large]), "no overlap, because the hosts"),
+        (plan(&[OVERLAP, announced]), "if the cluster uses ZooKeeper"),
     ] {
         assert!(plan.contains(line), "{plan}");
     }

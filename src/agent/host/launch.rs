@@ -155,6 +155,7 @@ pub(super) fn to_stored(order: &LaunchOrder, identity: Identity, config: &HostCo
         runtime: order.runtime.clone(),
         data_paths: Vec::new(),
         existing_data: order.existing_data.iter().cloned().collect(),
+        is_secondary: order.is_secondary,
     }
 }
 

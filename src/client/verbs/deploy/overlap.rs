@@ -7,6 +7,10 @@ use crate::session::Session;
 use crate::verbs::plan::update_diff;
 use aurora_thrift::api::OverlapForecast;
 
+/// The client cannot determine whether the cluster's executors use ZooKeeper.
+const ANNOUNCED: &str =
+    "if the cluster uses ZooKeeper, its clients can reach a replacement before it takes over";
+
 /// Adds a line if the update cannot use `overlap` as requested, or if it interrupts an exposed service.
 pub(super) fn annotate(session: &mut Session<'_, '_>, step: &mut Step) -> Result<(), CommandError> {
     if step.action != Action::Update {
@@ -22,6 +26,10 @@ pub(super) fn annotate(session: &mut Session<'_, '_>, step: &mut Step) -> Result
         return Ok(());
     }
     let forecast = update_diff(session, &step.key.cluster, &update)?.overlap;
+    let is_announced = step.job.job["announce"].is_object();
+    if is_requested && is_announced && forecast == Some(OverlapForecast::Possible) {
+        step.hints.push(ANNOUNCED.to_owned());
+    }
     let lines = if is_requested {
         &mut step.warnings
     } else {
