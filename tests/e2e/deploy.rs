@@ -233,7 +233,20 @@ fn plan_warns_about_a_finalization_wait_without_effect() {
         deploy(&world, &job, &["--dry-run"], 0)
     };
     assert_has(&plan(""), &["set stop_timeout_secs=300"]);
-    assert!(!plan(", stop_timeout_secs=300").contains("Warning"));
+    assert!(!plan(", stop_timeout_secs=300").contains("finalization_wait"));
+}
+
+#[test]
+fn plan_warns_about_a_new_stop_timeout_that_a_shutdown_cuts_short() {
+    const WARNING: &str = "a host shutdown waits only about four minutes";
+    let world = started("deploy-long-stop");
+    let warns = |more: &str, options: &[&str]| {
+        deploy(&world, &format!("service('web', {more})"), options, 0).contains(WARNING)
+    };
+    assert!(!warns("stop_timeout_secs=240", &["--dry-run"]));
+    assert!(warns("stop_timeout_secs=900", &[]));
+    assert!(!warns("stop_timeout_secs=900, priority=1", &["--dry-run"]));
+    assert!(warns("stop_timeout_secs=901", &["--dry-run"]));
 }
 
 #[test]

@@ -6,10 +6,14 @@ use aurora_model::RuntimeConfig;
 use aurora_model::job_data::{JobData, Task};
 use aurora_thrift::api::Misfit;
 
+/// Time that tasks get at host shutdown, from the agent and then from `end-tasks`.
+const SHUTDOWN_SECS: i32 = 240;
+
 /// Rejects a job that cannot be placed, or adds warnings. `earlier` are the steps that have yet to be applied first.
 pub(super) fn check(mut step: Step, earlier: &[Step]) -> Result<Step, CommandError> {
     if step.action.is_change() {
         step.warnings.extend(finalization_warning(&step));
+        step.warnings.extend(shutdown_warning(&step));
     }
     let is_shrinking = step.action == Action::Scale && step.count() as usize <= step.current_count;
     let Some((misfit, reason)) = step.misfit.take().filter(|_| !is_shrinking) else {
@@ -34,6 +38,20 @@ pub(super) fn check(mut step: Step, earlier: &[Step]) -> Result<Step, CommandErr
     }
     step.warnings.push(format!("the job currently {reason}"));
     Ok(step)
+}
+
+/// Warns about a `stop_timeout_secs` that a host shutdown would cut short, unless the job already has that value.
+fn shutdown_warning(step: &Step) -> Option<String> {
+    let config = step.job.config.task_config.as_ref()?;
+    let secs = config.runtime.as_ref()?.stop_timeout_secs?;
+    let is_new = step.current_count == 0 && step.fields.is_empty();
+    let is_set = is_new || step.fields.iter().any(|it| it.field == "stop_timeout_secs");
+    (is_set && secs > SHUTDOWN_SECS).then(|| {
+        format!(
+            "a host shutdown waits only about four minutes for tasks, in spite of stop_timeout_secs={secs}. Drain a \
+             host before you reboot it."
+        )
+    })
 }
 
 /// Warns about a `finalization_wait` that was probably meant to delay the kill of a stopping task.
