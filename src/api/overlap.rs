@@ -1,10 +1,9 @@
 //! Predicts whether an update can start each new task before it stops the old one.
 
 use aurora_domain::quota;
-use aurora_domain::update::{Diff, OverlapConflict, overlap_conflict};
+use aurora_domain::update::{Diff, OverlapConflict, largest_batch, overlap_conflict};
 use aurora_engine::command::UpdateRequest;
 use aurora_engine::view::Forecast;
-use aurora_model::UpdateStrategy;
 use aurora_storage::Tables;
 use aurora_thrift::api::OverlapForecast;
 
@@ -24,15 +23,7 @@ pub(super) fn forecast(
         Some(OverlapConflict::FixedPort) => return OverlapForecast::FixedPort,
         None => {}
     }
-    let batch = match &request.settings.strategy {
-        UpdateStrategy::Batch { group_size, .. } | UpdateStrategy::Queue { group_size } => {
-            Some(group_size)
-        }
-        UpdateStrategy::VariableBatch { group_sizes, .. } => group_sizes.iter().max(),
-    };
-    let batch = batch
-        .and_then(|size| usize::try_from(*size).ok())
-        .unwrap_or(1);
+    let batch = largest_batch(&request.settings.strategy);
     let extra = u32::try_from(diff.update.len().min(batch)).unwrap_or(u32::MAX);
     let added: u32 = diff.add.iter().map(|it| it.last - it.first + 1).sum();
     // An update is charged for the larger of its two states, and for the additional tasks on top.

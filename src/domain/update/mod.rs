@@ -44,7 +44,7 @@ pub use injected_bug::InjectedBug;
 pub use instance::NextStep;
 #[cfg(test)]
 pub(crate) use instance::need;
-pub use overlap::{OverlapConflict, overlap_conflict};
+pub use overlap::{OverlapConflict, largest_batch, overlap_conflict};
 pub use settings::{check_metadata, check_settings, irrelevant};
 pub use status::{awaiting, can_transition, failed, paused, resumed};
 #[cfg(test)]

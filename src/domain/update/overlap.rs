@@ -1,6 +1,6 @@
-//! The configurations that rule out two tasks of one instance.
+//! The configurations that rule out two tasks of one instance, and the number of instances that have two.
 
-use aurora_model::TaskConfig;
+use aurora_model::{TaskConfig, UpdateStrategy};
 
 /// Something that only one task of an instance can have at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,4 +19,15 @@ pub fn overlap_conflict(old: &TaskConfig, new: &TaskConfig) -> Option<OverlapCon
     }
     let has_fixed_port = both.iter().any(|it| it.fixed_ports().next().is_some());
     has_fixed_port.then_some(OverlapConflict::FixedPort)
+}
+
+/// Returns the maximum number of instances that a strategy updates at once.
+pub fn largest_batch(strategy: &UpdateStrategy) -> usize {
+    let size = match strategy {
+        UpdateStrategy::Batch { group_size, .. } | UpdateStrategy::Queue { group_size } => {
+            Some(group_size)
+        }
+        UpdateStrategy::VariableBatch { group_sizes, .. } => group_sizes.iter().max(),
+    };
+    size.and_then(|it| usize::try_from(*it).ok()).unwrap_or(1)
 }
