@@ -28,6 +28,14 @@ pub enum InjectedBug {
     AbandonInstances,
     /// The route of a task is dropped when its kill is ordered, even if the agent is unreachable.
     DropRouteEarly,
+    /// A replacement that has not taken over keeps running after its update.
+    KeepReplacements,
+    /// An instance that has a replacement gets another one.
+    ReplaceTwice,
+    /// A replacement takes over although it is not ready.
+    HandOverUnready,
+    /// A task stops to make room for its replacement, although other instances have gone down.
+    MakeRoomRegardless,
 }
 
 thread_local! {

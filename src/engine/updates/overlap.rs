@@ -10,10 +10,12 @@
 use super::super::commands::check_quota;
 use super::super::step::{Reason, Step};
 use super::view::UpdatedJob;
-use aurora_domain::update::{Availability, JobView, overlap_conflict, resumed};
+use aurora_domain::update::{
+    Availability, InjectedBug, JobView, largest_batch, overlap_conflict, resumed,
+};
 use aurora_model::{
-    Cause, InstanceId, JobKey, ScheduleStatus, ScheduledTask, TaskConfig, TaskId, UpdateKey,
-    UpdateStatus,
+    Cause, InstanceId, JobKey, ScheduleStatus, ScheduledTask, TaskConfig, TaskId, UpdateAction,
+    UpdateKey, UpdateStatus,
 };
 use aurora_storage::{Op, Tables};
 use std::sync::Arc;
@@ -50,15 +52,33 @@ impl UpdatedJob<'_> {
             return age >= PENDING_MIN
                 && (age >= PENDING_MAX || !self.forecast().has_room(&new.config, 1))
                 && self.engine.unavailable_secrets(&new.config).is_none()
-                && self.forecast().will_place_without(new, old);
+                && self.forecast().will_place_without(new, old)
+                && (self.may_go_down(old) || InjectedBug::MakeRoomRegardless.is_on());
         }
         let watch_ms = self.record.update().settings.min_wait_in_running_ms;
         // The watch is not worth an outage, and in a rollback the old task is the suspect one.
         let is_urgent = old.status != ScheduleStatus::Running
             || self.engine.is_reported_unready(old)
             || self.record.status() == UpdateStatus::RollingBack;
-        self.availability(new) == Availability::Up
+        (self.availability(new) == Availability::Up || InjectedBug::HandOverUnready.is_on())
             && (is_urgent || age >= Duration::from_millis(u64::try_from(watch_ms).unwrap_or(0)))
+    }
+
+    /// Whether the batch size still allows `old` to stop first. Others may have gone down since its turn started.
+    fn may_go_down(&self, old: &ScheduledTask) -> bool {
+        let (tables, settings) = (&self.engine.head, &self.record.update().settings);
+        let is_down = |task: &&Arc<ScheduledTask>| {
+            // An earlier instance may stop in the same turn.
+            let new = replacement(tables, task.job(), task.instance);
+            let is_next = task.instance < old.instance && new.is_some_and(|it| it.agent.is_none());
+            let is_tolerated =
+                self.record.latest(task.instance) == Some(UpdateAction::UpdateFailed);
+            is_next || self.availability(task) != Availability::Up && !is_tolerated
+        };
+        let others = self.active_tasks().filter(|it| it.id != old.id);
+        !settings.is_guarded()
+            || self.availability(old) == Availability::Down
+            || others.filter(is_down).count() < largest_batch(&settings.strategy)
     }
 }
 
@@ -82,7 +102,8 @@ pub(super) fn start_beside(
     let can_start = matches!(
         old.status,
         ScheduleStatus::Partitioned | ScheduleStatus::Running
-    ) && replacement(&step.tables, old.job(), old.instance).is_none()
+    ) && (replacement(&step.tables, old.job(), old.instance).is_none()
+        || InjectedBug::ReplaceTwice.is_on())
         && overlap_conflict(&old.config, config).is_none()
         && check_quota(step, config, 1).is_ok();
     if can_start {
@@ -120,7 +141,7 @@ pub(super) fn follow_status(
     from: UpdateStatus,
     to: UpdateStatus,
 ) {
-    if !to.is_active() || resumed(from) != resumed(to) {
+    if (!to.is_active() || resumed(from) != resumed(to)) && !InjectedBug::KeepReplacements.is_on() {
         let tasks = step.tables.secondary_tasks(&key.job);
         for instance in Vec::from_iter(tasks.map(|task| task.instance)) {
             cancel(step, key, instance);
