@@ -6,7 +6,8 @@
 //! - the tasks on a host, executors included, do not exceed its resources, and no port is assigned twice;
 //! - all value, negated value and limit constraints of a task hold when it is assigned;
 //! - no task is assigned to a host in maintenance;
-//! - each job instance has at most one active task;
+//! - each job instance has at most one active task that represents it, and at most one replacement beside that;
+//! - only a replacement takes over an instance, and the task that it displaces is stopped in the same entry;
 //! - a role's production tasks on shared hosts stay within its quota when tasks are added.
 #![forbid(unsafe_code)]
 
@@ -101,6 +102,8 @@ fn occupies_host(status: S) -> bool {
 struct Task {
     config: Arc<TaskConfig>,
     instance: u32,
+    /// Whether the task runs beside the one that represents its instance.
+    is_secondary: bool,
     status: S,
     last: i64,
     host: Option<String>,
@@ -131,6 +134,10 @@ pub struct Validator {
     tasks: BTreeMap<TaskId, Task>,
     hosts: BTreeMap<String, Host>,
     instances: BTreeMap<JobKey, BTreeMap<u32, TaskId>>,
+    /// The secondary tasks that may still take over their instance.
+    replacements: BTreeMap<(JobKey, u32), TaskId>,
+    /// The tasks that have lost their instance in the current entry.
+    displaced: Vec<TaskId>,
     /// Number of assigned tasks by job, attribute and value.
     spread: BTreeMap<JobKey, BTreeMap<(String, String), i64>>,
     quotas: BTreeMap<String, Resources>,
@@ -201,6 +208,12 @@ impl Validator {
         }
         self.version = version;
         ops.into_iter().for_each(|op| self.op(op));
+        for id in std::mem::take(&mut self.displaced) {
+            let status = self.tasks.get(&id).map(|task| task.status);
+            if let Some(status) = status.filter(|it| *it != S::Killing && !is_terminal(*it)) {
+                self.fault(format!("{id} stays {status} after its handover"));
+            }
+        }
     }
 
     fn op(&mut self, op: Op) {
@@ -211,10 +224,27 @@ impl Validator {
                 event,
             } => {
                 for (instance, id) in tasks {
-                    self.make(id, Arc::clone(&config), instance, &event);
+                    self.make(id, Arc::clone(&config), instance, false, &event);
                 }
                 self.check_quota(&config);
             }
+            Op::AddSecondaryTask {
+                config,
+                instance,
+                task,
+                event,
+            } => {
+                if !self
+                    .instances
+                    .get(&config.job)
+                    .is_some_and(|it| it.contains_key(&instance))
+                {
+                    self.fault(format!("{task} has no task to replace"));
+                }
+                self.make(task, Arc::clone(&config), instance, true, &event);
+                self.check_quota(&config);
+            }
+            Op::HandOver { task } => self.hand_over(&task),
             Op::Assign {
                 task,
                 host,
@@ -234,7 +264,7 @@ impl Validator {
             } => match self.tasks.get(&ancestor) {
                 Some(old) => {
                     let (config, instance) = (Arc::clone(&old.config), old.instance);
-                    self.make(task, config, instance, &event);
+                    self.make(task, config, instance, old.is_secondary, &event);
                 }
                 None => self.fault(format!("{task} replaces {ancestor}, which is unknown")),
             },
@@ -255,12 +285,48 @@ impl Validator {
         self.fault(format!("{} is restored outside of a snapshot", task.id));
     }
 
-    fn make(&mut self, id: TaskId, config: Arc<TaskConfig>, instance: u32, event: &TaskEvent) {
+    fn hand_over(&mut self, id: &TaskId) {
+        let (true, Some(new)) = (self.withdraw(id), self.tasks.get_mut(id)) else {
+            return self.fault(format!("{id} takes over, but is not a replacement"));
+        };
+        new.is_secondary = false;
+        let of_job = self.instances.entry(new.config.job.clone()).or_default();
+        if let Some(displaced) = of_job.insert(new.instance, id.clone())
+            && let Some(old) = self.tasks.get_mut(&displaced)
+        {
+            old.is_secondary = true;
+            self.displaced.push(displaced);
+        }
+    }
+
+    /// Ends a task's role as a replacement. Returns whether it had that role.
+    fn withdraw(&mut self, id: &TaskId) -> bool {
+        let count = self.replacements.len();
+        self.replacements.retain(|_, task| task != id);
+        self.replacements.len() < count
+    }
+
+    fn make(
+        &mut self,
+        id: TaskId,
+        config: Arc<TaskConfig>,
+        instance: u32,
+        is_secondary: bool,
+        event: &TaskEvent,
+    ) {
         if !matches!(event.status, S::Pending | S::Throttled) {
             self.fault(format!("{id} begins as {}", event.status));
         }
-        let of_job = self.instances.entry(config.job.clone()).or_default();
-        if let Some(other) = of_job.insert(instance, id.clone()) {
+        let job = config.job.clone();
+        let other = if is_secondary {
+            self.replacements.insert((job, instance), id.clone())
+        } else {
+            self.instances
+                .entry(job)
+                .or_default()
+                .insert(instance, id.clone())
+        };
+        if let Some(other) = other {
             self.fault(format!(
                 "{id} has the place of {other}, which has not ended"
             ));
@@ -272,6 +338,7 @@ impl Validator {
         let task = Task {
             config,
             instance,
+            is_secondary,
             status: event.status,
             last: event.at.0,
             host: None,
@@ -306,7 +373,13 @@ impl Validator {
                 status,
                 ..event.clone()
             };
-            self.make(id.clone(), task.config, task.instance, &with(S::Pending));
+            self.make(
+                id.clone(),
+                task.config,
+                task.instance,
+                task.is_secondary,
+                &with(S::Pending),
+            );
             self.transition(id, &with(S::Assigned));
         }
     }
@@ -427,6 +500,9 @@ impl Validator {
         if !next(from).contains(&event.status) {
             self.fault(format!("{id} goes from {from} to {}", event.status));
         }
+        if event.status == S::Killing {
+            self.withdraw(id);
+        }
         if is_terminal(event.status) {
             self.leave(id);
         } else if !occupies_host(event.status) && occupies_host(from) {
@@ -436,6 +512,7 @@ impl Validator {
 
     /// Releases the resources of a terminal or deleted task.
     fn leave(&mut self, id: &TaskId) {
+        self.withdraw(id);
         let Some(task) = self.tasks.get_mut(id) else {
             return;
         };

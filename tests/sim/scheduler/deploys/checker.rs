@@ -7,6 +7,7 @@ use aurora_model::{
 use aurora_protocol::routes::RouteTable;
 use aurora_storage::stored::{Record, decode};
 use aurora_storage::{Op, Tables, UpdateOp};
+use aurora_validator::Validator;
 use std::collections::BTreeMap;
 
 /// A broken guarantee.
@@ -18,6 +19,12 @@ pub enum Violation {
     FailureIgnored,
     /// A task that serves on an unreachable host lost its route.
     RouteDropped,
+    /// With `overlap` and enough room, a serving task was stopped before its replacement had been ready.
+    StoppedBeforeStart,
+    /// A replacement that had not taken over was not killed when its update ended.
+    ReplacementLeft,
+    /// The validator has found a fault, such as a second replacement of one instance.
+    InvalidLog,
     NoEnd,
     /// The instances do not have the configuration that the update's state implies.
     WrongEnd,
@@ -30,7 +37,12 @@ pub enum Violation {
 pub struct Checker {
     /// The result of the committed entries.
     pub tables: Tables,
-    /// The task of each instance that was placed last.
+    pub validator: Validator,
+    /// Whether the hosts can hold a replacement beside every task.
+    pub has_room: bool,
+    /// The task that the latest handover has displaced.
+    displaced: Option<TaskId>,
+    /// The last task that represented each instance on a host.
     placed: BTreeMap<InstanceId, TaskId>,
     /// The crashes of the latest update's tasks.
     crashes: BTreeMap<InstanceId, i32>,
@@ -43,6 +55,11 @@ fn is_running(agent: &Agent, task: &TaskId) -> bool {
         .is_some_and(|it| it.state == TaskState::Running)
 }
 
+fn has_run(task: &ScheduledTask) -> bool {
+    let mut events = task.events.iter();
+    events.any(|it| it.status == ScheduleStatus::Running)
+}
+
 impl Checker {
     /// Applies an entry, at the moment of its decisions.
     pub fn entry(&mut self, entry: &[u8], agents: &[Agent]) -> Result<(), Violation> {
@@ -52,9 +69,10 @@ impl Checker {
         for op in &ops {
             match op {
                 Op::Update(UpdateOp::Start { .. }) => self.crashes.clear(),
-                Op::Assign { task, .. } => {
-                    let instance = self.tables.task(task).unwrap().instance;
-                    self.placed.insert(instance, task.clone());
+                Op::HandOver { task } => {
+                    let new = self.tables.task(task).unwrap();
+                    let old = self.tables.active_instance(new.job(), new.instance);
+                    self.displaced = old.map(|it| it.id.clone());
                 }
                 Op::SetStatus { task, event, .. } => {
                     let task = self.tables.task(task).unwrap().clone();
@@ -69,6 +87,23 @@ impl Checker {
                 _ => {}
             }
             self.tables.apply(op).unwrap();
+            if let Op::Assign { task, .. } | Op::HandOver { task } = op
+                && let task = self.tables.task(task).unwrap()
+                && task.agent.is_some()
+                && !task.is_secondary
+            {
+                self.placed.insert(task.instance, task.id.clone());
+            }
+        }
+        self.validator.entry(entry);
+        if !self.validator.faults().is_empty() {
+            return Err(Violation::InvalidLog);
+        }
+        let mut tasks = self.tables.exposed_tasks();
+        if self.tables.updates().active().next().is_none()
+            && tasks.any(|it| it.is_secondary && it.status != ScheduleStatus::Killing)
+        {
+            return Err(Violation::ReplacementLeft);
         }
         Ok(())
     }
@@ -82,9 +117,17 @@ impl Checker {
     }
 
     fn check_kill(&self, victim: &ScheduledTask, agents: &[Agent]) -> Result<(), Violation> {
-        let update = self.tables.updates().active().next().unwrap().update();
-        if !agents.iter().any(|agent| is_running(agent, &victim.id)) {
+        let is_cancelled = victim.is_secondary && self.displaced.as_ref() != Some(&victim.id);
+        if is_cancelled || !agents.iter().any(|agent| is_running(agent, &victim.id)) {
             return Ok(());
+        }
+        let update = self.tables.updates().active().next().unwrap().update();
+        let successor = self.tables.active_instance(victim.job(), victim.instance);
+        if successor.is_some_and(|it| it.id != victim.id && has_run(it)) {
+            return Ok(());
+        }
+        if update.settings.overlap && self.has_room && has_run(victim) {
+            return Err(Violation::StoppedBeforeStart);
         }
         let is_up = |task: &ScheduledTask| {
             let mut reachable = agents.iter().filter(|agent| !agent.is_partitioned);
@@ -113,15 +156,11 @@ impl Checker {
             }
         }
         for task in self.placed.values().filter_map(|id| self.tables.task(id)) {
-            let has_run = task
-                .events
-                .iter()
-                .any(|it| it.status == ScheduleStatus::Running);
             let is_cut_off = agents
                 .iter()
                 .any(|it| it.is_partitioned && is_running(it, &task.id));
             let mut backends = routes.routes.iter().flat_map(|route| &route.backends);
-            if has_run && is_cut_off && !backends.any(|it| it.task == task.id) {
+            if has_run(task) && is_cut_off && !backends.any(|it| it.task == task.id) {
                 return Err(Violation::RouteDropped);
             }
         }

@@ -1,7 +1,7 @@
 //! A leader, its log and its agents, which run one exposed service whose members need a quorum to become ready.
 
 use super::checker::{Checker, Violation};
-use crate::agents::{Agent, addressee};
+use crate::agents::{self, Agent, addressee};
 use crate::{clients, data};
 use aurora_base::backoff::Backoff;
 use aurora_base::clock::{Instant, Now, Timestamp};
@@ -33,6 +33,13 @@ pub enum Release {
     NeverReady,
 }
 
+/// How updates replace tasks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mode {
+    StopFirst,
+    Overlap,
+}
+
 /// A task that an agent has started.
 struct Process {
     host: usize,
@@ -46,6 +53,7 @@ pub struct Cluster {
     pub rng: Rng,
     pub checker: Checker,
     pub has_partitions: bool,
+    mode: Mode,
     now: Now,
     engine: Engine,
     log: Vec<Vec<u8>>,
@@ -89,11 +97,12 @@ fn service(has_data: bool) -> TaskConfig {
 }
 
 impl Cluster {
-    pub fn new(seed: u64) -> Self {
+    pub fn new(seed: u64, mode: Mode) -> Self {
         let mut rng = Rng::from_seed(seed);
         let mut cluster = Self {
             checker: Checker::default(),
             has_partitions: false,
+            mode,
             now: Now {
                 mono: Instant::from_nanos(1_000_000_000),
                 wall: Timestamp(1_700_000_000_000),
@@ -105,12 +114,23 @@ impl Cluster {
             agents: (0..HOSTS).map(|it| Agent::new(it, true)).collect(),
             orders: Vec::new(),
             processes: BTreeMap::new(),
-            config: service(!rng.one_in(3)),
+            config: service(!rng.one_in(3) && mode == Mode::StopFirst),
             instances: 3 + rng.below(3) as u32,
             releases: BTreeMap::new(),
             broken: None,
             rng,
         };
+        if mode == Mode::Overlap {
+            cluster.instances = 1 + cluster.rng.below(HOSTS as u64) as u32;
+            cluster.checker.has_room = !cluster.rng.one_in(3);
+            if !cluster.checker.has_room {
+                // One task fills a host, so that only a spare host has room for a replacement.
+                cluster.config.resources.cpus = MilliCpus(agents::total().cpus.0 / 2);
+            }
+        }
+        for agent in &cluster.agents {
+            cluster.checker.validator.host(agent.offer());
+        }
         cluster.fail_over();
         cluster
     }
@@ -124,6 +144,7 @@ impl Cluster {
             progress_deadline_secs: Some(DEADLINE_SECS),
             max_per_instance_failures: i32::from(self.rng.one_in(2)),
             min_wait_in_running_ms: 3_000,
+            overlap: self.mode == Mode::Overlap,
             ..clients::settings(&mut self.rng)
         };
         let command = Command::Update(UpdateCommand::Start {
@@ -152,7 +173,10 @@ impl Cluster {
     /// Makes one instance crash until the next version replaces it.
     pub fn break_instance(&mut self) {
         let instance = self.rng.below(self.instances.into()) as u32;
-        self.broken = Some((instance, self.config.resources.cpus));
+        // Without room, a replacement can take the host of the broken instance, whose new task then fits nowhere.
+        if self.mode == Mode::StopFirst || self.checker.has_room {
+            self.broken = Some((instance, self.config.resources.cpus));
+        }
     }
 
     pub fn heal(&mut self) {
@@ -172,7 +196,9 @@ impl Cluster {
         let mut good = tasks
             .iter()
             .filter(|it| self.releases[&it.config.resources.cpus] == Release::Good);
+        let mut secondary = self.checker.tables.secondary_tasks(&self.config.job);
         tasks.len() == self.instances as usize
+            && secondary.next().is_none()
             && good.all(|it| {
                 it.status == ScheduleStatus::Running && self.processes.contains_key(&it.id)
             })
@@ -185,6 +211,7 @@ impl Cluster {
     pub fn describe(&self) -> String {
         let tables = &self.checker.tables;
         let mut text = format!("{:?}: {:?}\n", self.now.wall, self.releases);
+        text.push_str(&format!("{:?}\n", self.checker.validator.faults()));
         for record in tables.updates().of_job(&self.config.job) {
             text.push_str(&format!(
                 "{:?}\n{:?}\n",
@@ -192,7 +219,8 @@ impl Cluster {
                 record.instance_events()
             ));
         }
-        for task in tables.active_tasks_of_job(&self.config.job) {
+        let tasks = tables.active_tasks_of_job(&self.config.job);
+        for task in tasks.chain(tables.secondary_tasks(&self.config.job)) {
             let (version, pin) = (task.config.resources.cpus, tables.pin_of(task));
             text.push_str(&format!(
                 "{} {version:?} on {:?}: {:?} {pin:?}\n",
@@ -308,7 +336,10 @@ impl Cluster {
                 continue;
             }
             let launch = match &order {
-                DriverCommand::Launch { order, .. } => Some((order.instance, order.resources.cpus)),
+                DriverCommand::Launch { order, task, .. } => {
+                    assert_eq!(order.is_secondary, task.is_secondary);
+                    Some((order.instance, order.resources.cpus))
+                }
                 _ => None,
             };
             let (events, started) = self.agents[host].execute(order);

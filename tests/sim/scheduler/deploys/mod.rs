@@ -1,9 +1,10 @@
-//! Guarded deploys of good, late-crashing and never-ready versions, under partitions and failovers.
+//! Guarded deploys of good, late-crashing and never-ready versions, with and without `overlap`, under partitions and
+//! failovers.
 //!
 //! The log is reduced to a list whose tail a failover loses, and connected agents report without delay. The checks can
 //! therefore compare each decision with what was really running at that moment.
 //!
-//! `AURORA_SEED=n cargo test -p aurora-sim-scheduler replay_deploys` reruns one seed.
+//! `AURORA_SEED=n cargo test -p aurora-sim-scheduler replay_deploys` reruns one seed in both modes.
 
 mod checker;
 mod cluster;
@@ -11,7 +12,7 @@ mod cluster;
 use aurora_domain::update::InjectedBug;
 use aurora_model::UpdateStatus;
 use checker::Violation;
-use cluster::{Cluster, Release};
+use cluster::{Cluster, Mode, Release};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -22,8 +23,8 @@ const ENDS_WITHIN: Duration = Duration::from_secs(400);
 const CONVERGES_WITHIN: Duration = Duration::from_secs(60);
 
 /// Runs one seed, and returns how its updates ended.
-fn run(seed: u64) -> Result<Vec<UpdateStatus>, Violation> {
-    live(&mut Cluster::new(seed))
+fn run(seed: u64, mode: Mode) -> Result<Vec<UpdateStatus>, Violation> {
+    live(&mut Cluster::new(seed, mode))
 }
 
 fn live(cluster: &mut Cluster) -> Result<Vec<UpdateStatus>, Violation> {
@@ -65,9 +66,18 @@ fn deploy(cluster: &mut Cluster, release: Release) -> Result<UpdateStatus, Viola
 
 #[test]
 fn deploys_keep_the_service_available_and_end() {
+    run_seeds(Mode::StopFirst);
+}
+
+#[test]
+fn overlapping_deploys_keep_the_service_available_and_end() {
+    run_seeds(Mode::Overlap);
+}
+
+fn run_seeds(mode: Mode) {
     let first = crate::number("AURORA_FIRST_SEED").unwrap_or(0);
     let count = if crate::is_long() { 3_000 } else { 60 };
-    let run = |seed| run(seed).unwrap_or_else(|it| panic!("seed {seed}: {it:?}"));
+    let run = |seed| run(seed, mode).unwrap_or_else(|it| panic!("seed {seed}: {it:?}"));
     let ends: BTreeSet<_> = (first..first + count).flat_map(run).collect();
     let expected = [
         UpdateStatus::RolledForward,
@@ -79,9 +89,11 @@ fn deploys_keep_the_service_available_and_end() {
 
 #[test]
 fn replay_deploys() {
-    let mut cluster = Cluster::new(crate::number("AURORA_SEED").unwrap_or(1));
-    if let Err(violation) = live(&mut cluster) {
-        panic!("{violation:?}\n{}", cluster.describe());
+    for mode in [Mode::StopFirst, Mode::Overlap] {
+        let mut cluster = Cluster::new(crate::number("AURORA_SEED").unwrap_or(1), mode);
+        if let Err(violation) = live(&mut cluster) {
+            panic!("{mode:?}: {violation:?}\n{}", cluster.describe());
+        }
     }
 }
 
@@ -103,7 +115,28 @@ fn every_broken_rule_is_found() {
         (InjectedBug::AbandonInstances, Violation::NoConvergence),
         (InjectedBug::DropRouteEarly, Violation::RouteDropped),
     ];
-    for (bug, expected) in bugs {
+    find_bugs(Mode::StopFirst, &bugs);
+}
+
+#[test]
+#[cfg_attr(
+    not(debug_assertions),
+    ignore = "release builds have no injection points"
+)]
+fn every_broken_rule_of_overlap_is_found() {
+    let bugs = [
+        (InjectedBug::WaitForever, Violation::NoEnd),
+        (InjectedBug::KeepReplacements, Violation::ReplacementLeft),
+        (InjectedBug::ReplaceTwice, Violation::InvalidLog),
+        (InjectedBug::HandOverUnready, Violation::StoppedBeforeStart),
+        (InjectedBug::MakeRoomRegardless, Violation::TooManyDown),
+    ];
+    find_bugs(Mode::Overlap, &bugs);
+}
+
+fn find_bugs(mode: Mode, bugs: &[(InjectedBug, Violation)]) {
+    let run = |seed| run(seed, mode);
+    for &(bug, expected) in bugs {
         InjectedBug::set(Some(bug));
         let seed = (0..300).find(|seed| run(*seed) == Err(expected));
         InjectedBug::set(None);
