@@ -20,9 +20,10 @@ use std::time::Duration;
 
 const TICK: Duration = Duration::from_millis(500);
 const HOSTS: usize = 4;
-const DEADLINE_SECS: u32 = 30;
-/// A term outlasts the grace period of an unreachable agent, but not the progress deadline.
-const TERM_SECS: (u64, u64) = (12, 25);
+const DEADLINE_SECS: u32 = 60;
+/// A term outlasts the grace period of an unreachable agent, and often that of a new leader, but never the progress
+/// deadline.
+const TERM_SECS: (u64, u64) = (12, 55);
 
 /// How the tasks of a version behave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 const DEPLOYS: u32 = 4;
 /// Time within which an update must end, while the faults continue.
-const ENDS_WITHIN: Duration = Duration::from_secs(400);
+const ENDS_WITHIN: Duration = Duration::from_secs(900);
 /// Time within which the hosts must run what is recorded, once the faults have ended.
 const CONVERGES_WITHIN: Duration = Duration::from_secs(60);
 
