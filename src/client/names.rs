@@ -305,6 +305,26 @@ pub(crate) fn statuses(
     Ok(statuses_and_problems(session, cluster, query)?.0)
 }
 
+/// Returns the status of one job. Fails with status 6 if it does not exist.
+pub(crate) fn status(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+) -> Result<JobStatus, CommandError> {
+    let query = GetJobStatuses {
+        role: Some(key.job.role().to_owned()),
+        environment: Some(key.job.environment().to_owned()),
+        name: Some(key.job.name().to_owned()),
+    };
+    let found = statuses(session, &key.cluster, query)?.pop();
+    found
+        .map(|(_, status)| status)
+        .ok_or_else(|| no_such_job(key))
+}
+
+pub(crate) fn no_such_job(key: &ClusterJob) -> CommandError {
+    CommandError::parameter(format!("No job {key}; \"aurora status\" lists the jobs"))
+}
+
 /// Job statuses, and the problems that do not belong to a job.
 pub(crate) type Statuses = (Vec<(ClusterJob, JobStatus)>, Vec<Problem>);
 

@@ -6,7 +6,7 @@ use crate::args::{JobRemove, JobRevert, JobScale, JobStart, JobStop, JobVersions
 use crate::convert;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::key::ClusterJob;
-use crate::names::{self, JobName};
+use crate::names::{self, JobName, no_such_job, status};
 use crate::render::diff::ranges;
 use crate::render::history::time;
 use crate::render::to_json;
@@ -15,8 +15,8 @@ use crate::session::Session;
 use crate::wait;
 use aurora_base::format;
 use aurora_thrift::api::{
-    DeployedJob, Deployment, GetJobStatuses, GetJobVersionsResult, JobArguments, JobKind, JobState,
-    JobStatus, JobVersion, ResponseCode, ResponseResult, RevertJob, ScaleJob,
+    DeployedJob, Deployment, GetJobVersionsResult, JobArguments, JobKind, JobState, JobVersion,
+    ResponseCode, ResponseResult, RevertJob, ScaleJob,
 };
 use aurora_thrift::service::Request;
 use jiff::tz::TimeZone;
@@ -193,26 +193,10 @@ fn arguments(key: &ClusterJob) -> Box<JobArguments> {
     Box::new(JobArguments { job })
 }
 
-fn no_such_job(key: &ClusterJob) -> CommandError {
-    CommandError::parameter(format!("No job {key}; \"aurora status\" lists the jobs"))
-}
-
 fn resolve(session: &mut Session<'_, '_>, name: &JobName) -> Result<ClusterJob, CommandError> {
     let key = name.resolve(session)?;
     session.ctx.report("job", key.to_string());
     Ok(key)
-}
-
-fn status(session: &mut Session<'_, '_>, key: &ClusterJob) -> Result<JobStatus, CommandError> {
-    let query = GetJobStatuses {
-        role: Some(key.job.role().to_owned()),
-        environment: Some(key.job.environment().to_owned()),
-        name: Some(key.job.name().to_owned()),
-    };
-    let found = names::statuses(session, &key.cluster, query)?.pop();
-    found
-        .map(|(_, status)| status)
-        .ok_or_else(|| no_such_job(key))
 }
 
 /// Submits a change and prints the scheduler's message.

@@ -6,7 +6,7 @@ use crate::key::ClusterJob;
 use crate::names;
 use crate::session::Session;
 use crate::task::{changed_at, has_exited, id_of, label};
-use aurora_thrift::api::{GetJobStatuses, JobProblemKind, JobStatus, ScheduleStatus, TaskConfig};
+use aurora_thrift::api::{JobProblemKind, ScheduleStatus, TaskConfig};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ pub(crate) fn check(
     if let Some(delay) = restart_delay(config) {
         await_first_restart(session, key, config, delay)?;
     }
-    let Some(status) = status(session, key) else {
+    let Ok(status) = names::status(session, key) else {
         return Ok(None);
     };
     for problem in &status.problems {
@@ -52,16 +52,6 @@ pub(crate) fn check(
         session.ctx.warn(&format!("{}: {text}", key.job.name()));
     }
     Ok(status.health.filter(|_| status.is_failing))
-}
-
-/// Returns the status of a job, if the scheduler provides it.
-pub(super) fn status(session: &mut Session<'_, '_>, key: &ClusterJob) -> Option<JobStatus> {
-    let query = GetJobStatuses {
-        role: Some(key.job.role().to_owned()),
-        environment: Some(key.job.environment().to_owned()),
-        name: Some(key.job.name().to_owned()),
-    };
-    Some(names::statuses(session, &key.cluster, query).ok()?.pop()?.1)
 }
 
 /// Waits until the executor would have restarted a process of the oldest task that exits immediately.

@@ -1,11 +1,11 @@
 //! Waits until the instances of a service are running.
 
 use super::failure::Failure;
-use super::restarts::status;
 use super::watch::Watch;
 use crate::convert;
 use crate::exit::CommandError;
 use crate::key::ClusterJob;
+use crate::names;
 use crate::scheduler::Retry;
 use crate::session::{Session, instance_of, wire_instances};
 use crate::task::{changed_at, ended_ids, has_exited, id_of, is_active};
@@ -75,7 +75,9 @@ fn stable_after(
     tasks: &[ScheduledTask],
 ) -> Duration {
     let has_failed = tasks.iter().any(has_exited);
-    let status = has_failed.then(|| status(session, key)).flatten();
+    let status = has_failed
+        .then(|| names::status(session, key).ok())
+        .flatten();
     let found = status
         .iter()
         .flat_map(|it| &it.problems)
