@@ -62,6 +62,8 @@ pub struct CommandError {
     pub exit: Exit,
     /// The message for stderr; empty if the error was already reported.
     pub message: String,
+    /// The message without its heading, if the scheduler rejected the request.
+    pub rejection: Option<String>,
 }
 
 impl CommandError {
@@ -70,6 +72,7 @@ impl CommandError {
         Self {
             exit,
             message: message.into(),
+            rejection: None,
         }
     }
 

@@ -574,14 +574,18 @@ pub(crate) fn expect_ok(
             } else {
                 &detail
             };
-            let mut message = format!("{heading}\n\t{detail}");
+            let mut reason = detail.to_owned();
             if code == Some(ResponseCode::JobUpdatingError) {
-                message.push_str(
+                reason.push_str(
                     "\nThe job is being updated.\nWait for the update to finish, or abort it with \"aurora update \
                      abort\".",
                 );
             }
-            Err(CommandError::new(exit, message))
+            Err(CommandError {
+                exit,
+                message: format!("{heading}\n\t{reason}"),
+                rejection: Some(reason),
+            })
         }
     }
 }

@@ -18,7 +18,7 @@ use crate::args::Deploy;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::files;
 use crate::key::ClusterJob;
-use crate::scheduler::{COMMAND_FAILURE, Retry};
+use crate::scheduler::Retry;
 use crate::session::Session;
 use application::Leftover;
 use aurora_base::format;
@@ -146,16 +146,19 @@ fn plan_all(
 
 /// Lists each distinct problem once. A rejection by the scheduler names all jobs that it applies to.
 fn describe(problems: &[(ClusterJob, CommandError)]) -> String {
-    let mut groups: Vec<(&str, Vec<String>)> = Vec::new();
+    let mut groups: Vec<(&CommandError, Vec<String>)> = Vec::new();
     for (key, error) in problems {
-        match groups.iter_mut().find(|(it, _)| *it == error.message) {
+        match groups
+            .iter_mut()
+            .find(|(it, _)| it.message == error.message)
+        {
             Some((_, keys)) => keys.push(key.to_string()),
-            None => groups.push((&error.message, vec![key.to_string()])),
+            None => groups.push((error, vec![key.to_string()])),
         }
     }
-    let text = |(message, keys): (&str, Vec<String>)| match message.strip_prefix(COMMAND_FAILURE) {
-        Some(reason) => format!("The scheduler rejected {}:{reason}", keys.join(", ")),
-        None => message.to_owned(),
+    let text = |(error, keys): (&CommandError, Vec<String>)| match &error.rejection {
+        Some(reason) => format!("The scheduler rejected {}:\n\t{reason}", keys.join(", ")),
+        None => error.message.clone(),
     };
     groups.into_iter().map(text).collect::<Vec<_>>().join("\n")
 }
