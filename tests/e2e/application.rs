@@ -1,6 +1,6 @@
 //! A job file as an application: `--prune`, `--rerun`, `job remove`, and the warnings about data.
 
-use crate::deploy::{active, assert_has, command, deploy, key, read, started};
+use crate::deploy::{active, assert_has, command, deploy, key, read, run, started};
 use crate::releases;
 use crate::world::{AURORA, World, role, text, wait};
 use serde_json::{Value, json};
@@ -29,13 +29,6 @@ fn listed(world: &World) -> String {
 
 fn entry(name: &str, action: &str) -> Value {
     json!({"job": key(name), "action": action, "removed": action == "remove"})
-}
-
-#[track_caller]
-fn run(world: &World, line: &str, status: i32) -> String {
-    let output = world.client(&line.split(' ').collect::<Vec<_>>());
-    assert_eq!(output.status.code(), Some(status), "{}", text(&output));
-    text(&output)
 }
 
 #[test]

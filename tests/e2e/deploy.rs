@@ -56,6 +56,14 @@ pub(crate) fn deploy(world: &World, jobs: &str, more: &[&str], status: i32) -> S
     words.join(" ").replace(&key(""), "")
 }
 
+/// Runs the client, checks the exit status, and returns both outputs.
+#[track_caller]
+pub(crate) fn run(world: &World, line: &str, status: i32) -> String {
+    let output = world.client(&line.split(' ').collect::<Vec<_>>());
+    assert_eq!(output.status.code(), Some(status), "{}", text(&output));
+    text(&output)
+}
+
 fn spawn_deploy(world: &World, jobs: &str) -> Child {
     let mut command = command(world, jobs, &[]);
     let piped = command.stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -264,7 +272,7 @@ fn task_that_is_never_ready_is_rolled_back() {
     );
 }
 
-fn await_status(world: &World, part: &str) {
+pub(crate) fn await_status(world: &World, part: &str) {
     wait(part, || text(&world.client(&["status"])).contains(part));
 }
 
@@ -407,11 +415,6 @@ fn revert_and_start_check_ports_and_files_like_a_submission() {
     fs::write(world.path("code"), "v1").unwrap();
     let cron = |name: &str, more: &str| {
         format!("job('{name}', 'echo {{{{thermos.ports[p]}}}}', cron_schedule='0 3 1 1 *', {more})")
-    };
-    let run = |world: &World, line: &str, status: i32| {
-        let output = world.client(&line.split(' ').collect::<Vec<_>>());
-        assert_eq!(output.status.code(), Some(status), "{}", text(&output));
-        text(&output)
     };
     let files = "files=[Files('code')]";
     deploy(
