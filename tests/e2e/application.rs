@@ -1,6 +1,6 @@
 //! A job file as an application: `--prune`, `--rerun`, `job remove`, and the warnings about data.
 
-use crate::deploy::{active, assert_has, command, deploy, key, read, run, started};
+use crate::deploy::{active, assert_has, await_status, command, deploy, key, read, run, started};
 use crate::releases;
 use crate::world::{AURORA, World, role, text, wait};
 use serde_json::{Value, json};
@@ -104,6 +104,26 @@ fn prune_removes_only_jobs_that_left_an_explicit_application() {
     let output = deploy(&world, &fewer, &["--prune", &format!("{}/test", role())], 0);
     assert!(!output.contains("unchanged b"), "{output}");
     assert!(listed(&world).ends_with("prod/moved test/a"));
+}
+
+#[test]
+fn prune_removes_nothing_while_a_service_is_failing() {
+    let world = started("application-failing");
+    let app = |job: &str| format!("{job}]\napplication = 'shop'\n_ = [");
+    deploy(&world, &app("service('old', watch=0)"), &[], 0);
+    let failed = deploy(&world, &app("job('once', 'false')"), &["--prune"], 4);
+    assert_has(&failed, &["Not removed: old"]);
+    // The process fails only after the update, and too seldom for a crash loop.
+    let new = "service('new', 'until test -e {{dir}}/crash; do sleep 0.1; done; exit 1', watch=0,
+                       process=dict(max_failures=0, min_duration=30))";
+    deploy(&world, &app(new), &[], 0);
+    fs::write(world.path("crash"), "").unwrap();
+    await_status(&world, "process main failed");
+    let output = deploy(&world, &app(new), &["--prune"], 4);
+    assert_has(&output, &["new is in state recovering", "Not removed: old"]);
+    assert_eq!(active(&world, "old"), ["RUNNING"]);
+    deploy(&world, &app("service('new', watch=0)"), &["--prune"], 0);
+    assert!(active(&world, "old").is_empty());
 }
 
 #[test]

@@ -61,9 +61,11 @@ pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
         application::record(session, step);
     }
     let time = session.ctx.time();
+    let removals = if args.prune { &*leftovers } else { &[] };
     let mut results = Vec::new();
     for at in 0..steps.len() {
         let start = time.now();
+        let skipped = skipped(&steps[at + 1..], removals);
         let applied = converge(session, args, &mut steps[at], timeout);
         let step = &steps[at];
         let applied = applied.and_then(|()| ports::check(session, step));
@@ -74,7 +76,7 @@ pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
         };
         results.push(result.clone());
         session.ctx.report("jobs", render::json(&steps, &results));
-        applied.map_err(|error| with_skipped(error, &steps[at + 1..]))?;
+        applied.map_err(|error| CommandError::new(error.exit, error.message + &skipped))?;
         let took = time.now().since(start);
         let took = match took.as_secs() {
             0 => String::new(),
@@ -83,16 +85,28 @@ pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
         session.ctx.print(&format!("{}: {result}{took}", step.key));
     }
     // Last, so that a failed deploy does not remove the job that a new one was to replace.
-    if args.prune {
-        prune(session, &leftovers)?;
-    }
+    prune(session, &steps, removals)?;
     if let Some(ports) = render::ports(&steps) {
         session.ctx.print(&ports);
     }
     Ok(Exit::Ok)
 }
 
-fn prune(session: &mut Session<'_, '_>, leftovers: &[Leftover]) -> Result<(), CommandError> {
+/// Removes the prunable leftovers, unless a service of the deploy is failing.
+fn prune(
+    session: &mut Session<'_, '_>,
+    steps: &[Step],
+    leftovers: &[Leftover],
+) -> Result<(), CommandError> {
+    if !leftovers.iter().any(|it| it.is_prunable) {
+        return Ok(());
+    }
+    // A service may have begun to fail while later jobs were deployed.
+    for step in steps.iter().filter(|step| step.kind == Kind::Service) {
+        restarts::require_stable(session, &step.key).map_err(|error| {
+            CommandError::new(error.exit, error.message + &skipped(&[], leftovers))
+        })?;
+    }
     for (done, leftover) in (1..).zip(leftovers).filter(|(_, it)| it.is_prunable) {
         super::versions::remove_job(session, &leftover.key, leftover.revision.clone())?;
         session
@@ -309,14 +323,15 @@ fn apply(
     }
 }
 
-/// Appends the jobs whose changes were not applied to an error message.
-fn with_skipped(mut error: CommandError, rest: &[Step]) -> CommandError {
-    let skipped = rest.iter().filter(|step| step.action.is_change());
-    let names: Vec<&str> = skipped.map(|step| step.key.job.name()).collect();
-    if !names.is_empty() {
-        error
-            .message
-            .push_str(&format!("\nNot deployed: {}", names.join(", ")));
-    }
-    error
+/// Lists the changes that are left undone if the deploy stops, as lines to append to a message.
+fn skipped(rest: &[Step], removals: &[Leftover]) -> String {
+    let line = |heading: &str, keys: Vec<&ClusterJob>| {
+        let names = Vec::from_iter(keys.iter().map(|it| it.job.name()));
+        (!names.is_empty()).then(|| format!("\n{heading}: {}", names.join(", ")))
+    };
+    let changes = rest.iter().filter(|it| it.action.is_change());
+    let removals = removals.iter().filter(|it| it.is_prunable);
+    let deployed = line("Not deployed", changes.map(|it| &it.key).collect());
+    let removed = line("Not removed", removals.map(|it| &it.key).collect());
+    deployed.into_iter().chain(removed).collect()
 }

@@ -54,6 +54,23 @@ pub(crate) fn check(
     Ok(status.health.filter(|_| status.is_failing))
 }
 
+/// Fails if a service is failing, or has not been stable since its last failure. A process that crashes on every start
+/// takes several runs to count as a crash loop.
+pub(crate) fn require_stable(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+) -> Result<(), CommandError> {
+    let status = names::status(session, key)?;
+    let mut kinds = status.problems.iter().map(|it| it.kind);
+    if !status.is_failing && !kinds.any(|it| it == Some(JobProblemKind::CrashLoop)) {
+        return Ok(());
+    }
+    Err(CommandError::failure(format!(
+        "{key} is in state {}. --prune removes jobs only if all services of the deploy are stable.",
+        status.health.unwrap_or_default()
+    )))
+}
+
 /// Waits until the executor would have restarted a process of the oldest task that exits immediately.
 fn await_first_restart(
     session: &mut Session<'_, '_>,
