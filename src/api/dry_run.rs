@@ -6,7 +6,7 @@ use aurora_base::clock;
 use aurora_domain::cron::Schedule;
 use aurora_engine::command::{Command, UpdateCommand};
 use aurora_engine::view::{Forecast, Remedy};
-use aurora_model::{JobKey, UNSECURE};
+use aurora_model::{JobKey, TaskConfig, UNSECURE};
 use aurora_storage::ReplyCode;
 use aurora_thrift::api::{JobConfiguration, JobUpdateRequest, Misfit, PopulateJobResult};
 use aurora_thrift::convert;
@@ -26,19 +26,30 @@ impl Api {
         if reply.code != ReplyCode::Ok {
             return Ok(respond::replied(reply));
         }
-        let (remedy, misfit_reason) = forecast.misfit(&task, count).unzip();
-        let misfit = remedy.map(|remedy| match remedy {
-            // Offers omit the resources that other frameworks hold.
-            _ if self.config.rules.is_mesos => Misfit::Temporary,
-            Remedy::Nothing | Remedy::Waiting => Misfit::Temporary,
-            Remedy::StoppingServices => Misfit::Occupied,
-            Remedy::OtherHosts => Misfit::Permanent,
-        });
+        let (misfit, misfit_reason) = self.misfit(&forecast, &task, count).unzip();
         Ok(respond::found(PopulateJobResult {
             task_config: None,
             misfit,
             misfit_reason,
         }))
+    }
+
+    /// Returns what keeps `count` instances from being placed, with a description.
+    pub(super) fn misfit(
+        &self,
+        forecast: &Forecast,
+        task: &TaskConfig,
+        count: u32,
+    ) -> Option<(Misfit, String)> {
+        let (remedy, reason) = forecast.misfit(task, count)?;
+        let misfit = match remedy {
+            // Offers omit the resources that other frameworks hold.
+            _ if self.config.rules.is_mesos => Misfit::Temporary,
+            Remedy::Nothing | Remedy::Waiting => Misfit::Temporary,
+            Remedy::StoppingServices => Misfit::Occupied,
+            Remedy::OtherHosts => Misfit::Permanent,
+        };
+        Some((misfit, reason))
     }
 
     pub(super) fn forecast(&self) -> Result<Forecast, respond::Rejection> {

@@ -1,11 +1,13 @@
 //! Methods that list job versions, and that revert, scale, stop and start jobs.
 
 use super::respond::{self, Handled, ReadResult, Rejection};
-use super::{Api, Origin};
+use super::{Api, Origin, Outcome};
 use aurora_base::clock;
 use aurora_engine::command::{Command, JobAction, JobCommand};
-use aurora_storage::{JobVersion, VersionOutcome};
-use aurora_thrift::api::{self, GetJobVersionsResult, JobArguments, RevertJob, ScaleJob};
+use aurora_storage::{JobKind, JobVersion, VersionOutcome};
+use aurora_thrift::api::{
+    self, GetJobVersionsResult, JobArguments, Misfit, ResponseCode, RevertJob, ScaleJob,
+};
 use aurora_thrift::convert;
 
 impl Api {
@@ -62,25 +64,56 @@ impl Api {
             action,
             user: origin.user(),
         };
-        let command = Command::Job(command);
-        if action != JobAction::Stop {
-            self.check_stored_configs(&command).await?;
+        let warning = match action {
+            JobAction::Stop => None,
+            _ => self.check_stored_configs(&command).await?,
+        };
+        let mut outcome = self.submit(origin, Command::Job(command)).await?;
+        if let Outcome::Response(response) = &mut outcome
+            && response.response_code == Some(ResponseCode::Ok)
+        {
+            response
+                .details
+                .extend(respond::with(ResponseCode::Ok, warning).details);
         }
-        self.submit(origin, command).await
+        Ok(outcome)
     }
 
     /// Validates the stored versions that a command would deploy, as for a submission. A port permission may have been
-    /// revoked since, or file content may have been lost.
-    async fn check_stored_configs(&self, command: &Command) -> Result<(), Rejection> {
-        let tables = self.scheduler.read().await?;
-        let configs = self
-            .forecast()?
-            .submitted_configs(clock::both(), &tables, command);
-        for config in configs {
-            self.check_exposed_ports(&config)?;
-            self.require_files(&config).await?;
+    /// revoked since, file content may have been lost, or hosts may have changed. Returns a warning if the tasks would
+    /// stay pending.
+    async fn check_stored_configs(
+        &self,
+        command: &JobCommand,
+    ) -> Result<Option<String>, Rejection> {
+        let (tables, forecast) = (self.scheduler.read().await?, self.forecast()?);
+        let configs =
+            forecast.submitted_configs(clock::both(), &tables, &Command::Job(command.clone()));
+        for config in &configs {
+            self.check_exposed_ports(config)?;
+            self.require_files(config).await?;
         }
-        Ok(())
+        let JobCommand { job, action, .. } = command;
+        let (Some(config), Some(record)) = (configs.last(), tables.job_record(job)) else {
+            return Ok(None);
+        };
+        let count = match (*action, tables.desired_count(&record)) {
+            (JobAction::Scale(count), _) => count,
+            // A killed service starts with its recorded count.
+            (_, 0) => record.current().job.instance_count,
+            (_, count) => count,
+        };
+        // Only the revert of a service stops tasks to make room for new ones.
+        let stops_tasks =
+            matches!(action, JobAction::Revert(_)) && record.current().kind() == JobKind::Service;
+        match self.misfit(&forecast, config, count) {
+            Some((Misfit::Permanent | Misfit::Occupied, reason)) if stops_tasks => {
+                Err(respond::invalid(format!(
+                    "Job {job} was not reverted, because that version {reason}"
+                )))
+            }
+            found => Ok(found.map(|(_, reason)| format!("Warning: the job currently {reason}"))),
+        }
     }
 }
 

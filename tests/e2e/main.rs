@@ -65,6 +65,7 @@ mod remote_clients;
 mod reporting;
 mod request_memory;
 mod responses;
+mod reverts;
 mod secrets;
 mod security;
 mod statistics;

@@ -206,11 +206,13 @@ fn submit(
     request: &Request,
 ) -> Result<Option<ResponseResult>, CommandError> {
     let response = session.call(&key.cluster, request, Retry::ById)?;
-    let message = details(&response);
     if response.response_code != Some(ResponseCode::Ok) {
-        return Err(CommandError::new(Exit::Api, message));
+        return Err(CommandError::new(Exit::Api, details(&response)));
     }
-    session.ctx.print(&message);
+    let mut lines = response.details.iter().filter_map(|it| it.message.as_ref());
+    session.ctx.print(lines.next().map_or("", String::as_str));
+    // The result is followed by any warnings.
+    lines.for_each(|it| session.ctx.print_error(it));
     Ok(response.result)
 }
 

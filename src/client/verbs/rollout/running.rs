@@ -26,13 +26,13 @@ const LOSSES_MAX: usize = 3;
 ///
 /// # Errors
 ///
-/// Fails if a task exits, cannot be scheduled, or makes no progress within `timeout`. The job is left unchanged.
+/// Fails if a task exits, cannot be scheduled, or makes no progress within `timeout`. Nothing is rolled back.
 pub(crate) fn await_running(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
     timeout: Duration,
 ) -> Result<(), CommandError> {
-    let state = "The job is unchanged, and the scheduler keeps trying to run it.";
+    let state = "Nothing was rolled back, and the scheduler keeps trying to run the job.";
     let mut watch = Watch::new(session, key, timeout);
     let tasks = watch.poll(session)?;
     let earlier = ended_ids(&tasks);
