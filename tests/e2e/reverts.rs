@@ -1,7 +1,8 @@
 //! Which version `aurora job revert` selects, and the fit check of `revert`, `scale` and `start`.
 
-use crate::deploy::{active, assert_has, deploy, run, started};
-use crate::world::wait;
+use crate::deploy::{active, assert_has, deploy, read, run, started};
+use crate::world::{World, wait};
+use std::fs;
 
 #[test]
 fn revert_to_a_version_that_does_not_fit_stops_nothing() {
@@ -31,4 +32,27 @@ fn scale_and_start_warn_about_tasks_that_stay_pending() {
     }
     run(&world, "job scale web 1", 0);
     assert!(!run(&world, "job start web", 0).contains("Warning"));
+}
+
+#[test]
+fn revert_skips_a_version_that_was_failing_when_it_was_replaced() {
+    let mut world = World::new("revert-failing");
+    world.flags = vec!["-initial_flapping_task_delay=1secs".to_owned()];
+    world.start_all();
+    let web = |cmd: &str| format!("service('web', '{cmd}', watch=0)");
+    deploy(&world, &web("exec sleep 601"), &[], 0);
+    let late = "until test -e {{dir}}/broken; do sleep 0.1; done; echo >> {{dir}}/exits; exit 1";
+    deploy(&world, &web(late), &[], 0);
+    fs::write(world.path("broken"), "").unwrap();
+    wait("the crash loop", || read(&world, "exits").len() >= 3);
+    fs::remove_file(world.path("broken")).unwrap();
+    let note = "failing when replaced";
+    // After a rollback, the version is current and has not been replaced.
+    deploy(&world, "service('web', 'exit 1', watch=5)", &[], 4);
+    assert!(!run(&world, "job versions web", 0).contains(note));
+    run(&world, "job stop web", 0);
+    deploy(&world, &web("exec sleep 604"), &[], 0);
+    assert_has(&run(&world, "job revert web", 0), &["to version 1."]);
+    assert_eq!(run(&world, "job versions web", 0).matches(note).count(), 1);
+    assert_has(&run(&world, "job revert web 2", 0), &["to version 2."]);
 }

@@ -16,7 +16,7 @@ use crate::wait;
 use aurora_base::format;
 use aurora_thrift::api::{
     DeployedJob, Deployment, GetJobVersionsResult, JobArguments, JobKind, JobState, JobVersion,
-    ResponseCode, ResponseResult, RevertJob, ScaleJob,
+    ResponseCode, ResponseResult, RevertJob, ScaleJob, VersionOutcome,
 };
 use aurora_thrift::service::Request;
 use jiff::tz::TimeZone;
@@ -65,6 +65,10 @@ fn version_row(version: &JobVersion, is_current: bool, zone: &TimeZone) -> [Stri
     let created = time(version.created_timestamp_ms, zone);
     let user = version.user.as_deref().filter(|user| !user.is_empty());
     let note = version.reverts_to.map(|it| format!("revert to {it}"));
+    let was_failing = version.outcome == Some(VersionOutcome::Deployed) && !version.has_succeeded;
+    let notes = note
+        .into_iter()
+        .chain(was_failing.then(|| "failing when replaced".to_owned()));
     [
         format!(
             "{}{}",
@@ -74,7 +78,7 @@ fn version_row(version: &JobVersion, is_current: bool, zone: &TimeZone) -> [Stri
         created.strftime("%Y-%m-%d %H:%M:%S").to_string(),
         user.unwrap_or("-").replace('\n', " "),
         outcome(version).replace('_', " "),
-        note.unwrap_or_default(),
+        Vec::from_iter(notes).join(", "),
     ]
 }
 

@@ -5,6 +5,7 @@
 
 mod application;
 mod control;
+mod failures;
 mod prune;
 
 pub(super) use application::{deploy, follow_data_removal};
@@ -80,6 +81,7 @@ fn set_outcome(step: &mut Step<'_>, version: &JobVersion, outcome: VersionOutcom
 }
 
 fn set_current(step: &mut Step<'_>, job: &JobKey, number: u32) {
+    failures::restore(step, job, number);
     let job = job.clone();
     apply(step, VersionOp::SetCurrent { job, number });
 }
@@ -225,6 +227,7 @@ fn submit(step: &mut Step<'_>, mut new: JobVersion) {
     if current.outcome == VersionOutcome::InProgress {
         set_outcome(step, current, VersionOutcome::Aborted);
     }
+    failures::demote_if_failing(step, current);
     let number = record.newest().number.saturating_add(1);
     (new.number, new.replaces) = (number, current.number);
     apply(step, VersionOp::Put(Arc::new(new)));

@@ -1,0 +1,62 @@
+//! Keeps a revert from selecting a version that passed its update, but was in a crash loop when it was replaced.
+
+use super::apply;
+use crate::step::Step;
+use aurora_domain::update::is_same_config;
+use aurora_model::{JobKey, ScheduleStatus, ScheduledTask};
+use aurora_storage::{JobKind, JobVersion, VersionOp};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Minimum uptime that clears a failure, as in the state of a job.
+const STABLE: Duration = Duration::from_secs(60);
+
+/// Judges a version that is being replaced.
+pub(super) fn demote_if_failing(step: &mut Step<'_>, version: &JobVersion) {
+    if version.is_good && version.kind() == JobKind::Service && is_failing(step, version) {
+        set_good(step, version.clone(), false);
+    }
+}
+
+/// Undoes the demotion of a version that becomes current again. It is judged anew when it is next replaced.
+pub(super) fn restore(step: &mut Step<'_>, job: &JobKey, number: u32) {
+    let version = step
+        .tables
+        .stored_record(job)
+        .and_then(|it| it.version(number));
+    if let Some(version) = version.filter(|it| !it.is_good && it.outcome.is_good()) {
+        set_good(step, JobVersion::clone(version), true);
+    }
+}
+
+fn set_good(step: &mut Step<'_>, version: JobVersion, is_good: bool) {
+    apply(
+        step,
+        VersionOp::Put(Arc::new(JobVersion { is_good, ..version })),
+    );
+}
+
+/// Whether an instance exited twice in a row, and no task has been stable since. Ended tasks count, because the job may
+/// have been stopped in the meantime.
+fn is_failing(step: &Step<'_>, version: &JobVersion) -> bool {
+    use ScheduleStatus::{Failed, Finished, Running};
+    let is_own = |task: &ScheduledTask| is_same_config(&version.job.task, &task.config);
+    let has_exited =
+        |task: &ScheduledTask| matches!(task.status, Failed | Finished) && is_own(task);
+    let ended = |task: &ScheduledTask| {
+        let at = task.last_event_at().filter(|_| !task.status.is_active());
+        at.unwrap_or(step.now.wall)
+    };
+    let uptime = |task: &ScheduledTask| {
+        let started = task.events.iter().find(|it| it.status == Running);
+        started.map_or(Duration::ZERO, |it| ended(task).since(it.at))
+    };
+    let tasks = || step.tables.tasks_of_job(&version.job.key);
+    let ancestor = |task: &ScheduledTask| step.tables.task(task.ancestor.as_ref()?);
+    let repeated =
+        tasks().filter(|it| has_exited(it) && ancestor(it).is_some_and(|it| has_exited(it)));
+    repeated.max_by_key(|it| ended(it)).is_some_and(|last| {
+        let stable = STABLE.max(uptime(last) * 2);
+        !tasks().any(|it| ended(it) > ended(last) && uptime(it) >= stable && is_own(it))
+    })
+}
