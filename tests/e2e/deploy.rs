@@ -272,6 +272,23 @@ fn task_that_is_never_ready_is_rolled_back() {
     );
 }
 
+#[test]
+fn explicit_timeout_overrides_the_deadline_of_the_file() {
+    let world = started("deploy-deadline");
+    let web = |secs: u32| {
+        format!(
+            "service('web', 'exec sleep 600 # {{{{thermos.ports[p]}}}}', expose=[Expose('p', {})],
+                     update_config=UpdateConfig(progress_deadline_secs={secs}))",
+            free_port()
+        )
+    };
+    assert_has(&deploy(&world, &web(2), &[], 9), &["not ready after 2s"]);
+    assert_has(
+        &deploy(&world, &web(20), &["--timeout=3s"], 9),
+        &["not ready after 3s"],
+    );
+}
+
 pub(crate) fn await_status(world: &World, part: &str) {
     wait(part, || text(&world.client(&["status"])).contains(part));
 }

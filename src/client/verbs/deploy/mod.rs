@@ -298,7 +298,12 @@ fn apply(
     match &step.action {
         Action::Create | Action::Start | Action::Update | Action::Scale => {
             let message = args.message.as_deref();
-            service::update(session, key, step.update()?, message, timeout).map(|_| ())
+            let mut update = step.update()?;
+            // An explicit `--timeout` takes precedence over the file's deadline.
+            if let (Some(_), Some(settings)) = (&args.timeout, &mut update.request.settings) {
+                settings.progress_deadline_secs = None;
+            }
+            service::update(session, key, update, message, timeout).map(|_| ())
         }
         Action::AwaitUpdate(update) => {
             service::await_update(session, key, update, timeout)?;
