@@ -1,9 +1,12 @@
 //! The client's terminal and the signals that it generates.
 
+use aurora_base::sync::Mutex;
+use aurora_base::terminal;
 use aurora_protocol::task_calls::Terminal;
-use nix::sys::signal::{SigSet, Signal};
+use nix::sys::signal::{SigSet, Signal, raise};
 use nix::sys::termios::{SetArg, Termios, cfmakeraw, tcgetattr, tcsetattr};
 use std::io;
+use std::sync::Arc;
 use terminal_size::{Height, Width, terminal_size};
 
 /// Guard that keeps the terminal in raw mode until it is dropped.
@@ -70,4 +73,34 @@ pub(crate) fn block_signals() -> io::Result<SigSet> {
     }
     set.thread_block()?;
     Ok(set)
+}
+
+/// The message to print when a signal terminates the client.
+pub(crate) struct InterruptNotice(Arc<Mutex<String>>);
+
+impl InterruptNotice {
+    /// Must be called before the spinner thread starts. Programs that start later inherit the blocked signals.
+    pub(crate) fn install() -> Self {
+        let text = Arc::new(Mutex::new(String::new()));
+        let signals = SigSet::from_iter([Signal::SIGINT, Signal::SIGTERM]);
+        if signals.thread_block().is_ok() {
+            let text = Arc::clone(&text);
+            // Use a separate thread, because the main thread may spend minutes retrying a request.
+            std::thread::spawn(move || -> nix::Result<()> {
+                // Repeats only if the signal is ignored, as SIGINT is in a background job of a script.
+                loop {
+                    let signal = signals.wait()?;
+                    nix::unistd::write(io::stderr(), text.lock().as_bytes()).unwrap_or_default();
+                    signals.thread_unblock()?;
+                    raise(signal)?;
+                    signals.thread_block()?;
+                }
+            });
+        }
+        Self(text)
+    }
+
+    pub(crate) fn set(&self, message: &str) {
+        *self.0.lock() = format!("\n{}\n", terminal::escape(message));
+    }
 }

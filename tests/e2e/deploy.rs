@@ -512,6 +512,33 @@ fn concurrent_deploys_run_a_migration_once() {
 }
 
 #[test]
+fn interrupted_deploy_names_the_jobs_that_it_did_not_reach() {
+    let world = started("deploy-interrupt");
+    let mut command = command(&world, "service('web', watch=600), service('next')", &[]);
+    let stderr = fs::File::create(world.path("stderr")).unwrap();
+    let child = command
+        .stdout(Stdio::null())
+        .stderr(stderr)
+        .spawn()
+        .unwrap();
+    wait("the update", || active(&world, "web") == ["RUNNING"]);
+    // The test runner may have been started with SIGINT ignored.
+    for signal in [Signal::SIGINT, Signal::SIGTERM] {
+        kill(Pid::from_raw(child.id().cast_signed()), signal).unwrap();
+        wait("the message", || {
+            read(&world, "stderr").contains("Interrupted at")
+        });
+    }
+    let output = child.wait_with_output().unwrap();
+    assert_eq!(output.status.code(), None);
+    assert_has(
+        &read(&world, "stderr"),
+        &["has started continues", "Not deployed: next"],
+    );
+    await_status(&world, "deploying");
+}
+
+#[test]
 fn interrupted_deploy_resumes_after_failover() {
     let mut ensemble = Ensemble::new("deploy-resume");
     ensemble.start_all();

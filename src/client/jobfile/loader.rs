@@ -1,6 +1,7 @@
 //! The Python process that runs job files, their hooks, and plug-ins.
 
 use super::{FileError, LoadError};
+use nix::sys::signal::SigSet;
 use serde_json::{Map, Value, json};
 use std::ffi::{OsStr, OsString};
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
@@ -175,7 +176,11 @@ impl LoaderProcess {
         requests
             .send(modules())
             .expect("the receiver is still in scope");
-        std::thread::spawn(move || relay(input, output, &request_receiver, &sender));
+        std::thread::spawn(move || {
+            // A command can handle a signal only if every thread blocks it.
+            SigSet::all().thread_block().unwrap_or_default();
+            relay(input, output, &request_receiver, &sender);
+        });
         Ok(Self {
             child,
             program,

@@ -20,6 +20,7 @@ use crate::files;
 use crate::key::ClusterJob;
 use crate::scheduler::Retry;
 use crate::session::Session;
+use crate::tty::InterruptNotice;
 use application::Leftover;
 use aurora_base::format;
 use aurora_thrift::service::{Request, ScheduleCronJob};
@@ -62,10 +63,14 @@ pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
     }
     let time = session.ctx.time();
     let removals = if args.prune { &*leftovers } else { &[] };
-    let mut results = Vec::new();
+    let (mut results, notice) = (Vec::new(), InterruptNotice::install());
     for at in 0..steps.len() {
         let start = time.now();
         let skipped = skipped(&steps[at + 1..], removals);
+        let key = &steps[at].key;
+        notice.set(&format!(
+            "Interrupted at {key}. An update or run that has started continues.{skipped}"
+        ));
         let applied = converge(session, args, &mut steps[at], timeout);
         let step = &steps[at];
         let applied = applied.and_then(|()| ports::check(session, step));
@@ -84,6 +89,7 @@ pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
         };
         session.ctx.print(&format!("{}: {result}{took}", step.key));
     }
+    notice.set("Interrupted after all jobs were deployed.");
     // Last, so that a failed deploy does not remove the job that a new one was to replace.
     prune(session, &steps, removals)?;
     if let Some(ports) = render::ports(&steps) {

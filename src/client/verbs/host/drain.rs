@@ -7,12 +7,11 @@ use crate::exit::{CommandError, Exit, Outcome};
 use crate::progress::Progress;
 use crate::scheduler::Retry;
 use crate::session::Session;
-use aurora_base::terminal;
+use crate::tty::InterruptNotice;
 use aurora_thrift::api::{
     DrainWait, DrainingInstance, MaintenanceMode, PercentageSlaPolicy, SlaPolicy,
 };
 use aurora_thrift::service::{DrainHosts, Request, SlaDrainHosts};
-use nix::sys::signal::{SigSet, Signal, raise};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -73,22 +72,6 @@ fn describe(instances: &[DrainingInstance], limit: usize) -> Vec<String> {
     lines
 }
 
-/// Prints `message` when a signal terminates the client. Must be called before the spinner thread starts.
-fn print_on_interrupt(message: &str) {
-    let line = format!("\n{}\n", terminal::escape(message));
-    let signals = SigSet::from_iter([Signal::SIGINT, Signal::SIGTERM]);
-    if signals.thread_block().is_err() {
-        return;
-    }
-    // Use a separate thread, because the main thread may spend minutes retrying a request.
-    std::thread::spawn(move || -> nix::Result<()> {
-        let signal = signals.wait()?;
-        nix::unistd::write(std::io::stderr(), line.as_bytes()).unwrap_or_default();
-        signals.thread_unblock()?;
-        raise(signal)
-    });
-}
-
 /// The last observed state of a drain.
 #[derive(Default)]
 struct DrainState {
@@ -147,7 +130,7 @@ pub(super) fn drain(session: &mut Session<'_, '_>, args: &HostDrain) -> Outcome 
     let continues = format!(
         "{host} keeps draining. Repeat this command to wait again, or cancel with 'aurora host activate {host}'."
     );
-    print_on_interrupt(&format!("Interrupted. {continues}"));
+    InterruptNotice::install().set(&format!("Interrupted. {continues}"));
     session.ctx.info(&format!("Draining {host}"));
     let timeout = args.timeout.map(|span| Duration::from_secs(span.0));
     let state = follow(session, &cluster, &host, timeout)?;
