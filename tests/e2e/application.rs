@@ -37,16 +37,13 @@ fn prune_removes_only_jobs_that_left_an_explicit_application() {
     world.start_scheduler();
     world.wait_for_leader();
     // Files that use the variable for something else are named after the file, `app`.
-    deploy(
-        &world,
-        &file("object()", &["prod/a", "prod/implicit"]),
-        &[],
-        0,
-    );
+    let ignored = "application is ignored";
+    let object = file("object()", &["prod/a", "prod/implicit"]);
+    assert_has(&deploy(&world, &object, &[], 0), &[ignored]);
     let other_use = file("'My shop'", &["prod/a"]);
     assert_has(
         &deploy(&world, &other_use, &[], 0),
-        &["keep implicit", "job remove"],
+        &["keep implicit", "job remove", ignored],
     );
     assert_has(
         &deploy(&world, &other_use, &["--prune"], 3),

@@ -22,7 +22,7 @@ Answer:
         "places": {FIELD: [FILE, LINE], ...},
         "problem": [FIELD, TEXT] | null}, ...],     a reference that cannot be followed
      "hooks": [NAME, ...],
-     "application": TEXT | null}     the file's variable `application`, if it is an ASCII string
+     "application": TEXT | null}     the file's variable `application`; empty unless it is an ASCII string
 
 FIELD is a path such as ".task.resources.cpu", whose line gave the attribute; with a dot at its end it
 is that of a struct, whose line made it. Text still has its `{{&escapes}}`, and the references that have
@@ -87,7 +87,7 @@ class Loader(object):
         # Older files may use the variable for something else, which must not fail their loading.
         is_name = type(application) is str and all(ord(char) < 128 for char in application)
         return {
-            "application": application if is_name else None,
+            "application": application if is_name or application is None else "",
             "jobs": None if jobs is None else [handover.of_job(job) for job in jobs],
             "hooks": [hooks.name_of(hook) for hook in self._hooks],
         }

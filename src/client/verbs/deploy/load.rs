@@ -33,6 +33,13 @@ pub(super) fn jobs(session: &mut Session<'_, '_>, args: &Deploy) -> Result<Loade
         wanted.extend(name.select(&valid, &place)?.iter().map(ToString::to_string));
     }
     let application = Application::new(&file, &valid, args.prune)?;
+    if file.application.is_some() && !application.is_explicit {
+        session.ctx.print_error(&format!(
+            "Warning: {place}: application is ignored, because it is not a string of 1 to 255 letters, digits, '_', \
+             '-' and '.'. The application is named '{}' after the file, and --prune will not remove its jobs.",
+            application.name
+        ));
+    }
     let selected = keys
         .iter()
         .filter(|key| wanted.is_empty() || wanted.contains(&key.to_string()));
