@@ -114,6 +114,11 @@ class Syntax(LoaderTest):
             self.assertEqual(expected, task(job)["notify"])
             self.assertNotIn("notify", executor_data(job))
 
+    def test_stop_timeout_is_part_of_the_runtime(self) -> None:
+        job = self.one("stop_timeout_secs=86400")
+        self.assertEqual(86400, task(job)["runtime"]["stopTimeoutSecs"])
+        self.assertNotIn("stop_timeout_secs", executor_data(job))
+
     def test_errors_name_the_field(self) -> None:
         self.refused("unbound", "Job.task.processes[0].cmdline", "add Data('x')", process="cmdline='{{data[x]}}'")
         self.refused("type", "Job.task.processes[0].stop_signal", "one of TERM", process="stop_signal=2")
@@ -122,7 +127,8 @@ class Syntax(LoaderTest):
             ("Job.expose[0].port", "1 to 65535", "expose=[Expose('a', 65536)]"),
             ("Job.expose[0].port", "required", "expose=[Expose('a')]"),
             ("Job.timeout_secs", "out of range", "timeout_secs=-1"),
-            ("Job.stop_timeout_secs", "out of range", "stop_timeout_secs=0"),
+            ("Job.stop_timeout_secs", "expected 1 to 86400", "stop_timeout_secs=0"),
+            ("Job.stop_timeout_secs", "expected 1 to 86400", "stop_timeout_secs=86401"),
             ("Job.notify.url", "must start with https://", "notify=Notify('chat.example')"),
             ("Job.files[0]", "expected a Files", "files=['app']"),
             ("Job.env[A]", "one of String, Secret", "env={'A': None}"),
