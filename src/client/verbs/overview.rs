@@ -115,8 +115,15 @@ fn row(key: &ClusterJob, status: &JobStatus, zone: &TimeZone) -> [String; 10] {
         or_dash(status.usage.as_ref().map(memory).unwrap_or_default()),
         or_dash(ports.join(",")),
         or_dash(next_run.unwrap_or_default()),
-        or_dash(problems.join("; ")),
+        or_dash(join_causes(&problems)),
     ]
+}
+
+/// Joins causes, some of which end by quoting a sentence.
+fn join_causes(causes: &[&str]) -> String {
+    let causes = causes.iter().map(|it| (*it).to_owned());
+    let joined = causes.reduce(|all, next| format!("{}; {next}", all.trim_end_matches('.')));
+    joined.unwrap_or_default()
 }
 
 fn cpu(usage: &JobUsage) -> String {
@@ -165,6 +172,14 @@ fn to_json(key: &ClusterJob, status: &JobStatus, zone: &TimeZone) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn causes_are_joined_without_a_period() {
+        assert_eq!(
+            join_causes(&["failed with status 1.", "1 starting"]),
+            "failed with status 1; 1 starting"
+        );
+    }
 
     #[test]
     fn filter_matches_consecutive_parts() {
