@@ -5,7 +5,7 @@ use super::Api;
 use super::respond::{self, Rejection};
 use aurora_access::Caller;
 use aurora_thrift::api::{
-    ExecutorConfig, JobConfiguration, JobUpdateDetails, ScheduledTask, TaskConfig,
+    ExecutorConfig, JobConfiguration, JobUpdateDetails, RuntimeConfig, ScheduledTask, TaskConfig,
 };
 use std::collections::BTreeSet;
 
@@ -26,6 +26,7 @@ impl Api {
 /// Lists the fields to keep, so that a new field is hidden by default.
 fn config(config: &mut TaskConfig) {
     let full = std::mem::take(config);
+    let stop_timeout_secs = full.runtime.and_then(|it| it.stop_timeout_secs);
     *config = TaskConfig {
         job: full.job,
         owner: full.owner,
@@ -38,6 +39,11 @@ fn config(config: &mut TaskConfig) {
         executor_config: full.executor_config.map(|executor| ExecutorConfig {
             name: executor.name,
             data: None,
+        }),
+        // Clients wait this much longer for a killed task.
+        runtime: stop_timeout_secs.map(|_| RuntimeConfig {
+            stop_timeout_secs,
+            ..RuntimeConfig::default()
         }),
         ..TaskConfig::default()
     };
@@ -74,6 +80,24 @@ pub(super) fn update(details: &mut JobUpdateDetails) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_stop_timeout_remains_of_the_runtime() {
+        let public = RuntimeConfig {
+            stop_timeout_secs: Some(900),
+            ..RuntimeConfig::default()
+        };
+        let env = [("A".to_owned(), "private".to_owned())].into();
+        let mut wire = TaskConfig {
+            runtime: Some(RuntimeConfig {
+                env,
+                ..public.clone()
+            }),
+            ..TaskConfig::default()
+        };
+        config(&mut wire);
+        assert_eq!(wire.runtime, Some(public));
+    }
 
     #[test]
     fn probe_result_is_hidden() {
