@@ -267,6 +267,19 @@ fn deploy_works_without_applications_on_an_earlier_scheduler_and_level() {
             &deploy(&world, &jobs, &["--prune"], 4),
             &["feature level 6"],
         );
+        for (config, warns) in [
+            ("", false),
+            ("guarded=True", true),
+            ("progress_deadline_secs=9", true),
+        ] {
+            let web = format!("service('web', update_config=UpdateConfig({config}))");
+            let plan = deploy(&world, &web, &["--dry-run"], 0);
+            assert_eq!(
+                plan.contains("ignored below feature level 6"),
+                warns,
+                "{plan}"
+            );
+        }
         world.kill_scheduler();
     }
 }

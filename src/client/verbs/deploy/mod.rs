@@ -160,6 +160,7 @@ fn plan_all(
             step.key.cluster
         )));
     }
+    steps.iter_mut().for_each(Step::warn_unguarded);
     data::plan(session, &file.application, leftovers.as_deref(), &mut steps);
     Ok((steps, leftovers.unwrap_or_default()))
 }

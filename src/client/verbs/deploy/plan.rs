@@ -231,6 +231,21 @@ impl Step {
         ));
     }
 
+    /// Warns about update settings that the cluster drops. They need the same feature level as applications.
+    pub(super) fn warn_unguarded(&mut self) {
+        let settings = self.job.update.as_ref();
+        let is_set = settings
+            .is_ok_and(|it| it.guarded == Some(true) || it.progress_deadline_secs.is_some());
+        if is_set
+            && self.kind == Kind::Service
+            && self.action.is_change()
+            && self.application.is_none()
+        {
+            let warning = "guarded and progress_deadline_secs are ignored below feature level 6";
+            self.warnings.push(warning.to_owned());
+        }
+    }
+
     fn update_settings(&self) -> Result<JobUpdateSettings, CommandError> {
         self.job.update.clone().map_err(|reason| {
             let message = format!("Error loading configuration: {reason}");
