@@ -62,27 +62,30 @@ impl Api {
         let environment = respond::required(args.environment.as_deref(), "environment")?;
         let name = respond::required(args.name.as_deref(), "name")?;
         let tables = self.scheduler.read().await?;
-        let keys = tables.stored_records().map(|it| it.key());
-        let keys: Vec<_> = keys
-            .filter(|it| (it.role(), it.environment()) == (role, environment))
+        let records: Vec<_> = (tables.stored_records())
+            .filter(|it| (it.key().role(), it.key().environment()) == (role, environment))
             .collect();
+        let keys = Vec::from_iter(records.iter().map(|it| it.key()));
         // A revision contains a checksum of the configuration.
         let hidden = self.hidden(caller, keys).await?;
-        let records = tables.stored_records();
-        let jobs = records
-            .filter(|it| !hidden.contains(it.key()))
-            .filter_map(|record| {
-                let (key, application) = (record.key(), record.application()?);
-                let is_member = (key.role(), key.environment(), &*application.name)
-                    == (role, environment, name);
-                (is_member && *record.state() != JobState::Killed).then(|| ApplicationJob {
+        let mut jobs = Vec::new();
+        for record in records.into_iter().filter(|it| !hidden.contains(it.key())) {
+            let (key, application) = (record.key(), record.application());
+            if let Some(application) = application.filter(|it| it.name == name)
+                && *record.state() != JobState::Killed
+            {
+                jobs.push(ApplicationJob {
                     key: Some(convert::job_key_to_wire(key)),
                     is_explicit: application.is_explicit,
                     revision: Some(tables.revision(key)),
-                })
-            });
+                    // As in a dry run, an anonymous caller may still authenticate for the change.
+                    is_protected: caller.is_authenticated()
+                        && !self.access.offers(caller, "removeJob", key).await,
+                });
+            }
+        }
         Ok(respond::found(GetApplicationResult {
-            jobs: jobs.collect(),
+            jobs,
             is_recorded: tables.level() >= Application::LEVEL,
         }))
     }

@@ -124,6 +124,41 @@ fn prune_removes_nothing_while_a_service_is_failing() {
 }
 
 #[test]
+fn plan_checks_the_permission_to_prune() {
+    let mut world = World::new("application-permission");
+    let grants = ["scheduleCronJob:*:prod:*", "removeJob:*:prod:b"]
+        .map(|it| format!("thrift.AuroraSchedulerManager:{it}"));
+    let ini = format!(
+        "[users]\ndev = pw, dev\n[roles]\ndev = {}\n",
+        grants.join(", ")
+    );
+    fs::write(world.path("security.ini"), ini).unwrap();
+    fs::write(
+        world.path(".netrc"),
+        "machine 127.0.0.1 login dev password pw\n",
+    )
+    .unwrap();
+    world.flags = vec![
+        "-http_authentication_mechanism=BASIC".into(),
+        "-shiro_realm_modules=INI_AUTHNZ".into(),
+        format!("-shiro_ini_path={}", world.path("security.ini").display()),
+    ];
+    world.start_scheduler();
+    world.wait_for_leader();
+    deploy(&world, &file("'shop'", &["prod/a", "prod/b"]), &[], 0);
+    let output = deploy(
+        &world,
+        &file("'shop'", &["prod/b", "prod/c"]),
+        &["--prune"],
+        10,
+    );
+    assert_has(&output, &["removeJob for a", "Nothing was changed"]);
+    assert_eq!(listed(&world), "prod/a prod/b");
+    deploy(&world, &file("'shop'", &["prod/a"]), &["--prune"], 0);
+    assert_eq!(listed(&world), "prod/a");
+}
+
+#[test]
 fn job_that_is_created_again_without_a_deploy_is_not_pruned() {
     let mut world = World::new("application-again");
     world.start_scheduler();

@@ -36,6 +36,8 @@ thrift_struct! {
         1 key "key": opt JobKey,
         2 is_explicit "isExplicit": plain bool,
         3 revision "revision": opt String,
+        // The caller lacks the permission to remove the job.
+        4 is_protected "isProtected": plain bool,
     }
 
     /// The jobs of an application, ordered by key. `isRecorded` is false below feature level 6.

@@ -26,6 +26,8 @@ pub(super) struct Leftover {
     pub revision: Option<String>,
     /// Whether the application is explicit both in the file and in the job's record.
     pub is_prunable: bool,
+    /// Whether the user lacks the permission to remove it.
+    pub is_protected: bool,
 }
 
 impl Application {
@@ -106,6 +108,7 @@ impl Application {
                     key: ClusterJob { cluster, job },
                     revision: it.revision,
                     is_prunable: self.is_explicit && it.is_explicit,
+                    is_protected: it.is_protected,
                 })
             });
             leftovers.get_or_insert_with(Vec::new).extend(left);

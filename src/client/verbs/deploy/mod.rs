@@ -160,6 +160,15 @@ fn plan_all(
             step.key.cluster
         )));
     }
+    let mut removals = leftovers
+        .iter()
+        .flatten()
+        .filter(|it| args.prune && it.is_prunable);
+    if let Some(Leftover { key, .. }) = removals.find(|it| it.is_protected) {
+        let message =
+            format!("--prune needs the permission removeJob for {key}. Nothing was changed.");
+        return Err(CommandError::new(Exit::Api, message));
+    }
     steps.iter_mut().for_each(Step::warn_unguarded);
     data::plan(session, &file.application, leftovers.as_deref(), &mut steps);
     Ok((steps, leftovers.unwrap_or_default()))
