@@ -159,6 +159,20 @@ fn plan_checks_the_permission_to_prune() {
 }
 
 #[test]
+fn name_of_a_failed_job_does_not_remove_its_namesake() {
+    let world = started("application-ambiguous");
+    deploy(&world, "service('web', watch=0)", &[], 0);
+    deploy(
+        &world,
+        "service('web', 'exit 1', environment='test', watch=60)",
+        &[],
+        4,
+    );
+    assert_has(&run(&world, "job remove web", 6), &["prod/web", "test/web"]);
+    assert_eq!(active(&world, "web"), ["RUNNING"]);
+}
+
+#[test]
 fn job_that_is_created_again_without_a_deploy_is_not_pruned() {
     let mut world = World::new("application-again");
     world.start_scheduler();

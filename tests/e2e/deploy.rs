@@ -223,6 +223,14 @@ fn plan_rejects_a_task_that_fits_no_host() {
     }
     assert_eq!(active(&world, "web"), ["RUNNING"]);
     assert!(active(&world, "once").is_empty());
+    let cron = "job('nightly', 'true', cpu=1000, cron_schedule='0 3 1 1 *')";
+    assert_has(
+        &deploy(&world, cron, &[], 0),
+        &[
+            "Warning: the job currently does not fit",
+            "nightly: scheduled",
+        ],
+    );
     // The job fits an empty host, so the plan accepts it only after a job that may shrink.
     let large = "service('large', cpu=255.95)";
     let output = deploy(&world, large, &["--dry-run"], 4);

@@ -191,6 +191,17 @@ impl Cluster {
         );
     }
 
+    /// The revision of a job contains a checksum of its configuration.
+    fn assert_application_is_hidden_from(&self, user: Option<&str>) {
+        let job = serde_json::json!({"role": role(), "environment": "devel", "name": "web"});
+        let record =
+            serde_json::json!({"job": job, "deployment": {"application": {"name": "web"}}});
+        self.api(Some(OWNER), "setJobApplication", &record.to_string());
+        let list = |user| self.api(user, "getApplication", &job.to_string()).1;
+        assert!(list(Some(OWNER)).contains("revision"));
+        assert!(!list(user).contains("revision"));
+    }
+
     fn assert_observer_is_private(&self) {
         let task = &self.task;
         for path in [
@@ -217,6 +228,8 @@ impl Cluster {
 fn private_cluster_shows_only_states_to_anonymous_readers() {
     let mut cluster = Cluster::start("private-reads", "-public_reads=false");
     cluster.assert_hidden_from(None);
+    cluster.assert_application_is_hidden_from(None);
+    cluster.assert_application_is_hidden_from(Some(OTHER));
     cluster.assert_hidden_from(Some(OTHER));
     let page = format!("/scheduler/{}/devel/web", role());
     assert!(cluster.get(None, &page).1.contains("RUNNING"));

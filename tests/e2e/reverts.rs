@@ -56,3 +56,31 @@ fn revert_skips_a_version_that_was_failing_when_it_was_replaced() {
     assert_eq!(run(&world, "job versions web", 0).matches(note).count(), 1);
     assert_has(&run(&world, "job revert web 2", 0), &["to version 2."]);
 }
+
+#[test]
+fn revert_finishes_a_rollback_after_a_second_failed_deploy() {
+    let world = started("revert-unfinished");
+    let web = |cmd: &str| format!("service('web', '{cmd}', instances=2, watch=3)");
+    deploy(
+        &world,
+        &web("test ! -e {{dir}}/broken && exec sleep 601"),
+        &[],
+        0,
+    );
+    // Instance 1 fails in both directions, which leaves instance 0 on version 2.
+    fs::write(world.path("broken"), "").unwrap();
+    let partial = web("test {{mesos.instance}} = 0 && exec sleep 602");
+    assert_has(
+        &deploy(&world, &partial, &[], 4),
+        &["The rollback failed too"],
+    );
+    // The instance that is down is updated first.
+    deploy(&world, &web("exit 1"), &[], 4);
+    fs::remove_file(world.path("broken")).unwrap();
+    assert_has(
+        &run(&world, "status", 0),
+        &["instance 0 does not run version 1"],
+    );
+    assert_has(&run(&world, "job revert web", 0), &["to version 1."]);
+    assert!(!run(&world, "status", 0).contains("not run version"));
+}

@@ -415,6 +415,16 @@ class Updates(LoaderTest):
                 (got["updateGroupSize"], got["waitForBatchCompletion"], got["updateStrategy"]),
             )
 
+    def test_extensions_are_sent_only_if_set(self):
+        names = ("guarded", "overlap", "progressDeadlineSecs")
+        for config, expected in (
+            ("overlap = False", [None, None, None]),
+            ("guarded = False", [False, None, None]),
+            ("guarded = True, overlap = True, progress_deadline_secs = 90", [True, True, 90]),
+        ):
+            got = self.settings(config)
+            self.assertEqual(expected, [got.get(name) for name in names])
+
     def test_pulses(self):
         self.assertEqual(60000, self.settings("pulse_interval_secs = 60")["blockIfNoPulsesAfterMs"])
 
@@ -428,6 +438,7 @@ class Updates(LoaderTest):
                 "wait_for_batch_completion: cannot be combined",
             ),
             ("update_strategy = VariableBatchUpdateStrategy(batch_sizes = [0])", "more than 0"),
+            ("progress_deadline_secs = 0", "progress_deadline_secs: must be more than 0"),
             ("watch_secs = 10**7", "out of range"),
         ):
             error = self.update(config)["Err"]
