@@ -3,7 +3,8 @@
 use crate::exit::{CommandError, Exit};
 use crate::key::{ClusterJob, KeyError, TaskInstance};
 use crate::names::JobName;
-use crate::session::Session;
+use crate::session::{Session, instance_of};
+use crate::task::is_active;
 use aurora_thrift::api::{ACTIVE_STATES, ScheduleStatus, ScheduledTask};
 use std::collections::BTreeSet;
 use std::fmt;
@@ -98,16 +99,14 @@ impl InstanceName {
         let mut tasks = session.tasks(&key, states, instances.as_ref(), Exit::Api)?;
         tasks.sort_by_key(|task| {
             // Of two active tasks, the one that represents the instance comes last.
-            let is_active = task.status.is_some_and(|it| ACTIVE_STATES.contains(&it));
             let created = task.task_events.first().map(|it| it.timestamp);
-            (is_active && task.is_secondary.is_none(), created)
+            (is_active(task) && task.is_secondary.is_none(), created)
         });
         let describe = |task: &ScheduledTask| {
-            let assigned = task.assigned_task.as_ref()?;
             let found = TargetTask {
                 key: key.clone(),
-                instance: u32::try_from(assigned.instance_id).ok()?,
-                id: assigned.task_id.clone()?,
+                instance: instance_of(task)?,
+                id: task.assigned_task.as_ref()?.task_id.clone()?,
                 is_active: ACTIVE_STATES.contains(&task.status?),
             };
             let is_match = match selection {

@@ -10,7 +10,7 @@ use crate::exit::{CommandError, Exit, Outcome};
 use crate::key::InstanceSpec;
 use crate::render::logs::{Format, Names, Printer};
 use crate::session::{Session, instance_of, show_instances, task_query};
-use crate::task::{config_of, id_of, is_active};
+use crate::task::{config_of, host_of, id_of, is_active};
 use aurora_base::clock::Instant;
 use aurora_model::job_data::JobData;
 use aurora_protocol::log_details::LogOptions;
@@ -423,9 +423,8 @@ impl<'a> Reader<'a> {
 
 /// Returns the sort key and initial state for a task that has been assigned to a host.
 fn followed(task: &ScheduledTask) -> Option<((i64, String), FollowedTask)> {
-    let assigned = task.assigned_task.as_ref()?;
-    let id = assigned.task_id.clone()?;
-    let host = assigned.slave_host.clone().filter(|it| !it.is_empty())?;
+    let id = task.assigned_task.as_ref()?.task_id.clone()?;
+    let host = host_of(task)?.to_owned();
     let end = (!is_active(task)).then(|| {
         let status = task
             .status

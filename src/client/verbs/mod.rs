@@ -38,6 +38,7 @@ use super::args::{
 use super::exit::{CommandError, Outcome};
 use super::key::KeyError;
 use super::session::{Session, instance_of};
+use crate::task::config_of;
 use aurora_thrift::api::{ScheduledTask, SlaPolicy};
 use update::Change;
 
@@ -149,8 +150,7 @@ fn check_limits(batch_size: u32, max_total_failures: i64) -> Result<(), CommandE
 /// Warns if the job has an SLA policy: neither kill nor restart respects it.
 fn warn_about_sla_policy(session: &mut Session<'_, '_>, tasks: &[ScheduledTask], doing: &str) {
     let promises = |task: &ScheduledTask| {
-        let config = task.assigned_task.as_ref().and_then(|a| a.task.as_ref());
-        let policy = config.and_then(|c| c.sla_policy.as_ref());
+        let policy = config_of(task).and_then(|c| c.sla_policy.as_ref());
         matches!(
             policy,
             Some(SlaPolicy::CountSlaPolicy(_) | SlaPolicy::PercentageSlaPolicy(_))
