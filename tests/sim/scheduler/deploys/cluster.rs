@@ -303,11 +303,15 @@ impl Cluster {
     }
 
     fn change_connections(&mut self) {
+        // A replacement waits for room only briefly, so that a partition would rarely begin in that time.
+        let mut replacements = self.checker.tables.secondary_tasks(&self.config.job);
+        let is_waiting = !self.checker.has_room && replacements.any(|it| it.agent.is_none());
+        let odds = if is_waiting { 30 } else { 200 };
         for agent in &mut self.agents {
             if self.has_partitions
                 && self
                     .rng
-                    .one_in(if agent.is_partitioned { 150 } else { 200 })
+                    .one_in(if agent.is_partitioned { 150 } else { odds })
             {
                 agent.is_partitioned = !agent.is_partitioned;
             }
