@@ -12,6 +12,7 @@ use aurora_model::{
     AgentId, InstanceKey, JobKey, Resources, ScheduleStatus, ScheduledTask, TaskConfig,
 };
 use aurora_storage::Tables;
+use imbl::OrdMap;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -19,9 +20,9 @@ use std::time::Duration;
 const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The resources that are reserved for instances on the hosts that they have left.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Holds {
-    by_agent: BTreeMap<AgentId, BTreeMap<InstanceKey, Resources>>,
+    by_agent: OrdMap<AgentId, BTreeMap<InstanceKey, Resources>>,
     /// The executor's share of each task.
     overhead: Resources,
     reviewed: Instant,
@@ -80,7 +81,7 @@ impl Holds {
             Some(task) if task.status.is_assigned() => {
                 is_guarded(tables, job) && !needs(&task.config, self.overhead).fits(&held)
             }
-            Some(_) => true,
+            Some(task) => tables.is_pinned(task) || is_guarded(tables, job),
             None => tables.updates().active_of(job).is_some(),
         }
     }
@@ -92,14 +93,39 @@ impl Holds {
         agent: &AgentId,
         counts: impl Fn(&InstanceKey) -> bool,
     ) -> Resources {
-        let (holds, none) = (self.by_agent.get(agent), Resources::default());
-        let holds = holds.into_iter().flatten().filter(|(key, _)| counts(key));
-        holds.fold(none, |sum, ((job, instance), held)| {
-            let task = tables.active_instance(job, *instance);
-            let task = task.filter(|it| it.agent.as_ref() == Some(agent));
-            let used = task.map_or(none, |it| needs(&it.config, self.overhead));
-            sum.plus(held.minus(used).max_each(none))
-        })
+        let none = Resources::default();
+        let mut by_job = BTreeMap::new();
+        for (key, held) in self.by_agent.get(agent).into_iter().flatten() {
+            if counts(key) && self.is_needed(tables, key, *held) {
+                let (total, largest) = by_job.entry(&key.0).or_insert((none, none));
+                (*total, *largest) = (total.plus(*held), largest.max_each(*held));
+            }
+        }
+        by_job
+            .into_iter()
+            .fold(none, |sum, (job, (total, largest))| {
+                // Smaller replacements keep their holds, and run within them.
+                let update = tables.updates().active_of(job).map(|it| it.update());
+                let new = update.and_then(|it| Some(&it.desired.as_ref()?.config));
+                let tasks = tables
+                    .tasks_on_agent(agent)
+                    .filter(|it| Some(&it.config) == new);
+                let used = tasks.map(|it| needs(&it.config, self.overhead));
+                let left = used
+                    .filter(|it| !it.fits(&largest))
+                    .fold(total, Resources::minus);
+                sum.plus(left.max_each(none))
+            })
+    }
+
+    /// Returns the resources that are reserved for other jobs.
+    pub(crate) fn held_by_others(
+        &self,
+        tables: &Tables,
+        agent: &AgentId,
+        job: &JobKey,
+    ) -> Resources {
+        self.sum(tables, agent, |key| key.0 != *job)
     }
 
     /// Returns the reserved resources that an unpinned task may not use. Such instances of a job share their holds.

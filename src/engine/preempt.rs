@@ -9,6 +9,7 @@
 //! placed there or the reservation expires. The reservation is extended while victims are still stopping.
 
 use super::capacity::{is_revocable, needs};
+use super::holds::Holds;
 use super::revocable::Revocable;
 use super::step::{Reason, Step};
 use super::timers::Timer;
@@ -117,6 +118,7 @@ struct Victims<'a> {
     demand: &'a Demand<'a>,
     options: &'a EngineOptions,
     revocable: &'a Revocable,
+    holds: &'a Holds,
 }
 
 impl Victims<'_> {
@@ -138,7 +140,10 @@ impl Victims<'_> {
         };
         let is_revocable = is_revocable(config, options);
         let left = self.revocable.left(tables, agent_host, options);
-        let left = left.seen_by(is_revocable, options.revocable);
+        let held = self
+            .holds
+            .held_by_others(tables, &agent_host.agent, &config.job);
+        let left = left.seen_by(is_revocable, options.revocable).minus(held);
         let tasks = tables.tasks_on_agent(&agent_host.agent);
         let freed = |victim: &TaskConfig| {
             self.revocable
@@ -306,6 +311,7 @@ impl Engine {
                 demand: &demand,
                 options: &options,
                 revocable: &self.leader.revocable,
+                holds: &self.leader.holds,
             };
             let Some(victims) = victims.find(agent_host, limits.as_ref(), &step.tables) else {
                 continue;

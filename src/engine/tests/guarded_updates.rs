@@ -405,6 +405,55 @@ fn pending_task_of_another_job_cannot_take_the_room_of_an_update() {
     }
 }
 
+/// Starts an update of `count` instances to smaller ones, and pauses it once they run.
+fn shrink(world: &mut World, count: u32, ram_mb: i64) -> UpdateKey {
+    let update = world.started(&start(sized("j", 1, ram_mb), count, guarded(2)));
+    world.run_all();
+    world.submit(&change(&update, UpdateChange::Pause));
+    update
+}
+
+#[test]
+fn reserved_room_is_not_counted_twice() {
+    let mut world = nearly_full();
+    shrink(&mut world, 2, 1_400);
+    assert_eq!(world.members(), [(1, T::Running); 2]);
+    world.submit(&create(sized("other", 0, 1_000), 1));
+    world.run_all();
+    assert_eq!(world.statuses(&key("other")), [T::Running]);
+}
+
+#[test]
+fn no_task_is_stopped_for_room_that_an_update_keeps() {
+    let mut world = nearly_full();
+    world.submit(&create(sized("other", 0, 800), 1));
+    world.run_all();
+    shrink(&mut world, 1, 1_000);
+    let growth = world.started(&start(sized("other", 1, 2_000), 1, guarded(1)));
+    assert_eq!(world.conclude(&growth).0, S::RolledBack);
+    let mut urgent = sized("urgent", 0, 2_700);
+    urgent.priority = 1;
+    world.submit(&create(urgent, 1));
+    for _ in 0..10 {
+        world.skip(60);
+    }
+    assert_eq!(world.statuses(&key("other")), [T::Running]);
+}
+
+#[test]
+fn failed_update_keeps_no_room() {
+    let mut world = nearly_full();
+    world.set_unready(0, true);
+    let mut settings = guarded(1);
+    settings.rollback_on_failure = false;
+    let update = world.started(&start(sized("j", 1, 5_000), 1, settings));
+    assert_eq!(world.conclude(&update).0, S::Failed);
+    world.submit(&create(sized("other", 0, 2_000), 1));
+    world.run_all();
+    assert_eq!(world.members(), [(1, T::Pending)]);
+    assert_eq!(world.statuses(&key("other")), [T::Running]);
+}
+
 #[test]
 fn finished_update_releases_the_room_that_it_no_longer_needs() {
     let mut world = nearly_full();

@@ -5,6 +5,7 @@
 
 use crate::capacity::{is_revocable, needs};
 use crate::command::Command;
+use crate::holds::Holds;
 use crate::revocable::Revocable;
 use crate::step::Step;
 use crate::{Engine, EngineOptions, commands, expose};
@@ -27,6 +28,7 @@ pub struct Forecast {
     pub(super) options: Arc<EngineOptions>,
     pub(super) hosts: OrdMap<AgentId, Arc<AgentHost>>,
     revocable: Revocable,
+    holds: Holds,
     pub(super) tables: Tables,
     /// Whether an agent may be about to reconnect.
     pub(super) expects_agents: bool,
@@ -38,6 +40,7 @@ impl Engine {
             options: Arc::clone(&self.context.options),
             hosts: self.leader.hosts.snapshot(),
             revocable: self.leader.revocable.clone(),
+            holds: self.leader.holds.clone(),
             tables: self.head.clone(),
             expects_agents: self.seen_at.mono.since(self.leader.disconnected_at) < RECONNECT_GRACE,
         }
@@ -167,9 +170,13 @@ impl Forecast {
             waiting: config,
             tiers: &self.options.tiers,
         };
-        self.capacity_without(agent_host, config, |it| {
-            is_stopping(it) || preempts && victims.can_preempt(&it.config)
-        })
+        let held = self
+            .holds
+            .held_by_others(&self.tables, &agent_host.agent, &config.job);
+        let leaves =
+            |it: &ScheduledTask| is_stopping(it) || preempts && victims.can_preempt(&it.config);
+        self.capacity_without(agent_host, config, leaves)
+            .minus(held)
     }
 
     /// Returns the resources that a host will have for a task once the tasks that `leaves` selects have exited.
