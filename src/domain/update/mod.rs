@@ -50,4 +50,4 @@ pub use status::{awaiting, can_transition, failed, paused, resumed};
 #[cfg(test)]
 pub(crate) use strategy::next_group;
 pub use updater::{Direction, InstanceAction, Turn, TurnOutcome, UpdateHistory, Updater};
-pub use view::{Availability, JobView};
+pub use view::{Availability, JobView, RECONNECT_GRACE};

@@ -367,16 +367,18 @@ fn serving_task_is_not_stopped_for_one_that_fits_no_host() {
     let failures = vec![(Cause::Unplaceable, 0)];
     assert_eq!(world.conclude(&update), (S::RolledBack, failures));
     assert_eq!(world.member(0), old);
+    let message = world.record(&update).events()[1].message.clone().unwrap();
+    assert!(message.contains("any host: Insufficient: RAM"), "{message}");
 }
 
 #[test]
-fn new_leader_waits_for_the_host_on_which_a_replacement_fits() {
+fn update_waits_for_the_host_on_which_a_replacement_fits() {
     let mut world = nearly_full();
     world.submit(&create(sized("other", 0, 800), 1));
     world.run_all();
     world.agent_up("b");
-    world.crash(0);
-    world.agent_up("a");
+    world.skip(60);
+    world.agent_down("b");
     let update = world.started(&start(sized("j", 1, 3_800), 1, guarded(1)));
     world.skip(0);
     world.skip(10);

@@ -84,7 +84,10 @@ impl<'a> UpdatedJob<'a> {
             Cause::TaskExited => format!("Latest failure: instance {instance} exited."),
             Cause::CrashLoop => format!("{name} is in a crash loop{detail}"),
             Cause::Unplaceable if status == ScheduleStatus::Running => {
-                format!("{name} keeps running, because its replacement does not fit on any host")
+                let new = self.record.update().desired.as_ref();
+                let misfit = new.and_then(|it| self.forecast().misfit(&it.config, instance + 1));
+                let reason = misfit.map_or("does not fit on any host".to_owned(), |it| it.1);
+                format!("{name} keeps running, because the new version {reason}")
             }
             Cause::Unplaceable => format!("{name} does not fit on any host{detail}"),
             Cause::NotReady => {

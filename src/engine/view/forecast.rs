@@ -13,14 +13,11 @@ use aurora_base::clock::Now;
 use aurora_base::rng::Rng;
 use aurora_domain::placement::{AgentHost, Demand, Limits, evaluate};
 use aurora_domain::preemption::VictimFilter;
+use aurora_domain::update::RECONNECT_GRACE;
 use aurora_model::{AgentId, Resources, ScheduleStatus, ScheduledTask, TaskConfig};
 use aurora_storage::{Op, Reply, ReplyCode, Tables};
 use imbl::OrdMap;
 use std::sync::Arc;
-use std::time::Duration;
-
-/// Time within which an agent is expected to reconnect after a disconnect or failover.
-const RECONNECT_GRACE: Duration = Duration::from_secs(30);
 
 /// A snapshot of the engine's state. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -70,7 +67,9 @@ impl Forecast {
                 && evaluate(&demand, &agent_host.candidate(), limits.as_ref(), capacity).is_none()
         };
         let pin = self.tables.pin_of(task);
-        let hosts = self.hosts.values();
+        // A replacement usually fits where the previous task runs, and on a full cluster only there.
+        let own = task.agent.as_ref().and_then(|it| self.hosts.get(it));
+        let hosts = own.into_iter().chain(self.hosts.values());
         let hosts =
             hosts.filter(|it| pin.is_none_or(|pin| pin.agent == it.agent || pin.host == *it.host));
         let mut candidates = hosts.filter(|it| it.connected || self.expects_agents);

@@ -3,7 +3,7 @@
 //! Deadlines are measured from stored events, so they survive a failover.
 
 use super::Updater;
-use crate::update::{Availability, InjectedBug, JobView};
+use crate::update::{Availability, InjectedBug, JobView, RECONNECT_GRACE};
 use aurora_model::{
     InstanceId, ScheduleStatus, ScheduledTask, UpdateFailure, UpdateFailureCause as Cause,
 };
@@ -11,9 +11,6 @@ use std::time::Duration;
 
 /// Time for which a task must fit no host. Covers the lag of the agents' user lookups.
 const UNPLACEABLE_GRACE: Duration = Duration::from_secs(3);
-
-/// Time in which a new leader lets no deadline expire, because agents have yet to report what happened meanwhile.
-const TERM_GRACE: Duration = Duration::from_secs(30);
 
 impl Updater {
     /// Returns the failure of an instance that is not going to run its target configuration in time.
@@ -40,8 +37,13 @@ impl Updater {
         if is_kept || task.status == Pending && !job.will_place(&task) {
             let since = unplaceable_since.unwrap_or(job.now());
             self.unplaceable.insert(instance, since);
-            is_unplaceable = job.now().since(since) >= UNPLACEABLE_GRACE
-                && (!is_kept || job.term_age() >= TERM_GRACE);
+            // Nothing is down while a task is kept, so a disconnected host gets time to return.
+            let grace = if is_kept {
+                RECONNECT_GRACE
+            } else {
+                UNPLACEABLE_GRACE
+            };
+            is_unplaceable = job.now().since(since) >= grace;
         }
         let waited = time_without_progress(&task, job).min(job.age(self.resumed_at));
         if !is_unplaceable && (is_kept || !has_expired(waited, limit, job)) {
@@ -83,7 +85,8 @@ fn has_expired(mut waited: Duration, limit: Duration, job: &impl JobView) -> boo
     if InjectedBug::RestartDeadline.is_on() {
         waited = waited.min(job.term_age());
     }
-    waited >= limit && job.term_age() >= TERM_GRACE && !InjectedBug::WaitForever.is_on()
+    // Agents have yet to report to a new leader what happened meanwhile.
+    waited >= limit && job.term_age() >= RECONNECT_GRACE && !InjectedBug::WaitForever.is_on()
 }
 
 /// Every event of a task is progress, except that hosts could reject it and its replacements forever.
