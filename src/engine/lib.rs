@@ -459,7 +459,9 @@ impl Engine {
             }
             DriverEvent::Data { agent, report } => self.data_report(now, &agent, report),
             DriverEvent::ProcessFailures { agent, failures } => {
-                self.handle_process_failures(now, &agent, failures);
+                for (task, failure) in failures {
+                    self.handle_process_failure(now, &agent, &task, failure);
+                }
             }
             DriverEvent::Status { agent, report } => self.status(now, &agent, &report),
             DriverEvent::TaskUnreachable {

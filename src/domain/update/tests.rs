@@ -303,6 +303,10 @@ impl JobView for Job {
         true
     }
 
+    fn restarting_for(&self, _: &ScheduledTask) -> Option<Duration> {
+        None
+    }
+
     fn now(&self) -> aurora_base::clock::Instant {
         aurora_base::clock::Instant::ZERO
     }

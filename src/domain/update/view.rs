@@ -39,6 +39,9 @@ pub trait JobView {
     /// Whether a task with this configuration will be placed once `old` has stopped.
     fn can_replace(&self, old: &ScheduledTask, config: &Arc<TaskConfig>) -> bool;
 
+    /// Returns for how long a running task has been down because its processes fail and restart, if it is.
+    fn restarting_for(&self, task: &ScheduledTask) -> Option<Duration>;
+
     /// Returns the current time.
     fn now(&self) -> Instant;
 

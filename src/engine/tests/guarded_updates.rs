@@ -9,11 +9,10 @@ use aurora_model::{
     UpdateStrategy,
 };
 use aurora_protocol::driver::DriverEvent;
-use aurora_protocol::usage::ProcessFailure;
 use std::sync::Arc;
 use std::time::Duration;
 
-fn guarded(batch_size: i32) -> UpdateSettings {
+pub(super) fn guarded(batch_size: i32) -> UpdateSettings {
     UpdateSettings {
         guarded: Some(true),
         progress_deadline_secs: Some(100),
@@ -46,13 +45,13 @@ impl World {
         world
     }
 
-    fn member(&self, instance: u32) -> Arc<ScheduledTask> {
+    pub(super) fn member(&self, instance: u32) -> Arc<ScheduledTask> {
         let tables = self.tables();
         Arc::clone(tables.active_instance(&key("j"), instance).unwrap())
     }
 
     /// Returns the version and state of each instance.
-    fn members(&self) -> Vec<(i64, T)> {
+    pub(super) fn members(&self) -> Vec<(i64, T)> {
         let (tables, job) = (self.tables(), key("j"));
         let mut tasks: Vec<_> = tables.active_tasks_of_job(&job).collect();
         tasks.sort_by_key(|it| it.instance);
@@ -89,13 +88,13 @@ impl World {
         host
     }
 
-    fn skip(&mut self, secs: u64) {
+    pub(super) fn skip(&mut self, secs: u64) {
         self.pass(Duration::from_secs(secs));
         self.run_until_idle();
     }
 
     /// Lets all tasks become ready until the update ends. Returns its state and the failures that it recorded.
-    fn conclude(&mut self, update: &UpdateKey) -> (S, Vec<(Cause, u32)>) {
+    pub(super) fn conclude(&mut self, update: &UpdateKey) -> (S, Vec<(Cause, u32)>) {
         for _ in 0..30 {
             if self.state(update).is_active() {
                 self.run_all();
@@ -210,74 +209,6 @@ fn late_failure_rolls_back_only_a_guarded_update() {
         assert_eq!(world.conclude(&update).0, expected);
         assert_eq!(world.member(2) == untouched, expected == S::RolledBack);
     }
-}
-
-/// Starts an update to a version with the processes `main` and `helper`, of which the second is ephemeral.
-fn start_with_processes(world: &mut World, count: u32) -> UpdateKey {
-    let mut config = version("j", 1);
-    let data =
-        r#"{"task": {"processes": [{"name": "main"}, {"name": "helper", "ephemeral": true}]}}"#;
-    config.executor.as_mut().unwrap().data = Some(data.into());
-    let update = world.started(&start(config, count, guarded(1)));
-    world.run_all();
-    update
-}
-
-fn fail_process(world: &mut World, process: &str, streak: u32) {
-    let task = world.member(0);
-    let failure = ProcessFailure {
-        process: process.to_owned(),
-        streak,
-        at: world.now.wall,
-        exit: None,
-        restarted_at: None,
-    };
-    let (agent, failures) = (
-        task.agent.clone().unwrap(),
-        vec![(task.id.clone(), failure)],
-    );
-    let event = DriverEvent::ProcessFailures { agent, failures };
-    world.engine.handle_driver(world.now, event);
-    world.run_until_idle();
-}
-
-#[test]
-fn crash_loop_within_a_task_fails_an_update_but_not_a_creation() {
-    let failed = (S::RolledBack, vec![(Cause::CrashLoop, 0)]);
-    let succeeded = (S::RolledForward, vec![]);
-    for (old, process, delay, expected) in [
-        (2, "main", 0, &failed),
-        // Instance 0 is already done.
-        (2, "main", 20, &failed),
-        (2, "helper", 0, &succeeded),
-        (0, "main", 0, &succeeded),
-    ] {
-        let mut world = if old > 0 {
-            with_job(old)
-        } else {
-            World::new(1)
-        };
-        world.agent_up("a");
-        let update = start_with_processes(&mut world, 2);
-        world.skip(delay);
-        fail_process(&mut world, process, 3);
-        assert_eq!(
-            &world.conclude(&update),
-            expected,
-            "{old} {process} {delay}"
-        );
-    }
-}
-
-#[test]
-fn failed_process_is_watched_again() {
-    let mut world = with_job(1);
-    let update = start_with_processes(&mut world, 1);
-    world.skip(5);
-    fail_process(&mut world, "main", 1);
-    world.skip(12);
-    assert_eq!(world.state(&update), S::RollingForward);
-    assert_eq!(world.conclude(&update), (S::RolledForward, vec![]));
 }
 
 #[test]

@@ -23,6 +23,7 @@ mod offers;
 mod overlap;
 mod placing;
 mod preempt;
+mod process_failures;
 mod readiness;
 mod rename;
 mod restore;

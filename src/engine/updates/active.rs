@@ -77,8 +77,7 @@ impl ActiveUpdates {
         if let Some(record) = record {
             self.roll(tables, record);
         }
-        let is_rolling = |task: &Arc<ScheduledTask>| self.rolling.contains_key(task.job());
-        (self.restarting).retain(|id, _| tables.task(id).is_some_and(is_rolling));
+        self.recall_restarts(tables);
     }
 
     /// Creates an updater for an update, if it is rolling.

@@ -103,7 +103,7 @@ impl<'a> UpdatedJob<'a> {
     /// Returns why a task is in its state.
     fn detail(&self, task: &ScheduledTask) -> Option<String> {
         if let Some(restarting) = self.engine.leader.updates.restarting.get(&task.id) {
-            return Some(restarting.failure.describe());
+            return Some(restarting.latest.describe());
         }
         let pending = &self.engine.leader.pending;
         let group = pending
@@ -137,12 +137,11 @@ impl JobView for UpdatedJob<'_> {
             Some(agent) => task.status == ScheduleStatus::Partitioned || !self.is_reachable(agent),
             None => self.needs_absent_host(task),
         };
-        let restarting = self.engine.leader.updates.restarting.get(&task.id);
         if is_unknown {
             Availability::Unknown
         } else if task.status == ScheduleStatus::Running
             && !self.engine.is_reported_unready(task)
-            && restarting.is_none_or(|it| it.until <= self.now.mono)
+            && self.restarting_for(task).is_none()
         {
             Availability::Up
         } else {
@@ -174,6 +173,11 @@ impl JobView for UpdatedJob<'_> {
             .is_some()
             || old.agent.as_ref().is_some_and(|it| hosts.get(it).is_none())
             || self.forecast().will_place_without(&new(), old)
+    }
+
+    fn restarting_for(&self, task: &ScheduledTask) -> Option<Duration> {
+        let restarting = self.engine.leader.updates.restarting.get(&task.id)?;
+        (self.now.mono < restarting.until).then(|| self.now.mono.since(restarting.since))
     }
 
     fn now(&self) -> Instant {

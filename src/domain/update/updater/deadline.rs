@@ -98,5 +98,6 @@ fn time_without_progress<'a>(mut task: &'a ScheduledTask, job: &'a impl JobView)
     {
         task = ancestor;
     }
-    job.age(task.last_event_at().unwrap_or_default())
+    let restarting = job.restarting_for(task);
+    restarting.unwrap_or_else(|| job.age(task.last_event_at().unwrap_or_default()))
 }

@@ -250,9 +250,8 @@ impl Updater {
         (self.deadline.is_some() || self.overlaps).then_some(&self.waiting)
     }
 
-    /// Records that a task has terminated, or is in a crash loop. This counts as a failure if its instance is being
-    /// updated, it ran the target configuration, and no stop was requested (a kill may still be in flight when a
-    /// rollback starts).
+    /// Records that a task has terminated. This counts as a failure if its instance is being updated, it ran the target
+    /// configuration, and no stop was requested (a kill may still be in flight when a rollback starts).
     ///
     /// A guarded update also counts it if the instance is done, and then watches the replacement.
     pub fn handle_exit(&mut self, task: &ScheduledTask) {
@@ -270,6 +269,18 @@ impl Updater {
         if is_watched && !is_excused && self.count_failure(task) {
             self.working.insert(instance);
             self.waiting.insert(instance);
+        }
+    }
+
+    /// Watches a new task again because a process has failed within it, which amounts to this many `failures` so far.
+    pub fn handle_restart(&mut self, task: &ScheduledTask, failures: u32) {
+        let instance = task.instance;
+        if self.direction == Direction::Forward && !self.failed.contains(&instance) {
+            self.working.insert(instance);
+            self.waiting.insert(instance);
+            if failures > self.failures.get(&instance).map_or(0, |it| it.0) {
+                self.failures.insert(instance, (failures, task.id.clone()));
+            }
         }
     }
 
