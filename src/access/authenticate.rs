@@ -54,9 +54,11 @@ impl Access {
         let result = self.authenticate(claim).await;
         let is_authenticated = result.as_ref().is_ok_and(Caller::is_authenticated);
         // Kerberos accepts a token only once, and a wrong password must count as one attempt.
-        if result.is_ok() == self.kerberos.is_some()
-            && let Some(attempt) = self.attempt(claim)
-        {
+        let is_kept = match self.kerberos {
+            Some(_) => result.is_ok() && claim.forwarded.is_none(),
+            None => result.is_err(),
+        };
+        if is_kept && let Some(attempt) = self.attempt(claim) {
             self.early_results.insert(attempt, result, clock::now());
         }
         is_authenticated
