@@ -332,6 +332,22 @@ fn old_task_that_dies_is_restarted_until_the_replacement_runs() {
 }
 
 #[test]
+fn old_task_is_restarted_after_both_were_lost_with_their_host() {
+    let settings = UpdateSettings {
+        max_per_instance_failures: 1,
+        ..settings(1)
+    };
+    let mut rollout = Rollout::with_settings(web(OLD, 500), web(NEW, 500), |_| {}, settings);
+    rollout.world.agent_down("a");
+    (0..10).for_each(|_| rollout.wait(60));
+    assert_eq!(rollout.tasks(), [(OLD, T::Pending), (NEW, T::Pending)]);
+    rollout.world.pass(Duration::from_secs(1));
+    add_host(&mut rollout.world, "b");
+    rollout.wait(0);
+    assert_eq!(rollout.tasks(), [(OLD, T::Starting), (NEW, T::Starting)]);
+}
+
+#[test]
 fn drain_moves_both_tasks() {
     let mut rollout = Rollout::with_room();
     add_host(&mut rollout.world, "b");

@@ -48,8 +48,11 @@ impl UpdatedJob<'_> {
     fn is_due(&self, old: &ScheduledTask, new: &ScheduledTask) -> bool {
         let age = self.age(new.last_event_at().unwrap_or_default());
         if new.status == ScheduleStatus::Pending {
+            // Giving up an instance that was lost with its host frees no room, and drops its route.
+            let is_lost = old.agent.is_none() && self.availability(old) == Availability::Unknown;
             // If the replacement could not start even without the old task, that one keeps running.
             return age >= PENDING_MIN
+                && !is_lost
                 && (age >= PENDING_MAX || !self.forecast().has_room(&new.config, 1))
                 && self.engine.unavailable_secrets(&new.config).is_none()
                 && self.forecast().will_place_without(new, old)
