@@ -348,6 +348,26 @@ fn old_task_is_restarted_after_both_were_lost_with_their_host() {
 }
 
 #[test]
+fn replacement_that_waited_for_a_host_is_placed_before_the_old_task_stops() {
+    let mut world = World::new(1);
+    add_host(&mut world, "a");
+    world.submit(&create(web(OLD, 500), 1));
+    world.run_all();
+    world.agent_down("a");
+    let settings = UpdateSettings {
+        overlap: true,
+        ..settings(1)
+    };
+    world.started(&start(web(NEW, 500), 1, settings));
+    world.pass(Duration::from_secs(60));
+    world.run_until_idle();
+    world.pass(Duration::from_secs(1));
+    world.agent_up("a");
+    world.run_until_idle();
+    assert_eq!(world.statuses(&key("web")), [T::Running, T::Starting]);
+}
+
+#[test]
 fn drain_moves_both_tasks() {
     let mut rollout = Rollout::with_room();
     add_host(&mut rollout.world, "b");

@@ -50,10 +50,15 @@ impl UpdatedJob<'_> {
         if new.status == ScheduleStatus::Pending {
             // Giving up an instance that was lost with its host frees no room, and drops its route.
             let is_lost = old.agent.is_none() && self.availability(old) == Availability::Unknown;
+            // A host or a secret that it has been waiting for may have only just arrived.
+            let pending = &self.engine.leader.pending;
+            let group = pending.group_of(new).and_then(|id| pending.get(id));
+            let was_rejected = || group.is_some_and(|it| !it.nearest.reasons().is_empty());
             // If the replacement could not start even without the old task, that one keeps running.
             return age >= PENDING_MIN
                 && !is_lost
-                && (age >= PENDING_MAX || !self.forecast().has_room(&new.config, 1))
+                && (age >= PENDING_MAX && was_rejected()
+                    || !self.forecast().has_room(&new.config, 1))
                 && self.engine.unavailable_secrets(&new.config).is_none()
                 && self.forecast().will_place_without(new, old)
                 && (self.may_go_down(old) || InjectedBug::MakeRoomRegardless.is_on());
