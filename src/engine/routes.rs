@@ -105,7 +105,14 @@ fn task_routes(
     readiness: &Readiness,
     absent: &BTreeSet<AgentId>,
 ) -> BTreeMap<u16, Route> {
-    let tasks = tables.exposed_tasks().filter(|task| !task.is_secondary);
+    // A task that has been killed to make room keeps its route until it really stops.
+    let is_routed = |task: &&Arc<ScheduledTask>| {
+        let successor = || tables.active_instance(task.job(), task.instance);
+        !task.is_secondary
+            || task.status == ScheduleStatus::Killing
+                && successor().is_some_and(|it| it.agent.is_none())
+    };
+    let tasks = tables.exposed_tasks().filter(is_routed);
     let mut tasks: Vec<_> = tasks.collect();
     // The first task of a port decides its job and settings: the newest one that is not being killed.
     tasks.sort_by_key(|task| {

@@ -407,6 +407,18 @@ fn old_task_stops_first_if_it_is_in_the_way() {
     }
 }
 
+#[test]
+fn old_task_that_makes_room_keeps_its_route_on_an_unreachable_host() {
+    let mut rollout = Rollout::of(web(OLD, 2_500), web(NEW, 2_500), |world| {
+        world.agents.values_mut().next().unwrap().stopping = Some(BTreeSet::new());
+    });
+    rollout.wait(2);
+    assert_eq!(rollout.tasks(), [(NEW, T::Pending), (OLD, T::Killing)]);
+    rollout.world.agent_down("a");
+    rollout.wait(0);
+    assert_eq!(rollout.backends, [rollout.old]);
+}
+
 fn set_quota(world: &mut World, quota: Resources) {
     let role = "role".to_owned();
     world.submit(&Command::Admin(AdminCommand::SetQuota { role, quota }));
