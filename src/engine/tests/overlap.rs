@@ -419,6 +419,29 @@ fn old_task_that_makes_room_keeps_its_route_on_an_unreachable_host() {
     assert_eq!(rollout.backends, [rollout.old]);
 }
 
+#[test]
+fn down_instance_waits_for_the_room_that_a_replacement_took() {
+    let mut world = World::new(1);
+    add_host(&mut world, "a");
+    world.submit(&create(web(OLD, 1_500), 2));
+    world.run_all();
+    let down = world.tables().active_instance(&key("web"), 1).cloned();
+    world.report(&AgentId::new("a"), &down.unwrap().id, TaskState::Failed);
+    world.run_until_idle();
+    let settings = UpdateSettings {
+        guarded: Some(true),
+        overlap: true,
+        ..settings(2)
+    };
+    // With a higher priority, the new task could preempt.
+    let update = world.started(&start(web(OLD, 1_600), 2, settings));
+    for _ in 0..60 {
+        world.run_all();
+        world.pass(Duration::from_secs(1));
+    }
+    assert_eq!(world.state(&update), S::RolledForward);
+}
+
 fn set_quota(world: &mut World, quota: Resources) {
     let role = "role".to_owned();
     world.submit(&Command::Admin(AdminCommand::SetQuota { role, quota }));

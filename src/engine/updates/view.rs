@@ -150,6 +150,11 @@ impl JobView for UpdatedJob<'_> {
     }
 
     fn will_place(&self, task: &ScheduledTask) -> bool {
+        // Another instance's replacement may have taken the room, which returns at its handover.
+        let mut secondary = self.engine.head.secondary_tasks(task.job());
+        if secondary.any(|it| it.instance != task.instance && it.agent.is_some()) {
+            return true;
+        }
         let forecast = self.forecast();
         if self.engine.head.is_pinned(task) {
             return forecast.will_place(task);

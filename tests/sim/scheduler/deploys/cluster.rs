@@ -174,10 +174,7 @@ impl Cluster {
     /// Makes one instance crash until the next version replaces it.
     pub fn break_instance(&mut self) {
         let instance = self.rng.below(self.instances.into()) as u32;
-        // Without room, a replacement can take the host of the broken instance, whose new task then fits nowhere.
-        if self.mode == Mode::StopFirst || self.checker.has_room {
-            self.broken = Some((instance, self.config.resources.cpus));
-        }
+        self.broken = Some((instance, self.config.resources.cpus));
     }
 
     pub fn heal(&mut self) {
