@@ -107,7 +107,10 @@ pub(super) fn of_update(
             _ if status.is_awaiting_pulse() => "update is waiting for a pulse",
             _ => "update is paused",
         };
-        return Some(JobCause::new(CauseKind::Updating, summary));
+        // No other cause covers a replacement that starts beside a healthy task.
+        let mut replacements = states.tables.secondary_tasks(record.key());
+        let probe = replacements.find_map(|it| states.usage.last_probe(it, &states.view.readiness));
+        return Some(JobCause::new(CauseKind::Updating, summary).with_detail(probe.as_deref()));
     }
     let is_own = newest.update.as_ref() == Some(&update.key().id);
     if *record.state() == JobState::Killed || !is_own && update.created() < newest.created {

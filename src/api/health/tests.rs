@@ -135,6 +135,10 @@ impl Cluster {
     }
 
     fn add_failed_update(&mut self) {
+        self.add_update(aurora_model::UpdateStatus::Failed);
+    }
+
+    fn add_update(&mut self, status: aurora_model::UpdateStatus) {
         let (job, id) = (job(), "u".into());
         let update = Arc::new(JobUpdate {
             key: UpdateKey { job, id },
@@ -150,7 +154,7 @@ impl Cluster {
         });
         let event = UpdateEvent {
             at: at(0),
-            status: aurora_model::UpdateStatus::Failed,
+            status,
             user: None,
             message: None,
             failure: Some(UpdateFailure {
@@ -531,6 +535,21 @@ fn probe_result_is_the_private_detail_of_a_starting_instance() {
     let cause = cluster.health(0).causes.remove(0);
     assert_eq!(cause.message(true), "1 starting: status 400");
     assert_eq!(cause.message(false), "1 starting");
+}
+
+#[test]
+fn probe_result_of_a_replacement_is_the_detail_of_its_update() {
+    let mut cluster = Cluster::new();
+    cluster.add_instance(0, S::Running, 0);
+    cluster.add_update(aurora_model::UpdateStatus::RollingForward);
+    let mut task = tasks::task(0, S::Starting, at(0).as_ms(), |it| it.is_service = true);
+    let fields = Arc::make_mut(&mut task);
+    (fields.id, fields.is_secondary) = (TaskId::new("t0"), true);
+    (fields.agent, fields.host) = (Some(AgentId::new("a")), Some("a".into()));
+    cluster.tables.apply(&Op::RestoreTask(task)).unwrap();
+    cluster.set_sample(|it| it.last_probe = Some("status 400".to_owned()));
+    let cause = cluster.health(0).causes.remove(0);
+    assert_eq!(cause.message(true), "update in progress: status 400");
 }
 
 #[test]
