@@ -303,6 +303,10 @@ impl JobView for Job {
         true
     }
 
+    fn expects_agent(&self, _: &ScheduledTask) -> bool {
+        false
+    }
+
     fn restarting_for(&self, _: &ScheduledTask) -> Option<Duration> {
         None
     }

@@ -39,6 +39,9 @@ pub trait JobView {
     /// Whether a task with this configuration will be placed once `old` has stopped.
     fn can_replace(&self, old: &ScheduledTask, config: &Arc<TaskConfig>) -> bool;
 
+    /// Whether the agent of a task is disconnected, but may just be restarting or looking for the new leader.
+    fn expects_agent(&self, task: &ScheduledTask) -> bool;
+
     /// Returns for how long a running task has been down because its processes fail and restart, if it is.
     fn restarting_for(&self, task: &ScheduledTask) -> Option<Duration>;
 

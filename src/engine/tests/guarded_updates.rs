@@ -303,6 +303,26 @@ fn serving_task_is_not_stopped_for_one_that_fits_no_host() {
 }
 
 #[test]
+fn serving_task_is_kept_while_its_agent_reconnects() {
+    for fails_over in [false, true] {
+        let mut world = nearly_full();
+        let old = world.member(0).id.clone();
+        let update = world.started(&start(sized("j", 1, 5_000), 1, guarded(1)));
+        world.skip(5);
+        if fails_over {
+            world.crash(0);
+        } else {
+            world.agent_down("a");
+        }
+        world.skip(2);
+        world.skip(2);
+        world.agent_up("a");
+        assert_eq!(world.conclude(&update).0, S::RolledBack);
+        assert_eq!(world.member(0).id, old);
+    }
+}
+
+#[test]
 fn update_waits_for_the_host_on_which_a_replacement_fits() {
     let mut world = nearly_full();
     world.submit(&create(sized("other", 0, 800), 1));

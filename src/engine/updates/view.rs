@@ -180,6 +180,12 @@ impl JobView for UpdatedJob<'_> {
             || self.forecast().will_place_without(&new(), old)
     }
 
+    fn expects_agent(&self, task: &ScheduledTask) -> bool {
+        task.status == ScheduleStatus::Running
+            && self.engine.expects_agents(self.now)
+            && self.availability(task) == Availability::Unknown
+    }
+
     fn restarting_for(&self, task: &ScheduledTask) -> Option<Duration> {
         let restarting = self.engine.leader.updates.restarting.get(&task.id)?;
         (self.now.mono < restarting.until).then(|| self.now.mono.since(restarting.since))

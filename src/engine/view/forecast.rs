@@ -39,8 +39,13 @@ impl Engine {
             revocable: self.leader.revocable.clone(),
             holds: self.leader.holds.clone(),
             tables: self.head.clone(),
-            expects_agents: self.seen_at.mono.since(self.leader.disconnected_at) < RECONNECT_GRACE,
+            expects_agents: self.expects_agents(self.seen_at),
         }
+    }
+
+    /// Whether an agent may be about to reconnect.
+    pub(crate) fn expects_agents(&self, now: Now) -> bool {
+        now.mono.since(self.leader.disconnected_at) < RECONNECT_GRACE
     }
 }
 

@@ -77,6 +77,14 @@ impl Updater {
             && target.is_some_and(|it| !job.can_replace(task, it))
     }
 
+    /// Whether a task's agent must reconnect first, because only then is it known whether the replacement fits.
+    pub(super) fn must_await_agent(&self, task: &ScheduledTask, job: &impl JobView) -> bool {
+        self.is_guarded
+            && self.direction == Direction::Forward
+            && self.target(task.instance).is_some()
+            && job.expects_agent(task)
+    }
+
     /// Whether a failed update must go on, because it has stopped a task that nothing else would replace.
     pub(super) fn must_finish_replacing(&self, job: &impl JobView) -> bool {
         let is_vacant = |instance: &InstanceId| {

@@ -389,7 +389,9 @@ impl Updater {
             self.min_wait,
             &|at| job.age(at),
         );
-        if step == NextStep::Kill && task.as_ref().is_some_and(|it| self.must_keep(it, job)) {
+        let is_kept =
+            |it: &ScheduledTask| self.must_keep(it, job) || self.must_await_agent(it, job);
+        if step == NextStep::Kill && task.as_deref().is_some_and(is_kept) {
             return NextStep::Wait;
         }
         let is_secondary = task.as_ref().is_some_and(|task| task.is_secondary);
