@@ -9,7 +9,7 @@ use crate::capacity::needs;
 use crate::{Engine, TaskChange};
 use aurora_base::clock::{Instant, Now};
 use aurora_model::{
-    AgentId, InstanceKey, JobKey, Resources, ScheduleStatus, ScheduledTask, TaskConfig,
+    AgentId, InstanceId, InstanceKey, JobKey, Resources, ScheduleStatus, ScheduledTask, TaskConfig,
 };
 use aurora_storage::Tables;
 use imbl::OrdMap;
@@ -37,6 +37,18 @@ fn is_guarded(tables: &Tables, job: &JobKey) -> bool {
     update.is_some_and(|it| it.update().settings.is_guarded())
 }
 
+fn is_placed(tables: &Tables, job: &JobKey, instance: InstanceId) -> bool {
+    let task = tables.active_instance(job, instance);
+    task.is_some_and(|it| it.status.is_assigned())
+}
+
+/// Whether a task is of a kind whose resources are reserved after it. A preempted one must give them up.
+fn is_eligible(tables: &Tables, task: &ScheduledTask) -> bool {
+    let mut states = task.events.iter().map(|event| event.status);
+    (tables.is_pinned(task) || is_guarded(tables, task.job()))
+        && !states.any(|status| status == ScheduleStatus::Preempting)
+}
+
 impl Holds {
     /// Derives the holds from the tables.
     pub(crate) fn of(tables: &Tables, overhead: Resources) -> Self {
@@ -49,6 +61,9 @@ impl Holds {
             ended.rev().filter_map(|(_, id)| tables.task(id))
         };
         for pin in tables.data().iter() {
+            if is_placed(tables, &pin.job, pin.instance) {
+                continue;
+            }
             let last = newest_first(&pin.job).find(|it| it.instance == pin.instance);
             last.inspect(|it| holds.add(tables, it));
         }
@@ -60,13 +75,11 @@ impl Holds {
         holds
     }
 
-    /// Reserves the resources of a terminated task if its instance needs them, unless it was preempted.
+    /// Reserves the resources of a terminated task if its instance needs them.
     fn add(&mut self, tables: &Tables, task: &ScheduledTask) {
-        let mut states = task.events.iter().map(|event| event.status);
         let need = needs(&task.config, self.overhead);
         if let Some(agent) = &task.agent
-            && (tables.is_pinned(task) || is_guarded(tables, task.job()))
-            && !states.any(|status| status == ScheduleStatus::Preempting)
+            && is_eligible(tables, task)
             && self.is_needed(tables, &key_of(task), need)
         {
             let on_agent = self.by_agent.entry(agent.clone()).or_default();
@@ -97,25 +110,44 @@ impl Holds {
         let mut by_job = BTreeMap::new();
         for (key, held) in self.by_agent.get(agent).into_iter().flatten() {
             if counts(key) && self.is_needed(tables, key, *held) {
-                let (total, largest) = by_job.entry(&key.0).or_insert((none, none));
-                (*total, *largest) = (total.plus(*held), largest.max_each(*held));
+                let (total, vacant) = by_job.entry(&key.0).or_insert((none, none));
+                *total = total.plus(*held);
+                if !is_placed(tables, &key.0, key.1) {
+                    *vacant = vacant.plus(*held);
+                }
             }
         }
-        by_job
-            .into_iter()
-            .fold(none, |sum, (job, (total, largest))| {
-                // Smaller replacements keep their holds, and run within them.
-                let update = tables.updates().active_of(job).map(|it| it.update());
-                let new = update.and_then(|it| Some(&it.desired.as_ref()?.config));
-                let tasks = tables
-                    .tasks_on_agent(agent)
-                    .filter(|it| Some(&it.config) == new);
-                let used = tasks.map(|it| needs(&it.config, self.overhead));
-                let left = used
-                    .filter(|it| !it.fits(&largest))
-                    .fold(total, Resources::minus);
-                sum.plus(left.max_each(none))
-            })
+        let unused = by_job.into_iter().map(|(job, (total, vacant))| {
+            let tasks = tables.tasks_on_agent(agent);
+            let within = tasks.filter(|it| it.job() == job && self.covers(tables, it));
+            let used = within.map(|it| needs(&it.config, self.overhead));
+            used.fold(total, Resources::minus).max_each(vacant)
+        });
+        unused.fold(none, Resources::plus)
+    }
+
+    /// Whether a new task of an update runs within the larger holds of its job, so that its exit frees nothing.
+    pub(crate) fn covers(&self, tables: &Tables, task: &ScheduledTask) -> bool {
+        let Some(holds) = task.agent.as_ref().and_then(|it| self.by_agent.get(it)) else {
+            return false;
+        };
+        let (job, need) = (task.job(), needs(&task.config, self.overhead));
+        let update = tables.updates().active_of(job).map(|it| it.update());
+        let mut own = holds.range((job.clone(), 0)..=(job.clone(), InstanceId::MAX));
+        update.and_then(|it| Some(&it.desired.as_ref()?.config)) == Some(&task.config)
+            && own.any(|(key, held)| !need.fits(held) && self.is_needed(tables, key, *held))
+    }
+
+    /// Whether the resources of a stopping task will stay reserved for its instance.
+    pub(crate) fn will_keep(&self, tables: &Tables, task: &ScheduledTask) -> bool {
+        let is_replaced = || match task.status {
+            _ if task.is_secondary => {
+                self.is_needed(tables, &key_of(task), needs(&task.config, self.overhead))
+            }
+            ScheduleStatus::Killing => tables.updates().active_of(task.job()).is_some(),
+            _ => true,
+        };
+        is_eligible(tables, task) && is_replaced()
     }
 
     /// Returns the resources that are reserved for other jobs.

@@ -145,6 +145,7 @@ impl Victims<'_> {
             .held_by_others(tables, &agent_host.agent, &config.job);
         let left = left.seen_by(is_revocable, options.revocable).minus(held);
         let tasks = tables.tasks_on_agent(&agent_host.agent);
+        let tasks = tasks.filter(|it| !self.holds.covers(tables, it));
         let freed = |victim: &TaskConfig| {
             self.revocable
                 .freed(&agent_host.agent, victim, is_revocable, options)

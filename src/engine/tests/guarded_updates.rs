@@ -384,13 +384,48 @@ fn no_task_is_stopped_for_room_that_an_update_keeps() {
     shrink(&mut world, 1, 1_000);
     let growth = world.started(&start(sized("other", 1, 2_000), 1, guarded(1)));
     assert_eq!(world.conclude(&growth).0, S::RolledBack);
-    let mut urgent = sized("urgent", 0, 2_700);
+    // It would fit if the room of the smaller task were freed too.
+    let mut urgent = sized("urgent", 0, 1_900);
     urgent.priority = 1;
     world.submit(&create(urgent, 1));
     for _ in 0..10 {
         world.skip(60);
     }
     assert_eq!(world.statuses(&key("other")), [T::Running]);
+}
+
+#[test]
+fn no_task_is_stopped_for_room_that_an_update_is_about_to_keep() {
+    let mut world = nearly_full();
+    world.submit(&create(sized("other", 0, 800), 1));
+    world.run_all();
+    let old = world.tables().active_instance(&key("other"), 0).cloned();
+    world.agents.values_mut().next().unwrap().stopping = Some([].into());
+    world.started(&start(sized("j", 1, 3_000), 1, guarded(1)));
+    world.started(&start(sized("other", 1, 2_000), 1, guarded(1)));
+    world.skip(2);
+    assert_eq!(world.members(), [(0, T::Killing)]);
+    assert_eq!(
+        world.tables().active_instance(&key("other"), 0),
+        old.as_ref()
+    );
+}
+
+#[test]
+fn added_instances_do_not_use_up_the_room_of_a_stopped_one() {
+    let mut world = World::new(5);
+    world.agent_up("a");
+    world.submit(&create(sized("j", 0, 1_500), 1));
+    world.run_all();
+    world.agents.values_mut().next().unwrap().stopping = Some([].into());
+    let update = world.started(&start(sized("j", 1, 1_000), 3, guarded(3)));
+    world.run_all();
+    world.submit(&change(&update, UpdateChange::Pause));
+    world.set_member(0, TaskState::Killed);
+    world.submit(&create(sized("other", 0, 1_500), 1));
+    world.run_all();
+    assert_eq!(world.members(), [(1, T::Running); 2]);
+    assert_eq!(world.statuses(&key("other")), [T::Pending]);
 }
 
 #[test]

@@ -177,8 +177,16 @@ impl Forecast {
         let held = self
             .holds
             .held_by_others(&self.tables, &agent_host.agent, &config.job);
-        let leaves =
-            |it: &ScheduledTask| is_stopping(it) || preempts && victims.can_preempt(&it.config);
+        let (holds, tables) = (&self.holds, &self.tables);
+        let leaves = |it: &ScheduledTask| {
+            let is_own = *it.job() == config.job;
+            let is_freed = if is_stopping(it) {
+                is_own || !holds.will_keep(tables, it)
+            } else {
+                preempts && victims.can_preempt(&it.config)
+            };
+            is_freed && (is_own || !holds.covers(tables, it))
+        };
         self.capacity_without(agent_host, config, leaves)
             .minus(held)
     }
