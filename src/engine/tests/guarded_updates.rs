@@ -66,7 +66,10 @@ impl World {
     }
 
     fn set_unready(&mut self, instance: u32, is_unready: bool) {
-        let task = self.member(instance);
+        self.set_task_unready(&self.member(instance), is_unready);
+    }
+
+    pub(super) fn set_task_unready(&mut self, task: &ScheduledTask, is_unready: bool) {
         let agent = task.agent.clone().unwrap();
         let report = self
             .agents

@@ -8,7 +8,7 @@ use crate::command::{AdminCommand, Command, UpdateChange};
 use aurora_model::{
     AgentId, Attribute, Capability, Constraint, ConstraintKind, DataDirectory, JobKey, MilliCpus,
     Resources, ScheduleStatus as T, ScheduledTask, TaskConfig, TaskId, TaskState,
-    UpdateFailureCause, UpdateKey, UpdateSettings, UpdateStatus as S,
+    UpdateFailureCause, UpdateKey, UpdateSettings, UpdateStatus as S, UpdateStrategy,
 };
 use aurora_storage::Tables;
 use std::collections::BTreeSet;
@@ -440,6 +440,42 @@ fn down_instance_waits_for_the_room_that_a_replacement_took() {
         world.pass(Duration::from_secs(1));
     }
     assert_eq!(world.state(&update), S::RolledForward);
+}
+
+#[test]
+fn task_makes_room_only_when_the_current_batch_allows_it() {
+    let mut world = World::new(1);
+    add_host(&mut world, "a");
+    world.submit(&create(web(OLD, 1_200), 3));
+    world.run_all();
+    world.run_all();
+    let member = |world: &World, instance| {
+        world
+            .tables()
+            .active_instance(&key("web"), instance)
+            .cloned()
+            .unwrap()
+    };
+    let settings = UpdateSettings {
+        guarded: Some(true),
+        progress_deadline_secs: Some(100),
+        overlap: true,
+        strategy: UpdateStrategy::VariableBatch {
+            group_sizes: vec![1, 5],
+            autopause: false,
+        },
+        ..settings(1)
+    };
+    let (old, other) = (member(&world, 0), member(&world, 2));
+    let update = world.started(&start(web(OLD, 1_300), 3, settings));
+    world.turn();
+    world.set_task_unready(&other, true);
+    for _ in 0..10 {
+        world.skip(1);
+    }
+    assert_eq!(member(&world, 0), old);
+    world.set_task_unready(&other, false);
+    assert_eq!(world.conclude(&update), (S::RolledForward, vec![]));
 }
 
 fn set_quota(world: &mut World, quota: Resources) {

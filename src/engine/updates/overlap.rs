@@ -10,9 +10,7 @@
 use super::super::commands::check_quota;
 use super::super::step::{Reason, Step};
 use super::view::UpdatedJob;
-use aurora_domain::update::{
-    Availability, InjectedBug, JobView, largest_batch, overlap_conflict, resumed,
-};
+use aurora_domain::update::{Availability, InjectedBug, JobView, overlap_conflict, resumed};
 use aurora_model::{
     Cause, InstanceId, JobKey, ScheduleStatus, ScheduledTask, TaskConfig, TaskId, UpdateAction,
     UpdateKey, UpdateStatus,
@@ -63,13 +61,12 @@ impl UpdatedJob<'_> {
                 && self.forecast().will_place_without(new, old)
                 && (self.may_go_down(old) || InjectedBug::MakeRoomRegardless.is_on());
         }
-        let watch_ms = self.record.update().settings.min_wait_in_running_ms;
         // The watch is not worth an outage, and in a rollback the old task is the suspect one.
         let is_urgent = old.status != ScheduleStatus::Running
             || self.engine.is_reported_unready(old)
             || self.record.status() == UpdateStatus::RollingBack;
         (self.availability(new) == Availability::Up || InjectedBug::HandOverUnready.is_on())
-            && (is_urgent || age >= Duration::from_millis(u64::try_from(watch_ms).unwrap_or(0)))
+            && (is_urgent || age >= self.record.update().settings.min_wait())
     }
 
     /// Whether the batch size still allows `old` to stop first. Others may have gone down since its turn started.
@@ -86,7 +83,7 @@ impl UpdatedJob<'_> {
         let others = self.active_tasks().filter(|it| it.id != old.id);
         !settings.is_guarded()
             || self.availability(old) == Availability::Down
-            || others.filter(is_down).count() < largest_batch(&settings.strategy)
+            || others.filter(is_down).count() < self.batch_size
     }
 }
 

@@ -70,7 +70,7 @@ impl Engine {
             after.later.push((POLL_INTERVAL, None));
             instances.extend(polled);
         }
-        let view = UpdatedJob::new(self, &record, now);
+        let view = UpdatedJob::new(self, &record, rolling.updater.batch_size(), now);
         let turn = rolling.updater.evaluate(instances, &view);
         let explanation = match &turn.outcome {
             TurnOutcome::Failed(failure) => Some(view.explain(failure)),

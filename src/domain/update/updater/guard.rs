@@ -107,8 +107,9 @@ impl Updater {
     }
 
     /// Returns the number of instances that the strategy currently allows to be down.
-    fn batch_size(&self) -> usize {
+    pub fn batch_size(&self) -> usize {
         let forward = self.direction == Direction::Forward;
-        next_group(&self.strategy, forward, self.batched, self.idle.len(), 0)
+        let left = self.idle.len() + self.working.len();
+        next_group(&self.strategy, forward, self.batched, left, 0)
     }
 }
