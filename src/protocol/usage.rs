@@ -26,6 +26,15 @@ pub const STABLE_RUN: Duration = Duration::from_secs(60);
 /// Consecutive failures that make a crash loop.
 pub const LOOP_FAILURES: usize = 3;
 
+/// Older failures of an instance do not count toward a crash loop.
+pub const FAILURE_WINDOW: Duration = Duration::from_secs(3_600);
+
+/// Returns the uptime that clears the failure of a task. Its successor must clearly outlast it, or a slow loop would
+/// clear between failures.
+pub fn stable_uptime(failed_after: Duration) -> Duration {
+    STABLE_RUN.max(failed_after * 2)
+}
+
 /// A process that has not been restarted for this long has exhausted its retries.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(600);
 

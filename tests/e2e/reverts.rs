@@ -44,7 +44,7 @@ fn revert_skips_a_version_that_was_failing_when_it_was_replaced() {
     let late = "until test -e {{dir}}/broken; do sleep 0.1; done; echo >> {{dir}}/exits; exit 1";
     deploy(&world, &web(late), &[], 0);
     fs::write(world.path("broken"), "").unwrap();
-    wait("the crash loop", || read(&world, "exits").len() >= 3);
+    wait("the crash loop", || read(&world, "exits").len() > 3);
     fs::remove_file(world.path("broken")).unwrap();
     let note = "failing when replaced";
     // After a rollback, the version is current and has not been replaced.

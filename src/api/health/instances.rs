@@ -7,7 +7,7 @@ use super::state::{CauseKind, JobCause, JobStates, VISITED_MAX};
 use aurora_base::clock::Timestamp;
 use aurora_domain::update::is_same_config;
 use aurora_model::{AgentId, InstanceId, JobKey, ProblemKind, ScheduleStatus, ScheduledTask};
-use aurora_protocol::usage::{LOOP_FAILURES, STABLE_RUN};
+use aurora_protocol::usage::{FAILURE_WINDOW, LOOP_FAILURES, STABLE_RUN, stable_uptime};
 use aurora_scheduler::usage::TaskUsage;
 use aurora_storage::{JobKind, JobRecord};
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,8 +15,6 @@ use std::iter::successors;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Older failures do not count.
-const FAILURE_WINDOW: Duration = Duration::from_secs(3_600);
 /// One fewer failure makes a crash loop once the replacement has been throttled for this long.
 const LONG_THROTTLE: Duration = Duration::from_secs(5);
 /// Time for a task to pull its image and pass its first health check.
@@ -189,8 +187,7 @@ fn task_failure(states: &JobStates<'_>, task: &ScheduledTask) -> Option<JobCause
     let started = events.find(|it| it.status == ScheduleStatus::Running);
     let ran = started.map_or(Duration::ZERO, |it| end.at.since(it.at));
     let is_running = task.status == ScheduleStatus::Running;
-    // The task must clearly outlast the previous run, or a slow loop would clear between failures.
-    if is_running && age(states, task) >= STABLE_RUN.max(ran * 2) {
+    if is_running && age(states, task) >= stable_uptime(ran) {
         return None;
     }
     let is_throttled =

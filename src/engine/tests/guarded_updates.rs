@@ -569,6 +569,26 @@ fn revert() -> Command {
 }
 
 #[test]
+fn only_a_crash_loop_keeps_a_revert_from_a_version() {
+    for (uptime_secs, is_good) in [(10, false), (6 * 3_600, true)] {
+        let mut world = with_job(1);
+        for _ in 0..3 {
+            world.skip(uptime_secs);
+            world.set_member(0, TaskState::Finished);
+            while world.members() != [(0, T::Running)] {
+                world.skip(1);
+                world.run_all();
+            }
+        }
+        let update = world.started(&start(version("j", 1), 1, guarded(1)));
+        assert_eq!(world.conclude(&update).0, S::RolledForward);
+        let tables = world.tables();
+        let record = tables.job_record(&key("j")).unwrap();
+        assert_eq!(record.previous_good().is_some(), is_good);
+    }
+}
+
+#[test]
 fn revert_is_guarded_unless_the_version_opted_out() {
     for choice in [None, Some(false)] {
         let mut world = with_job(1);

@@ -154,16 +154,12 @@ fn nothing_to_revert(step: &Step<'_>, current: &JobVersion, target: &JobVersion)
 fn revert_target(record: &JobRecord, number: Option<u32>) -> Result<&JobVersion, Reply> {
     let (key, current) = (record.key(), record.current());
     let Some(number) = number else {
-        let mut versions = record.versions().iter().rev();
-        let previous = versions.find(|it| {
-            let is_older = it.number < current.number && it.kind() == current.kind();
-            is_older && it.is_good && !it.matches(&current.job)
-        });
         let message = format!(
             "Job {key} has no good version before version {}.",
             current.number
         );
-        return previous
+        return record
+            .previous_good()
             .map(Arc::as_ref)
             .ok_or_else(|| Reply::invalid(message));
     };

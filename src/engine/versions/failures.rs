@@ -4,12 +4,11 @@ use super::apply;
 use crate::step::Step;
 use aurora_domain::update::is_same_config;
 use aurora_model::{JobKey, ScheduleStatus, ScheduledTask};
+use aurora_protocol::usage::{FAILURE_WINDOW, LOOP_FAILURES, stable_uptime};
 use aurora_storage::{JobKind, JobVersion, VersionOp};
+use std::iter::successors;
 use std::sync::Arc;
 use std::time::Duration;
-
-/// Minimum uptime that clears a failure, as in the state of a job.
-const STABLE: Duration = Duration::from_secs(60);
 
 /// Judges a version that is being replaced.
 pub(super) fn demote_if_failing(step: &mut Step<'_>, version: &JobVersion) {
@@ -36,7 +35,7 @@ fn set_good(step: &mut Step<'_>, version: JobVersion, is_good: bool) {
     );
 }
 
-/// Whether an instance exited twice in a row, and no task has been stable since. Ended tasks count, because the job may
+/// Whether an instance was in a crash loop, and no task has been stable since. Ended tasks count, because the job may
 /// have been stopped in the meantime.
 fn is_failing(step: &Step<'_>, version: &JobVersion) -> bool {
     use ScheduleStatus::{Failed, Finished, Running};
@@ -53,10 +52,13 @@ fn is_failing(step: &Step<'_>, version: &JobVersion) -> bool {
     };
     let tasks = || step.tables.tasks_of_job(&version.job.key);
     let ancestor = |task: &ScheduledTask| step.tables.task(task.ancestor.as_ref()?);
-    let repeated =
-        tasks().filter(|it| has_exited(it) && ancestor(it).is_some_and(|it| has_exited(it)));
+    let repeated = tasks().filter(|last| {
+        let is_recent = |it: &ScheduledTask| ended(last).since(ended(it)) < FAILURE_WINDOW;
+        let latest = successors(Some(*last), |it| ancestor(it)).take(LOOP_FAILURES);
+        latest.filter(|it| has_exited(it) && is_recent(it)).count() == LOOP_FAILURES
+    });
     repeated.max_by_key(|it| ended(it)).is_some_and(|last| {
-        let stable = STABLE.max(uptime(last) * 2);
+        let stable = stable_uptime(uptime(last));
         !tasks().any(|it| ended(it) > ended(last) && uptime(it) >= stable && is_own(it))
     })
 }

@@ -214,6 +214,15 @@ impl JobRecord {
         self.version(self.current).unwrap_or(self.newest())
     }
 
+    /// Returns the version that a revert selects by default.
+    pub fn previous_good(&self) -> Option<&Arc<JobVersion>> {
+        let current = self.current();
+        self.versions.iter().rev().find(|it| {
+            let is_older = it.number < current.number && it.kind() == current.kind();
+            is_older && it.is_good && !it.matches(&current.job)
+        })
+    }
+
     /// Returns the job's state.
     pub fn state(&self) -> &JobState {
         &self.state
