@@ -55,8 +55,13 @@ impl Job<'_> {
 
     fn failure_remedy(&self) -> String {
         let key = &self.key;
+        let revert = self
+            .record
+            .previous_good()
+            .map(|_| format!(", or run 'aurora job revert {key}'"));
         format!(
-            "Read 'aurora task logs {key}'. Then deploy a fix, or run 'aurora job revert {key}'."
+            "Read 'aurora task logs {key}'. Then deploy a fix{}.",
+            revert.unwrap_or_default()
         )
     }
 
