@@ -96,7 +96,8 @@ impl LocalTask {
         if let Some((pid, start_ticks)) = self.history.executor(&self.directory) {
             let limiter = &self.shared.limiter;
             limiter.set_executor(&self.id, pid, start_ticks);
-            let (restarts, probe) = (&self.history.restarts, self.directory.read_last_probe());
+            let (restarts, probe) = (&mut self.history.restarts, self.directory.read_last_probe());
+            restarts.find_ephemeral(|| Some(self.directory.read_order().ok()??.data));
             self.shared.usage.update(&self.id, restarts, probe);
         }
         let last = self.history.last.as_ref();

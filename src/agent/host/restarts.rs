@@ -3,8 +3,9 @@
 use aurora_base::clock::Timestamp;
 use aurora_executor::checkpoint::{ProcessEvent, ProcessRecord};
 use aurora_model::Exit;
+use aurora_model::job_data::JobData;
 use aurora_protocol::usage::{ProcessFailure, STABLE_RUN};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The restarts of one task.
 #[derive(Debug, Default)]
@@ -14,6 +15,8 @@ pub(super) struct Restarts {
     runs: BTreeMap<String, u32>,
     /// The latest failure of each process that has not succeeded since.
     failures: BTreeMap<String, ProcessFailure>,
+    /// The names of the ephemeral processes, once they matter.
+    ephemeral: Option<BTreeSet<String>>,
 }
 
 impl Restarts {
@@ -51,14 +54,51 @@ impl Restarts {
         self.failures.insert(record.process.clone(), failure);
     }
 
+    /// Looks up the ephemeral processes in the job's JSON, if there are several failures to choose from.
+    pub(super) fn find_ephemeral(&mut self, data: impl FnOnce() -> Option<String>) {
+        if self.failures.len() > 1 && self.ephemeral.is_none() {
+            self.ephemeral = data().map(|data| {
+                let processes = JobData::parse(&data).task.processes.into_iter();
+                processes
+                    .filter(|it| it.ephemeral)
+                    .map(|it| it.name)
+                    .collect()
+            });
+        }
+    }
+
+    /// Returns the failure to report. An ephemeral helper that fails more often must not hide the main process.
     pub(super) fn latest_failure(&self) -> Option<&ProcessFailure> {
-        self.failures.values().max_by_key(|it| it.at)
+        let latest = self.failures.values().map(|it| it.at).max()?;
+        let is_helper = |name| self.ephemeral.iter().any(|it| it.contains(name));
+        let failures = self.failures.values();
+        failures.max_by_key(|it| (!is_helper(&it.process) && !it.is_over(latest), it.at))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn failing_helper_does_not_hide_the_main_process() {
+        let mut restarts = Restarts::default();
+        let data =
+            r#"{"task": {"processes": [{"name": "main"}, {"name": "helper", "ephemeral": true}]}}"#;
+        let mut fail = |process: &str, seconds: i64| {
+            restarts.apply(&ProcessRecord {
+                process: process.to_owned(),
+                run: 0,
+                event: ProcessEvent::Failed { return_code: 1 },
+                at_ms: seconds * 1000,
+            });
+            restarts.find_ephemeral(|| Some(data.to_owned()));
+            restarts.latest_failure().unwrap().process.clone()
+        };
+        assert_eq!(fail("main", 0), "main");
+        assert_eq!(fail("helper", 1), "main");
+        assert_eq!(fail("helper", 3_600), "helper");
+    }
 
     #[test]
     fn stable_run_resets_the_streak_and_success_clears_the_failure() {
