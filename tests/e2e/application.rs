@@ -84,9 +84,12 @@ fn prune_removes_only_jobs_that_left_an_explicit_application() {
         &["--prune", "b"],
         3,
     );
+    let partial = deploy(&world, &fewer, &["--prune", "b"], 6);
+    assert_has(&partial, &["moved is not selected"]);
     assert_eq!(listed(&world).split(' ').count(), 8);
 
-    let output = command(&world, &fewer, &["--prune", "b", "--json"]).output();
+    let prod = format!("{}/prod", role());
+    let output = command(&world, &fewer, &["--prune", &prod, "--json"]).output();
     let report: Value = serde_json::from_slice(&output.unwrap().stdout).unwrap();
     let expected = [
         entry("a", "remove"),
@@ -121,6 +124,39 @@ fn prune_removes_nothing_while_a_service_is_failing() {
     assert_eq!(active(&world, "old"), ["RUNNING"]);
     deploy(&world, &app("service('new', watch=0)"), &["--prune"], 0);
     assert!(active(&world, "old").is_empty());
+}
+
+#[test]
+fn prune_removes_nothing_after_a_service_was_stopped() {
+    let world = started("application-stopped");
+    let app = |jobs: &str| format!("{jobs}]\napplication = 'shop'\n_ = [");
+    deploy(&world, &app("service('old', watch=0)"), &[], 0);
+    let jobs =
+        "service('new', watch=0), job('slow', 'until test -e {{dir}}/go; do sleep 0.1; done')";
+    std::thread::scope(|scope| {
+        let output = scope.spawn(|| deploy(&world, &app(jobs), &["--prune"], 4));
+        wait("the batch job", || active(&world, "slow") == ["RUNNING"]);
+        run(&world, "job stop new", 0);
+        fs::write(world.path("go"), "").unwrap();
+        assert_has(
+            &output.join().unwrap(),
+            &["new is in state stopped", "Not removed: old"],
+        );
+    });
+    assert_eq!(active(&world, "old"), ["RUNNING"]);
+}
+
+#[test]
+fn plan_warns_about_a_batch_job_whose_rerun_failed() {
+    let world = started("application-rerun");
+    let job = "job('migrate', 'test ! -e {{dir}}/broken')";
+    deploy(&world, job, &[], 0);
+    fs::write(world.path("broken"), "").unwrap();
+    deploy(&world, job, &["--rerun", "migrate"], 4);
+    assert_has(
+        &deploy(&world, job, &["--dry-run"], 0),
+        &["its latest run did not succeed"],
+    );
 }
 
 #[test]

@@ -33,6 +33,9 @@ pub(super) fn jobs(session: &mut Session<'_, '_>, args: &Deploy) -> Result<Loade
         wanted.extend(name.select(&valid, &place)?.iter().map(ToString::to_string));
     }
     let application = Application::new(&file, &valid, args.prune)?;
+    if args.prune {
+        check_selection(&valid, &wanted)?;
+    }
     if file.application.is_some() && !application.is_explicit {
         session.ctx.print_error(&format!(
             "Warning: {place}: application is ignored, because it is not a string of 1 to 255 letters, digits, '_', \
@@ -71,6 +74,23 @@ pub(super) fn jobs(session: &mut Session<'_, '_>, args: &Deploy) -> Result<Loade
         jobs: jobs.into_iter().map(with_tier).collect::<Result<_, _>>()?,
         rerun,
     })
+}
+
+/// Rejects a selection that omits part of an environment, because that part may be what replaces a pruned job.
+fn check_selection(keys: &[ClusterJob], wanted: &BTreeSet<String>) -> Result<(), CommandError> {
+    let scope =
+        |it: &ClusterJob| format!("{}/{}/{}", it.cluster, it.job.role(), it.job.environment());
+    let (selected, omitted): (Vec<_>, Vec<_>) =
+        keys.iter().partition(|it| wanted.contains(&it.to_string()));
+    let scopes: BTreeSet<_> = selected.into_iter().map(scope).collect();
+    match omitted.into_iter().find(|it| scopes.contains(&scope(it))) {
+        Some(key) => Err(CommandError::parameter(format!(
+            "--prune needs all jobs of an environment, but {key} is not selected. Select {}/{}, or no job.",
+            key.job.role(),
+            key.job.environment()
+        ))),
+        None => Ok(()),
+    }
 }
 
 fn rerun(

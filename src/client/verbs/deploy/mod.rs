@@ -89,32 +89,43 @@ pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
         };
         session.ctx.print(&format!("{}: {result}{took}", step.key));
     }
-    notice.set("Interrupted after all jobs were deployed.");
     // Last, so that a failed deploy does not remove the job that a new one was to replace.
-    prune(session, &steps, removals)?;
+    prune(session, &steps, removals, &notice)?;
     if let Some(ports) = render::ports(&steps) {
         session.ctx.print(&ports);
     }
     Ok(Exit::Ok)
 }
 
-/// Removes the prunable leftovers, unless a service of the deploy is failing.
+/// Removes the prunable leftovers, if all services of the deploy are healthy.
 fn prune(
     session: &mut Session<'_, '_>,
     steps: &[Step],
     leftovers: &[Leftover],
+    notice: &InterruptNotice,
 ) -> Result<(), CommandError> {
+    let announce = |remaining| {
+        let skipped = skipped(&[], remaining);
+        notice.set(&format!(
+            "Interrupted after all jobs were deployed.{skipped}"
+        ));
+        move |error: CommandError| CommandError::new(error.exit, error.message + &skipped)
+    };
+    let explain = announce(leftovers);
     if !leftovers.iter().any(|it| it.is_prunable) {
         return Ok(());
     }
     // A service may have begun to fail while later jobs were deployed.
-    for step in steps.iter().filter(|step| step.kind == Kind::Service) {
-        restarts::require_stable(session, &step.key).map_err(|error| {
-            CommandError::new(error.exit, error.message + &skipped(&[], leftovers))
-        })?;
+    for step in steps
+        .iter()
+        .filter(|it| it.kind == Kind::Service && it.count() > 0)
+    {
+        restarts::require_healthy(session, &step.key).map_err(&explain)?;
     }
     for (done, leftover) in (1..).zip(leftovers).filter(|(_, it)| it.is_prunable) {
-        super::versions::remove_job(session, &leftover.key, leftover.revision.clone())?;
+        let explain = announce(&leftovers[done..]);
+        super::versions::remove_job(session, &leftover.key, leftover.revision.clone())
+            .map_err(explain)?;
         session
             .ctx
             .report("leftovers", render::leftovers_json(leftovers, true, done));

@@ -6,6 +6,7 @@ use crate::key::ClusterJob;
 use crate::names;
 use crate::session::Session;
 use crate::task::{changed_at, has_exited, id_of, label};
+use aurora_model::JobCondition;
 use aurora_thrift::api::{JobProblemKind, ScheduleStatus, TaskConfig};
 use serde_json::Value;
 use std::time::Duration;
@@ -54,19 +55,18 @@ pub(crate) fn check(
     Ok(status.health.filter(|_| status.is_failing))
 }
 
-/// Fails if a service is failing, or has not been stable since its last failure. A process that crashes on every start
-/// takes several runs to count as a crash loop.
-pub(crate) fn require_stable(
+/// Fails unless a service is healthy. Not failing is too little: it may have been stopped, and a process that crashes
+/// on every start takes several runs to count as a crash loop.
+pub(crate) fn require_healthy(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
 ) -> Result<(), CommandError> {
     let status = names::status(session, key)?;
-    let mut kinds = status.problems.iter().map(|it| it.kind);
-    if !status.is_failing && !kinds.any(|it| it == Some(JobProblemKind::CrashLoop)) {
+    if status.health.as_deref() == Some(JobCondition::Healthy.name()) {
         return Ok(());
     }
     Err(CommandError::failure(format!(
-        "{key} is in state {}. --prune removes jobs only if all services of the deploy are stable.",
+        "{key} is in state {}. --prune removes jobs only if all services of the deploy are healthy.",
         status.health.unwrap_or_default()
     )))
 }
