@@ -321,6 +321,8 @@ fn apply(
     if let Some(update) = &step.rollback {
         // That update's failure belongs to an earlier deploy.
         service::follow(session, key, update, timeout)?;
+        // The job could not be validated during the rollback.
+        replan(session, step, timeout)?;
     }
     match &step.action {
         Action::Create | Action::Start | Action::Update | Action::Scale => {
