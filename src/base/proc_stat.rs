@@ -1,9 +1,17 @@
-//! The format of `/proc/PID/stat`; see proc_pid_stat(5).
+//! The formats of `/proc/PID/stat` and `status`; see proc_pid_stat(5).
 
 use std::borrow::Cow;
 
 /// Clock ticks per second in `/proc`, fixed by the kernel's ABI.
 pub const TICKS_PER_SECOND: f64 = 100.0;
+
+/// Whether a process ignores the signal with this number.
+pub fn ignores_signal(pid: i32, signal: i32) -> bool {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
+    mask.is_some_and(|mask| mask & (1 << (signal - 1)) != 0)
+}
 
 /// The status of a process or thread.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -2,6 +2,7 @@
 
 use super::journal;
 use super::os::proc::{self, ProcessStat};
+use aurora_base::proc_stat::ignores_signal;
 use nix::sys::signal::Signal;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -48,7 +49,8 @@ impl Terminator {
         let commands = is_shell(process.pid).then(|| children_to_stop(process.pid));
         // A shell starts background commands with SIGINT and SIGQUIT ignored.
         let is_leader = process.pid == process.session;
-        let is_immune = !is_leader && commands.is_none() && ignores(process.pid, signal);
+        let is_immune =
+            !is_leader && commands.is_none() && ignores_signal(process.pid, signal as i32);
         self.signal_once(process, if is_immune { Signal::SIGTERM } else { signal });
         for command in commands.into_iter().flatten() {
             self.send_stop_signal(&command, signal);
@@ -104,13 +106,6 @@ fn is_shell(pid: i32) -> bool {
     let program = arguments.split(|byte| *byte == 0).next();
     let name = program.and_then(|path| path.rsplit(|byte| *byte == b'/').next());
     SHELLS.iter().any(|shell| Some(shell.as_bytes()) == name)
-}
-
-fn ignores(pid: i32, signal: Signal) -> bool {
-    let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
-    mask.is_some_and(|mask| mask & (1 << (signal as i32 - 1)) != 0)
 }
 
 /// Whether a process in `session` is still draining the output of its exited leader, from a pipe that has no other
