@@ -1,5 +1,6 @@
 //! The client's terminal and the signals that it generates.
 
+use aurora_base::proc_stat::ignores_signal;
 use aurora_base::sync::Mutex;
 use aurora_base::terminal;
 use aurora_protocol::task_calls::Terminal;
@@ -82,19 +83,21 @@ impl InterruptNotice {
     /// Must be called before the spinner thread starts. Programs that start later inherit the blocked signals.
     pub(crate) fn install() -> Self {
         let text = Arc::new(Mutex::new(String::new()));
-        let signals = SigSet::from_iter([Signal::SIGINT, Signal::SIGTERM]);
+        // SIGINT is ignored in a background job of a script.
+        let is_fatal = |it: &Signal| !ignores_signal(nix::unistd::getpid().as_raw(), *it as i32);
+        let signals = SigSet::from_iter(
+            [Signal::SIGINT, Signal::SIGTERM]
+                .into_iter()
+                .filter(is_fatal),
+        );
         if signals.thread_block().is_ok() {
             let text = Arc::clone(&text);
             // Use a separate thread, because the main thread may spend minutes retrying a request.
             std::thread::spawn(move || -> nix::Result<()> {
-                // Repeats only if the signal is ignored, as SIGINT is in a background job of a script.
-                loop {
-                    let signal = signals.wait()?;
-                    nix::unistd::write(io::stderr(), text.lock().as_bytes()).unwrap_or_default();
-                    signals.thread_unblock()?;
-                    raise(signal)?;
-                    signals.thread_block()?;
-                }
+                let signal = signals.wait()?;
+                nix::unistd::write(io::stderr(), text.lock().as_bytes()).unwrap_or_default();
+                signals.thread_unblock()?;
+                raise(signal)
             });
         }
         Self(text)

@@ -531,12 +531,7 @@ fn interrupted_deploy_names_the_jobs_that_it_did_not_reach() {
         .unwrap();
     wait("the update", || active(&world, "web") == ["RUNNING"]);
     // The test runner may have been started with SIGINT ignored.
-    for signal in [Signal::SIGINT, Signal::SIGTERM] {
-        kill(Pid::from_raw(child.id().cast_signed()), signal).unwrap();
-        wait("the message", || {
-            read(&world, "stderr").contains("Interrupted at")
-        });
-    }
+    kill(Pid::from_raw(child.id().cast_signed()), Signal::SIGTERM).unwrap();
     let output = child.wait_with_output().unwrap();
     assert_eq!(output.status.code(), None);
     assert_has(
