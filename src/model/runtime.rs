@@ -33,6 +33,9 @@ impl RuntimeConfig {
     /// The feature level that introduced it.
     pub const LEVEL: u32 = 3;
 
+    /// Bounds how long one task can delay an update or a drain.
+    pub const STOP_TIMEOUT_SECS_MAX: u32 = 86_400;
+
     /// Time from the stop signal to SIGKILL, unless the job has a `stop_timeout_secs`.
     pub const DEFAULT_STOP_TIMEOUT: Duration = Duration::from_secs(60);
 

@@ -19,8 +19,6 @@ const DATA_NAME_MAX: usize = 64;
 const PATH_BYTES_MAX: usize = 1_024;
 /// The whole stop sequence must fit into the default `-transient_task_state_timeout`.
 const DRAIN_SECS_MAX: u32 = 120;
-/// Bounds how long one task can delay an update or a drain.
-const STOP_TIMEOUT_SECS_MAX: u32 = 86_400;
 
 impl Rules {
     /// Derives `has_stop_signal` and validates the rest.
@@ -44,9 +42,10 @@ impl Rules {
                 "timeout_secs applies to batch and cron jobs; remove it from this service.",
             );
         }
-        if config.runtime.stop_timeout_secs > STOP_TIMEOUT_SECS_MAX {
+        if config.runtime.stop_timeout_secs > RuntimeConfig::STOP_TIMEOUT_SECS_MAX {
             return reject(format!(
-                "stop_timeout_secs must be at most {STOP_TIMEOUT_SECS_MAX}."
+                "stop_timeout_secs must be at most {}.",
+                RuntimeConfig::STOP_TIMEOUT_SECS_MAX
             ));
         }
         if self.is_mesos {
@@ -328,7 +327,7 @@ mod tests {
             timeout_secs: 1,
             has_stop_signal: false,
             image_process: None,
-            stop_timeout_secs: STOP_TIMEOUT_SECS_MAX,
+            stop_timeout_secs: RuntimeConfig::STOP_TIMEOUT_SECS_MAX,
         };
         TaskConfig {
             runtime,

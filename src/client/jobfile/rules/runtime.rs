@@ -8,9 +8,6 @@ use aurora_model::{DataDirectory, ExposedPort, RuntimeConfig, SecretRef};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// The scheduler's limit.
-const STOP_TIMEOUT_SECS_MAX: u32 = 86_400;
-
 /// An update already waits for an exposed instance to become ready, so a long `watch_secs` adds little.
 const EXPOSED_WATCH_SECS: u32 = 2;
 
@@ -123,7 +120,12 @@ pub(super) fn config(
         config.timeout_secs = number(job, "timeout_secs", 0, i32::MAX.cast_unsigned())?;
     }
     if job.get("stop_timeout_secs").is_some() {
-        config.stop_timeout_secs = number(job, "stop_timeout_secs", 1, STOP_TIMEOUT_SECS_MAX)?;
+        config.stop_timeout_secs = number(
+            job,
+            "stop_timeout_secs",
+            1,
+            RuntimeConfig::STOP_TIMEOUT_SECS_MAX,
+        )?;
     }
     let mut processes = items(&job["task"]["processes"]);
     config.has_stop_signal = processes.any(|it| it.get("stop_signal").is_some());
