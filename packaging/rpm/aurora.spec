@@ -383,6 +383,8 @@ fi
 - One job state in status, doctor, metrics and the web UI, which can stop, start and scale a job
 - A job file is an application: deploy --prune and --rerun, and job remove. A revert that changes nothing exits with
   status 10
+- A deploy or revert is rejected if the job fits no host, and rolled back if a process keeps failing within its task. A
+  revert skips a version that was in a crash loop when it was replaced
 - Replicas spread across hosts. New field stop_timeout_secs. Successful runs of a daemon process are unlimited
 - An active update is no longer lost when a snapshot is loaded. One that was lost and then superseded is aborted
 - New stored data needs feature level 6
