@@ -34,8 +34,8 @@ pub enum InjectedBug {
     ReplaceTwice,
     /// A replacement takes over although it is not ready.
     HandOverUnready,
-    /// A task stops to make room for its replacement, although other instances have gone down.
-    MakeRoomRegardless,
+    /// A task stops some time into its turn, although other instances have gone down meanwhile.
+    StopAfterOthers,
 }
 
 thread_local! {

@@ -303,6 +303,10 @@ impl JobView for Job {
         true
     }
 
+    fn has_standby(&self, _: &ScheduledTask) -> bool {
+        false
+    }
+
     fn expects_agent(&self, _: &ScheduledTask) -> bool {
         false
     }

@@ -39,6 +39,9 @@ pub trait JobView {
     /// Whether a task with this configuration will be placed once `old` has stopped.
     fn can_replace(&self, old: &ScheduledTask, config: &Arc<TaskConfig>) -> bool;
 
+    /// Whether a replacement runs beside a task, so that stopping it takes nothing down.
+    fn has_standby(&self, task: &ScheduledTask) -> bool;
+
     /// Whether the agent of a task is disconnected, but may just be restarting or looking for the new leader.
     fn expects_agent(&self, task: &ScheduledTask) -> bool;
 

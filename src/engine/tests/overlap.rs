@@ -474,7 +474,6 @@ fn task_makes_room_only_when_the_current_batch_allows_it() {
         world.skip(1);
     }
     assert_eq!(member(&world, 0), old);
-    world.set_task_unready(&other, false);
     assert_eq!(world.conclude(&update), (S::RolledForward, vec![]));
 }
 

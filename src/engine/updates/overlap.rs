@@ -12,8 +12,8 @@ use super::super::step::{Reason, Step};
 use super::view::UpdatedJob;
 use aurora_domain::update::{Availability, InjectedBug, JobView, overlap_conflict, resumed};
 use aurora_model::{
-    Cause, InstanceId, JobKey, ScheduleStatus, ScheduledTask, TaskConfig, TaskId, UpdateAction,
-    UpdateKey, UpdateStatus,
+    Cause, InstanceId, JobKey, ScheduleStatus, ScheduledTask, TaskConfig, TaskId, UpdateKey,
+    UpdateStatus,
 };
 use aurora_storage::{Op, Tables};
 use std::sync::Arc;
@@ -58,8 +58,7 @@ impl UpdatedJob<'_> {
                 && (age >= PENDING_MAX && was_rejected()
                     || !self.forecast().has_room(&new.config, 1))
                 && self.engine.unavailable_secrets(&new.config).is_none()
-                && self.forecast().will_place_without(new, old)
-                && (self.may_go_down(old) || InjectedBug::MakeRoomRegardless.is_on());
+                && self.forecast().will_place_without(new, old);
         }
         // The watch is not worth an outage, and in a rollback the old task is the suspect one.
         let is_urgent = old.status != ScheduleStatus::Running
@@ -68,27 +67,10 @@ impl UpdatedJob<'_> {
         (self.availability(new) == Availability::Up || InjectedBug::HandOverUnready.is_on())
             && (is_urgent || age >= self.record.update().settings.min_wait())
     }
-
-    /// Whether the batch size still allows `old` to stop first. Others may have gone down since its turn started.
-    fn may_go_down(&self, old: &ScheduledTask) -> bool {
-        let (tables, settings) = (&self.engine.head, &self.record.update().settings);
-        let is_down = |task: &&Arc<ScheduledTask>| {
-            // An earlier instance may stop in the same turn.
-            let new = replacement(tables, task.job(), task.instance);
-            let is_next = task.instance < old.instance && new.is_some_and(|it| it.agent.is_none());
-            let is_tolerated =
-                self.record.latest(task.instance) == Some(UpdateAction::UpdateFailed);
-            is_next || self.availability(task) != Availability::Up && !is_tolerated
-        };
-        let others = self.active_tasks().filter(|it| it.id != old.id);
-        !settings.is_guarded()
-            || self.availability(old) == Availability::Down
-            || others.filter(is_down).count() < self.batch_size
-    }
 }
 
 /// Returns the task that has been started to replace an instance's current one.
-fn replacement<'t>(
+pub(super) fn replacement<'t>(
     tables: &'t Tables,
     job: &JobKey,
     instance: InstanceId,

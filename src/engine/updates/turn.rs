@@ -70,7 +70,7 @@ impl Engine {
             after.later.push((POLL_INTERVAL, None));
             instances.extend(polled);
         }
-        let view = UpdatedJob::new(self, &record, rolling.updater.batch_size(), now);
+        let view = UpdatedJob::new(self, &record, now);
         let turn = rolling.updater.evaluate(instances, &view);
         let explanation = match &turn.outcome {
             TurnOutcome::Failed(failure) => Some(view.explain(failure)),
@@ -167,7 +167,8 @@ fn apply_turn(
         if act.event == Some(rolling.updater.direction().started()) {
             skip_penalty(step, rolling, act.instance);
         }
-        if act.event == Some(rolling.updater.direction().failed()) {
+        // The instance has failed, or has given up its turn.
+        if act.need == NextStep::Nothing && act.event != Some(rolling.updater.direction().done()) {
             overlap::cancel(step, &rolling.key, act.instance);
         }
         let notes = ActionOutputs {

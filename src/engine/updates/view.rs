@@ -20,8 +20,6 @@ use std::time::Duration;
 pub(super) struct UpdatedJob<'a> {
     pub(super) engine: &'a Engine,
     pub(super) record: &'a UpdateRecord,
-    /// The number of instances that may be down at present.
-    pub(super) batch_size: usize,
     now: Now,
     forecast: OnceCell<Forecast>,
     /// The latest forecast for tasks without data, which holds for all that share their configuration.
@@ -29,16 +27,10 @@ pub(super) struct UpdatedJob<'a> {
 }
 
 impl<'a> UpdatedJob<'a> {
-    pub(super) fn new(
-        engine: &'a Engine,
-        record: &'a UpdateRecord,
-        batch_size: usize,
-        now: Now,
-    ) -> Self {
+    pub(super) fn new(engine: &'a Engine, record: &'a UpdateRecord, now: Now) -> Self {
         Self {
             engine,
             record,
-            batch_size,
             now,
             forecast: OnceCell::new(),
             placeable: Cell::new(None),
@@ -171,10 +163,7 @@ impl JobView for UpdatedJob<'_> {
         let known = self.placeable.get().filter(|(it, _)| *it == config);
         let will_place = known.map_or_else(|| forecast.will_place(task), |(_, it)| it);
         self.placeable.set(Some((config, will_place)));
-        // The old task makes room as soon as the batch size allows it.
-        let old = self.engine.head.active_instance(task.job(), task.instance);
-        let old = old.filter(|_| task.is_secondary);
-        will_place || old.is_some_and(|old| forecast.will_place_without(task, old))
+        will_place
     }
 
     fn can_replace(&self, old: &ScheduledTask, config: &Arc<TaskConfig>) -> bool {
@@ -189,6 +178,11 @@ impl JobView for UpdatedJob<'_> {
             .is_some()
             || old.agent.as_ref().is_some_and(|it| hosts.get(it).is_none())
             || self.forecast().will_place_without(&new(), old)
+    }
+
+    fn has_standby(&self, task: &ScheduledTask) -> bool {
+        let new = super::overlap::replacement(&self.engine.head, task.job(), task.instance);
+        new.is_some_and(|it| it.agent.is_some())
     }
 
     fn expects_agent(&self, task: &ScheduledTask) -> bool {

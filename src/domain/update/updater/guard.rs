@@ -14,18 +14,21 @@ pub(super) struct Group {
     pub(super) blocker: Option<InstanceId>,
 }
 
+fn states(job: &impl JobView) -> BTreeMap<InstanceId, Availability> {
+    // A task that is being killed needs its replacement now, even if its host has not received the order.
+    let of_task = |task: &ScheduledTask| match task.status {
+        ScheduleStatus::Killing => Availability::Down,
+        _ => job.availability(task),
+    };
+    job.active_tasks()
+        .map(|it| (it.instance, of_task(it)))
+        .collect()
+}
+
 impl Updater {
     /// Returns up to `slots` idle instances, or more if none of them is serving.
     pub(super) fn guarded_group(&self, slots: usize, job: &impl JobView) -> Group {
-        // A task that is being killed needs its replacement now, even if its host has not received the order.
-        let of_task = |task: &ScheduledTask| match task.status {
-            ScheduleStatus::Killing => Availability::Down,
-            _ => job.availability(task),
-        };
-        let states: BTreeMap<_, _> = job
-            .active_tasks()
-            .map(|it| (it.instance, of_task(it)))
-            .collect();
+        let states = states(job);
         let state = |i: &InstanceId| states.get(i).copied().unwrap_or(Availability::Down);
         let mut idle = Vec::from(self.idle.clone());
         if self.starts_together() {
@@ -42,22 +45,10 @@ impl Updater {
         if !InjectedBug::UpdateInOrder.is_on() {
             idle.sort_by_key(state);
         }
-        // The user has chosen to tolerate the failed instances.
-        let is_down = |i: &InstanceId| state(i) != Availability::Up && !self.failed.contains(i);
-        let down = states.keys().copied().filter(is_down);
-        let mut down: BTreeSet<_> = down.chain(self.working.iter().copied()).collect();
-        if InjectedBug::IgnoreDownInstances.is_on() {
-            down.clear();
-        }
+        let mut down = self.down(&states);
         let mut group = Group::default();
         for instance in idle.into_iter().take(slots) {
-            let is_exempt = match state(&instance) {
-                Availability::Down => true,
-                // The user has asked for fewer instances.
-                Availability::Unknown | Availability::Up => self.target(instance).is_none(),
-            };
-            let others = down.len() - usize::from(down.contains(&instance));
-            if !is_exempt && others >= self.batch_size() {
+            if !self.may_go_down(instance, state(&instance), &down) {
                 group.blocker = down.into_iter().find(|it| *it != instance);
                 break;
             }
@@ -65,6 +56,39 @@ impl Updater {
             group.instances.push(instance);
         }
         group
+    }
+
+    /// Returns the instances that count against the batch size.
+    fn down(&self, states: &BTreeMap<InstanceId, Availability>) -> BTreeSet<InstanceId> {
+        if InjectedBug::IgnoreDownInstances.is_on() {
+            return BTreeSet::new();
+        }
+        // The user has chosen to tolerate the failed instances.
+        let down = states
+            .iter()
+            .filter(|(i, it)| **it != Availability::Up && !self.failed.contains(i));
+        down.map(|(i, _)| i).chain(&self.working).copied().collect()
+    }
+
+    fn may_go_down(
+        &self,
+        instance: InstanceId,
+        state: Availability,
+        down: &BTreeSet<InstanceId>,
+    ) -> bool {
+        let others = down.len() - usize::from(down.contains(&instance));
+        // Without a target, the user has asked for fewer instances.
+        state == Availability::Down || self.target(instance).is_none() || others < self.batch_size()
+    }
+
+    /// Whether an instance that is about to be stopped must give up its turn, because others went down while it waited.
+    pub(super) fn must_yield(&self, instance: InstanceId, job: &impl JobView) -> bool {
+        let task = job.active_task(instance).filter(|_| self.is_guarded);
+        task.is_some_and(|task| {
+            !job.has_standby(&task)
+                && !self.may_go_down(instance, job.availability(&task), &self.down(&states(job)))
+                && !InjectedBug::StopAfterOthers.is_on()
+        })
     }
 
     /// Whether a task must keep running, because it serves and its replacement would fit no host.
@@ -83,6 +107,7 @@ impl Updater {
             && self.direction == Direction::Forward
             && self.target(task.instance).is_some()
             && job.expects_agent(task)
+            && !job.has_standby(task)
     }
 
     /// Whether a failed update must go on, because it has stopped a task that nothing else would replace.
@@ -107,7 +132,7 @@ impl Updater {
     }
 
     /// Returns the number of instances that the strategy currently allows to be down.
-    pub fn batch_size(&self) -> usize {
+    fn batch_size(&self) -> usize {
         let forward = self.direction == Direction::Forward;
         let left = self.idle.len() + self.working.len();
         next_group(&self.strategy, forward, self.batched, left, 0)

@@ -315,7 +315,11 @@ impl Updater {
         for instance in changed {
             if self.working.contains(&instance) {
                 let need = self.need(instance, job);
-                self.advance(instance, need, job, &mut actions);
+                if need == NextStep::Kill && self.must_yield(instance, job) {
+                    actions.push(self.requeue(instance));
+                } else {
+                    self.advance(instance, need, job, &mut actions);
+                }
             }
         }
         let outcome = loop {
@@ -427,6 +431,19 @@ impl Updater {
             event,
         });
         self.advance(instance, need, job, actions);
+    }
+
+    /// Ends the turn of an instance whose task has not been stopped. It is next once the batch size allows it.
+    fn requeue(&mut self, instance: InstanceId) -> InstanceAction {
+        self.working.remove(&instance);
+        self.waiting.remove(&instance);
+        self.unplaceable.remove(&instance);
+        self.idle.push_front(instance);
+        InstanceAction {
+            instance,
+            need: NextStep::Nothing,
+            event: None,
+        }
     }
 
     /// Returns the failure of a working instance, if it has failed.

@@ -129,7 +129,7 @@ fn every_broken_rule_of_overlap_is_found() {
         (InjectedBug::KeepReplacements, Violation::ReplacementLeft),
         (InjectedBug::ReplaceTwice, Violation::InvalidLog),
         (InjectedBug::HandOverUnready, Violation::StoppedBeforeStart),
-        (InjectedBug::MakeRoomRegardless, Violation::TooManyDown),
+        (InjectedBug::StopAfterOthers, Violation::TooManyDown),
     ];
     find_bugs(Mode::Overlap, &bugs);
 }
