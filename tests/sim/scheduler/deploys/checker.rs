@@ -146,7 +146,11 @@ impl Checker {
     }
 
     /// Checks the state after a leader has done all that is due.
-    pub fn check_idle(&self, routes: &RouteTable, agents: &[Agent]) -> Result<(), Violation> {
+    pub fn check_idle(
+        &self,
+        routes: Option<&RouteTable>,
+        agents: &[Agent],
+    ) -> Result<(), Violation> {
         if let Some(record) = self.tables.updates().active().next() {
             let limit = record.update().settings.max_per_instance_failures;
             if record.status() == UpdateStatus::RollingForward
@@ -155,6 +159,9 @@ impl Checker {
                 return Err(Violation::FailureIgnored);
             }
         }
+        let Some(routes) = routes else {
+            return Ok(());
+        };
         for task in self.placed.values().filter_map(|id| self.tables.task(id)) {
             let is_cut_off = agents
                 .iter()

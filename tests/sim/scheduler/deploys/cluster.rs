@@ -59,7 +59,8 @@ pub struct Cluster {
     engine: Engine,
     log: Vec<Vec<u8>>,
     term_end: Instant,
-    routes: Arc<RouteTable>,
+    /// The table of the current leader. Until it has one, forwarders keep the previous table, which was checked.
+    routes: Option<Arc<RouteTable>>,
     agents: Vec<Agent>,
     orders: Vec<DriverCommand>,
     processes: BTreeMap<TaskId, Process>,
@@ -111,7 +112,7 @@ impl Cluster {
             engine: engine(&mut rng),
             log: Vec::new(),
             term_end: Instant::ZERO,
-            routes: Arc::new(RouteTable { routes: Vec::new() }),
+            routes: None,
             agents: (0..HOSTS).map(|it| Agent::new(it, true)).collect(),
             orders: Vec::new(),
             processes: BTreeMap::new(),
@@ -256,7 +257,8 @@ impl Cluster {
             }
             self.engine.handle_timeout(self.now);
             self.commit()?;
-            self.checker.check_idle(&self.routes, &self.agents)?;
+            self.checker
+                .check_idle(self.routes.as_deref(), &self.agents)?;
             if is_done(self) {
                 return Ok(true);
             }
@@ -272,6 +274,7 @@ impl Cluster {
         self.engine.handle_leading(self.now).unwrap();
         self.agents.iter_mut().for_each(|it| it.connected = None);
         self.orders.clear();
+        self.routes = None;
         let [min, max] = [TERM_SECS.0, TERM_SECS.1].map(Duration::from_secs);
         self.term_end = self.now.mono + self.rng.duration(min, max);
     }
@@ -294,7 +297,7 @@ impl Cluster {
             }
         }
         if let Some(routes) = self.engine.poll_routes() {
-            self.routes = routes;
+            self.routes = Some(routes);
         }
         Ok(())
     }
