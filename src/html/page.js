@@ -9,7 +9,8 @@
   let paused = false;
   let timer = 0;
 
-  const keyOf = (node) => (node && node.nodeType === 1 && (node.id || node.dataset.key)) || null;
+  // Not node.id, which a form's field of that name would shadow.
+  const keyOf = (node) => (node && node.nodeType === 1 && (node.getAttribute("id") || node.dataset.key)) || null;
 
   function patch(old, next) {
     if (old.isEqualNode(next)) return;

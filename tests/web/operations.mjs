@@ -101,6 +101,11 @@ export async function changingStories(cluster, story) {
     await click(page, "Scale");
     assert.equal(await page.$eval("#count", (input) => input.value), "1");
     await page.$eval("#count", (input) => { input.value = "2"; });
+    // Resuming refreshes the page at once.
+    await page.$eval("body", (body) => body.append(Object.assign(document.createElement("i"), { id: "removed" })));
+    await page.$eval("#pause", (button) => { button.click(); button.click(); });
+    await wait("the refresh", async () => !(await page.$("#removed")));
+    assert.equal(await page.$eval("#count", (input) => input.value), "2");
     await click(page, "Scale");
     await reach("healthy 2 of 2 running");
     await click(page, "Stop");
