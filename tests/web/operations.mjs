@@ -100,6 +100,11 @@ export async function changingStories(cluster, story) {
     await page.goto(`${cluster.url}/scheduler/www-data/devel/colors`);
     await click(page, "Scale");
     assert.equal(await page.$eval("#count", (input) => input.value), "1");
+    await page.$eval("#count", (input) => { input.value = "1e0"; });
+    await click(page, "Scale");
+    includes(await text(page), "Enter the number of instances in digits");
+    await click(page, "Back");
+    await click(page, "Scale");
     await page.$eval("#count", (input) => { input.value = "2"; });
     // Resuming refreshes the page at once.
     await page.$eval("body", (body) => body.append(Object.assign(document.createElement("i"), { id: "removed" })));

@@ -193,8 +193,8 @@ impl JobChange {
             ),
             JobAction::Start => format!("{job} will start again with its current version."),
             JobAction::Stop => format!(
-                "All tasks of {job} will be killed, and no new ones will start. Its versions and data are kept, so it \
-                 can be started again."
+                "All tasks of {job} will be killed, no new ones will start, and an active update is aborted. Its \
+                 versions and data are kept, so it can be started again."
             ),
         }
     }
@@ -232,6 +232,12 @@ impl Change for JobChange {
                     value=[record.map(|it| context.tables.desired_count(&it))];
             }
         }
+    }
+
+    fn input_error(&self) -> Option<&'static str> {
+        let is_missing = self.action == JobAction::Scale && self.count.is_none();
+        is_missing
+            .then_some("Enter the number of instances in digits, such as 3. Nothing was changed.")
     }
 
     fn method(&self) -> &'static str {

@@ -38,6 +38,11 @@ pub(super) trait Change: Send + Sized + 'static {
         html! {}
     }
 
+    /// Returns what is wrong with the fields that the user has filled in.
+    fn input_error(&self) -> Option<&'static str> {
+        None
+    }
+
     /// Returns the name of the API method.
     fn method(&self) -> &'static str;
 
@@ -136,6 +141,9 @@ pub(super) async fn submit<C: Change>(request: Request<Shared>) -> tide::Result 
         let reason = "The form did not come from this scheduler, or cookies are disabled in the browser. Nothing was changed.";
         return Ok(failure(&context, &change, 403, reason));
     }
+    if let Some(reason) = change.input_error() {
+        return Ok(failure(&context, &change, 400, reason));
+    }
     let (caller, config) = (caller(&request), &request.state().config);
     let body = change.parameters(&context.tables).to_string();
     let id = path::form(&form, "id").unwrap_or_default();
@@ -183,6 +191,9 @@ fn failure(context: &Context, change: &impl Change, status: u16, reason: &str) -
         body: html! {
             h1 { (title) }
             p.lead { (reason) }
+            @if status == 403 && !context.caller.is_authenticated() {
+                p { "To act as your user, open the web UI with " code { "aurora ui" } "." }
+            }
             p { a.button href=(change.result_path()) { "Back" } }
         },
         title,

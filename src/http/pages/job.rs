@@ -101,8 +101,8 @@ fn job_page(context: &Context, key: &JobKey) -> Page {
 fn controls(context: &Context, key: &JobKey, kind: Kind, health: &JobHealth) -> Vec<JobAction> {
     let is_scheduled = context.tables.cron_job(key).is_some();
     let switch = match health.condition {
-        // The scheduler rejects all three during an update.
-        _ if context.tables.updates().active_of(key).is_some() => return Vec::new(),
+        // The scheduler rejects the others during an update.
+        _ if context.tables.updates().active_of(key).is_some() => return vec![JobAction::Stop],
         JobCondition::Stopped => Some(JobAction::Start),
         JobCondition::ScaledToZero => None,
         _ if health.active > 0 || is_scheduled => Some(JobAction::Stop),

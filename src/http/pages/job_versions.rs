@@ -4,7 +4,7 @@ use super::job_summary::Severity;
 use super::layout::Context;
 use super::links::{job_path, update_path};
 use super::{actions, config};
-use aurora_model::{JobKey, UpdateKey};
+use aurora_model::{JobKey, TaskConfig, UpdateKey};
 use aurora_storage::{JobKind, JobRecord, JobVersion, VersionOutcome};
 use maud::{Markup, html};
 
@@ -74,12 +74,19 @@ fn changed_fields(before: &JobVersion, after: &JobVersion) -> String {
 pub(super) fn revert_preview(context: &Context, key: &JobKey, number: u32) -> Option<Markup> {
     let record = context.tables.job_record(key)?;
     let (current, target) = (&record.current().job, &record.version(number)?.job);
+    // A revert does not restore earlier secret values.
+    let mut task = TaskConfig::clone(&target.task);
+    for secret in task.runtime.secrets.values_mut() {
+        let mut kept = current.task.runtime.secrets.values();
+        kept.find(|it| it.name == secret.name)
+            .inspect(|it| secret.clone_from(it));
+    }
     Some(context.private(key, || {
         html! {
             @if let Some(schedule) = &target.cron_schedule && target.cron_schedule != current.cron_schedule {
                 p { "The schedule will change to " code { (schedule) } "." }
             }
-            (config::changes(&current.task, &target.task))
+            (config::changes(&current.task, &task))
         }
     }))
 }
