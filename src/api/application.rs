@@ -100,6 +100,7 @@ fn deploy(
         name: it.name.unwrap_or_default(),
         is_explicit: it.is_explicit,
         replaced_data: BTreeSet::new(),
+        confirmations: 0,
     });
     if application.iter().any(|it| !is_identifier(&it.name)) {
         return Err(respond::invalid(

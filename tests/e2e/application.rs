@@ -253,6 +253,9 @@ fn older_plan_neither_overwrites_nor_prunes_a_newer_deploy() {
         &file("'blog'", &["prod/tidy"]).replace("0 3", "0 4"),
         "2",
     );
+    // The newer deploy changes nothing.
+    let kept = file("'blog'", &["prod/tidy"]).replace("0 3", "0 4");
+    race(&kept.replace("0 4", "0 5"), &kept, "3");
     run(&world, "job remove tidy typo", 6);
     deploy(&world, &tidy, &["nobody/prod"], 6);
     assert_eq!(listed(&world), "prod/gate prod/tidy");

@@ -340,6 +340,7 @@ fn planned(world: &World, change: Option<Command>) -> Command {
             name: "shop".to_owned(),
             is_explicit: true,
             replaced_data: Default::default(),
+            confirmations: 0,
         }),
         replaces_data: false,
         change,

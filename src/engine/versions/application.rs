@@ -26,6 +26,7 @@ pub(crate) fn deploy(step: &mut Step<'_>, command: &DeployCommand) -> Reply {
         let mut application = application.clone();
         if let Some(old) = record.application() {
             application.replaced_data.clone_from(&old.replaced_data);
+            application.confirmations = old.confirmations.wrapping_add(change.is_none().into());
         }
         set(step, &record, Some(application));
     }

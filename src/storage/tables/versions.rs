@@ -52,6 +52,7 @@ impl Tables {
         bytes = Encoder::message(bytes).finish(&outcome);
         if let Some(application) = record.application() {
             bytes.push(application.is_explicit.into());
+            bytes.extend(application.confirmations.to_le_bytes());
             bytes.extend(application.name.bytes());
         }
         format!(

@@ -157,6 +157,8 @@ pub struct Application {
     pub is_explicit: bool,
     /// For a batch job, the jobs of its role and environment whose data was replaced since its latest run started.
     pub replaced_data: BTreeSet<JobKey>,
+    /// Counts the deploys that found the job unchanged, so that they too invalidate older plans.
+    pub confirmations: u32,
 }
 
 impl Application {
@@ -353,7 +355,7 @@ tagged_struct! {
         0 number, 1 created, 2 user, 3 job, 4 settings, 5 update, 6 replaces, 7 reverts_to,
         8 outcome, 9 is_good,
     }
-    Application { 0 name, 1 is_explicit, 2 replaced_data }
+    Application { 0 name, 1 is_explicit, 2 replaced_data, 3 confirmations }
 }
 tagged_enum! {
     VersionOutcome { 0 InProgress, 1 Deployed, 2 Succeeded, 3 RolledBack, 4 Failed, 5 Aborted }

@@ -132,11 +132,11 @@ impl Application {
     }
 }
 
-/// Records the application of a job that is not submitted. A failure is only a warning, because deploying an unchanged
-/// job needs no permission.
+/// Records the application of a job that is not submitted, which also keeps an older deploy from changing it. A failure
+/// is at most a warning, because deploying an unchanged job needs no permission.
 pub(super) fn record(session: &mut Session<'_, '_>, step: &Step) {
     let wanted = step.application.as_ref();
-    if step.action.is_change() || wanted.is_none() || wanted == step.recorded_application() {
+    if step.action.is_change() || wanted.is_none() {
         return;
     }
     let request = Request::SetJobApplication(Box::new(DeployedJob {
@@ -149,7 +149,8 @@ pub(super) fn record(session: &mut Session<'_, '_>, step: &Step) {
         &request,
         Retry::ById,
         (Exit::Api, &heading),
-    ) {
+    ) && wanted != step.recorded_application()
+    {
         session.ctx.print_error(&error.message);
     }
 }

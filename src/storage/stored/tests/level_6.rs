@@ -76,6 +76,7 @@ fn application_ops() -> Vec<Op> {
         name: "shop".into(),
         is_explicit: true,
         replaced_data: [update_key().job].into(),
+        confirmations: 3,
     };
     let set = |application| crate::VersionOp::SetApplication {
         job: update_key().job,
