@@ -292,6 +292,8 @@ fn plan_warns_about_empty_data_and_the_migration_that_it_skips() {
     let skipped = "replacement of the data of db";
     let first = app("db", "pg");
     assert!(is_quiet(&first, &[]) && is_quiet(&first, &["--dry-run"]));
+    let dropped = deploy(&world, "service('db', watch=0)", &["--dry-run"], 0);
+    assert_has(&dropped, &["data 'pg' stays behind"]);
     for renamed in [
         app("db", "pgdata"),
         app("postgres", "pg"),

@@ -20,7 +20,13 @@ pub(super) fn plan(
     let mut listings = BTreeMap::new();
     for at in 0..steps.len() {
         let step = &steps[at];
-        if !step.action.is_change() || declared(&step.job.config).is_empty() {
+        if !step.action.is_change() {
+            continue;
+        }
+        if declared(&step.job.config).is_empty() {
+            let warnings = detached(step);
+            steps[at].replaces_data = !warnings.is_empty();
+            steps[at].warnings.extend(warnings);
             continue;
         }
         let cluster = &step.key.cluster;
@@ -35,7 +41,13 @@ pub(super) fn plan(
                     steps,
                     directories,
                 };
-                context.empty_directories(step)
+                let empty = context.empty_directories(step);
+                // A renamed directory is already named as staying behind.
+                if empty.is_empty() {
+                    detached(step)
+                } else {
+                    empty
+                }
             }
             Err(error) => {
                 let hint = format!("its data was not checked: {}", error.message);
@@ -72,6 +84,28 @@ fn declared(job: &JobConfiguration) -> BTreeSet<&str> {
     runtime
         .flat_map(|it| &it.data)
         .filter_map(|it| it.name.as_deref())
+        .collect()
+}
+
+/// Returns a warning for each directory that a job has used and no longer declares.
+fn detached(step: &Step) -> Vec<String> {
+    let has_run = step
+        .versions
+        .as_ref()
+        .filter(|it| it.versions.iter().any(|it| it.has_succeeded));
+    let before = has_run
+        .and_then(current_version)
+        .map(declared)
+        .unwrap_or_default();
+    let warning = |name| {
+        format!(
+            "data '{name}' stays behind, and the job no longer has it. Files outside a Data directory are lost when a \
+             task is replaced"
+        )
+    };
+    before
+        .difference(&declared(&step.job.config))
+        .map(warning)
         .collect()
 }
 
