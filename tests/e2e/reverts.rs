@@ -35,6 +35,23 @@ fn scale_and_start_warn_about_tasks_that_stay_pending() {
 }
 
 #[test]
+fn dry_run_does_not_wait_for_stopping_tasks() {
+    let world = started("still-stopping");
+    let worker = "service('worker', 'trap \"\" TERM; until test -e {{dir}}/done; do sleep 0.1; done; rm {{dir}}/done', \
+                  watch=0, stop_timeout_secs=300)";
+    deploy(&world, worker, &[], 0);
+    std::thread::scope(|scope| {
+        scope.spawn(|| run(&world, "job stop worker", 0));
+        wait("the kill", || active(&world, "worker") == ["KILLING"]);
+        assert_has(
+            &deploy(&world, worker, &["--dry-run"], 0),
+            &["tasks that are still stopping"],
+        );
+        fs::write(world.path("done"), "").unwrap();
+    });
+}
+
+#[test]
 fn revert_skips_a_version_that_was_failing_when_it_was_replaced() {
     let mut world = World::new("revert-failing");
     world.flags = vec!["-initial_flapping_task_delay=1secs".to_owned()];

@@ -16,7 +16,7 @@ use crate::wait;
 use aurora_base::format;
 use aurora_thrift::api::{
     DeployedJob, Deployment, GetJobVersionsResult, JobArguments, JobKind, JobState, JobVersion,
-    ResponseCode, ResponseResult, RevertJob, ScaleJob, VersionOutcome,
+    ResponseCode, ResponseResult, RevertJob, ScaleJob, ScheduleStatus, VersionOutcome,
 };
 use aurora_thrift::service::Request;
 use jiff::tz::TimeZone;
@@ -118,7 +118,7 @@ pub(crate) fn scale(session: &mut Session<'_, '_>, args: &JobScale) -> Outcome {
     let before = status(session, &key)?;
     let is_growing = args.count > 0 && args.count >= before.desired;
     if is_growing {
-        await_killed(session, &key)?;
+        await_free_instances(session, &key)?;
     }
     let request = Request::ScaleJob(Box::new(ScaleJob {
         job: Some(convert::job_key(&key.job)),
@@ -143,7 +143,7 @@ pub(crate) fn stop(session: &mut Session<'_, '_>, args: &JobStop) -> Outcome {
 pub(crate) fn start(session: &mut Session<'_, '_>, args: &JobStart) -> Outcome {
     let key = resolve(session, &args.job)?;
     let kind = status(session, &key)?.kind;
-    await_killed(session, &key)?;
+    await_free_instances(session, &key)?;
     submit(session, &key, &Request::StartJob(arguments(&key)))?;
     match kind {
         Some(JobKind::Service) => await_service(session, &key)?,
@@ -218,6 +218,23 @@ fn submit(
     // The result is followed by any warnings.
     lines.for_each(|it| session.ctx.print_error(it));
     Ok(response.result)
+}
+
+/// Waits for stopping tasks before a command that reuses their instances.
+fn await_free_instances(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+) -> Result<(), CommandError> {
+    if session
+        .tasks(key, &[ScheduleStatus::Killing], None, Exit::Api)?
+        .is_empty()
+    {
+        return Ok(());
+    }
+    session.ctx.print_error(&format!(
+        "{key} has tasks that are still stopping. Nothing is submitted until they have exited; Ctrl-C cancels."
+    ));
+    await_killed(session, key)
 }
 
 /// Waits until the tasks that are being killed have exited, which frees their instances.

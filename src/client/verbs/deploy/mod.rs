@@ -147,7 +147,7 @@ fn plan_all(
             key.clone(),
             job,
             file.rerun.contains(&key),
-            timeout,
+            (!args.dry_run).then_some(timeout),
         );
         match planned.and_then(|step| fit::check(step, &steps)) {
             Ok(step) => steps.push(step),
@@ -305,7 +305,7 @@ fn replan(
         step.key.clone(),
         step.job.clone(),
         step.is_rerun,
-        timeout,
+        Some(timeout),
     )
     .and_then(|step| fit::check(step, &[]))
     .map_err(|error| CommandError::new(error.exit, describe(&[(step.key.clone(), error)])))

@@ -127,7 +127,7 @@ pub(super) struct Step {
 }
 
 impl Step {
-    /// Validates a job and compares it with the cluster.
+    /// Validates a job and compares it with the cluster. Waits for stopping tasks, unless there is no `timeout`.
     ///
     /// # Errors
     ///
@@ -137,7 +137,7 @@ impl Step {
         key: ClusterJob,
         job: LoadedJob,
         is_rerun: bool,
-        timeout: Duration,
+        timeout: Option<Duration>,
     ) -> Result<Self, CommandError> {
         let wanted = populated(session, &key.cluster, job.config.clone())?;
         let mut step = Self {
@@ -159,7 +159,8 @@ impl Step {
         };
         let update = active(session, &step.key)?;
         if update.is_none() && step.kind != Kind::Cron {
-            await_kills(session, &step.key, timeout)?;
+            step.warnings
+                .extend(await_kills(session, &step.key, timeout)?);
         }
         // Read before the comparison, so that a change in between invalidates the plan.
         step.versions = versions(session, &step.key)?;
@@ -454,14 +455,20 @@ impl Step {
 }
 
 /// Waits for tasks that are being killed. They count as active, so a job that was just stopped would look unchanged.
+/// Returns a warning instead if there is no `timeout`.
 fn await_kills(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
-    timeout: Duration,
-) -> Result<(), CommandError> {
+    timeout: Option<Duration>,
+) -> Result<Option<String>, CommandError> {
+    let Some(timeout) = timeout else {
+        let stopping = session.tasks(key, &[ScheduleStatus::Killing], None, Exit::Api)?;
+        let warning = "this plan counts tasks that are still stopping. A deploy waits for them, so its plan may differ";
+        return Ok(stopping.first().map(|_| warning.to_owned()));
+    };
     let status = |_: &_| "waiting for killed tasks to exit".to_owned();
     if wait::await_kills(session, key, timeout, status)?.is_none() {
-        return Ok(());
+        return Ok(None);
     }
     let message =
         format!("{key} has tasks that are still being killed; see \"aurora job status {key}\"");
