@@ -24,8 +24,12 @@ const MARKER: &str = ".aurora-quickstart";
 /// The data directories of jobs, which outlive a run.
 const DATA: &str = "data";
 const STEP: Duration = Duration::from_millis(50);
-/// Timeout, in polling steps, for a daemon to start serving, or to stop before it is killed.
+/// Timeout, in polling steps, for a daemon to start serving.
 const STEPS_MAX: u32 = 600;
+/// Timeout for a daemon to stop before it is killed. Exceeds the time for which the agent waits for its tasks.
+const STOP_STEPS_MAX: u32 = 6_000;
+/// A stop that takes longer is explained.
+const NOTICE_STEPS: u32 = 60;
 
 /// Runs the command.
 ///
@@ -440,7 +444,7 @@ impl Session<'_> {
     fn stop(&mut self) -> Result<(), Failure> {
         let mut result = Ok(());
         while let Some((name, mut child)) = self.children.pop() {
-            if let Err(error) = stop_child(&mut child) {
+            if let Err(error) = stop_child(&mut child, self.signals) {
                 result = Err(Failure::new(format!("cannot stop the {name}: {error}")));
             }
         }
@@ -448,16 +452,25 @@ impl Session<'_> {
     }
 }
 
-fn stop_child(child: &mut Child) -> std::io::Result<()> {
+fn stop_child(child: &mut Child, signals: &Receiver<Signal>) -> std::io::Result<()> {
     if child.try_wait()?.is_some() {
         return Ok(());
     }
     if let Ok(pid) = i32::try_from(child.id()) {
         kill(Pid::from_raw(pid), Signal::SIGTERM)?;
     }
-    for _ in 0..STEPS_MAX {
+    for step in 0..STOP_STEPS_MAX {
         if child.try_wait()?.is_some() {
             return Ok(());
+        }
+        if step == NOTICE_STEPS {
+            let notice =
+                "Waiting for tasks to finish. Press Ctrl-C again to leave them in the background.";
+            writeln!(std::io::stderr(), "{notice}").unwrap_or_default();
+        }
+        // A supervisor may signal both the process and its group.
+        if signals.try_recv().is_ok() && step > NOTICE_STEPS {
+            break;
         }
         std::thread::sleep(STEP);
     }
