@@ -160,6 +160,7 @@ fn availability(
         ScheduleStatus::Starting if age(states, task) > START_TIMEOUT => {
             (CauseKind::NeverReady, "still starting".to_owned())
         }
+        ScheduleStatus::Throttled => (CauseKind::Starting, "waiting to restart".to_owned()),
         ScheduleStatus::Pending => match states.pending.of(task) {
             reason if !reason.is_empty() => (CauseKind::Pending, format!("pending: {reason}")),
             _ if age(states, task) > PLACEMENT_TIMEOUT => {

@@ -95,11 +95,14 @@ impl Job<'_> {
             found.with_detail(cause.detail.as_deref())
         } else {
             let cause = health.causes.iter().find(|it| it.kind.is_missing())?;
-            let remedy = format!(
-                "'aurora job status {}' shows what they are waiting for. Restore or add a host, or reduce the job's \
-                 resources or instances.",
-                self.key
-            );
+            let remedy = match cause.kind {
+                CauseKind::Unready => self.failure_remedy(),
+                _ => format!(
+                    "'aurora job status {}' shows what they are waiting for. Restore or add a host, or reduce the \
+                     job's resources or instances.",
+                    self.key
+                ),
+            };
             let found = self.finding(kind, &format!("has {up} of {active} instances up"), remedy);
             let found = found.with_detail(Some(&cause.message(true)));
             found.after(MISSING_GRACE)

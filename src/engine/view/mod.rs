@@ -191,7 +191,7 @@ pub struct PendingReasons<'a> {
 impl PendingReasons<'_> {
     /// The reasons why a task is pending, followed by the amounts; empty if none is known.
     pub fn of(&self, task: &ScheduledTask) -> String {
-        let reasons = self.without_amounts(task);
+        let reasons = PendingReason::join(self.group(task).map_or(&[], |it| &it.reasons), ", ");
         match self.amounts(task) {
             Some(amounts) => format!("{reasons} ({amounts})"),
             None => reasons,

@@ -27,7 +27,8 @@ pub(crate) fn ui(session: &mut Session<'_, '_>, args: &Ui) -> Outcome {
     let Some((web, upstream)) = upstream(session, &cluster)? else {
         session.ctx.warn(&format!(
             "Cluster {cluster} has no local socket on this host, so the browser connects directly. \
-             To act as your user, set scheduler_uri to ssh://USER@HOST."
+             To act as your user, set scheduler_uri to ssh://USER@HOST, or AURORA_SCHEDULER_SOCKET to the \
+             scheduler's -local_socket."
         ));
         let url = session.page(&cluster, &path)?;
         announce(session, args, &url, &url);
