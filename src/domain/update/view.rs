@@ -36,7 +36,7 @@ pub trait JobView {
     /// Whether a pending task will be placed without intervention.
     fn will_place(&self, task: &ScheduledTask) -> bool;
 
-    /// Whether a task with this configuration will be placed once `old` has stopped.
+    /// Whether a task with this configuration will be placed and reachable once `old` has stopped.
     fn can_replace(&self, old: &ScheduledTask, config: &Arc<TaskConfig>) -> bool;
 
     /// Whether a replacement runs beside a task, so that stopping it takes nothing down.

@@ -10,6 +10,8 @@ use aurora_model::{
     Resources, ScheduleStatus as T, ScheduledTask, TaskConfig, TaskId, TaskState,
     UpdateFailureCause, UpdateKey, UpdateSettings, UpdateStatus as S, UpdateStrategy,
 };
+use aurora_protocol::driver::DriverEvent;
+use aurora_protocol::routes::BlockedPort;
 use aurora_storage::Tables;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -475,6 +477,34 @@ fn task_makes_room_only_when_the_current_batch_allows_it() {
     }
     assert_eq!(member(&world, 0), old);
     assert_eq!(world.conclude(&update), (S::RolledForward, vec![]));
+}
+
+#[test]
+fn service_does_not_move_to_a_port_that_no_host_can_open() {
+    for (blocked, end) in [(8020, S::RolledBack), (8021, S::RolledForward)] {
+        let mut new = web(NEW, 500);
+        new.runtime.expose[0].port = 8020;
+        let mut world = World::new(1);
+        add_host(&mut world, "a");
+        world.submit(&create(web(OLD, 500), 1));
+        world.run_all();
+        let update = world.started(&start(new, 1, super::guarded_updates::guarded(1)));
+        world.turn();
+        let (agent, reason) = (AgentId::new("a"), "in use".to_owned());
+        let ports = vec![BlockedPort {
+            port: blocked,
+            reason,
+        }];
+        world
+            .engine
+            .handle_driver(world.now, DriverEvent::BlockedPorts { agent, ports });
+        assert_eq!(world.conclude(&update).0, end);
+        let is_kept = world.tables().tasks_of_job(&key("web")).count() == 1;
+        let message = world.record(&update).events()[1].message.clone();
+        let names_port =
+            message.is_some_and(|it| it.contains("port 8020, on which no host can listen"));
+        assert_eq!([is_kept, names_port], [end == S::RolledBack; 2]);
+    }
 }
 
 fn set_quota(world: &mut World, quota: Resources) {

@@ -13,8 +13,12 @@ use aurora_model::{
 };
 use aurora_storage::UpdateRecord;
 use std::cell::{Cell, OnceCell};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+
+/// Time for the agents to open a new exposed port, or to report that they cannot.
+const PORT_REPORT_DELAY: Duration = Duration::from_secs(3);
 
 /// The job of an update, for the duration of one turn.
 pub(super) struct UpdatedJob<'a> {
@@ -65,6 +69,29 @@ impl<'a> UpdatedJob<'a> {
             .is_some_and(|agent| !self.is_reachable(agent))
     }
 
+    /// Returns why `old` cannot give up an exposed port for the new ones of `config`, if it cannot.
+    fn port_obstacle(&self, old: &ScheduledTask, config: &TaskConfig) -> Option<String> {
+        let ports =
+            |it: &TaskConfig| BTreeSet::from_iter(it.runtime.expose.iter().map(|it| it.port));
+        let (before, after, leader) = (ports(&old.config), ports(config), &self.engine.leader);
+        // A port that is only added may be in use by the old task itself.
+        before.difference(&after).next()?;
+        after.difference(&before).find_map(|port| {
+            let is_blocked = |agent: &AgentId| {
+                leader
+                    .blocked_ports
+                    .get(agent)
+                    .into_iter()
+                    .flatten()
+                    .any(|it| it.port == *port)
+            };
+            let mut hosts = leader.hosts.iter().filter(|it| it.connected);
+            let is_unusable = self.age(self.record.created()) < PORT_REPORT_DELAY
+                || hosts.all(|it| is_blocked(&it.agent));
+            is_unusable.then(|| format!("exposes port {port}, on which no host can listen"))
+        })
+    }
+
     /// Returns the message for the event that records a failure.
     pub(super) fn explain(&self, failure: &UpdateFailure) -> String {
         let instance = failure.instance;
@@ -76,7 +103,7 @@ impl<'a> UpdatedJob<'a> {
         let status = task
             .as_ref()
             .map_or(ScheduleStatus::Pending, |it| it.status);
-        let detail = task.and_then(|task| self.detail(&task));
+        let detail = task.as_ref().and_then(|task| self.detail(task));
         let detail = detail.map(|it| format!(": {it}")).unwrap_or_default();
         let deadline = self.record.update().settings.progress_deadline();
         let deadline = format::duration(deadline.unwrap_or_default());
@@ -86,7 +113,11 @@ impl<'a> UpdatedJob<'a> {
             Cause::Unplaceable if status == ScheduleStatus::Running => {
                 let new = self.record.update().desired.as_ref();
                 let misfit = new.and_then(|it| self.forecast().misfit(&it.config, instance + 1));
-                let reason = misfit.map_or("does not fit on any host".to_owned(), |it| it.1);
+                let port = task
+                    .zip(new)
+                    .and_then(|(old, new)| self.port_obstacle(&old, &new.config));
+                let reason = port.or(misfit.map(|it| it.1));
+                let reason = reason.as_deref().unwrap_or("does not fit on any host");
                 format!("{name} keeps running, because the new version {reason}")
             }
             Cause::Unplaceable => format!("{name} does not fit on any host{detail}"),
@@ -176,8 +207,9 @@ impl JobView for UpdatedJob<'_> {
         head.secondary_tasks_of(old.job(), old.instance)
             .next()
             .is_some()
-            || old.agent.as_ref().is_some_and(|it| hosts.get(it).is_none())
-            || self.forecast().will_place_without(&new(), old)
+            || self.port_obstacle(old, config).is_none()
+                && (old.agent.as_ref().is_some_and(|it| hosts.get(it).is_none())
+                    || self.forecast().will_place_without(&new(), old))
     }
 
     fn has_standby(&self, task: &ScheduledTask) -> bool {

@@ -91,7 +91,7 @@ impl Updater {
         })
     }
 
-    /// Whether a task must keep running, because it serves and its replacement would fit no host.
+    /// Whether a task must keep running, because it serves and its replacement could not.
     pub(super) fn must_keep(&self, task: &ScheduledTask, job: &impl JobView) -> bool {
         let target = self.target(task.instance);
         self.is_guarded
