@@ -173,8 +173,13 @@ impl Job<'_> {
             }
             (None, _) => return None,
         };
-        let remedy =
-            format!("'aurora update info {key}' shows which instances failed. Deploy a fix.");
+        let mixed = self.health.cause(CauseKind::MixedVersions);
+        let revert = mixed
+            .map(|_| format!(", or run 'aurora job revert {key}'"))
+            .unwrap_or_default();
+        let remedy = format!(
+            "'aurora update info {key}' shows which instances failed. Deploy a fix{revert}."
+        );
         let found = self.finding(ProblemKind::Rollback, &what, remedy);
         Some(found.critical_if(has_failed))
     }

@@ -136,6 +136,16 @@ impl<'a> UpdatedJob<'a> {
         if let Some(restarting) = self.engine.leader.updates.restarting.get(&task.id) {
             return Some(restarting.latest.describe());
         }
+        // The last event of such a task says that it is ready.
+        match (task.status, self.availability(task)) {
+            (ScheduleStatus::Running, Availability::Down) => {
+                return Some("it fails its check".to_owned());
+            }
+            (ScheduleStatus::Running, Availability::Unknown) => {
+                return Some("its host cannot be reached".to_owned());
+            }
+            _ => {}
+        }
         let pending = &self.engine.leader.pending;
         let group = pending
             .group_of(task)

@@ -12,7 +12,9 @@ pub(crate) fn deploy(step: &mut Step<'_>, command: &DeployCommand) -> Reply {
     let job = &command.job;
     let revision = command.revision.as_ref();
     if revision.is_some_and(|it| *it != step.tables.revision(job)) {
-        return Reply::invalid(format!("Job {job} was changed after the plan was made."));
+        return Reply::invalid(format!(
+            "Job {job} was changed after the plan was made. Deploy again to see the new plan."
+        ));
     }
     if command.replaces_data {
         mark_data_replaced(step, job);
