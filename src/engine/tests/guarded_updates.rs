@@ -527,6 +527,18 @@ fn members_on_unreachable_hosts_can_be_scaled_away() {
 }
 
 #[test]
+fn serving_instances_are_not_scaled_away_while_a_remaining_one_is_down() {
+    for batch_size in [1, 3] {
+        let mut world = with_job(3);
+        world.set_unready(0, true);
+        let update = world.started(&start(version("j", 0), 1, guarded(batch_size)));
+        let failures = vec![(Cause::InstanceDown, 0)];
+        assert_eq!(world.conclude(&update), (S::RolledBack, failures));
+        assert_eq!(world.statuses(&key("j")), [T::Running; 3]);
+    }
+}
+
+#[test]
 fn tolerated_host_converges_to_the_new_version() {
     let mut world = World::with_quorum();
     let host = world.cut_off_member(2);

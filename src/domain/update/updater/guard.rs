@@ -70,15 +70,22 @@ impl Updater {
         down.map(|(i, _)| i).chain(&self.working).copied().collect()
     }
 
+    /// Whether an instance may stop while those in `down` are down.
     fn may_go_down(
         &self,
         instance: InstanceId,
         state: Availability,
         down: &BTreeSet<InstanceId>,
     ) -> bool {
-        let others = down.len() - usize::from(down.contains(&instance));
-        // Without a target, the user has asked for fewer instances.
-        state == Availability::Down || self.target(instance).is_none() || others < self.batch_size()
+        if self.target(instance).is_some() {
+            let others = down.len() - usize::from(down.contains(&instance));
+            return state == Availability::Down || others < self.batch_size();
+        }
+        // The user has asked for fewer instances, but expects the remaining ones to serve.
+        let is_surplus = |i: &InstanceId| self.targets.get(i).is_some_and(Option::is_none);
+        state != Availability::Up
+            || self.direction == Direction::Back
+            || down.iter().all(is_surplus)
     }
 
     /// Whether an instance that is about to be stopped must give up its turn, because others went down while it waited.
