@@ -207,6 +207,7 @@ impl Engine {
                 options,
                 rng,
                 level: version::feature_level(),
+                process_loops: Default::default(),
                 pulses: Default::default(),
                 unknown_tasks: Default::default(),
                 kills_unknown: false,
@@ -460,6 +461,7 @@ impl Engine {
             DriverEvent::Data { agent, report } => self.data_report(now, &agent, report),
             DriverEvent::ProcessFailures { agent, failures } => {
                 for (task, failure) in failures {
+                    self.record_process_loop(now, &task, &failure);
                     self.handle_process_failure(now, &agent, &task, failure);
                 }
             }

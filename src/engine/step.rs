@@ -11,13 +11,13 @@ use crate::TaskChange;
 use crate::command::SlaRequest;
 use crate::command::SubmitError;
 use arcstr::ArcStr;
-use aurora_base::clock::{Now, Timestamp};
+use aurora_base::clock::{Instant, Now, Timestamp};
 use aurora_base::rng::Rng;
 use aurora_domain::age::{Ages, is_ahead};
 use aurora_domain::lifecycle::{self, Effect, Outcome, TransitionContext};
 use aurora_model::{
-    AgentId, Cause, Exit, InstanceKey, NamedPorts, ScheduleStatus, ScheduledTask, TaskEvent,
-    TaskId, UNSECURE,
+    AgentId, Cause, Exit, InstanceKey, JobKey, NamedPorts, ScheduleStatus, ScheduledTask,
+    TaskConfig, TaskEvent, TaskId, UNSECURE,
 };
 use aurora_storage::Reply;
 use aurora_storage::{Op, Tables};
@@ -105,6 +105,8 @@ pub(super) struct StepContext {
     pub(super) rng: Rng,
     /// The feature level of the log.
     pub(super) level: u32,
+    /// The services with a process in a crash loop: the task's configuration, and when the report expires.
+    pub(super) process_loops: BTreeMap<JobKey, (Arc<TaskConfig>, Instant)>,
     /// Time of each update's last pulse.
     pub(super) pulses: Pulses,
     /// Unknown tasks that are running while the tables contain no job, most likely because a new log has replaced a
@@ -261,7 +263,7 @@ impl<'a> Step<'a> {
     /// Adds pending tasks that share a configuration.
     pub(super) fn add_tasks(
         &mut self,
-        config: &Arc<aurora_model::TaskConfig>,
+        config: &Arc<TaskConfig>,
         instances: impl Iterator<Item = u32>,
         reason: Reason,
     ) {

@@ -41,6 +41,27 @@ fn fail(world: &mut World, instance: u32, process: &str, streak: u32) {
 }
 
 #[test]
+fn version_with_a_looping_process_is_no_target_of_a_revert() {
+    for (process, streak, age_secs, is_good) in [
+        ("main", 3, 0, false),
+        ("main", 2, 0, true),
+        ("main", 3, 90, true),
+        ("helper", 3, 0, true),
+    ] {
+        let mut world = with_job(1);
+        let first = update(&mut world, 1, guarded(1));
+        world.conclude(&first);
+        fail(&mut world, 0, process, streak);
+        world.skip(age_secs);
+        let second = world.started(&start(version("j", 2), 1, guarded(1)));
+        assert_eq!(world.conclude(&second).0, S::RolledForward);
+        let record = world.tables().job_record(&second.job).unwrap();
+        let target = record.previous_good().unwrap().number;
+        assert_eq!(target == 2, is_good, "{process} {streak} {age_secs}");
+    }
+}
+
+#[test]
 fn endless_loop_of_a_main_process_fails_an_update() {
     let failed = (S::RolledBack, vec![(Cause::CrashLoop, 0)]);
     let succeeded = (S::RolledForward, vec![]);

@@ -8,7 +8,7 @@
 mod active;
 mod change;
 mod overlap;
-mod processes;
+pub(crate) mod processes;
 mod prune;
 mod start;
 mod superseded;

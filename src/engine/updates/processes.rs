@@ -6,7 +6,7 @@ use super::super::Engine;
 use super::ActiveUpdates;
 use aurora_base::clock::{Instant, Now};
 use aurora_domain::update::resumed;
-use aurora_model::job_data::JobData;
+use aurora_model::job_data::{JobData, Process, Task};
 use aurora_model::{AgentId, ScheduleStatus, ScheduledTask, TaskId, UpdateAction, UpdateStatus};
 use aurora_protocol::usage::{LOOP_FAILURES, ProcessFailure, STABLE_RUN};
 use aurora_storage::Tables;
@@ -25,6 +25,19 @@ pub(super) struct Restarting {
     pub(super) since: Instant,
     /// It does so until the process has been restarted and watched again.
     pub(super) until: Instant,
+}
+
+/// Returns the definition of a task and of its failed process, unless that is ephemeral.
+pub(crate) fn failed_process(
+    task: &ScheduledTask,
+    failure: &ProcessFailure,
+) -> Option<(Task, Process)> {
+    let data = JobData::parse(task.config.executor.as_ref()?.data.as_deref()?).task;
+    let mut processes = data.processes.iter();
+    let process = processes
+        .find(|it| it.name == failure.process && !it.ephemeral)?
+        .clone();
+    Some((data, process))
 }
 
 impl Engine {
@@ -50,9 +63,7 @@ impl Engine {
         if !is_watched || !is_running || known.is_some_and(|it| it.latest.at >= latest.at) {
             return None;
         }
-        let data = JobData::parse(task.config.executor.as_ref()?.data.as_deref()?).task;
-        let mut processes = data.processes.iter();
-        let process = processes.find(|it| it.name == latest.process && !it.ephemeral)?;
+        let (data, process) = failed_process(task, &latest)?;
         // Limited retries end by themselves, and a setup process may be meant to retry. The deadline bounds both.
         let earlier = data
             .constraints

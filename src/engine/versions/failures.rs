@@ -1,18 +1,52 @@
 //! Keeps a revert from selecting a version that passed its update, but was in a crash loop when it was replaced.
 
 use super::apply;
+use crate::Engine;
 use crate::step::Step;
+use crate::updates::processes::failed_process;
+use aurora_base::clock::Now;
 use aurora_domain::update::is_same_config;
-use aurora_model::{JobKey, ScheduleStatus, ScheduledTask};
-use aurora_protocol::usage::{FAILURE_WINDOW, LOOP_FAILURES, stable_uptime};
+use aurora_model::{JobKey, ScheduleStatus, ScheduledTask, TaskId};
+use aurora_protocol::usage::{
+    FAILURE_WINDOW, LOOP_FAILURES, ProcessFailure, STABLE_RUN, stable_uptime,
+};
 use aurora_storage::{JobKind, JobVersion, VersionOp};
 use std::iter::successors;
 use std::sync::Arc;
 use std::time::Duration;
 
+impl Engine {
+    /// Remembers a crash loop within a task, which leaves no trace in the tables.
+    pub(crate) fn record_process_loop(
+        &mut self,
+        now: Now,
+        task: &TaskId,
+        failure: &ProcessFailure,
+    ) {
+        let loops = &mut self.context.process_loops;
+        if let Some(task) = self
+            .head
+            .task(task)
+            .filter(|it| failure.is_loop() && failed_process(it, failure).is_some())
+        {
+            let report = (Arc::clone(&task.config), now.mono + STABLE_RUN);
+            if loops.insert(task.job().clone(), report).is_none() {
+                loops.retain(|_, (_, until)| *until > now.mono);
+            }
+        }
+    }
+}
+
 /// Judges a version that is being replaced.
 pub(super) fn demote_if_failing(step: &mut Step<'_>, version: &JobVersion) {
-    if version.is_good && version.kind() == JobKind::Service && is_failing(step, version) {
+    let reported = step.context.process_loops.get(&version.job.key);
+    let has_loop = reported.is_some_and(|(config, until)| {
+        *until > step.now.mono && is_same_config(&version.job.task, config)
+    });
+    if version.is_good
+        && version.kind() == JobKind::Service
+        && (has_loop || is_failing(step, version))
+    {
         set_good(step, version.clone(), false);
     }
 }
