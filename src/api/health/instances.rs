@@ -19,6 +19,8 @@ use std::time::Duration;
 const LONG_THROTTLE: Duration = Duration::from_secs(5);
 /// Time for a task to pull its image and pass its first health check.
 const START_TIMEOUT: Duration = Duration::from_secs(600);
+/// An update during which no instance serves for this long is an outage.
+const OUTAGE_GRACE: Duration = Duration::from_secs(30);
 /// A task that is pending for this long without a reason has had no host to try.
 const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of ancestors visited per task.
@@ -91,7 +93,11 @@ pub(super) fn causes(states: &JobStates<'_>, record: &JobRecord) -> (Vec<JobCaus
         None => tables.active_tasks_of_job(job).collect(),
     };
     let (mut found, mut missing) = (BTreeMap::<_, JobCause>::new(), BTreeSet::new());
-    for task in tasks.iter().filter(|it| is_kept(it)) {
+    let update = tables.updates().active_of(job).map(|it| it.update());
+    for task in tasks
+        .iter()
+        .filter(|it| is_kept(it) || update.is_some() && is_cut_off(states, it))
+    {
         let sample = states.usage.of_task(task);
         let causes = [
             task_failure(states, task),
@@ -107,6 +113,21 @@ pub(super) fn causes(states: &JobStates<'_>, record: &JobRecord) -> (Vec<JobCaus
             first.instances.insert(task.instance);
             first.is_loop |= is_loop;
         }
+    }
+    // Instances are expected to start during an update, but not all of them for long.
+    let is_slow_start = |it: &&Arc<ScheduledTask>| {
+        it.status == ScheduleStatus::Starting && age(states, it) > OUTAGE_GRACE
+    };
+    if let Some(starting) = found.get(&CauseKind::Starting)
+        && update.is_some_and(|it| !it.initial.is_empty())
+        && starting.instances.union(&missing).count()
+            >= tables.job(job).map_or(0, |it| it.active_count())
+        && tasks.iter().any(is_slow_start)
+        && let Some(mut cause) = found.remove(&CauseKind::Starting)
+    {
+        cause.kind = CauseKind::Unready;
+        missing.extend(&cause.instances);
+        found.entry(cause.kind).or_insert(cause);
     }
     let more_pending = suspects.filter(|_| found.contains_key(&CauseKind::Pending));
     let more_pending = more_pending.map_or(0, |it| it.more_pending);
@@ -137,6 +158,13 @@ fn is_connected(states: &JobStates<'_>, agent: &AgentId) -> Option<bool> {
     Some(agents[index].connected)
 }
 
+fn is_cut_off(states: &JobStates<'_>, task: &ScheduledTask) -> bool {
+    let agent = task.agent.as_ref();
+    task.status == ScheduleStatus::Partitioned
+        || states.view.readiness.is_unreachable(task)
+        || agent.is_some_and(|it| is_connected(states, it) == Some(false))
+}
+
 /// Returns why a task is not running and ready.
 fn availability(
     states: &JobStates<'_>,
@@ -144,11 +172,7 @@ fn availability(
     sample: Option<&TaskUsage>,
 ) -> Option<JobCause> {
     let readiness = &states.view.readiness;
-    let agent = task.agent.as_ref();
-    if task.status == ScheduleStatus::Partitioned
-        || readiness.is_unreachable(task)
-        || agent.is_some_and(|it| is_connected(states, it) == Some(false))
-    {
+    if is_cut_off(states, task) {
         let host = task.host.as_deref().unwrap_or_default();
         let summary = format!("host {host} is unreachable");
         return Some(JobCause::new(CauseKind::Unreachable, &summary));

@@ -55,6 +55,11 @@ impl Job<'_> {
 
     fn failure_remedy(&self) -> String {
         let key = &self.key;
+        if self.health.cause(CauseKind::Updating).is_some() {
+            return format!(
+                "Read 'aurora task logs {key}'. To end the update now, run 'aurora update rollback {key}'."
+            );
+        }
         let revert = self
             .record
             .previous_good()

@@ -144,7 +144,12 @@ impl Cluster {
             key: UpdateKey { job, id },
             user: "ann".to_owned(),
             metadata: BTreeSet::new(),
-            initial: Vec::new(),
+            initial: Vec::from_iter(self.tables.active_instance(&self::job(), 0).map(|it| {
+                aurora_model::InstanceConfig {
+                    config: Arc::clone(&it.config),
+                    instances: aurora_model::InstanceRange::of([0]),
+                }
+            })),
             desired: None,
             settings: aurora_model::UpdateSettings {
                 min_wait_in_running_ms: 0,
@@ -525,6 +530,27 @@ fn state_and_findings_agree_on_failures() {
         let found = (cluster.health(secs).condition, cluster.kinds(secs));
         assert_eq!(found, (condition, kinds), "{history:?} {secs}");
     }
+}
+
+#[test]
+fn update_hides_neither_an_outage_nor_a_lost_host() {
+    let updating = |status| {
+        let mut cluster = Cluster::new();
+        cluster.add_tasks(&[(status, 0, None)]);
+        cluster.add_update(aurora_model::UpdateStatus::RollingForward);
+        cluster
+    };
+    let mut cluster = updating(S::Starting);
+    assert_eq!(cluster.health(30).condition, C::Deploying);
+    assert_eq!(cluster.health(31).condition, C::Down);
+    assert_eq!(cluster.kinds(31), [K::InstancesMissing]);
+    cluster.add_instance(1, S::Running, 0);
+    assert_eq!(cluster.health(31).condition, C::Deploying);
+    let mut cluster = updating(S::Killing);
+    cluster.add_instance(1, S::Running, 0);
+    assert_eq!(cluster.health(0).condition, C::Deploying);
+    cluster.set_agent(false, "1");
+    assert_eq!(cluster.health(0).condition, C::Degraded);
 }
 
 #[test]
