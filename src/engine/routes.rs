@@ -164,7 +164,7 @@ impl<'a> LostTasks<'a> {
                 let ended = tables.job(task.job())?.ended();
                 let ended = ended.filter_map(|(_, id)| tables.task(id));
                 let latest = self.latest.entry(task.job());
-                let latest = latest.or_insert_with(|| ended.map(|it| (it.instance, it)).collect());
+                let latest = latest.or_insert_with(|| last_routed(ended));
                 *latest.get(&task.instance)?
             }
         };
@@ -181,6 +181,29 @@ impl<'a> LostTasks<'a> {
         (last.cause == Some(Cause::Timeout) || was_silent(history.next()?.status))
             .then_some(&**previous)
     }
+}
+
+/// Returns the task that had the route last, for each instance. `ended` is ordered by the time of termination.
+fn last_routed<'a>(
+    ended: impl Iterator<Item = &'a Arc<ScheduledTask>>,
+) -> BTreeMap<InstanceId, &'a Arc<ScheduledTask>> {
+    let created = |it: &ScheduledTask| it.events.first().map(|it| it.at);
+    let mut found = BTreeMap::<_, &Arc<ScheduledTask>>::new();
+    for task in ended {
+        // A secondary task had it only if it was stopped to make room, and no successor has had it since.
+        let is_displaced = || {
+            task.events
+                .iter()
+                .any(|it| it.status == ScheduleStatus::Killing)
+                && found
+                    .get(&task.instance)
+                    .is_none_or(|it| created(it) < created(task))
+        };
+        if !task.is_secondary || is_displaced() {
+            found.insert(task.instance, task);
+        }
+    }
+    found
 }
 
 /// Adds the routes of active updates. An update adds an instance's new task only after the old one has terminated, and
