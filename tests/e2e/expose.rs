@@ -301,6 +301,12 @@ fn overlap_hides_a_broken_release_from_clients() {
     assert_eq!(request("localhost", port).unwrap(), "v3");
     assert_eq!(active().len(), 1);
     load.stop();
+
+    succeed(&world, &["job", "scale", &key, "2"]);
+    let two = ("expose=", "instances=2, expose=");
+    let batch = ("watch_secs=1", "watch_secs=1, batch_size=2");
+    assert!(!plan(&[two]).contains("interrupts"));
+    assert!(plan(&[two, batch]).contains("all instances stop in one batch"));
 }
 
 #[test]

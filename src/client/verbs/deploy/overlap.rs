@@ -5,7 +5,7 @@ use super::plan::{Action, Step};
 use crate::exit::CommandError;
 use crate::session::Session;
 use crate::verbs::plan::update_diff;
-use aurora_thrift::api::OverlapForecast;
+use aurora_thrift::api::{JobUpdateStrategy, OverlapForecast};
 
 /// The client cannot determine whether the cluster's executors use ZooKeeper.
 const ANNOUNCED: &str =
@@ -20,8 +20,14 @@ pub(super) fn annotate(session: &mut Session<'_, '_>, step: &mut Step) -> Result
     let settings = update.request.settings.get_or_insert_default();
     let is_requested = settings.overlap.replace(true) == Some(true);
     // Added instances start first, and surplus ones stop last.
+    let count = step.count() as usize;
+    let first = match &settings.update_strategy {
+        Some(JobUpdateStrategy::VarBatchStrategy(it)) => it.group_sizes.first(),
+        _ => Some(&settings.update_group_size),
+    };
+    let batch = first.map_or(1, |it| it.unsigned_abs() as usize);
     let is_interrupted =
-        step.current_count == 1 && step.count() == 1 && !exposed_ports(&step.job).is_empty();
+        step.current_count == count && count <= batch && !exposed_ports(&step.job).is_empty();
     if !is_requested && !is_interrupted {
         return Ok(());
     }
@@ -35,13 +41,18 @@ pub(super) fn annotate(session: &mut Session<'_, '_>, step: &mut Step) -> Result
     } else {
         &mut step.hints
     };
-    lines.extend(text(is_requested, is_interrupted, forecast));
+    lines.extend(text(
+        is_requested,
+        is_interrupted.then_some(count),
+        forecast,
+    ));
     Ok(())
 }
 
+/// `interrupted` is the number of instances of an exposed service, if they all stop at once.
 fn text(
     is_requested: bool,
-    is_interrupted: bool,
+    interrupted: Option<usize>,
     forecast: Option<OverlapForecast>,
 ) -> Option<String> {
     let obstacle = match forecast {
@@ -52,10 +63,10 @@ fn text(
         Some(OverlapForecast::NoQuota) => Some("the quota has no room for the additional tasks"),
         None => Some("the scheduler does not support it"),
     };
-    let effect = if is_interrupted {
-        "the only instance stops first, which interrupts the service"
-    } else {
-        "instances stop before their replacements start"
+    let effect = match interrupted {
+        Some(1) => "the only instance stops first, which interrupts the service",
+        Some(_) => "all instances stop in one batch, which interrupts the service",
+        None => "instances stop before their replacements start",
     };
     match (is_requested, obstacle) {
         (true, None) => None,
