@@ -528,14 +528,40 @@ fn members_on_unreachable_hosts_can_be_scaled_away() {
 
 #[test]
 fn serving_instances_are_not_scaled_away_while_a_remaining_one_is_down() {
-    for batch_size in [1, 3] {
+    for (batch_size, reconnects) in [(1, false), (3, false), (3, true)] {
         let mut world = with_job(3);
+        // The first reconciliation would reset the readiness.
+        world.skip(120);
         world.set_unready(0, true);
         let update = world.started(&start(version("j", 0), 1, guarded(batch_size)));
+        if reconnects {
+            world.agent_down("a");
+            world.skip(2);
+            world.agent_up("a");
+        }
+        world.skip(60);
+        assert_eq!(world.statuses(&key("j")), [T::Running; 3]);
+        world.skip(120);
         let failures = vec![(Cause::InstanceDown, 0)];
         assert_eq!(world.conclude(&update), (S::RolledBack, failures));
-        assert_eq!(world.statuses(&key("j")), [T::Running; 3]);
     }
+}
+
+#[test]
+fn surplus_instance_makes_room_for_a_remaining_one() {
+    let mut world = World::new(5);
+    world.agent_up("a");
+    world.agent_up("b");
+    world.submit(&create(sized("j", 0, 3_000), 2));
+    world.run_all();
+    let host = world.member(0).host.as_deref().unwrap().to_owned();
+    world.submit(&super::maintenance::drain(&[&host], 0));
+    world.run_all();
+    world.skip(60);
+    assert_eq!(world.members(), [(0, T::Pending), (0, T::Running)]);
+    let update = world.started(&start(sized("j", 0, 3_000), 1, guarded(1)));
+    assert_eq!(world.conclude(&update), (S::RolledForward, vec![]));
+    assert_eq!(world.members(), [(0, T::Running)]);
 }
 
 #[test]

@@ -48,7 +48,7 @@ impl Updater {
         let mut down = self.down(&states);
         let mut group = Group::default();
         for instance in idle.into_iter().take(slots) {
-            if !self.may_go_down(instance, state(&instance), &down) {
+            if !self.may_go_down(instance, state(&instance), &down, job) {
                 group.blocker = down.into_iter().find(|it| *it != instance);
                 break;
             }
@@ -76,6 +76,7 @@ impl Updater {
         instance: InstanceId,
         state: Availability,
         down: &BTreeSet<InstanceId>,
+        job: &impl JobView,
     ) -> bool {
         if self.target(instance).is_some() {
             let others = down.len() - usize::from(down.contains(&instance));
@@ -83,9 +84,17 @@ impl Updater {
         }
         // The user has asked for fewer instances, but expects the remaining ones to serve.
         let is_surplus = |i: &InstanceId| self.targets.get(i).is_some_and(Option::is_none);
+        let needs_room = |i: &InstanceId| {
+            let tasks = job.active_task(instance).zip(job.active_task(*i));
+            tasks.is_some_and(|(surplus, it)| {
+                it.status == ScheduleStatus::Pending
+                    && it.config.runtime.data.is_empty()
+                    && job.can_replace(&surplus, &it.config)
+            })
+        };
         state != Availability::Up
             || self.direction == Direction::Back
-            || down.iter().all(is_surplus)
+            || down.iter().all(|i| is_surplus(i) || needs_room(i))
     }
 
     /// Whether an instance that is about to be stopped must give up its turn, because others went down while it waited.
@@ -93,7 +102,12 @@ impl Updater {
         let task = job.active_task(instance).filter(|_| self.is_guarded);
         task.is_some_and(|task| {
             !job.has_standby(&task)
-                && !self.may_go_down(instance, job.availability(&task), &self.down(&states(job)))
+                && !self.may_go_down(
+                    instance,
+                    job.availability(&task),
+                    &self.down(&states(job)),
+                    job,
+                )
                 && !InjectedBug::StopAfterOthers.is_on()
         })
     }
@@ -108,11 +122,10 @@ impl Updater {
             && target.is_some_and(|it| !job.can_replace(task, it))
     }
 
-    /// Whether a task's agent must reconnect first, because only then is it known whether the replacement fits.
+    /// Whether a task's agent must reconnect first, because only then is it known whether the task may stop.
     pub(super) fn must_await_agent(&self, task: &ScheduledTask, job: &impl JobView) -> bool {
         self.is_guarded
             && self.direction == Direction::Forward
-            && self.target(task.instance).is_some()
             && job.expects_agent(task)
             && !job.has_standby(task)
     }
