@@ -72,7 +72,11 @@ impl Updater {
         // The instance may be down because a drain or a restart is still stopping it.
         let stop = task.as_ref().map(|it| it.config.runtime.stop_timeout());
         let limit = self.deadline? + stop.unwrap_or_default();
-        let is_stuck = self.working.is_empty() && has_expired(job.idle_time(), limit, job);
+        let since_requeue = self
+            .requeued_at
+            .map_or(Duration::MAX, |at| job.now().since(at));
+        let waited = job.idle_time().min(since_requeue);
+        let is_stuck = self.working.is_empty() && has_expired(waited, limit, job);
         is_stuck.then(|| UpdateFailure {
             cause: Cause::InstanceDown,
             instance,

@@ -142,6 +142,8 @@ pub struct Updater {
     waiting: BTreeSet<InstanceId>,
     /// The time since which the task of an instance has fit no host.
     unplaceable: BTreeMap<InstanceId, Instant>,
+    /// When an instance last gave up its turn, which stores no event.
+    requeued_at: Option<Instant>,
     done: BTreeSet<InstanceId>,
     /// Failure count and last failed task of each instance.
     failures: BTreeMap<InstanceId, (u32, TaskId)>,
@@ -191,6 +193,7 @@ impl Updater {
             waiting: working.clone(),
             working,
             unplaceable: BTreeMap::new(),
+            requeued_at: None,
             done: past.done.clone(),
             failures: BTreeMap::new(),
             failed: past.failed.clone(),
@@ -316,7 +319,7 @@ impl Updater {
             if self.working.contains(&instance) {
                 let need = self.need(instance, job);
                 if need == NextStep::Kill && self.must_yield(instance, job) {
-                    actions.push(self.requeue(instance));
+                    actions.push(self.requeue(instance, job.now()));
                 } else {
                     self.advance(instance, need, job, &mut actions);
                 }
@@ -434,7 +437,8 @@ impl Updater {
     }
 
     /// Ends the turn of an instance whose task has not been stopped. It is next once the batch size allows it.
-    fn requeue(&mut self, instance: InstanceId) -> InstanceAction {
+    fn requeue(&mut self, instance: InstanceId, now: Instant) -> InstanceAction {
+        self.requeued_at = Some(now);
         self.working.remove(&instance);
         self.waiting.remove(&instance);
         self.unplaceable.remove(&instance);
