@@ -31,6 +31,8 @@ pub(super) struct Reported {
 /// A change to [`Readiness`] that is waiting for the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum ReadinessUpdate {
+    /// An update may expose new ports, which the agents must try to open before any task stops.
+    Ports,
     Reachable(AgentId),
     Report(TaskId, Reported),
     Unreachable(AgentId),
@@ -133,6 +135,7 @@ impl Engine {
     /// Applies an update whose preceding changes are committed.
     pub(super) fn apply_readiness(&mut self, update: ReadinessUpdate) {
         match update {
+            ReadinessUpdate::Ports => {}
             ReadinessUpdate::Reachable(agent) => {
                 self.leader.routes.stop_awaiting(&agent);
                 if !self.leader.readiness.unreachable.contains(&agent) {

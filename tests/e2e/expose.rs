@@ -310,6 +310,30 @@ fn overlap_hides_a_broken_release_from_clients() {
 }
 
 #[test]
+fn service_keeps_its_port_if_the_new_one_is_in_use() {
+    let mut world = World::new("port-move");
+    world.start_all();
+    let (old, new) = (free_port(), free_port());
+    deploy(&world, "v1", &old.to_string());
+    let other_program = TcpListener::bind(("127.0.0.1", new)).unwrap();
+    let load = Load::start(old);
+    let (is_deployed, output) = deploy_edited(&world, "v2", new, &[], &[]);
+    assert!(
+        !is_deployed && output.contains("no host can listen"),
+        "{output}"
+    );
+    assert!(
+        output.contains("waiting to replace the old task"),
+        "{output}"
+    );
+    load.check("the rejected move");
+    load.stop();
+    drop(other_program);
+    deploy(&world, "v2", &new.to_string());
+    assert_eq!(request("127.0.0.1", new).unwrap(), "v2");
+}
+
+#[test]
 fn conflicting_and_blocked_ports_are_reported() {
     let mut world = World::new("ports");
     world

@@ -1,7 +1,8 @@
 //! Starts job updates.
 
 use super::super::commands::check_size;
-use super::super::step::Step;
+use super::super::readiness::ReadinessUpdate;
+use super::super::step::{Outgoing, Step};
 use super::transition_counter;
 use crate::command::UpdateRequest;
 use aurora_domain::quota;
@@ -46,6 +47,10 @@ pub(super) fn start(
         failure: None,
     };
     let key = update.key.clone();
+    if update.settings.is_guarded() && !request.config.runtime.expose.is_empty() {
+        step.outbox
+            .push(Outgoing::Readiness(ReadinessUpdate::Ports));
+    }
     step.apply(Op::Update(UpdateOp::Start { update, event }));
     step.context.count(transition_counter(status), 1);
     let count = request.instance_count.into();

@@ -198,6 +198,14 @@ fn running_note(details: &JobUpdateDetails, awaited: &[&ScheduledTask]) -> Optio
         return None;
     }
     let settings = settings_of(details)?;
+    let state = details.update.as_ref()?.summary.as_ref()?.state.as_ref()?;
+    if !settings.sla_aware
+        && awaited
+            .iter()
+            .all(|it| changed_at(it) < state.created_timestamp_ms)
+    {
+        return Some(", waiting to replace the old task".to_owned());
+    }
     let secs = settings.min_wait_in_instance_running_ms / 1_000;
     let sla = if settings.sla_aware {
         " and the SLA policy"
