@@ -1,0 +1,402 @@
+//! A cluster to evaluate, and the findings about its hosts and schedulers.
+
+mod jobs;
+mod notifications;
+
+use super::*;
+use aurora_base::clock::{Instant, Now};
+use aurora_domain::placement::PendingReason;
+use aurora_engine::view::{AgentView, PendingGroup};
+use aurora_model::JobCondition as C;
+use aurora_model::ProblemKind as K;
+use aurora_model::ScheduleStatus as S;
+use aurora_model::{
+    AgentId, AgentProfile, AgentSession, Cause, CronJob, CronOutcome, CronRun, CronTrigger, Exit,
+    HostAttributes, JobKey, JobUpdate, MaintenanceMode, NotifyUrl, TaskId, UpdateEvent,
+    UpdateFailure, UpdateFailureCause, UpdateKey,
+};
+use aurora_protocol::usage::{ProcessFailure, TaskSample, UsageReport};
+use aurora_scheduler::usage::UsageStore;
+use aurora_storage::{AlertStatus, JobVersion, Op, UpdateOp, VersionOp, VersionOutcome};
+use aurora_testkit::{agents, tasks};
+use aurora_thrift::api::MemberRole;
+use std::sync::Arc;
+
+const DAY: i64 = 86_400;
+const GB: u64 = 1 << 30;
+
+/// Seconds relative to the start of a test.
+fn at(secs: i64) -> Timestamp {
+    Timestamp((1_000 * DAY + secs) * 1_000)
+}
+
+fn now(secs: u32) -> Now {
+    let mono = Instant::ZERO + Duration::from_secs(secs.into());
+    Now {
+        mono,
+        wall: at(secs.into()),
+    }
+}
+
+fn job() -> JobKey {
+    JobKey::new("r", "e", "j").unwrap()
+}
+
+/// Starts as one healthy host.
+#[derive(Default)]
+struct Cluster {
+    tables: Tables,
+    view: View,
+    members: Vec<MemberSummary>,
+    report: HostReport,
+    usage: Usage,
+    leader: Leader,
+    open: BTreeSet<ProblemKey>,
+}
+
+impl Cluster {
+    fn new() -> Self {
+        let mut cluster = Self::default();
+        cluster.leader.version = "1".to_owned();
+        cluster.leader.leading_for = Duration::from_secs(60);
+        cluster.leader.backup_interval = Duration::from_secs(3_600);
+        cluster.report.host = "a".to_owned();
+        cluster.set_members(&[true]);
+        cluster.set_mode(MaintenanceMode::None);
+        cluster.set_agent(true, "1");
+        cluster
+    }
+
+    fn set_members(&mut self, reachable: &[bool]) {
+        let member = |(name, is_reachable): (char, &bool)| MemberSummary {
+            address: Some(format!("{name}:8083")),
+            role: Some(if name == 'a' {
+                MemberRole::Leader
+            } else {
+                MemberRole::Follower
+            }),
+            version: Some("1".to_owned()),
+            is_reachable: *is_reachable,
+            ..MemberSummary::default()
+        };
+        self.members = ('a'..).zip(reachable).map(member).collect();
+        self.leader.quorum = reachable.len() / 2 + 1;
+    }
+
+    fn set_mode(&mut self, mode: MaintenanceMode) {
+        let host = HostAttributes {
+            mode,
+            ..agents::host(AgentId::new("a"), "a")
+        };
+        self.tables.apply(&Op::SetHost(Arc::new(host))).unwrap();
+    }
+
+    fn set_agent(&mut self, connected: bool, version: &str) {
+        let agent = AgentView {
+            agent: AgentId::new("a"),
+            session: AgentSession(1),
+            host: "a".to_owned(),
+            connected,
+            attributes: Vec::new(),
+            mode: MaintenanceMode::None,
+            total: Default::default(),
+            ports: Default::default(),
+            free: Default::default(),
+            revocable: Default::default(),
+            profile: AgentProfile {
+                version: version.to_owned(),
+                ..AgentProfile::default()
+            },
+        };
+        self.view.agents = vec![agent].into();
+    }
+
+    /// Adds successive tasks of one instance, each with its last state, time and cause.
+    fn add_tasks(&mut self, history: &[(S, i64, Option<Cause>)]) {
+        for (index, (status, secs, cause)) in history.iter().enumerate() {
+            let mut task = tasks::task(0, *status, at(*secs).as_ms(), |it| it.is_service = true);
+            let fields = Arc::make_mut(&mut task);
+            fields.id = TaskId::new(&format!("t{index}"));
+            fields.ancestor = index
+                .checked_sub(1)
+                .map(|it| TaskId::new(&format!("t{it}")));
+            (fields.agent, fields.host) = (Some(AgentId::new("a")), Some("a".into()));
+            fields.events[0].cause = *cause;
+            // A timeout stands for a task that failed without an exit, like one that is never ready.
+            let has_exited = *status == S::Failed && *cause != Some(Cause::Timeout);
+            fields.events[0].exit = has_exited.then_some(Exit::Status(1));
+            self.tables.apply(&Op::RestoreTask(task)).unwrap();
+        }
+    }
+
+    /// Adds another instance, which runs the configuration with this priority.
+    fn add_instance(&mut self, instance: usize, status: S, priority: i32) {
+        let mut task = tasks::task(instance, status, at(0).as_ms(), |it| {
+            it.is_service = true;
+            it.priority += priority;
+        });
+        Arc::make_mut(&mut task).id = TaskId::new(&format!("i{instance}"));
+        self.tables.apply(&Op::RestoreTask(task)).unwrap();
+    }
+
+    fn add_failed_update(&mut self) {
+        self.add_update(aurora_model::UpdateStatus::Failed);
+    }
+
+    fn add_update(&mut self, status: aurora_model::UpdateStatus) {
+        let (job, id) = (job(), "u".into());
+        let update = Arc::new(JobUpdate {
+            key: UpdateKey { job, id },
+            user: "ann".to_owned(),
+            metadata: BTreeSet::new(),
+            initial: Vec::from_iter(self.tables.active_instance(&self::job(), 0).map(|it| {
+                aurora_model::InstanceConfig {
+                    config: Arc::clone(&it.config),
+                    instances: aurora_model::InstanceRange::of([0]),
+                }
+            })),
+            desired: None,
+            settings: aurora_model::UpdateSettings {
+                min_wait_in_running_ms: 0,
+                rollback_on_failure: false,
+                ..aurora_model::UpdateSettings::default()
+            },
+        });
+        let event = UpdateEvent {
+            at: at(0),
+            status,
+            user: None,
+            message: None,
+            failure: Some(UpdateFailure {
+                cause: UpdateFailureCause::HostUnreachable,
+                instance: 0,
+                task: None,
+            }),
+        };
+        let start = Op::Update(UpdateOp::Start { update, event });
+        self.tables.apply(&start).unwrap();
+    }
+
+    /// Reports a sample of the first task.
+    fn set_sample(&mut self, change: impl FnOnce(&mut TaskSample)) {
+        let mut sample = TaskSample {
+            task: TaskId::new("t0"),
+            cpu_milli: 0,
+            memory_bytes: 0,
+            disk_bytes: 0,
+            process_restarts: 0,
+            failure: None,
+            is_shared_memory_at_risk: false,
+            last_probe: None,
+        };
+        change(&mut sample);
+        let report = UsageReport {
+            at: at(0),
+            tasks: vec![sample],
+            ..UsageReport::default()
+        };
+        let mut store = UsageStore::default();
+        store.handle_report(now(0), &self.tables, &AgentId::new("a"), "a", report);
+        self.usage = store.into();
+    }
+
+    /// Returns the state of the job, which a search through the indexes must find too.
+    fn health(&self, secs: i64) -> JobHealth {
+        let open = self.open.iter().cloned();
+        let mut states = JobStates::new(at(secs), &self.tables, &self.view, &self.usage, open);
+        let health = states.of_key(&job());
+        states.suspects = Some(instances::suspects(&states));
+        assert_eq!(states.of_key(&job()).condition, health.condition);
+        health
+    }
+
+    fn set_cron_runs(&mut self, outcomes: &[CronOutcome]) {
+        let run = |(number, outcome): (u64, &CronOutcome)| CronRun {
+            number,
+            trigger: CronTrigger::Schedule,
+            at: at(-10),
+            decided: at(-10),
+            outcome: outcome.clone(),
+            unplaced: 0,
+        };
+        let cron = CronJob {
+            job: Arc::new(JobVersion::configuration(
+                &Arc::new(tasks::config("j", |_| {})),
+                1,
+            )),
+            zone: "UTC".into(),
+            version: 1,
+            cursor: at(0),
+            runs: (1..).zip(outcomes).map(run).collect(),
+        };
+        self.tables.apply(&Op::SetCronJob(Arc::new(cron))).unwrap();
+    }
+
+    fn evaluate(&self, secs: i64) -> Evaluation {
+        evaluate(&Facts {
+            now: at(secs),
+            tables: &self.tables,
+            view: &self.view,
+            members: &self.members,
+            reports: std::slice::from_ref(&self.report),
+            usage: &self.usage,
+            leader: &self.leader,
+            open: &self.open,
+        })
+    }
+
+    /// Returns the kinds of the findings, and marks them as open.
+    fn kinds(&mut self, secs: i64) -> Vec<ProblemKind> {
+        let findings = self.evaluate(secs).findings;
+        self.open = findings.iter().map(|it| it.problem.key()).collect();
+        findings.iter().map(|it| it.problem.kind).collect()
+    }
+}
+
+#[test]
+fn quorum_needs_a_margin_unless_there_is_one_scheduler() {
+    for (reachable, expected) in [
+        (&[true][..], &[][..]),
+        (&[true, true], &[K::QuorumAtRisk]),
+        (&[true, true, true], &[]),
+        (&[true, true, false], &[K::QuorumAtRisk, K::MemberDown]),
+        (&[true, true, true, true, false], &[K::MemberDown]),
+    ] {
+        let mut cluster = Cluster::new();
+        cluster.set_members(reachable);
+        assert_eq!(cluster.kinds(0), expected, "{reachable:?}");
+    }
+}
+
+#[test]
+fn lost_host_is_detected_after_failover_unless_drained() {
+    let mut cluster = Cluster::new();
+    cluster.set_agent(false, "1");
+    assert_eq!(cluster.kinds(0), [K::HostDown]);
+    cluster.view = View::default();
+    assert_eq!(cluster.kinds(0), [K::HostDown]);
+    cluster.leader.uses_mesos = true;
+    assert_eq!(cluster.kinds(0), []);
+    cluster.leader.uses_mesos = false;
+    cluster.set_mode(MaintenanceMode::Drained);
+    assert_eq!(cluster.kinds(0), []);
+}
+
+#[test]
+fn disk_and_clock_clear_beyond_their_thresholds() {
+    let mut cluster = Cluster::new();
+    for (free_gb, clock_offset_ms, is_found) in [
+        (5, 4_999, false),
+        (4, -5_000, true),
+        (5, 3_000, true),
+        (6, 2_000, false),
+    ] {
+        let (path, free_bytes) = ("/work".to_owned(), free_gb * GB);
+        cluster.report.disks = vec![Disk {
+            path,
+            free_bytes,
+            total_bytes: 1_000 * GB,
+        }];
+        cluster.leader.disks.clone_from(&cluster.report.disks);
+        cluster.report.clock_offset_ms = clock_offset_ms;
+        let expected = if is_found {
+            vec![K::LowDisk, K::ClockSkew]
+        } else {
+            vec![]
+        };
+        assert_eq!(cluster.kinds(0), expected, "{free_gb}");
+    }
+}
+
+#[test]
+fn shared_memory_is_at_risk_while_the_agent_reports_it() {
+    let mut cluster = Cluster::new();
+    cluster.report.shared_memory_at_risk.insert(job());
+    assert_eq!(cluster.kinds(0), [K::SharedMemoryAtRisk]);
+    cluster.report.shared_memory_at_risk.clear();
+    assert_eq!(cluster.kinds(0), []);
+}
+
+#[test]
+fn alert_is_stored_once_the_feature_level_has_its_kind() {
+    let mut cluster = Cluster::new();
+    cluster.report.shared_memory_at_risk.insert(job());
+    cluster.report.clock_offset_ms = 60_000;
+    let mut tracker = Tracker::new([], true);
+    tracker.handle_evaluation(now(0), cluster.evaluate(0), &cluster.tables);
+    for (level, expected) in [
+        (4, vec![]),
+        (5, vec![K::ClockSkew]),
+        (6, vec![K::SharedMemoryAtRisk]),
+    ] {
+        let kinds: Vec<_> = tracker
+            .unsaved(level)
+            .0
+            .iter()
+            .map(|it| it.problem.kind)
+            .collect();
+        assert_eq!(kinds, expected, "level {level}");
+        tracker.handle_saved(level);
+    }
+}
+
+#[test]
+fn problem_of_a_lost_host_does_not_clear() {
+    let mut cluster = Cluster::new();
+    let key = (K::ClockSkew, Subject::Host("a".to_owned()));
+    cluster.open.insert(key.clone());
+    assert!(cluster.evaluate(0).unknown.is_empty());
+    cluster.set_agent(false, "1");
+    assert_eq!(cluster.evaluate(0).unknown, [key].into());
+}
+
+#[test]
+fn certificate_becomes_critical_before_it_expires() {
+    let mut cluster = Cluster::new();
+    cluster.leader.certificate_expiry = Some(at(20 * DAY));
+    let severity = |days| {
+        cluster
+            .evaluate(days * DAY)
+            .findings
+            .pop()
+            .map(|it| it.problem.severity)
+    };
+    let (warning, critical) = (Some(Severity::Warning), Some(Severity::Critical));
+    assert_eq!(
+        [0, 7, 18, 21].map(severity),
+        [None, warning, critical, critical]
+    );
+}
+
+#[test]
+fn version_skew_names_the_hosts() {
+    let mut cluster = Cluster::new();
+    cluster.set_agent(true, "");
+    let summary = cluster.evaluate(0).findings.remove(0).problem.summary;
+    assert_eq!(
+        summary,
+        "versions differ: 1 on the leader, before 0.4.0 on a"
+    );
+}
+
+#[test]
+fn backups_are_stale_by_age_or_failure() {
+    let mut cluster = Cluster::new();
+    cluster.leader.backups.newest = Some(at(0));
+    assert_eq!(cluster.kinds(7_200), []);
+    assert_eq!(cluster.kinds(7_201), [K::BackupStale]);
+    cluster.set_members(&[true; 3]);
+    assert_eq!(
+        cluster.kinds(DAY),
+        [K::BackupStale],
+        "a failover must not reset the backup age"
+    );
+    cluster.open.clear();
+    assert_eq!(
+        cluster.kinds(DAY),
+        [],
+        "the previous leader's recent backups must count"
+    );
+    cluster.leader.backups.error = Some("disk full".to_owned());
+    assert_eq!(cluster.kinds(0), [K::BackupStale]);
+}

@@ -1,0 +1,164 @@
+//! The delivery of alerts and resolutions.
+
+use super::*;
+
+/// A leader with one possible problem, of a job that has a URL.
+struct Monitor {
+    tracker: Tracker,
+    tables: Tables,
+    outcome: Result<(), DeliveryError>,
+    requests: Vec<Notification>,
+}
+
+impl Monitor {
+    fn new() -> Self {
+        let url = Some(NotifyUrl::Secret("hook".to_owned()));
+        let config =
+            JobVersion::configuration(&Arc::new(tasks::config("j", |it| it.notify = url)), 1);
+        let version = JobVersion::new(config, "ann", at(0), VersionOutcome::Deployed);
+        let mut tables = Tables::default();
+        tables
+            .apply(&Op::Version(VersionOp::Put(Arc::new(version))))
+            .unwrap();
+        Self {
+            tracker: Tracker::new([], true),
+            tables,
+            outcome: Ok(()),
+            requests: Vec::new(),
+        }
+    }
+
+    fn run(&mut self, seconds: std::ops::Range<u32>, is_found: impl Fn(u32) -> bool) {
+        for secs in seconds {
+            let finding = Finding::new(K::CrashLoop, Subject::Job(job()), "loop", String::new());
+            let findings =
+                Vec::from_iter(is_found(secs).then(|| finding.after(Duration::from_secs(3))));
+            let evaluation = Evaluation {
+                findings,
+                ..Evaluation::default()
+            };
+            self.tracker
+                .handle_evaluation(now(secs), evaluation, &self.tables);
+            for request in self.tracker.poll_notifications(now(secs).mono) {
+                self.tracker
+                    .handle_outcome(now(secs).mono, &request, self.outcome.clone());
+                self.requests.push(request);
+            }
+            let (changed, removed) = self.tracker.unsaved(u32::MAX);
+            let removed = removed
+                .into_iter()
+                .map(|(kind, subject)| Op::RemoveAlert { kind, subject });
+            for op in changed.into_iter().map(Op::SetAlert).chain(removed) {
+                self.tables.apply(&op).unwrap();
+            }
+            self.tracker.handle_saved(u32::MAX);
+        }
+    }
+
+    fn fail_over(&mut self) {
+        self.tracker = Tracker::new(self.tables.alerts(), true);
+    }
+
+    fn statuses(&self, receiver: &Receiver) -> Vec<AlertStatus> {
+        let requests = self.requests.iter().filter(|it| it.receiver == *receiver);
+        requests
+            .filter(|it| it.problem.kind == K::CrashLoop)
+            .map(|it| it.status)
+            .collect()
+    }
+}
+
+const PAIR: [AlertStatus; 2] = [AlertStatus::Firing, AlertStatus::Resolved];
+
+#[test]
+fn each_receiver_gets_one_alert_and_resolution_across_failovers() {
+    for failover in 0..60 {
+        let mut monitor = Monitor::new();
+        monitor.run(0..failover, |secs| secs < 20);
+        monitor.fail_over();
+        monitor.run(failover..100, |secs| secs < 20);
+        for receiver in [Receiver::Cluster, Receiver::Job(job())] {
+            assert_eq!(monitor.statuses(&receiver), PAIR, "{failover}");
+        }
+    }
+}
+
+#[test]
+fn finding_shorter_than_its_grace_is_ignored() {
+    let mut monitor = Monitor::new();
+    monitor.run(0..100, |secs| secs % 4 != 0);
+    assert!(monitor.requests.is_empty() && monitor.tables.alerts().next().is_none());
+}
+
+#[test]
+fn flapping_causes_few_messages_and_ends_resolved() {
+    for (period, pairs) in [(10, 1), (100, 3), (600, 5)] {
+        let mut monitor = Monitor::new();
+        monitor.run(0..30_000, |secs| {
+            secs < 20_000 && secs % period < period / 2
+        });
+        assert_eq!(
+            monitor.statuses(&Receiver::Cluster),
+            PAIR.repeat(pairs),
+            "{period}"
+        );
+        assert_eq!(monitor.tables.alerts().count(), 0);
+    }
+}
+
+#[test]
+fn messages_survive_receiver_outage_and_job_removal() {
+    let mut monitor = Monitor::new();
+    monitor.outcome = Err(DeliveryError::Temporary("refused".to_owned()));
+    monitor.run(0..100, |secs| secs < 20);
+    let kinds = Vec::from_iter(monitor.tracker.problems().map(|it| it.kind));
+    assert_eq!(kinds, [K::NotificationFailed; 2]);
+    monitor
+        .tables
+        .apply(&Op::Version(VersionOp::Remove { job: job() }))
+        .unwrap();
+    (monitor.outcome, monitor.requests) = (Ok(()), Vec::new());
+    monitor.run(100..200, |_| false);
+    for receiver in [Receiver::Cluster, Receiver::Job(job())] {
+        assert_eq!(monitor.statuses(&receiver), PAIR);
+    }
+    assert!(monitor.tracker.is_idle() && !monitor.tracker.has_undelivered());
+}
+
+#[test]
+fn message_without_a_response_is_retried_once() {
+    let mut monitor = Monitor::new();
+    monitor.outcome = Err(DeliveryError::NoResponse("timeout".to_owned()));
+    monitor.run(0..500, |_| true);
+    assert_eq!(
+        monitor.statuses(&Receiver::Cluster),
+        [AlertStatus::Firing; 2]
+    );
+}
+
+#[test]
+fn user_text_cannot_mention_link_or_format() {
+    let hostile = format!(
+        "`<!channel>` @everyone [a](b) &\u{202e}{}",
+        "@\u{1f4a5}".repeat(999)
+    );
+    let finding = Finding::new(K::CrashLoop, Subject::Job(job()), &hostile, hostile.clone());
+    let notification = Notification {
+        receiver: Receiver::Cluster,
+        job_url: None,
+        status: AlertStatus::Firing,
+        problem: finding.with_detail(Some(&hostile)).problem,
+    };
+    let body: serde_json::Value = serde_json::from_str(&notification.body(&hostile)).unwrap();
+    let (text, content) = (
+        body["text"].as_str().unwrap(),
+        body["content"].as_str().unwrap(),
+    );
+    assert!(
+        text.starts_with("WARNING in `'&lt;!channel&gt;' @\u{200b}everyone [a](b) &amp; @"),
+        "{text}"
+    );
+    assert_eq!(content.matches('`').count(), 8);
+    assert!(content.encode_utf16().count() <= 2_000);
+    assert_eq!(body["allowed_mentions"]["parse"], serde_json::json!([]));
+}
