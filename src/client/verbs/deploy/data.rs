@@ -87,23 +87,25 @@ fn declared(job: &JobConfiguration) -> BTreeSet<&str> {
         .collect()
 }
 
-/// Returns a warning for each directory that a job has used and no longer declares.
-fn detached(step: &Step) -> Vec<String> {
-    let has_run = step
-        .versions
-        .as_ref()
-        .filter(|it| it.versions.iter().any(|it| it.has_succeeded));
-    let before = has_run
+/// Returns the directories of a job's current version, if the job has ever run.
+fn declared_before(step: &Step) -> BTreeSet<&str> {
+    let versions = step.versions.as_ref();
+    let has_run = versions.filter(|it| it.versions.iter().any(|it| it.has_succeeded));
+    has_run
         .and_then(current_version)
         .map(declared)
-        .unwrap_or_default();
+        .unwrap_or_default()
+}
+
+/// Returns a warning for each directory that a job has used and no longer declares.
+fn detached(step: &Step) -> Vec<String> {
     let warning = |name| {
         format!(
             "data '{name}' stays behind, and the job no longer has it. Files outside a Data directory are lost when a \
              task is replaced"
         )
     };
-    before
+    declared_before(step)
         .difference(&declared(&step.job.config))
         .map(warning)
         .collect()
@@ -130,15 +132,7 @@ impl Context<'_> {
             .collect();
         beside
             .retain(|(job, ..)| (job.role(), job.environment()) == (key.role(), key.environment()));
-        let versions = step
-            .versions
-            .as_ref()
-            .filter(|_| step.kind == Kind::Service);
-        let has_run = versions.filter(|it| it.versions.iter().any(|it| it.has_succeeded));
-        let before = has_run
-            .and_then(current_version)
-            .map(declared)
-            .unwrap_or_default();
+        let before = declared_before(step);
         let warning = |name: &str| {
             if beside.iter().any(|it| it.0 == *key && it.1 == name) {
                 return None;
@@ -151,7 +145,7 @@ impl Context<'_> {
                 .collect();
             if old.is_empty() {
                 let warning = format!("data '{name}' no longer exists, and starts empty");
-                return before.contains(name).then_some(warning);
+                return (step.kind == Kind::Service && before.contains(name)).then_some(warning);
             }
             Some(format!(
                 "data '{name}' starts empty, while {} stays behind. Data belongs to the names of its job and \

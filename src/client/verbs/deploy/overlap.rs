@@ -19,13 +19,13 @@ pub(super) fn annotate(session: &mut Session<'_, '_>, step: &mut Step) -> Result
     let mut update = step.update()?;
     let settings = update.request.settings.get_or_insert_default();
     let is_requested = settings.overlap.replace(true) == Some(true);
-    // Added instances start first, and surplus ones stop last.
     let count = step.count() as usize;
     let first = match &settings.update_strategy {
         Some(JobUpdateStrategy::VarBatchStrategy(it)) => it.group_sizes.first(),
         _ => Some(&settings.update_group_size),
     };
     let batch = first.map_or(1, |it| it.unsigned_abs() as usize);
+    // Added instances start first, and surplus ones stop last.
     let is_interrupted =
         step.current_count == count && count <= batch && !exposed_ports(&step.job).is_empty();
     if !is_requested && !is_interrupted {
