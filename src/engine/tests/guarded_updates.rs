@@ -565,6 +565,30 @@ fn surplus_instance_makes_room_for_a_remaining_one() {
 }
 
 #[test]
+fn only_one_surplus_instance_makes_room() {
+    for batch_size in [1, 3] {
+        let mut world = World::new(5);
+        for host in ["a", "b", "c"] {
+            world.agent_up(host);
+        }
+        world.submit(&create(sized("j", 0, 3_000), 3));
+        world.run_all();
+        world.run_all();
+        let host = world.member(0).host.as_deref().unwrap().to_owned();
+        world.submit(&super::maintenance::drain(&[&host], 0));
+        world.run_all();
+        world.skip(60);
+        assert_eq!(world.member(0).status, T::Pending);
+        let update = world.started(&start(sized("j", 0, 3_000), 1, guarded(batch_size)));
+        world.skip(5);
+        world.skip(5);
+        assert_eq!(world.members(), [(0, T::Starting), (0, T::Running)]);
+        assert_eq!(world.conclude(&update), (S::RolledForward, vec![]));
+        assert_eq!(world.members(), [(0, T::Running)]);
+    }
+}
+
+#[test]
 fn tolerated_host_converges_to_the_new_version() {
     let mut world = World::with_quorum();
     let host = world.cut_off_member(2);

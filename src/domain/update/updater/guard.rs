@@ -89,12 +89,15 @@ impl Updater {
             tasks.is_some_and(|(surplus, it)| {
                 it.status == ScheduleStatus::Pending
                     && it.config.runtime.data.is_empty()
+                    && !job.will_place(&it)
                     && job.can_replace(&surplus, &it.config)
             })
         };
         state != Availability::Up
             || self.direction == Direction::Back
-            || down.iter().all(|i| is_surplus(i) || needs_room(i))
+            || down.iter().all(is_surplus)
+            // One at a time, because the room of the first may be enough.
+            || down.iter().all(|i| *i == instance || needs_room(i))
     }
 
     /// Whether an instance that is about to be stopped must give up its turn, because others went down while it waited.
