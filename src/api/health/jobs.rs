@@ -57,7 +57,8 @@ impl Job<'_> {
         let key = &self.key;
         if self.health.cause(CauseKind::Updating).is_some() {
             return format!(
-                "Read 'aurora task logs {key}'. To end the update now, run 'aurora update rollback {key}'."
+                "Read 'aurora task logs {key}'. If the update is not yet rolling back, run \
+                 'aurora update rollback {key}'."
             );
         }
         let revert = self
