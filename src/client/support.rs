@@ -28,7 +28,10 @@ fn level_5_feature(runtime: &RuntimeConfig) -> Option<&'static str> {
 }
 
 fn level_6_feature(runtime: &RuntimeConfig) -> Option<&'static str> {
-    runtime.stop_timeout_secs.map(|_| "stop_timeout_secs")
+    let init = runtime.image_process.as_ref().and_then(|it| it.init);
+    (runtime.stop_timeout_secs.map(|_| "stop_timeout_secs"))
+        .or(runtime.network.as_ref().map(|_| "network"))
+        .or(init.map(|_| "init"))
 }
 
 /// Fails if the job uses fields that its scheduler does not support.
@@ -48,6 +51,7 @@ pub(crate) fn check(session: &mut Session<'_, '_>, job: &LoadedJob) -> Result<()
         env: [("PROBE".to_owned(), String::new())].into(),
         image_process: runtime.and_then(|it| it.image_process.clone()),
         stop_timeout_secs: runtime.and_then(|it| it.stop_timeout_secs),
+        network: runtime.and_then(|it| it.network.clone()),
         expose: runtime
             .iter()
             .flat_map(|it| &it.expose)

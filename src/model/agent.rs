@@ -22,6 +22,8 @@ pub enum Capability {
     FixedPorts = 5,
     /// Implements [`RuntimeConfig::stop_timeout_secs`](crate::RuntimeConfig::stop_timeout_secs).
     StopTimeout = 6,
+    /// Implements [`Network::Private`](crate::Network::Private).
+    PrivateNetwork = 7,
 }
 
 impl Capability {
@@ -43,6 +45,9 @@ impl Capability {
             Self::ImageProcess => "Agent cannot run a job without processes: upgrade it",
             Self::FixedPorts => "Agent does not support the target of Expose: upgrade it",
             Self::StopTimeout => "Agent does not support stop_timeout_secs: upgrade it",
+            Self::PrivateNetwork => {
+                "Agent cannot give an image a private network: see 'aurora doctor', or set network='host'"
+            }
         }
     }
 }
@@ -88,6 +93,10 @@ impl Capabilities {
             (
                 Capability::StopTimeout,
                 config.runtime.stop_timeout_secs > 0,
+            ),
+            (
+                Capability::PrivateNetwork,
+                config.runtime.has_private_network(),
             ),
         ];
         let is_lacking = |(it, is_needed): &(Capability, bool)| *is_needed && !self.has(*it);
@@ -140,6 +149,8 @@ pub struct AgentProfile {
     pub missing_users: BTreeSet<String>,
     /// The agent's version; empty before release 0.4.0.
     pub version: String,
+    /// The port on which its forwarder accepts the links of other hosts; `None` before release 0.6.0.
+    pub link_port: Option<u16>,
 }
 
 impl AgentProfile {
@@ -154,4 +165,6 @@ tagged_enum! {
     AgentState { 0 Ready, 1 Draining, 2 DiskPressure(reason) }
     ObserverPort { 0 Default, 1 At(port), 2 Disabled }
 }
-tagged_struct!(AgentProfile { 0 capabilities, 1 state, 2 revocable, 3 observer, 4 missing_users, 5 version });
+tagged_struct! {
+    AgentProfile { 0 capabilities, 1 state, 2 revocable, 3 observer, 4 missing_users, 5 version, 6 link_port }
+}

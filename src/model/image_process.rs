@@ -15,6 +15,9 @@ pub struct ImageProcess {
     pub workdir: Option<String>,
     /// Replaces STOPSIGNAL; one of [`RuntimeConfig::STOP_SIGNALS`](crate::RuntimeConfig::STOP_SIGNALS).
     pub stop_signal: Option<String>,
+    /// Whether the executor is process 1, as with `docker run --init`. Without a value, it is unless the image has an
+    /// init system.
+    pub init: Option<bool>,
 }
 
 impl ImageProcess {
@@ -31,10 +34,11 @@ impl ImageProcess {
             ("user", self.user.clone()),
             ("workdir", self.workdir.clone()),
             ("stop_signal", self.stop_signal.clone()),
+            ("init", self.init.map(|it| it.to_string())),
         ];
         let set = |(name, value): (&str, Option<String>)| Some((name.to_owned(), value?));
         fields.into_iter().filter_map(set).collect()
     }
 }
 
-tagged_struct!(ImageProcess { 0 entrypoint, 1 command, 2 user, 3 workdir, 4 stop_signal });
+tagged_struct!(ImageProcess { 0 entrypoint, 1 command, 2 user, 3 workdir, 4 stop_signal, 5 init since 6 });

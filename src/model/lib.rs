@@ -44,7 +44,9 @@ pub use problem::{JobCondition, Problem, ProblemKey, ProblemKind, Severity, Subj
 pub use quota::Quota;
 pub use read_policy::ReadPolicy;
 pub use resources::{MilliCpus, NamedPorts, PortRange, Ports, Resources};
-pub use runtime::{Bundle, DataDirectory, ExposedPort, RuntimeConfig, SecretRef, SecretValue};
+pub use runtime::{
+    Bundle, DataDirectory, ExposedPort, Network, RuntimeConfig, SecretRef, SecretValue,
+};
 pub use status::ScheduleStatus;
 pub use task::{
     ExecutorConfig, FetcherUri, InstanceId, InstanceKey, Metadata, PartitionPolicy, ScheduledTask,

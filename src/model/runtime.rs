@@ -1,7 +1,7 @@
 //! The runtime settings of a task: environment, secrets, files, data directories and exposed ports.
 
 use super::image_process::ImageProcess;
-use aurora_base::{format, tagged_newtype, tagged_struct};
+use aurora_base::{format, tagged_enum, tagged_newtype, tagged_struct};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
@@ -27,6 +27,33 @@ pub struct RuntimeConfig {
     pub image_process: Option<ImageProcess>,
     /// Time from the stop signal to SIGKILL; 0 means the default.
     pub stop_timeout_secs: u32,
+    /// The network of a task with an image. Without a value it is the host's.
+    pub network: Option<Network>,
+}
+
+/// The network that a task uses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Network {
+    /// That of its host.
+    Host,
+    /// Its own, in which only exposed ports are reachable.
+    Private,
+}
+
+impl Network {
+    /// The name in job files and the API.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Host => "host",
+            Self::Private => "private",
+        }
+    }
+
+    /// The inverse of [`Network::name`].
+    pub fn parse(name: &str) -> Option<Self> {
+        let mut all = [Self::Host, Self::Private].into_iter();
+        all.find(|it| it.name() == name)
+    }
 }
 
 impl RuntimeConfig {
@@ -54,9 +81,19 @@ impl RuntimeConfig {
         Duration::from_secs(self.stop_timeout_secs.into())
     }
 
-    /// The fixed ports that the task listens on. No other task on its host may have them.
-    pub fn fixed_ports(&self) -> impl Iterator<Item = u16> + '_ {
+    /// Whether the task has a network of its own. None of its ports is then a port of its host.
+    pub fn has_private_network(&self) -> bool {
+        self.network == Some(Network::Private)
+    }
+
+    /// The targets of its exposed ports.
+    pub fn targets(&self) -> impl Iterator<Item = u16> + '_ {
         self.expose.iter().filter_map(|it| it.target)
+    }
+
+    /// The fixed ports of its host that the task listens on. No other task there may have them.
+    pub fn fixed_ports(&self) -> impl Iterator<Item = u16> + '_ {
+        self.targets().filter(|_| !self.has_private_network())
     }
 
     /// Returns a human-readable description of each setting, keyed by a name such as `env[HOME]`.
@@ -103,6 +140,10 @@ impl RuntimeConfig {
         ];
         let timeouts = timeouts.into_iter().filter(|(_, secs)| *secs > 0);
         all.extend(timeouts.map(|(name, secs)| (name.to_owned(), secs.to_string())));
+        all.extend(
+            self.network
+                .map(|it| ("network".to_owned(), it.name().to_owned())),
+        );
         all.extend(self.image_process.iter().flat_map(ImageProcess::describe));
         all
     }
@@ -174,10 +215,11 @@ pub struct ExposedPort {
 }
 
 tagged_newtype!(SecretValue);
+tagged_enum!(Network { 0 Host, 1 Private });
 tagged_struct! {
     RuntimeConfig optional {
         0 env, 1 secrets, 2 files, 3 data, 4 expose, 5 timeout_secs, 6 has_stop_signal, 7 image_process since 5,
-        8 stop_timeout_secs since 6,
+        8 stop_timeout_secs since 6, 9 network since 6,
     }
     SecretRef { 0 name, 1 version }
     Bundle { 0 path, 1 digest, 2 size }

@@ -17,6 +17,7 @@ VALUES = {
     "ExecutorConfig.name": ("AuroraExecutor", "other"),
     "Job.cron_collision_policy": ("KILL_EXISTING", "CANCEL_NEW"),
     "Job.instances": (3, 4),
+    "Job.network": ("host", "private"),
     "Job.stop_signal": ("INT", "HUP"),
     "Job.workdir": ("/a", "/b"),
     "Notify.url": ("https://a.example", "https://b.example"),
@@ -27,7 +28,7 @@ VALUES = {
     "UpdateConfig.pulse_interval_secs": (60, 90),
 }
 # These conflict with the container and the processes of a full job.
-IMAGE_FIELDS = ("image", "entrypoint", "command", "user", "workdir", "stop_signal")
+IMAGE_FIELDS = ("image", "entrypoint", "command", "user", "workdir", "stop_signal", "init")
 USUAL = {
     "Boolean": (False, True),
     "Float": (1.5, 2.5),

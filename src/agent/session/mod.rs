@@ -360,6 +360,7 @@ pub fn hello<R: TaskRunner>(runner: &R, config: &SessionConfig, offering: &Offer
             observer: config.observer,
             missing_users: offering.missing_users.clone(),
             version: version::version().to_owned(),
+            link_port: None,
         },
         waits_for_leader: true,
         accepts_membership: true,

@@ -328,6 +328,7 @@ mod tests {
             has_stop_signal: false,
             image_process: None,
             stop_timeout_secs: RuntimeConfig::STOP_TIMEOUT_SECS_MAX,
+            network: None,
         };
         TaskConfig {
             runtime,

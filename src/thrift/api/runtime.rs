@@ -14,6 +14,7 @@ thrift_struct! {
         7 has_stop_signal "hasStopSignal": plain bool,
         8 image_process "imageProcess": opt ImageProcess,
         9 stop_timeout_secs "stopTimeoutSecs": opt i32,
+        10 network "network": opt String,
     }
 
     /// The process of a job with an image and no processes. Fields that are set override the image's configuration.
@@ -24,6 +25,7 @@ thrift_struct! {
         4 user "user": opt String,
         5 workdir "workdir": opt String,
         6 stop_signal "stopSignal": opt String,
+        7 init "init": opt bool,
     }
 
     /// An environment variable whose value is a secret.

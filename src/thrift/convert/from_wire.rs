@@ -12,6 +12,9 @@ pub enum ConvertError {
     /// A job key with a missing or invalid part.
     #[error("Job key {0} is invalid.")]
     JobKey(String),
+    /// An unknown network.
+    #[error("network must be 'host' or 'private'.")]
+    Network,
     /// An instance range that is reversed or starts below zero.
     #[error("Instance range {0} to {1} is invalid.")]
     Range(i32, i32),

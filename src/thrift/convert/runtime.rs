@@ -53,6 +53,7 @@ pub fn runtime_config(wire: Option<&api::RuntimeConfig>) -> Converted<model::Run
         user: it.user.clone(),
         workdir: it.workdir.clone(),
         stop_signal: it.stop_signal.clone(),
+        init: it.init,
     });
     Ok(model::RuntimeConfig {
         env: wire.env.clone(),
@@ -64,7 +65,12 @@ pub fn runtime_config(wire: Option<&api::RuntimeConfig>) -> Converted<model::Run
         has_stop_signal: wire.has_stop_signal,
         image_process,
         stop_timeout_secs: number(wire.stop_timeout_secs.unwrap_or(0), "stop_timeout_secs")?,
+        network: wire.network.as_deref().map(network).transpose()?,
     })
+}
+
+fn network(name: &str) -> Converted<model::Network> {
+    model::Network::parse(name).ok_or(ConvertError::Network)
 }
 
 fn number<W: Into<i64>, M: TryFrom<i64>>(value: W, what: &'static str) -> Converted<M> {
@@ -109,6 +115,7 @@ pub fn runtime_config_to_wire(config: &model::RuntimeConfig) -> Option<api::Runt
         user: it.user.clone(),
         workdir: it.workdir.clone(),
         stop_signal: it.stop_signal.clone(),
+        init: it.init,
     });
     Some(api::RuntimeConfig {
         env: config.env.clone(),
@@ -120,5 +127,6 @@ pub fn runtime_config_to_wire(config: &model::RuntimeConfig) -> Option<api::Runt
         has_stop_signal: config.has_stop_signal,
         image_process,
         stop_timeout_secs: Some(config.stop_timeout_secs.cast_signed()).filter(|it| *it != 0),
+        network: config.network.map(|it| it.name().to_owned()),
     })
 }

@@ -7,7 +7,14 @@ use aurora_model::ImageProcess;
 use serde_json::{Value, json};
 
 /// The job fields that override an image's configuration.
-const OVERRIDES: [&str; 5] = ["entrypoint", "command", "user", "workdir", "stop_signal"];
+const OVERRIDES: [&str; 6] = [
+    "entrypoint",
+    "command",
+    "user",
+    "workdir",
+    "stop_signal",
+    "init",
+];
 /// The schema's default task name, which requires a process.
 const FIRST_PROCESS: &str = "{{processes[0].name}}";
 
@@ -98,6 +105,7 @@ pub(super) fn process(job: &Value) -> Result<Option<ImageProcess>, ValidationErr
         user: text(&job["user"]),
         workdir: text(&job["workdir"]),
         stop_signal: signal.transpose().map_err(|it| it.inside(".stop_signal"))?,
+        init: job["init"].as_bool(),
     }))
 }
 

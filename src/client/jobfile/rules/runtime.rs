@@ -4,7 +4,7 @@ use super::convert::{items, text};
 use super::node::ValidationError;
 use super::ports::PortTarget;
 use super::render::UnboundRef;
-use aurora_model::{DataDirectory, ExposedPort, RuntimeConfig, SecretRef};
+use aurora_model::{DataDirectory, ExposedPort, Network, RuntimeConfig, SecretRef};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -12,7 +12,8 @@ use std::collections::BTreeMap;
 const EXPOSED_WATCH_SECS: u32 = 2;
 
 /// Fields in which the executor resolves no references.
-const STATIC_FIELDS: [&str; 9] = [
+const STATIC_FIELDS: [&str; 10] = [
+    ".network",
     ".notify",
     ".files[",
     ".data[",
@@ -129,6 +130,12 @@ pub(super) fn config(
     }
     let mut processes = items(&job["task"]["processes"]);
     config.has_stop_signal = processes.any(|it| it.get("stop_signal").is_some());
+    if let Some(name) = text(&job["network"]) {
+        let message = format!("expected 'host' or 'private', got '{name}'");
+        let network =
+            Network::parse(&name).ok_or_else(|| ValidationError::new(".network", message));
+        config.network = Some(network?);
+    }
     config.image_process = super::image::process(job)?;
     Ok(config)
 }

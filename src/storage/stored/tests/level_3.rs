@@ -35,6 +35,7 @@ fn runtime() -> RuntimeConfig {
         has_stop_signal: true,
         image_process: None,
         stop_timeout_secs: 0,
+        network: None,
     }
 }
 

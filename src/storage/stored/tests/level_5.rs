@@ -57,6 +57,7 @@ fn image_ops() -> Vec<Op> {
         user: Some("app".into()),
         workdir: Some("/app".into()),
         stop_signal: Some("INT".into()),
+        init: None,
     });
     fixed.runtime.expose.push(aurora_model::ExposedPort {
         name: "http".into(),
