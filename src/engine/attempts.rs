@@ -339,8 +339,12 @@ fn free_ports(
     };
     let rng = &mut step.context.rng;
     let mut ports = assign_ports(&config.port_names, &agent_host.ports, taken, rng)?;
+    // In a private network, the agent substitutes the targets.
     for exposed in &config.runtime.expose {
-        if let Some(port) = exposed.target {
+        if let Some(port) = exposed
+            .target
+            .filter(|_| !config.runtime.has_private_network())
+        {
             ports.insert(exposed.name.clone(), port);
         }
     }

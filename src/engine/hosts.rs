@@ -160,6 +160,7 @@ impl Engine {
                 index.disconnect(agent);
             }
             self.leader.blocked_ports.remove(agent);
+            self.leader.open_ports.remove(agent);
         }
     }
 

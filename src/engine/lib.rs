@@ -453,10 +453,7 @@ impl Engine {
             DriverEvent::AgentOffers(offer) => self.agent_offers(now, offer),
             DriverEvent::AgentUp { offer, tasks } => self.agent_up(now, offer, &tasks),
             DriverEvent::BlockedPorts { agent, ports } => {
-                self.leader.blocked_ports.insert(agent, ports);
-                self.leader
-                    .blocked_ports
-                    .retain(|_, ports| !ports.is_empty());
+                self.record_blocked_ports(agent, ports);
             }
             DriverEvent::Data { agent, report } => self.data_report(now, &agent, report),
             DriverEvent::ProcessFailures { agent, failures } => {

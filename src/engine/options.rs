@@ -25,6 +25,8 @@ pub struct EngineOptions {
     pub executor: ExecutorSetup,
     /// Decrypts secrets; `None` without a replica key.
     pub secret_cipher: Option<Arc<SecretCipher>>,
+    /// Whether hosts close the task ports behind exposed ports (`-close_task_ports`).
+    pub closes_task_ports: bool,
     /// Maximum number of instances per job.
     pub max_tasks_per_job: u32,
     /// Maximum number of tasks placed per attempt.
@@ -121,6 +123,7 @@ impl Default for EngineOptions {
             },
             executor: ExecutorSetup::default(),
             secret_cipher: None,
+            closes_task_ports: false,
             max_tasks_per_job: 4_000,
             max_tasks_per_attempt: 100,
             max_attempts_per_sec: None,

@@ -39,6 +39,10 @@ impl Engine {
 
     fn agent_host(&mut self, mut offer: AgentOffer) -> AgentHost {
         self.context.count("scheduler_resource_offers", 1);
+        let previous = self.leader.hosts.get(&offer.agent);
+        if previous.map(|it| it.profile.link_port) != Some(offer.profile.link_port) {
+            self.leader.routes.invalidate();
+        }
         let known = self.head.host(&offer.host);
         // The agent keeps its tasks, but nothing else fits.
         if offer.profile.state != AgentState::Ready {

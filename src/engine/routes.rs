@@ -8,7 +8,7 @@ use aurora_domain::update::InjectedBug;
 use aurora_model::{
     AgentId, Cause, ExposedPort, InstanceId, JobKey, ScheduleStatus, ScheduledTask,
 };
-use aurora_protocol::routes::{Backend, Route, RouteTable};
+use aurora_protocol::routes::{Backend, BlockedPort, Peer, Route, RouteTable};
 use aurora_storage::Tables;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -90,13 +90,73 @@ impl Engine {
         );
         let from_tasks = by_port.len();
         add_update_routes(&mut by_port, &self.committed);
+        self.add_links(&mut by_port);
+        let closes_task_ports = self.context.options.closes_task_ports;
+        if closes_task_ports {
+            self.add_peers(&mut by_port);
+        }
         self.leader.routes.is_stale = false;
         self.leader.routes.provisional =
             (by_port.len() > from_tasks).then(|| self.committed.version());
         let routes = by_port.into_values().collect();
-        let table = Arc::new(RouteTable { routes });
+        let table = Arc::new(RouteTable {
+            routes,
+            closes_task_ports,
+        });
         let previous = self.leader.routes.last.replace(Arc::clone(&table));
         (previous.as_ref() != Some(&table)).then_some(table)
+    }
+
+    pub(super) fn record_blocked_ports(&mut self, agent: AgentId, ports: Vec<BlockedPort>) {
+        let (open, blocked): (Vec<_>, _) = ports.into_iter().partition(|it| it.is_open);
+        let leader = &mut self.leader;
+        for (all, ports) in [
+            (&mut leader.open_ports, open),
+            (&mut leader.blocked_ports, blocked),
+        ] {
+            if ports.is_empty() {
+                all.remove(&agent);
+            } else {
+                all.insert(agent.clone(), ports);
+            }
+        }
+    }
+
+    fn add_links(&self, by_port: &mut BTreeMap<u16, Route>) {
+        let routes = by_port.values_mut();
+        for backend in routes.flat_map(|it| it.backends.iter_mut().chain(&mut it.linked)) {
+            let host = self.leader.hosts.get(&backend.agent);
+            backend.link_port = host.and_then(|it| it.profile.link_port);
+            backend.is_agent_unknown = host.is_none();
+        }
+    }
+
+    /// Admits the hosts whose agent has no links. If a port is its own target, it also admits the hosts of the job's
+    /// instances, because the members of a database address each other that way.
+    fn add_peers(&self, by_port: &mut BTreeMap<u16, Route>) {
+        let peer = |agent: &AgentId, host: &str| Peer {
+            agent: agent.clone(),
+            host: host.to_owned(),
+            address: None,
+        };
+        let hosts = self.leader.hosts.iter().take_while(|_| !by_port.is_empty());
+        let older =
+            hosts.filter(|it| it.profile.link_port.is_none() && !self.is_retired(&it.agent));
+        let older: Vec<_> = older.map(|it| peer(&it.agent, &it.host)).collect();
+        for task in self.committed.exposed_tasks() {
+            let runtime = &task.config.runtime;
+            let is_direct = |it: &&ExposedPort| runtime.fixed_ports().any(|port| port == it.port);
+            for exposed in runtime.expose.iter().filter(is_direct) {
+                if let (Some(route), Some(agent), Some(host)) =
+                    (by_port.get_mut(&exposed.port), &task.agent, &task.host)
+                {
+                    route.peers.push(peer(agent, host));
+                }
+            }
+        }
+        for route in by_port.values_mut() {
+            route.peers.extend_from_slice(&older);
+        }
     }
 }
 
@@ -128,9 +188,7 @@ fn task_routes(
         for exposed in &task.config.runtime.expose {
             let route = route_of(&mut by_port, task.job(), exposed);
             if route.job == *task.job() {
-                route
-                    .backends
-                    .extend(backend(candidate, exposed, readiness, absent));
+                add_backend(route, candidate, exposed, readiness, absent);
             }
         }
     }
@@ -232,15 +290,18 @@ fn route_of<'a>(
             ..exposed.clone()
         },
         backends: Vec::new(),
+        linked: Vec::new(),
+        peers: Vec::new(),
     })
 }
 
-fn backend(
+fn add_backend(
+    route: &mut Route,
     task: &ScheduledTask,
     exposed: &ExposedPort,
     readiness: &Readiness,
     absent: &BTreeSet<AgentId>,
-) -> Option<Backend> {
+) {
     use ScheduleStatus::{Draining, Killing, Lost, Partitioned, Preempting, Restarting, Running};
     // A kill order has not reached an unreachable agent, but a user who kills a task wants no more traffic to it.
     let may_serve = || {
@@ -252,20 +313,35 @@ fn backend(
         Running => readiness.is_unreachable(task),
         Partitioned => may_serve(),
         Draining | Killing | Lost | Preempting | Restarting => {
-            (readiness.is_unreachable(task) || absent.contains(task.agent.as_ref()?)) && may_serve()
+            (readiness.is_unreachable(task) || task.agent.iter().any(|it| absent.contains(it)))
+                && may_serve()
         }
         _ => false,
     };
-    if !is_fallback && !readiness.is_ready(task) {
-        return None;
+    // Its host knows when it has recovered, even if there is no leader by then.
+    let is_unready = !is_fallback && !readiness.is_ready(task);
+    if is_unready && (task.status != Running || task.is_secondary) {
+        return;
     }
-    Some(Backend {
+    let (Some(agent), Some(host), Some(port)) =
+        (&task.agent, &task.host, task.ports.get(&exposed.name))
+    else {
+        return;
+    };
+    let list = if is_unready || task.config.runtime.has_private_network() {
+        &mut route.linked
+    } else {
+        &mut route.backends
+    };
+    list.push(Backend {
         task: task.id.clone(),
-        agent: task.agent.clone()?,
-        host: task.host.as_ref()?.to_string(),
+        agent: agent.clone(),
+        host: host.to_string(),
         address: None,
-        port: *task.ports.get(&exposed.name)?,
-        is_fallback,
+        port: *port,
+        is_fallback: is_fallback || is_unready,
         uses_proxy_protocol: exposed.uses_proxy_protocol,
-    })
+        link_port: None,
+        is_agent_unknown: false,
+    });
 }

@@ -57,6 +57,8 @@ pub(super) struct LeaderState {
     pub(super) unavailable: BTreeMap<String, Timestamp>,
     /// Exposed ports that agents cannot serve. Agents report them again to each leader.
     pub(super) blocked_ports: BTreeMap<AgentId, Vec<BlockedPort>>,
+    /// The exposed ports whose task port each agent cannot close.
+    pub(super) open_ports: BTreeMap<AgentId, Vec<BlockedPort>>,
     pub(super) preemption: Preemption,
     pub(super) affinity: Affinity,
     pub(super) limit_counts: LimitCounts,

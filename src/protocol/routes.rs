@@ -8,6 +8,8 @@ use aurora_model::{AgentId, ExposedPort, JobKey, TaskId};
 pub struct RouteTable {
     /// Ordered by port. A route exists while its job has an active task, ready or not.
     pub routes: Vec<Route>,
+    /// Whether hosts close the task ports behind the routes to other machines.
+    pub closes_task_ports: bool,
 }
 
 /// One exposed port and its backends.
@@ -19,6 +21,29 @@ pub struct Route {
     pub exposed: ExposedPort,
     /// The targets for new connections. Connections to any other task are drained.
     pub backends: Vec<Backend>,
+    /// Further targets that only their own host can connect to, and that agents without links must not see: tasks with
+    /// a private network and, as fallbacks, running tasks that were not ready at their last report.
+    pub linked: Vec<Backend>,
+    /// The hosts that connect to the job's task ports directly, even if these are closed.
+    pub peers: Vec<Peer>,
+}
+
+impl Route {
+    /// All targets.
+    pub fn all_backends(&self) -> impl Iterator<Item = &Backend> {
+        self.backends.iter().chain(&self.linked)
+    }
+}
+
+/// A host of the cluster.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Peer {
+    /// Its agent.
+    pub agent: AgentId,
+    /// The host name.
+    pub host: String,
+    /// Like [`Backend::address`].
+    pub address: Option<String>,
 }
 
 /// A task that accepts connections.
@@ -38,6 +63,10 @@ pub struct Backend {
     pub is_fallback: bool,
     /// Whether its connections begin with a PROXY protocol header. Backends may differ during an update.
     pub uses_proxy_protocol: bool,
+    /// The port of its host for links. Without one, other hosts connect to the task's port.
+    pub link_port: Option<u16>,
+    /// Whether the leader has never heard from its agent, so that the last known `link_port` applies.
+    pub is_agent_unknown: bool,
 }
 
 /// An exposed port that a host cannot serve.
@@ -47,11 +76,17 @@ pub struct BlockedPort {
     pub port: u16,
     /// The error, such as that another program listens there.
     pub reason: String,
+    /// Whether the port is served, but the task port behind it cannot be closed. Set only for a table that closes them.
+    pub is_open: bool,
 }
 
 tagged_struct! {
-    BlockedPort { 0 port, 1 reason }
-    RouteTable { 0 routes }
-    Route { 0 job, 1 exposed, 2 backends }
-    Backend { 0 task, 1 agent, 2 host, 3 address, 4 port, 5 is_fallback, 6 uses_proxy_protocol }
+    BlockedPort { 0 port, 1 reason, 2 is_open }
+    RouteTable { 0 routes, 1 closes_task_ports }
+    Route { 0 job, 1 exposed, 2 backends, 3 linked, 4 peers }
+    Peer { 0 agent, 1 host, 2 address }
+    Backend {
+        0 task, 1 agent, 2 host, 3 address, 4 port, 5 is_fallback, 6 uses_proxy_protocol, 7 link_port,
+        8 is_agent_unknown,
+    }
 }

@@ -50,7 +50,11 @@ impl Listeners {
                 match bind(port, is_public, &sockets) {
                     Ok(bound) => sockets = bound,
                     Err(reason) => {
-                        blocked.push(BlockedPort { port, reason });
+                        blocked.push(BlockedPort {
+                            port,
+                            reason,
+                            is_open: false,
+                        });
                         // Loopback may keep serving; a port that is no longer public must close.
                         sockets.retain(|_| is_public);
                     }

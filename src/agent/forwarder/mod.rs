@@ -171,6 +171,7 @@ impl Supervisor {
                 let block = |port| BlockedPort {
                     port,
                     reason: reason.clone(),
+                    is_open: false,
                 };
                 blocked = routes.iter().map(|it| block(it.port)).collect();
                 None
@@ -204,7 +205,9 @@ impl Supervisor {
     }
 
     fn set_blocked(&mut self, blocked: Vec<BlockedPort>) {
-        for BlockedPort { port, reason } in blocked.iter().filter(|it| !self.blocked.contains(it)) {
+        for BlockedPort { port, reason, .. } in
+            blocked.iter().filter(|it| !self.blocked.contains(it))
+        {
             log::error!("cannot forward port {port}: {reason}; retrying every {RETRY_INTERVAL:?}");
         }
         for BlockedPort { port, .. } in &self.blocked {

@@ -28,9 +28,11 @@ impl Routing {
             return false;
         }
         Arc::make_mut(&mut self.addresses).insert(agent.clone(), address);
-        let routes = self.table.iter().flat_map(|table| &table.routes);
-        let mut backends = routes.flat_map(|route| &route.backends);
-        backends.any(|backend| backend.agent == *agent)
+        let mut routes = self.table.iter().flat_map(|table| &table.routes);
+        routes.any(|route| {
+            route.all_backends().any(|it| it.agent == *agent)
+                || route.peers.iter().any(|it| it.agent == *agent)
+        })
     }
 
     /// Returns the table for an agent that reaches this host at `local`, which is also the address of this host's own
@@ -38,11 +40,19 @@ impl Routing {
     pub(super) fn table_for(&self, local: Option<IpAddr>) -> Option<RouteTable> {
         let mut table = RouteTable::clone(self.table.as_ref()?);
         let local = local.map(|address| address.to_canonical());
-        for backend in table.routes.iter_mut().flat_map(|it| &mut it.backends) {
-            let peer = self.addresses.get(&backend.agent).copied();
+        let address_of = |agent: &AgentId| {
+            let peer = self.addresses.get(agent).copied();
             let address = peer.and_then(|it| if it.is_loopback() { local } else { Some(it) });
             let address = address.filter(|address| !address.is_loopback());
-            backend.address = address.map(|address| address.to_string());
+            address.map(|address| address.to_string())
+        };
+        for route in &mut table.routes {
+            for backend in route.backends.iter_mut().chain(&mut route.linked) {
+                backend.address = address_of(&backend.agent);
+            }
+            for peer in &mut route.peers {
+                peer.address = address_of(&peer.agent);
+            }
         }
         Some(table)
     }
@@ -64,6 +74,8 @@ mod tests {
             port: 31_000,
             is_fallback: false,
             uses_proxy_protocol: false,
+            link_port: None,
+            is_agent_unknown: false,
         };
         let routes = vec![Route {
             job: JobKey::new("role", "prod", "web").unwrap(),
@@ -77,9 +89,14 @@ mod tests {
                 target: None,
             },
             backends: ["local", "remote", "unknown"].map(backend).into(),
+            linked: Vec::new(),
+            peers: Vec::new(),
         }];
         let mut routing = Routing {
-            table: Some(Arc::new(RouteTable { routes })),
+            table: Some(Arc::new(RouteTable {
+                routes,
+                closes_task_ports: false,
+            })),
             ..Routing::default()
         };
         let mut set =

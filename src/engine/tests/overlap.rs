@@ -492,6 +492,7 @@ fn service_does_not_move_to_a_port_that_no_host_can_open() {
         world.turn();
         let (agent, reason) = (AgentId::new("a"), "in use".to_owned());
         let ports = vec![BlockedPort {
+            is_open: false,
             port: blocked,
             reason,
         }];

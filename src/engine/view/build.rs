@@ -34,6 +34,7 @@ impl Engine {
             agents: self.agent_views(),
             forecast: Some(self.forecast()),
             blocked_ports: self.leader.blocked_ports.clone(),
+            open_ports: self.leader.open_ports.clone(),
             unknown_tasks: self.context.unknown_tasks.clone(),
             readiness: Arc::clone(&self.leader.readiness),
             counters: self.counters(),

@@ -136,6 +136,8 @@ pub struct View {
     pub reconnect_deadline: Instant,
     /// Exposed ports that agents cannot serve, as they last reported.
     pub blocked_ports: BTreeMap<AgentId, Vec<BlockedPort>>,
+    /// The exposed ports whose task port each agent cannot close.
+    pub open_ports: BTreeMap<AgentId, Vec<BlockedPort>>,
     /// Predicts placements and the replies to commands; `None` before the first view of the engine.
     pub forecast: Option<Forecast>,
     /// The readiness of running tasks.

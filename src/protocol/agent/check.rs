@@ -5,6 +5,7 @@ use super::{
     TASKS_PER_RECONCILE, TEXT_BYTES_MAX,
 };
 use crate::data::{DIRECTORIES_PER_REPORT, DataKey, DataOrder, DataReport};
+use crate::routes::Route;
 use crate::usage::{DISKS_PER_REPORT, TASKS_PER_REPORT, UsageReport};
 use aurora_model::{AgentProfile, AgentState, Resources, TaskId, TaskReport};
 use std::borrow::Cow;
@@ -154,8 +155,10 @@ pub(super) fn scheduler_message(message: &SchedulerMessage) -> Checked {
                 tasks.iter().try_for_each(task_id)
             }
             Order::Routes(table) => {
-                let mut backends = table.routes.iter().flat_map(|route| &route.backends);
-                backends.try_for_each(|backend| name(&backend.host, "host name"))
+                let backends = table.routes.iter().flat_map(Route::all_backends);
+                let peers = table.routes.iter().flat_map(|route| &route.peers);
+                let mut hosts = backends.map(|it| &it.host).chain(peers.map(|it| &it.host));
+                hosts.try_for_each(|host| name(host, "host name"))
             }
         },
     }

@@ -18,8 +18,13 @@ fn table(port: u16) -> Arc<RouteTable> {
             target: None,
         },
         backends: Vec::new(),
+        linked: Vec::new(),
+        peers: Vec::new(),
     }];
-    Arc::new(RouteTable { routes })
+    Arc::new(RouteTable {
+        routes,
+        closes_task_ports: false,
+    })
 }
 
 async fn connect(side: &TestScheduler, name: &str, supports_routes: bool) -> Connection {
