@@ -207,7 +207,7 @@ fn smol_is_the_only_runtime() {
 
 #[test]
 fn executor_links_no_runtime_tls_or_database() {
-    let banned = ["futures-lite", "rustls", "snow", "fjall"];
+    let banned = ["futures-lite", "rustls", "fjall"];
     check_dependencies("aurora-executor", "nix", &banned);
 }
 

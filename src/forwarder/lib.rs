@@ -10,7 +10,9 @@
 
 mod connection;
 pub mod control;
+pub mod dummy;
 mod http;
+pub mod nft;
 mod pool;
 mod privileges;
 mod server;

@@ -13,7 +13,6 @@
 mod listeners;
 mod process;
 mod resolver;
-mod source_address;
 
 use crate::host::PortMonitor;
 use crate::session::Routing;

@@ -1,18 +1,18 @@
 //! The agent's connection to one forwarder process.
 
 use super::listeners::Listeners;
-use super::source_address;
 use crate::os;
 use aurora_forwarder::control::{
     self, BACKENDS_PER_MESSAGE, LISTENERS_PER_MESSAGE, Message, Route,
 };
+use aurora_forwarder::dummy;
 use aurora_net::rt;
 use futures_lite::future;
 use smol::Async;
 use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::io::ErrorKind::{ConnectionRefused, ConnectionReset, UnexpectedEof};
-use std::net::{SocketAddr, TcpListener};
+use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::Path;
@@ -146,7 +146,7 @@ impl Process {
         loop {
             match control::receive(&self.socket, &mut Vec::new()) {
                 Ok(Message::Warning(text)) => log::warn!("forwarder: {}", text.escape_debug()),
-                Ok(Message::NoSource(backend)) => source_address::provide(backend.0.ip()),
+                Ok(Message::NoSource(backend)) => provide_source(backend.0.ip()),
                 Ok(_) => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     ready!(self.socket.poll_readable(context))?;
@@ -163,6 +163,18 @@ impl Process {
         {
             log::warn!("the forwarder did not exit: {error}");
         }
+    }
+}
+
+/// Handles the forwarder's report that it has no source address for `backend`. Its clients wait in the meantime.
+fn provide_source(backend: IpAddr) {
+    let ip = dummy::like(backend);
+    match dummy::add(ip) {
+        Ok(()) => log::info!("added {ip} to lo as the source address for remote clients"),
+        Err(error) => log::error!(
+            "cannot forward remote clients to {backend}: this host has no such address except loopback, and adding \
+             one failed: {error}; run 'sudo ip address add {ip} dev lo scope host'"
+        ),
     }
 }
 
