@@ -108,6 +108,10 @@ impl Environment {
         env: &[(String, String)],
         secrets: &Secrets,
     ) -> Self {
+        if order.runtime.has_private_network() {
+            let name = ("HOSTNAME".to_owned(), super::network::host_name(order));
+            self.inherited.insert(0, name);
+        }
         let parameters = engine::parameters(order, "env").filter_map(|it| it.split_once('='));
         let parameters = parameters.map(|(name, value)| (name.to_owned(), value.to_owned()));
         let all = parameters

@@ -39,6 +39,7 @@ mod logs;
 pub mod memory;
 mod mesos;
 mod mustache;
+pub mod network;
 pub mod os;
 pub mod paths;
 mod probe;

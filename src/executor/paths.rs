@@ -36,6 +36,10 @@ pub const ROOT: &str = "root";
 pub const LAYER: &str = "layer";
 /// Describes the user namespace of an image that runs as built, written by the executor.
 pub(crate) const USER_NAMESPACE: &str = "user-namespace";
+/// Describes the task's private network, written by the executor.
+pub(crate) const NETWORK: &str = "network";
+/// The exposed ports in that network, written by the executor. The agent removes it before it changes them.
+pub(crate) const NETWORK_PORTS: &str = "network-ports";
 /// The working directory of the task's processes.
 pub const SANDBOX: &str = "sandbox";
 /// The second path of the sandbox in an image, as in Mesos.

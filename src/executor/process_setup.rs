@@ -3,6 +3,7 @@
 use super::engine::{self, EngineSpec};
 use super::image_process::ImageProcessSpec;
 use super::isolation::{PortBinder, Restrictions};
+use super::network::{self, TaskNetwork};
 use super::root::{RootSpec, add_user};
 use super::{journal, paths};
 use aurora_protocol::order::Order;
@@ -19,6 +20,8 @@ pub(super) struct ProcessSetup {
     pub(super) restrictions: Option<Arc<Restrictions>>,
     /// Present if such an image may bind privileged ports.
     pub(super) binder: Option<PortBinder>,
+    /// Present while the task has a working private network.
+    pub(super) network: Option<TaskNetwork>,
     engine: Option<EngineSpec>,
     directory: Option<PathBuf>,
 }
@@ -37,7 +40,12 @@ impl ProcessSetup {
 
     /// Builds the task's file system and moves into it. An image that runs as built replaces the order's user.
     pub(super) fn enter_root(&mut self, root: &RootSpec, order: &mut Order) -> io::Result<()> {
-        let namespace = root.enter(&order.identity, self.image.as_ref())?;
+        let mut network_files = Vec::new();
+        if self.network.is_some() {
+            network_files = network::configuration_files(order);
+            nix::unistd::sethostname(network::host_name(order))?;
+        }
+        let namespace = root.enter(&order.identity, self.image.as_ref(), network_files)?;
         if let Some(namespace) = &namespace {
             order.identity.clone_from(&namespace.user);
         }

@@ -4,11 +4,13 @@
 //! fixed-size frame instead, which agents of older releases never open. Its sequence number comes from the same counter
 //! as those of the checkpoint. It is not synced, because the task does not survive a power loss.
 //!
-//! A second frame holds the result of the last failed probe. Agents before 0.6.0 read only the first.
+//! A second frame holds the result of the last failed probe, and a third the ports that respond only on ::1. Agents
+//! before 0.6.0 read only the first.
 
 use super::paths;
 use aurora_base::{frame, terminal};
 use aurora_model::ExposedPort;
+use std::collections::BTreeSet;
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
@@ -19,6 +21,9 @@ const PAYLOAD_BYTES: usize = 9;
 const PROBE_OFFSET: usize = frame::HEADER_BYTES + PAYLOAD_BYTES;
 /// Maximum length of a probe result, in characters.
 const PROBE_CHARS_MAX: usize = 300;
+const IPV6_OFFSET: usize = PROBE_OFFSET + frame::HEADER_BYTES + PROBE_CHARS_MAX * 4;
+/// Two bytes per port. The frame ends within the file's first block.
+const IPV6_BYTES_MAX: usize = 2_048;
 /// Maximum drain time. Together with the kill timeouts, it stays below the five minutes after which the scheduler and
 /// systemd time out a stopping task.
 const DRAIN_MAX: Duration = Duration::from_secs(120);
@@ -65,11 +70,21 @@ pub fn last_probe(bytes: &[u8]) -> Option<String> {
     Some(text).filter(|it| !it.is_empty())
 }
 
+/// Returns the task's ports on which the last successful readiness probe connected to ::1 rather than 127.0.0.1.
+pub fn ipv6_ports(bytes: &[u8]) -> Vec<u16> {
+    let Ok(Some((payload, _))) = frame::decode(bytes, IPV6_OFFSET, IPV6_BYTES_MAX) else {
+        return Vec::new();
+    };
+    let ports = payload.as_chunks().0.iter();
+    ports.copied().map(u16::from_le_bytes).collect()
+}
+
 /// Writes the readiness file.
 #[derive(Debug)]
 pub(super) struct ReadinessWriter {
     file: File,
     last_probe: String,
+    ipv6_ports: BTreeSet<u16>,
 }
 
 impl ReadinessWriter {
@@ -80,6 +95,7 @@ impl ReadinessWriter {
         let writer = Self {
             file: options.open(paths::READINESS)?,
             last_probe: String::new(),
+            ipv6_ports: BTreeSet::new(),
         };
         writer.write(ReadinessRecord::default())?;
         Ok(writer)
@@ -87,6 +103,21 @@ impl ReadinessWriter {
 
     pub(super) fn write(&self, record: ReadinessRecord) -> io::Result<()> {
         self.file.write_all_at(&record.encode(), 0)
+    }
+
+    /// Records the address family of a successful probe. Returns whether it changed.
+    pub(super) fn write_family(&mut self, port: u16, is_ipv6: bool) -> io::Result<bool> {
+        if self.ipv6_ports.contains(&port) == is_ipv6 {
+            return Ok(false);
+        }
+        let ports = &self.ipv6_ports ^ &BTreeSet::from([port]);
+        let mut bytes = Vec::new();
+        frame::encode_with(&mut bytes, |payload| {
+            payload.extend(ports.iter().flat_map(|it| it.to_le_bytes()));
+        });
+        self.file.write_all_at(&bytes, IPV6_OFFSET as u64)?;
+        self.ipv6_ports = ports;
+        Ok(true)
     }
 
     /// Replaces the probe result, or clears it with an empty one. Returns whether it changed.
@@ -107,17 +138,46 @@ impl ReadinessWriter {
 mod tests {
     use super::*;
 
+    fn writer(path: &std::path::Path) -> ReadinessWriter {
+        let writer = ReadinessWriter {
+            file: File::create(path).unwrap(),
+            last_probe: String::new(),
+            ipv6_ports: BTreeSet::new(),
+        };
+        writer.write(ReadinessRecord::default()).unwrap();
+        writer
+    }
+
+    #[test]
+    fn only_changes_of_the_address_family_are_written() {
+        let directory = aurora_testkit::temp_dir("family");
+        let path = directory.path().join("readiness");
+        let mut writer = writer(&path);
+        for (port, is_ipv6, has_changed, expected) in [
+            (80, false, false, &[][..]),
+            (443, true, true, &[443]),
+            (80, true, true, &[80, 443]),
+            (80, true, false, &[80, 443]),
+            (443, false, true, &[80]),
+        ] {
+            assert_eq!(writer.write_family(port, is_ipv6).unwrap(), has_changed);
+            let bytes = std::fs::read(&path).unwrap();
+            assert_eq!(ipv6_ports(&bytes), expected);
+            assert_eq!(last_probe(&bytes), None);
+        }
+    }
+
     #[test]
     fn probe_result_is_bounded_printable_and_leaves_the_record_intact() {
         let directory = aurora_testkit::temp_dir("probe");
         let path = directory.path().join("readiness");
-        let (file, last_probe) = (File::create(&path).unwrap(), String::new());
-        let mut writer = ReadinessWriter { file, last_probe };
-        writer.write(ReadinessRecord::default()).unwrap();
+        let mut writer = writer(&path);
+        writer.write_family(80, true).unwrap();
         let mut write = |text: &str| {
             let has_changed = writer.write_probe(text).unwrap();
             let bytes = std::fs::read(&path).unwrap();
             assert!(ReadinessRecord::decode(&bytes).is_some());
+            assert_eq!(ipv6_ports(&bytes), [80]);
             (has_changed, super::last_probe(&bytes))
         };
         let longest = "\u{1f4a5}".repeat(PROBE_CHARS_MAX);

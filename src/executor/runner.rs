@@ -14,6 +14,7 @@ use super::listener::Listener;
 use super::logs::Logs;
 use super::memory::MemoryCgroup;
 use super::mesos::{AgentLink, AgentOrder, DiskLimit};
+use super::network::{HELPER_EXITED, TaskNetwork};
 use super::os::{Children, Output, Program, Spawn, peek, proc, reap, signal_group};
 use super::os::{has_connections, interest, release_unused_memory, wait_ready};
 use super::paths::{LOGS, SHARED_MEMORY_LIMIT};
@@ -178,6 +179,11 @@ impl Runner {
             if let Some(binder) = &mut self.start.setup.binder {
                 binder.poll();
             }
+            let network = &mut self.start.setup.network;
+            if network.take_if(|it| it.has_helper_exited()).is_some() {
+                let reason = HELPER_EXITED.to_owned();
+                self.start.supervisor.fail(clock::now(), reason);
+            }
             self.poll_link();
             self.poll_calls();
             self.announce();
@@ -272,6 +278,7 @@ impl Runner {
         let binder = self.start.setup.binder.iter().flat_map(PortBinder::fds);
         let read = control.chain(self.logs.fd()).chain(binder);
         fds.extend(read.map(|fd| PollFd::new(fd, PollFlags::POLLIN)));
+        fds.extend(self.start.setup.network.iter().map(TaskNetwork::poll_fd));
         let link = self.start.link.iter().flat_map(AgentLink::fds);
         let call = self.call.iter().map(|call| (call.fd(), call.wants_write()));
         let probes = self.probes.values().filter_map(Probe::fd);
@@ -412,6 +419,10 @@ impl Runner {
         let over: Vec<_> = self.probes.iter_mut().filter_map(over).collect();
         for (check, outcome) in over {
             if let Some(probe) = self.probes.remove(&check) {
+                // ORDER: before the task is reported as ready.
+                if let (Probe::Port { call, port }, None) = (&probe, &outcome) {
+                    self.record_family(port.number, call.uses_ipv6());
+                }
                 probe.cancel();
             }
             self.handle_checked(now, check, outcome);
@@ -426,6 +437,17 @@ impl Runner {
             self.record_probe(failure);
         }
         self.start.supervisor.handle_checked(now, check, failure);
+    }
+
+    fn record_family(&mut self, port: u16, is_ipv6: bool) {
+        // After a failed write, the next probe repeats it.
+        if let Some(Ok(true)) = self
+            .readiness
+            .as_mut()
+            .map(|it| it.write_family(port, is_ipv6))
+        {
+            self.start.listener.nudge();
+        }
     }
 
     fn record_probe(&mut self, result: &str) {

@@ -12,6 +12,7 @@ use super::journal;
 use super::listener::Listener;
 use super::memory::MemoryCgroup;
 use super::mesos::{self, AgentLink, EnvironmentError};
+use super::network::TaskNetwork;
 use super::os::{Detached, Isolation, Ready, detach, proc, reset_sigchld};
 use super::paths;
 use super::process_setup::ProcessSetup;
@@ -152,18 +153,20 @@ fn claim_task() -> Result<Next, StartupError> {
     let secrets = Secrets::receive(&order, Path::new(paths::AGENT_SECRETS));
     let secrets = secrets.map_err(StartupError::Secrets)?;
     let root = RootSpec::read().map_err(file_error(paths::ROOT))?;
+    let cgroup = std::env::var_os(paths::CGROUP_VARIABLE).map(PathBuf::from);
+    // ORDER: before detaching, so that the helper is neither the executor's descendant nor in its PID namespace.
+    let network = create_network(&order, root.as_ref(), cgroup.as_deref());
     let detached = if is_container_init {
         // Do not fork: the container stops when its init process exits.
         Detached::Executor(Ready::noop())
     } else {
-        let cgroup = std::env::var_os(paths::CGROUP_VARIABLE).map(PathBuf::from);
         let isolation = root.as_ref().map_or(Isolation::None, RootSpec::isolation);
         detach(cgroup.as_deref(), isolation).map_err(StartupError::Detach)?
     };
     match detached {
         Detached::Parent(code) => Ok(Next::Exit(code)),
         Detached::Executor(ready) => {
-            let runner = begin(order, secrets, checkpoint, &flags, root, ready)?;
+            let runner = begin(order, secrets, checkpoint, &flags, root, network, ready)?;
             let run = |runner| Next::Run {
                 runner,
                 _lock: lock,
@@ -171,6 +174,22 @@ fn claim_task() -> Result<Next, StartupError> {
             Ok(runner.map_or(Next::Exit(ExitCode::SUCCESS), run))
         }
     }
+}
+
+/// Moves this process into the task's private network, if it has one. The error is the task's failure message.
+fn create_network(
+    order: &Order,
+    root: Option<&RootSpec>,
+    cgroup: Option<&Path>,
+) -> Result<Option<TaskNetwork>, String> {
+    if !order.runtime.has_private_network() {
+        return Ok(None);
+    }
+    let root = root.filter(|it| it.image.is_some());
+    let root = root.ok_or("A private network needs an image that runs without an engine.")?;
+    let network = TaskNetwork::create(order, &root.exposed_ports, cgroup);
+    let network = network.map_err(|error| format!("Cannot set up the task's network: {error}"))?;
+    Ok(Some(network))
 }
 
 /// Runs the host's forwarder instead of a task. The agent passes the control socket as standard input.
@@ -195,11 +214,12 @@ fn begin(
     checkpoint: File,
     flags: &ExecutorFlags,
     root: Option<RootSpec>,
+    network: Result<Option<TaskNetwork>, String>,
     ready: Ready,
 ) -> Result<Option<Box<Runner>>, StartupError> {
     // Open these while the host's file system is still visible.
     let (memory, access) = (memory_cgroup(), read_access(&flags.announcer));
-    let runner = match enter_container_of(&mut order, root.as_ref()) {
+    let runner = match network.and_then(|it| enter_container_of(&mut order, root.as_ref(), it)) {
         Ok(setup) => {
             let image = root.and_then(|it| it.image);
             let context = RunContext {
@@ -224,9 +244,14 @@ fn begin(
 }
 
 /// Enters the task's container, if it has one. The error is the task's failure message.
-fn enter_container_of(order: &mut Order, root: Option<&RootSpec>) -> Result<ProcessSetup, String> {
+fn enter_container_of(
+    order: &mut Order,
+    root: Option<&RootSpec>,
+    network: Option<TaskNetwork>,
+) -> Result<ProcessSetup, String> {
     let cannot_start = |error| format!("Cannot start the container: {error}");
     let mut setup = ProcessSetup::read(order).map_err(cannot_start)?;
+    setup.network = network;
     let entered = root.map_or(Ok(()), |it| setup.enter_root(it, order));
     entered.map_err(|error| format!("Cannot set up the task's file system: {error}"))?;
     setup.start_in_engine(order).map_err(cannot_start)?;

@@ -3,7 +3,7 @@
 use super::resources::Resources;
 use super::task::TaskConfig;
 use aurora_base::{tagged_enum, tagged_newtype, tagged_struct};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// An agent feature that a task may require. The discriminant is its bit in [`Capabilities`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,6 +24,14 @@ pub enum Capability {
     StopTimeout = 6,
     /// Implements [`Network::Private`](crate::Network::Private).
     PrivateNetwork = 7,
+    /// Implements [`ImageProcess::init`](crate::ImageProcess::init). Such an agent also reports the next two.
+    Init = 8,
+    /// Mounts the layers of an image.
+    ImageLayers = 9,
+    /// Maps the users of an image, as a job without processes needs unless an engine runs it.
+    ImageUsers = 10,
+    /// Lets a job with processes bind a target below 1024.
+    PrivilegedPorts = 11,
 }
 
 impl Capability {
@@ -46,7 +54,13 @@ impl Capability {
             Self::FixedPorts => "Agent does not support the target of Expose: upgrade it",
             Self::StopTimeout => "Agent does not support stop_timeout_secs: upgrade it",
             Self::PrivateNetwork => {
-                "Agent cannot give an image a private network: see 'aurora doctor', or set network='host'"
+                "Agent cannot give an image a private network: install slirp4netns and nftables, upgrade it, or set network='host'"
+            }
+            Self::Init => "Agent does not support init: upgrade it",
+            Self::ImageLayers => "Agent cannot mount images: see its log",
+            Self::ImageUsers => "Agent cannot run an image without processes: see its log",
+            Self::PrivilegedPorts => {
+                "Agent cannot let a process bind a target below 1024: run the agent as root or upgrade it"
             }
         }
     }
@@ -75,17 +89,20 @@ impl Capabilities {
     /// Returns the first capability that the task requires and this set lacks.
     pub fn lacking(self, config: &TaskConfig) -> Option<Capability> {
         let container = &config.container;
+        let process = config.runtime.image_process.as_ref();
+        // An older agent does not probe its host, and is assumed to run images.
+        let is_probed = self.has(Capability::Init) && !container.is_docker();
+        let has_low_port = config.runtime.fixed_ports().any(|it| it < 1_024);
         let needs = [
             (Capability::Docker, container.is_docker()),
             (
                 Capability::Images,
                 !container.is_docker() && !container.is_plain(),
             ),
+            (Capability::ImageLayers, is_probed && container.has_image()),
+            (Capability::ImageUsers, is_probed && process.is_some()),
             (Capability::Runtime, !config.runtime.is_empty()),
-            (
-                Capability::ImageProcess,
-                config.runtime.image_process.is_some(),
-            ),
+            (Capability::ImageProcess, process.is_some()),
             (
                 Capability::FixedPorts,
                 config.runtime.fixed_ports().next().is_some(),
@@ -97,6 +114,14 @@ impl Capabilities {
             (
                 Capability::PrivateNetwork,
                 config.runtime.has_private_network(),
+            ),
+            (
+                Capability::Init,
+                process.is_some_and(|it| it.init.is_some()),
+            ),
+            (
+                Capability::PrivilegedPorts,
+                has_low_port && process.is_none() && !container.is_docker(),
             ),
         ];
         let is_lacking = |(it, is_needed): &(Capability, bool)| *is_needed && !self.has(*it);
@@ -151,6 +176,8 @@ pub struct AgentProfile {
     pub version: String,
     /// The port on which its forwarder accepts the links of other hosts; `None` before release 0.6.0.
     pub link_port: Option<u16>,
+    /// The cause and remedy for capabilities that its host lacks, by the discriminant of [`Capability`].
+    pub obstacles: BTreeMap<u32, String>,
 }
 
 impl AgentProfile {
@@ -166,5 +193,7 @@ tagged_enum! {
     ObserverPort { 0 Default, 1 At(port), 2 Disabled }
 }
 tagged_struct! {
-    AgentProfile { 0 capabilities, 1 state, 2 revocable, 3 observer, 4 missing_users, 5 version, 6 link_port }
+    AgentProfile {
+        0 capabilities, 1 state, 2 revocable, 3 observer, 4 missing_users, 5 version, 6 link_port, 7 obstacles,
+    }
 }

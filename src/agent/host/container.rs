@@ -147,6 +147,9 @@ pub(super) async fn prepare(task: &LocalTask, order: &Order) -> Option<Prepared>
             is_trusted,
         });
     }
+    if order.runtime.has_private_network() {
+        root.exposed_ports = task.shared.ports.exposed();
+    }
     let text = serde_json::to_vec(&root).expect("serializing to JSON cannot fail");
     // Private, because it contains the image's environment.
     let written = Root::beneath(task.directory.path())

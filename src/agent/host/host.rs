@@ -7,7 +7,7 @@ use super::error::{HostError, LaunchError, UnknownTask};
 use super::identity::{self, file_error};
 use super::local_task::LocalTask;
 use super::missing_users::MissingUsers;
-use super::ports::PortMonitor;
+use super::ports::{PortMonitor, host_ports};
 use super::sandboxes;
 use super::shared::{RetainedSandboxes, Shared};
 use super::watch::Watch;
@@ -170,8 +170,7 @@ impl TaskHost {
         let shared = &self.shared;
         shared.limiter.resume(task, order, &directory.sandbox());
         shared.lingering.add(task, order, directory.path());
-        let ports = order.ports.iter().map(|(_, port)| *port);
-        shared.ports.adopt(task, ports.collect());
+        shared.ports.adopt(task, host_ports(order));
         let fixed = order.runtime.fixed_ports().collect();
         shared.ports.reserve_fixed(task, fixed);
     }

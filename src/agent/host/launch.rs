@@ -121,7 +121,7 @@ pub(super) fn to_stored(order: &LaunchOrder, identity: Identity, config: &HostCo
         ram_mb: order.resources.ram_mb,
         disk_mb: order.resources.disk_mb,
         gpus: order.resources.gpus,
-        ports: order.ports.iter().map(|(a, b)| (a.clone(), *b)).collect(),
+        ports: task_ports(order),
         metadata: order.metadata.clone(),
         hostname: config.hostname.clone(),
         identity,
@@ -157,6 +157,15 @@ pub(super) fn to_stored(order: &LaunchOrder, identity: Identity, config: &HostCo
         existing_data: order.existing_data.iter().cloned().collect(),
         is_secondary: order.is_secondary,
     }
+}
+
+/// The ports that the task listens on. For a private network, the scheduler has assigned a port to each target too.
+fn task_ports(order: &LaunchOrder) -> Vec<(String, u16)> {
+    let mut ports = order.ports.clone();
+    for exposed in &order.runtime.expose {
+        ports.extend(exposed.target.map(|it| (exposed.name.clone(), it)));
+    }
+    ports.into_iter().collect()
 }
 
 fn to_stored_uri(uri: &FetcherUri) -> Uri {

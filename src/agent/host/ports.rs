@@ -9,6 +9,7 @@
 use aurora_base::sync::Mutex;
 use aurora_model::{PortRange, Ports, TaskId};
 use aurora_net::rt::{self, Notified, Notify};
+use aurora_protocol::order::Order;
 use futures_lite::FutureExt;
 use nix::errno::Errno;
 use nix::sys::socket::{
@@ -37,6 +38,8 @@ pub struct PortMonitor {
     /// The fixed ports of tasks, which the forwarder must leave to them. Never locked while probing.
     fixed: Arc<Mutex<BTreeMap<TaskId, Vec<u16>>>>,
     fixed_changed: Arc<Notify>,
+    /// The cluster's exposed ports.
+    exposed: Arc<Mutex<BTreeSet<u16>>>,
 }
 
 #[derive(Debug, Default)]
@@ -101,6 +104,15 @@ impl PortMonitor {
         self.fixed_changed.listen()
     }
 
+    /// Sets the exposed ports that new private networks start with.
+    pub(crate) fn set_exposed(&self, ports: BTreeSet<u16>) {
+        *self.exposed.lock() = ports;
+    }
+
+    pub(crate) fn exposed(&self) -> BTreeSet<u16> {
+        self.exposed.lock().clone()
+    }
+
     pub(crate) fn busy(&self) -> BTreeSet<u16> {
         self.busy.lock().clone()
     }
@@ -152,6 +164,14 @@ impl PortMonitor {
         }
         self.changed.notify_all();
     }
+}
+
+/// The ports of this host that a task uses.
+pub(super) fn host_ports(order: &Order) -> Vec<u16> {
+    let ports = order.ports.iter().map(|(_, port)| *port);
+    ports
+        .filter(|_| !order.runtime.has_private_network())
+        .collect()
 }
 
 /// The ports of `range` that are not `busy`.

@@ -71,7 +71,7 @@ pub(super) async fn prepare(task: &LocalTask) -> io::Result<Prepared> {
 
 /// Reserves the task's ports. Returns the task's outcome if another program holds one.
 async fn claim_ports(task: &LocalTask, order: &Order) -> Option<Prepared> {
-    let ports: Vec<u16> = order.ports.iter().map(|(_, port)| *port).collect();
+    let ports = ports::host_ports(order);
     if ports.is_empty() {
         return None;
     }

@@ -354,6 +354,7 @@ pub fn hello<R: TaskRunner>(runner: &R, config: &SessionConfig, offering: &Offer
                 .with(Capability::ObserverRelay)
                 .with(Capability::ImageProcess)
                 .with(Capability::FixedPorts)
+                .with(Capability::PrivateNetwork)
                 .with(Capability::StopTimeout),
             state,
             revocable: config.revocable,
@@ -361,6 +362,7 @@ pub fn hello<R: TaskRunner>(runner: &R, config: &SessionConfig, offering: &Offer
             missing_users: offering.missing_users.clone(),
             version: version::version().to_owned(),
             link_port: None,
+            obstacles: std::collections::BTreeMap::new(),
         },
         waits_for_leader: true,
         accepts_membership: true,

@@ -122,6 +122,11 @@ impl Call {
         }))
     }
 
+    /// Whether 127.0.0.1 has refused the connection, so that the call uses ::1.
+    pub(super) fn uses_ipv6(&self) -> bool {
+        self.fallbacks.is_empty()
+    }
+
     pub(super) fn deadline(&self) -> Instant {
         self.exchange.deadline
     }

@@ -1,4 +1,4 @@
-//! Creates user and cgroup namespaces.
+//! Creates user, network and cgroup namespaces.
 
 use super::detach::clone;
 use nix::errno::Errno;
@@ -13,8 +13,34 @@ use std::os::fd::AsRawFd;
 
 /// Creates a user namespace without processes. The maps have the format of `/proc/PID/uid_map`.
 pub(crate) fn create_user_namespace(uid_map: &str, gid_map: &str) -> io::Result<File> {
+    let open = |directory: &str| File::open(format!("{directory}/ns/user"));
+    with_user_namespace(0, uid_map, gid_map, open)
+}
+
+/// Creates a user namespace whose root is the host's user and group `id`, and a network namespace that it owns.
+pub(crate) fn create_network_namespace(id: u32) -> io::Result<(File, File)> {
+    let map = format!("0 {id} 1");
+    let created = with_user_namespace(libc::CLONE_NEWNET, &map, &map, |directory| {
+        let open = |name| File::open(format!("{directory}/ns/{name}"));
+        Ok((open("user")?, open("net")?))
+    });
+    created.map_err(|error| {
+        io::Error::other(format!(
+            "cannot create a user and a network namespace: {error}. The sysctls user.max_user_namespaces and \
+             user.max_net_namespaces must allow them"
+        ))
+    })
+}
+
+/// Calls `open` with the `/proc` directory of a process in a new user namespace, and in the new namespaces `others`.
+fn with_user_namespace<T>(
+    others: libc::c_int,
+    uid_map: &str,
+    gid_map: &str,
+    open: impl FnOnce(&str) -> io::Result<T>,
+) -> io::Result<T> {
     // Creating one requires a process, and only a process outside it can write these maps.
-    let child = match clone(None, libc::CLONE_NEWUSER.unsigned_abs().into())? {
+    let child = match clone(None, (libc::CLONE_NEWUSER | others).unsigned_abs().into())? {
         ForkResult::Parent { child } => child,
         ForkResult::Child => loop {
             pause();
@@ -23,7 +49,7 @@ pub(crate) fn create_user_namespace(uid_map: &str, gid_map: &str) -> io::Result<
     let namespace = proc_directory(child).and_then(|directory| {
         fs::write(format!("{directory}/uid_map"), uid_map)?;
         fs::write(format!("{directory}/gid_map"), gid_map)?;
-        File::open(format!("{directory}/ns/user"))
+        open(&directory)
     });
     kill(child, Signal::SIGKILL)?;
     // Fails if SIGCHLD is ignored, in which case the kernel has reaped the child.
@@ -45,4 +71,14 @@ pub(crate) fn unshare_cgroup_namespace() -> io::Result<()> {
     // SAFETY: this flag affects neither memory nor descriptors.
     Errno::result(unsafe { libc::unshare(libc::CLONE_NEWCGROUP) })?;
     Ok(())
+}
+
+/// Runs `work` on a new thread, so that it may change its mount or network namespace.
+pub(crate) fn on_own_thread<T: Send>(work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
+    std::thread::scope(|scope| {
+        let thread = std::thread::Builder::new().spawn_scoped(scope, work)?;
+        thread
+            .join()
+            .unwrap_or_else(|it| std::panic::resume_unwind(it))
+    })
 }

@@ -21,7 +21,7 @@ use std::os::unix::fs::{DirBuilderExt, PermissionsExt, chown};
 use std::path::Path;
 
 /// The host's configuration of name resolution.
-const NETWORK_FILES: [&str; 3] = ["/etc/resolv.conf", "/etc/hosts", "/etc/hostname"];
+pub(crate) const NETWORK_FILES: [&str; 3] = ["/etc/resolv.conf", "/etc/hosts", "/etc/hostname"];
 const DIRECTORY: OFlags = OFlags::PATH.union(OFlags::DIRECTORY).union(OFlags::CLOEXEC);
 
 /// The namespaces of an image that runs as built.
@@ -38,13 +38,20 @@ pub(super) fn root_flags(ids: Option<IdRange>) -> MsFlags {
 
 /// A file of the host in the image.
 enum NetworkFile {
-    /// For an image that runs as built, whose entrypoint may edit it as under Docker.
+    /// For an image that runs as built, whose entrypoint may edit it as under Docker, and for a private network.
     Copy(Vec<u8>),
     Mount(Tree),
 }
 
 impl NetworkFile {
-    fn take_all(is_copied: bool) -> io::Result<Vec<(&'static Path, Self)>> {
+    fn take_all(
+        own: Vec<(&'static Path, String)>,
+        is_copied: bool,
+    ) -> io::Result<Vec<(&'static Path, Self)>> {
+        if !own.is_empty() {
+            let copy = |(path, text): (_, String)| (path, Self::Copy(text.into()));
+            return Ok(own.into_iter().map(copy).collect());
+        }
         let paths = NETWORK_FILES.into_iter().map(Path::new);
         let take = |path| {
             let file = if is_copied {
@@ -74,12 +81,13 @@ impl ImageSpec {
         role: &Identity,
         image_user: &str,
         volumes: &[(&Path, FileKind)],
+        network_files: Vec<(&'static Path, String)>,
     ) -> io::Result<Option<IdMapping>> {
         let task = std::env::current_dir()?;
         let sandbox = task.join(paths::SANDBOX);
         let take_sandbox = || take(&sandbox)?.restrict(false);
         let (task_tree, alias_tree) = (take(&task)?.restrict(false)?, take_sandbox()?);
-        let network_files = NetworkFile::take_all(ids.is_some())?;
+        let network_files = NetworkFile::take_all(network_files, ids.is_some())?;
         let devices = Devices::take()?;
         let as_built = match ids {
             Some(ids) => Some((ids, ids.create_namespace()?, take_sandbox()?)),

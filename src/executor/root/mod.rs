@@ -20,6 +20,7 @@ mod system;
 mod volume;
 
 pub(crate) use accounts::add_user;
+pub(crate) use image::NETWORK_FILES;
 
 use super::confined::Root;
 use super::image::ImageConfig;
@@ -33,6 +34,7 @@ use nix::mount::{MsFlags, mount};
 use nix::sys::prctl::set_no_new_privs;
 use rustix::fs::{Mode, OFlags, open};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
@@ -52,6 +54,9 @@ pub struct RootSpec {
     /// The role's IDs, if the image runs as built.
     #[serde(default)]
     pub ids: Option<IdRange>,
+    /// The cluster's exposed ports, if the task has a private network.
+    #[serde(default)]
+    pub exposed_ports: BTreeSet<u16>,
 }
 
 /// An image whose layers are stored on disk.
@@ -114,10 +119,12 @@ impl RootSpec {
 
     /// Builds the file system and moves this process into it. The task directory keeps its path and remains the working
     /// directory. Must be called in a new mount namespace. Returns the user namespace if the image runs as built.
+    /// If there are `network_files`, the image gets them instead of the host's.
     pub(super) fn enter(
         &self,
         role: &Identity,
         process: Option<&ImageProcessSpec>,
+        network_files: Vec<(&'static Path, String)>,
     ) -> io::Result<Option<UserNamespace>> {
         mount(NONE, "/", NONE, MsFlags::MS_REC | MsFlags::MS_PRIVATE, NONE)?;
         let mut volumes = Vec::new();
@@ -129,7 +136,7 @@ impl RootSpec {
             Some(image) => {
                 let paths = volumes.iter().map(|(it, kind, _)| (&*it.inside, *kind));
                 let user = process.map_or("", |it| &it.user);
-                image.enter(self.ids, role, user, &paths.collect::<Vec<_>>())?
+                image.enter(self.ids, role, user, &Vec::from_iter(paths), network_files)?
             }
             None => None,
         };

@@ -1,0 +1,177 @@
+//! The private network of a task in an image.
+//!
+//! `slirp4netns` carries outbound connections and DNS as an ordinary, unprivileged client in the host's network, so
+//! the host needs no interface, route or firewall rule. It passes nothing inward: the forwarder connects to the task
+//! with sockets that it creates in the namespace.
+//!
+//! The cluster's exposed ports are `localhost:PORT` inside too. An nftables rule diverts them to one transparent
+//! listener, from which the forwarder accepts. No socket is bound to those ports, so the task can still use them.
+
+mod names;
+mod redirect;
+
+pub(crate) use names::{configuration_files, host_name};
+pub use redirect::PrivateNetwork;
+
+use crate::os::{create_network_namespace, set_ids, set_loopback_up, spawn_helper};
+use aurora_forwarder::dummy;
+use aurora_forwarder::nft::SYSTEM_PATH;
+use aurora_protocol::order::{Identity, Order};
+use nix::fcntl::{FcntlArg, FdFlag, fcntl};
+use nix::mount::{MsFlags, mount};
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sys::prctl::set_no_new_privs;
+use nix::sys::stat::{Mode, SFlag, makedev, mknod};
+use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+use std::collections::BTreeSet;
+use std::fs::{self, File, Permissions};
+use std::io::{self, PipeReader, PipeWriter, Read};
+use std::os::fd::{AsFd, AsRawFd};
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+const HELPER: &str = "slirp4netns";
+/// The helper's user and group on the host. Like the forwarder's, it must not belong to an account.
+const HELPER_ID: u32 = 65_532;
+/// Reserved by RFC 6890 for protocols within a host, so it hides no real network.
+const SUBNET: &str = "192.0.0.0/25";
+/// The address in [`SUBNET`] at which the helper relays to the host's first IPv4 name server.
+const NAME_SERVER: &str = "192.0.0.3";
+const START_TIMEOUT_MS: u16 = 30_000;
+const TUN: &str = "/dev/net/tun";
+
+/// The failure message of a task whose helper has exited.
+pub(crate) const HELPER_EXITED: &str =
+    "The task has lost its network: its slirp4netns process has exited or was killed.";
+
+/// Keeps a task's network working. The helper exits when this is dropped.
+#[derive(Debug)]
+pub(crate) struct TaskNetwork {
+    _network: PrivateNetwork,
+    /// The helper has the only reader.
+    exit: PipeWriter,
+}
+
+impl TaskNetwork {
+    /// Creates the network and moves this process into it. The helper becomes its child, in the v2 `cgroup` if given.
+    /// The task directory must be the working directory.
+    pub(crate) fn create(
+        order: &Order,
+        exposed: &BTreeSet<u16>,
+        cgroup: Option<&Path>,
+    ) -> io::Result<Self> {
+        let (owner, namespace) = create_network_namespace(HELPER_ID)?;
+        let helper = StartingHelper::spawn(&owner, &namespace, cgroup)?;
+        configure(&namespace)?;
+        let own_ports = order.ports.iter().map(|(_, port)| *port).collect();
+        let network = PrivateNetwork::create(namespace, own_ports, exposed)?;
+        network.save()?;
+        Ok(Self {
+            _network: network,
+            exit: helper.wait()?,
+        })
+    }
+
+    /// Becomes ready when the helper exits.
+    pub(crate) fn poll_fd(&self) -> PollFd<'_> {
+        PollFd::new(self.exit.as_fd(), PollFlags::empty())
+    }
+
+    pub(crate) fn has_helper_exited(&self) -> bool {
+        poll(&mut [self.poll_fd()], PollTimeout::ZERO) == Ok(1)
+    }
+}
+
+/// Moves this thread into a network namespace.
+fn enter(namespace: &File) -> io::Result<()> {
+    let kind = Some(LinkNameSpaceType::Network);
+    Ok(move_into_link_name_space(namespace.as_fd(), kind)?)
+}
+
+/// Enters a new namespace, and sets up everything that does not involve the helper.
+fn configure(namespace: &File) -> io::Result<()> {
+    enter(namespace)?;
+    set_loopback_up()?;
+    dummy::add(dummy::V4)?;
+    // IPv6 may be disabled.
+    dummy::add(dummy::V6).unwrap_or_default();
+    fs::write("/proc/sys/net/ipv4/ip_unprivileged_port_start", "0")?;
+    // Fails in a user namespace, which lacks some of these groups. Only `ping` needs it.
+    fs::write("/proc/sys/net/ipv4/ping_group_range", "0 2147483647").unwrap_or_default();
+    Ok(())
+}
+
+struct StartingHelper {
+    exit: PipeWriter,
+    ready: PipeReader,
+    errors: PipeReader,
+}
+
+impl StartingHelper {
+    fn spawn(owner: &File, namespace: &File, cgroup: Option<&Path>) -> io::Result<Self> {
+        let (exit_reader, exit) = io::pipe()?;
+        let (ready, ready_writer) = io::pipe()?;
+        let (errors, errors_writer) = io::pipe()?;
+        let mut command = Command::new(HELPER);
+        command
+            .args(["--configure", "--mtu=65520", "--disable-host-loopback"])
+            .args(["--enable-seccomp", "--exit-fd=0", "--netns-type=path"])
+            .arg(format!("--cidr={SUBNET}"))
+            .arg(format!("--ready-fd={}", ready_writer.as_raw_fd()))
+            .arg(format!("/proc/self/fd/{}", namespace.as_raw_fd()))
+            .arg("eth0")
+            .env_clear()
+            .env("PATH", SYSTEM_PATH)
+            .current_dir("/");
+        // Opened now, because the helper's `/dev` has no such file.
+        let null = Stdio::from(File::options().write(true).open("/dev/null")?);
+        command.stdin(exit_reader).stdout(null);
+        spawn_helper(command, cgroup, errors_writer, || {
+            for inherited in [ready_writer.as_fd(), namespace.as_fd()] {
+                fcntl(inherited, FcntlArg::F_SETFD(FdFlag::empty()))?;
+            }
+            provide_tun()?;
+            move_into_link_name_space(owner.as_fd(), Some(LinkNameSpaceType::User))?;
+            set_ids(&Identity {
+                is_switched: true,
+                ..Identity::default()
+            })?;
+            Ok(set_no_new_privs()?)
+        })?;
+        Ok(Self {
+            exit,
+            ready,
+            errors,
+        })
+    }
+
+    /// Waits until the helper has configured its interface.
+    fn wait(mut self) -> io::Result<PipeWriter> {
+        let mut fds = [PollFd::new(self.ready.as_fd(), PollFlags::POLLIN)];
+        if poll(&mut fds, START_TIMEOUT_MS)? == 0 {
+            return Err(io::Error::other(format!("{HELPER} did not start in time")));
+        }
+        if self.ready.read_exact(&mut [0]).is_ok() {
+            return Ok(self.exit);
+        }
+        let output = io::read_to_string(self.errors).unwrap_or_default();
+        let errors = output.lines().filter(|it| !it.starts_with("WARNING"));
+        let errors = Vec::from_iter(errors).join("; ");
+        Err(io::Error::other(format!("{HELPER} failed: {errors}")))
+    }
+}
+
+/// Replaces `/dev` with one that has only a tun device for all users. The host's may be missing, or for root alone.
+/// Must be called in a new mount namespace.
+fn provide_tun() -> io::Result<()> {
+    const NONE: Option<&str> = None;
+    // A private copy would keep file systems in use that the host unmounts.
+    mount(NONE, "/", NONE, MsFlags::MS_REC | MsFlags::MS_SLAVE, NONE)?;
+    let tmpfs = Some("tmpfs");
+    mount(tmpfs, "/dev", tmpfs, MsFlags::MS_NOSUID, Some("mode=755"))?;
+    fs::create_dir("/dev/net")?;
+    fs::set_permissions("/dev/net", Permissions::from_mode(0o755))?;
+    mknod(TUN, SFlag::S_IFCHR, Mode::empty(), makedev(10, 200))?;
+    fs::set_permissions(TUN, Permissions::from_mode(0o666))
+}

@@ -1,0 +1,177 @@
+//! Diverts the cluster's exposed ports in a private network to the forwarder.
+
+use crate::os::on_own_thread;
+use crate::paths;
+use aurora_base::missing::MissingOk;
+use aurora_forwarder::nft;
+use nix::sys::socket::{AddressFamily, SockFlag, SockType, SockaddrStorage};
+use nix::sys::socket::{bind, setsockopt, socket, sockopt};
+use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
+use std::os::fd::{AsRawFd, RawFd};
+use std::path::{Path, PathBuf};
+
+/// The listener's own port. Its service, TCPMUX, is obsolete.
+const LISTENER_PORT: u16 = 1;
+const BACKLOG: i32 = 4_096;
+
+/// The network namespace of a running task.
+#[derive(Debug)]
+pub struct PrivateNetwork {
+    /// The namespace.
+    pub namespace: File,
+    /// Receives the task's connections to exposed ports, without blocking. The local address of a connection is the
+    /// one that the task connected to.
+    pub listener: TcpListener,
+    own_ports: BTreeSet<u16>,
+    /// The diverted ports, if they are known.
+    diverted: Option<BTreeSet<u16>>,
+    /// The file with the ports that the executor has diverted. It is removed before they change.
+    initial_ports: PathBuf,
+}
+
+/// Lets the agent copy the executor's descriptors.
+#[derive(Serialize, Deserialize)]
+struct NetworkRecord {
+    namespace: RawFd,
+    listener: RawFd,
+    /// Identifies the listener, because PIDs are reused.
+    inode: u64,
+    own_ports: BTreeSet<u16>,
+}
+
+impl PrivateNetwork {
+    /// Creates the listener and the rules. This thread must be in `namespace`.
+    pub(super) fn create(
+        namespace: File,
+        own_ports: BTreeSet<u16>,
+        exposed: &BTreeSet<u16>,
+    ) -> io::Result<Self> {
+        let listener = listen(Ipv6Addr::UNSPECIFIED.into());
+        let listener = listener.or_else(|_| listen(Ipv4Addr::UNSPECIFIED.into()))?;
+        let diverted = exposed - &own_ports;
+        let rules = rules(listener.local_addr()?.is_ipv6());
+        nft::run(&(rules + &replace_ports(&diverted)))?;
+        Ok(Self {
+            namespace,
+            listener,
+            own_ports,
+            diverted: Some(diverted),
+            initial_ports: paths::NETWORK_PORTS.into(),
+        })
+    }
+
+    /// Records the network in the task directory, which must be the working directory.
+    pub(super) fn save(&self) -> io::Result<()> {
+        let record = NetworkRecord {
+            namespace: self.namespace.as_raw_fd(),
+            listener: self.listener.as_raw_fd(),
+            inode: rustix::fs::fstat(&self.listener)?.st_ino,
+            own_ports: self.own_ports.clone(),
+        };
+        fs::write(&self.initial_ports, serde_json::to_vec(&self.diverted)?)?;
+        fs::write(paths::NETWORK, serde_json::to_vec(&record)?)
+    }
+
+    /// Opens the network of a task whose executor has written its header.
+    ///
+    /// # Errors
+    ///
+    /// The task has no private network, or its executor has exited.
+    pub fn open(task_directory: &Path, executor_host_pid: i32) -> io::Result<Self> {
+        let record = fs::read(task_directory.join(paths::NETWORK))?;
+        let record: NetworkRecord = serde_json::from_slice(&record)?;
+        let executor = Pid::from_raw(executor_host_pid).ok_or(io::ErrorKind::InvalidInput)?;
+        let executor = pidfd_open(executor, PidfdFlags::empty())?;
+        let copy = |fd| pidfd_getfd(&executor, fd, PidfdGetfdFlags::empty());
+        let listener = copy(record.listener)?;
+        if rustix::fs::fstat(&listener)?.st_ino != record.inode {
+            return Err(io::Error::other("the task's executor has exited"));
+        }
+        let initial_ports = task_directory.join(paths::NETWORK_PORTS);
+        let diverted = fs::read(&initial_ports).unwrap_or_default();
+        Ok(Self {
+            namespace: copy(record.namespace)?.into(),
+            listener: listener.into(),
+            own_ports: record.own_ports,
+            diverted: serde_json::from_slice(&diverted).ok(),
+            initial_ports,
+        })
+    }
+
+    /// Diverts these ports to the listener, except the task's own. Blocks if they have changed.
+    ///
+    /// # Errors
+    ///
+    /// `nft` has failed. The next call runs it again.
+    pub fn redirect(&mut self, exposed: &BTreeSet<u16>) -> io::Result<()> {
+        let ports = exposed - &self.own_ports;
+        if self.diverted.as_ref() == Some(&ports) {
+            return Ok(());
+        }
+        // ORDER: first, so that the next agent does not rely on it.
+        fs::remove_file(&self.initial_ports).missing_ok()?;
+        self.diverted = None;
+        let run = || super::enter(&self.namespace).and_then(|()| nft::run(&replace_ports(&ports)));
+        on_own_thread(run)?;
+        self.diverted = Some(ports);
+        Ok(())
+    }
+}
+
+fn listen(ip: IpAddr) -> io::Result<TcpListener> {
+    let family = match ip {
+        IpAddr::V4(_) => AddressFamily::Inet,
+        IpAddr::V6(_) => AddressFamily::Inet6,
+    };
+    let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
+    let socket = socket(family, SockType::Stream, flags, None)?;
+    if ip.is_ipv6() {
+        setsockopt(&socket, sockopt::Ipv6V6Only, &false)?;
+    }
+    setsockopt(&socket, sockopt::IpTransparent, &true)?;
+    // Connections inherit both. Without the first, they would keep the task from binding their port.
+    setsockopt(&socket, sockopt::ReuseAddr, &true)?;
+    setsockopt(&socket, sockopt::TcpNoDelay, &true)?;
+    let address = SockaddrStorage::from(SocketAddr::new(ip, LISTENER_PORT));
+    bind(socket.as_raw_fd(), &address)?;
+    rustix::net::listen(&socket, BACKLOG)?;
+    Ok(socket.into())
+}
+
+/// `socket transparent 0` matches if the task has a socket for the packet. The second chain keeps a socket that is
+/// bound to the outer interface from reaching the host's loopback addresses through the helper.
+fn rules(has_ipv6: bool) -> String {
+    let ipv6 = format!("ip6 daddr ::1 meta l4proto tcp tproxy ip6 to :{LISTENER_PORT}");
+    let ipv6 = if has_ipv6 { &ipv6 } else { "" };
+    format!(
+        "table inet aurora {{
+            set exposed {{ type inet_service; }}
+            chain divert {{
+                type filter hook prerouting priority mangle
+                iif != lo accept
+                meta l4proto != tcp accept
+                tcp dport != @exposed accept
+                socket transparent 0 accept
+                ip daddr 127.0.0.1 meta l4proto tcp tproxy ip to :{LISTENER_PORT}
+                {ipv6}
+            }}
+            chain outbound {{
+                type filter hook output priority filter
+                oif lo accept
+                ip daddr 127.0.0.0/8 drop
+                ip daddr 0.0.0.0/8 drop
+            }}
+        }}\n"
+    )
+}
+
+fn replace_ports(ports: &BTreeSet<u16>) -> String {
+    let add = |port| format!("add element inet aurora exposed {{ {port} }}\n");
+    let additions: String = ports.iter().map(add).collect();
+    format!("flush set inet aurora exposed\n{additions}")
+}
