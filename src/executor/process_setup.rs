@@ -18,7 +18,7 @@ pub(super) struct ProcessSetup {
     pub(super) image: Option<ImageProcessSpec>,
     /// Present in an image without an engine.
     pub(super) restrictions: Option<Arc<Restrictions>>,
-    /// Present if such an image may bind privileged ports.
+    /// Present if the task may bind privileged ports, unless an engine runs it.
     pub(super) binder: Option<PortBinder>,
     /// Present while the task has a working private network.
     pub(super) network: Option<TaskNetwork>,
@@ -50,9 +50,15 @@ impl ProcessSetup {
             order.identity.clone_from(&namespace.user);
         }
         if root.image.is_some() {
-            let mut restrictions = Restrictions::new(namespace)?;
-            self.binder = restrictions.allow_ports(order.runtime.fixed_ports())?;
-            self.restrictions = Some(Arc::new(restrictions));
+            self.restrictions = Some(Arc::new(Restrictions::new(namespace)?));
+        }
+        Ok(())
+    }
+
+    /// Lets the task's processes bind its privileged ports. In a Docker container, they have a capability instead.
+    pub(super) fn allow_ports(&mut self, order: &Order) -> io::Result<()> {
+        if !order.container.is_docker() {
+            self.binder = PortBinder::new(order.runtime.fixed_ports())?;
         }
         Ok(())
     }

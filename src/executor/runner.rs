@@ -617,6 +617,7 @@ impl Runner {
             environment: start.environment.complete(&start.sandbox, user),
             identity: &start.order.identity,
             restrictions: start.setup.restrictions.clone(),
+            binder: start.setup.binder.as_ref().map(|it| it.peer.clone()),
             oom_score: oom_score(&start.order),
             output,
         }

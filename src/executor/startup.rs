@@ -254,6 +254,7 @@ fn enter_container_of(
     setup.network = network;
     let entered = root.map_or(Ok(()), |it| setup.enter_root(it, order));
     entered.map_err(|error| format!("Cannot set up the task's file system: {error}"))?;
+    setup.allow_ports(order).map_err(cannot_start)?;
     setup.start_in_engine(order).map_err(cannot_start)?;
     Ok(setup)
 }

@@ -13,7 +13,8 @@ mod seccomp;
 
 pub use ids::IdRange;
 pub(crate) use ids::UserNamespace;
-pub(crate) use ports::PortBinder;
+pub use ports::can_bind_for_tasks;
+pub(crate) use ports::{PortBinder, intercept_bind};
 
 use crate::os::{install_filter, set_ids};
 use aurora_protocol::order::Identity;
@@ -22,7 +23,6 @@ use rustix::io::Errno;
 use rustix::thread::{self, CapabilitySet, CapabilitySets};
 use seccompiler::BpfProgram;
 use std::io;
-use std::os::unix::net::UnixStream;
 use std::path::Path;
 
 /// Docker's default capabilities.
@@ -46,8 +46,6 @@ const CAPABILITIES: CapabilitySet = CapabilitySet::AUDIT_WRITE
 pub struct Restrictions {
     filter: BpfProgram,
     namespace: Option<UserNamespace>,
-    /// The connection to the executor's [`PortBinder`].
-    binder: Option<UnixStream>,
 }
 
 impl Restrictions {
@@ -55,7 +53,6 @@ impl Restrictions {
         Ok(Self {
             filter: seccomp::default_filter()?,
             namespace,
-            binder: None,
         })
     }
 
@@ -78,20 +75,6 @@ impl Restrictions {
         Self::new(namespace).map(Some)
     }
 
-    /// Allows an image that runs as built to bind the privileged ports among `ports`.
-    pub(crate) fn allow_ports(
-        &mut self,
-        ports: impl Iterator<Item = u16>,
-    ) -> io::Result<Option<PortBinder>> {
-        let ports: Vec<u16> = ports.filter(|it| ports::is_privileged(*it)).collect();
-        if self.namespace.is_none() || ports.is_empty() {
-            return Ok(None);
-        }
-        let (binder, connection) = PortBinder::new(ports)?;
-        self.binder = Some(connection);
-        Ok(Some(binder))
-    }
-
     /// Permanently restricts this process, which must be root and single-threaded, and switches to `user`.
     pub fn apply(&self, user: &Identity) -> io::Result<()> {
         let user = match &self.namespace {
@@ -104,9 +87,6 @@ impl Restrictions {
         };
         limit_bounding_set()?;
         // ORDER: before the change of user, because a filter needs CAP_SYS_ADMIN or `no_new_privs`.
-        if let Some(binder) = &self.binder {
-            ports::intercept_bind(binder)?;
-        }
         install_filter(&self.filter)?;
         set_ids(&user)?;
         let kept = if user.uid == 0 {

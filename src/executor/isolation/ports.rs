@@ -1,4 +1,4 @@
-//! Binds privileged ports for an image that runs as built.
+//! Binds privileged ports for the processes of a task.
 //!
 //! Capabilities in a user namespace do not apply to the host's network, and the host's `CAP_NET_BIND_SERVICE` would
 //! grant every port. So a seccomp filter passes each `bind` to the executor, which binds the caller's socket if the
@@ -16,16 +16,21 @@ use std::io::{self, IoSlice};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::os::unix::fs::FileExt;
 use std::os::unix::net::UnixStream;
+use std::sync::Arc;
 
 /// The size of `sockaddr_storage`.
 const ADDRESS_BYTES_MAX: usize = 128;
 
-pub(super) fn is_privileged(port: u16) -> bool {
-    (1..1_024).contains(&port)
+/// Whether this process can bind the sockets of other users' processes, which needs root and Linux 5.6.
+pub fn can_bind_for_tasks() -> bool {
+    let own = pidfd_open(rustix::process::getpid(), PidfdFlags::empty());
+    let copy = own.and_then(|it| pidfd_getfd(&it, it.as_raw_fd(), PidfdGetfdFlags::empty()));
+    rustix::process::geteuid().is_root() && copy.is_ok()
 }
 
 /// Passes the `bind` calls of this process and its descendants to the [`PortBinder`] at the other end.
-pub(super) fn intercept_bind(binder: &UnixStream) -> io::Result<()> {
+/// Must be called as root: a filter would otherwise need `no_new_privs`, which disables `sudo`.
+pub(crate) fn intercept_bind(binder: &UnixStream) -> io::Result<()> {
     let listener = SeccompListener::install(&bind_filter())?;
     let fds = [listener.as_fd().as_raw_fd()];
     let (data, rights) = ([IoSlice::new(&[0])], [ControlMessage::ScmRights(&fds)]);
@@ -39,20 +44,26 @@ pub(crate) struct PortBinder {
     ports: Vec<u16>,
     /// Receives a listener from each process that the executor starts.
     connection: UnixStream,
+    /// The other end, for [`intercept_bind`].
+    pub(crate) peer: Arc<UnixStream>,
     listeners: Vec<SeccompListener>,
 }
 
 impl PortBinder {
-    /// Also returns the connection for [`intercept_bind`].
-    pub(super) fn new(ports: Vec<u16>) -> io::Result<(Self, UnixStream)> {
+    /// Allows the privileged ports among `ports`. Returns `None` if there are none, or the host cannot do that.
+    pub(crate) fn new(ports: impl Iterator<Item = u16>) -> io::Result<Option<Self>> {
+        let ports: Vec<u16> = ports.filter(|it| (1..1_024).contains(it)).collect();
+        if ports.is_empty() || !can_bind_for_tasks() {
+            return Ok(None);
+        }
         let (connection, peer) = UnixStream::pair()?;
         connection.set_nonblocking(true)?;
-        let binder = Self {
+        Ok(Some(Self {
             ports,
             connection,
+            peer: Arc::new(peer),
             listeners: Vec::new(),
-        };
-        Ok((binder, peer))
+        }))
     }
 
     pub(crate) fn fds(&self) -> impl Iterator<Item = BorrowedFd<'_>> {

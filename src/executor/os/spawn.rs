@@ -2,7 +2,7 @@
 
 use super::reopenable_pipe;
 use crate::confined::as_user;
-use crate::isolation::Restrictions;
+use crate::isolation::{Restrictions, intercept_bind};
 use aurora_protocol::order::Identity;
 use nix::sys::prctl::set_pdeathsig;
 use nix::sys::signal::{SigHandler, SigSet, SigmaskHow, Signal, signal, sigprocmask};
@@ -12,6 +12,7 @@ use nix::unistd::{setresuid, setsid};
 use std::fs::{self, File};
 use std::io::{self, PipeWriter};
 use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -64,6 +65,8 @@ pub(crate) struct Spawn<'a> {
     pub(crate) identity: &'a Identity,
     /// Set for an image that runs without an engine.
     pub(crate) restrictions: Option<Arc<Restrictions>>,
+    /// The connection to the task's `PortBinder`, if it has one.
+    pub(crate) binder: Option<Arc<UnixStream>>,
     /// Minimum `oom_score_adj`; a higher inherited value is kept.
     pub(crate) oom_score: i32,
     pub(crate) output: Output,
@@ -83,6 +86,7 @@ struct PreExec {
     oom_score: i32,
     identity: Identity,
     restrictions: Option<Arc<Restrictions>>,
+    binder: Option<Arc<UnixStream>>,
 }
 
 impl Spawn<'_> {
@@ -94,6 +98,7 @@ impl Spawn<'_> {
             oom_score: self.oom_score,
             identity: self.identity.clone(),
             restrictions: self.restrictions,
+            binder: self.binder,
         };
         // A Docker image can replace /dev with a volume.
         let null = as_user(self.identity, || {
@@ -178,6 +183,9 @@ impl PreExec {
         setsid()?;
         // Before switching user, which makes the files in `/proc/self` root-owned.
         raise_oom_score(self.oom_score);
+        if let Some(binder) = &self.binder {
+            intercept_bind(binder)?;
+        }
         drop_privileges(&self.identity, self.restrictions.as_deref())?;
         // ORDER: as the user, because the image controls what this path resolves to.
         std::env::set_current_dir(&self.directory)?;
