@@ -1,5 +1,6 @@
 //! The process of a job without processes: the image's configuration with the job's overrides.
 
+use super::confined::Root;
 use super::definition;
 use super::engine::EngineSpec;
 use super::image::ImageConfig;
@@ -8,8 +9,12 @@ use super::root::RootSpec;
 use aurora_model::ImageProcess;
 use aurora_protocol::order::Order;
 use nix::sys::signal::Signal;
+use rustix::fs::{FileType, OFlags, fstat};
 use std::io;
 use std::path::{Path, PathBuf};
+
+/// Programs that only work as process 1.
+const INIT_SYSTEMS: [&str; 4] = ["init", "runit-init", "s6-svscan", "systemd"];
 
 /// The command, user and working directory of an image's process.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,6 +27,8 @@ pub(super) struct ImageProcessSpec {
     pub(super) workdir: PathBuf,
     /// The signal that replaces SIGTERM.
     pub(super) stop_signal: Option<Signal>,
+    /// Whether the executor is process 1, unless that depends on the image's files.
+    init: Option<bool>,
 }
 
 impl ImageProcessSpec {
@@ -48,6 +55,7 @@ impl ImageProcessSpec {
         } else {
             job.command
         };
+        let has_own_entrypoint = job.entrypoint.is_some();
         let mut words = job.entrypoint.unwrap_or(image.entrypoint);
         // `--entrypoint ''` clears the entrypoint.
         if words == [""] {
@@ -66,12 +74,28 @@ impl ImageProcessSpec {
                 "STOPSIGNAL {signal:?} is not supported; using SIGTERM"
             ));
         }
+        let program = words[0].rsplit('/').next().unwrap_or_default();
+        let is_init_system = INIT_SYSTEMS.contains(&program);
+        let by_program = (is_init_system || has_own_entrypoint).then_some(!is_init_system);
         Ok(Self {
+            init: job.init.or(by_program),
             words,
             user: job.user.unwrap_or(image.user),
             workdir: Path::new("/").join(job.workdir.unwrap_or(image.working_directory)),
             stop_signal,
         })
+    }
+
+    /// Whether the process must be process 1. The image must be the root directory.
+    pub(super) fn needs_pid_1(&self) -> bool {
+        // Entrypoint scripts of s6-overlay images end with `exec /init`.
+        let has_init = || -> io::Result<bool> {
+            let root = Root::system()?.one_file_system();
+            let mode = fstat(root.open(Path::new("/init"), OFlags::PATH)?)?.st_mode;
+            Ok(FileType::from_raw_mode(mode).is_file() && mode & 0o111 != 0)
+        };
+        self.init
+            .map_or_else(|| has_init().unwrap_or(false), |it| !it)
     }
 }
 
@@ -116,6 +140,30 @@ mod tests {
             };
             let merged = ImageProcessSpec::merge(image.clone(), job);
             assert_eq!(merged.ok().map(|it| it.words), expected.map(words));
+        }
+    }
+
+    #[test]
+    fn init_follows_the_job_and_then_the_program() {
+        for (of_image, of_job, init, expected) in [
+            ("/sbin/init", None, None, Some(false)),
+            ("/sbin/init", None, Some(true), Some(true)),
+            ("/sbin/init", Some("sh"), None, Some(true)),
+            ("app", Some("s6-svscan /run"), None, Some(false)),
+            ("app", None, Some(false), Some(false)),
+            ("/bin/dumb-init", None, None, None),
+        ] {
+            let image = ImageConfig {
+                entrypoint: words(of_image),
+                ..ImageConfig::default()
+            };
+            let job = ImageProcess {
+                entrypoint: of_job.map(words),
+                init,
+                ..ImageProcess::default()
+            };
+            let merged = ImageProcessSpec::merge(image, job).unwrap();
+            assert_eq!(merged.init, expected, "{of_image} {of_job:?} {init:?}");
         }
     }
 

@@ -4,6 +4,7 @@ use super::engine::{self, EngineSpec};
 use super::image_process::ImageProcessSpec;
 use super::isolation::{PortBinder, Restrictions};
 use super::network::{self, TaskNetwork};
+use super::os::unshare_pid_namespace;
 use super::root::{RootSpec, add_user};
 use super::{journal, paths};
 use aurora_protocol::order::Order;
@@ -22,6 +23,8 @@ pub(super) struct ProcessSetup {
     pub(super) binder: Option<PortBinder>,
     /// Present while the task has a working private network.
     pub(super) network: Option<TaskNetwork>,
+    /// Whether the executor's children are in a nested PID namespace, in which the first one is process 1.
+    pub(super) is_nested: bool,
     engine: Option<EngineSpec>,
     directory: Option<PathBuf>,
 }
@@ -51,6 +54,14 @@ impl ProcessSetup {
         }
         if root.image.is_some() {
             self.restrictions = Some(Arc::new(Restrictions::new(namespace)?));
+        }
+        if self
+            .image
+            .as_ref()
+            .is_some_and(ImageProcessSpec::needs_pid_1)
+        {
+            unshare_pid_namespace()?;
+            self.is_nested = true;
         }
         Ok(())
     }

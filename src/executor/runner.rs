@@ -618,6 +618,7 @@ impl Runner {
             identity: &start.order.identity,
             restrictions: start.setup.restrictions.clone(),
             binder: start.setup.binder.as_ref().map(|it| it.peer.clone()),
+            is_nested: start.setup.is_nested,
             oom_score: oom_score(&start.order),
             output,
         }

@@ -19,6 +19,8 @@ pub(super) struct Terminator {
     /// All descendants at the time of the first signal. Processes started later may be part of their cleanup.
     first: Option<Vec<ProcessStat>>,
     signaled: BTreeSet<(i32, u64)>,
+    /// An image's process 1 that has no handler for its stop signal.
+    unhandled: Option<ProcessStat>,
     /// Whether the killed processes have been logged.
     has_killed: bool,
 }
@@ -35,10 +37,32 @@ impl Terminator {
         self.first
             .get_or_insert_with(|| proc::descendants_of(own).unwrap_or_default());
         for process in children_to_stop(own) {
-            match stop_signals.get(&process.session).filter(|_| is_first) {
+            let custom = stop_signals.get(&process.session).filter(|_| is_first);
+            if is_first && proc::discards_signal(process.pid, *custom.unwrap_or(&Signal::SIGTERM)) {
+                self.unhandled = Some(process);
+            }
+            match custom {
                 Some(signal) => self.send_stop_signal(&process, *signal),
                 None => self.signal_once(&process, Signal::SIGTERM),
             }
+        }
+        self.stop_unhandled();
+    }
+
+    /// Acts as if the stop signal had terminated process 1: signals its children, and kills it once they have exited.
+    /// Killing it earlier would kill them too.
+    fn stop_unhandled(&mut self) {
+        let Some(process) = self.unhandled else {
+            return;
+        };
+        let mut children = children_to_stop(process.pid);
+        let first = self.first.as_deref().unwrap_or_default();
+        children.retain(|child| first.iter().any(|it| it.pid == child.pid));
+        if children.is_empty() {
+            proc::signal(&process, Signal::SIGKILL);
+        }
+        for child in children {
+            self.signal_once(&child, Signal::SIGTERM);
         }
     }
 

@@ -106,7 +106,14 @@ impl Meter {
         let all = self.scan()?;
         let found = all.iter().find(|it| it.pid == pid).copied();
         let found = found.filter(|it| it.start_ticks == start_ticks);
-        found.or_else(|| proc::find_inside(&all, pid, start_ticks, sandbox.parent()?))
+        let inside =
+            |pid, start_ticks| proc::find_inside(&all, pid, start_ticks, sandbox.parent()?);
+        // The process of an image does not mention the task directory, and may be in a nested PID namespace.
+        found.or_else(|| inside(pid, start_ticks)).or_else(|| {
+            let executor = inside(header.pid, header.start_ticks)?.pid;
+            let mut children = all.iter().filter(|it| it.parent == executor);
+            children.find(|it| it.start_ticks == start_ticks).copied()
+        })
     }
 
     fn scan(&self) -> Option<Arc<Vec<ProcessStat>>> {

@@ -27,7 +27,12 @@ pub(super) fn populate(
     };
     if !has_image || !JobData::parse(data).task.processes.is_empty() {
         return reject(
-            "entrypoint, command, user, workdir and stop_signal of a job require an image and no processes.",
+            "entrypoint, command, user, workdir, stop_signal and init of a job require an image and no processes.",
+        );
+    }
+    if container.is_docker() && process.init == Some(false) {
+        return reject(
+            "init=False is not available with a Docker engine; use image='NAME' instead of Docker(...).",
         );
     }
     check(process)
@@ -110,7 +115,8 @@ mod tests {
     #[test]
     fn invalid_overrides_are_rejected_by_name() {
         type Change = fn(&mut ImageProcess);
-        let cases: [(&str, Change); 6] = [
+        let cases: [(&str, Change); 7] = [
+            ("init=False", |it| it.init = Some(false)),
             ("NUL", |it| it.command = vec!["\0".into()]),
             ("arguments", |it| {
                 it.command = vec![String::new(); WORDS_MAX + 1]

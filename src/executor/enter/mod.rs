@@ -19,7 +19,7 @@ use super::isolation::Restrictions;
 use super::os::{Namespaces, fork_once, reset_sigchld, spawn_command, take_streams};
 use super::paths;
 use super::process_setup::ProcessSetup;
-use super::root::RootSpec;
+use super::root::{RootSpec, replace_proc};
 use super::secrets::Secrets;
 use super::startup::{close_inherited, enter_directory, shell};
 use aurora_protocol::order::{Identity, Order};
@@ -94,6 +94,8 @@ struct ExecTarget {
     restrictions: Option<Restrictions>,
     /// Whether only the children of this process are in the task's PID namespace.
     is_outside: bool,
+    /// Whether the executor's `/proc` shows another PID namespace than that.
+    is_nested: bool,
 }
 
 impl ExecTarget {
@@ -103,6 +105,7 @@ impl ExecTarget {
             .map(Namespaces::of)
             .transpose()?
             .unwrap_or_default();
+        let is_nested = executor.map_or(Ok(false), Namespaces::is_nested)?;
         // Like the executor, change directory first: the root spec is read from a relative path.
         enter_directory(directory)?;
         let order = std::fs::read(paths::ORDER)?;
@@ -145,6 +148,7 @@ impl ExecTarget {
             identity: order.identity,
             restrictions,
             is_outside,
+            is_nested,
         })
     }
 
@@ -160,6 +164,9 @@ impl ExecTarget {
                 return reaper::relay(child);
             }
             setsid()?;
+        }
+        if self.is_nested {
+            replace_proc()?;
         }
         set_child_subreaper(true)?;
         let (program, words) = match words {

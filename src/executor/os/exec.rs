@@ -24,7 +24,9 @@ const COMMAND_OOM_SCORE: i32 = 1_000;
 
 /// The namespaces that a container may have, in the order they are entered. The mount namespace is last because the
 /// host's files are needed until then.
-const NAMES: [&str; 5] = ["ipc", "uts", "net", "pid", "mnt"];
+const NAMES: [&str; 5] = ["ipc", "uts", "net", PIDS, "mnt"];
+/// The PID namespace of a task's processes, which may be nested in that of its executor.
+const PIDS: &str = "pid_for_children";
 
 /// The namespaces in which a process differs from this one.
 #[derive(Default)]
@@ -45,7 +47,13 @@ impl Namespaces {
 
     /// Whether they include a PID namespace, which only the children of this process will join.
     pub(crate) fn has_pid_namespace(&self) -> bool {
-        self.0.iter().any(|(name, _)| *name == "pid")
+        self.0.iter().any(|(name, _)| *name == PIDS)
+    }
+
+    /// Whether the children of process `pid` are in another PID namespace than itself.
+    pub(crate) fn is_nested(pid: &str) -> io::Result<bool> {
+        let link = |name| fs::read_link(format!("/proc/{pid}/ns/{name}"));
+        Ok(link("pid")? != link(PIDS)?)
     }
 
     pub(crate) fn enter(self) -> io::Result<()> {

@@ -1,4 +1,4 @@
-//! Creates user, network and cgroup namespaces.
+//! Creates namespaces.
 
 use super::detach::clone;
 use nix::errno::Errno;
@@ -70,6 +70,13 @@ fn proc_directory(child: Pid) -> io::Result<String> {
 pub(crate) fn unshare_cgroup_namespace() -> io::Result<()> {
     // SAFETY: this flag affects neither memory nor descriptors.
     Errno::result(unsafe { libc::unshare(libc::CLONE_NEWCGROUP) })?;
+    Ok(())
+}
+
+/// Places the future children of this process in a new PID namespace, which ends when the first of them exits.
+pub(crate) fn unshare_pid_namespace() -> io::Result<()> {
+    // SAFETY: this flag affects neither memory nor descriptors.
+    Errno::result(unsafe { libc::unshare(libc::CLONE_NEWPID) })?;
     Ok(())
 }
 

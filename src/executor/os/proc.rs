@@ -52,7 +52,9 @@ pub fn find_inside(
     };
     let mut same_time = all.iter().filter(|it| it.start_ticks == start_ticks);
     let found = same_time.find(|it| {
+        // An image's process 1 is the child of an executor that has the same PID.
         innermost_pid(it.pid) == Some(pid)
+            && (it.parent <= 1 || innermost_pid(it.parent) != Some(pid))
             && (mentions_task_dir(it.pid, "cmdline") || mentions_task_dir(it.pid, "environ"))
     });
     found.copied()
@@ -63,6 +65,25 @@ fn innermost_pid(pid: i32) -> Option<i32> {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
     let ids = status.lines().find_map(|it| it.strip_prefix("NSpid:"))?;
     ids.split_whitespace().next_back()?.parse().ok()
+}
+
+/// Whether a process is process 1 of a PID namespace and has no use for `signal`. The kernel then discards the signal,
+/// where it would terminate any other process.
+pub(crate) fn discards_signal(pid: i32, signal: Signal) -> bool {
+    let read = |name| fs::read_to_string(format!("/proc/{pid}/{name}")).unwrap_or_default();
+    let is_in_a_mask = || {
+        let status = read("status");
+        let masks = status.lines().filter_map(|line| line.split_once(':'));
+        masks
+            .filter(|(name, _)| ["SigBlk", "SigCgt", "SigIgn"].contains(name))
+            .filter_map(|(_, mask)| u64::from_str_radix(mask.trim(), 16).ok())
+            .any(|mask| mask & 1 << (signal as i32 - 1) != 0)
+    };
+    // During `sigtimedwait`, where tini and dumb-init wait, the awaited signals do not appear as blocked.
+    let is_waiting =
+        || read("syscall").starts_with(&format!("{} ", nix::libc::SYS_rt_sigtimedwait));
+    // The masks are read twice, because the process may enter or leave that call in between.
+    innermost_pid(pid) == Some(1) && !is_in_a_mask() && !is_waiting() && !is_in_a_mask()
 }
 
 /// Returns the children of all threads of a process, or `None` if the kernel does not provide the list.

@@ -67,6 +67,8 @@ pub(crate) struct Spawn<'a> {
     pub(crate) restrictions: Option<Arc<Restrictions>>,
     /// The connection to the task's `PortBinder`, if it has one.
     pub(crate) binder: Option<Arc<UnixStream>>,
+    /// Whether this process's children are in a nested PID namespace.
+    pub(crate) is_nested: bool,
     /// Minimum `oom_score_adj`; a higher inherited value is kept.
     pub(crate) oom_score: i32,
     pub(crate) output: Output,
@@ -87,6 +89,7 @@ struct PreExec {
     identity: Identity,
     restrictions: Option<Arc<Restrictions>>,
     binder: Option<Arc<UnixStream>>,
+    is_nested: bool,
 }
 
 impl Spawn<'_> {
@@ -99,6 +102,7 @@ impl Spawn<'_> {
             identity: self.identity.clone(),
             restrictions: self.restrictions,
             binder: self.binder,
+            is_nested: self.is_nested,
         };
         // A Docker image can replace /dev with a volume.
         let null = as_user(self.identity, || {
@@ -183,6 +187,9 @@ impl PreExec {
         setsid()?;
         // Before switching user, which makes the files in `/proc/self` root-owned.
         raise_oom_score(self.oom_score);
+        if self.is_nested {
+            crate::root::replace_proc()?;
+        }
         if let Some(binder) = &self.binder {
             intercept_bind(binder)?;
         }
@@ -191,7 +198,8 @@ impl PreExec {
         std::env::set_current_dir(&self.directory)?;
         // After switching user, which clears this setting. The shell must not outlive its executor.
         set_pdeathsig(Signal::SIGKILL)?;
-        if getppid() != self.parent {
+        // A nested process cannot see its parent, but is killed with the parent's namespace.
+        if !self.is_nested && getppid() != self.parent {
             return Err(io::Error::from(io::ErrorKind::BrokenPipe));
         }
         umask(Mode::from_bits_truncate(0o022));

@@ -21,6 +21,7 @@ mod volume;
 
 pub(crate) use accounts::add_user;
 pub(crate) use image::NETWORK_FILES;
+pub(crate) use system::replace_proc;
 
 use super::confined::Root;
 use super::image::ImageConfig;

@@ -3,7 +3,7 @@
 use super::{NONE, UNPRIVILEGED, image_root, named, take};
 use crate::isolation::IdRange;
 use crate::journal;
-use crate::os::{Tree, unshare_cgroup_namespace};
+use crate::os::{Tree, unshare_cgroup_namespace, unshare_mounts};
 use nix::errno::Errno;
 use nix::mount::{MsFlags, mount};
 use std::fs::{self, File};
@@ -110,8 +110,25 @@ pub(super) fn mount_all(devices: Devices, ids: Option<IdRange>) -> io::Result<()
     mount_new("/proc", "proc", INERT, None)?;
     mount_new("/sys", "sysfs", READ_ONLY, None)?;
     devices.mount(ids)?;
-    // The job controls none of these paths.
-    for path in MASKED_PATHS.map(Path::new) {
+    mask("/")?;
+    // The limits apply regardless.
+    if let Err(error) = mount_cgroups() {
+        journal::note(format_args!("cannot mount {CGROUPS}: {error}"));
+    }
+    Ok(())
+}
+
+/// Gives a process in a nested PID namespace of a container a `/proc` that shows that namespace.
+pub(crate) fn replace_proc() -> io::Result<()> {
+    unshare_mounts()?;
+    mount(Some("proc"), "/proc", Some("proc"), INERT, NONE)?;
+    mask("/proc")
+}
+
+/// Hides and protects the paths below `top`. The job controls none of them.
+fn mask(top: &str) -> io::Result<()> {
+    let masked = MASKED_PATHS.map(Path::new).into_iter();
+    for path in masked.filter(|it| it.starts_with(top)) {
         let masked = match path.metadata() {
             Ok(found) if found.is_dir() => mount_tmpfs(path, READ_ONLY),
             Ok(_) => mount(Some("/dev/null"), path, NONE, MsFlags::MS_BIND, NONE),
@@ -124,10 +141,6 @@ pub(super) fn mount_all(devices: Devices, ids: Option<IdRange>) -> io::Result<()
             Err(Errno::ENOENT) => {}
             bound => bound.and_then(|()| remount(path)).map_err(named(path))?,
         }
-    }
-    // The limits apply regardless.
-    if let Err(error) = mount_cgroups() {
-        journal::note(format_args!("cannot mount {CGROUPS}: {error}"));
     }
     Ok(())
 }
