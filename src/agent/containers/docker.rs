@@ -193,9 +193,12 @@ impl Docker {
     }
 
     /// Counts a running container's writable layer toward the disk limit of the task in `directory`.
-    pub(crate) async fn track_disk(&self, name: &str, directory: &Path) -> std::io::Result<()> {
-        let container = self.inspect(name).await.map_err(std::io::Error::other)?;
-        docker_disk::link(directory, &container, &self.engine)
+    pub(crate) async fn track_disk(&self, order: &Order, directory: &Path) -> std::io::Result<()> {
+        let container = self
+            .inspect(&name_of(&order.task))
+            .await
+            .map_err(std::io::Error::other)?;
+        docker_disk::link(directory, order, &container, &self.engine)
     }
 
     /// Whether the container exists and is running.

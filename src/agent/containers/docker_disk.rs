@@ -6,8 +6,10 @@
 use super::engine::Engine;
 use crate::cgroup::unescape;
 use aurora_base::percent;
+use aurora_executor::engine::parameters;
 use aurora_executor::paths;
 use aurora_net::http1::Method;
+use aurora_protocol::order::Order;
 use serde_json::Value;
 use std::fs;
 use std::io;
@@ -22,17 +24,21 @@ const VOLUME: &str = "volume-";
 const ENGINE: &str = "engine";
 
 /// Creates the links for an inspected container.
-pub(super) fn link(directory: &Path, container: &Value, engine: &Engine) -> io::Result<()> {
+pub(super) fn link(
+    directory: &Path,
+    order: &Order,
+    container: &Value,
+    engine: &Engine,
+) -> io::Result<()> {
     let layer = directory.join(paths::LAYER);
     fs::create_dir(&layer)?;
     match upper_directory(container) {
         Some(upper) => symlink(upper, layer.join(UPPER))?,
         None => symlink(std::path::absolute(&engine.socket)?, layer.join(ENGINE))?,
     }
-    let binds = container["HostConfig"]["Binds"].as_array();
-    // A named volume is shared, and outlives the task.
+    // A named volume is shared, and outlives the task. Podman's `Binds` list the anonymous ones too.
     let is_named = |mount: &Value| {
-        let mut sources = binds.into_iter().flatten().filter_map(Value::as_str);
+        let mut sources = parameters(order, "volume");
         sources.any(|it| it.split(':').next() == mount["Name"].as_str())
     };
     let mounts = container["Mounts"].as_array().into_iter().flatten();

@@ -275,7 +275,7 @@ pub(super) async fn start(
         has_image_user: EngineSpec::has_image_user(&directory),
     };
     shared.docker.start(&start).await?;
-    match shared.docker.track_disk(&name, &directory).await {
+    match shared.docker.track_disk(order, &directory).await {
         Err(error) if error.kind() != ErrorKind::AlreadyExists => {
             log::warn!("container {name}: only its sandbox counts toward its disk limit: {error}");
         }
