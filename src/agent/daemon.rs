@@ -3,7 +3,7 @@
 use super::calls;
 use super::fetch::BundleSource;
 use super::forwarder::Supervisor;
-use super::host::{HostConfig, HostError, TaskHost};
+use super::host::{HostConfig, HostError, SupportMonitor, TaskHost};
 use super::observe::{self, Observer};
 use super::resources::{self, ResourceSpec};
 use super::session::{self, AgentKey, Drain, SessionConfig, SessionStatus, Timing};
@@ -114,6 +114,8 @@ pub async fn run(
         .with_missing_users(host.missing_users())
         .with_ports(host.ports());
     status.read_policy = StoredReadPolicy::open(&work_dir);
+    status.support =
+        SupportMonitor::probe(&work_dir, &options.host.containers.image_store(&work_dir));
     status.work_dir = Some(work_dir.clone());
     bundles.follow(&status);
     let (trigger, shutdown) = Shutdown::new();

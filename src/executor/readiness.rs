@@ -178,7 +178,7 @@ mod tests {
             let bytes = std::fs::read(&path).unwrap();
             assert!(ReadinessRecord::decode(&bytes).is_some());
             assert_eq!(ipv6_ports(&bytes), [80]);
-            (has_changed, super::last_probe(&bytes))
+            (has_changed, last_probe(&bytes))
         };
         let longest = "\u{1f4a5}".repeat(PROBE_CHARS_MAX);
         assert_eq!(write(&format!("{longest}x")), (true, Some(longest)));

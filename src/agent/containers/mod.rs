@@ -52,6 +52,14 @@ pub struct ContainerConfig {
     pub is_image_read_only: bool,
 }
 
+impl ContainerConfig {
+    /// The directory of the image store.
+    pub(crate) fn image_store(&self, work_dir: &Path) -> PathBuf {
+        let own = || work_dir.join("images");
+        self.image_store_dir.clone().unwrap_or_else(own)
+    }
+}
+
 /// Whether a host directory contains the engine's socket. Access to the socket gives full control of the host, so no
 /// task may mount it.
 pub(super) fn holds_socket(directory: &Path, socket: &Path) -> bool {

@@ -57,6 +57,7 @@ mod sandboxes;
 mod shared;
 mod standalone;
 mod starter;
+mod support;
 #[cfg(test)]
 mod tests;
 mod usage;
@@ -74,4 +75,5 @@ pub use missing_users::MissingUsers;
 pub use ports::PortMonitor;
 pub(crate) use ports::offered_ports;
 pub use standalone::{StandaloneRun, StandaloneTask};
+pub(crate) use support::{Support, SupportMonitor};
 pub use usage::ReportCause;

@@ -28,7 +28,9 @@ mod search;
 mod usage_reporter;
 mod wire;
 
-use super::host::{DiskSpaceMonitor, MissingUsers, PortMonitor, offered_ports};
+use super::host::{
+    DiskSpaceMonitor, MissingUsers, PortMonitor, Support, SupportMonitor, offered_ports,
+};
 use super::runner::TaskRunner;
 use crate::read_policy::StoredReadPolicy;
 use async_channel::Receiver;
@@ -48,7 +50,6 @@ use futures_lite::FutureExt;
 pub use key::AgentKey;
 use link::{Change, CloseReason};
 pub use members::forget_members;
-use nix::unistd::Uid;
 use report_forwarder::ReportForwarder;
 pub(crate) use routing::Routing;
 use search::Search;
@@ -57,7 +58,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Interval between checks for a Docker engine.
+/// Interval between checks for a Docker engine and for newly installed packages.
 const ENGINE_POLL_INTERVAL: Duration = Duration::from_secs(4);
 
 /// Timeouts and intervals of a session.
@@ -132,6 +133,7 @@ pub struct SessionStatus {
     missing_users: MissingUsers,
     ports: PortMonitor,
     docker_socket: Option<PathBuf>,
+    pub(crate) support: SupportMonitor,
     pub(crate) routing: Routing,
     pub(crate) read_policy: StoredReadPolicy,
 }
@@ -142,6 +144,7 @@ pub struct OfferState {
     drains: bool,
     shortage: Option<String>,
     has_engine: bool,
+    support: Support,
     missing_users: BTreeSet<String>,
     busy_ports: BTreeSet<u16>,
 }
@@ -183,6 +186,7 @@ impl SessionStatus {
             drains: self.is_draining(),
             shortage: self.shortage(),
             has_engine: self.has_engine(),
+            support: self.support.current(),
             missing_users: self.missing_users.roles(),
             busy_ports: self.ports.busy(),
         }
@@ -196,8 +200,11 @@ impl SessionStatus {
     async fn differs_from(&self, sent_offer: &OfferState) {
         let drain = self.drain.differs_from(sent_offer.drains);
         let engine = async {
-            while self.has_engine() == sent_offer.has_engine {
+            while self.has_engine() == sent_offer.has_engine
+                && self.support.current() == sent_offer.support
+            {
                 rt::tick(ENGINE_POLL_INTERVAL).await;
+                self.support.refresh().await;
             }
         };
         let disk_space = self.disk_space.differs_from(&sent_offer.shortage);
@@ -330,6 +337,23 @@ async fn serve_forever<R: TaskRunner>(
     }
 }
 
+fn capabilities(offering: &OfferState) -> Capabilities {
+    let probed = offering.support.capabilities;
+    // A scheduler of 0.5.0 requires this bit with and without an engine, and does not know `ImageUsers`.
+    let runs_images_as_built = offering.has_engine || probed.has(Capability::ImageUsers);
+    let all = [
+        Capability::Runtime,
+        Capability::ObserverRelay,
+        Capability::FixedPorts,
+        Capability::StopTimeout,
+        Capability::Init,
+    ];
+    all.into_iter()
+        .chain(offering.has_engine.then_some(Capability::Docker))
+        .chain(runs_images_as_built.then_some(Capability::ImageProcess))
+        .fold(probed, Capabilities::with)
+}
+
 /// Builds the hello, the first message of a connection, which describes this host.
 pub fn hello<R: TaskRunner>(runner: &R, config: &SessionConfig, offering: &OfferState) -> Hello {
     let state = match &offering.shortage {
@@ -337,8 +361,6 @@ pub fn hello<R: TaskRunner>(runner: &R, config: &SessionConfig, offering: &Offer
         None if offering.drains => AgentState::Draining,
         None => AgentState::Ready,
     };
-    let docker = offering.has_engine.then_some(Capability::Docker);
-    let images = Uid::effective().is_root().then_some(Capability::Images);
     Hello {
         agent: runner.agent_id(),
         session: config.session,
@@ -349,20 +371,14 @@ pub fn hello<R: TaskRunner>(runner: &R, config: &SessionConfig, offering: &Offer
         attributes: config.attributes.clone(),
         highest_term: runner.highest_term(),
         profile: AgentProfile {
-            capabilities: Capabilities::from_iter(docker.into_iter().chain(images))
-                .with(Capability::Runtime)
-                .with(Capability::ObserverRelay)
-                .with(Capability::ImageProcess)
-                .with(Capability::FixedPorts)
-                .with(Capability::PrivateNetwork)
-                .with(Capability::StopTimeout),
+            capabilities: capabilities(offering),
             state,
             revocable: config.revocable,
             observer: config.observer,
             missing_users: offering.missing_users.clone(),
             version: version::version().to_owned(),
             link_port: None,
-            obstacles: std::collections::BTreeMap::new(),
+            obstacles: offering.support.obstacles.clone(),
         },
         waits_for_leader: true,
         accepts_membership: true,

@@ -61,7 +61,7 @@ pub(super) fn enter(order: &Order, info: &Value) -> Result<Option<ImageSpec>, St
             "Images and volumes need the scheduler's -executor_user=root and CAP_SYS_ADMIN: {error}"
         )
     })?;
-    let entered = root.enter(&order.identity, None);
+    let entered = root.enter(&order.identity, None, Vec::new());
     entered.map_err(|error| format!("Cannot set up the task's file system: {error}"))?;
     Ok(root.image)
 }

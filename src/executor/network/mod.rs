@@ -13,7 +13,8 @@ mod redirect;
 pub(crate) use names::{configuration_files, host_name};
 pub use redirect::PrivateNetwork;
 
-use crate::os::{create_network_namespace, set_ids, set_loopback_up, spawn_helper};
+use crate::os::{create_network_namespace, on_own_thread, set_ids, set_loopback_up};
+use crate::os::{spawn_helper, unshare_mounts};
 use aurora_forwarder::dummy;
 use aurora_forwarder::nft::SYSTEM_PATH;
 use aurora_protocol::order::{Identity, Order};
@@ -66,7 +67,7 @@ impl TaskNetwork {
         configure(&namespace)?;
         let own_ports = order.ports.iter().map(|(_, port)| *port).collect();
         let network = PrivateNetwork::create(namespace, own_ports, exposed)?;
-        network.save()?;
+        network.save(Path::new("."))?;
         Ok(Self {
             _network: network,
             exit: helper.wait()?,
@@ -81,6 +82,42 @@ impl TaskNetwork {
     pub(crate) fn has_helper_exited(&self) -> bool {
         poll(&mut [self.poll_fd()], PollTimeout::ZERO) == Ok(1)
     }
+}
+
+/// Returns the packages that a private network needs and this host lacks.
+pub fn missing_packages() -> Vec<&'static str> {
+    let is_installed = |program| {
+        SYSTEM_PATH
+            .split(':')
+            .any(|it| Path::new(it).join(program).is_file())
+    };
+    let all = [(HELPER, HELPER), ("nft", "nftables")].into_iter();
+    all.filter_map(|(program, package)| (!is_installed(program)).then_some(package))
+        .collect()
+}
+
+/// Checks that this host can create a private network, without starting the helper. Needs root, and blocks.
+///
+/// # Errors
+///
+/// The cause and the remedy.
+pub fn probe() -> io::Result<()> {
+    let missing = missing_packages().join(" and ");
+    if !missing.is_empty() {
+        return Err(io::Error::other(format!("install {missing}")));
+    }
+    let needs =
+        |what| move |error| io::Error::other(format!("{error}; the kernel must provide {what}"));
+    on_own_thread(|| {
+        let (_, namespace) = create_network_namespace(HELPER_ID)?;
+        configure(&namespace)?;
+        let created = PrivateNetwork::create(namespace, BTreeSet::new(), &BTreeSet::new());
+        created.map_err(needs("nft_tproxy and nft_socket"))?;
+        let tun = unshare_mounts()
+            .and_then(|()| provide_tun())
+            .and_then(|()| File::open(TUN));
+        tun.map(drop).map_err(needs(TUN))
+    })
 }
 
 /// Moves this thread into a network namespace.

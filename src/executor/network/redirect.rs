@@ -65,16 +65,17 @@ impl PrivateNetwork {
         })
     }
 
-    /// Records the network in the task directory, which must be the working directory.
-    pub(super) fn save(&self) -> io::Result<()> {
+    /// Records the network in the task directory.
+    pub(super) fn save(&self, directory: &Path) -> io::Result<()> {
         let record = NetworkRecord {
             namespace: self.namespace.as_raw_fd(),
             listener: self.listener.as_raw_fd(),
             inode: rustix::fs::fstat(&self.listener)?.st_ino,
             own_ports: self.own_ports.clone(),
         };
-        fs::write(&self.initial_ports, serde_json::to_vec(&self.diverted)?)?;
-        fs::write(paths::NETWORK, serde_json::to_vec(&record)?)
+        let ports = serde_json::to_vec(&self.diverted)?;
+        fs::write(directory.join(paths::NETWORK_PORTS), ports)?;
+        fs::write(directory.join(paths::NETWORK), serde_json::to_vec(&record)?)
     }
 
     /// Opens the network of a task whose executor has written its header.
@@ -174,4 +175,41 @@ fn replace_ports(ports: &BTreeSet<u16>) -> String {
     let add = |port| format!("add element inet aurora exposed {{ {port} }}\n");
     let additions: String = ports.iter().map(add).collect();
     format!("flush set inet aurora exposed\n{additions}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use aurora_testkit::{require_program, require_root, temp_dir};
+    use std::net::TcpStream;
+
+    #[test]
+    fn exposed_ports_are_diverted_unless_the_task_listens() {
+        if !require_root() || require_program("nft").is_none() {
+            return;
+        }
+        let (_, namespace) = crate::os::create_network_namespace(1).unwrap();
+        super::super::configure(&namespace).unwrap();
+        let (own, exposed) = (BTreeSet::from([80]), BTreeSet::from([80, 5432]));
+        let created = PrivateNetwork::create(namespace, own, &exposed).unwrap();
+        let directory = temp_dir("network");
+        created.save(directory.path()).unwrap();
+        let open = || PrivateNetwork::open(directory.path(), std::process::id().cast_signed());
+        let mut network = open().unwrap();
+        assert_eq!(network.diverted, Some(BTreeSet::from([5432])));
+        let connect = |port: u16| TcpStream::connect(("127.0.0.1", port));
+        assert!(connect(80).is_err() && connect(6379).is_err());
+
+        created.listener.set_nonblocking(false).unwrap();
+        let _client = connect(5432).unwrap();
+        let (accepted, _) = network.listener.accept().unwrap();
+        assert_eq!(accepted.local_addr().unwrap().port(), 5432);
+        let own_listener = TcpListener::bind("0.0.0.0:5432").unwrap();
+        let _client = connect(5432).unwrap();
+        drop((own_listener.accept().unwrap(), own_listener));
+
+        network.redirect(&BTreeSet::from([80, 6379])).unwrap();
+        assert!(connect(80).is_err() && connect(6379).is_ok());
+        assert_eq!(open().unwrap().diverted, None);
+    }
 }

@@ -137,7 +137,8 @@ pub(super) fn clone(cgroup: Option<&File>, namespaces: u64) -> nix::Result<ForkR
         args.flags |= CLONE_INTO_CGROUP;
         args.cgroup = cgroup.as_raw_fd().unsigned_abs().into();
     }
-    // SAFETY: without `CLONE_VM` this is a fork, and the process is single-threaded; `args` outlives the call.
+    // SAFETY: without `CLONE_VM` this is a fork; `args` outlives the call. The process is single-threaded, or the
+    // child makes only system calls.
     let pid = unsafe { libc::syscall(libc::SYS_clone3, &raw const args, size_of::<CloneArgs>()) };
     match i32::try_from(Errno::result(pid)?) {
         Ok(0) => Ok(ForkResult::Child),

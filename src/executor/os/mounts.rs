@@ -21,10 +21,19 @@ pub(crate) struct Tree(OwnedFd);
 impl Tree {
     /// Clones `opened` and all mounts below it.
     pub(crate) fn take(opened: impl AsFd) -> io::Result<Self> {
-        let flags = OpenTreeFlags::OPEN_TREE_CLONE
+        Self::open(opened, OpenTreeFlags::AT_RECURSIVE)
+    }
+
+    /// Clones `opened` without the mounts below it.
+    pub(crate) fn take_top(opened: impl AsFd) -> io::Result<Self> {
+        Self::open(opened, OpenTreeFlags::empty())
+    }
+
+    fn open(opened: impl AsFd, flags: OpenTreeFlags) -> io::Result<Self> {
+        let flags = flags
+            | OpenTreeFlags::OPEN_TREE_CLONE
             | OpenTreeFlags::OPEN_TREE_CLOEXEC
-            | OpenTreeFlags::AT_EMPTY_PATH
-            | OpenTreeFlags::AT_RECURSIVE;
+            | OpenTreeFlags::AT_EMPTY_PATH;
         Ok(Self(open_tree(opened, "", flags)?))
     }
 

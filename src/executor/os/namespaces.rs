@@ -3,9 +3,10 @@
 use super::detach::clone;
 use nix::errno::Errno;
 use nix::libc;
+use nix::sys::prctl::set_pdeathsig;
 use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::waitpid;
-use nix::unistd::{ForkResult, Pid, pause};
+use nix::unistd::{ForkResult, Pid, getpid, getppid, pause};
 use rustix::process::{PidfdFlags, pidfd_open};
 use std::fs::{self, File};
 use std::io;
@@ -39,12 +40,11 @@ fn with_user_namespace<T>(
     gid_map: &str,
     open: impl FnOnce(&str) -> io::Result<T>,
 ) -> io::Result<T> {
+    let parent = getpid();
     // Creating one requires a process, and only a process outside it can write these maps.
     let child = match clone(None, (libc::CLONE_NEWUSER | others).unsigned_abs().into())? {
         ForkResult::Parent { child } => child,
-        ForkResult::Child => loop {
-            pause();
-        },
+        ForkResult::Child => wait_for_kill(parent),
     };
     let namespace = proc_directory(child).and_then(|directory| {
         fs::write(format!("{directory}/uid_map"), uid_map)?;
@@ -55,6 +55,16 @@ fn with_user_namespace<T>(
     // Fails if SIGCHLD is ignored, in which case the kernel has reaped the child.
     waitpid(child, None).map(drop).unwrap_or_default();
     namespace
+}
+
+/// Makes only system calls, because the parent may have other threads. Must not outlive it, as it shares its locks.
+fn wait_for_kill(parent: Pid) -> ! {
+    set_pdeathsig(Signal::SIGKILL).unwrap_or_default();
+    while getppid() == parent {
+        pause();
+    }
+    // SAFETY: exits without running the parent's cleanup.
+    unsafe { libc::_exit(1) }
 }
 
 /// The directory of a child in `/proc`, which may belong to the parent PID namespace.

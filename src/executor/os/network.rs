@@ -40,10 +40,16 @@ pub(crate) fn spawn_helper(
     if let ForkResult::Parent { .. } = clone(cgroup.as_ref(), flags)? {
         return Ok(());
     }
-    // The reader of `errors` is closed once the program has started.
-    let block_sigpipe = || Ok(SigSet::from(Signal::SIGPIPE).thread_block()?);
+    // It must outlast a task that is signaled as a whole, and the reader of `errors` is closed once it has started.
+    let signals = [
+        Signal::SIGHUP,
+        Signal::SIGINT,
+        Signal::SIGTERM,
+        Signal::SIGPIPE,
+    ];
+    let block = move || Ok(SigSet::from_iter(signals).thread_set_mask()?);
     // SAFETY: the process is single-threaded, and `exec` does not fork.
-    unsafe { command.pre_exec(block_sigpipe) };
+    unsafe { command.pre_exec(block) };
     let run = || {
         dup2_stderr(&errors)?;
         setsid()?;

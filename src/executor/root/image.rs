@@ -94,7 +94,7 @@ impl ImageSpec {
             None => None,
         };
         let layer_ids = as_built.as_ref().map(|(ids, file, _)| (*ids, file));
-        self.mount(&task.join(paths::LAYER), layer_ids)?;
+        self.mount(&task.join(paths::LAYER), layer_ids, "")?;
         pivot_root(".", ".")?;
         umount2(".", MntFlags::MNT_DETACH)?;
         chdir("/")?;
@@ -155,8 +155,14 @@ impl ImageSpec {
         kind.create(&root, path.strip_prefix(top).unwrap_or(path))
     }
 
-    /// Mounts an overlay of the layers with a writable layer in `own`, and changes into it.
-    fn mount(&self, own: &Path, mapping: Option<(IdRange, &File)>) -> io::Result<()> {
+    /// Mounts an overlay of the layers with a writable layer in `own`, and changes into it. `more` is appended to the
+    /// options.
+    pub(super) fn mount(
+        &self,
+        own: &Path,
+        mapping: Option<(IdRange, &File)>,
+        more: &str,
+    ) -> io::Result<()> {
         let ids = mapping.map(|(ids, _)| ids);
         create_directory(own, 0o700)?;
         let upper = create_directory(&own.join("upper"), 0o755)?;
@@ -182,17 +188,18 @@ impl ImageSpec {
         let name = |directory: &OwnedFd| directory.as_raw_fd().to_string();
         let lower = layers.iter().map(name).collect::<Vec<_>>().join(":");
         let (upper, work) = (name(&upper), name(&work));
-        let options = format!("lowerdir={lower},upperdir={upper},workdir={work}");
+        let options = format!("lowerdir={lower},upperdir={upper},workdir={work}{more}");
         let kind = Some("overlay");
         mount(kind, &merged, kind, root_flags(ids), Some(options.as_str())).map_err(|error| {
             let hint = if ids.is_some() && error == Errno::EINVAL {
-                ". An image that runs as built needs Linux 5.19; give the job processes, or use a Docker engine"
+                "An image that runs as built needs Linux 5.19: upgrade the kernel, give the job processes, or use a \
+                 Docker engine"
             } else {
-                ""
+                "The agent's work directory must be on a file system such as ext4, XFS or Btrfs"
             };
             let layer_dir = own.display();
             io::Error::other(format!(
-                "cannot mount the image's layers with overlayfs in {layer_dir}: {error}{hint}"
+                "cannot mount the image's layers with overlayfs in {layer_dir}: {error}. {hint}"
             ))
         })?;
         Ok(chdir(&merged)?)
@@ -207,7 +214,7 @@ fn create_directory(path: &Path, mode: u32) -> io::Result<OwnedFd> {
     Ok(open(path, DIRECTORY, Mode::empty())?)
 }
 
-fn map_ids(tree: &Tree, namespace: &File, path: &Path) -> io::Result<()> {
+pub(super) fn map_ids(tree: &Tree, namespace: &File, path: &Path) -> io::Result<()> {
     tree.map_ids(namespace).map_err(|error| {
         io::Error::other(format!(
             "cannot create an ID-mapped mount of {}: {error}. An image that runs as built needs Linux 5.19, and the \

@@ -16,11 +16,13 @@
 
 mod accounts;
 mod image;
+mod support;
 mod system;
 mod volume;
 
 pub(crate) use accounts::add_user;
 pub(crate) use image::NETWORK_FILES;
+pub use support::probe;
 pub(crate) use system::replace_proc;
 
 use super::confined::Root;

@@ -93,9 +93,8 @@ fn key_of(image: &Reference, source: &CredentialSource) -> String {
 
 impl ImageStore {
     pub(crate) fn new(config: &super::ContainerConfig, work_dir: &Path) -> Self {
-        let own = || work_dir.join("images");
         Self {
-            directory: config.image_store_dir.clone().unwrap_or_else(own),
+            directory: config.image_store(work_dir),
             bytes_max: config.image_store_bytes,
             docker_config: config.docker_config.clone(),
             registries: config.registries.clone(),

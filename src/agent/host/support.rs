@@ -1,0 +1,118 @@
+//! The capabilities that depend on this host's kernel, file systems and programs.
+
+use aurora_base::sync::Mutex;
+use aurora_executor::isolation::can_bind_for_tasks;
+use aurora_executor::{network, root};
+use aurora_model::{Capabilities, Capability};
+use aurora_net::rt;
+use nix::unistd::Uid;
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+/// Each needs the previous ones.
+const IMAGES: [Capability; 3] = [
+    Capability::Images,
+    Capability::ImageLayers,
+    Capability::ImageUsers,
+];
+
+/// The result of probing a host.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Support {
+    pub(crate) capabilities: Capabilities,
+    /// As in [`AgentProfile::obstacles`](aurora_model::AgentProfile::obstacles).
+    pub(crate) obstacles: BTreeMap<u32, String>,
+}
+
+/// Changes when a package is installed or removed that matters to private networks: the missing packages and, because
+/// a program may be unpacked before its libraries, the time of the last `ldconfig`.
+type Installation = (Vec<&'static str>, Option<SystemTime>);
+
+/// What this host supports. Clones share one state.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SupportMonitor {
+    /// Everything except private networks.
+    fixed: Support,
+    /// The last probe of private networks, with its obstacle. `None` without root.
+    network: Arc<Mutex<Option<(Installation, Option<String>)>>>,
+}
+
+impl SupportMonitor {
+    /// Probes the host. Blocks.
+    pub(crate) fn probe(work_dir: &Path, image_store: &Path) -> Self {
+        let mut new = Self::default();
+        let mut capabilities =
+            Vec::from_iter(allows_low_ports().then_some(Capability::PrivilegedPorts));
+        if Uid::effective().is_root() {
+            let failure = std::thread::scope(|scope| {
+                scope.spawn(|| new.probe_network());
+                root::probe(work_dir, image_store)
+            });
+            let lacking = failure.as_ref().map(|(it, _)| *it);
+            capabilities.extend(IMAGES.into_iter().take_while(|it| Some(*it) != lacking));
+            if let Some((capability, error)) = failure {
+                log::info!("this host cannot run all images: {error}");
+                new.fixed
+                    .obstacles
+                    .insert(capability as u32, error.to_string());
+            }
+        }
+        new.fixed.capabilities = capabilities.into_iter().collect();
+        new
+    }
+
+    pub(crate) fn current(&self) -> Support {
+        let (mut support, capability) = (self.fixed.clone(), Capability::PrivateNetwork);
+        match &*self.network.lock() {
+            Some((_, None)) => support.capabilities = support.capabilities.with(capability),
+            Some((_, Some(obstacle))) => drop(
+                support
+                    .obstacles
+                    .insert(capability as u32, obstacle.clone()),
+            ),
+            None => {}
+        }
+        support
+    }
+
+    /// Probes private networks again if packages have changed.
+    pub(crate) async fn refresh(&self) {
+        let is_outdated = self
+            .network
+            .lock()
+            .as_ref()
+            .is_some_and(|(seen, obstacle)| {
+                let now = installation();
+                seen.0 != now.0 || obstacle.is_some() && seen.1 != now.1
+            });
+        if is_outdated {
+            let monitor = self.clone();
+            rt::unblock(move || monitor.probe_network()).await;
+        }
+    }
+
+    fn probe_network(&self) {
+        let seen = installation();
+        let obstacle = network::probe().err().map(|error| {
+            format!("cannot give an image a private network: {error}, or set network='host'")
+        });
+        if let Some(obstacle) = &obstacle {
+            log::info!("this host {obstacle}");
+        }
+        *self.network.lock() = Some((seen, obstacle));
+    }
+}
+
+fn installation() -> Installation {
+    let libraries = fs::metadata("/etc/ld.so.cache").and_then(|it| it.modified());
+    (network::missing_packages(), libraries.ok())
+}
+
+/// An operator may have opened the ports from 80 to all users, for an agent without root.
+fn allows_low_ports() -> bool {
+    let first = fs::read_to_string("/proc/sys/net/ipv4/ip_unprivileged_port_start");
+    can_bind_for_tasks() || first.is_ok_and(|it| it.trim().parse().is_ok_and(|it: u16| it <= 80))
+}

@@ -1,0 +1,67 @@
+//! Finds out whether this host can build the file system of a task, by building a small one.
+
+use super::image::map_ids;
+use super::{ImageSpec, NONE, named};
+use crate::confined::remove_tree;
+use crate::isolation::IdRange;
+use crate::os::{Tree, on_own_thread, unshare_mounts};
+use aurora_model::Capability;
+use nix::mount::{MsFlags, mount};
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, absolute};
+
+/// No process runs with these IDs, so they need not be free.
+const IDS: IdRange = IdRange { first: 0x7800_0000 };
+/// Without this option, unmounting an overlay syncs the whole file system.
+const NO_SYNC: &str = ",volatile";
+
+/// Tries [`Capability::Images`], [`Capability::ImageLayers`] and [`Capability::ImageUsers`], each of which needs the
+/// previous one. Returns the first that does not work, with the reason. Needs root, and blocks.
+pub fn probe(work_dir: &Path, store: &Path) -> Option<(Capability, io::Error)> {
+    let scratch = absolute(work_dir.join("image-probe")).ok()?;
+    let store = absolute(store).ok()?;
+    let mut capability = Capability::Images;
+    // A killed agent may have left it behind.
+    remove_tree(&scratch).unwrap_or_default();
+    let result = on_own_thread(|| try_all(&scratch, &store, &mut capability));
+    remove_tree(&scratch).unwrap_or_default();
+    // A full disk is temporary, and is reported separately.
+    let is_full = |it: &io::Error| {
+        matches!(
+            it.kind(),
+            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
+        )
+    };
+    Some((capability, result.err().filter(|it| !is_full(it))?))
+}
+
+fn try_all(scratch: &Path, store: &Path, capability: &mut Capability) -> io::Result<()> {
+    unshare_mounts().map_err(|error| {
+        io::Error::other(format!(
+            "cannot create a mount namespace: {error}. The agent needs CAP_SYS_ADMIN"
+        ))
+    })?;
+    mount(NONE, "/", NONE, MsFlags::MS_REC | MsFlags::MS_PRIVATE, NONE)?;
+    // The store is created by the first pull.
+    let existing = store.ancestors().find_map(|it| File::open(it).ok());
+    let store_tree = Tree::take_top(existing.ok_or(io::ErrorKind::NotFound)?)?.restrict(false)?;
+
+    *capability = Capability::ImageLayers;
+    let image = ImageSpec {
+        store: scratch.join("store"),
+        layers: vec!["empty".to_owned()],
+        ..ImageSpec::default()
+    };
+    fs::create_dir_all(image.store.join("empty")).map_err(named(scratch))?;
+    let mapped = IDS.create_namespace().and_then(|namespace| {
+        map_ids(&store_tree, &namespace, store)?;
+        image.mount(&scratch.join("mapped"), Some((IDS, &namespace)), NO_SYNC)
+    });
+    // Most hosts need only one mount to prove both.
+    if mapped.is_err() {
+        image.mount(&scratch.join("plain"), None, NO_SYNC)?;
+    }
+    *capability = Capability::ImageUsers;
+    mapped
+}
