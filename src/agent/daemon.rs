@@ -3,7 +3,7 @@
 use super::calls;
 use super::fetch::BundleSource;
 use super::forwarder::Supervisor;
-use super::host::{HostConfig, HostError, SupportMonitor, TaskHost};
+use super::host::{HostConfig, HostError, SupportMonitor, TaskHost, offered_ports};
 use super::observe::{self, Observer};
 use super::resources::{self, ResourceSpec};
 use super::session::{self, AgentKey, Drain, SessionConfig, SessionStatus, Timing};
@@ -103,8 +103,8 @@ pub async fn run(
     let bundles = BundleSource::new(options.key.clone());
     options.host.bundles = Some(bundles.clone());
     let (host, reports) = TaskHost::open(options.host.clone())?;
-    let mut forwarder = Supervisor::new(&work_dir, executor, host.agent_id(), host.ports());
-    let config = session_config(&options, &host)?;
+    let mut forwarder = Supervisor::new(&work_dir, executor, options.key.clone(), &host);
+    let config = session_config(&options, &host, &mut forwarder).await?;
     host.ports().watch(config.ports.clone());
     options.drain.open(&work_dir);
     if options.drain.is_on() {
@@ -186,9 +186,16 @@ async fn report_status<T>(
 }
 
 /// Detects and logs the resources that this host offers.
-fn session_config(options: &AgentOptions, host: &TaskHost) -> Result<SessionConfig, AgentError> {
+async fn session_config(
+    options: &AgentOptions,
+    host: &TaskHost,
+    forwarder: &mut Supervisor,
+) -> Result<SessionConfig, AgentError> {
     let (work_dir, hostname) = (&options.host.work_dir, &options.host.hostname);
-    let (total, ports) = resources::detect(&options.resources, work_dir);
+    let (mut total, ports) = resources::detect(&options.resources, work_dir);
+    let link_port = forwarder.open_link(&ports).await;
+    let ports = offered_ports(&ports, &link_port.into_iter().collect());
+    total.ports = ports.count();
     if let (_, Some(error)) = options.key.candidates() {
         log::error!("{error}; waiting for a copy of the scheduler's agent.key at -agent_key_file");
     }
@@ -212,6 +219,7 @@ fn session_config(options: &AgentOptions, host: &TaskHost) -> Result<SessionConf
         attributes: resources::with_host(options.attributes.clone(), hostname),
         revocable: options.revocable,
         observer: observer_port(options.observer),
+        link_port,
         timing: options.timing,
     })
 }

@@ -112,6 +112,10 @@ fn claim_task() -> Result<Next, StartupError> {
         Some((first, [])) if first == aurora_forwarder::MODE => {
             return forward().map(Next::Exit).map_err(StartupError::Forwarder);
         }
+        Some((first, [])) if first == aurora_forwarder::HELPER_MODE => {
+            aurora_forwarder::serve_sockets().map_err(StartupError::Forwarder)?;
+            return Ok(Next::Exit(ExitCode::SUCCESS));
+        }
         Some(_) | None => {}
     }
     let flags = ExecutorFlags::parse(&arguments)?;
@@ -199,8 +203,9 @@ fn forward() -> std::io::Result<ExitCode> {
     match detach(None, Isolation::None)? {
         Detached::Parent(code) => Ok(code),
         Detached::Executor(ready) => {
+            let networks = aurora_forwarder::Networks::start()?;
             aurora_forwarder::drop_privileges()?;
-            let forwarder = aurora_forwarder::Forwarder::new(control)?;
+            let forwarder = aurora_forwarder::Forwarder::new(control, networks)?;
             ready.notify()?;
             forwarder.run().map(|()| ExitCode::SUCCESS)
         }

@@ -1,19 +1,23 @@
 //! One client connection, and its connection to a backend.
 //!
 //! ```text
-//! Idle ──request──▶ Held ◀──failure──▶ Connecting ──▶ Connected ──▶ Closing
+//! Idle ──request──▶ Held ◀──failure──▶ Connecting ──▶ Connected
 //!  ▲                 ▲─────────────retry (HTTP)─────────┤
 //!  └──────────────────────between two requests (HTTP)───┘
 //! ```
 //!
+//! The client may be the link of another forwarder. It starts as `Accepting`, names its backend, and gets one attempt.
+//!
 //! Data passes through the loop's buffer. A connection allocates only for data that the receiver does not accept
 //! immediately, and reads nothing more from the sender until that is written.
 
-use crate::control::{Address, Backend};
+use crate::control::Backend;
+use crate::dial::Dialer;
 use crate::http::Tracker;
+use crate::link::{Link, Signal};
 use crate::pool::{Pool, RETRY_INTERVAL};
-use crate::socket::Socket;
-use crate::source::{self, Origin, Sources};
+use crate::socket::{Position, Socket};
+use crate::source::Origin;
 use aurora_base::clock::Instant;
 use rustix::event::epoll::EventFlags;
 use std::io;
@@ -24,10 +28,14 @@ use std::time::Duration;
 const HOLD_TIMEOUT: Duration = Duration::from_secs(30);
 /// Allows one retransmitted SYN.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);
+/// Time for the handshake of a link, and for the other host's connection to the task.
+const LINK_TIMEOUT: Duration = Duration::from_secs(3);
 /// Replaces the backend's own keep-alive timeout while an HTTP client has no backend.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
-/// Time for a client to read the last data of a failed backend. Closing with unread input would discard it.
+/// Time for one side to receive the last data of the other, which has failed. The reset would discard it.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(10);
+/// Interval between checks whether another host has gone silent.
+const SILENCE_INTERVAL: Duration = Duration::from_secs(10);
 /// Reads per direction before other connections get their turn.
 const READS_PER_TURN: usize = 8;
 
@@ -39,7 +47,7 @@ pub(crate) struct Context<'a> {
     pub(crate) buffer: &'a mut [u8],
     /// `None` if the port is no longer exposed.
     pub(crate) pool: Option<&'a mut Pool>,
-    pub(crate) sources: &'a mut Sources,
+    pub(crate) dialer: &'a mut Dialer,
     pub(crate) warnings: &'a mut Vec<String>,
 }
 
@@ -55,18 +63,40 @@ pub(crate) enum Progress {
 
 #[derive(Debug)]
 enum State {
+    /// A link that has not named its task yet.
+    Accepting,
     /// An HTTP client without a request or a backend.
     Idle,
     /// No backend is available.
     Held,
-    Connecting(Socket, Backend),
-    Connected(Socket, Address),
-    /// The backend has failed.
-    Closing,
+    Connecting(Box<Upstream>),
+    Connected(Box<Upstream>),
+}
+
+/// The connection to a backend.
+#[derive(Debug)]
+struct Upstream {
+    socket: Socket,
+    backend: Backend,
+    /// Whether to leave the backend at the next boundary.
+    is_draining: bool,
+    /// Whether any client data has been read for this backend.
+    is_used: bool,
+    /// Where the unanswered HTTP requests begin.
+    request: Position,
+    /// When either side was first seen broken.
+    failed_at: Option<Instant>,
+}
+
+impl Upstream {
+    fn is_remote(&self) -> bool {
+        !self.backend.address.0.ip().is_loopback()
+    }
 }
 
 #[derive(Debug)]
 pub(crate) struct Connection {
+    /// The exposed port.
     pub(crate) port: u16,
     client: Socket,
     origin: Origin,
@@ -74,15 +104,12 @@ pub(crate) struct Connection {
     /// When to call [`Connection::advance`] without an event.
     pub(crate) deadline: Option<Instant>,
     hold_until: Instant,
-    to_backend: Vec<u8>,
-    to_client: Vec<u8>,
+    /// Requests for the next backend, which the previous one has missed.
+    replay: Vec<u8>,
     /// `None` if the connection is opaque.
     http: Option<Tracker>,
-    /// Whether to leave the backend at the next boundary.
-    is_draining: bool,
-    /// Whether any client data has been read for this backend.
-    is_backend_used: bool,
-    is_backend_remote: bool,
+    /// The number of link handshakes that have failed, which selects the key for the next.
+    rejections: usize,
 }
 
 impl Connection {
@@ -93,28 +120,30 @@ impl Connection {
         is_http: bool,
         now: Instant,
     ) -> Self {
+        let (state, timeout) = match (client.link(), is_http) {
+            (Some(_), _) => (State::Accepting, LINK_TIMEOUT),
+            (None, true) => (State::Idle, IDLE_TIMEOUT),
+            // Other protocols connect immediately, because their server may send first.
+            (None, false) => (State::Held, HOLD_TIMEOUT),
+        };
         Self {
             port,
             client,
             origin,
-            // Other protocols connect immediately, because their server may send first.
-            state: if is_http { State::Idle } else { State::Held },
-            deadline: Some(now + IDLE_TIMEOUT),
+            state,
+            deadline: Some(now + timeout),
             hold_until: now + HOLD_TIMEOUT,
-            to_backend: Vec::new(),
-            to_client: Vec::new(),
+            replay: Vec::new(),
             http: is_http.then(Tracker::default),
-            is_draining: false,
-            is_backend_used: false,
-            is_backend_remote: false,
+            rejections: 0,
         }
     }
 
     pub(crate) fn note_event(&mut self, is_backend: bool, flags: EventFlags) {
         if !is_backend {
             self.client.note_event(flags);
-        } else if let State::Connecting(socket, _) | State::Connected(socket, _) = &mut self.state {
-            socket.note_event(flags);
+        } else if let State::Connecting(upstream) | State::Connected(upstream) = &mut self.state {
+            upstream.socket.note_event(flags);
         }
     }
 
@@ -123,30 +152,44 @@ impl Connection {
         matches!(self.state, State::Held)
     }
 
+    /// Whether the client is a link that is not authenticated yet.
+    pub(crate) fn is_anonymous(&self) -> bool {
+        matches!(self.state, State::Accepting)
+    }
+
+    pub(crate) fn is_link(&self) -> bool {
+        self.client.link().is_some()
+    }
+
     /// Leaves the backend at the next boundary, unless `keep` accepts it.
-    pub(crate) fn drain_unless(&mut self, keep: impl FnOnce(Address) -> bool) {
-        if let State::Connecting(_, Backend { address, .. }) | State::Connected(_, address) =
-            &self.state
+    pub(crate) fn drain_unless(&mut self, keep: impl FnOnce(&Backend) -> bool) {
+        if let State::Connecting(upstream) | State::Connected(upstream) = &mut self.state
+            && !upstream.is_draining
+            && !keep(&upstream.backend)
         {
-            self.is_draining |= !keep(*address);
+            upstream.is_draining = true;
+            self.client.send_signal(&Signal::Drain);
         }
     }
 
-    /// Makes as much progress as possible without blocking.
+    /// Makes as much progress as possible without blocking. Sockets that are dropped without a close are reset.
     pub(crate) fn advance(&mut self, context: &mut Context<'_>) -> Progress {
         loop {
-            self.client.flush(&mut self.to_client);
+            self.client.flush();
             // Each handler stores the next state, and returns `None` to run it immediately.
-            let progress = match std::mem::replace(&mut self.state, State::Closing) {
+            let progress = match std::mem::replace(&mut self.state, State::Held) {
+                State::Connected(upstream) => self.relay(upstream, context),
                 _ if self.client.is_broken => Some(Progress::Closed),
+                State::Accepting => self.await_open(context),
                 State::Idle => self.await_request(context),
+                State::Held if self.is_link() => Some(Progress::Closed),
                 State::Held => self.connect(context),
-                State::Connecting(socket, backend) => self.await_connect(socket, backend, context),
-                State::Connected(socket, address) => self.relay(socket, address, context),
-                State::Closing => Some(self.linger(context)),
+                State::Connecting(upstream) => self.await_connect(upstream, context),
             };
             match progress {
-                Some(_) if self.client.is_broken => return Progress::Closed,
+                Some(_) if self.client.is_broken && !matches!(self.state, State::Connected(_)) => {
+                    return Progress::Closed;
+                }
                 Some(progress) => return progress,
                 None => {}
             }
@@ -165,6 +208,31 @@ impl Connection {
         (self.state, self.hold_until) = (State::Held, now + HOLD_TIMEOUT);
     }
 
+    fn await_open(&mut self, context: &mut Context<'_>) -> Option<Progress> {
+        let has_data = self.client.read(context.buffer).is_some();
+        match self.client.signal.take() {
+            Some(Signal::Open {
+                task,
+                port,
+                is_local,
+            }) if !has_data => {
+                self.port = port;
+                if !is_local && self.origin == Origin::Local {
+                    self.origin = Origin::ELSEWHERE;
+                }
+                if let Some(backend) = context.dialer.targets.get(&(task, port)).cloned() {
+                    self.start_connecting(backend, context);
+                }
+                None
+            }
+            None if !has_data && !self.client.is_eof && !self.is_due(context.now) => {
+                self.state = State::Accepting;
+                Some(Progress::Blocked)
+            }
+            _ => Some(Progress::Closed),
+        }
+    }
+
     fn await_request(&mut self, context: &Context<'_>) -> Option<Progress> {
         if self.client.has_data() {
             self.hold(context.now);
@@ -172,7 +240,8 @@ impl Connection {
         }
         self.state = State::Idle;
         let is_finished = self.client.is_eof || context.pool.is_none();
-        if is_finished && self.to_client.is_empty() || self.is_due(context.now) {
+        if is_finished && self.client.flush() || self.is_due(context.now) {
+            self.client.close();
             return Some(Progress::Closed);
         }
         Some(Progress::Blocked)
@@ -183,125 +252,195 @@ impl Connection {
         let Some(pool) = context.pool.as_mut().filter(|_| now < self.hold_until) else {
             return Some(Progress::Closed);
         };
-        // `None` for a backend that this client cannot use; `Some(None)` leaves the choice to the kernel.
-        let mut source_for = |backend: Address| match self.origin {
-            Origin::Remote(local) if source::is_loopback(backend.0.ip()) => {
-                context.sources.pick(local, backend, now).map(Some)
-            }
-            Origin::Local | Origin::Remote(_) => Some(None),
-        };
-        let picked = pool.pick(now, |it| source_for(it).is_some());
-        let Some((backend, source)) = picked.and_then(|it| Some((it, source_for(it.address)?)))
-        else {
+        let Some(backend) = pool.pick(now, |it| {
+            context.dialer.source(it, self.origin, now).is_some()
+        }) else {
             self.enter(State::Held, now, RETRY_INTERVAL);
             return Some(Progress::Blocked);
         };
-        let socket = Socket::connect(backend.address.0, source).and_then(|socket| {
-            if self.origin != Origin::Local {
-                socket.reject_loopback_source()?;
-            }
-            socket.register(context.epoll, context.backend_token)?;
-            Ok(socket)
-        });
-        (self.is_draining, self.is_backend_used) = (false, false);
-        self.is_backend_remote = !backend.address.0.ip().is_loopback();
-        match socket {
-            Ok(socket) => self.enter(State::Connecting(socket, backend), now, CONNECT_TIMEOUT),
-            Err(error) => self.note_failure(backend.address, &error, context),
-        }
+        self.start_connecting(backend, context);
         None
     }
 
-    fn note_failure(&mut self, address: Address, error: &io::Error, context: &mut Context<'_>) {
+    fn start_connecting(&mut self, backend: Backend, context: &mut Context<'_>) {
+        let socket = context.dialer.connect(&backend, self.origin, context.now);
+        match socket.and_then(|it| {
+            it.register(context.epoll, context.backend_token)
+                .map(|()| it)
+        }) {
+            Ok(socket) => {
+                let upstream = Upstream {
+                    socket,
+                    backend,
+                    is_draining: false,
+                    is_used: false,
+                    request: Position::default(),
+                    failed_at: None,
+                };
+                self.enter(
+                    State::Connecting(Box::new(upstream)),
+                    context.now,
+                    CONNECT_TIMEOUT,
+                );
+            }
+            Err(error) => self.note_failure(&backend, &error, context),
+        }
+    }
+
+    fn note_failure(&mut self, backend: &Backend, error: &io::Error, context: &mut Context<'_>) {
         self.state = State::Held;
-        if let Some(pool) = &mut context.pool
-            && pool.note_failure(address, context.now)
+        // The dialer of a link reports the failure itself.
+        if let Some(pool) = context.pool.as_mut().filter(|_| !self.is_link())
+            && pool.note_failure(backend, context.now)
         {
-            let (port, address) = (self.port, address.0);
-            let warning = format!("port {port}: cannot connect to {address}: {error}");
-            context.warnings.push(warning);
+            let (port, address) = (self.port, backend.address.0);
+            let link = backend
+                .link_port
+                .map(|it| format!(" through port {it} of its host"));
+            let link = link.unwrap_or_default();
+            context.warnings.push(format!(
+                "port {port}: cannot connect to {address}{link}: {error}"
+            ));
         }
     }
 
     fn await_connect(
         &mut self,
-        socket: Socket,
-        backend: Backend,
+        mut upstream: Box<Upstream>,
         context: &mut Context<'_>,
     ) -> Option<Progress> {
-        if socket.is_broken {
-            self.note_failure(backend.address, &socket.error(), context);
-        } else if socket.is_writable {
-            if let Some(pool) = &mut context.pool {
-                pool.note_success(backend.address);
+        match self.poll_connect(&mut upstream, context) {
+            Ok(true) => {
+                let Upstream {
+                    socket, backend, ..
+                } = &mut *upstream;
+                if self.is_link() {
+                    self.client.send_signal(&Signal::Connected);
+                } else if let Some(pool) = &mut context.pool {
+                    pool.note_success(backend);
+                }
+                if backend.uses_proxy_protocol {
+                    socket.send(self.client.proxy_header(self.origin).as_bytes());
+                }
+                upstream.request = upstream.socket.position();
+                if !self.replay.is_empty() {
+                    upstream.socket.set_ack_timeout(upstream.is_remote());
+                    upstream.socket.send(&std::mem::take(&mut self.replay));
+                }
+                let is_remote = upstream.is_remote() || self.has_remote_link();
+                self.deadline = is_remote.then(|| context.now + SILENCE_INTERVAL);
+                self.state = State::Connected(upstream);
             }
-            if backend.uses_proxy_protocol {
-                self.to_backend
-                    .splice(..0, self.client.proxy_header().into_bytes());
+            Ok(false) if !self.is_due(context.now) => {
+                self.state = State::Connecting(upstream);
+                return Some(Progress::Blocked);
             }
-            (self.state, self.deadline) = (State::Connected(socket, backend.address), None);
-        } else if self.is_due(context.now) {
-            self.note_failure(backend.address, &io::ErrorKind::TimedOut.into(), context);
-        } else {
-            self.state = State::Connecting(socket, backend);
-            return Some(Progress::Blocked);
+            Ok(false) => {
+                self.note_failure(&upstream.backend, &io::ErrorKind::TimedOut.into(), context)
+            }
+            Err(error) => {
+                // While the agent key is being replaced, the other host may know only another of ours.
+                let is_rejected = upstream
+                    .socket
+                    .link()
+                    .is_some_and(|it| !it.is_established());
+                self.rejections += usize::from(is_rejected);
+                if !is_rejected || self.rejections >= context.dialer.keys(context.now).len() {
+                    self.note_failure(&upstream.backend, &error, context);
+                } else {
+                    self.start_connecting(upstream.backend, context);
+                }
+            }
         }
         None
     }
 
+    /// Returns whether the backend has accepted the connection.
+    fn poll_connect(
+        &mut self,
+        upstream: &mut Upstream,
+        context: &mut Context<'_>,
+    ) -> io::Result<bool> {
+        let socket = &mut upstream.socket;
+        if socket.link().is_none() {
+            if socket.is_broken {
+                return Err(socket.error());
+            }
+            let task = upstream
+                .backend
+                .link_port
+                .and(upstream.backend.task.clone());
+            let Some(task) = task.filter(|_| socket.is_writable) else {
+                return Ok(socket.is_writable);
+            };
+            let (port, is_local) = (self.port, self.origin == Origin::Local);
+            let (keys, mut greeting) = (context.dialer.keys(context.now), Vec::new());
+            let key = keys.get(self.rejections % keys.len().max(1));
+            let link = key.and_then(|it| {
+                Link::dial(
+                    it,
+                    Signal::Open {
+                        task,
+                        port,
+                        is_local,
+                    },
+                    &mut greeting,
+                )
+            });
+            socket.start_link(
+                link.ok_or_else(|| io::Error::other("the agent has no key"))?,
+                greeting,
+            );
+            self.deadline = Some(context.now + LINK_TIMEOUT);
+        }
+        let has_data = socket.read(context.buffer).is_some();
+        match socket.signal.take() {
+            Some(Signal::Connected) if !has_data => Ok(true),
+            None if !has_data && !socket.is_eof => Ok(false),
+            _ if socket.link().is_some_and(Link::is_established) => Err(io::Error::other(
+                "the instance is not ready, or has refused the connection",
+            )),
+            _ => Err(io::Error::other(
+                "the handshake failed; both hosts need the same agent key",
+            )),
+        }
+    }
+
+    fn has_remote_link(&self) -> bool {
+        self.is_link() && self.origin != Origin::Local && self.origin != Origin::ELSEWHERE
+    }
+
     fn relay(
         &mut self,
-        mut backend: Socket,
-        address: Address,
+        mut upstream: Box<Upstream>,
         context: &mut Context<'_>,
     ) -> Option<Progress> {
+        let now = context.now;
+        if self.is_due(now) {
+            self.deadline = Some(now + SILENCE_INTERVAL);
+            if upstream.is_remote() {
+                upstream.socket.check_silence(now);
+            } else if self.has_remote_link() {
+                self.client.check_silence(now);
+            }
+        }
         // ORDER: a request must not go to a backend that is known to have closed.
-        let mut has_more = self.relay_to_client(&mut backend, context.buffer);
-        if !backend.is_eof {
-            has_more |= self.relay_to_backend(&mut backend, context.buffer);
+        let mut has_more = self.relay_to_client(&mut upstream.socket, context.buffer);
+        upstream.is_draining |= upstream.socket.signal.take().is_some();
+        if !upstream.socket.is_eof {
+            has_more |= self.relay_to_backend(&mut upstream, context.buffer);
         }
-        if let Some(http) = &mut self.http {
-            if http.is_idle() && (backend.is_eof || self.is_draining && self.to_backend.is_empty())
-            {
-                self.to_backend = Vec::new();
-                if backend.is_eof && !self.is_backend_used {
-                    // The backend closes connections right after accepting them: keep the hold timeout running.
-                    self.note_failure(address, &backend.error(), context);
-                } else {
-                    self.enter(State::Idle, context.now, IDLE_TIMEOUT);
-                }
-                return None;
-            }
-            if backend.is_eof {
-                match http.retry() {
-                    Some(request) => {
-                        self.to_backend = request.to_vec();
-                        self.hold(context.now);
-                        return None;
-                    }
-                    None => self.http = None,
-                }
-            }
+        if self.leave_backend(&mut upstream, context) {
+            return None;
         }
-        if backend.is_eof {
+        if upstream.socket.is_eof {
             // The client may keep sending after the backend's FIN.
-            has_more |= self.relay_to_backend(&mut backend, context.buffer);
-            if self.client.is_eof {
-                return Some(Progress::Closed);
-            }
-            self.client.shut_down();
-            if backend.is_broken {
-                self.to_backend = Vec::new();
-                self.enter(State::Closing, context.now, LINGER_TIMEOUT);
-                return None;
-            }
-        } else if self.client.is_eof {
-            // A client that has closed its side needs no retry.
-            self.http = None;
-            backend.shut_down();
+            has_more |= self.relay_to_backend(&mut upstream, context.buffer);
         }
-        has_more |= backend.is_broken && backend.is_readable && self.to_client.is_empty();
-        self.state = State::Connected(backend, address);
+        if self.pass_on_ends(&mut upstream, now) {
+            return Some(Progress::Closed);
+        }
+        self.state = State::Connected(upstream);
         Some(if has_more {
             Progress::Yielded
         } else {
@@ -309,52 +448,102 @@ impl Connection {
         })
     }
 
+    /// Detaches an HTTP client from its backend, between two requests or for a retry. Returns whether it has.
+    fn leave_backend(&mut self, upstream: &mut Upstream, context: &mut Context<'_>) -> bool {
+        let (Some(http), socket) = (&mut self.http, &mut upstream.socket) else {
+            return false;
+        };
+        if http.is_idle() && (socket.is_eof || upstream.is_draining && socket.flush()) {
+            socket.close();
+            if socket.is_eof && !upstream.is_used {
+                // The backend closes connections right after accepting them: keep the hold timeout running.
+                self.note_failure(&upstream.backend, &socket.error(), context);
+            } else {
+                self.enter(State::Idle, context.now, IDLE_TIMEOUT);
+            }
+            return true;
+        }
+        if !socket.is_eof {
+            return false;
+        }
+        // A request that has reached its backend may be what crashed it.
+        let is_missed = socket.has_missed(upstream.request, http.is_idempotent);
+        let Some(requests) = http.retry().filter(|_| is_missed) else {
+            self.http = None;
+            return false;
+        };
+        self.replay = requests.to_vec();
+        self.hold(context.now);
+        true
+    }
+
+    /// Passes the end or the failure of each side on to the other. Returns whether the connection is finished.
+    fn pass_on_ends(&mut self, upstream: &mut Upstream, now: Instant) -> bool {
+        let (client, backend) = (&mut self.client, &mut upstream.socket);
+        if backend.is_complete() {
+            client.shut_down(|| backend.acknowledged());
+        }
+        if client.is_complete() {
+            // A client that has closed its side needs no retry.
+            self.http = None;
+            backend.shut_down(|| u64::MAX);
+            if backend.is_complete() && (client.flush() || client.is_broken) && backend.flush() {
+                client.close();
+                backend.close();
+                return true;
+            }
+        }
+        let (broken, other) = match (client.is_broken, backend.is_broken) {
+            (false, false) => return false,
+            (true, true) => return true,
+            (true, false) => (client, backend),
+            (false, true) => (backend, client),
+        };
+        // No event announces an acknowledgement, so this polls with backoff.
+        let waited = now.since(*upstream.failed_at.get_or_insert(now));
+        self.deadline = Some(now + waited.clamp(Duration::from_millis(1), RETRY_INTERVAL));
+        broken.is_eof && other.is_delivered() || waited >= LINGER_TIMEOUT
+    }
+
     /// Returns whether more data may be pending. EOF is read only after all data is written.
     fn relay_to_client(&mut self, backend: &mut Socket, buffer: &mut [u8]) -> bool {
         for _ in 0..READS_PER_TURN {
-            if !self.to_client.is_empty() {
+            if !self.client.flush() {
                 return false;
             }
             let Some(bytes) = backend.read(buffer) else {
                 return false;
             };
             self.http.take_if(|it| it.observe_response(bytes).is_err());
-            self.client.send(bytes, &mut self.to_client);
+            self.client.send(bytes);
         }
         true
     }
 
     /// Like [`Connection::relay_to_client`].
-    fn relay_to_backend(&mut self, backend: &mut Socket, buffer: &mut [u8]) -> bool {
+    fn relay_to_backend(&mut self, upstream: &mut Upstream, buffer: &mut [u8]) -> bool {
         for _ in 0..READS_PER_TURN {
             // The next request of a draining connection stays in the kernel until the next backend is connected.
-            let is_paused =
-                self.is_draining && self.http.as_ref().is_some_and(Tracker::is_between_requests);
-            if !backend.flush(&mut self.to_backend) || is_paused {
+            let is_paused = upstream.is_draining
+                && self.http.as_ref().is_some_and(Tracker::is_between_requests);
+            if !upstream.socket.flush() || is_paused && !self.client.is_broken {
                 return false;
             }
             let Some(bytes) = self.client.read(buffer) else {
                 return false;
             };
-            self.is_backend_used = true;
+            upstream.is_used = true;
+            if self.http.as_ref().is_some_and(Tracker::is_idle) {
+                upstream.request = upstream.socket.position();
+            }
             self.http.take_if(|it| it.observe_request(bytes).is_err());
-            // A request to a dead host must fail, so that it can be retried.
-            backend.set_ack_timeout(
-                self.is_backend_remote && self.http.as_ref().is_some_and(Tracker::is_small),
-            );
-            backend.send(bytes, &mut self.to_backend);
+            // A request to a dead host must fail soon, so that it can be retried.
+            let is_small = self.http.as_ref().is_some_and(Tracker::is_small);
+            upstream
+                .socket
+                .set_ack_timeout(is_small && upstream.is_remote());
+            upstream.socket.send(bytes);
         }
         true
-    }
-
-    fn linger(&mut self, context: &mut Context<'_>) -> Progress {
-        let has_more = self.client.read(context.buffer).is_some();
-        if self.client.is_eof || self.is_due(context.now) {
-            Progress::Closed
-        } else if has_more {
-            Progress::Yielded
-        } else {
-            Progress::Blocked
-        }
     }
 }

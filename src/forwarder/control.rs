@@ -1,26 +1,27 @@
 //! The protocol between the agent and a forwarder: tagged messages on a Unix `SOCK_SEQPACKET` socket.
 //!
 //! A forwarder greets each agent with its [`Message::Listeners`] and a [`Message::Commit`], so a restarted agent
-//! regains the sockets. The agent configures it with routes, listeners and a commit.
+//! regains the sockets. The agent configures it with routes, targets, networks, listeners and a commit.
 //!
 //! Either side may be the newer one. Both skip unknown fields and messages, so numbers are never changed or reused.
 
 use aurora_base::tagged::{DecodeError, Decoder, Encoder, Tagged};
 use aurora_base::{tagged_enum, tagged_struct};
+use aurora_model::{SecretValue, TaskId};
 use rustix::net::{
     AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
     SendAncillaryMessage, SendFlags, SocketAddrUnix, SocketFlags, SocketType,
 };
 use std::io::{self, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::Path;
 
 /// Maximum number of descriptors per message. The kernel allows 253.
 pub const LISTENERS_PER_MESSAGE: usize = 250;
-/// Maximum number of backends per message.
-pub const BACKENDS_PER_MESSAGE: usize = 128;
+/// Maximum number of backends per message, which leaves room for the longest task IDs.
+pub const BACKENDS_PER_MESSAGE: usize = 8;
 /// A client that connects to a public port at this address counts as remote. A forwarder that does not greet with
 /// [`Message::DetectsRemoteClients`] relays its remaining clients there.
 pub const RELAY: Ipv4Addr = Ipv4Addr::new(127, 255, 255, 1);
@@ -36,6 +37,19 @@ pub enum Message {
     DetectsRemoteClients,
     /// Exits immediately, closing all connections.
     Exit,
+    /// The keys for links, the preferred one first.
+    Keys(Vec<SecretValue>),
+    /// The port whose listeners accept links. Also part of the greeting.
+    LinkPort(u16),
+    /// Carries the namespace of a task's private network, and for the active forwarder its listener.
+    Network(TaskId),
+    /// Requests or returns sockets in a private network. Used only between the forwarder and its helper.
+    Sockets {
+        /// The address family.
+        is_ipv6: bool,
+    },
+    /// A ready task of this host behind an exposed port, which other hosts may open a link to.
+    Target((u16, Backend)),
     /// Carries listening sockets as ancillary data.
     Listeners,
     /// The host has no address from which to connect to this backend for a remote client.
@@ -58,14 +72,39 @@ pub struct Route {
 }
 
 /// A task that accepts connections.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Backend {
-    /// The resolved address.
+    /// The resolved address of the task's port.
     pub address: Address,
     /// Whether it is used only when no other backend accepts.
     pub is_fallback: bool,
     /// Whether its connections begin with a PROXY protocol header.
     pub uses_proxy_protocol: bool,
+    /// The task; `None` from an agent of 0.5.0.
+    pub task: Option<TaskId>,
+    /// If set, connections go over a link to this port of the task's host.
+    pub link_port: Option<u16>,
+    /// Whether the address is in the task's private network on this host.
+    pub is_private: bool,
+}
+
+impl Backend {
+    /// Returns a backend that is connected to directly.
+    pub fn at(address: SocketAddr) -> Self {
+        Self {
+            address: Address(address),
+            is_fallback: false,
+            uses_proxy_protocol: false,
+            task: None,
+            link_port: None,
+            is_private: false,
+        }
+    }
+
+    /// What distinguishes it from other backends. Tasks in private networks share their address.
+    pub(crate) fn key(&self) -> (Address, Option<TaskId>) {
+        (self.address, self.task.clone())
+    }
 }
 
 /// A socket address with a tagged encoding.
@@ -83,11 +122,12 @@ impl Tagged for Address {
 }
 
 tagged_enum!(Message {
-    0 Commit, 1 Listeners, 2 Route(route), 3 Warning(text), 4 Exit, 5 DetectsRemoteClients, 6 NoSource(backend)
+    0 Commit, 1 Listeners, 2 Route(route), 3 Warning(text), 4 Exit, 5 DetectsRemoteClients, 6 NoSource(backend),
+    7 Keys(keys), 8 LinkPort(port), 9 Network(task), 10 Sockets { 0 is_ipv6 }, 11 Target(target),
 });
 tagged_struct! {
     Route { 0 port, 1 is_http, 2 backends }
-    Backend { 0 address, 1 is_fallback, 2 uses_proxy_protocol }
+    Backend { 0 address, 1 is_fallback, 2 uses_proxy_protocol, 3 task, 4 link_port, 5 is_private }
 }
 
 fn socket() -> io::Result<OwnedFd> {
@@ -136,12 +176,12 @@ pub fn send(socket: impl AsFd, message: &Message, listeners: &[BorrowedFd<'_>]) 
     Ok(())
 }
 
-/// Receives the next known message, and appends its descriptors to `listeners`.
+/// Receives the next known message, and appends its descriptors to `files`.
 ///
 /// # Errors
 ///
 /// [`io::ErrorKind::WouldBlock`] if there is none yet; any other error is fatal for the connection.
-pub fn receive(socket: impl AsFd, listeners: &mut Vec<TcpListener>) -> io::Result<Message> {
+pub fn receive(socket: impl AsFd, files: &mut Vec<impl From<OwnedFd>>) -> io::Result<Message> {
     let mut bytes = [0; MESSAGE_BYTES_MAX];
     let mut space = [MaybeUninit::uninit(); ANCILLARY_BYTES];
     loop {
@@ -162,7 +202,7 @@ pub fn receive(socket: impl AsFd, listeners: &mut Vec<TcpListener>) -> io::Resul
         };
         for item in ancillary.drain() {
             if let RecvAncillaryMessage::ScmRights(descriptors) = item {
-                listeners.extend(descriptors.map(TcpListener::from));
+                files.extend(descriptors.map(From::from));
             }
         }
         return Ok(message);

@@ -12,7 +12,6 @@ const HEADERS_MAX: usize = 128;
 const PIPELINE_MAX: usize = 1_024;
 /// Maximum size of a request that is kept for a retry.
 const REPLAY_BYTES_MAX: usize = 16 << 10;
-/// A request that crashes its backend must not crash all of them.
 const RETRIES_MAX: u8 = 2;
 const IDEMPOTENT: [&str; 6] = ["GET", "HEAD", "OPTIONS", "TRACE", "PUT", "DELETE"];
 
@@ -26,8 +25,10 @@ pub(crate) struct Tracker {
     requests: Framing,
     responses: Framing,
     pending: VecDeque<Request>,
-    /// All request bytes since the connection was idle, while it is safe to send them again.
+    /// All request bytes since the connection was idle, while they are few and unanswered.
     replay: Option<Vec<u8>>,
+    /// Whether all those requests may be processed twice.
+    pub(crate) is_idempotent: bool,
     retries: u8,
     /// Request bytes since the connection was idle.
     request_bytes: usize,
@@ -55,7 +56,7 @@ impl Tracker {
         self.request_bytes <= REPLAY_BYTES_MAX
     }
 
-    /// Returns the bytes to replay to another backend, if this one has not responded and the requests are idempotent.
+    /// Returns the bytes to replay to another backend, if this one has not responded.
     pub(crate) fn retry(&mut self) -> Option<&[u8]> {
         self.retries = self.retries.saturating_add(1);
         self.replay
@@ -67,6 +68,7 @@ impl Tracker {
     pub(crate) fn observe_request(&mut self, bytes: &[u8]) -> Result<(), Opaque> {
         if self.is_idle() {
             (self.replay, self.retries, self.request_bytes) = (Some(Vec::new()), 0, 0);
+            self.is_idempotent = true;
         }
         self.request_bytes = self.request_bytes.saturating_add(bytes.len());
         self.requests.observe(bytes, |bytes| {
@@ -80,7 +82,7 @@ impl Tracker {
             if method == "CONNECT" || self.pending.len() >= PIPELINE_MAX {
                 return Err(Opaque);
             }
-            self.replay.take_if(|_| !IDEMPOTENT.contains(&method));
+            self.is_idempotent &= IDEMPOTENT.contains(&method);
             self.pending.push_back(Request {
                 is_head: method == "HEAD",
                 is_last: !is_persistent(head.version, head.headers),
@@ -354,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn retries_only_small_unanswered_idempotent_requests() {
+    fn keeps_only_small_unanswered_requests() {
         let retries = |request: &str, response: &str| {
             let mut tracker = Tracker::default();
             tracker.observe_request(request.as_bytes()).unwrap();
@@ -367,7 +369,15 @@ mod tests {
         };
         assert_eq!(retries(GET, ""), 2);
         assert_eq!(retries(GET, "H"), 0);
-        assert_eq!(retries(&format!("{GET}POST / HTTP/1.1\r\n\r\n"), ""), 0);
         assert_eq!(retries(&GET.repeat(1_000), ""), 0);
+        let mut tracker = Tracker::default();
+        for (request, is_idempotent) in [
+            (GET, true),
+            ("POST / HTTP/1.1\r\n\r\n", false),
+            (GET, false),
+        ] {
+            tracker.observe_request(request.as_bytes()).unwrap();
+            assert_eq!(tracker.is_idempotent, is_idempotent);
+        }
     }
 }

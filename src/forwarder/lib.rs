@@ -4,15 +4,20 @@
 //! the listeners, resolves host names, and passes both over the [`control`] socket. Without an agent the forwarder
 //! keeps its last routes. It exits when it has neither listeners nor connections.
 //!
+//! A connection to another host goes over an encrypted link to the forwarder there, which connects to the task.
+//!
 //! It never modifies the data. On HTTP ports it tracks message boundaries (`http`), because a busy keep-alive
 //! connection never closes on its own, and can move to another backend only between two requests.
-#![forbid(unsafe_code)]
 
 mod connection;
 pub mod control;
+mod dial;
 pub mod dummy;
 mod http;
+mod link;
+mod networks;
 pub mod nft;
+mod os;
 mod pool;
 mod privileges;
 mod server;
@@ -21,6 +26,7 @@ mod source;
 #[cfg(test)]
 mod tests;
 
+pub use networks::{HELPER_MODE, Networks, serve_sockets};
 pub use privileges::drop_privileges;
 pub use server::Forwarder;
 pub use socket::listen;

@@ -2,6 +2,7 @@
 
 use crate::control::{Address, Backend, Route};
 use aurora_base::clock::Instant;
+use aurora_model::TaskId;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -16,27 +17,25 @@ pub(crate) struct Pool {
     pub(crate) is_http: bool,
     backends: Vec<Backend>,
     /// The last failure or attempt of each failing backend.
-    failing: BTreeMap<Address, Instant>,
+    failing: BTreeMap<(Address, Option<TaskId>), Instant>,
     next: usize,
 }
 
 impl Pool {
     /// Applies a new route. Returns whether it adds a preferred backend, which should get its share of the load.
     pub(crate) fn update(&mut self, mut route: Route) -> bool {
-        route.backends.sort_by_key(|it| it.address);
-        let is_new = |it: &Backend| !it.is_fallback && self.find(it.address) != Some(it);
+        route.backends.sort_by_key(Backend::key);
+        let is_new = |it: &Backend| !it.is_fallback && self.find(&it.key()) != Some(it);
         let has_grown = route.backends.iter().any(is_new);
         (self.is_http, self.backends) = (route.is_http, route.backends);
         let mut failing = std::mem::take(&mut self.failing);
-        failing.retain(|address, _| self.find(*address).is_some());
+        failing.retain(|key, _| self.find(key).is_some());
         self.failing = failing;
         has_grown
     }
 
-    pub(crate) fn find(&self, address: Address) -> Option<&Backend> {
-        let found = self
-            .backends
-            .binary_search_by_key(&address, |it| it.address);
+    pub(crate) fn find(&self, key: &(Address, Option<TaskId>)) -> Option<&Backend> {
+        let found = self.backends.binary_search_by_key(key, Backend::key);
         self.backends.get(found.ok()?)
     }
 
@@ -44,9 +43,9 @@ impl Pool {
     pub(crate) fn pick(
         &mut self,
         now: Instant,
-        mut is_usable: impl FnMut(Address) -> bool,
+        mut is_usable: impl FnMut(&Backend) -> bool,
     ) -> Option<Backend> {
-        let rest = |it: &Backend| self.failing.get(&it.address).map(|at| now.since(*at));
+        let rest = |it: &Backend| self.failing.get(&it.key()).map(|at| now.since(*at));
         let mut first = |is_fallback: bool| {
             let count = self.backends.len();
             let mut indexes = (0..count).map(|offset| (self.next + offset) % count);
@@ -54,7 +53,7 @@ impl Pool {
                 let it = &self.backends[*index];
                 it.is_fallback == is_fallback
                     && rest(it).is_none_or(|rest| rest >= AVOID_FOR)
-                    && is_usable(it.address)
+                    && is_usable(it)
             })
         };
         let index = first(false).or_else(|| first(true)).or_else(|| {
@@ -62,26 +61,26 @@ impl Pool {
                 .backends
                 .iter()
                 .zip(0..)
-                .filter(|(it, _)| is_usable(it.address));
+                .filter(|(it, _)| is_usable(it));
             let (longest_rest, index) = usable.map(|(it, index)| (rest(it), index)).max()?;
             (longest_rest? >= RETRY_INTERVAL).then_some(index)
         })?;
         self.next = index + 1;
-        let backend = self.backends[index];
+        let backend = self.backends[index].clone();
         // One connection probes a failing backend, so that the others do not wait for its timeout.
-        if let Some(at) = self.failing.get_mut(&backend.address) {
+        if let Some(at) = self.failing.get_mut(&backend.key()) {
             *at = now;
         }
         Some(backend)
     }
 
     /// Records a failure. Returns whether the backend was healthy until now.
-    pub(crate) fn note_failure(&mut self, address: Address, now: Instant) -> bool {
-        self.find(address).is_some() && self.failing.insert(address, now).is_none()
+    pub(crate) fn note_failure(&mut self, backend: &Backend, now: Instant) -> bool {
+        self.find(&backend.key()).is_some() && self.failing.insert(backend.key(), now).is_none()
     }
 
-    pub(crate) fn note_success(&mut self, address: Address) {
-        self.failing.remove(&address);
+    pub(crate) fn note_success(&mut self, backend: &Backend) {
+        self.failing.remove(&backend.key());
     }
 }
 
@@ -102,18 +101,22 @@ mod tests {
             is_fallback: true,
             ..backend(3)
         };
-        assert!(pool.update(route(80, false, vec![backend(1), backend(2), fallback])));
+        assert!(pool.update(route(
+            80,
+            false,
+            vec![backend(1), backend(2), fallback.clone()]
+        )));
         assert_eq!(picks(&mut pool, now, 4), [1, 2, 1, 2]);
-        assert!(pool.note_failure(backend(1).address, now));
+        assert!(pool.note_failure(&backend(1), now));
         assert_eq!(picks(&mut pool, now, 2), [2, 2]);
-        pool.note_failure(backend(2).address, now);
+        pool.note_failure(&backend(2), now);
         assert_eq!(picks(&mut pool, now, 2), [3, 3]);
-        pool.note_failure(fallback.address, now);
+        pool.note_failure(&fallback, now);
         assert_eq!(pool.pick(now, |_| true), None);
         // A client that cannot use a backend must not take its probe.
         assert_eq!(pool.pick(now + RETRY_INTERVAL, |_| false), None);
         assert_eq!(picks(&mut pool, now + RETRY_INTERVAL, 9).len(), 3);
-        pool.note_success(backend(2).address);
+        pool.note_success(&backend(2));
         assert_eq!(picks(&mut pool, now + 2 * AVOID_FOR, 4), [2, 1, 2, 2]);
         assert!(!pool.update(route(80, false, vec![backend(2)])));
     }

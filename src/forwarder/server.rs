@@ -1,11 +1,15 @@
 //! The event loop: listeners, connections, timers and the control socket.
 
 use crate::connection::{Connection, Context, Progress};
-use crate::control::{self, LISTENERS_PER_MESSAGE, Message, Route};
+use crate::control::{self, Backend, LISTENERS_PER_MESSAGE, Message, Route};
+use crate::dial::Dialer;
+use crate::link::{Link, SLACK_BYTES};
+use crate::networks::{BATCH, Networks};
 use crate::pool::Pool;
 use crate::socket::Socket;
-use crate::source::{Origin, Sources};
+use crate::source::Origin;
 use aurora_base::clock::{self, Instant};
+use aurora_model::TaskId;
 use rustix::buffer::spare_capacity;
 use rustix::event::Timespec;
 use rustix::event::epoll::{self, CreateFlags, EventData, EventFlags};
@@ -19,11 +23,14 @@ use std::ops::ControlFlow;
 use std::os::fd::{AsFd, OwnedFd};
 use std::time::Duration;
 
-const BUFFER_BYTES: usize = 64 << 10;
+const BUFFER_BYTES: usize = (64 << 10) + SLACK_BYTES;
 const EVENTS_PER_WAIT: usize = 256;
 const ACCEPTS_PER_TURN: usize = 32;
 /// Maximum number of connections per port that wait for a backend.
 const HELD_MAX: usize = 4_096;
+/// Maximum number of links that are not authenticated yet. A new one replaces the oldest, so that idle connections to
+/// the link port cannot lock out other hosts.
+const ANONYMOUS_MAX: usize = 1_024;
 /// File descriptors reserved for the control socket and new listeners.
 const RESERVED_DESCRIPTORS: usize = 64;
 /// Delay after running out of file descriptors. Clients wait in the backlog in the meantime.
@@ -44,14 +51,25 @@ fn token(kind: u64, index: usize) -> u64 {
 struct Listener {
     socket: TcpListener,
     address: SocketAddr,
+    /// Whether it is in a private network, where it receives the connections to all exposed ports.
+    is_private: bool,
 }
 
 /// The agent's connection, with the configuration that it has not committed yet.
 #[derive(Debug)]
 struct Agent {
     socket: OwnedFd,
-    listeners: Vec<TcpListener>,
+    next: Configuration,
+}
+
+#[derive(Debug, Default)]
+struct Configuration {
+    /// Each with whether it is in a private network.
+    listeners: Vec<(OwnedFd, bool)>,
+    link_port: Option<u16>,
     routes: BTreeMap<u16, Route>,
+    targets: BTreeMap<(TaskId, u16), Backend>,
+    namespaces: BTreeMap<TaskId, OwnedFd>,
 }
 
 #[derive(Debug)]
@@ -59,6 +77,8 @@ struct Slot {
     connection: Connection,
     /// The entry in [`Forwarder::timers`].
     timer: Option<Instant>,
+    /// The entry in [`Forwarder::anonymous`].
+    anonymous_since: Option<Instant>,
     is_held: bool,
     is_queued: bool,
 }
@@ -72,6 +92,9 @@ pub struct Forwarder {
     /// False until the first agent has committed or disconnected.
     may_exit: bool,
     listeners: Vec<Listener>,
+    link_port: Option<u16>,
+    /// The slots of links that are not authenticated yet, oldest first.
+    anonymous: BTreeSet<(Instant, usize)>,
     pools: BTreeMap<u16, Pool>,
     /// The number of connections of each port that wait for a backend.
     held: BTreeMap<u16, usize>,
@@ -83,7 +106,7 @@ pub struct Forwarder {
     pub(crate) descriptors_max: usize,
     paused_until: Option<Instant>,
     next_overload_warning: Instant,
-    sources: Sources,
+    dialer: Dialer,
     warnings: Vec<String>,
     buffer: Vec<u8>,
     now: Instant,
@@ -95,7 +118,9 @@ impl Forwarder {
     /// # Errors
     ///
     /// The socket cannot be polled.
-    pub fn new(control: OwnedFd) -> io::Result<Self> {
+    pub fn new(control: OwnedFd, networks: Networks) -> io::Result<Self> {
+        let mut dialer = Dialer::default();
+        dialer.networks = networks;
         let limit = getrlimit(Resource::Nofile).current;
         let forwarder = Self {
             epoll: epoll::create(CreateFlags::CLOEXEC)?,
@@ -103,6 +128,8 @@ impl Forwarder {
             agent: None,
             may_exit: false,
             listeners: Vec::new(),
+            link_port: None,
+            anonymous: BTreeSet::new(),
             pools: BTreeMap::new(),
             held: BTreeMap::new(),
             slots: Vec::new(),
@@ -114,7 +141,7 @@ impl Forwarder {
                 .unwrap_or(usize::MAX),
             paused_until: None,
             next_overload_warning: Instant::ZERO,
-            sources: Sources::default(),
+            dialer,
             warnings: Vec::new(),
             buffer: vec![0; BUFFER_BYTES],
             now: clock::now(),
@@ -127,7 +154,7 @@ impl Forwarder {
     ///
     /// # Errors
     ///
-    /// epoll has failed.
+    /// epoll or the helper for private networks has failed.
     pub fn run(mut self) -> io::Result<()> {
         let mut events = Vec::with_capacity(EVENTS_PER_WAIT);
         let mut acceptable = Vec::new();
@@ -164,6 +191,11 @@ impl Forwarder {
             self.expire_timers()?;
             self.advance_queued();
             self.send_warnings();
+            if self.dialer.networks.is_broken {
+                return Err(io::Error::other(
+                    "the helper for private networks has exited",
+                ));
+            }
         }
         Ok(())
     }
@@ -229,9 +261,13 @@ impl Forwarder {
             backend_token: token(BACKEND, index),
             buffer: &mut self.buffer,
             pool: self.pools.get_mut(&port),
-            sources: &mut self.sources,
+            dialer: &mut self.dialer,
             warnings: &mut self.warnings,
         });
+        let is_anonymous = progress != Progress::Closed && slot.connection.is_anonymous();
+        if let Some(since) = slot.anonymous_since.take_if(|_| !is_anonymous) {
+            self.anonymous.remove(&(since, index));
+        }
         let is_held = progress != Progress::Closed && slot.connection.is_held();
         if is_held != slot.is_held {
             let held = self.held.entry(port).or_default();
@@ -267,13 +303,26 @@ impl Forwarder {
     fn accept(&mut self, listener: usize, count_max: usize) -> io::Result<()> {
         for _ in 0..count_max {
             // Each connection may need a backend socket, and each commit duplicates the listeners.
-            let needed = 2 * (self.connection_count() + 1 + self.listeners.len());
+            let networks = self.dialer.networks.namespaces.len();
+            let needed =
+                2 * (self.connection_count() + 1 + self.listeners.len() + networks * (1 + BATCH));
             if needed + RESERVED_DESCRIPTORS > self.descriptors_max {
                 return self.pause_accepting(Errno::MFILE);
             }
-            let Listener { socket, address } = &self.listeners[listener];
-            match Socket::accept(socket, address.ip()) {
-                Ok((client, origin)) => self.add(address.port(), client, origin),
+            let Listener {
+                socket,
+                address,
+                is_private,
+            } = &self.listeners[listener];
+            match Socket::accept(socket, *address) {
+                Ok((client, _, port)) if *is_private => self.add(port, client, Origin::ELSEWHERE),
+                Ok((mut client, origin, port)) => {
+                    if Some(port) == self.link_port {
+                        self.limit_anonymous();
+                        client.start_link(Link::accept(self.dialer.keys(self.now)), Vec::new());
+                    }
+                    self.add(port, client, origin);
+                }
                 Err(Errno::AGAIN) => break,
                 Err(error @ (Errno::MFILE | Errno::NFILE | Errno::NOBUFS | Errno::NOMEM)) => {
                     return self.pause_accepting(error);
@@ -285,6 +334,17 @@ impl Forwarder {
         Ok(())
     }
 
+    /// Makes the oldest anonymous link time out if there are too many.
+    fn limit_anonymous(&mut self) {
+        let now = self.now;
+        if self.anonymous.len() >= ANONYMOUS_MAX.min(self.descriptors_max / 8)
+            && let Some((_, index)) = self.anonymous.pop_first()
+            && let Some(slot) = self.enqueue(index)
+        {
+            slot.connection.deadline = Some(now);
+        }
+    }
+
     fn add(&mut self, port: u16, client: Socket, origin: Origin) {
         let index = self.free.last().copied().unwrap_or(self.slots.len());
         if let Err(error) = client.register(&self.epoll, token(CLIENT, index)) {
@@ -294,10 +354,14 @@ impl Forwarder {
         if self.free.pop().is_none() {
             self.slots.push(None);
         }
-        let is_http = self.pools.get(&port).is_some_and(|it| it.is_http);
+        let anonymous_since = client.link().map(|_| self.now);
+        self.anonymous.extend(anonymous_since.map(|it| (it, index)));
+        let is_http =
+            anonymous_since.is_none() && self.pools.get(&port).is_some_and(|it| it.is_http);
         self.slots[index] = Some(Box::new(Slot {
             connection: Connection::new(port, client, origin, is_http, self.now),
             timer: None,
+            anonymous_since,
             is_held: false,
             is_queued: false,
         }));
@@ -339,7 +403,11 @@ impl Forwarder {
 
     fn send_warnings(&mut self) {
         // Kept for the next agent, which can add an address.
-        let unserved = self.sources.unserved.take_if(|_| self.agent.is_some());
+        let unserved = self
+            .dialer
+            .sources
+            .unserved
+            .take_if(|_| self.agent.is_some());
         let unserved = unserved.map(Message::NoSource);
         for warning in self
             .warnings
@@ -360,29 +428,43 @@ impl Forwarder {
             self.watch(&socket, token(CONTROL, 0))?;
             // If this fails, the agent has disconnected, or will time out and reconnect.
             self.greet(&socket).unwrap_or_default();
-            self.agent = Some(Agent {
-                socket,
-                listeners: Vec::new(),
-                routes: BTreeMap::new(),
-            });
+            let next = Configuration::default();
+            self.agent = Some(Agent { socket, next });
         }
-        while let Some(agent) = &mut self.agent {
-            match control::receive(&agent.socket, &mut agent.listeners) {
+        while let Some(Agent { socket, next }) = &mut self.agent {
+            let mut files: Vec<OwnedFd> = Vec::new();
+            match control::receive(&socket, &mut files) {
                 Ok(Message::Commit) => {
-                    let listeners = std::mem::take(&mut agent.listeners);
-                    let routes = std::mem::take(&mut agent.routes);
-                    self.set_listeners(listeners)?;
-                    self.set_routes(routes);
+                    let next = std::mem::take(next);
+                    self.set_listeners(next.listeners)?;
+                    self.link_port = next.link_port;
+                    self.dialer.targets = next.targets;
+                    self.dialer.networks.set(next.namespaces);
+                    self.set_routes(next.routes);
                     self.may_exit = true;
                 }
-                Ok(Message::Route(route)) => match agent.routes.get_mut(&route.port) {
+                Ok(Message::Keys(keys)) => self.dialer.set_keys(keys, self.now),
+                Ok(Message::LinkPort(port)) => next.link_port = Some(port),
+                Ok(Message::Listeners) => next
+                    .listeners
+                    .extend(files.into_iter().map(|it| (it, false))),
+                Ok(Message::Network(task)) => {
+                    let mut files = files.into_iter();
+                    next.namespaces.extend(files.next().map(|it| (task, it)));
+                    next.listeners.extend(files.map(|it| (it, true)));
+                }
+                Ok(Message::Route(route)) => match next.routes.get_mut(&route.port) {
                     Some(known) => known.backends.extend(route.backends),
-                    None => drop(agent.routes.insert(route.port, route)),
+                    None => drop(next.routes.insert(route.port, route)),
                 },
+                Ok(Message::Target((port, backend))) => {
+                    next.targets
+                        .extend(backend.task.clone().map(|it| ((it, port), backend)));
+                }
                 Ok(Message::Exit) => return Ok(ControlFlow::Break(())),
                 Ok(
                     Message::DetectsRemoteClients
-                    | Message::Listeners
+                    | Message::Sockets { .. }
                     | Message::NoSource(_)
                     | Message::Warning(_),
                 ) => {}
@@ -394,19 +476,28 @@ impl Forwarder {
     }
 
     fn greet(&self, agent: &OwnedFd) -> io::Result<()> {
-        let listeners: Vec<_> = self.listeners.iter().map(|it| it.socket.as_fd()).collect();
+        let listeners = self.listeners.iter().filter(|it| !it.is_private);
+        let listeners: Vec<_> = listeners.map(|it| it.socket.as_fd()).collect();
         for part in listeners.chunks(LISTENERS_PER_MESSAGE) {
             control::send(agent, &Message::Listeners, part)?;
+        }
+        if let Some(port) = self.link_port {
+            control::send(agent, &Message::LinkPort(port), &[])?;
         }
         control::send(agent, &Message::DetectsRemoteClients, &[])?;
         control::send(agent, &Message::Commit, &[])
     }
 
-    fn set_listeners(&mut self, sockets: Vec<TcpListener>) -> io::Result<()> {
+    fn set_listeners(&mut self, sockets: Vec<(OwnedFd, bool)>) -> io::Result<()> {
         let mut listeners = Vec::new();
-        for socket in sockets {
+        for (socket, is_private) in sockets {
+            let socket = TcpListener::from(socket);
             let address = socket.local_addr()?;
-            listeners.push(Listener { socket, address });
+            listeners.push(Listener {
+                socket,
+                address,
+                is_private,
+            });
         }
         let kept: BTreeSet<_> = listeners.iter().map(|it| it.address).collect();
         for index in 0..self.listeners.len() {
@@ -433,9 +524,14 @@ impl Forwarder {
                 let port = slot.connection.port;
                 // Without rebalancing, the last instance of a rolling update would get no keep-alive clients.
                 let pool = self.pools.get(&port).filter(|_| !grown.contains(&port));
-                slot.connection.drain_unless(|it| {
-                    pool.is_some_and(|pool| pool.find(it).is_some_and(|it| !it.is_fallback))
-                });
+                let is_link = slot.connection.is_link();
+                slot.connection
+                    .drain_unless(|it| match it.task.clone().filter(|_| is_link) {
+                        Some(task) => self.dialer.targets.contains_key(&(task, port)),
+                        None => pool.is_some_and(|pool| {
+                            pool.find(&it.key()).is_some_and(|it| !it.is_fallback)
+                        }),
+                    });
                 self.enqueue(index);
             }
         }

@@ -1,10 +1,14 @@
 //! Non-blocking TCP sockets for edge-triggered epoll.
 
+use crate::link::{Decoded, Link, SLACK_BYTES, Signal};
+use crate::os::TcpInfo;
 use crate::source::{self, Origin};
+use aurora_base::clock::Instant;
 use nix::sys::socket::{setsockopt, sockopt::IpBindAddressNoPort};
+use rustix::buffer::spare_capacity;
 use rustix::event::epoll::{self, EventData, EventFlags};
 use rustix::io::Errno;
-use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
+use rustix::net::{AddressFamily, RecvFlags, SocketFlags, SocketType, sockopt};
 use std::io::{self, Read, Write};
 use std::net::{IpAddr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::os::fd::{AsFd, OwnedFd};
@@ -12,27 +16,34 @@ use std::time::Duration;
 
 const FLAGS: SocketFlags = SocketFlags::CLOEXEC.union(SocketFlags::NONBLOCK);
 const BACKLOG: i32 = 4_096;
-/// Keepalive detects a dead peer after a minute.
-const KEEPALIVE_IDLE: Duration = Duration::from_secs(30);
+/// Keepalive detects a dead peer within a minute.
+const KEEPALIVE_IDLE: Duration = Duration::from_secs(20);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const KEEPALIVE_PROBES: u32 = 3;
 /// Keepalive does not apply while data is unacknowledged, and the kernel retransmits for 15 minutes.
 const ACK_TIMEOUT_MS: u32 = 10_000;
+/// How long another host may send nothing, not even a keepalive probe.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(40);
 
-fn tcp_socket(address: SocketAddr) -> io::Result<OwnedFd> {
-    let family = match address {
-        SocketAddr::V4(_) => AddressFamily::INET,
-        SocketAddr::V6(_) => AddressFamily::INET6,
+pub(crate) fn tcp_socket(is_ipv6: bool) -> io::Result<OwnedFd> {
+    let family = if is_ipv6 {
+        AddressFamily::INET6
+    } else {
+        AddressFamily::INET
     };
     let socket = rustix::net::socket_with(family, SocketType::STREAM, FLAGS, None)?;
     sockopt::set_tcp_nodelay(&socket, true)?;
-    if !address.ip().is_loopback() {
-        sockopt::set_socket_keepalive(&socket, true)?;
-        sockopt::set_tcp_keepidle(&socket, KEEPALIVE_IDLE)?;
-        sockopt::set_tcp_keepintvl(&socket, KEEPALIVE_INTERVAL)?;
-        sockopt::set_tcp_keepcnt(&socket, KEEPALIVE_PROBES)?;
-    }
     Ok(socket)
+}
+
+fn keep_alive(socket: &OwnedFd, address: SocketAddr) -> io::Result<()> {
+    if !address.ip().is_loopback() {
+        sockopt::set_socket_keepalive(socket, true)?;
+        sockopt::set_tcp_keepidle(socket, KEEPALIVE_IDLE)?;
+        sockopt::set_tcp_keepintvl(socket, KEEPALIVE_INTERVAL)?;
+        sockopt::set_tcp_keepcnt(socket, KEEPALIVE_PROBES)?;
+    }
+    Ok(())
 }
 
 /// Creates a listener for a forwarder. Accepted sockets inherit its options.
@@ -44,7 +55,8 @@ fn tcp_socket(address: SocketAddr) -> io::Result<OwnedFd> {
 ///
 /// The address is in use, not permitted, or not configured.
 pub fn listen(address: SocketAddr, replaced: &[&TcpListener]) -> io::Result<TcpListener> {
-    let socket = tcp_socket(address)?;
+    let socket = tcp_socket(address.is_ipv6())?;
+    keep_alive(&socket, address)?;
     sockopt::set_socket_reuseaddr(&socket, true)?;
     if address.is_ipv6() {
         sockopt::set_ipv6_v6only(&socket, true)?;
@@ -62,11 +74,40 @@ pub fn listen(address: SocketAddr, replaced: &[&TcpListener]) -> io::Result<TcpL
     Ok(socket.into())
 }
 
-/// A stream with its last known readiness.
+/// How the peer's data has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Ending {
+    Closed,
+    /// A link has closed after its task received this many bytes.
+    ClosedAfter(u64),
+    Reset,
+    /// The peer's host has stopped responding.
+    Lost,
+}
+
+/// A position in the data that a socket sends.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Position {
+    data: u64,
+    /// With the overhead of a link.
+    wire: u64,
+}
+
+/// A stream with its last known readiness, which may be a link.
+///
+/// Only [`Socket::close`] closes it cleanly. Otherwise it is reset, even if the process is killed, so that a truncated
+/// transfer never looks complete.
 #[derive(Debug)]
 pub(crate) struct Socket {
     stream: TcpStream,
-    pub(crate) is_readable: bool,
+    link: Option<Box<Link>>,
+    /// The last signal of the link, until it is handled.
+    pub(crate) signal: Option<Signal>,
+    /// Bytes that the kernel has not accepted yet.
+    pending: Vec<u8>,
+    sent: u64,
+    written: u64,
+    is_readable: bool,
     pub(crate) is_writable: bool,
     /// The peer's FIN has arrived, possibly after unread data.
     has_fin: bool,
@@ -74,48 +115,80 @@ pub(crate) struct Socket {
     pub(crate) is_broken: bool,
     /// All data has been read.
     pub(crate) is_eof: bool,
+    ending: Ending,
     is_shut_down: bool,
     has_ack_timeout: bool,
+    /// The number of segments received, and since when it is unchanged.
+    heard: Option<(u32, Instant)>,
 }
 
 impl Socket {
-    fn new(socket: OwnedFd, is_writable: bool) -> Self {
-        Self {
+    fn new(socket: OwnedFd, is_writable: bool) -> Result<Self, Errno> {
+        sockopt::set_socket_linger(&socket, Some(Duration::ZERO))?;
+        Ok(Self {
             stream: socket.into(),
+            link: None,
+            signal: None,
+            pending: Vec::new(),
+            sent: 0,
+            written: 0,
             is_readable: false,
             is_writable,
             has_fin: false,
             is_broken: false,
             is_eof: false,
+            ending: Ending::Closed,
             is_shut_down: false,
             has_ack_timeout: false,
-        }
+            heard: None,
+        })
     }
 
-    /// Accepts a client on a listener that is bound to `bound`.
-    pub(crate) fn accept(listener: &TcpListener, bound: IpAddr) -> Result<(Self, Origin), Errno> {
+    /// Accepts a client on a listener that is bound to `bound`. Also returns the port that it has connected to.
+    pub(crate) fn accept(
+        listener: &TcpListener,
+        bound: SocketAddr,
+    ) -> Result<(Self, Origin, u16), Errno> {
         let (socket, peer) = rustix::net::acceptfrom_with(listener, FLAGS)?;
         let peer = SocketAddr::try_from(peer.ok_or(Errno::NOTCONN)?)?;
-        let local = if bound.is_unspecified() {
-            SocketAddr::try_from(rustix::net::getsockname(&socket)?)?.ip()
+        let local = if bound.ip().is_unspecified() {
+            SocketAddr::try_from(rustix::net::getsockname(&socket)?)?
         } else {
             bound
         };
-        Ok((Self::new(socket, true), Origin::of(peer.ip(), local)))
+        Ok((
+            Self::new(socket, true)?,
+            Origin::of(peer.ip(), local.ip()),
+            local.port(),
+        ))
     }
 
     /// Starts a non-blocking connect. The socket becomes writable or broken when it completes.
-    pub(crate) fn connect(address: SocketAddr, source: Option<IpAddr>) -> io::Result<Self> {
-        let socket = tcp_socket(address)?;
+    pub(crate) fn connect(
+        socket: OwnedFd,
+        address: SocketAddr,
+        source: Option<IpAddr>,
+    ) -> io::Result<Self> {
+        keep_alive(&socket, address)?;
         if let Some(source) = source {
             // A port that `bind` selects could not be shared between backends, or reused during TIME_WAIT.
             setsockopt(&socket, IpBindAddressNoPort, &true)?;
             rustix::net::bind(&socket, &SocketAddr::new(source, 0))?;
         }
         match rustix::net::connect(&socket, &address) {
-            Ok(()) | Err(Errno::INPROGRESS) => Ok(Self::new(socket, false)),
+            Ok(()) | Err(Errno::INPROGRESS) => Ok(Self::new(socket, false)?),
             Err(error) => Err(error.into()),
         }
+    }
+
+    /// Encrypts all further traffic. `greeting` is sent first.
+    pub(crate) fn start_link(&mut self, link: Link, greeting: Vec<u8>) {
+        (self.link, self.pending) = (Some(Box::new(link)), greeting);
+        self.flush();
+    }
+
+    pub(crate) fn link(&self) -> Option<&Link> {
+        self.link.as_deref()
     }
 
     /// Fails if the kernel has selected a loopback source address, as a route may specify.
@@ -136,55 +209,139 @@ impl Socket {
     pub(crate) fn note_event(&mut self, flags: EventFlags) {
         self.has_fin |= flags.intersects(EventFlags::RDHUP | EventFlags::HUP);
         self.is_broken |= flags.contains(EventFlags::ERR);
-        self.is_readable |= flags.contains(EventFlags::IN);
+        self.is_readable |= flags.intersects(EventFlags::IN | EventFlags::ERR);
         self.is_writable |= flags.contains(EventFlags::OUT);
     }
 
-    /// Returns the bytes that are available, if any.
+    /// Returns the bytes that are available, if any. A link stops at a signal that opens it.
     pub(crate) fn read<'a>(&mut self, buffer: &'a mut [u8]) -> Option<&'a [u8]> {
-        let count = self.receive(|mut stream| stream.read(buffer))?;
-        // A short read has emptied the socket, which saves the read that would block.
-        self.is_readable = count == buffer.len() || self.has_fin;
+        let count = match self.link.take() {
+            Some(mut link) => {
+                let count = self.read_link(&mut link, buffer);
+                link.release();
+                self.link = Some(link);
+                self.flush();
+                count?
+            }
+            None => {
+                let room = buffer.len() - SLACK_BYTES;
+                self.receive(room, |mut stream| stream.read(&mut buffer[..room]))?
+            }
+        };
         Some(&buffer[..count])
+    }
+
+    fn read_link(&mut self, link: &mut Link, buffer: &mut [u8]) -> Option<usize> {
+        while !self.is_eof {
+            match link.decode(buffer, &mut self.pending) {
+                Ok(Decoded::Data(count)) => return Some(count),
+                Ok(Decoded::Signal(Signal::End { received })) => {
+                    (self.is_eof, self.ending) = (true, Ending::ClosedAfter(received));
+                }
+                Ok(Decoded::Signal(Signal::Drain)) => self.signal = Some(Signal::Drain),
+                Ok(Decoded::Signal(signal)) => {
+                    self.signal = Some(signal);
+                    break;
+                }
+                Ok(Decoded::Incomplete) if !self.is_readable => break,
+                Ok(Decoded::Incomplete) => {
+                    let input = link.input();
+                    let room = input.capacity() - input.len();
+                    self.receive(room, |it| {
+                        Ok(rustix::net::recv(it, spare_capacity(input), RecvFlags::empty())?.0)
+                    });
+                    if self.is_eof && self.ending == Ending::Closed {
+                        self.fail(Ending::Reset);
+                    }
+                }
+                Err(_) => self.fail(Ending::Reset),
+            }
+        }
+        None
     }
 
     /// Whether bytes are available. They stay in the kernel.
     pub(crate) fn has_data(&mut self) -> bool {
-        self.receive(|stream| stream.peek(&mut [0])).is_some()
+        self.receive(1, |stream| stream.peek(&mut [0])).is_some()
     }
 
-    fn receive(&mut self, call: impl FnOnce(&TcpStream) -> io::Result<usize>) -> Option<usize> {
+    fn receive(
+        &mut self,
+        room: usize,
+        call: impl FnOnce(&TcpStream) -> io::Result<usize>,
+    ) -> Option<usize> {
         if !self.is_readable || self.is_eof {
             return None;
         }
         match call(&self.stream) {
             Ok(0) => self.is_eof = true,
-            Ok(count) => return Some(count),
+            Ok(count) => {
+                // A short read has emptied the socket, which saves the read that would block.
+                self.is_readable = count == room || self.has_fin || self.is_broken;
+                return Some(count);
+            }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.is_readable = false,
-            Err(_) => (self.is_eof, self.is_broken) = (true, true),
+            Err(error) => {
+                self.note_error(&error);
+                self.is_eof = true;
+            }
         }
         None
     }
 
-    /// Writes `bytes` after `pending`, and buffers there whatever the socket does not accept.
-    pub(crate) fn send(&mut self, bytes: &[u8], pending: &mut Vec<u8>) {
-        let written = if pending.is_empty() {
-            self.write(bytes)
-        } else {
-            0
+    fn note_error(&mut self, error: &io::Error) {
+        (self.is_broken, self.is_readable) = (true, true);
+        self.ending = match error.kind() {
+            _ if self.is_eof => self.ending,
+            // The reset came after a FIN.
+            io::ErrorKind::BrokenPipe => self.ending,
+            io::ErrorKind::ConnectionReset => Ending::Reset,
+            _ => Ending::Lost,
         };
-        pending.extend_from_slice(&bytes[written..]);
     }
 
-    /// Writes as much of `pending` as possible. Returns whether it is now empty, in which case its buffer is freed.
-    pub(crate) fn flush(&mut self, pending: &mut Vec<u8>) -> bool {
-        if !pending.is_empty() {
-            match self.write(pending) {
-                written if written == pending.len() => *pending = Vec::new(),
-                written => drop(pending.drain(..written)),
+    fn fail(&mut self, ending: Ending) {
+        (self.is_eof, self.is_broken, self.ending) = (true, true, ending);
+    }
+
+    /// Whether all data has been read, and the peer has marked it as complete.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.is_eof && matches!(self.ending, Ending::Closed | Ending::ClosedAfter(_))
+    }
+
+    /// Writes `bytes`, and buffers whatever the socket does not accept.
+    pub(crate) fn send(&mut self, mut bytes: &[u8]) {
+        self.sent += bytes.len() as u64;
+        if let Some(link) = &mut self.link {
+            link.encode(bytes, &mut self.pending);
+            self.flush();
+            return;
+        }
+        if self.pending.is_empty() {
+            bytes = &bytes[self.write(bytes)..];
+        }
+        self.pending.extend_from_slice(bytes);
+    }
+
+    /// Sends a signal if this is a link that is still open.
+    pub(crate) fn send_signal(&mut self, signal: &Signal) {
+        if let Some(link) = self.link.as_mut().filter(|_| !self.is_shut_down) {
+            link.encode_signal(signal, &mut self.pending);
+            self.flush();
+        }
+    }
+
+    /// Writes as many buffered bytes as possible. Returns whether none are left, in which case the buffer is freed.
+    pub(crate) fn flush(&mut self) -> bool {
+        if !self.pending.is_empty() {
+            let mut pending = std::mem::take(&mut self.pending);
+            let written = self.write(&pending);
+            if written < pending.len() {
+                pending.drain(..written);
+                self.pending = pending;
             }
         }
-        pending.is_empty()
+        self.pending.is_empty()
     }
 
     fn write(&mut self, bytes: &[u8]) -> usize {
@@ -193,10 +350,60 @@ impl Socket {
             match self.stream.write(&bytes[written..]) {
                 Ok(count) => written += count,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.is_writable = false,
-                Err(_) => (self.is_broken, self.is_readable) = (true, true),
+                Err(error) => self.note_error(&error),
             }
         }
+        self.written += written as u64;
         written
+    }
+
+    /// Whether the peer has received all data, so that a reset would discard none.
+    pub(crate) fn is_delivered(&self) -> bool {
+        self.pending.is_empty() && TcpInfo::of(&self.stream).is_none_or(|it| it.is_delivered)
+    }
+
+    /// The position of the next byte to send.
+    pub(crate) fn position(&self) -> Position {
+        Position {
+            data: self.sent,
+            wire: self.written + self.pending.len() as u64,
+        }
+    }
+
+    /// The number of bytes that a backend has acknowledged.
+    pub(crate) fn acknowledged(&self) -> u64 {
+        TcpInfo::of(&self.stream).map_or(u64::MAX, |it| it.acknowledged)
+    }
+
+    /// Whether a backend that has ended received nothing from `position` on. A lost host may have lost only the
+    /// acknowledgement, which is harmless if the data `is_idempotent`. A reset acknowledges nothing, so it is no proof.
+    pub(crate) fn has_missed(&self, position: Position, is_idempotent: bool) -> bool {
+        match self.ending {
+            Ending::Closed => self.acknowledged() <= position.wire,
+            Ending::ClosedAfter(received) => received <= position.data,
+            Ending::Lost => is_idempotent && self.acknowledged() <= position.wire,
+            Ending::Reset => false,
+        }
+    }
+
+    /// Fails the connection if its remote host has been silent for too long. A timeout for unacknowledged data would
+    /// not do, because the kernel also applies it to a peer that merely reads slowly.
+    pub(crate) fn check_silence(&mut self, now: Instant) {
+        let Some(info) = TcpInfo::of(&self.stream) else {
+            return;
+        };
+        // Another forwarder sends keepalive probes, unless it waits for this one to read.
+        let expects_probes = self.link.is_some() && (self.is_eof || !self.is_readable);
+        match self.heard {
+            Some((segments, since))
+                if segments == info.segments && (expects_probes || info.is_retrying) =>
+            {
+                if now.since(since) >= SILENCE_TIMEOUT {
+                    self.fail(Ending::Lost);
+                }
+            }
+            _ => self.heard = Some((info.segments, now)),
+        }
     }
 
     /// Sets whether unacknowledged data breaks the connection. A full receive window would break it too, so this suits
@@ -208,10 +415,28 @@ impl Socket {
         }
     }
 
-    /// Sends FIN, once.
-    pub(crate) fn shut_down(&mut self) {
-        if !std::mem::replace(&mut self.is_shut_down, true) {
-            self.is_broken |= self.stream.shutdown(Shutdown::Write).is_err();
+    /// Marks the end of the data, once. A link passes on the number of bytes that its task has `received`.
+    pub(crate) fn shut_down(&mut self, received: impl FnOnce() -> u64) {
+        if self.is_shut_down {
+            return;
+        }
+        if self.link.is_some() {
+            self.send_signal(&Signal::End {
+                received: received(),
+            });
+        } else if !self.flush() {
+            return;
+        } else if self.stream.shutdown(Shutdown::Write).is_err() {
+            (self.is_broken, self.is_readable) = (true, true);
+        }
+        self.is_shut_down = true;
+    }
+
+    /// Makes the coming drop a clean close, unless data is still buffered.
+    pub(crate) fn close(&mut self) {
+        self.send_signal(&Signal::End { received: u64::MAX });
+        if self.flush() {
+            sockopt::set_socket_linger(&self.stream, None).unwrap_or_default();
         }
     }
 
@@ -222,8 +447,11 @@ impl Socket {
     }
 
     /// The PROXY protocol header for this client. Version 1 is the one that every implementation reads.
-    pub(crate) fn proxy_header(&self) -> String {
-        let (Ok(from), Ok(to)) = (self.stream.peer_addr(), self.stream.local_addr()) else {
+    pub(crate) fn proxy_header(&self, origin: Origin) -> String {
+        // The loopback address of a private network must not pass for the host's.
+        let from = self.stream.peer_addr().ok();
+        let from = from.filter(|it| origin == Origin::Local || !source::is_loopback(it.ip()));
+        let (Some(from), Ok(to)) = (from, self.stream.local_addr()) else {
             return "PROXY UNKNOWN\r\n".to_owned();
         };
         let family = if from.is_ipv4() { "TCP4" } else { "TCP6" };

@@ -22,6 +22,9 @@ pub(crate) enum Origin {
 }
 
 impl Origin {
+    /// A client outside this host's network, whose connection has arrived from a local address.
+    pub(crate) const ELSEWHERE: Self = Self::Remote(IpAddr::V4(RELAY));
+
     pub(crate) fn of(peer: IpAddr, local: IpAddr) -> Self {
         let (peer, local) = (peer.to_canonical(), local.to_canonical());
         if local != RELAY && (peer.is_loopback() || peer == local) {

@@ -1,7 +1,8 @@
 //! Tests of a forwarder thread with real sockets. The test acts as the agent, the clients and the backends.
 
-use crate::control::{self, Address, Backend, Message, Route};
-use crate::{Forwarder, listen};
+use crate::control::{self, Backend, Message, Route};
+use crate::{Forwarder, Networks, listen};
+use aurora_model::{SecretValue, TaskId};
 use aurora_testkit::{TempDir, temp_dir};
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -19,11 +20,11 @@ fn loopback(port: u16) -> SocketAddr {
 }
 
 pub(crate) fn backend(port: u16) -> Backend {
-    Backend {
-        address: Address(loopback(port)),
-        is_fallback: false,
-        uses_proxy_protocol: false,
-    }
+    Backend::at(loopback(port))
+}
+
+pub(crate) fn key(byte: u8) -> SecretValue {
+    SecretValue(vec![byte; 32])
 }
 
 pub(crate) fn route(port: u16, is_http: bool, backends: Vec<Backend>) -> Route {
@@ -63,6 +64,8 @@ struct Fixture {
     listeners: Vec<TcpListener>,
     port: u16,
     is_http: bool,
+    /// Sent before each commit.
+    extra: Vec<Message>,
     thread: JoinHandle<io::Result<()>>,
 }
 
@@ -74,7 +77,8 @@ impl Fixture {
     fn with_descriptors(is_http: bool, backends: &[Backend], descriptors_max: usize) -> Self {
         let directory = temp_dir("forwarder");
         let path = directory.path().join("control");
-        let mut forwarder = Forwarder::new(control::bind(&path).unwrap()).unwrap();
+        let mut forwarder =
+            Forwarder::new(control::bind(&path).unwrap(), Networks::default()).unwrap();
         forwarder.descriptors_max = descriptors_max;
         let listener = listen(loopback(0), &[]).unwrap();
         let mut fixture = Self {
@@ -83,6 +87,7 @@ impl Fixture {
             port: listener.local_addr().unwrap().port(),
             listeners: vec![listener],
             is_http,
+            extra: Vec::new(),
             thread: thread::spawn(|| forwarder.run()),
         };
         fixture.read_greeting();
@@ -104,6 +109,9 @@ impl Fixture {
     fn commit(&self, backends: &[Backend]) {
         let route = route(self.port, self.is_http, backends.to_vec());
         let listeners: Vec<_> = self.listeners.iter().map(AsFd::as_fd).collect();
+        for message in &self.extra {
+            control::send(&self.agent, message, &[]).unwrap();
+        }
         control::send(&self.agent, &Message::Route(route), &[]).unwrap();
         control::send(&self.agent, &Message::Listeners, &listeners).unwrap();
         control::send(&self.agent, &Message::Commit, &[]).unwrap();
@@ -113,7 +121,7 @@ impl Fixture {
     fn set(&mut self, backends: &[Backend]) {
         self.commit(backends);
         rustix::net::shutdown(&self.agent, rustix::net::Shutdown::Write).unwrap();
-        while control::receive(&self.agent, &mut Vec::new()).is_ok() {}
+        while control::receive(&self.agent, &mut Vec::<OwnedFd>::new()).is_ok() {}
         self.agent = control::connect(&self.directory.path().join("control")).unwrap();
         self.listeners = self.read_greeting();
     }
@@ -123,6 +131,70 @@ impl Fixture {
         stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         stream
     }
+}
+
+/// A client's forwarder, and the server's forwarder behind a link.
+struct Hosts {
+    near: Fixture,
+    far: Fixture,
+    server: Server,
+}
+
+impl Hosts {
+    fn new(is_http: bool) -> Self {
+        let (near, far, server) = (
+            Fixture::new(is_http, &[]),
+            Fixture::new(false, &[]),
+            Server::new(),
+        );
+        let mut hosts = Self { near, far, server };
+        hosts.near.extra = vec![Message::Keys(vec![key(1)])];
+        hosts.near.set(&[hosts.linked("task")]);
+        hosts.serve(Some("task"), 1);
+        hosts
+    }
+
+    fn linked(&self, task: &str) -> Backend {
+        Backend {
+            task: Some(TaskId::new(task)),
+            link_port: Some(self.far.port),
+            ..backend(1)
+        }
+    }
+
+    /// Makes the server the far host's ready task of this name.
+    fn serve(&mut self, task: Option<&str>, key_byte: u8) {
+        let target = Backend {
+            task: task.map(TaskId::new),
+            ..self.server.backend()
+        };
+        self.far.extra = vec![
+            Message::Keys(vec![key(key_byte)]),
+            Message::LinkPort(self.far.port),
+            Message::Target((self.near.port, target)),
+        ];
+        self.far.set(&[]);
+    }
+}
+
+/// Runs a test with a local backend, and with one behind a link.
+fn locally_and_linked(is_http: bool, test: impl Fn(&Fixture, &Server)) {
+    let server = Server::new();
+    test(&Fixture::new(is_http, &[server.backend()]), &server);
+    let hosts = Hosts::new(is_http);
+    test(&hosts.near, &hosts.server);
+}
+
+fn reset(stream: TcpStream) {
+    rustix::net::sockopt::set_socket_linger(stream, Some(Duration::ZERO)).unwrap();
+}
+
+#[track_caller]
+fn expect_reset(mut stream: &TcpStream) {
+    assert_eq!(
+        stream.read(&mut [0]).unwrap_err().kind(),
+        io::ErrorKind::ConnectionReset
+    );
 }
 
 fn send(mut stream: &TcpStream, text: &str) {
@@ -149,43 +221,43 @@ fn pass(from: &TcpStream, to: &TcpStream, text: &str) {
 
 #[test]
 fn server_may_send_first_and_either_side_may_half_close() {
-    let server = Server::new();
-    let forwarder = Fixture::new(false, &[server.backend()]);
-    for client_closes_first in [true, false] {
-        let (client, task) = (forwarder.connect(), server.accept());
-        pass(&task, &client, "banner");
-        let (first, second) = if client_closes_first {
-            (client, task)
-        } else {
-            (task, client)
-        };
-        first.shutdown(Shutdown::Write).unwrap();
-        expect_eof(&second);
-        pass(&second, &first, "still open");
-        drop(second);
-        expect_eof(&first);
-    }
+    locally_and_linked(false, |forwarder, server| {
+        for client_closes_first in [true, false] {
+            let (client, task) = (forwarder.connect(), server.accept());
+            pass(&task, &client, "banner");
+            let (first, second) = if client_closes_first {
+                (client, task)
+            } else {
+                (task, client)
+            };
+            first.shutdown(Shutdown::Write).unwrap();
+            expect_eof(&second);
+            pass(&second, &first, "still open");
+            drop(second);
+            expect_eof(&first);
+        }
+    });
 }
 
 #[test]
 fn slow_reader_applies_backpressure_without_data_loss() {
-    let server = Server::new();
-    let forwarder = Fixture::new(false, &[server.backend()]);
-    let (mut client, mut task) = (forwarder.connect(), server.accept());
-    let data: Vec<u8> = (0..=250).cycle().take(251 * 1_024).collect();
-    client
-        .set_write_timeout(Some(Duration::from_millis(200)))
-        .unwrap();
-    let mut sent = 0;
-    while let Ok(count) = client.write(&data[sent % data.len()..]) {
-        sent += count;
-        assert!(sent < 1 << 28, "no backpressure");
-    }
-    drop(client);
-    let mut received = Vec::new();
-    task.read_to_end(&mut received).unwrap();
-    assert_eq!(received.len(), sent);
-    assert!(received.chunks(data.len()).all(|it| data.starts_with(it)));
+    locally_and_linked(false, |forwarder, server| {
+        let (mut client, mut task) = (forwarder.connect(), server.accept());
+        let data: Vec<u8> = (0..=250).cycle().take(251 * 1_024).collect();
+        client
+            .set_write_timeout(Some(Duration::from_millis(200)))
+            .unwrap();
+        let mut sent = 0;
+        while let Ok(count) = client.write(&data[sent % data.len()..]) {
+            sent += count;
+            assert!(sent < 1 << 28, "no backpressure");
+        }
+        drop(client);
+        let mut received = Vec::new();
+        task.read_to_end(&mut received).unwrap();
+        assert_eq!(received.len(), sent);
+        assert!(received.chunks(data.len()).all(|it| data.starts_with(it)));
+    });
 }
 
 #[test]
@@ -282,21 +354,136 @@ fn upgraded_connection_stays_with_its_backend() {
 }
 
 #[test]
-fn unanswered_request_is_retried_only_if_idempotent() {
-    let server = Server::new();
-    let forwarder = Fixture::new(true, &[server.backend()]);
-    let client = forwarder.connect();
+fn request_that_reached_its_backend_is_not_retried() {
+    locally_and_linked(true, |forwarder, server| {
+        for is_reset in [false, true] {
+            let client = forwarder.connect();
+            send(&client, GET);
+            let task = server.accept();
+            expect(&task, GET);
+            pass(&task, &client, OK);
+            // The backend's keep-alive timeout does not reach the client.
+            task.shutdown(Shutdown::Write).unwrap();
+            expect_eof(&task);
+            send(&client, GET);
+            let task = server.accept();
+            expect(&task, GET);
+            if is_reset {
+                reset(task);
+                expect_reset(&client);
+            } else {
+                drop(task);
+                expect_eof(&client);
+            }
+        }
+    });
+}
+
+#[test]
+fn request_that_crossed_the_close_of_its_backend_is_retried() {
+    locally_and_linked(true, |forwarder, server| {
+        let client = forwarder.connect();
+        send(&client, GET);
+        let task = server.accept();
+        expect(&task, GET);
+        pass(&task, &client, OK);
+        // The task's kernel drops the request, as if it were still on its way.
+        crate::os::drop_input(&task);
+        send(&client, POST);
+        // Whether the forwarder sees the request or the close first, the request must reach the next connection.
+        thread::sleep(Duration::from_millis(50));
+        drop(task);
+        let task = server.accept();
+        expect(&task, POST);
+        pass(&task, &client, OK);
+    });
+}
+
+#[test]
+fn reset_follows_the_last_data_in_both_directions() {
+    locally_and_linked(false, |forwarder, server| {
+        for is_client_reset in [true, false] {
+            let (client, task) = (forwarder.connect(), server.accept());
+            pass(&client, &task, "hello");
+            let (first, second) = if is_client_reset {
+                (client, task)
+            } else {
+                (task, client)
+            };
+            send(&first, "half");
+            reset(first);
+            expect(&second, "half");
+            expect_reset(&second);
+        }
+    });
+}
+
+#[test]
+fn exit_of_a_forwarder_resets_both_ends() {
+    let hosts = Hosts::new(false);
+    let (client, task) = (hosts.near.connect(), hosts.server.accept());
+    pass(&task, &client, "half");
+    control::send(&hosts.far.agent, &Message::Exit, &[]).unwrap();
+    expect_reset(&client);
+    expect_reset(&task);
+}
+
+#[test]
+fn link_reaches_only_the_named_task_and_needs_the_key() {
+    for (task, key_byte, reason) in [("successor", 1, "not ready"), ("task", 2, "agent key")] {
+        let mut hosts = Hosts::new(false);
+        hosts.serve(Some(task), 1);
+        // A new forwarder, which has never had the first key.
+        hosts.far = Fixture::new(false, &[]);
+        hosts.serve(Some(task), key_byte);
+        hosts.near.set(&[hosts.linked("task")]);
+        let client = hosts.near.connect();
+        let warning = format!("{:?}", hosts.near.receive(&mut Vec::new()));
+        assert!(warning.contains(reason), "{warning}");
+        hosts.serve(Some("task"), 1);
+        pass(&client, &hosts.server.accept(), "data");
+    }
+}
+
+#[test]
+fn link_works_while_only_one_host_has_the_new_key() {
+    let mut hosts = Hosts::new(false);
+    hosts.near.extra = vec![Message::Keys(vec![key(2)])];
+    hosts.near.set(&[hosts.linked("task")]);
+    pass(&hosts.near.connect(), &hosts.server.accept(), "data");
+}
+
+#[test]
+fn keep_alive_client_leaves_a_task_that_only_its_host_knows_to_be_unready() {
+    let (mut hosts, other) = (Hosts::new(true), Server::new());
+    let fallback = Backend {
+        is_fallback: true,
+        ..other.backend()
+    };
+    hosts.near.set(&[hosts.linked("task"), fallback]);
+    let client = hosts.near.connect();
     send(&client, GET);
-    expect(&server.accept(), GET);
-    let task = server.accept();
+    let task = hosts.server.accept();
     expect(&task, GET);
     pass(&task, &client, OK);
-    // The backend's keep-alive timeout does not reach the client.
-    task.shutdown(Shutdown::Write).unwrap();
+    hosts.serve(None, 1);
     expect_eof(&task);
     send(&client, POST);
-    expect(&server.accept(), POST);
-    expect_eof(&client);
+    expect(&other.accept(), POST);
+}
+
+#[test]
+fn idle_connections_to_the_link_port_do_not_lock_out_hosts() {
+    let hosts = Hosts::new(false);
+    let idle: Vec<_> = (0..200).map(|_| hosts.far.connect()).collect();
+    pass(&hosts.near.connect(), &hosts.server.accept(), "data");
+    // Evicted, not timed out: a later one is still open.
+    expect_reset(&idle[0]);
+    idle[199].set_nonblocking(true).unwrap();
+    assert_eq!(
+        (&idle[199]).read(&mut [0]).unwrap_err().kind(),
+        io::ErrorKind::WouldBlock
+    );
 }
 
 #[test]

@@ -109,6 +109,7 @@ impl Hosts {
                 timing: Timing::default(),
                 revocable: Resources::default(),
                 observer: aurora_model::ObserverPort::Default,
+                link_port: None,
             };
             let host = live(config, key.clone(), index, Arc::clone(&served));
             rt::spawn("machine", host).detach();

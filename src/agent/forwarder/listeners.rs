@@ -1,33 +1,47 @@
 //! Binds the exposed ports, so that the forwarder needs no privileges.
 
-use aurora_protocol::routes::{BlockedPort, RouteTable};
+use aurora_base::clock::{self, Instant};
+use aurora_model::{Ports, TaskId};
+use aurora_protocol::routes::{BlockedPort, Route};
 use nix::errno::Errno;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+/// How long a port stays reserved for another program that has closed it, which may only be restarting.
+const RESTART_GRACE: Duration = Duration::from_secs(15);
+/// A smaller range of task ports cannot spare one for links, which then use the default range.
+const SPARE_RANGE_MIN: u32 = 32;
+const DEFAULT_RANGE: RangeInclusive<u16> = 31_000..=32_000;
+
+type Sockets = Vec<(SocketAddr, TcpListener)>;
 
 /// The listening sockets of each port.
 #[derive(Debug, Default)]
-pub(super) struct Listeners(BTreeMap<u16, Vec<(SocketAddr, TcpListener)>>);
+pub(super) struct Listeners {
+    sockets: BTreeMap<u16, Sockets>,
+    /// The one among them that accepts links.
+    pub(super) link_port: Option<u16>,
+    /// When another program last held each port, and the tasks behind it then. New tasks end the reservation, because
+    /// that program may have been their predecessor, or the user has stopped it in order to deploy.
+    foreign: BTreeMap<u16, (Instant, Vec<TaskId>)>,
+}
 
 impl Listeners {
-    pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
     pub(super) fn iter(&self) -> impl Iterator<Item = &(SocketAddr, TcpListener)> {
-        self.0.values().flatten()
+        self.sockets.values().flatten()
     }
 
-    /// Whether the port is bound on all addresses.
-    pub(super) fn is_public(&self, port: u16) -> bool {
-        let mut sockets = self.0.get(&port).into_iter().flatten();
-        sockets.any(|(address, _)| address.ip().is_unspecified())
+    /// Whether the port is bound on all addresses; `None` if it is not bound.
+    pub(super) fn is_public(&self, port: u16) -> Option<bool> {
+        Some(self.sockets.get(&port)?.first()?.0.ip().is_unspecified())
     }
 
     /// Adds the sockets of a running forwarder, for ports that have none.
-    pub(super) fn adopt(&mut self, sockets: Vec<TcpListener>) {
-        let mut adopted = Self::default().0;
+    pub(super) fn adopt(&mut self, sockets: Vec<TcpListener>, link_port: Option<u16>) {
+        let mut adopted = Self::default().sockets;
         for socket in sockets {
             if let Ok(address) = socket.local_addr() {
                 adopted
@@ -36,18 +50,46 @@ impl Listeners {
                     .push((address, socket));
             }
         }
-        adopted.append(&mut self.0);
-        self.0 = adopted;
+        adopted.append(&mut self.sockets);
+        self.sockets = adopted;
+        self.link_port = self.link_port.or(link_port);
     }
 
-    /// Binds and closes sockets to match the table. Returns the ports that could not be bound.
-    pub(super) fn update(&mut self, table: &RouteTable) -> Vec<BlockedPort> {
-        let (mut previous, mut blocked) = (std::mem::take(&mut self.0), Vec::new());
-        for exposed in table.routes.iter().map(|route| &route.exposed) {
-            let (port, is_public) = (exposed.port, exposed.is_public);
+    /// Binds the link port, unless it was adopted. It is the highest free one in the range of task ports, which a
+    /// firewall between the hosts has always had to allow.
+    pub(super) fn open_link(&mut self, range: &Ports, claimed: &BTreeSet<u16>) -> Option<u16> {
+        let mut candidates: Vec<u16> = range.free(claimed).collect();
+        if range.count() < SPARE_RANGE_MIN {
+            candidates = DEFAULT_RANGE
+                .filter(|it| !range.contains(*it) && !claimed.contains(it))
+                .collect();
+        }
+        if self.link_port.is_none() {
+            let mut bound = candidates
+                .into_iter()
+                .rev()
+                .filter_map(|it| Some((it, bind(it, true, &[]).ok()?)));
+            let (port, sockets) = bound.next()?;
+            self.sockets.insert(port, sockets);
+            self.link_port = Some(port);
+        }
+        self.link_port
+    }
+
+    /// Binds and closes sockets to match the routes. Returns the ports that could not be bound.
+    pub(super) fn update<'a>(
+        &mut self,
+        routes: impl Iterator<Item = &'a Route>,
+    ) -> Vec<BlockedPort> {
+        let (mut previous, mut blocked) = (std::mem::take(&mut self.sockets), Vec::new());
+        self.sockets
+            .extend(self.link_port.and_then(|it| previous.remove_entry(&it)));
+        let mut foreign = std::mem::take(&mut self.foreign);
+        for route in routes {
+            let (port, is_public) = (route.exposed.port, route.exposed.is_public);
             let mut sockets = previous.remove(&port).unwrap_or_default();
             if sockets.first().map(|(it, _)| it.ip().is_unspecified()) != Some(is_public) {
-                match bind(port, is_public, &sockets) {
+                match self.bind_unless_reserved(route, &sockets, foreign.remove(&port)) {
                     Ok(bound) => sockets = bound,
                     Err(reason) => {
                         blocked.push(BlockedPort {
@@ -61,10 +103,32 @@ impl Listeners {
                 }
             }
             if !sockets.is_empty() {
-                self.0.insert(port, sockets);
+                self.sockets.insert(port, sockets);
             }
         }
         blocked
+    }
+
+    fn bind_unless_reserved(
+        &mut self,
+        route: &Route,
+        replaced: &[(SocketAddr, TcpListener)],
+        foreign: Option<(Instant, Vec<TaskId>)>,
+    ) -> Result<Sockets, String> {
+        let (port, now) = (route.exposed.port, clock::now());
+        let tasks = route.all_backends().map(|it| it.task.clone()).collect();
+        let bound = bind(port, route.exposed.is_public, replaced);
+        match (&bound, foreign) {
+            (Err(_), _) => drop(self.foreign.insert(port, (now, tasks))),
+            (Ok(_), Some(held)) if held.1 == tasks && now.since(held.0) < RESTART_GRACE => {
+                self.foreign.insert(port, held);
+                return Err(format!(
+                    "another program has just closed it, and has {RESTART_GRACE:?} to restart"
+                ));
+            }
+            (Ok(_), _) => {}
+        }
+        bound
     }
 }
 
@@ -73,7 +137,7 @@ fn bind(
     port: u16,
     is_public: bool,
     replaced: &[(SocketAddr, TcpListener)],
-) -> Result<Vec<(SocketAddr, TcpListener)>, String> {
+) -> Result<Sockets, String> {
     let ips: [IpAddr; 2] = if is_public {
         [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()]
     } else {

@@ -3,6 +3,7 @@
 //! ```text
 //! forwarder/routes      the last route table, for use before a scheduler connects
 //!          /ID.sock     a forwarder's control socket; ID identifies the executable that it runs
+//!          /firewall    the name of the nftables table, while it may exist
 //!          /stderr      why the last forwarder failed
 //! ```
 //!
@@ -10,29 +11,32 @@
 //! upgrade the agent starts the new executable and moves the listeners to it. The old process keeps receiving routes,
 //! and exits after its last connection.
 
+mod firewall;
 mod listeners;
+mod local;
 mod process;
 mod resolver;
+mod routes;
 
-use crate::host::PortMonitor;
-use crate::session::Routing;
+use crate::host::{ExposedTasks, PortMonitor, TaskHost};
+use crate::session::{AgentKey, Routing};
 use aurora_base::clock::{self, Instant};
 use aurora_base::frame;
 use aurora_base::tagged::{Decoder, Encoder};
-use aurora_forwarder::control::{self, Address};
-use aurora_model::AgentId;
+use aurora_model::{AgentId, Ports, SecretValue};
 use aurora_net::rt;
 use aurora_protocol::agent::MESSAGE_BYTES_MAX;
-use aurora_protocol::routes::{Backend, BlockedPort, RouteTable};
+use aurora_protocol::routes::{BlockedPort, Route, RouteTable};
+use firewall::{ClosedPorts, Firewall};
 use futures_lite::{FutureExt, future};
 use listeners::Listeners;
-use process::Process;
+use local::{Networks, Tasks};
+use process::{Configuration, Process};
 use resolver::Resolver;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::fs::{self, DirBuilder};
 use std::io;
-use std::net::{IpAddr, Ipv4Addr};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::task::Poll;
@@ -41,13 +45,21 @@ use std::time::Duration;
 const TABLE_FILE: &str = "routes";
 /// Interval between attempts to bind a port, resolve a host or start a forwarder.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval between attempts to close ports, each of which runs a program.
+const FIREWALL_RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// The purpose for which link keys are derived from the agent key. The forwarder never holds that key itself.
+const KEY_LABEL: &str = "aurora forwarder link";
 
 /// Keeps the forwarders of one work directory in sync with the route table.
 pub(crate) struct Supervisor {
     directory: PathBuf,
     executable: PathBuf,
     agent: AgentId,
+    key: AgentKey,
     ports: PortMonitor,
+    tasks: ExposedTasks,
+    firewall: Firewall,
+    networks: Networks,
     /// `None` while unknown; a running forwarder is left alone then.
     table: Option<RouteTable>,
     listeners: Listeners,
@@ -62,16 +74,25 @@ impl Supervisor {
     pub(crate) fn new(
         work_dir: &Path,
         executable: PathBuf,
-        agent: AgentId,
-        ports: PortMonitor,
+        key: AgentKey,
+        host: &TaskHost,
     ) -> Self {
-        let directory = work_dir.join("forwarder");
+        let (directory, agent, tasks) = (
+            work_dir.join("forwarder"),
+            host.agent_id(),
+            host.exposed_tasks(),
+        );
+        tasks.set_applied(0);
         Self {
             table: load(&directory),
+            firewall: Firewall::new(&directory, &agent),
             directory,
             executable,
             agent,
-            ports,
+            key,
+            ports: host.ports(),
+            tasks,
+            networks: Networks::default(),
             listeners: Listeners::default(),
             resolver: Resolver::default(),
             processes: BTreeMap::new(),
@@ -80,21 +101,36 @@ impl Supervisor {
         }
     }
 
+    /// Returns the port for links: that of the running forwarder, or else a free one that suits the tasks' `range`.
+    pub(crate) async fn open_link(&mut self, range: &Ports) -> Option<u16> {
+        self.adopt().await;
+        let port = self.listeners.open_link(range, &self.ports.claimed());
+        if port.is_none() {
+            log::error!(
+                "no port is free for links; other hosts connect to this host's tasks without encryption"
+            );
+        }
+        port
+    }
+
     /// Runs until it is dropped, which leaves the forwarder running.
     pub(crate) async fn run(&mut self, routing: &Routing) -> Infallible {
         let mut apply_at = Instant::ZERO;
         loop {
-            let reserved = self.ports.fixed_change();
+            let local = self.ports.fixed_change().or(self.tasks.next_change());
             let (routed, resolved) = (routing.change(), self.resolver.change());
-            if let Some(table) = routing
-                .take_table()
-                .filter(|it| Some(it) != self.table.as_ref())
-            {
-                self.store(table).await;
+            // A table also follows each new connection, which may have used a new key.
+            if let Some(mut table) = routing.take_table() {
+                routes::inherit_links(&mut table, self.table.as_ref(), &self.agent);
+                if Some(&table) != self.table.as_ref() {
+                    self.store(table).await;
+                }
                 apply_at = Instant::ZERO;
             }
-            if apply_at <= clock::now() {
-                apply_at = self.apply().await;
+            if apply_at <= clock::now() || !self.tasks.is_applied() {
+                let (tasks, version) = self.tasks.snapshot();
+                apply_at = self.apply(&tasks).await;
+                self.tasks.set_applied(version);
                 routing.set_blocked_ports(&self.blocked);
             }
             let is_stale = async {
@@ -102,7 +138,12 @@ impl Supervisor {
                 false
             };
             let is_stale = is_stale.or(async {
-                resolved.or(reserved).or(self.next_exit()).await;
+                let exit = next_exit(&mut self.processes, &self.directory);
+                resolved
+                    .or(local)
+                    .or(exit)
+                    .or(self.firewall.next_change())
+                    .await;
                 true
             });
             if is_stale.await {
@@ -111,8 +152,14 @@ impl Supervisor {
         }
     }
 
-    /// Terminates all forwarders with their connections.
+    /// Terminates all forwarders with their connections. Ports stay closed while their tasks run.
     pub(crate) async fn stop(mut self) {
+        if self.tasks.snapshot().0.values().all(|it| it.is_terminal) {
+            self.firewall
+                .apply(&ClosedPorts::new())
+                .await
+                .unwrap_or_default();
+        }
         self.adopt().await;
         for process in self.processes.into_values() {
             process.stop().await;
@@ -129,10 +176,7 @@ impl Supervisor {
         }
         // DURABILITY: a sync would delay the table. A file that a power failure has corrupted is ignored.
         let stored = rt::unblock(move || {
-            DirBuilder::new()
-                .recursive(true)
-                .mode(0o700)
-                .create(&directory)?;
+            create_directory(&directory)?;
             let temporary = directory.join("routes.new");
             fs::write(&temporary, bytes)?;
             fs::rename(temporary, directory.join(TABLE_FILE))
@@ -145,27 +189,74 @@ impl Supervisor {
         }
     }
 
-    /// Applies the table. Returns the time of the next retry.
-    async fn apply(&mut self) -> Instant {
-        let Some(mut table) = self.table.clone() else {
-            return Instant::NEVER;
+    /// Applies the table and the state of this host's tasks. Returns the time of the next retry.
+    async fn apply(&mut self, tasks: &Tasks) -> Instant {
+        let table = self.table.clone();
+        if let Some(table) = &table {
+            self.resolver
+                .refresh(routes::hosts(table, &self.agent))
+                .await;
+        }
+        let open = self.close_ports(tasks).await;
+        let (mut blocked, is_complete) = match &table {
+            Some(table) => self.forward(table, tasks).await,
+            None => (Vec::new(), true),
         };
-        let (routes, mut is_complete) = self.resolve(&table).await;
+        let retry_at = match (is_complete && blocked.is_empty(), open.is_empty()) {
+            (false, _) => clock::now() + RETRY_INTERVAL,
+            (true, false) => clock::now() + FIREWALL_RETRY_INTERVAL,
+            (true, true) => Instant::NEVER,
+        };
+        blocked.extend(open);
+        self.set_blocked(blocked);
+        retry_at
+    }
+
+    /// Closes the task ports, unless the table leaves them open. Returns those for which that failed.
+    async fn close_ports(&mut self, tasks: &Tasks) -> Vec<BlockedPort> {
+        let table = self.table.as_ref();
+        let peers = |port| {
+            table
+                .map(|it| routes::peers(it, port, &self.resolver))
+                .unwrap_or_default()
+        };
+        let mut closed = local::closed_ports(tasks, peers);
+        closed.retain(|_, _| table.is_none_or(|it| it.closes_task_ports));
+        let Err(error) = self.firewall.apply(&closed).await else {
+            return Vec::new();
+        };
+        let ports =
+            local::private_ports(tasks).filter(|_| table.is_some_and(|it| it.closes_task_ports));
+        let ports: BTreeSet<u16> = ports.map(|(exposed, _)| exposed.port).collect();
+        let open = |port| BlockedPort {
+            port,
+            reason: error.to_string(),
+            is_open: true,
+        };
+        ports.into_iter().map(open).collect()
+    }
+
+    /// Configures the forwarders. Returns the ports that cannot be served, and whether all else has succeeded.
+    async fn forward(&mut self, table: &RouteTable, tasks: &Tasks) -> (Vec<BlockedPort>, bool) {
+        let targets = local::targets(tasks);
+        let (routes, mut is_complete) =
+            routes::resolve(table, &self.agent, &targets, &self.resolver);
+        let exposed: BTreeSet<u16> = routes.iter().map(|it| it.port).collect();
+        self.ports.set_exposed(exposed.clone());
+        is_complete &= self.networks.update(tasks, exposed).await;
         is_complete &= self.adopt().await;
-        // A local task with the same fixed port serves this host itself. Its backend may outlast it briefly, and
-        // the forwarder must not connect to its own listener.
+        // A local task with the same fixed port serves this host itself.
         let fixed = self.ports.fixed();
-        table.routes.retain(|route| {
-            let port = route.exposed.port;
-            let is_local = |it: &Backend| it.agent == self.agent && it.port == port;
-            !fixed.contains(&port) && !route.backends.iter().any(is_local)
-        });
-        let mut blocked = self.listeners.update(&table);
-        let active = match self.active().await {
+        let is_forwarded = |route: &&Route| !fixed.contains(&route.exposed.port);
+        let mut blocked = self
+            .listeners
+            .update(table.routes.iter().filter(is_forwarded));
+        let is_needed = !routes.is_empty() || !targets.is_empty();
+        let active = match self.active(is_needed).await {
             Ok(active) => active,
             Err(error) => {
                 // Refusing clients is better than leaving them in a backlog that nobody accepts from.
-                self.listeners = Listeners::default();
+                self.listeners.update(std::iter::empty());
                 let reason = format!("cannot start the forwarder: {error}");
                 let block = |port| BlockedPort {
                     port,
@@ -176,83 +267,70 @@ impl Supervisor {
                 None
             }
         };
+        // The accepted key comes last, and is the one that other hosts most likely have.
+        let keys = self.key.candidates().0.into_iter().rev();
+        let keys = keys
+            .map(|it| SecretValue(it.derive(KEY_LABEL).to_vec()))
+            .collect();
+        let current = Configuration {
+            routes,
+            targets,
+            keys,
+        };
         // ORDER: the new forwarder accepts before the old one stops.
         let mut names: Vec<String> = self.processes.keys().cloned().collect();
         names.sort_by_key(|name| Some(name) != active.as_ref());
         let successor = active.as_ref().and_then(|it| self.processes.get(it));
-        let can_relay = successor.is_some_and(|it| it.detects_remote_clients);
+        let none = Listeners::default();
+        let relay = if successor.is_some_and(|it| it.detects_remote_clients) {
+            &self.listeners
+        } else {
+            &none
+        };
         for name in names {
             let listeners = Some(&self.listeners).filter(|_| Some(&name) == active.as_ref());
             let Some(process) = self.processes.get_mut(&name) else {
                 continue;
             };
-            let relayed = (can_relay && !process.detects_remote_clients)
-                .then(|| relay_public_ports(&routes, &self.listeners));
-            let routes = relayed.as_ref().unwrap_or(&routes);
-            if let Err(error) = process.configure(routes, listeners).await {
+            let mut configuration = current.clone();
+            if !process.detects_remote_clients {
+                configuration.routes = routes::relay(table, &current.routes, relay);
+            }
+            if let Err(error) = process
+                .configure(configuration, listeners, &self.networks)
+                .await
+            {
                 log::debug!("cannot configure forwarder {name}: {error}");
                 self.processes.remove(&name);
                 is_complete = false;
             }
         }
-        self.set_blocked(blocked);
-        if is_complete && self.blocked.is_empty() {
-            Instant::NEVER
-        } else {
-            clock::now() + RETRY_INTERVAL
-        }
+        (blocked, is_complete)
     }
 
     fn set_blocked(&mut self, blocked: Vec<BlockedPort>) {
-        for BlockedPort { port, reason, .. } in
-            blocked.iter().filter(|it| !self.blocked.contains(it))
+        for BlockedPort {
+            port,
+            reason,
+            is_open,
+        } in blocked.iter().filter(|it| !self.blocked.contains(it))
         {
-            log::error!("cannot forward port {port}: {reason}; retrying every {RETRY_INTERVAL:?}");
+            if *is_open {
+                log::error!(
+                    "cannot close the task ports behind port {port} to other machines: {reason}"
+                );
+            } else {
+                log::error!(
+                    "cannot forward port {port}: {reason}; retrying every {RETRY_INTERVAL:?}"
+                );
+            }
         }
-        for BlockedPort { port, .. } in &self.blocked {
-            if blocked.iter().all(|it| it.port != *port) {
+        for BlockedPort { port, .. } in self.blocked.iter().filter(|it| !it.is_open) {
+            if blocked.iter().all(|it| it.port != *port || it.is_open) {
                 log::info!("port {port} is no longer blocked");
             }
         }
         self.blocked = blocked;
-    }
-
-    /// Returns the routes for the forwarder, and whether every backend has an address.
-    async fn resolve(&self, table: &RouteTable) -> (Vec<control::Route>, bool) {
-        let backends = table.routes.iter().flat_map(|route| &route.backends);
-        let remote = backends.filter(|it| it.agent != self.agent);
-        self.resolver
-            .refresh(remote.map(|it| it.host.as_str()).collect())
-            .await;
-        let mut is_complete = true;
-        let mut resolve = |backend: &Backend| {
-            let ip = self.address_of(backend);
-            is_complete &= ip.is_some();
-            Some(control::Backend {
-                address: Address((ip?.to_canonical(), backend.port).into()),
-                is_fallback: backend.is_fallback,
-                uses_proxy_protocol: backend.uses_proxy_protocol,
-            })
-        };
-        let routes = table.routes.iter().map(|route| control::Route {
-            port: route.exposed.port,
-            is_http: route.exposed.check.is_some(),
-            backends: route.backends.iter().filter_map(&mut resolve).collect(),
-        });
-        (routes.collect(), is_complete)
-    }
-
-    fn address_of(&self, backend: &Backend) -> Option<IpAddr> {
-        if backend.agent == self.agent {
-            return Some(Ipv4Addr::LOCALHOST.into());
-        }
-        let resolved = self.resolver.get(&backend.host);
-        let observed = backend.address.as_ref().and_then(|it| it.parse().ok());
-        // A name that resolves to loopback is correct only for another agent on this host.
-        resolved
-            .filter(|ip| !ip.is_loopback())
-            .or(observed)
-            .or(resolved)
     }
 
     /// Connects to running forwarders and takes their listeners. Returns whether all of them responded.
@@ -264,7 +342,7 @@ impl Supervisor {
             }
             match Process::adopt(&self.directory, &name).await {
                 Ok(Some((process, listeners))) => {
-                    self.listeners.adopt(listeners);
+                    self.listeners.adopt(listeners, process.link_port);
                     self.processes.insert(name, process);
                 }
                 Ok(None) => {}
@@ -278,8 +356,8 @@ impl Supervisor {
     }
 
     /// Returns the forwarder that gets the listeners, and starts it if necessary.
-    async fn active(&mut self) -> io::Result<Option<String>> {
-        if self.listeners.is_empty() {
+    async fn active(&mut self, is_needed: bool) -> io::Result<Option<String>> {
+        if !is_needed {
             return Ok(None);
         }
         match (self.start_current().await, self.processes.keys().next()) {
@@ -306,45 +384,32 @@ impl Supervisor {
         }
         Ok(name)
     }
+}
 
-    /// Logs the forwarders' warnings until one of them exits.
-    async fn next_exit(&mut self) {
-        let name = future::poll_fn(|context| {
-            let mut processes = self.processes.iter();
-            let exited = processes.find(|(_, it)| it.poll_exit(context).is_ready());
-            exited.map_or(Poll::Pending, |(name, _)| Poll::Ready(name.clone()))
-        });
-        let name = name.await;
-        if self
-            .processes
-            .remove(&name)
-            .is_some_and(|it| it.has_listeners())
-        {
-            log::error!(
-                "the forwarder exited unexpectedly; restarting it. {}",
-                process::stderr(&self.directory)
-            );
-        } else {
-            log::info!("the forwarder exited after its last connection");
-        }
+/// Logs the forwarders' warnings until one of them exits.
+async fn next_exit(processes: &mut BTreeMap<String, Process>, directory: &Path) {
+    let name = future::poll_fn(|context| {
+        let exited = processes
+            .iter()
+            .find(|(_, it)| it.poll_exit(context).is_ready());
+        exited.map_or(Poll::Pending, |(name, _)| Poll::Ready(name.clone()))
+    });
+    let name = name.await;
+    if processes.remove(&name).is_some_and(|it| it.has_listeners()) {
+        log::error!(
+            "the forwarder exited unexpectedly; restarting it. {}",
+            process::stderr(directory)
+        );
+    } else {
+        log::info!("the forwarder exited after its last connection");
     }
 }
 
-/// Returns the routes for a forwarder of 0.5.0, whose keep-alive clients may stay for days. Between two requests it
-/// moves them to the active forwarder, which treats them as remote.
-fn relay_public_ports(routes: &[control::Route], listeners: &Listeners) -> Vec<control::Route> {
-    let mut routes = routes.to_vec();
-    for route in routes.iter_mut().filter(|it| listeners.is_public(it.port)) {
-        // A PROXY header has the client's real address, which the relay would lose.
-        if !route.backends.iter().any(|it| it.uses_proxy_protocol) {
-            route.backends = vec![control::Backend {
-                address: Address((control::RELAY, route.port).into()),
-                is_fallback: false,
-                uses_proxy_protocol: false,
-            }];
-        }
-    }
-    routes
+fn create_directory(directory: &Path) -> io::Result<()> {
+    DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(directory)
 }
 
 fn load(directory: &Path) -> Option<RouteTable> {

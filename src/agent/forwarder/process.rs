@@ -1,20 +1,22 @@
 //! The agent's connection to one forwarder process.
 
 use super::listeners::Listeners;
+use super::local::{Networks, Targets};
 use crate::os;
 use aurora_forwarder::control::{
     self, BACKENDS_PER_MESSAGE, LISTENERS_PER_MESSAGE, Message, Route,
 };
 use aurora_forwarder::dummy;
+use aurora_model::{SecretValue, TaskId};
 use aurora_net::rt;
 use futures_lite::future;
 use smol::Async;
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, File};
 use std::io;
 use std::io::ErrorKind::{ConnectionRefused, ConnectionReset, UnexpectedEof};
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::task::{Context, Poll, ready};
@@ -24,22 +26,29 @@ const SOCKET_SUFFIX: &str = ".sock";
 const STDERR_FILE: &str = "stderr";
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// What a forwarder needs besides its sockets.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Configuration {
+    pub(super) routes: Vec<Route>,
+    pub(super) targets: Targets,
+    pub(super) keys: Vec<SecretValue>,
+}
+
 /// A running forwarder. Dropping this leaves it running.
 pub(super) struct Process {
     socket: Async<OwnedFd>,
     /// False for 0.5.0, which connects from loopback for every client.
     pub(super) detects_remote_clients: bool,
-    /// The configuration that was last sent.
-    sent: Option<(Vec<Route>, Vec<SocketAddr>)>,
+    /// The port on which it accepted links when the agent connected.
+    pub(super) link_port: Option<u16>,
+    /// The configuration, listeners and networks that were last sent.
+    sent: Option<(Configuration, Vec<SocketAddr>, Vec<TaskId>)>,
 }
 
 impl Process {
     /// Starts a forwarder, which daemonizes.
     pub(super) async fn start(executable: &Path, directory: &Path, name: &str) -> io::Result<Self> {
-        DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(directory)?;
+        super::create_directory(directory)?;
         let listener = with_short_path(directory, name, control::bind)?;
         let socket = with_short_path(directory, name, control::connect)?;
         let mut command = Command::new(std::path::absolute(executable)?);
@@ -81,16 +90,18 @@ impl Process {
 
     async fn read_greeting(socket: OwnedFd) -> io::Result<(Self, Vec<TcpListener>)> {
         let (socket, mut listeners) = (Async::new(socket)?, Vec::new());
-        let mut detects_remote_clients = false;
+        let (mut detects_remote_clients, mut link_port) = (false, None);
         loop {
             match with_timeout(socket.read_with(|it| control::receive(it, &mut listeners))).await? {
                 Message::Commit => break,
+                Message::LinkPort(port) => link_port = Some(port),
                 message => detects_remote_clients |= message == Message::DetectsRemoteClients,
             }
         }
         let process = Self {
             socket,
             detects_remote_clients,
+            link_port,
             sent: None,
         };
         Ok((process, listeners))
@@ -99,23 +110,49 @@ impl Process {
     pub(super) fn has_listeners(&self) -> bool {
         self.sent
             .as_ref()
-            .is_some_and(|(_, addresses)| !addresses.is_empty())
+            .is_some_and(|(_, addresses, _)| !addresses.is_empty())
     }
 
-    /// Replaces the forwarder's routes and listeners.
+    /// Replaces the forwarder's configuration. Without `listeners`, it only serves the connections that it has.
     pub(super) async fn configure(
         &mut self,
-        routes: &[Route],
+        configuration: Configuration,
         listeners: Option<&Listeners>,
+        networks: &Networks,
     ) -> io::Result<()> {
         let (addresses, sockets): (Vec<_>, Vec<_>) = listeners
             .into_iter()
             .flat_map(Listeners::iter)
             .map(|(address, socket)| (*address, socket.as_fd()))
             .unzip();
-        let configuration = Some((routes.to_vec(), addresses));
-        if configuration == self.sent {
+        let next = (
+            configuration,
+            addresses,
+            networks.0.keys().cloned().collect(),
+        );
+        if Some(&next) == self.sent.as_ref() {
             return Ok(());
+        }
+        let Configuration {
+            routes,
+            targets,
+            keys,
+        } = &next.0;
+        self.send(&Message::Keys(keys.clone()), &[]).await?;
+        for ((_, port), backend) in targets {
+            self.send(&Message::Target((*port, backend.clone())), &[])
+                .await?;
+        }
+        for (task, network) in &networks.0 {
+            let files = [network.namespace.as_fd(), network.listener.as_fd()];
+            self.send(
+                &Message::Network(task.clone()),
+                &files[..1 + usize::from(listeners.is_some())],
+            )
+            .await?;
+        }
+        if let Some(port) = listeners.and_then(|it| it.link_port) {
+            self.send(&Message::LinkPort(port), &[]).await?;
         }
         for route in routes {
             for start in (0..route.backends.len().max(1)).step_by(BACKENDS_PER_MESSAGE) {
@@ -129,7 +166,7 @@ impl Process {
             self.send(&Message::Listeners, part).await?;
         }
         self.send(&Message::Commit, &[]).await?;
-        self.sent = configuration;
+        self.sent = Some(next);
         Ok(())
     }
 
@@ -144,7 +181,7 @@ impl Process {
     /// Logs the forwarder's warnings. Ready once it has exited.
     pub(super) fn poll_exit(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         loop {
-            match control::receive(&self.socket, &mut Vec::new()) {
+            match control::receive(&self.socket, &mut Vec::<OwnedFd>::new()) {
                 Ok(Message::Warning(text)) => log::warn!("forwarder: {}", text.escape_debug()),
                 Ok(Message::NoSource(backend)) => provide_source(backend.0.ip()),
                 Ok(_) => {}

@@ -395,7 +395,12 @@ impl TaskDirectory {
 
     /// Returns why the last probe failed, while the task is starting or not ready.
     pub(super) fn read_last_probe(&self) -> Option<String> {
-        readiness::last_probe(&fs::read(self.path.join(paths::READINESS)).ok()?)
+        readiness::last_probe(&self.read_readiness_file())
+    }
+
+    /// Returns no bytes if the task has no such file.
+    pub(super) fn read_readiness_file(&self) -> Vec<u8> {
+        fs::read(self.path.join(paths::READINESS)).unwrap_or_default()
     }
 
     /// Whether an executor holds the lock. Must not be called while one is being started.

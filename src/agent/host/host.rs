@@ -4,6 +4,7 @@ use super::config::HostConfig;
 use super::directory::{History, TaskDirectory, to_report};
 use super::disk_space::DiskSpaceMonitor;
 use super::error::{HostError, LaunchError, UnknownTask};
+use super::exposed::ExposedTasks;
 use super::identity::{self, file_error};
 use super::local_task::LocalTask;
 use super::missing_users::MissingUsers;
@@ -137,6 +138,11 @@ impl TaskHost {
         }
         let last = verdict.as_ref().or(states.last());
         let is_terminal = last.is_some_and(|last| to_report(&task, last).state.is_terminal());
+        if let Some(order) = order.as_ref().filter(|_| !is_terminal) {
+            // ORDER: before its reports, and before the forwarder is configured.
+            self.shared.exposed.add(&task, order, &directory);
+            self.shared.exposed.refresh(&task, &directory, &mut history);
+        }
         let Some(woken) = self.register(&task, &directory, last) else {
             log::error!("{} is a duplicate directory of task {task}", path.display());
             return Ok(None);
@@ -240,6 +246,11 @@ impl TaskHost {
     /// Returns the monitor of ports that other programs hold.
     pub(crate) fn ports(&self) -> PortMonitor {
         self.shared.ports.clone()
+    }
+
+    /// Returns the tasks that the forwarder serves.
+    pub(crate) fn exposed_tasks(&self) -> ExposedTasks {
+        self.shared.exposed.clone()
     }
 
     /// Returns this agent's ID, which is generated once and stored in the work directory.

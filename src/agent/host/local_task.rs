@@ -82,7 +82,11 @@ impl LocalTask {
 
     /// Publishes new states from the checkpoint. Returns whether the task has terminated.
     pub(super) async fn publish_updates(&mut self) -> io::Result<bool> {
-        for record in self.directory.read_history(&mut self.history)? {
+        let records = self.directory.read_history(&mut self.history)?;
+        self.shared
+            .exposed
+            .refresh(&self.id, &self.directory, &mut self.history);
+        for record in records {
             let report = to_report(&self.id, &record);
             if report.state.is_terminal() {
                 // No process of a task may survive its terminal report.

@@ -42,6 +42,7 @@ mod exec;
     clippy::module_inception,
     reason = "the module's main type has its own file"
 )]
+mod exposed;
 mod host;
 mod identity;
 mod launch;
@@ -69,6 +70,7 @@ pub(crate) use directory::TaskDirectory;
 pub use disk_space::DiskSpaceMonitor;
 pub use error::{HostError, LaunchError, UnknownTask};
 pub(crate) use exec::{CommandLaunch, ExecMethod};
+pub(crate) use exposed::{ExposedTask, ExposedTasks};
 pub use host::TaskHost;
 pub use identity::{clear_fence, has_fence, stored_agent_id};
 pub use missing_users::MissingUsers;

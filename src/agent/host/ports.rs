@@ -95,6 +95,17 @@ impl PortMonitor {
         }
     }
 
+    /// The ports of tasks that may have started.
+    pub(crate) fn claimed(&self) -> BTreeSet<u16> {
+        self.claims
+            .lock()
+            .tasks
+            .values()
+            .flatten()
+            .copied()
+            .collect()
+    }
+
     pub(crate) fn fixed(&self) -> BTreeSet<u16> {
         self.fixed.lock().values().flatten().copied().collect()
     }

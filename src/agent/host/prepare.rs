@@ -47,6 +47,10 @@ pub(super) async fn prepare(task: &LocalTask) -> io::Result<Prepared> {
     if let Some(end) = claim_fixed_ports(task, &order).await {
         return Ok(end);
     }
+    task.shared.exposed.add(&task.id, &order, &task.directory);
+    if !order.ports.is_empty() {
+        task.shared.exposed.wait_until_applied().await;
+    }
     // Last, so that a task that fails earlier does not pin its instance.
     if let Some(end) = data::prepare(task, &order).await {
         return Ok(end);

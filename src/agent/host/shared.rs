@@ -7,6 +7,7 @@ use super::directory::TaskDirectory;
 use super::disk_space::DiskSpaceMonitor;
 use super::ended::EndedLog;
 use super::error::HostError;
+use super::exposed::ExposedTasks;
 use super::identity::{self, file_error};
 use super::layout::{Layout, create_directory};
 use super::lingering::Lingering;
@@ -67,6 +68,7 @@ pub(super) struct Shared {
     pub(super) lingering: Lingering,
     pub(super) missing_users: MissingUsers,
     pub(super) ports: PortMonitor,
+    pub(super) exposed: ExposedTasks,
     pub(super) limiter: Limiter,
     pub(super) usage: UsageTracker,
     /// Limits concurrent fetches, as each occupies a thread.
@@ -157,6 +159,7 @@ impl Shared {
             lingering: Lingering::default(),
             missing_users: MissingUsers::default(),
             ports: PortMonitor::default(),
+            exposed: ExposedTasks::default(),
             fetches: Arc::new(Semaphore::new(FETCHES_MAX)),
             cache: open_cache(&config, &agent_id),
             docker: Docker::new(&config.containers),
@@ -236,6 +239,7 @@ impl Shared {
         let update = |entry: &mut Entry| {
             let is_new = report.sequence > entry.report.sequence;
             if is_new {
+                self.exposed.note_report(report);
                 entry.report = TaskReport {
                     has_data: entry.report.has_data,
                     ..report.clone()

@@ -88,6 +88,7 @@ impl Watch {
         self.run_to_end().await;
         shared.limiter.end(&id);
         shared.usage.remove(&id);
+        shared.exposed.remove(&id);
         shared.lingering.remove(&id);
         rt::unblock(move || {
             container::clean_up(&shared, directory.path());

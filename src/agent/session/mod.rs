@@ -114,6 +114,8 @@ pub struct SessionConfig {
     pub revocable: Resources,
     /// The observer's port.
     pub observer: ObserverPort,
+    /// The port on which the forwarder accepts links.
+    pub link_port: Option<u16>,
     /// Timeouts and intervals.
     pub timing: Timing,
 }
@@ -377,8 +379,8 @@ pub fn hello<R: TaskRunner>(runner: &R, config: &SessionConfig, offering: &Offer
             observer: config.observer,
             missing_users: offering.missing_users.clone(),
             version: version::version().to_owned(),
-            link_port: None,
             obstacles: offering.support.obstacles.clone(),
+            link_port: config.link_port,
         },
         waits_for_leader: true,
         accepts_membership: true,

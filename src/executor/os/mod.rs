@@ -1,4 +1,4 @@
-//! The executor's system call wrappers. This and `agent::os` are the only modules with unsafe code.
+//! The executor's system call wrappers. Only modules named `os` have unsafe code.
 #![expect(
     unsafe_code,
     reason = "the safe wrappers for fork and wait lack required features"

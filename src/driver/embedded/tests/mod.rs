@@ -224,6 +224,7 @@ fn config(schedulers: &[SocketAddr], session: u64) -> SessionConfig {
         timing: timing(),
         revocable: Resources::default(),
         observer: aurora_model::ObserverPort::Default,
+        link_port: None,
     }
 }
 

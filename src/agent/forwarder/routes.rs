@@ -1,0 +1,144 @@
+//! Translates the leader's route table for the forwarder.
+
+use super::listeners::Listeners;
+use super::local::Targets;
+use super::resolver::Resolver;
+use aurora_forwarder::control;
+use aurora_model::AgentId;
+use aurora_protocol::routes::{Backend, RouteTable};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr};
+
+/// Completes the backends whose agent the leader does not know, from the previous table. Others are dropped, because
+/// their traffic could only go in clear text.
+pub(super) fn inherit_links(table: &mut RouteTable, previous: Option<&RouteTable>, own: &AgentId) {
+    let known = previous
+        .iter()
+        .flat_map(|it| &it.routes)
+        .flat_map(|it| it.all_backends());
+    let known: BTreeMap<_, _> = known.map(|it| (&it.agent, it.link_port)).collect();
+    let complete = |it: &mut Backend| {
+        if it.is_agent_unknown && it.agent != *own {
+            let Some(port) = known.get(&it.agent) else {
+                return false;
+            };
+            it.link_port = *port;
+        }
+        true
+    };
+    for route in &mut table.routes {
+        route.backends.retain_mut(complete);
+        route.linked.retain_mut(complete);
+    }
+}
+
+/// Returns the other hosts that the table names.
+pub(super) fn hosts<'a>(table: &'a RouteTable, own: &AgentId) -> BTreeSet<&'a str> {
+    let backends = table
+        .routes
+        .iter()
+        .flat_map(|it| it.all_backends())
+        .map(|it| (&it.agent, &it.host));
+    let peers = table
+        .routes
+        .iter()
+        .flat_map(|it| &it.peers)
+        .map(|it| (&it.agent, &it.host));
+    let others = backends.chain(peers).filter(|(agent, _)| *agent != own);
+    others.map(|(_, host)| host.as_str()).collect()
+}
+
+/// Returns the addresses of the hosts that may reach the task ports behind an exposed port.
+pub(super) fn peers(table: &RouteTable, port: u16, resolver: &Resolver) -> BTreeSet<IpAddr> {
+    let routes = table.routes.iter().filter(|it| it.exposed.port == port);
+    let addresses = routes
+        .flat_map(|it| &it.peers)
+        .flat_map(|peer| [resolver.get(&peer.host), observed(&peer.address)]);
+    addresses.flatten().filter(|it| !it.is_loopback()).collect()
+}
+
+fn observed(address: &Option<String>) -> Option<IpAddr> {
+    address.as_ref()?.parse().ok()
+}
+
+/// Returns the routes for the forwarder, and whether every backend has an address. This host's own tasks count only
+/// while they are among its `targets`, whatever the table says.
+pub(super) fn resolve(
+    table: &RouteTable,
+    own: &AgentId,
+    targets: &Targets,
+    resolver: &Resolver,
+) -> (Vec<control::Route>, bool) {
+    let mut is_complete = true;
+    let mut routes = Vec::new();
+    for route in &table.routes {
+        let port = route.exposed.port;
+        let linked = route
+            .linked
+            .iter()
+            .filter(|it| it.agent == *own || it.link_port.is_some());
+        let backends = route.backends.iter().chain(linked).filter_map(|backend| {
+            let base = if backend.agent == *own {
+                targets.get(&(backend.task.clone(), port))?.clone()
+            } else {
+                let resolved = resolver.get(&backend.host);
+                // A name that resolves to loopback is correct only for another agent on this host.
+                let ip = resolved
+                    .filter(|ip| !ip.is_loopback())
+                    .or(observed(&backend.address))
+                    .or(resolved);
+                is_complete &= ip.is_some();
+                control::Backend {
+                    task: Some(backend.task.clone()),
+                    link_port: backend.link_port,
+                    ..control::Backend::at((ip?.to_canonical(), backend.port).into())
+                }
+            };
+            Some(control::Backend {
+                is_fallback: backend.is_fallback,
+                uses_proxy_protocol: backend.uses_proxy_protocol,
+                ..base
+            })
+        });
+        routes.push(control::Route {
+            port,
+            is_http: route.exposed.check.is_some(),
+            backends: backends.collect(),
+        });
+    }
+    (routes, is_complete)
+}
+
+/// Returns the routes for a forwarder of 0.5.0, whose keep-alive clients may stay for days. Between two requests it
+/// moves them to the active forwarder, which treats those of public ports as remote.
+pub(super) fn relay(
+    table: &RouteTable,
+    routes: &[control::Route],
+    listeners: &Listeners,
+) -> Vec<control::Route> {
+    let mut routes = routes.to_vec();
+    for (route, original) in routes.iter_mut().zip(&table.routes) {
+        // A PROXY header has the client's real address, which the relay would lose.
+        let has_header = route.backends.iter().any(|it| it.uses_proxy_protocol);
+        match listeners.is_public(route.port).filter(|_| !has_header) {
+            Some(is_public) => {
+                let ip = if is_public {
+                    control::RELAY
+                } else {
+                    Ipv4Addr::LOCALHOST
+                };
+                route.backends = vec![control::Backend::at((ip, route.port).into())];
+            }
+            None => {
+                let is_linked = |it: &control::Backend| {
+                    original
+                        .linked
+                        .iter()
+                        .any(|linked| Some(&linked.task) == it.task.as_ref())
+                };
+                route.backends.retain(|it| !is_linked(it));
+            }
+        }
+    }
+    routes
+}

@@ -1,0 +1,146 @@
+//! The tasks of this host that have exposed ports or a private network, for the forwarder's supervisor.
+
+use super::directory::{History, TaskDirectory};
+use aurora_base::sync::Mutex;
+use aurora_executor::readiness;
+use aurora_model::{ExposedPort, TaskId, TaskReport, TaskState};
+use aurora_net::rt::{self, Notified, Notify};
+use aurora_protocol::order::Order;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long a task's start waits for the supervisor, which may be waiting for a forwarder that does not respond.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// One such task.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ExposedTask {
+    /// Each exposed port, with the task's port behind it.
+    pub(crate) ports: Vec<(ExposedPort, u16)>,
+    pub(crate) is_ready: bool,
+    pub(crate) is_terminal: bool,
+    /// The task's ports whose readiness probe has succeeded on `::1`.
+    pub(crate) ipv6_ports: Vec<u16>,
+    pub(crate) is_private: bool,
+    pub(crate) directory: PathBuf,
+    /// The host PID of its executor, if it has a private network.
+    pub(crate) executor: Option<i32>,
+}
+
+/// Clones share one state.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ExposedTasks(Arc<(Mutex<State>, Notify, Notify)>);
+
+#[derive(Debug, Default)]
+struct State {
+    tasks: BTreeMap<TaskId, ExposedTask>,
+    version: u64,
+    /// The version that the firewall and the forwarder have; `None` without a supervisor.
+    applied: Option<u64>,
+}
+
+impl ExposedTasks {
+    pub(super) fn add(&self, task: &TaskId, order: &Order, directory: &TaskDirectory) {
+        let number = |it: &ExposedPort| {
+            Some((
+                it.clone(),
+                order.ports.iter().find(|port| port.0 == it.name)?.1,
+            ))
+        };
+        let new = ExposedTask {
+            ports: order.runtime.expose.iter().filter_map(number).collect(),
+            is_ready: false,
+            is_terminal: false,
+            ipv6_ports: Vec::new(),
+            is_private: order.runtime.has_private_network(),
+            directory: directory.path().to_owned(),
+            executor: None,
+        };
+        if new.is_private || !new.ports.is_empty() {
+            self.change(|tasks| tasks.insert(task.clone(), new).is_none());
+        }
+    }
+
+    pub(super) fn remove(&self, task: &TaskId) {
+        self.change(|tasks| tasks.remove(task).is_some());
+    }
+
+    pub(super) fn note_report(&self, report: &TaskReport) {
+        self.update(&report.task, |it| {
+            it.is_ready = report.state == TaskState::Running && !report.is_unready;
+            it.is_terminal = report.state.is_terminal();
+        });
+    }
+
+    /// Reads what a running executor has recorded.
+    pub(super) fn refresh(&self, task: &TaskId, directory: &TaskDirectory, history: &mut History) {
+        if self.0.0.lock().tasks.contains_key(task) {
+            let executor = history.executor(directory).map(|(pid, _)| pid);
+            let ipv6_ports = readiness::ipv6_ports(&directory.read_readiness_file());
+            self.update(task, |it| {
+                (it.executor, it.ipv6_ports) = (executor.filter(|_| it.is_private), ipv6_ports)
+            });
+        }
+    }
+
+    fn update(&self, task: &TaskId, update: impl FnOnce(&mut ExposedTask)) {
+        self.change(|tasks| {
+            tasks.get_mut(task).is_some_and(|it| {
+                let before = it.clone();
+                update(it);
+                *it != before
+            })
+        });
+    }
+
+    fn change(&self, has_changed: impl FnOnce(&mut BTreeMap<TaskId, ExposedTask>) -> bool) {
+        let (state, changed, _) = &*self.0;
+        let mut state = state.lock();
+        if has_changed(&mut state.tasks) {
+            state.version += 1;
+            changed.notify_all();
+        }
+    }
+
+    /// Waits until all changes so far are applied. A task may then listen: its ports are closed, and the forwarder no
+    /// longer sends the clients of an earlier task to them.
+    pub(super) async fn wait_until_applied(&self) {
+        let (state, _, applied) = &*self.0;
+        let wanted = state.lock().version;
+        let waiting = async {
+            loop {
+                let change = applied.listen();
+                if state.lock().applied.is_none_or(|it| it >= wanted) {
+                    return;
+                }
+                change.await;
+            }
+        };
+        rt::timeout(APPLY_TIMEOUT, waiting)
+            .await
+            .unwrap_or_default();
+    }
+
+    /// Returns the tasks and their version.
+    pub(crate) fn snapshot(&self) -> (BTreeMap<TaskId, ExposedTask>, u64) {
+        let state = self.0.0.lock();
+        (state.tasks.clone(), state.version)
+    }
+
+    /// Completes when the tasks change.
+    pub(crate) fn next_change(&self) -> Notified {
+        self.0.1.listen()
+    }
+
+    pub(crate) fn is_applied(&self) -> bool {
+        let state = self.0.0.lock();
+        state.applied == Some(state.version)
+    }
+
+    pub(crate) fn set_applied(&self, version: u64) {
+        self.0.0.lock().applied = Some(version);
+        self.0.2.notify_all();
+    }
+}
