@@ -46,6 +46,11 @@ groups:
         annotations:
           summary: "An exposed port of {{ $labels.subject }} is blocked"
           description: *doctor
+      - alert: AuroraPortOpen
+        expr: max without (instance) (aurora_problem{kind="port_open"})
+        annotations:
+          summary: "A task port of {{ $labels.subject }} is open to other machines"
+          description: *doctor
       - alert: AuroraSharedMemoryAtRisk
         expr: max without (instance) (aurora_problem{kind="shared_memory_at_risk"})
         annotations:

@@ -72,6 +72,8 @@ BuildArch:      noarch
 Summary:        Agent service for the Aurora job scheduler
 Group:          System Environment/Daemons
 Requires:       aurora-tools = %{version}-%{release}
+Recommends:     nftables
+Recommends:     slirp4netns
 
 %description executor
 The service and configuration of the agent, which starts an executor for each
@@ -323,6 +325,8 @@ fi
 %ghost %attr(0644, root, root) /etc/aurora/public-reads
 %ghost %attr(0644, root, root) /etc/aurora/unprotected
 %ghost %attr(0644, root, root) /etc/aurora/unrotated-task-logs
+%ghost %attr(0644, root, root) /etc/aurora/open-task-ports
+%ghost %attr(0644, root, root) /etc/aurora/host-networks
 /usr/bin/aurora-scheduler-startup
 %dir %{init_dir}
 %{init_dir}/aurora-scheduler

@@ -2,7 +2,7 @@
 
 use super::respond::Handled;
 use super::respond::{self};
-use super::{Api, Origin, Outcome, update_changes, validate};
+use super::{Api, Origin, Outcome, update_changes};
 use aurora_domain::validate::check_runnable;
 use aurora_engine::command::{Command, SubmitError};
 use aurora_thrift::convert;
@@ -23,7 +23,7 @@ impl Api {
 
     pub(super) async fn create_job(&self, origin: Origin<'_>, args: CreateJob) -> Handled {
         let description = respond::required(args.description.as_ref(), "description")?;
-        let job = validate::job(&self.config.rules, description)?;
+        let job = self.validate_job(description)?;
         self.check_exposed_ports(&job.task)?;
         if job.cron_schedule.is_some() {
             return Err(respond::invalid(

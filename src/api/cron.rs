@@ -2,7 +2,7 @@
 
 use super::respond::Handled;
 
-use super::{Api, Origin, respond, validate};
+use super::{Api, Origin, respond};
 use aurora_domain::cron::Schedule;
 use aurora_domain::validate::check_runnable;
 use aurora_engine::command::Command;
@@ -20,7 +20,7 @@ impl Api {
     ) -> Handled {
         let description = respond::required(description.as_ref(), "description")?;
         respond::asserted_key(description.key.as_ref())?;
-        let job = validate::job(&self.config.rules, description)?;
+        let job = self.validate_job(description)?;
         self.check_exposed_ports(&job.task)?;
         // The engine rejects an empty schedule with upstream's message.
         if let Some(text) = job.cron_schedule.as_deref().filter(|text| !text.is_empty())

@@ -1,7 +1,7 @@
 //! `populateJobConfig` with `dryRun`: the checks of submitting a job, without submitting it.
 
+use super::Api;
 use super::respond::{self, ReadResult};
-use super::{Api, validate};
 use aurora_base::clock;
 use aurora_domain::cron::Schedule;
 use aurora_engine::command::{Command, UpdateCommand};
@@ -17,7 +17,7 @@ impl Api {
     pub(super) async fn dry_run(&self, args: &PopulateJobConfig) -> ReadResult {
         let description = respond::required(args.description.as_ref(), "description")?;
         let description = without_files(description);
-        let job = validate::job(&self.config.rules, &description)?;
+        let job = self.validate_job(&description)?;
         let (task, count) = (Arc::clone(&job.task), job.instance_count);
         let command = self.submission(job, description, args)?;
         let tables = self.scheduler.read().await?;

@@ -1,12 +1,13 @@
 //! Decides whether a job may expose its ports, and reports the hosts that cannot serve them.
 
-use super::Api;
+use super::{Api, validate};
 use aurora_domain::validate::{Invalid, reject};
 use aurora_engine::check_port_conflicts;
 use aurora_engine::view::{AgentView, View};
-use aurora_model::{Capability, ExposedPort, ObserverPort, TaskConfig};
-use aurora_thrift::api::JobProblemKind;
+use aurora_model::{Capability, ExposedPort, Network, ObserverPort, TaskConfig};
+use aurora_thrift::api::{JobConfiguration, JobProblemKind};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 const FIRST_UNPRIVILEGED_PORT: u16 = 1_024;
 const DEFAULT_OBSERVER_PORT: u16 = 1_338;
@@ -18,6 +19,8 @@ pub struct ExposeRules {
     pub privileged: BTreeSet<(String, u16)>,
     /// The ports of the scheduler.
     pub reserved: BTreeSet<u16>,
+    /// Whether a new job that runs an image as built gets a private network (`-private_image_networks`).
+    pub has_private_networks: bool,
 }
 
 impl ExposeRules {
@@ -80,7 +83,7 @@ impl ExposeRules {
                 ObserverPort::At(port) => Some(port),
                 ObserverPort::Disabled => None,
             };
-            if observer == Some(port) {
+            if observer == Some(port) || agent.profile.link_port == Some(port) {
                 return taken(&format!("the agent on {host} listens on it"));
             }
         }
@@ -89,6 +92,37 @@ impl ExposeRules {
 }
 
 impl Api {
+    /// Validates a job, and fills in its defaults.
+    pub(super) fn validate_job(
+        &self,
+        description: &JobConfiguration,
+    ) -> Result<aurora_model::JobConfiguration, Invalid> {
+        let mut job = validate::job(&self.config.rules, description)?;
+        self.choose_network(Arc::make_mut(&mut job.task));
+        Ok(job)
+    }
+
+    /// Applies the cluster's default network. A job that was stored without one keeps its host's.
+    pub(super) fn choose_network(&self, config: &mut TaskConfig) {
+        let is_undecided =
+            |it: &TaskConfig| it.runtime.image_process.is_some() && it.runtime.network.is_none();
+        if !self.config.expose.has_private_networks
+            || !is_undecided(config)
+            || config.container.is_docker()
+        {
+            return;
+        }
+        let tables = self.scheduler.tables();
+        let stored = tables.job_record(&config.job);
+        let is_stored = stored.is_some_and(|it| {
+            let task = &it.current().job.task;
+            is_undecided(task) && !task.container.is_docker()
+        });
+        if !is_stored && tables.level() >= Network::LEVEL {
+            config.runtime.network = Some(Network::Private);
+        }
+    }
+
     /// Checks the exposed ports of a job that is planned or submitted.
     pub(super) fn check_exposed_ports(&self, config: &TaskConfig) -> Result<(), Invalid> {
         let exposed = config.runtime.expose.iter().map(|it| it.port);

@@ -34,7 +34,9 @@ impl Api {
     }
 
     pub(super) async fn get_problems(&self, caller: &Caller) -> ReadResult {
-        let problems = if self.scheduler.read().await.is_ok() {
+        let mut notes = Vec::new();
+        let problems = if let Ok(tables) = self.scheduler.read().await {
+            notes = health::ports::open_ports(&tables, &self.scheduler.view());
             // The caller may be verifying a fix, which the regular reports would show only after a minute.
             self.scheduler.usage().refresh();
             self.health.problems()
@@ -45,7 +47,9 @@ impl Api {
         let problems = self
             .visible_problems(caller, problems.iter().collect())
             .await?;
-        Ok(respond::found(GetProblemsResult { problems }))
+        let notes = notes.iter().map(|it| &it.problem).collect();
+        let notes = self.visible_problems(caller, notes).await?;
+        Ok(respond::found(GetProblemsResult { problems, notes }))
     }
 
     /// Converts problems, without the details that the read policy hides from `caller`.

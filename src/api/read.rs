@@ -2,7 +2,7 @@
 
 use super::query::{fetch, show, task_query};
 use super::respond::{self, Listing, ReadResult};
-use super::{Api, redact, validate};
+use super::{Api, redact};
 use aurora_access::Caller;
 use aurora_domain::validate::Invalid;
 use aurora_model::{Quota, ScheduleStatus, ScheduledTask};
@@ -133,11 +133,10 @@ impl Api {
 
     pub(super) async fn populate_job_config(&self, args: &PopulateJobConfig) -> ReadResult {
         let description = respond::required(args.description.as_ref(), "description")?;
-        let mut job =
-            validate::job(&self.config.rules, description).map_err(|invalid| Invalid {
-                message: format!("Invalid configuration: {invalid}"),
-                ..invalid
-            })?;
+        let mut job = self.validate_job(description).map_err(|invalid| Invalid {
+            message: format!("Invalid configuration: {invalid}"),
+            ..invalid
+        })?;
         self.check_exposed_ports(&job.task)?;
         self.resolve_secrets(&mut job.task).await?;
         Ok(respond::found(PopulateJobResult {

@@ -84,7 +84,8 @@ impl Api {
         }
         let metadata = convert::metadata(&request.metadata);
         check_metadata(&metadata)?;
-        let config = validate::task(&self.config.rules, config, count)?;
+        let mut config = validate::task(&self.config.rules, config, count)?;
+        self.choose_network(&mut config);
         self.check_exposed_ports(&config)?;
         Ok(UpdateRequest {
             config: Arc::new(config),

@@ -287,7 +287,10 @@ impl Session<'_> {
 
     fn start_scheduler(&mut self) -> Result<(), Failure> {
         self.set_status("starting the scheduler");
+        let is_root = nix::unistd::geteuid().is_root();
         let args = [
+            format!("-close_task_ports={is_root}"),
+            format!("-private_image_networks={is_root}"),
             "-cluster_name=local".to_owned(),
             "-ip=127.0.0.1".to_owned(),
             "-hostname=127.0.0.1".to_owned(),

@@ -84,6 +84,8 @@ pub enum ProblemKind {
     InstancesMissing,
     /// A host cannot listen on an exposed port.
     PortBlocked,
+    /// Other machines can reach the task port behind an exposed port.
+    PortOpen,
     /// logind may have deleted the shared memory of a running task, or may do so.
     SharedMemoryAtRisk,
     /// The last run of a cron job failed.
@@ -108,7 +110,7 @@ pub enum ProblemKind {
 
 impl ProblemKind {
     /// All kinds, in order.
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 19] = [
         Self::NoLeader,
         Self::QuorumAtRisk,
         Self::MemberDown,
@@ -117,6 +119,7 @@ impl ProblemKind {
         Self::CrashLoop,
         Self::InstancesMissing,
         Self::PortBlocked,
+        Self::PortOpen,
         Self::SharedMemoryAtRisk,
         Self::CronFailed,
         Self::CronMissed,
@@ -140,6 +143,7 @@ impl ProblemKind {
             Self::CrashLoop => "crash_loop",
             Self::InstancesMissing => "instances_missing",
             Self::PortBlocked => "port_blocked",
+            Self::PortOpen => "port_open",
             Self::SharedMemoryAtRisk => "shared_memory_at_risk",
             Self::CronFailed => "cron_failed",
             Self::CronMissed => "cron_missed",
@@ -249,6 +253,7 @@ tagged_enum! {
         0 NoLeader, 1 QuorumAtRisk, 2 MemberDown, 3 HostDown, 4 LowDisk, 5 CrashLoop, 6 InstancesMissing,
         7 PortBlocked, 8 CronFailed, 9 CronMissed, 10 RunFailed, 11 Rollback, 12 BackupStale, 13 ClockSkew,
         14 VersionSkew, 15 CertificateExpiring, 16 NotificationFailed, 17 SharedMemoryAtRisk since 6,
+        18 PortOpen since 6,
     }
     Severity { 0 Critical, 1 Warning }
     Subject { 0 Cluster, 1 Member(address), 2 Host(name), 3 Job(job) }

@@ -41,6 +41,9 @@ pub enum Network {
 }
 
 impl Network {
+    /// The feature level that introduced it.
+    pub const LEVEL: u32 = 6;
+
     /// The name in job files and the API.
     pub fn name(self) -> &'static str {
         match self {

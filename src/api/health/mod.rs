@@ -9,6 +9,7 @@ mod instances;
 mod jobs;
 mod message;
 mod outcomes;
+pub(crate) mod ports;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -162,6 +163,10 @@ pub struct Evaluation {
 pub fn evaluate(facts: &Facts<'_>) -> Evaluation {
     let mut findings = cluster::findings(facts);
     findings.extend(jobs::findings(facts));
+    // Otherwise the operator has left them open, which is worth only a note.
+    if facts.view.closes_task_ports {
+        findings.extend(ports::open_ports(facts.tables, facts.view));
+    }
     findings.sort_by_cached_key(|it| (it.problem.key(), it.problem.severity));
     findings.dedup_by_key(|it| it.problem.key());
     let unknown = facts.open.iter().filter(|key| is_unknown(facts, key));
@@ -179,7 +184,7 @@ fn is_unknown(facts: &Facts<'_>, (kind, subject): &ProblemKey) -> bool {
             is_new_leader || matches!(subject, Subject::Host(it) if cluster::is_lost(facts, it))
         }
         K::CrashLoop | K::InstancesMissing | K::PortBlocked | K::VersionSkew => is_new_leader,
-        K::NotificationFailed | K::SharedMemoryAtRisk => is_new_leader,
+        K::NotificationFailed | K::PortOpen | K::SharedMemoryAtRisk => is_new_leader,
         K::NoLeader | K::QuorumAtRisk | K::MemberDown | K::HostDown | K::BackupStale => false,
         K::CronFailed | K::CronMissed | K::RunFailed | K::Rollback => false,
     }

@@ -33,6 +33,8 @@ table! {
         "Directory for backups; default: backups next to the log directory";
     backup_interval: Time = "1hrs", supported,
         "Minimum interval between backups, which are written with snapshots (-dlog_snapshot_interval)";
+    close_task_ports: Bool = "false", supported,
+        "Close the task ports behind exposed ports to other machines; new package installations enable it";
     cluster_name: Text = "", supported,
         "Name of the cluster, as shown to clients and in the web UI; required";
     cron_catch_up_window: Time = "15mins", supported,
@@ -245,6 +247,8 @@ table! {
         "Delay before the first preemption search";
     preemption_slot_search_interval: Time = "1mins" [> 0], supported,
         "Interval between preemption searches";
+    private_image_networks: Bool = "false", supported,
+        "Default to network='private' for new jobs with an image and no processes; new package installations enable it";
     protected_mode: Bool = "false", supported,
         "Without HTTP authentication, accept changes only on -local_socket: from each Unix user for the role of the same name, and from root for all roles";
     public_reads: Bool = "true", supported,

@@ -385,6 +385,7 @@ fn engine_options(
             ..Resources::default()
         },
         tiers,
+        closes_task_ports: flags.is_on("close_task_ports"),
         max_tasks_per_job: flags.count("max_tasks_per_job")?,
         cron_zone: cron_zone(flags)?,
         cron_catch_up: flags.time("cron_catch_up_window"),
@@ -551,6 +552,7 @@ fn expose_rules(flags: &Values) -> Result<ExposeRules, Failure> {
         privileged: ExposeRules::parse_privileged(privileged)
             .map_err(|error| Failure::new(format!("-allow_privileged_ports: {error}")))?,
         reserved: [flags.count("http_port")?, flags.count("peer_port")?].into(),
+        has_private_networks: flags.is_on("private_image_networks"),
     })
 }
 

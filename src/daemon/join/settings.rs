@@ -42,7 +42,11 @@ const REQUIRED: &[&str] = &[
 const MATCHED: &[&str] = &["http_authentication_mechanism", "require_login_to_read"];
 
 /// Flags whose packaged default depends on the release that was installed first. The leader's value always applies.
-const PACKAGE_DEPENDENT: &[&str] = &["rotate_task_logs"];
+const PACKAGE_DEPENDENT: &[&str] = &[
+    "close_task_ports",
+    "private_image_networks",
+    "rotate_task_logs",
+];
 
 /// Flags that a marker file in `/etc/aurora` relaxes, each with its restrictive value and that file.
 const ACCESS: &[(&str, &str, &str)] = &[

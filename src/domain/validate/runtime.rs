@@ -51,6 +51,13 @@ impl Rules {
         if self.is_mesos {
             check_for_mesos(&config.runtime)?;
         }
+        if config.runtime.has_private_network()
+            && (!config.container.has_image() || config.container.is_docker())
+        {
+            return reject(
+                "network='private' requires an image that runs without a Docker engine, as with image='nginx'.",
+            );
+        }
         check_env(&config.runtime)?;
         check_files(&config.runtime.files)?;
         check_data(config)?;
@@ -91,6 +98,8 @@ fn check_for_mesos(runtime: &RuntimeConfig) -> Result<(), Invalid> {
         ("Data", "its agents do not keep data directories")
     } else if !runtime.expose.is_empty() {
         ("Expose", "its agents do not run the forwarder")
+    } else if runtime.has_private_network() {
+        ("network='private'", "its agents do not run the forwarder")
     } else if runtime.image_process.is_some() {
         (
             "A job without processes",
@@ -237,7 +246,7 @@ fn check_expose(config: &TaskConfig) -> Result<(), Invalid> {
         }
     }
     check_unique("Expose name", expose.iter().map(|it| &it.name))?;
-    check_unique("Expose target", config.runtime.fixed_ports())?;
+    check_unique("Expose target", config.runtime.targets())?;
     for exposed in expose {
         if expose
             .iter()

@@ -38,6 +38,7 @@ impl Engine {
             agents: self.agent_views(),
             forecast: Some(self.forecast()),
             blocked_ports: self.leader.blocked_ports.clone(),
+            closes_task_ports: self.context.options.closes_task_ports,
             open_ports: self.leader.open_ports.clone(),
             unknown_tasks: self.context.unknown_tasks.clone(),
             readiness: Arc::clone(&self.leader.readiness),

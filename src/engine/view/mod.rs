@@ -136,6 +136,8 @@ pub struct View {
     pub reconnect_deadline: Instant,
     /// Exposed ports that agents cannot serve, as they last reported.
     pub blocked_ports: BTreeMap<AgentId, Vec<BlockedPort>>,
+    /// Whether hosts are meant to close task ports.
+    pub closes_task_ports: bool,
     /// The exposed ports whose task port each agent cannot close.
     pub open_ports: BTreeMap<AgentId, Vec<BlockedPort>>,
     /// Predicts placements and the replies to commands; `None` before the first view of the engine.

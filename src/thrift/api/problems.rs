@@ -26,5 +26,6 @@ thrift_struct! {
     /// The current problems, most severe first.
     GetProblemsResult {
         1 problems "problems": list Problem,
+        2 notes "notes": list Problem,
     }
 }

@@ -6,6 +6,7 @@ mod application;
 mod data;
 mod fit;
 mod load;
+mod network;
 mod overlap;
 mod pin;
 mod plan;
@@ -74,6 +75,7 @@ pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
         let applied = converge(session, args, &mut steps[at], timeout);
         let step = &steps[at];
         let applied = applied.and_then(|()| ports::check(session, step));
+        let applied = applied.inspect(|()| network::check_open_ports(session, step));
         let applied = applied.and_then(|()| check_restarts(session, step));
         let result = match &applied {
             Ok(failing) => failing.clone().unwrap_or(render::result(step).to_owned()),

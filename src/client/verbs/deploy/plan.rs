@@ -157,6 +157,7 @@ impl Step {
             key,
             job,
         };
+        super::network::annotate(&mut step, &wanted);
         let update = active(session, &step.key)?;
         if update.is_none() && step.kind != Kind::Cron {
             step.warnings

@@ -35,14 +35,15 @@ const UNREACHABLE: &str = "scheduler_unreachable";
 pub(crate) fn doctor(session: &mut Session<'_, '_>, args: &Doctor) -> Outcome {
     let cluster = cluster(session, args.cluster.as_ref());
     let fetched = cluster.clone().and_then(|it| fetch(session, &it));
-    let mut found = fetched.unwrap_or_else(|error| {
+    let (mut found, mut notes) = fetched.unwrap_or_else(|error| {
         let remedy = "Fix clusters.json, or specify a cluster with --cluster.";
-        vec![critical(
+        let problem = critical(
             UNREACHABLE,
             "the cluster cannot be checked",
             &error.message,
             remedy,
-        )]
+        );
+        (vec![problem], Vec::new())
     });
     let mut problems = daemons::stopped();
     if problems
@@ -52,6 +53,14 @@ pub(crate) fn doctor(session: &mut Session<'_, '_>, args: &Doctor) -> Outcome {
         found.retain(|it| it.kind.as_deref() != Some(DAEMON_DOWN));
     }
     problems.extend(found);
+    notes.retain(|note| {
+        !problems
+            .iter()
+            .any(|it| it.kind == note.kind && it.subject == note.subject)
+    });
+    notes
+        .iter_mut()
+        .for_each(|it| it.severity = Some("note".to_owned()));
     let is_warning = |it: &Problem| it.severity.as_deref() == Some(Severity::Warning.name());
     let (status, exit) = match problems.iter().all(is_warning) {
         _ if problems.is_empty() => ("ok", Exit::Ok),
@@ -61,15 +70,17 @@ pub(crate) fn doctor(session: &mut Session<'_, '_>, args: &Doctor) -> Outcome {
     let (cluster, ctx) = (cluster.ok(), &mut *session.ctx);
     if ctx.json {
         let problems = Value::from_iter(problems.iter().map(to_json));
-        let report = json!({"cluster": cluster, "status": status, "problems": problems});
+        let notes = Value::from_iter(notes.iter().map(to_json));
+        let report =
+            json!({"cluster": cluster, "status": status, "problems": problems, "notes": notes});
         ctx.print_json(&format!("{report:#}"));
-    } else if problems.is_empty() {
-        let cluster = cluster.unwrap_or_default();
-        ctx.print(&format!("OK: cluster {cluster} has no problems."));
     } else {
-        let now = ctx.time().wall();
-        let texts: Vec<_> = problems.iter().map(|it| describe(it, now)).collect();
-        ctx.print(&texts.join("\n\n"));
+        let (now, cluster) = (ctx.time().wall(), cluster.unwrap_or_default());
+        let ok = problems
+            .is_empty()
+            .then(|| format!("OK: cluster {cluster} has no problems."));
+        let texts = problems.iter().chain(&notes).map(|it| describe(it, now));
+        ctx.print(&Vec::from_iter(ok.into_iter().chain(texts)).join("\n\n"));
     }
     Ok(exit)
 }
@@ -87,19 +98,24 @@ fn critical(kind: &str, summary: &str, detail: &str, remedy: &str) -> Problem {
     }
 }
 
-/// Fetches the problems. Unlike other commands, this waits only briefly for a scheduler, because its absence is itself
+/// Fetches the problems and the notes. Unlike other commands, this waits only briefly for a scheduler, because its absence is itself
 /// the diagnosis.
-fn fetch(session: &mut Session<'_, '_>, cluster: &str) -> Result<Vec<Problem>, CommandError> {
+fn fetch(
+    session: &mut Session<'_, '_>,
+    cluster: &str,
+) -> Result<(Vec<Problem>, Vec<Problem>), CommandError> {
     let (uri, _) = session.address(cluster)?;
     let (scheduler, ctx) = session.connect(cluster)?;
     let (time, request) = (ctx.time(), Request::GetProblems(Box::new(NoArguments)));
     let deadline = time.now() + RETRY_PERIOD;
+    let mut notes = Vec::new();
     loop {
         let (problems, is_final) = match scheduler.call_once(&request, RESPONSE_TIMEOUT) {
             Ok(response) => match response.result {
                 Some(ResponseResult::GetProblemsResult(it)) => {
                     let no_leader = Some(ProblemKind::NoLeader.name());
                     let has_leader = it.problems.iter().all(|it| it.kind.as_deref() != no_leader);
+                    notes = it.notes;
                     (it.problems, has_leader)
                 }
                 _ if response.response_code == Some(ResponseCode::ErrorTransient) => {
@@ -117,7 +133,7 @@ fn fetch(session: &mut Session<'_, '_>, cluster: &str) -> Result<Vec<Problem>, C
             }
         };
         if is_final || time.now() >= deadline {
-            return Ok(problems);
+            return Ok((problems, notes));
         }
         time.sleep(RETRY_INTERVAL);
     }

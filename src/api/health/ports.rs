@@ -1,0 +1,65 @@
+//! Finds the task ports that other machines can reach although they are not public.
+
+use super::Finding;
+use aurora_engine::view::View;
+use aurora_model::{ProblemKind, ScheduleStatus, Subject};
+use aurora_storage::Tables;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Returns at most one finding per job. This visits every exposed task, unless all hosts close their ports.
+pub(crate) fn open_ports(tables: &Tables, view: &View) -> Vec<Finding> {
+    let older = view
+        .agents
+        .iter()
+        .filter(|it| it.profile.link_port.is_none());
+    let older: BTreeSet<_> = older.map(|it| &it.agent).collect();
+    if view.closes_task_ports && view.open_ports.is_empty() && older.is_empty() {
+        return Vec::new();
+    }
+    let mut found = BTreeMap::new();
+    for task in tables
+        .exposed_tasks()
+        .filter(|it| it.status == ScheduleStatus::Running)
+    {
+        let (runtime, Some(agent), Some(host)) = (&task.config.runtime, &task.agent, &task.host)
+        else {
+            continue;
+        };
+        for exposed in runtime
+            .expose
+            .iter()
+            .filter(|_| !runtime.has_private_network())
+        {
+            let port = task.ports.get(&exposed.name);
+            let Some(port) = port.filter(|it| !exposed.is_public || **it != exposed.port) else {
+                continue;
+            };
+            let mut failures = view.open_ports.get(agent).into_iter().flatten();
+            let (cause, remedy) = match failures.find(|it| it.port == exposed.port) {
+                _ if !view.closes_task_ports => (
+                    "this cluster does not close task ports",
+                    "Start the schedulers with -close_task_ports=true (with the packages, delete \
+                     /etc/aurora/open-task-ports and restart them), or use a firewall",
+                ),
+                Some(it) => (
+                    it.reason.as_str(),
+                    "Run that host's agent as root, with the package nftables",
+                ),
+                None if older.contains(agent) => {
+                    ("its agent is older than 0.6.0", "Upgrade that host")
+                }
+                None => continue,
+            };
+            found.entry(task.job()).or_insert_with(|| {
+                let summary = format!(
+                    "task port {port} of {} on {host} is open to other machines, unless the server listens only on \
+                     127.0.0.1",
+                    task.job()
+                );
+                let subject = Subject::Job(task.job().clone());
+                Finding::new(ProblemKind::PortOpen, subject, &summary, format!("{remedy}.")).with_detail(Some(cause))
+            });
+        }
+    }
+    found.into_values().collect()
+}

@@ -1,0 +1,53 @@
+//! Reports what a job's network leaves open or makes unreachable.
+
+use super::load::exposed_ports;
+use super::plan::Step;
+use crate::exit::CommandError;
+use crate::session::Session;
+use aurora_model::{Network, ProblemKind};
+use aurora_thrift::api::{GetProblemsResult, TaskConfig};
+use aurora_thrift::service::{NoArguments, Request};
+
+const SHARED: &str = "the image shares its host's network, where every local user and task is a loopback client, \
+    whom many images trust. For a network of its own, run it without a Docker engine and set network='private'; \
+    network='host' removes this note";
+const ANNOUNCED: &str = "the ports in 'announce' are not reachable in a private network. Use Expose, or set network='host'";
+
+/// Adds lines to the plan. `wanted` is the task as the scheduler has completed it.
+pub(super) fn annotate(step: &mut Step, wanted: &TaskConfig) {
+    let Some(runtime) = &wanted.runtime else {
+        return;
+    };
+    match runtime.network.as_deref().and_then(Network::parse) {
+        None if runtime.image_process.is_some() && !runtime.expose.is_empty() => {
+            step.hints.push(SHARED.to_owned())
+        }
+        Some(Network::Private) if step.job.job["announce"].is_object() => {
+            step.warnings.push(ANNOUNCED.to_owned())
+        }
+        _ => {}
+    }
+}
+
+/// Warns if other machines can reach a task port of a deployed job.
+pub(super) fn check_open_ports(session: &mut Session<'_, '_>, step: &Step) {
+    if exposed_ports(&step.job).is_empty() {
+        return;
+    }
+    // A scheduler before 0.5.0 lacks the call. The job is deployed in any case.
+    let found: Result<Option<GetProblemsResult>, CommandError> = session.query(
+        &step.key.cluster,
+        &Request::GetProblems(Box::new(NoArguments)),
+    );
+    for note in found.into_iter().flatten().flat_map(|it| it.notes) {
+        if note.kind.as_deref() == Some(ProblemKind::PortOpen.name())
+            && note.subject == Some(step.key.job.to_string())
+        {
+            let [summary, cause, remedy] =
+                [note.summary, note.detail, note.remedy].map(Option::unwrap_or_default);
+            session
+                .ctx
+                .print_error(&format!("Warning: {summary}: {cause}. {remedy}"));
+        }
+    }
+}
