@@ -85,6 +85,7 @@ class Host:
             ln -sf /dev/null root/etc/systemd/system/caddy.service
             ln -sf /dev/null root/etc/systemd/system/etcd.service
             ln -sf /dev/null root/etc/systemd/system/ssh.service
+            ln -sf /dev/null root/etc/systemd/system/nftables.service
             ip netns add {self.id}
             ip link add {self.id} up master br-{network.name} type veth peer name eth0 netns {self.id}
             """,

@@ -38,7 +38,6 @@ def install_one_host(cluster):
     host.run("apt install /srv/packages/current/*.deb; useradd --create-home shop")
     flags = f"-registry_mirrors=http://{registry} -insecure_registries={registry}"
     host.append("/etc/default/thermos", f'EXTRA_THERMOS_OBSERVER_ARGS="{flags}"\n')
-    host.append("/etc/default/aurora-scheduler", 'EXTRA_SCHEDULER_ARGS="-allow_privileged_ports=shop:80"\n')
     settings = {"registry_mirrors": [f"http://{registry}"], "insecure_registries": [registry]}
     clusters = [{"name": "local", "scheduler_uri": "http://localhost:8081", **settings}]
     host.write("/etc/aurora/clusters.json", json.dumps(clusters))
@@ -57,13 +56,13 @@ def four_images_serve(cluster):
     assert host.run("curl -fsS localhost:8090/count") == "1"
     host.run(f"{PSQL} 'CREATE TABLE orders AS SELECT 42'")
     assert redis(host, "set order 42") == "OK"
+    assert host.run("bash -c 'exec 3<>/dev/tcp/localhost/6379; echo PING >&3; head -1 <&3'") == "+PONG"
     assert '"GET / ' in host.run("aurora task logs local/shop/devel/nginx", "shop")
     assert "@sha256:" in host.run(f"""{CURL_AS_ROOT}/apibeta/getTasksStatus -d '{{"query": {{"jobName": "nginx"}}}}'""")
 
 
 def redis(host, command):
-    port = host.run("pgrep -ax redis-server").rpartition(":")[2]
-    return host.run(f"{REDIS} -p {port} {command}", "shop")
+    return host.run(f"{REDIS} {command}", "shop")
 
 
 def root_in_an_image_is_not_root_on_the_host(cluster):

@@ -26,7 +26,8 @@ class Client(threading.Thread):
         self.requests, self.reused, self.failures = 0, 0, []
 
     def send(self):
-        order = uuid.uuid4().hex if self.requests % REQUESTS_PER_ORDER == 1 else None
+        is_order = self.orders is not None and self.requests % REQUESTS_PER_ORDER == 1
+        order = uuid.uuid4().hex if is_order else None
         self.reused += self.connection.sock is not None
         self.connection.request(*(("POST", "/orders", order) if order else ("GET", "/")))
         response = self.connection.getresponse()
@@ -49,10 +50,11 @@ class Client(threading.Thread):
 
 
 @contextlib.contextmanager
-def load(cluster, hosts=None):
+def load(cluster, hosts=None, has_orders=True):
     """No request may fail while the block runs, with or without keep-alive. Yields the clients."""
     hosts = hosts or cluster.hosts
-    clients = [Client(host, keep_alive, cluster.orders) for host in hosts for keep_alive in (False, True)]
+    orders = cluster.orders if has_orders else None
+    clients = [Client(host, keep_alive, orders) for host in hosts for keep_alive in (False, True)]
 
     def wait_for_requests():
         before = [client.requests for client in clients]

@@ -12,6 +12,7 @@ import grow
 import health
 import images
 import logout
+import network
 import operations
 import setup
 import single
@@ -113,6 +114,15 @@ SCENARIOS = {
         images.containers_outlive_a_package_upgrade,
         images.data_survives_a_reboot_without_the_registry,
     ],
+    "network": [
+        network.install_three_hosts,
+        network.only_public_ports_are_reachable,
+        network.ports_are_closed_again_after_a_flush_of_the_rules,
+        network.traffic_continues_without_agents,
+        network.the_same_holds_beside_docker,
+        network.the_same_holds_with_ufw,
+        network.open_port_is_reported_and_purge_removes_the_rules,
+    ],
     "etcd": [
         *INSTALL,
         etcd.members_form_a_cluster,
@@ -142,6 +152,7 @@ def missing_requirement(name):
         "zookeeper": (zookeeper.JAR.exists(), "ZooKeeper is not installed"),
         "health": (shutil.which("prometheus"), "prometheus is not installed"),
         "images": (images.is_available(), "no docker-registry, or no images in $AURORA_TEST_IMAGES"),
+        "network": (network.is_available(), "no dockerd, iptables, docker-registry, or images in $AURORA_TEST_IMAGES"),
     }
     is_met, reason = requirements.get(name, (True, None))
     return None if is_met else reason
@@ -153,8 +164,7 @@ def run_scenario(work, name):
         return True
     os.umask(0o022)
     shell("mount -t tmpfs tmpfs /run; ip link set lo up")
-    network = Network(Path(work), name)
-    cluster = Cluster(network)
+    cluster = Cluster(Network(Path(work), name))
     try:
         for step in SCENARIOS[name]:
             title = step.__name__.replace("_", " ")
@@ -165,9 +175,9 @@ def run_scenario(work, name):
         print(f"FAILED: {title}\n{traceback.format_exc()}")
         return False
     finally:
-        for host in network.hosts:
+        for host in cluster.network.hosts:
             host.destroy()
-        network.stop_servers()
+        cluster.network.stop_servers()
 
 
 if __name__ == "__main__":

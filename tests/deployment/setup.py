@@ -41,7 +41,7 @@ def boot_three_hosts(cluster):
         host.run("chown dba /disks/*; chmod -R a+rX /opt/shop")
 
 
-def install_ensemble(cluster):
+def install_ensemble(cluster, agent_flags="", **client_options):
     manual = "packaging/manual/ensemble.md"
     for host in cluster.hosts:
         host.run("sudo apt install /srv/packages/current/*.deb")
@@ -50,7 +50,9 @@ def install_ensemble(cluster):
         host.run(documented(manual, "aurora-log initialize"))
         host.append("/etc/default/aurora-scheduler", documented(manual, "QUORUM_SIZE=2"))
         host.append("/etc/default/thermos", "SCHEDULERS=one:8083,two:8083,three:8083\n")
-        write_clusters_file(host, "http")
+        if agent_flags:
+            host.append("/etc/default/thermos", f'EXTRA_THERMOS_OBSERVER_ARGS="{agent_flags}"\n')
+        write_clusters_file(host, "http", **client_options)
     restart_daemons(cluster)
 
 

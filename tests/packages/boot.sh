@@ -10,6 +10,8 @@ set -u
 become_init() {
     mount --make-rprivate / && mount --rbind "$1" "$1" && cd "$1" || exit 1
     mount -t proc proc proc && mount --bind proc/sys proc/sys && mount -o remount,bind,ro proc/sys || exit 1
+    # The network's settings belong to the system's own namespace.
+    mount --bind proc/sys/net proc/sys/net && mount -o remount,bind,rw proc/sys/net || exit 1
     mount --bind /dev/null proc/sysrq-trigger
     mount -t sysfs -o ro sysfs sys && mount -t cgroup2 cgroup2 sys/fs/cgroup || exit 1
     mount -t tmpfs -o mode=755 tmpfs dev && mkdir dev/pts dev/shm || exit 1

@@ -81,7 +81,7 @@ fi
 if for_any mesos; then need g++:g++ pip3:python3-pip; fi
 if for_any web; then need node:nodejs npm:npm chromium:chromium; fi
 if for_any vm; then need qemu-system-x86_64:qemu-system-x86 cpio:cpio; fi
-if for_any deployment; then need dh:debhelper; fi
+if for_any deployment; then need dh:debhelper iptables:iptables; fi
 if for_any packages; then
     need dh:debhelper lintian:lintian rpmbuild:rpm rpmlint:rpmlint dnf:dnf mmdebstrap:mmdebstrap \
         apt-ftparchive:apt-utils createrepo_c:createrepo-c gpg:gnupg shellcheck:shellcheck \
