@@ -391,6 +391,13 @@ fi
   revert skips a version that was in a crash loop when it was replaced
 - Replicas spread across hosts. New field stop_timeout_secs. Successful runs of a daemon process are unlimited
 - An active update is no longer lost when a snapshot is loaded. One that was lost and then superseded is aborted
+- Traffic to exposed ports is encrypted between hosts, over the highest port of each agent's range. Servers may listen
+  on loopback only. Resets are passed on, and a request that has reached an instance is not retried
+- New installations close the task ports behind Expose, and give images a private network. This needs nftables and
+  slirp4netns
+- Images with an init system run as process 1. New fields network, init and instances='per-host'. A process may bind an
+  allowed target below 1024
+- A stopped job keeps its ports against other roles
 - New stored data needs feature level 6
 
 * Sat Dec 26 2026 The Aurora developers <aurora@aurora.invalid> - 0.5.0-1

@@ -104,19 +104,8 @@ fn claim_task() -> Result<Next, StartupError> {
     let arguments: Vec<String> = arguments
         .collect::<Result<_, _>>()
         .map_err(|_| StartupError::Usage)?;
-    match arguments.split_first() {
-        Some((first, rest)) if first == ENTER => return Ok(Next::Exit(enter(rest))),
-        Some((first, rest)) if first == ENTER_CONTAINER => {
-            return Ok(Next::Exit(enter_container(rest)));
-        }
-        Some((first, [])) if first == aurora_forwarder::MODE => {
-            return forward().map(Next::Exit).map_err(StartupError::Forwarder);
-        }
-        Some((first, [])) if first == aurora_forwarder::HELPER_MODE => {
-            aurora_forwarder::serve_sockets().map_err(StartupError::Forwarder)?;
-            return Ok(Next::Exit(ExitCode::SUCCESS));
-        }
-        Some(_) | None => {}
+    if let Some(code) = run_other_mode(&arguments).map_err(StartupError::Forwarder)? {
+        return Ok(Next::Exit(code));
     }
     let flags = ExecutorFlags::parse(&arguments)?;
     // A wrapper may not have forwarded its arguments.
@@ -194,6 +183,20 @@ fn create_network(
     let network = TaskNetwork::create(order, &root.exposed_ports, cgroup);
     let network = network.map_err(|error| format!("Cannot set up the task's network: {error}"))?;
     Ok(Some(network))
+}
+
+/// Runs the mode that the first argument selects. Returns `None` if this process is to run a task.
+fn run_other_mode(arguments: &[String]) -> std::io::Result<Option<ExitCode>> {
+    Ok(match arguments.split_first() {
+        Some((first, rest)) if first == ENTER => Some(enter(rest)),
+        Some((first, rest)) if first == ENTER_CONTAINER => Some(enter_container(rest)),
+        Some((first, [])) if first == aurora_forwarder::MODE => Some(forward()?),
+        Some((first, [])) if first == aurora_forwarder::HELPER_MODE => {
+            aurora_forwarder::serve_sockets()?;
+            Some(ExitCode::SUCCESS)
+        }
+        Some(_) | None => None,
+    })
 }
 
 /// Runs the host's forwarder instead of a task. The agent passes the control socket as standard input.

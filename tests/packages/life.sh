@@ -405,12 +405,16 @@ rotates_task_logs() { at /usr/lib/aurora/package-flags | grep -qx -e -rotate_tas
 keeps_task_logs() { ! rotates_task_logs; }
 check "$family: anonymous reads are restricted after upgrades of a new installation" until_ok 30 answers /state 403
 check "$family: task logs are rotated after upgrades of a new installation" rotates_task_logs
+network_flags() { [ "$(at /usr/lib/aurora/package-flags | grep -c -e close_task_ports -e private_image_net)" = "$1" ]; }
+check "$family: the network is private after upgrades of a new installation" network_flags 2
 rm "$root/usr/share/aurora/private-by-default"
 must "$family: upgrade of an installation with public reads" to_version "$second"
 check "$family: its reads stay public" until_ok 30 answers /state 200
 check "$family: that exception is a file in /etc" rm "$root/etc/aurora/public-reads"
 check "$family: its task logs stay unrotated" keeps_task_logs
 check "$family: that exception is a file in /etc too" rm "$root/etc/aurora/unrotated-task-logs"
+check "$family: its task ports and images keep the host's network" network_flags 0
+check "$family: those are files in /etc" rm "$root/etc/aurora/open-task-ports" "$root/etc/aurora/host-networks"
 must "$family: version change after that exception was deleted" to_version "$first"
 check "$family: reads are restricted again" until_ok 30 answers /state 403
 

@@ -13,7 +13,7 @@ use std::time::Duration;
 /// How long a port stays reserved for another program that has closed it, which may only be restarting.
 const RESTART_GRACE: Duration = Duration::from_secs(15);
 /// A smaller range of task ports cannot spare one for links, which then use the default range.
-const SPARE_RANGE_MIN: u32 = 32;
+const SPARE_RANGE_MIN: u32 = 8;
 const DEFAULT_RANGE: RangeInclusive<u16> = 31_000..=32_000;
 
 type Sockets = Vec<(SocketAddr, TcpListener)>;
@@ -58,12 +58,11 @@ impl Listeners {
     /// Binds the link port, unless it was adopted. It is the highest free one in the range of task ports, which a
     /// firewall between the hosts has always had to allow.
     pub(super) fn open_link(&mut self, range: &Ports, claimed: &BTreeSet<u16>) -> Option<u16> {
-        let mut candidates: Vec<u16> = range.free(claimed).collect();
-        if range.count() < SPARE_RANGE_MIN {
-            candidates = DEFAULT_RANGE
-                .filter(|it| !range.contains(*it) && !claimed.contains(it))
-                .collect();
-        }
+        let others = DEFAULT_RANGE.filter(|it| !range.contains(*it) && !claimed.contains(it));
+        let spare = range
+            .free(claimed)
+            .filter(|_| range.count() >= SPARE_RANGE_MIN);
+        let candidates: Vec<u16> = others.chain(spare).collect();
         if self.link_port.is_none() {
             let mut bound = candidates
                 .into_iter()

@@ -38,11 +38,11 @@ mod disk_space;
 mod ended;
 mod error;
 mod exec;
+mod exposed;
 #[expect(
     clippy::module_inception,
     reason = "the module's main type has its own file"
 )]
-mod exposed;
 mod host;
 mod identity;
 mod launch;
