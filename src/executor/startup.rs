@@ -227,6 +227,7 @@ fn begin(
 ) -> Result<Option<Box<Runner>>, StartupError> {
     // Open these while the host's file system is still visible.
     let (memory, access) = (memory_cgroup(), read_access(&flags.announcer));
+    proc::boot_id();
     let runner = match network.and_then(|it| enter_container_of(&mut order, root.as_ref(), it)) {
         Ok(setup) => {
             let image = root.and_then(|it| it.image);

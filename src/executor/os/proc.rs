@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 /// Reads the status of a process, or `None` if it does not exist.
 pub fn stat(pid: i32) -> Option<ProcessStat> {
@@ -184,11 +185,12 @@ pub fn signal(seen: &ProcessStat, signal: Signal) -> bool {
     is_same && kill(Pid::from_raw(seen.pid), signal).is_ok()
 }
 
-/// Returns the host's boot ID, or an empty string if it is unavailable.
+/// Returns the host's boot ID, or an empty string if it is unavailable. It is read once: a system container has its own,
+/// which a new mount of `/proc` does not show.
 pub fn boot_id() -> String {
-    fs::read_to_string("/proc/sys/kernel/random/boot_id")
-        .map(|text| text.trim().to_owned())
-        .unwrap_or_default()
+    static ID: OnceLock<String> = OnceLock::new();
+    let read = || fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
+    ID.get_or_init(read).trim().to_owned()
 }
 
 #[cfg(test)]
