@@ -49,6 +49,7 @@ impl Networks {
             let mut command = Command::new("/proc/self/exe");
             drop(
                 command
+                    .current_dir("/")
                     .arg0("aurora-sockets")
                     .arg(HELPER_MODE)
                     .stdin(other)

@@ -459,3 +459,54 @@ impl Socket {
         format!("PROXY {family} {from_ip} {to_ip} {from_port} {to_port}\r\n")
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns a connected socket and its peer.
+    fn pair() -> (Socket, TcpStream) {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let stream = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        stream.set_nonblocking(true).unwrap();
+        (
+            Socket::new(stream.into(), true).unwrap(),
+            listener.accept().unwrap().0,
+        )
+    }
+
+    fn survives_silence(socket: &mut Socket) -> bool {
+        socket.check_silence(Instant::ZERO);
+        socket.check_silence(Instant::ZERO + SILENCE_TIMEOUT);
+        !socket.is_broken
+    }
+
+    #[test]
+    fn dead_peer_fails_a_connection_but_a_slow_reader_does_not() {
+        let (mut socket, _slow) = pair();
+        while socket.flush() {
+            socket.send(&[0; 1 << 16]);
+        }
+        assert!(survives_silence(&mut socket));
+
+        let (mut socket, dead) = pair();
+        crate::os::drop_input(&dead);
+        let position = socket.position();
+        socket.send(b"request");
+        while !TcpInfo::of(&socket.stream).unwrap().is_retrying {
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        assert!(!survives_silence(&mut socket));
+        assert!(socket.has_missed(position, true) && !socket.has_missed(position, false));
+    }
+
+    #[test]
+    fn silent_link_fails_unless_its_own_input_is_unread() {
+        for is_readable in [false, true] {
+            let (mut socket, _peer) = pair();
+            socket.start_link(Link::accept(Vec::new()), Vec::new());
+            socket.is_readable = is_readable;
+            assert_eq!(survives_silence(&mut socket), is_readable);
+        }
+    }
+}

@@ -3,6 +3,7 @@
 use crate::world::{AURORA, WAIT_TIMEOUT, World, free_port, processes_below, role, text, wait};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
@@ -76,7 +77,7 @@ impl Client {
         Ok(Self(BufReader::new(stream)))
     }
 
-    /// Returns the server's version. It sends POST, which the forwarder never retries.
+    /// Returns the server's version.
     fn request(&mut self) -> io::Result<String> {
         self.0
             .get_mut()
@@ -307,6 +308,44 @@ fn overlap_hides_a_broken_release_from_clients() {
     let batch = ("watch_secs=1", "watch_secs=1, batch_size=2");
     assert!(!plan(&[two]).contains("interrupts"));
     assert!(plan(&[two, batch]).contains("all instances stop in one batch"));
+}
+
+#[test]
+fn host_applies_readiness_without_a_leader() {
+    let mut world = World::new("own-readiness");
+    world.start_all();
+    let port = free_port();
+    // Each instance responds with its number, and is unready while its sandbox has a file.
+    let server = world.path("flaky.py");
+    let sick = "        if __import__('os').path.exists('sick') and self.command == 'GET': return self.send_error(503)";
+    fs::write(&server, SERVER.replace("        time.sleep(0.02)", sick)).unwrap();
+    let edits = [
+        ("server.py", "flaky.py"),
+        ("expose=", "instances=2, expose="),
+    ];
+    let (is_deployed, output) = deploy_edited(&world, "i{{mesos.instance}}", port, &edits, &[]);
+    assert!(is_deployed, "{output}");
+    let sandbox = fs::read_dir(world.path("agent/tasks"))
+        .unwrap()
+        .next()
+        .unwrap()
+        .unwrap()
+        .path()
+        .join("sandbox");
+    let serving = || BTreeSet::from_iter((0..4).map(|_| request("127.0.0.1", port).unwrap())).len();
+    let set_sick = |is_sick: bool| {
+        let file = sandbox.join("sick");
+        if is_sick {
+            fs::write(file, "")
+        } else {
+            fs::remove_file(file)
+        }
+        .unwrap();
+        wait("the instances", || serving() == if is_sick { 1 } else { 2 });
+    };
+    world.kill_scheduler();
+    set_sick(true);
+    set_sick(false);
 }
 
 #[test]

@@ -13,17 +13,15 @@ use std::process::{Command, Stdio};
 const HOST_V4: &str = "192.0.2.1";
 const HOST_V6: &str = "2001:db8::1";
 
-/// Listens on loopback only, and responds with the client's address. Drops every other request for `/retry`.
+/// Listens on loopback only, and responds with the client's address. Closes the connection after `/close`.
 const SERVER: &str = r"
-import http.server, itertools, sys, threading
-attempts = itertools.count()
+import http.server, sys, threading
 class Handler(http.server.BaseHTTPRequestHandler):
     protocol_version = 'HTTP/1.1'
     def do_GET(self):
-        self.close_connection = self.path == '/retry' and next(attempts) % 2 == 0
-        if not self.close_connection:
-            body = self.client_address[0].encode() + b'\n'
-            self.wfile.write(b'HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s' % (len(body), body))
+        self.close_connection = self.path == '/close'
+        body = self.client_address[0].encode() + b'\n'
+        self.wfile.write(b'HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s' % (len(body), body))
     do_POST = do_GET
 for port in sys.argv[1:]:
     threading.Thread(target=http.server.ThreadingHTTPServer(('127.0.0.1', int(port)), Handler).serve_forever).start()
@@ -108,6 +106,14 @@ jobs = [Service(cluster='local', role='{role}', environment='prod', name='peer',
     [tcp, http]
 }
 
+/// Whether the server has a client that is not its readiness probe.
+fn has_connections() -> bool {
+    let output = Command::new("ss")
+        .args(["-Htn", "src", "127.0.0.1", "dst", HOST_V4])
+        .output();
+    !output.unwrap().stdout.is_empty()
+}
+
 fn connect(host: &str, port: u16) -> TcpStream {
     TcpStream::connect((host, port)).unwrap()
 }
@@ -133,7 +139,10 @@ fn only_local_clients_appear_as_loopback() {
             let remote = other.run(|| connect(host, port));
             assert_eq!(seen_as(&remote, "GET /"), HOST_V4, "{host}");
             if port == http {
-                assert_eq!(seen_as(&remote, "GET /retry"), HOST_V4, "{host}");
+                // The next request gets a new connection to the server.
+                assert_eq!(seen_as(&remote, "GET /close"), HOST_V4, "{host}");
+                wait("the server to close", || !has_connections());
+                assert_eq!(seen_as(&remote, "GET /"), HOST_V4, "{host}");
             }
         }
         for host in ["127.0.0.1", "127.0.1.1", "::1", HOST_V4, HOST_V6] {
@@ -166,7 +175,6 @@ fn keep_alive_client_of_a_0_5_0_forwarder_stops_appearing_as_loopback() {
     world.wait_for_leader();
     let [_, http] = deploy(&world);
     let kept = other.run(|| connect(HOST_V4, http));
-    // The forwarder never retries a POST.
     assert_eq!(seen_as(&kept, "POST /"), "127.0.0.1");
 
     old_agent.kill().unwrap();
@@ -179,4 +187,59 @@ fn keep_alive_client_of_a_0_5_0_forwarder_stops_appearing_as_loopback() {
     wait("the old forwarder to exit", || {
         processes_below(&world.path("agent/forwarder")).len() == 1
     });
+}
+
+#[test]
+fn open_task_port_is_reported_until_it_is_closed() {
+    let Some(other) = Machine::next_to_new_host().filter(|_| require_program("nft").is_some())
+    else {
+        return;
+    };
+    let mut world = World::new("closed-ports");
+    world.start_all();
+    let file = world.path("job.aurora");
+    let job = format!(
+        "main = Process(name='main', cmdline='exec python3 -m http.server -b :: {{{{thermos.ports[a]}}}}')
+other = Process(name='other', cmdline='exec python3 -m http.server -b :: {{{{thermos.ports[b]}}}}')
+jobs = [Service(cluster='local', role='{}', environment='prod', name='db', expose=[Expose('a', 5432)],
+  update_config=UpdateConfig(watch_secs=0),
+  task=Task(processes=[main, other], resources=Resources(cpu=0.5, ram=128*MB, disk=16*MB)))]",
+        role()
+    );
+    fs::write(&file, job).unwrap();
+    let deployed = text(&world.client(&["deploy", "--yes", file.to_str().unwrap()]));
+    let status = world.client(&[
+        "job",
+        "status",
+        &format!("local/{}/prod/db", role()),
+        "--json",
+    ]);
+    let status: serde_json::Value = serde_json::from_slice(&status.stdout).unwrap();
+    let port = |name: &str| {
+        status[0]["active"][0]["assignedTask"]["assignedPorts"][name]
+            .as_u64()
+            .unwrap() as u16
+    };
+    let (exposed, named) = (port("a"), port("b"));
+    let doctor = world.client(&["doctor"]);
+    assert!(doctor.status.success(), "{}", text(&doctor));
+    for output in [deployed, text(&doctor)] {
+        assert!(
+            output.contains(&format!("task port {exposed} "))
+                && output.contains("-close_task_ports=true"),
+            "{output}"
+        );
+    }
+    let reachable = |port| {
+        other.run(|| [HOST_V4, HOST_V6].map(|host| TcpStream::connect((host, port)).is_ok()))
+    };
+    assert_eq!(reachable(exposed), [true; 2]);
+
+    world.kill_scheduler();
+    world.flags.push("-close_task_ports=true".to_owned());
+    world.start_scheduler();
+    wait("the port to close", || reachable(exposed) == [false; 2]);
+    wait("the other port", || reachable(named) == [true; 2]);
+    connect("127.0.0.1", exposed);
+    assert!(!text(&world.client(&["doctor"])).contains("task port"));
 }

@@ -3,6 +3,7 @@
 
 mod cron;
 mod entry;
+mod network;
 mod read;
 
 use super::*;

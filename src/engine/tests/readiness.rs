@@ -141,6 +141,52 @@ fn unready_task_leaves_and_returns_without_log_entries() {
 }
 
 #[test]
+fn unready_task_is_a_fallback_only_for_agents_with_links() {
+    let mut world = World::with_running_exposed_task();
+    world.report_readiness(true);
+    world
+        .agents
+        .values_mut()
+        .for_each(|it| it.profile.link_port = Some(32_000));
+    world.agent_up("a");
+    world.run_until_idle();
+    let table = world.engine.poll_routes().unwrap();
+    let linked = table.routes[0]
+        .linked
+        .iter()
+        .map(|it| (it.is_fallback, it.link_port));
+    assert_eq!(Vec::from_iter(linked), [(true, Some(32_000))]);
+    assert_eq!(table.routes[0].backends, []);
+}
+
+#[test]
+fn closed_ports_admit_older_agents_and_the_members_of_a_job() {
+    let mut world = World::with(1, |it| it.closes_task_ports = true);
+    let current = [Capability::Runtime, Capability::FixedPorts]
+        .into_iter()
+        .collect();
+    for (agent, capabilities, link_port) in [
+        ("a", current, Some(32_000)),
+        ("old", Default::default(), None),
+    ] {
+        let profile = &mut world.agents.entry(AgentId::new(agent)).or_default().profile;
+        (profile.capabilities, profile.link_port) = (capabilities, link_port);
+        world.agent_up(agent);
+    }
+    let mut other = with_target(8000, 8001);
+    other.job = key("other");
+    for config in [with_target(2380, 2380), other] {
+        world.submit(&create(config, 1));
+    }
+    world.run_until_idle();
+    let table = world.engine.poll_routes().unwrap();
+    let peers =
+        |at: usize| Vec::from_iter(table.routes[at].peers.iter().map(|it| it.agent.as_str()));
+    assert!(table.closes_task_ports);
+    assert_eq!((peers(0), peers(1)), (vec!["a", "old"], vec!["old"]));
+}
+
+#[test]
 fn backend_is_removed_on_kill_and_route_on_exit() {
     let mut world = World::with_running_exposed_task();
     world.submit(&kill("web"));

@@ -96,6 +96,27 @@ fn stop_timeout() -> Op {
 }
 
 #[test]
+fn network_and_init_require_level_6() {
+    let init = aurora_model::ImageProcess {
+        init: Some(false),
+        ..Default::default()
+    };
+    for (network, image_process) in [
+        (Some(aurora_model::Network::Host), None),
+        (None, Some(init)),
+    ] {
+        let mut config = TaskConfig::empty(JobKey::new("role", "prod", "job").unwrap());
+        (config.runtime.network, config.runtime.image_process) = (network, image_process);
+        let add = Op::AddTasks {
+            config: Arc::new(config),
+            tasks: vec![(0, TaskId::new("t-0"))],
+            event: event(ScheduleStatus::Pending),
+        };
+        assert_eq!(required_level(&[add]), 6);
+    }
+}
+
+#[test]
 fn stop_timeout_requires_level_6() {
     assert_eq!(required_level(&[stop_timeout()]), 6);
 }

@@ -1,0 +1,65 @@
+//! The default network of jobs that run an image.
+
+use super::*;
+
+fn image(name: &str, network: Option<&str>) -> JobConfiguration {
+    let mut job = description(name);
+    let task = job.task_config.as_mut().unwrap();
+    let image = DockerImage {
+        name: Some("nginx".to_owned()),
+        tag: Some("1".to_owned()),
+    };
+    task.container = Some(Container::Mesos(MesosContainer {
+        image: Some(Image::Docker(image)),
+        ..MesosContainer::default()
+    }));
+    task.executor_config.as_mut().unwrap().data = Some(r#"{"task": {"processes": []}}"#.to_owned());
+    task.runtime = Some(RuntimeConfig {
+        network: network.map(str::to_owned),
+        ..RuntimeConfig::default()
+    });
+    job
+}
+
+#[test]
+fn only_new_image_jobs_of_a_new_installation_default_to_a_private_network() {
+    let network = |level, is_on, job: JobConfiguration| {
+        let mut tables = Tables::default();
+        let add = Op::AddTasks {
+            config: validate::job(&Rules::default(), &image("stored", None))
+                .unwrap()
+                .task,
+            tasks: vec![(0, aurora_model::TaskId::new("t"))],
+            event: event(aurora_model::ScheduleStatus::Pending, 1),
+        };
+        tables.set_level(level);
+        tables.apply(&add).unwrap();
+        let mut config = ApiConfig::default();
+        config.expose.has_private_networks = is_on;
+        let api = Api::new(
+            Handle::scripted(tables, View::default(), |_, _| unreachable!()),
+            config,
+        );
+        api.validate_job(&job)
+            .unwrap()
+            .task
+            .runtime
+            .network
+            .map(aurora_model::Network::name)
+    };
+    assert_eq!(network(6, true, image("new", None)), Some("private"));
+    assert_eq!(network(6, true, image("new", Some("host"))), Some("host"));
+    assert_eq!(network(6, true, image("stored", None)), None);
+    assert_eq!(
+        network(6, true, image("stored", Some("private"))),
+        Some("private")
+    );
+    assert_eq!(network(6, true, description("processes")), None);
+    assert_eq!(network(6, false, image("new", None)), None);
+    assert_eq!(network(5, true, image("new", None)), None);
+
+    let mut plain = image("plain", Some("private"));
+    plain.task_config.as_mut().unwrap().container = None;
+    let rejected = validate::job(&Rules::default(), &plain).unwrap_err();
+    assert!(rejected.message.contains("requires an image"), "{rejected}");
+}
