@@ -21,6 +21,7 @@ pub(super) fn forecast(
     {
         Some(OverlapConflict::Data) => return OverlapForecast::Data,
         Some(OverlapConflict::FixedPort) => return OverlapForecast::FixedPort,
+        Some(OverlapConflict::PerHost) => return OverlapForecast::PerHost,
         None => {}
     }
     let batch = largest_batch(&request.settings.strategy);

@@ -7,7 +7,7 @@ use super::respond::{self, Listing, ReadResult, Rejection};
 use super::{Api, Outcome};
 use aurora_access::Caller;
 use aurora_base::{clock, stats};
-use aurora_domain::update::{diff, group};
+use aurora_domain::update::group;
 use aurora_model::{InstanceConfig, InstanceId, JobKey, TaskConfig, UpdateKey, UpdateStatus};
 use aurora_storage::{Tables, UpdateRecord};
 use aurora_thrift::api::*;
@@ -181,10 +181,10 @@ impl Api {
         if tables.cron_job(job).is_some() {
             return Err(respond::invalid("Cron jobs are not supported."));
         }
-        let tasks = tables.active_tasks_of_job(job);
-        let running = tasks.map(|task| (task.instance, Arc::clone(&task.config)));
-        let (count, only) = (request.instance_count, &request.settings.only);
-        let diff = diff(running, &request.config, count, only);
+        let diff = match self.scheduler.view().update_diff(&tables, &request) {
+            Ok(diff) => diff,
+            Err(rejection) => return Ok(respond::replied(rejection)),
+        };
         let overlap = if request.settings.overlap {
             Some(overlap::forecast(
                 &self.forecast()?,

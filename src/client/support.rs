@@ -31,6 +31,7 @@ fn level_6_feature(runtime: &RuntimeConfig) -> Option<&'static str> {
     let init = runtime.image_process.as_ref().and_then(|it| it.init);
     (runtime.stop_timeout_secs.map(|_| "stop_timeout_secs"))
         .or(runtime.network.as_ref().map(|_| "network"))
+        .or(runtime.is_per_host.map(|_| "instances='per-host'"))
         .or(init.map(|_| "init"))
 }
 
@@ -52,6 +53,7 @@ pub(crate) fn check(session: &mut Session<'_, '_>, job: &LoadedJob) -> Result<()
         image_process: runtime.and_then(|it| it.image_process.clone()),
         stop_timeout_secs: runtime.and_then(|it| it.stop_timeout_secs),
         network: runtime.and_then(|it| it.network.clone()),
+        is_per_host: runtime.and_then(|it| it.is_per_host),
         expose: runtime
             .iter()
             .flat_map(|it| &it.expose)

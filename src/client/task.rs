@@ -28,6 +28,20 @@ pub(crate) fn config_of(task: &ScheduledTask) -> Option<&TaskConfig> {
     task.assigned_task.as_ref()?.task.as_ref()
 }
 
+pub(crate) fn is_per_host(config: &TaskConfig) -> bool {
+    config.runtime.iter().any(|it| it.is_per_host == Some(true))
+}
+
+/// Returns the active tasks, without those of a per-host job on unreachable hosts unless it has no others.
+pub(crate) fn expected(tasks: &[ScheduledTask]) -> impl Iterator<Item = &ScheduledTask> {
+    let is_away = |it: &ScheduledTask| {
+        it.status == Some(ScheduleStatus::Partitioned) && config_of(it).is_some_and(is_per_host)
+    };
+    let active = tasks.iter().filter(|it| is_active(it));
+    let has_others = active.clone().any(|it| !is_away(it));
+    active.filter(move |it| !has_others || !is_away(it))
+}
+
 /// The longest `stop_timeout_secs` among the active tasks, which extends a wait for their exit.
 pub(crate) fn stop_timeout(tasks: &[ScheduledTask]) -> Duration {
     let configs = tasks

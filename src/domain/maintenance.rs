@@ -40,10 +40,13 @@ pub fn may_drain<'a>(
 
 /// Whether `task` is drained only while the other instances of its job are running: see [`awaits_replacement`].
 ///
-/// Pacing does not apply if the job has its own SLA policy or the request's timeout has expired.
+/// Pacing does not apply if the job has its own SLA policy or the request's timeout has expired, or to a per-host
+/// job, whose instances are not replaced.
 pub fn is_paced(request: &MaintenanceRequest, task: &ScheduledTask, age: Age<'_>) -> bool {
     let is_undecided = || task.config.sla_policy.is_none() && remaining_ms(request, age) > 0;
-    task.status == ScheduleStatus::Running && (request.timeout_secs <= 0 || is_undecided())
+    task.status == ScheduleStatus::Running
+        && !task.config.runtime.is_per_host
+        && (request.timeout_secs <= 0 || is_undecided())
 }
 
 /// Whether `task` must stay because another instance of its job is stopping or starting.

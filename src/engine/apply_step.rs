@@ -61,6 +61,7 @@ impl Engine {
         for change in &done.changes {
             self.follow(now, change);
             self.follow_holds(change);
+            self.leader.per_host.follow(change);
             self.leader.updates.follow_task(change);
         }
         self.follow_cron_tasks(now, &done.changes);

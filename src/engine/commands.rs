@@ -4,6 +4,7 @@ use super::admin;
 use super::cron_runs;
 use super::data;
 use super::expose;
+use super::per_host;
 use super::secrets;
 use super::step::{Reason, Step};
 use super::strays;
@@ -34,6 +35,7 @@ pub(super) fn run_at_level(step: &mut Step<'_>, command: &Command) -> Reply {
 
 /// Executes a command. Unless the reply is [`ReplyCode::Ok`], the caller must discard the step.
 pub(super) fn run(step: &mut Step<'_>, command: &Command) -> Reply {
+    let before = step.tables.clone();
     versions::prepare(step, command);
     let resolved = match secrets::resolve(step, command) {
         Ok(command) => command,
@@ -69,7 +71,7 @@ pub(super) fn run(step: &mut Step<'_>, command: &Command) -> Reply {
         } => cron_runs::schedule(step, job, *replace),
         Command::StartCronJob { job, user } => cron_runs::start_now(step, job, user),
     };
-    let done = done.and_then(|reply| expose::check_ops(&step.tables, &step.ops).map(|()| reply));
+    let done = done.and_then(|reply| expose::check_ops(&before, &step.ops).map(|()| reply));
     if let Ok(reply) = &done {
         versions::record(step, command, reply);
     }
@@ -102,12 +104,17 @@ fn create_job(step: &mut Step<'_>, job: &JobConfiguration, user: &str) -> Result
         return Err(Reply::invalid(format!("Job {} already exists", job.key)));
     }
     check_size(step, 0, job.instance_count)?;
-    check_quota(step, &job.task, job.instance_count)?;
+    let instances = if job.task.runtime.is_per_host {
+        per_host::instances(&step.tables, &step.context.connections, &job.task)
+    } else {
+        (0..job.instance_count).collect()
+    };
+    let (count, key) = (instances.len() as u32, &job.key);
+    check_quota(step, &job.task, count)?;
     let reason = creation_reason(Cause::CreateJob, "Created", user);
-    step.add_tasks(&job.task, 0..job.instance_count, reason);
+    step.add_tasks(&job.task, instances.into_iter(), reason);
     step.context
-        .count("thrift_workload_createJob", job.instance_count.into());
-    let (count, key) = (job.instance_count, &job.key);
+        .count("thrift_workload_createJob", count.into());
     let message = format!("{count} new tasks pending for job {key}");
     Ok(Reply::with(ReplyCode::Ok, message))
 }
@@ -126,6 +133,9 @@ fn add_instances(
     check_not_updating(step, job)?;
     if step.tables.cron_job(job).is_some() {
         return Err(Reply::invalid("Instances may not be added to cron jobs."));
+    }
+    if per_host::is_per_host(&step.tables, job) {
+        return Err(per_host::fixed_count(job));
     }
     let Some(model) = step.tables.active_instance(job, instance).cloned() else {
         return Err(Reply::invalid(
@@ -161,6 +171,13 @@ fn kill_tasks(
     user: &str,
 ) -> Result<Reply, Reply> {
     check_not_updating(step, job)?;
+    // The instances would be added again.
+    if per_host::is_per_host(&step.tables, job)
+        && !instances.is_empty()
+        && !step.tables.active_instances(job).is_subset(instances)
+    {
+        return Err(per_host::fixed_count(job));
+    }
     let mut text = format!("Killed by {user}");
     if let Some(message) = message {
         text = format!("{text}.\n{message}");

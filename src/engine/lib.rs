@@ -39,6 +39,7 @@ mod maintenance;
 mod options;
 mod outbox;
 mod pending;
+mod per_host;
 mod preempt;
 mod readiness;
 mod rename;
@@ -207,6 +208,7 @@ impl Engine {
                 options,
                 rng,
                 level: version::feature_level(),
+                connections: Default::default(),
                 process_loops: Default::default(),
                 pulses: Default::default(),
                 unknown_tasks: Default::default(),
@@ -415,6 +417,7 @@ impl Engine {
             self.open.outbox.push(Outgoing::reply(token, reply));
             return;
         }
+        self.context.connections = self.connections(now);
         let mut step = Step::new(now, &mut self.context, &self.head);
         let reply = commands::run_at_level(&mut step, command);
         if reply.code != ReplyCode::Ok {
@@ -490,6 +493,7 @@ impl Engine {
             self.expire(now, timer);
         }
         self.run_updates(now);
+        self.review_per_host_jobs(now);
         self.run_cron(now);
         self.review_holds(now);
         while !self.is_full() {
@@ -513,6 +517,7 @@ impl Engine {
         let standing = attempts
             .into_iter()
             .chain(updates)
+            .chain(self.leader.per_host.deadline())
             .chain(self.leader.cron.deadline());
         let standing = standing.filter(|_| !self.is_full());
         let first = self

@@ -118,7 +118,11 @@ fn order(task: &ScheduledTask, tables: &Tables, context: &StepContext) -> Launch
         container: config.container.clone(),
         setup: options.executor.clone(),
         uris: config.fetcher_uris.iter().cloned().collect(),
-        runtime: config.runtime.clone(),
+        // Only the scheduler needs this field, and older agents would reject it.
+        runtime: aurora_model::RuntimeConfig {
+            is_per_host: false,
+            ..config.runtime.clone()
+        },
         secret_values: BTreeMap::new(),
         existing_data: data::existing(tables, task),
         is_secondary: task.is_secondary,

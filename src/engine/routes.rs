@@ -6,7 +6,7 @@ use super::timers::Timer;
 use aurora_base::clock::Now;
 use aurora_domain::update::InjectedBug;
 use aurora_model::{
-    AgentId, Cause, ExposedPort, InstanceId, JobKey, ScheduleStatus, ScheduledTask,
+    AgentId, Cause, ExposedPort, InstanceId, JobKey, ScheduleStatus, ScheduledTask, UpdateStatus,
 };
 use aurora_protocol::routes::{Backend, BlockedPort, Peer, Route, RouteTable};
 use aurora_storage::Tables;
@@ -269,7 +269,9 @@ fn last_routed<'a>(
 fn add_update_routes(by_port: &mut BTreeMap<u16, Route>, tables: &Tables) {
     for record in tables.updates().active() {
         let update = record.update();
-        for group in update.initial.iter().chain(&update.desired) {
+        let is_forward = record.status() != UpdateStatus::RollingBack;
+        let desired = update.desired.iter().filter(|_| is_forward);
+        for group in update.initial.iter().chain(desired) {
             for exposed in &group.config.runtime.expose {
                 route_of(by_port, &group.config.job, exposed);
             }

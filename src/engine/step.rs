@@ -4,6 +4,7 @@ use super::data;
 use super::job_counters::JobCounters;
 use super::maintenance;
 use super::options::EngineOptions;
+use super::per_host::Connections;
 use super::readiness::ReadinessUpdate;
 use super::updates::Pulses;
 use super::versions;
@@ -105,6 +106,8 @@ pub(super) struct StepContext {
     pub(super) rng: Rng,
     /// The feature level of the log.
     pub(super) level: u32,
+    /// The state of the agents when the latest command started.
+    pub(super) connections: Connections,
     /// The services with a process in a crash loop: the task's configuration, and when the report expires.
     pub(super) process_loops: BTreeMap<JobKey, (Arc<TaskConfig>, Instant)>,
     /// Time of each update's last pulse.

@@ -8,6 +8,7 @@ use super::holds::Holds;
 use super::limit_counts::LimitCounts;
 use super::maintenance::Coordination;
 use super::pending::Pending;
+use super::per_host::PerHostJobs;
 use super::preempt::Preemption;
 use super::rename::HostNames;
 use super::restore::Restoring;
@@ -63,6 +64,7 @@ pub(super) struct LeaderState {
     pub(super) affinity: Affinity,
     pub(super) limit_counts: LimitCounts,
     pub(super) holds: Holds,
+    pub(super) per_host: PerHostJobs,
     pub(super) failing: FailingAgents,
     pub(super) strays: Strays,
     pub(super) host_names: HostNames,
@@ -83,6 +85,7 @@ impl Engine {
         self.leader.disconnected_at = now.mono;
         self.leader.leading_since = now.mono;
         self.leader.holds = Holds::of(&self.head, self.context.options.executor_overhead);
+        self.leader.per_host = PerHostJobs::of(&self.head);
         self.leader.pending = Pending::new(options.max_attempts_per_sec);
         self.context.ages = Ages::default();
         self.context.observe_clock(now);

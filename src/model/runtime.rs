@@ -29,6 +29,8 @@ pub struct RuntimeConfig {
     pub stop_timeout_secs: u32,
     /// The network of a task with an image. Without a value it is the host's.
     pub network: Option<Network>,
+    /// Whether the service has one instance on every host that satisfies its constraints, instead of a fixed number.
+    pub is_per_host: bool,
 }
 
 /// The network that a task uses.
@@ -62,6 +64,9 @@ impl Network {
 impl RuntimeConfig {
     /// The feature level that introduced it.
     pub const LEVEL: u32 = 3;
+
+    /// The value of `instances` in a job file that sets [`Self::is_per_host`].
+    pub const PER_HOST: &str = "per-host";
 
     /// Bounds how long one task can delay an update or a drain.
     pub const STOP_TIMEOUT_SECS_MAX: u32 = 86_400;
@@ -147,6 +152,8 @@ impl RuntimeConfig {
             self.network
                 .map(|it| ("network".to_owned(), it.name().to_owned())),
         );
+        let per_host = || ("instances".to_owned(), Self::PER_HOST.to_owned());
+        all.extend(self.is_per_host.then(per_host));
         all.extend(self.image_process.iter().flat_map(ImageProcess::describe));
         all
     }
@@ -222,7 +229,7 @@ tagged_enum!(Network { 0 Host, 1 Private });
 tagged_struct! {
     RuntimeConfig optional {
         0 env, 1 secrets, 2 files, 3 data, 4 expose, 5 timeout_secs, 6 has_stop_signal, 7 image_process since 5,
-        8 stop_timeout_secs since 6, 9 network since 6,
+        8 stop_timeout_secs since 6, 9 network since 6, 10 is_per_host since 6,
     }
     SecretRef { 0 name, 1 version }
     Bundle { 0 path, 1 digest, 2 size }

@@ -361,10 +361,6 @@ fn service_keeps_its_port_if_the_new_one_is_in_use() {
         !is_deployed && output.contains("no host can listen"),
         "{output}"
     );
-    assert!(
-        output.contains("waiting to replace the old task"),
-        "{output}"
-    );
     load.check("the rejected move");
     load.stop();
     drop(other_program);
@@ -382,14 +378,16 @@ fn conflicting_and_blocked_ports_are_reported() {
     let port = free_port();
     let other_program = TcpListener::bind(("127.0.0.1", port)).unwrap();
     let [_, file] = job(&world, "web", "v1", &port.to_string());
-    let blocked =
-        format!("port {port} is not forwarded on 127.0.0.1: another program is listening");
+    let blocked = format!("port {port}, on which no host can listen (127.0.0.1: another program");
     fail(&world, &["deploy", &file], &blocked);
-    assert!(succeed(&world, &["status"]).contains(&blocked));
+    // The other program restarts, and takes longer than the agent's retry interval.
     drop(other_program);
-    wait("the port", || {
-        !succeed(&world, &["status"]).contains(&blocked)
+    let stopped = crate::world::now();
+    wait("the restart", || {
+        assert!(TcpStream::connect(("127.0.0.1", port)).is_err());
+        stopped.elapsed().as_secs() >= 2
     });
+    succeed(&world, &["deploy", &file]);
     assert_eq!(request("127.0.0.1", port).unwrap(), "v1");
 
     for (port, expected) in [
@@ -409,7 +407,7 @@ fn conflicting_and_blocked_ports_are_reported() {
     let [_, file] = job(&world, "other", "v1", "443");
     succeed(&world, &["deploy", "--dry-run", &file]);
 
-    // A stopped job releases its port and cannot reclaim it from another job.
+    // A stopped job releases its port to its own role, and cannot reclaim it.
     succeed(&world, &["job", "stop", "web"]);
     let [_, file] = job(&world, "other", "v2", &port.to_string());
     wait("the port to be released", || {

@@ -52,6 +52,7 @@ mod monit;
 mod off_host_backups;
 mod outage;
 mod partitions;
+mod per_host;
 mod program;
 mod programs;
 mod prometheus;

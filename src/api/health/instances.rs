@@ -94,8 +94,16 @@ pub(super) fn causes(states: &JobStates<'_>, record: &JobRecord) -> (Vec<JobCaus
     };
     let (mut found, mut missing) = (BTreeMap::<_, JobCause>::new(), BTreeSet::new());
     let update = tables.updates().active_of(job).map(|it| it.update());
+    // A per-host job does not need a failed host, which is reported by itself, unless it has no other.
+    let is_excused = |task: &ScheduledTask| {
+        let mut all = tables.active_tasks_of_job(job);
+        task.config.runtime.is_per_host
+            && is_cut_off(states, task)
+            && all.any(|it| !is_cut_off(states, it))
+    };
     for task in tasks
         .iter()
+        .filter(|it| !is_excused(it))
         .filter(|it| is_kept(it) || update.is_some() && is_cut_off(states, it))
     {
         let sample = states.usage.of_task(task);

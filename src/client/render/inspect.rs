@@ -9,6 +9,7 @@ pub(crate) fn text(job: &Value, runtime: &[(String, String)]) -> String {
     out.extend(
         runtime
             .iter()
+            .filter(|(name, _)| name != "instances")
             .map(|(name, text)| format!("  {name}: {}", text.replace('\n', "\n    "))),
     );
     out.push(String::new());

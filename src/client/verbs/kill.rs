@@ -8,6 +8,7 @@ use crate::hooks::HookedCall;
 use crate::key::ClusterJob;
 use crate::scheduler::Retry;
 use crate::session::{Session, instance_of, show_instances, wire_instances};
+use crate::task::{config_of, is_per_host};
 use crate::wait::{KILL_TIMEOUT, TargetState, wait};
 use aurora_thrift::api::{ScheduleStatus, ScheduledTask};
 use aurora_thrift::service::{KillTasks, Request};
@@ -66,7 +67,8 @@ pub(crate) fn kill_all(session: &mut Session<'_, '_>, args: &KillAll) -> Outcome
         max_total_failures,
         message: args.message.as_deref(),
     };
-    if args.no_batching {
+    // The scheduler would replace each batch of a per-host job.
+    if args.no_batching || tasks.iter().filter_map(config_of).any(is_per_host) {
         kill_unbatched(session, &options, None)?;
     } else {
         let instances = instances_of(&tasks);

@@ -8,7 +8,7 @@ use crate::hooks::HookedCall;
 use crate::key::ClusterJob;
 use crate::scheduler::Retry;
 use crate::session::{Session, instance_of, show_instances, wire_instances};
-use crate::task::id_of;
+use crate::task::{expected, id_of};
 use crate::wait::{Pace, Waiter};
 use aurora_base::clock::Instant;
 use aurora_thrift::api::{Response, ResponseCode, ScheduleStatus, ScheduledTask};
@@ -33,7 +33,8 @@ pub(crate) fn restart(session: &mut Session<'_, '_>, args: &Restart) -> Outcome 
             "Invalid instance parameter: {absent}"
         )));
     }
-    let wanted = args.spec.instances.clone().unwrap_or(active);
+    let all = || expected(&tasks).filter_map(instance_of).collect();
+    let wanted = args.spec.instances.clone().unwrap_or_else(all);
     if wanted.is_empty() {
         return Err(CommandError::new(
             Exit::Api,

@@ -350,8 +350,7 @@ pub fn mismatch<'a>(
         return Some(Rejection::Unsupported(what));
     }
     let constraints = &demand.config.constraints;
-    let dedicated = host.attributes.iter().any(|a| a.name == "dedicated");
-    if dedicated && !constraints.iter().any(|c| c.name == "dedicated") {
+    if is_dedicated_to_others(demand.config, host.attributes) {
         return Some(Rejection::Dedicated);
     }
     match host.mode {
@@ -365,12 +364,8 @@ pub fn mismatch<'a>(
     if host.missing_users.contains(demand.config.job.role()) {
         return Some(Rejection::MissingUser);
     }
-    for constraint in constraints {
-        if let ConstraintKind::Value { negated, values } = &constraint.kind
-            && !value_holds(host, &constraint.name, *negated, values)
-        {
-            return Some(Rejection::Mismatch(&constraint.name));
-        }
+    if let Some(name) = violated_value(demand.config, host.attributes) {
+        return Some(Rejection::Mismatch(name));
     }
     for constraint in constraints {
         if let ConstraintKind::Limit(limit) = constraint.kind {
@@ -390,8 +385,26 @@ pub fn mismatch<'a>(
     None
 }
 
-fn value_holds(host: &Host<'_>, name: &str, negated: bool, values: &BTreeSet<String>) -> bool {
-    host.values(name).any(|value| values.contains(value)) != negated
+/// Whether a host's attributes allow the task, regardless of limits.
+pub fn satisfies(config: &TaskConfig, attributes: &[Attribute]) -> bool {
+    !is_dedicated_to_others(config, attributes) && violated_value(config, attributes).is_none()
+}
+
+fn is_dedicated_to_others(config: &TaskConfig, attributes: &[Attribute]) -> bool {
+    attributes.iter().any(|a| a.name == "dedicated")
+        && !config.constraints.iter().any(|c| c.name == "dedicated")
+}
+
+/// Returns the name of the first value constraint that does not hold.
+fn violated_value<'a>(config: &'a TaskConfig, attributes: &[Attribute]) -> Option<&'a str> {
+    config.constraints.iter().find_map(|constraint| {
+        let ConstraintKind::Value { negated, values } = &constraint.kind else {
+            return None;
+        };
+        let named = attributes.iter().filter(|a| a.name == constraint.name);
+        let has_value = named.flat_map(|a| &a.values).any(|it| values.contains(it));
+        (has_value == *negated).then_some(constraint.name.as_str())
+    })
 }
 
 /// Returns the insufficient resources. Each score is the shortfall in thousandths of a large host's capacity.

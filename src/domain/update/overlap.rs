@@ -9,6 +9,8 @@ pub enum OverlapConflict {
     Data,
     /// A fixed port of the host.
     FixedPort,
+    /// The only place on its host.
+    PerHost,
 }
 
 /// Returns why a task with configuration `new` cannot start beside one with `old`, if there is a reason.
@@ -16,6 +18,9 @@ pub fn overlap_conflict(old: &TaskConfig, new: &TaskConfig) -> Option<OverlapCon
     let both = [&old.runtime, &new.runtime];
     if both.iter().any(|it| !it.data.is_empty()) {
         return Some(OverlapConflict::Data);
+    }
+    if both.iter().any(|it| it.is_per_host) {
+        return Some(OverlapConflict::PerHost);
     }
     let has_fixed_port = both.iter().any(|it| it.fixed_ports().next().is_some());
     has_fixed_port.then_some(OverlapConflict::FixedPort)

@@ -303,6 +303,18 @@ impl JobView for Job {
         true
     }
 
+    fn needs_task(&self, _: InstanceId, _: &TaskConfig) -> bool {
+        true
+    }
+
+    fn is_on_failed_host(&self, _: &ScheduledTask) -> bool {
+        false
+    }
+
+    fn has_unconfirmed_ports(&self) -> bool {
+        false
+    }
+
     fn has_standby(&self, _: &ScheduledTask) -> bool {
         false
     }

@@ -39,6 +39,15 @@ pub trait JobView {
     /// Whether a task with this configuration will be placed and reachable once `old` has stopped.
     fn can_replace(&self, old: &ScheduledTask, config: &Arc<TaskConfig>) -> bool;
 
+    /// Whether an instance without a task needs one. That of a per-host job does not if no host is left for it.
+    fn needs_task(&self, instance: InstanceId, config: &TaskConfig) -> bool;
+
+    /// Whether a task of a per-host job is on a host that has failed, which must not hold up the others.
+    fn is_on_failed_host(&self, task: &ScheduledTask) -> bool;
+
+    /// Whether it is still in doubt that hosts can listen on the ports that the update adds.
+    fn has_unconfirmed_ports(&self) -> bool;
+
     /// Whether a replacement runs beside a task, so that stopping it takes nothing down.
     fn has_standby(&self, task: &ScheduledTask) -> bool;
 

@@ -2,7 +2,10 @@
 
 use super::{Invalid, Rules, image_process, reject};
 use aurora_model::job_data::JobData;
-use aurora_model::{Bundle, Container, RuntimeConfig, TaskConfig, is_identifier};
+use aurora_model::{
+    Bundle, Constraint, ConstraintKind, Container, PartitionPolicy, RuntimeConfig, SlaPolicy,
+    TaskConfig, is_identifier,
+};
 use std::collections::BTreeSet;
 
 /// The only executor that implements a [`RuntimeConfig`].
@@ -28,6 +31,9 @@ impl Rules {
         let Some(executor) = executor else {
             if config.runtime.is_empty() {
                 return Ok(());
+            }
+            if config.runtime.is_per_host {
+                return reject(format!("instances='per-host' requires {EXECUTOR}."));
             }
             return reject(format!(
                 "env, files, data, expose, timeout_secs, stop_timeout_secs and stop_signal require {EXECUTOR}; \
@@ -65,6 +71,40 @@ impl Rules {
     }
 }
 
+/// Gives a per-host job the limit and the partition policy that keep one instance on each host.
+pub(super) fn populate_per_host(config: &mut TaskConfig) -> Result<(), Invalid> {
+    if !config.runtime.is_per_host {
+        return Ok(());
+    }
+    let limit = Constraint {
+        name: "host".to_owned(),
+        kind: ConstraintKind::Limit(1),
+    };
+    let is_other_limit =
+        |it: &Constraint| matches!(it.kind, ConstraintKind::Limit(_)) && *it != limit;
+    let counts_instances = |it: &SlaPolicy| !matches!(it, SlaPolicy::Coordinator { .. });
+    let conflict = if !config.is_service {
+        "a batch or cron job"
+    } else if config.constraints.iter().any(is_other_limit) {
+        "a limit constraint"
+    } else if config.partition_policy.is_some_and(|it| it.reschedule) {
+        "a PartitionPolicy that reschedules"
+    } else if config.sla_policy.iter().any(counts_instances) {
+        "a CountSlaPolicy or PercentageSlaPolicy"
+    } else {
+        config.constraints.insert(limit);
+        config.partition_policy = Some(PartitionPolicy {
+            reschedule: false,
+            delay_secs: 0,
+        });
+        return Ok(());
+    };
+    reject(format!(
+        "instances='per-host' runs a service on every host that satisfies its constraints, and cannot be used with \
+         {conflict}."
+    ))
+}
+
 /// Returns whether any process has a stop signal.
 fn check_stop_signals(data: &str) -> Result<bool, Invalid> {
     if !data.contains("\"stop_signal\"") {
@@ -100,6 +140,8 @@ fn check_for_mesos(runtime: &RuntimeConfig) -> Result<(), Invalid> {
         ("Expose", "its agents do not run the forwarder")
     } else if runtime.has_private_network() {
         ("network='private'", "its agents do not run the forwarder")
+    } else if runtime.is_per_host {
+        ("instances='per-host'", "its offers do not show all hosts")
     } else if runtime.image_process.is_some() {
         (
             "A job without processes",
@@ -338,6 +380,7 @@ mod tests {
             image_process: None,
             stop_timeout_secs: RuntimeConfig::STOP_TIMEOUT_SECS_MAX,
             network: None,
+            is_per_host: false,
         };
         TaskConfig {
             runtime,

@@ -2,6 +2,7 @@
 
 use super::bounds;
 use super::runnable::{check_parameters, check_runnable};
+use super::runtime::populate_per_host;
 use super::{Invalid, Rules, reject};
 use aurora_model::{ConstraintKind, Container, NotifyUrl, TaskConfig, is_identifier};
 use std::collections::BTreeSet;
@@ -88,6 +89,7 @@ impl Rules {
             ));
         }
         self.check_volumes(config)?;
+        populate_per_host(config)?;
         self.check_sla(config, instances)?;
         self.populate_runtime(config)?;
         check_notify(config)?;

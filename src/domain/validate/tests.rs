@@ -58,6 +58,30 @@ fn executor_data_is_bounded_by_its_json_values() {
 }
 
 #[test]
+fn per_host_service_gets_a_host_limit_and_is_not_rescheduled() {
+    let per_host = |it: &mut TaskConfig| (it.is_service, it.runtime.is_per_host) = (true, true);
+    let config = verdict(&Rules::default(), per_host).expect("fine");
+    assert_eq!(config.constraints.len(), 1);
+    assert!(config.partition_policy.is_some_and(|it| !it.reschedule));
+    let again = verdict(&Rules::default(), |it| *it = config.clone());
+    assert_eq!(again, Ok(config));
+
+    let batch = rejection(|it| (it.is_service, it.runtime.is_per_host) = (false, true));
+    assert!(batch.contains("batch or cron"));
+    let limited = rejection(|it| {
+        per_host(it);
+        let (name, kind) = ("rack".to_owned(), ConstraintKind::Limit(1));
+        it.constraints.insert(Constraint { name, kind });
+    });
+    assert!(limited.contains("a limit constraint"));
+    let mesos = Rules {
+        is_mesos: true,
+        ..Rules::default()
+    };
+    assert!(verdict(&mesos, per_host).is_err_and(|it| it.contains("Mesos")));
+}
+
+#[test]
 fn tier_overrides_the_production_field() {
     let rules = Rules::default();
     let plain = verdict(&rules, |_| {}).expect("fine");

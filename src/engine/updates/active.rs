@@ -22,6 +22,8 @@ pub(super) struct Rolling {
     pub(super) pulse_check: Instant,
     /// Time of the next periodic turn, if the update has a progress deadline.
     pub(super) next_poll: Instant,
+    /// The time since which no host could listen on a port that the update adds.
+    pub(super) port_blocked_since: Option<Instant>,
     /// Instances whose kill is or was blocked by an SLA policy.
     pub(super) protected: BTreeMap<InstanceId, Protection>,
 }
@@ -101,6 +103,7 @@ impl ActiveUpdates {
             updater: Updater::new(record.update(), direction, &past(tables, record, direction)),
             pulse_check: Instant::ZERO,
             next_poll: Instant::ZERO,
+            port_blocked_since: None,
             protected: BTreeMap::new(),
         };
         self.rolling.insert(job.clone(), rolling);

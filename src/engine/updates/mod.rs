@@ -8,6 +8,7 @@
 mod active;
 mod change;
 mod overlap;
+mod ports;
 pub(crate) mod processes;
 mod prune;
 mod start;
@@ -17,6 +18,7 @@ mod view;
 mod waits;
 
 pub(super) use active::ActiveUpdates;
+pub(super) use start::update_diff;
 
 use super::step::Step;
 use super::versions;

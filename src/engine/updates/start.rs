@@ -5,12 +5,13 @@ use super::super::readiness::ReadinessUpdate;
 use super::super::step::{Outgoing, Step};
 use super::transition_counter;
 use crate::command::UpdateRequest;
+use crate::per_host::{self, Connections};
 use aurora_domain::quota;
 use aurora_domain::update::{Diff, diff, irrelevant};
 use aurora_model::{
     InstanceConfig, JobKey, JobUpdate, UpdateEvent, UpdateKey, UpdateSettings, UpdateStatus,
 };
-use aurora_storage::{Op, ReplyResult, UpdateOp};
+use aurora_storage::{Op, ReplyResult, Tables, UpdateOp};
 use aurora_storage::{Reply, ReplyCode};
 use std::sync::Arc;
 
@@ -47,7 +48,7 @@ pub(super) fn start(
         failure: None,
     };
     let key = update.key.clone();
-    if update.settings.is_guarded() && !request.config.runtime.expose.is_empty() {
+    if update.settings.progress_deadline().is_some() && !request.config.runtime.expose.is_empty() {
         step.outbox
             .push(Outgoing::Readiness(ReadinessUpdate::Ports));
     }
@@ -72,9 +73,22 @@ fn changes(step: &Step<'_>, request: &UpdateRequest) -> Result<Diff, Reply> {
             ids.join(", ")
         )));
     }
-    let tasks = tables.active_tasks_of_job(job);
+    update_diff(tables, &step.context.connections, request)
+}
+
+/// Computes the changes that an update would make.
+pub(crate) fn update_diff(
+    tables: &Tables,
+    connections: &Connections,
+    request: &UpdateRequest,
+) -> Result<Diff, Reply> {
+    let (config, only) = (&request.config, &request.settings.only);
+    if config.runtime.is_per_host {
+        return per_host::update_diff(tables, connections, config, only);
+    }
+    let tasks = tables.active_tasks_of_job(&config.job);
     let running = tasks.map(|task| (task.instance, Arc::clone(&task.config)));
-    Ok(diff(running, &request.config, count, only))
+    Ok(diff(running, config, request.instance_count, only))
 }
 
 fn planned(step: &mut Step<'_>, request: &UpdateRequest, diff: &Diff, user: &str) -> JobUpdate {
@@ -83,6 +97,15 @@ fn planned(step: &mut Step<'_>, request: &UpdateRequest, diff: &Diff, user: &str
     if step.context.level < UpdateSettings::GUARDED_LEVEL {
         // Every deploy asks for these. Its client enforces the deadline if the stored update has none.
         (settings.guarded, settings.progress_deadline_secs) = (None, None);
+    }
+    if request.config.runtime.is_per_host {
+        // A version that fails on every host must not pass, however few hosts there are.
+        let hosts = step
+            .context
+            .connections
+            .matching(&step.tables, &request.config);
+        let most = i32::try_from(hosts.count().saturating_sub(1)).unwrap_or(i32::MAX);
+        settings.max_failed_instances = settings.max_failed_instances.min(most);
     }
     JobUpdate {
         key: UpdateKey {

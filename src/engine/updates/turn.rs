@@ -52,6 +52,9 @@ impl Engine {
             let (to, message) = (awaiting(record.status()), Some(PULSE_TIMEOUT_MESSAGE));
             return self.run_step(now, |step| set_status(step, &update.key, to, None, message));
         }
+        if self.roll_back_for_port(now, &record) {
+            return;
+        }
         // Taken out for the turn, in which the updater reads the engine.
         let Some(mut rolling) = self.leader.updates.rolling.remove(job) else {
             return;

@@ -1,6 +1,7 @@
 //! The engine's state as an updater sees it, and the explanation of a failure.
 
 use super::super::Engine;
+use crate::per_host::Vacancies;
 use crate::view::Forecast;
 use aurora_base::clock::{Instant, Now, Timestamp};
 use aurora_base::format;
@@ -13,12 +14,8 @@ use aurora_model::{
 };
 use aurora_storage::UpdateRecord;
 use std::cell::{Cell, OnceCell};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-
-/// Time for the agents to open a new exposed port, or to report that they cannot.
-const PORT_REPORT_DELAY: Duration = Duration::from_secs(3);
 
 /// The job of an update, for the duration of one turn.
 pub(super) struct UpdatedJob<'a> {
@@ -26,6 +23,7 @@ pub(super) struct UpdatedJob<'a> {
     pub(super) record: &'a UpdateRecord,
     now: Now,
     forecast: OnceCell<Forecast>,
+    vacancies: OnceCell<Vacancies<'a>>,
     /// The latest forecast for tasks without data, which holds for all that share their configuration.
     placeable: Cell<Option<(*const TaskConfig, bool)>>,
 }
@@ -37,6 +35,7 @@ impl<'a> UpdatedJob<'a> {
             record,
             now,
             forecast: OnceCell::new(),
+            vacancies: OnceCell::new(),
             placeable: Cell::new(None),
         }
     }
@@ -69,27 +68,11 @@ impl<'a> UpdatedJob<'a> {
             .is_some_and(|agent| !self.is_reachable(agent))
     }
 
-    /// Returns why `old` cannot give up an exposed port for the new ones of `config`, if it cannot.
-    fn port_obstacle(&self, old: &ScheduledTask, config: &TaskConfig) -> Option<String> {
-        let ports =
-            |it: &TaskConfig| BTreeSet::from_iter(it.runtime.expose.iter().map(|it| it.port));
-        let (before, after, leader) = (ports(&old.config), ports(config), &self.engine.leader);
-        // A port that is only added may be in use by the old task itself.
-        before.difference(&after).next()?;
-        after.difference(&before).find_map(|port| {
-            let is_blocked = |agent: &AgentId| {
-                leader
-                    .blocked_ports
-                    .get(agent)
-                    .into_iter()
-                    .flatten()
-                    .any(|it| it.port == *port)
-            };
-            let mut hosts = leader.hosts.iter().filter(|it| it.connected);
-            let is_unusable = self.age(self.record.created()) < PORT_REPORT_DELAY
-                || hosts.all(|it| is_blocked(&it.agent));
-            is_unusable.then(|| format!("exposes port {port}, on which no host can listen"))
-        })
+    /// Returns the hosts that are left for the instances of a per-host job that have no task.
+    fn vacancies(&self) -> &Vacancies<'a> {
+        let (engine, job) = (self.engine, &self.record.key().job);
+        let find = || Vacancies::after_unplaced(&engine.head, &engine.connections(self.now), job).0;
+        self.vacancies.get_or_init(find)
     }
 
     /// Returns the message for the event that records a failure.
@@ -113,10 +96,7 @@ impl<'a> UpdatedJob<'a> {
             Cause::Unplaceable if status == ScheduleStatus::Running => {
                 let new = self.record.update().desired.as_ref();
                 let misfit = new.and_then(|it| self.forecast().misfit(&it.config, instance + 1));
-                let port = task
-                    .zip(new)
-                    .and_then(|(old, new)| self.port_obstacle(&old, &new.config));
-                let reason = port.or(misfit.map(|it| it.1));
+                let reason = misfit.map(|it| it.1);
                 let reason = reason.as_deref().unwrap_or("does not fit on any host");
                 format!("{name} keeps running, because the new version {reason}")
             }
@@ -217,9 +197,25 @@ impl JobView for UpdatedJob<'_> {
         head.secondary_tasks_of(old.job(), old.instance)
             .next()
             .is_some()
-            || self.port_obstacle(old, config).is_none()
+            || !self.keeps_for_ports(old)
                 && (old.agent.as_ref().is_some_and(|it| hosts.get(it).is_none())
                     || self.forecast().will_place_without(&new(), old))
+    }
+
+    fn needs_task(&self, instance: InstanceId, config: &TaskConfig) -> bool {
+        !config.runtime.is_per_host || self.vacancies().clone().claim(instance, config)
+    }
+
+    fn is_on_failed_host(&self, task: &ScheduledTask) -> bool {
+        let is_gone = |agent| !self.is_reachable(agent) && !self.engine.expects_agents(self.now);
+        task.config.runtime.is_per_host
+            && (task.status == ScheduleStatus::Partitioned || task.agent.iter().any(is_gone))
+            // Otherwise the update would succeed without having run anywhere.
+            && self.vacancies().is_served
+    }
+
+    fn has_unconfirmed_ports(&self) -> bool {
+        self.waits_for_ports()
     }
 
     fn has_standby(&self, task: &ScheduledTask) -> bool {

@@ -6,7 +6,7 @@ use super::{
 use crate::command::{JobAction, JobCommand, UpdateChange, UpdateCommand, UpdateRequest};
 use crate::commands::{check_quota, check_size};
 use crate::step::{Reason, Step};
-use crate::{cron_runs, secrets, updates};
+use crate::{cron_runs, expose, per_host, secrets, updates};
 use aurora_domain::update::is_same_config;
 use aurora_model::{
     Cause, CronJob, CronOutcome, InstanceId, InstanceRange, JobConfiguration, JobKey,
@@ -118,6 +118,7 @@ fn revert(
         return ok(format!("Reverted {key} to version {number}."));
     }
     check_level(step, "Reverting a job that is not running")?;
+    expose::check_kept_ports(&step.tables, &job.task).map_err(Reply::invalid)?;
     let version = JobVersion {
         settings: target.settings.clone(),
         reverts_to: number,
@@ -204,8 +205,9 @@ fn roll_to(
         instances.len() as u32,
         instances.last().map_or(0, |it| it + 1),
     );
+    let has_gaps = count != end && !config.runtime.is_per_host;
     let mut settings = settings.map_or_else(|| default_settings(config), Clone::clone);
-    settings.only = InstanceRange::of(instances.into_iter().filter(|_| count != end));
+    settings.only = InstanceRange::of(instances.into_iter().filter(|_| has_gaps));
     // The service that pulsed the original update does not know about this one.
     settings.block_if_no_pulses_after_ms = 0;
     settings.guarded.get_or_insert(true);
@@ -240,6 +242,9 @@ fn default_settings(config: &TaskConfig) -> UpdateSettings {
 
 fn scale(step: &mut Step<'_>, record: &JobRecord, count: u32, user: &str) -> Result<Reply, Reply> {
     let (key, current) = (record.key(), record.current());
+    if current.job.task.runtime.is_per_host {
+        return Err(per_host::fixed_count(key));
+    }
     let rejection = match (current.kind(), count) {
         (JobKind::Batch, _) => "is a batch job. Only services and cron jobs can be scaled",
         (JobKind::Cron, 0) => {
@@ -457,7 +462,8 @@ fn start(step: &mut Step<'_>, record: &JobRecord, user: &str) -> Result<Reply, R
     if !is_idle(step, key) || step.tables.updates().active_of(key).is_some() {
         return ok(format!("Job {key} is already started."));
     }
-    let instances = match record.state() {
+    let mut instances = match record.state() {
+        JobState::ScaledToZero if current.job.task.runtime.is_per_host => BTreeSet::new(),
         JobState::ScaledToZero => {
             return Err(Reply::invalid(format!(
                 "Job {key} is scaled to zero. Set its instance count with 'aurora job scale'."
@@ -479,6 +485,9 @@ fn start(step: &mut Step<'_>, record: &JobRecord, user: &str) -> Result<Reply, R
         }
     };
     let job = redeploy(step, current)?;
+    if job.task.runtime.is_per_host {
+        instances = per_host::instances(&step.tables, &step.context.connections, &job.task);
+    }
     if current.kind() == JobKind::Cron {
         restore_cron_entry(step, record);
         cron_runs::schedule(step, &job, false)?;

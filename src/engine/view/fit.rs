@@ -31,7 +31,16 @@ pub enum Remedy {
 impl Forecast {
     /// Returns what keeps `count` instances from being placed, with a description. `None` if they fit.
     pub fn misfit(&self, config: &TaskConfig, count: u32) -> Option<(Remedy, String)> {
-        let obstacle = |assumed, count| Trial::new(self, config, assumed).run(count).err();
+        let connections = self.connections();
+        let obstacle = |assumed, count| {
+            let trial = Trial::new(self, config, assumed);
+            if config.runtime.is_per_host {
+                return trial
+                    .run_per_host(connections.matching(&self.tables, config))
+                    .err();
+            }
+            trial.run(count).err()
+        };
         let mut found = (Remedy::Waiting, obstacle(Remedy::Nothing, count)?);
         let constraints = config.constraints.iter();
         let limits = constraints.filter(|it| matches!(it.kind, ConstraintKind::Limit(_)));
@@ -102,6 +111,21 @@ impl<'a> Trial<'a> {
         Err(match placed {
             0 => format!("does not fit on any host: {reason}"),
             _ => format!("has room for only {placed} of {count} instances: {reason}"),
+        })
+    }
+
+    /// Places an instance on each host. Without any, the job has a single pending instance.
+    fn run_per_host(mut self, hosts: impl Iterator<Item = &'a AgentHost>) -> Result<(), String> {
+        let mut hosts = hosts.peekable();
+        if hosts.peek().is_none() {
+            return self.run(1);
+        }
+        hosts.find(|it| !self.place(it)).map_or(Ok(()), |it| {
+            Err(format!(
+                "does not fit on host {}: {}",
+                it.host,
+                self.reason("")
+            ))
         })
     }
 

@@ -4,16 +4,17 @@
 //! loop.
 
 use crate::capacity::{is_revocable, needs};
-use crate::command::Command;
+use crate::command::{Command, UpdateRequest};
 use crate::holds::Holds;
+use crate::per_host::Connections;
 use crate::revocable::Revocable;
 use crate::step::Step;
-use crate::{Engine, EngineOptions, commands, expose};
+use crate::{Engine, EngineOptions, commands, expose, updates};
 use aurora_base::clock::Now;
 use aurora_base::rng::Rng;
 use aurora_domain::placement::{AgentHost, Demand, Limits, evaluate};
 use aurora_domain::preemption::VictimFilter;
-use aurora_domain::update::RECONNECT_GRACE;
+use aurora_domain::update::{Diff, RECONNECT_GRACE};
 use aurora_model::{AgentId, Resources, ScheduleStatus, ScheduledTask, TaskConfig};
 use aurora_storage::{Op, Reply, ReplyCode, Tables};
 use imbl::OrdMap;
@@ -46,6 +47,18 @@ impl Engine {
     /// Whether an agent may be about to reconnect.
     pub(crate) fn expects_agents(&self, now: Now) -> bool {
         now.mono.since(self.leader.disconnected_at) < RECONNECT_GRACE
+    }
+}
+
+impl super::View {
+    /// Computes the changes that an update would make.
+    ///
+    /// # Errors
+    ///
+    /// Returns the rejection of an update to a per-host configuration.
+    pub fn update_diff(&self, tables: &Tables, request: &UpdateRequest) -> Result<Diff, Reply> {
+        let connections = self.forecast.as_ref().map(Forecast::connections);
+        updates::update_diff(tables, &connections.unwrap_or_default(), request)
     }
 }
 
@@ -116,6 +129,13 @@ impl Forecast {
         self.expects_agents && self.has_unseen_hosts()
     }
 
+    pub(super) fn connections(&self) -> Connections {
+        Connections {
+            hosts: self.hosts.clone(),
+            expects_agents: self.expects_agents,
+        }
+    }
+
     /// Runs a command on a copy of `tables` and returns its reply. Nothing is stored.
     pub fn dry_run(&self, now: Now, tables: &Tables, command: &Command) -> Reply {
         self.simulate(now, tables, command).0
@@ -140,6 +160,7 @@ impl Forecast {
     fn simulate(&self, now: Now, tables: &Tables, command: &Command) -> (Reply, Vec<Op>) {
         let mut engine = Engine::new(EngineOptions::clone(&self.options), Rng::from_seed(0));
         engine.set_level(tables.level());
+        engine.context.connections = self.connections();
         let mut step = Step::new(now, &mut engine.context, tables);
         let reply = commands::run_at_level(&mut step, command);
         (reply, std::mem::take(&mut step.ops))

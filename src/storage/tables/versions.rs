@@ -41,6 +41,8 @@ impl Tables {
         let (newest, current) = (record.newest().number, record.current());
         // Nothing here changes during a rollback, for which a deploy may be waiting.
         let count = match record.state() {
+            // A host that joins or leaves does not invalidate a plan.
+            JobState::Active if current.job.task.runtime.is_per_host => Some(1),
             JobState::Active => Some(self.desired_count(&record)),
             JobState::ScaledToZero => Some(0),
             JobState::Stopped { .. } | JobState::Killed => None,

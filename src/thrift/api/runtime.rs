@@ -15,6 +15,7 @@ thrift_struct! {
         8 image_process "imageProcess": opt ImageProcess,
         9 stop_timeout_secs "stopTimeoutSecs": opt i32,
         10 network "network": opt String,
+        11 is_per_host "isPerHost": opt bool,
     }
 
     /// The process of a job with an image and no processes. Fields that are set override the image's configuration.

@@ -21,6 +21,7 @@ thrift_enum! {
         FixedPort "FIXED_PORT" = 3,
         NoRoom "NO_ROOM" = 4,
         NoQuota "NO_QUOTA" = 5,
+        PerHost "PER_HOST" = 6,
     }
 }
 

@@ -66,6 +66,7 @@ pub fn runtime_config(wire: Option<&api::RuntimeConfig>) -> Converted<model::Run
         image_process,
         stop_timeout_secs: number(wire.stop_timeout_secs.unwrap_or(0), "stop_timeout_secs")?,
         network: wire.network.as_deref().map(network).transpose()?,
+        is_per_host: wire.is_per_host == Some(true),
     })
 }
 
@@ -128,5 +129,6 @@ pub fn runtime_config_to_wire(config: &model::RuntimeConfig) -> Option<api::Runt
         image_process,
         stop_timeout_secs: Some(config.stop_timeout_secs.cast_signed()).filter(|it| *it != 0),
         network: config.network.map(|it| it.name().to_owned()),
+        is_per_host: config.is_per_host.then_some(true),
     })
 }

@@ -80,7 +80,7 @@ pub(super) fn check_rules(job: &Value, warnings: &mut Vec<String>) -> Result<(),
     let allowed = integer(&job["update_config"]["max_total_failures"]);
     let instances = integer(&job["instances"]);
     let field = ".update_config.max_total_failures";
-    if allowed >= instances {
+    if job["instances"].is_number() && allowed >= instances {
         let message =
             format!("must be less than the number of instances ({instances}), got {allowed}");
         return Err(ValidationError::new(field, message));

@@ -44,6 +44,10 @@ fn int32(job: &Value, name: &str, lowest: i32) -> Result<i32, ValidationError> {
 
 fn instance_count(job: &Value) -> Result<i32, ValidationError> {
     let count = &job["instances"];
+    // The API requires a number, which the scheduler ignores.
+    if count == RuntimeConfig::PER_HOST {
+        return Ok(1);
+    }
     if count
         .as_f64()
         .is_some_and(|count| count > MAX_INSTANCES as f64)

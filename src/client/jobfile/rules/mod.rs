@@ -24,6 +24,7 @@ pub(super) use render::Binding;
 
 use super::source_map::SourceMap;
 use super::{FileError, FileErrorKind, LoadError, LoadResponse, LoadedJob, LoadedKey};
+use aurora_model::RuntimeConfig;
 use aurora_model::job_data::{JobData, predecessors};
 use node::Node;
 use render::{Renderer, UnboundRef};
@@ -49,6 +50,8 @@ struct Job {
     at: usize,
     root: String,
     node: Node,
+    /// Whether `instances` is 'per-host', for which `node` has the default number.
+    is_per_host: bool,
     source_map: SourceMap,
     problem: Option<ValidationError>,
 }
@@ -84,7 +87,12 @@ impl JobFile {
         };
         for (at, mut given) in given.into_iter().enumerate() {
             runtime::apply_exposed_defaults(&mut given.value);
+            let is_per_host = given.value["instances"] == RuntimeConfig::PER_HOST;
+            if is_per_host {
+                given.value["instances"] = 1.into();
+            }
             let mut job = Job {
+                is_per_host,
                 at,
                 root: given.root,
                 node: Node::List(Vec::new()),
@@ -231,6 +239,9 @@ impl JobFile {
         runtime::check_references(&whole, &renderer.open)
             .map_err(|error| self.load_error(FileErrorKind::Unbound, job, error))?;
         self.reject_unbound(job, &renderer.open)?;
+        if job.is_per_host {
+            whole["instances"] = RuntimeConfig::PER_HOST.into();
+        }
         checks::check_identifiers(&whole).map_err(invalid)?;
         runtime::normalize_stop_signals(&mut whole).map_err(invalid)?;
         image::expand_shorthand(&mut whole).map_err(invalid)?;

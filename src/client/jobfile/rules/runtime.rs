@@ -136,6 +136,7 @@ pub(super) fn config(
             Network::parse(&name).ok_or_else(|| ValidationError::new(".network", message));
         config.network = Some(network?);
     }
+    config.is_per_host = job["instances"] == RuntimeConfig::PER_HOST;
     config.image_process = super::image::process(job)?;
     Ok(config)
 }

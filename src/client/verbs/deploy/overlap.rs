@@ -59,6 +59,7 @@ fn text(
         Some(OverlapForecast::Possible) => None,
         Some(OverlapForecast::Data) => Some("two tasks cannot share Data"),
         Some(OverlapForecast::FixedPort) => Some("the task listens on a fixed port of its host"),
+        Some(OverlapForecast::PerHost) => Some("each host runs only one instance"),
         Some(OverlapForecast::NoRoom) => Some("the hosts have no room for the additional tasks"),
         Some(OverlapForecast::NoQuota) => Some("the quota has no room for the additional tasks"),
         None => Some("the scheduler does not support it"),

@@ -6,7 +6,7 @@ use crate::key::ClusterJob;
 use crate::render::fields::Difference;
 use crate::scheduler::{COMMAND_FAILURE, Retry};
 use crate::session::{Session, instance_of, task_query};
-use crate::task::{config_of, is_active};
+use crate::task::{config_of, is_active, is_per_host};
 use crate::verbs::changes::Changes;
 use crate::verbs::cron_job;
 use crate::verbs::current::{changes, current_job, current_version, is_equivalent, versions};
@@ -105,6 +105,8 @@ pub(super) struct Step {
     pub action: Action,
     /// The number of instances before the deploy.
     pub current_count: usize,
+    /// The number of instances that the scheduler has determined for a per-host job.
+    pub per_host_count: Option<u32>,
     pub fields: Vec<Difference>,
     /// A note on the action, such as the reason why nothing is done.
     pub note: Option<String>,
@@ -144,6 +146,7 @@ impl Step {
             kind: Kind::of(&job.config),
             action: Action::Unchanged,
             current_count: 0,
+            per_host_count: None,
             fields: Vec::new(),
             note: None,
             warnings: Vec::new(),
@@ -185,7 +188,8 @@ impl Step {
     }
 
     pub(super) fn count(&self) -> u32 {
-        u32::try_from(self.job.config.instance_count).unwrap_or(0)
+        let fixed = u32::try_from(self.job.config.instance_count).unwrap_or(0);
+        self.per_host_count.unwrap_or(fixed)
     }
 
     /// Returns the request that updates a service.
@@ -293,6 +297,8 @@ impl Step {
         let diff = update_diff(session, &key.cluster, &self.update()?)?;
         let diff = Changes::new(&diff, wanted);
         (self.current_count, self.fields) = (diff.current_count(), diff.fields());
+        let count = self.current_count + diff.add.len() - diff.remove.len();
+        self.per_host_count = is_per_host(wanted).then_some(count as u32);
         self.action = if self.current_count == 0 {
             Action::Create
         } else if !diff.update.is_empty() {
@@ -495,6 +501,10 @@ fn leads_to(details: &JobUpdateDetails, diff: &Changes, wanted: &TaskConfig, cou
             .iter()
             .flat_map(|it| &it.instances),
     );
+    if is_per_host(wanted) {
+        // Hosts may have joined or left since the update started.
+        return config.map_or(diff.update.is_empty(), |it| is_equivalent(it, wanted));
+    }
     config.is_none_or(|config| is_equivalent(config, wanted))
         && kept.iter().all(|instance| *instance < count)
         && initial.difference(&kept).all(|instance| *instance >= count)

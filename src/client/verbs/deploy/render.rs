@@ -78,6 +78,10 @@ fn summary(step: &Step) -> String {
         None if is_resized => format!("{} -> {count} {instances}", step.current_count),
         None => format!("{count} {instances}"),
     };
+    let what = match step.per_host_count {
+        Some(_) => format!("{what}, one per host"),
+        None => what,
+    };
     let what = match pin::describe(config) {
         Some(image) => format!("{what}, image {image}"),
         None => what,

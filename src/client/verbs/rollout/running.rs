@@ -8,7 +8,7 @@ use crate::key::ClusterJob;
 use crate::names;
 use crate::scheduler::Retry;
 use crate::session::{Session, instance_of, wire_instances};
-use crate::task::{changed_at, ended_ids, has_exited, id_of, is_active};
+use crate::task::{changed_at, ended_ids, expected, has_exited, id_of};
 use aurora_thrift::api::{ScheduleStatus, ScheduledTask};
 use aurora_thrift::service::{Request, RestartShards};
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,8 +55,7 @@ pub(crate) fn await_running(
         };
         let is_up =
             |task: &&ScheduledTask| task.status == Some(ScheduleStatus::Running) && is_stable(task);
-        let active = tasks.iter().filter(|task| is_active(task));
-        let (up, awaited): (Vec<_>, Vec<_>) = active.partition(is_up);
+        let (up, awaited): (Vec<_>, Vec<_>) = expected(&tasks).partition(is_up);
         if awaited.is_empty() {
             return Ok(());
         }

@@ -21,6 +21,7 @@ fn states(job: &impl JobView) -> BTreeMap<InstanceId, Availability> {
         _ => job.availability(task),
     };
     job.active_tasks()
+        .filter(|it| !job.is_on_failed_host(it))
         .map(|it| (it.instance, of_task(it)))
         .collect()
 }

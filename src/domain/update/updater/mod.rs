@@ -8,8 +8,8 @@ use super::strategy::next_group;
 use super::{Availability, InjectedBug, JobView};
 use aurora_base::clock::{Instant, Timestamp};
 use aurora_model::{
-    InstanceConfig, InstanceId, JobUpdate, ScheduleStatus, ScheduledTask, TaskConfig, TaskId,
-    UpdateAction, UpdateFailure, UpdateFailureCause, UpdateStrategy,
+    Cause, InstanceConfig, InstanceId, JobUpdate, ScheduleStatus, ScheduledTask, TaskConfig,
+    TaskId, UpdateAction, UpdateFailure, UpdateFailureCause, UpdateStrategy,
 };
 use guard::Group;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -293,7 +293,10 @@ impl Updater {
             .events
             .iter()
             .any(|e| STOP_REQUESTED.contains(&e.status));
-        let is_skipped = task.events.last().is_some_and(|it| it.is_rejection());
+        let is_skipped = task.events.last().is_some_and(|it| {
+            it.is_rejection()
+                || task.config.runtime.is_per_host && it.cause == Some(Cause::AgentLost)
+        });
         let is_failure = !is_requested && !is_skipped && self.is_target(task);
         if is_failure {
             let count = self.failures.get(&task.instance).map_or(0, |it| it.0);
@@ -390,6 +393,13 @@ impl Updater {
 
     fn need(&self, instance: InstanceId, job: &impl JobView) -> NextStep {
         let task = job.active_task(instance);
+        let has_no_host = match (&task, self.target(instance)) {
+            (Some(task), _) => job.is_on_failed_host(task) && self.is_target(task),
+            (None, target) => target.is_some_and(|it| !job.needs_task(instance, it)),
+        };
+        if has_no_host {
+            return NextStep::Nothing;
+        }
         let step = need(
             self.target(instance),
             task.as_deref(),
@@ -403,7 +413,9 @@ impl Updater {
         }
         let is_secondary = task.as_ref().is_some_and(|task| task.is_secondary);
         let is_down = || task.is_some_and(|task| job.availability(&task) != Availability::Up);
-        if step == NextStep::Nothing && (is_secondary || self.is_guarded && is_down()) {
+        if step == NextStep::Nothing
+            && (is_secondary || self.is_guarded && is_down() || job.has_unconfirmed_ports())
+        {
             return NextStep::Wait;
         }
         step

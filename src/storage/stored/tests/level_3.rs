@@ -36,6 +36,7 @@ fn runtime() -> RuntimeConfig {
         image_process: None,
         stop_timeout_secs: 0,
         network: None,
+        is_per_host: false,
     }
 }
 

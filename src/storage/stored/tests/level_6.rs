@@ -121,6 +121,16 @@ fn stop_timeout_requires_level_6() {
     assert_eq!(required_level(&[stop_timeout()]), 6);
 }
 
+#[test]
+fn per_host_requires_level_6() {
+    let mut op = stop_timeout();
+    if let Op::AddTasks { config, .. } = &mut op {
+        let runtime = &mut Arc::make_mut(config).runtime;
+        (runtime.stop_timeout_secs, runtime.is_per_host) = (0, true);
+    }
+    assert_eq!(required_level(&[op]), 6);
+}
+
 pub(super) fn records() -> Vec<Record> {
     vec![
         batch(ops()),

@@ -1,0 +1,129 @@
+//! Rolls back an update that exposes a port on which no host can listen.
+//!
+//! Agents keep trying to open every port that has a route. If the route stayed, they would take the port from the
+//! program that holds it as soon as that program restarts.
+
+use super::super::Engine;
+use super::set_status_after;
+use super::view::UpdatedJob;
+use aurora_base::clock::Now;
+use aurora_domain::placement::AgentHost;
+use aurora_domain::update::JobView;
+use aurora_model::{
+    Capability, ExposedPort, ScheduledTask, UpdateFailure, UpdateFailureCause, UpdateStatus,
+};
+use aurora_storage::UpdateRecord;
+use std::time::Duration;
+
+/// Time for the agents to report a port that they cannot open, before an old task is stopped. A port must also be
+/// blocked for this long, because an agent needs a moment to notice that a task has released it.
+const REPORT_DELAY: Duration = Duration::from_secs(3);
+
+/// Time for that report before an instance is done. It is shorter, because it delays successful deploys.
+const REPORT_DELAY_MIN: Duration = Duration::from_secs(1);
+
+/// Whether a task may itself listen on a port that its next version exposes. One with named ports is assumed to use
+/// those.
+fn may_hold_ports(task: &ScheduledTask) -> bool {
+    task.config.port_names.is_empty()
+}
+
+impl UpdatedJob<'_> {
+    /// Returns the ports that the update opens, or opens to more addresses. Only an update with a deadline checks them.
+    fn new_ports(&self) -> Vec<u16> {
+        let update = self.record.update();
+        let is_checked = self.record.status() == UpdateStatus::RollingForward
+            && update.settings.progress_deadline().is_some();
+        let desired = update.desired.iter().filter(|_| is_checked);
+        let is_new = |new: &&ExposedPort| {
+            let unchanged = self
+                .active_tasks()
+                .filter(|it| !update.affects(it.instance));
+            let initial = update.initial.iter().map(|it| &it.config);
+            let configs = initial.chain(unchanged.map(|it| &it.config));
+            let mut old = configs.flat_map(|it| &it.runtime.expose);
+            !old.any(|it| it.port == new.port && (it.is_public || !new.is_public))
+        };
+        let exposed = desired.flat_map(|it| &it.config.runtime.expose);
+        exposed.filter(is_new).map(|it| it.port).collect()
+    }
+
+    /// Describes a new port on which no host can listen, unless the job's own tasks may be the reason.
+    fn blocked_port(&self) -> Option<String> {
+        let (leader, job) = (&self.engine.leader, &self.record.key().job);
+        let hosts = || {
+            let hosts = leader.hosts.iter();
+            hosts.filter(|it| it.connected && it.profile.capabilities.has(Capability::Runtime))
+        };
+        self.new_ports().into_iter().find_map(|port| {
+            let report = |host: &AgentHost| {
+                let reports = leader.blocked_ports.get(&host.agent)?;
+                reports.iter().find(|it| it.port == port)
+            };
+            if hosts().any(|it| report(it).is_none()) {
+                return None;
+            }
+            let host = hosts().find(|host| {
+                let mut tasks = self.engine.head.tasks_on_agent(&host.agent);
+                !tasks.any(|it| it.job() == job && may_hold_ports(it))
+            })?;
+            let (name, reason) = (&host.host, &report(host)?.reason);
+            Some(format!(
+                "port {port}, on which no host can listen ({name}: {reason})"
+            ))
+        })
+    }
+
+    /// Whether a new port is blocked, or has had a route for less than `delay`.
+    fn has_doubtful_port(&self, delay: Duration) -> bool {
+        let (age, term) = (self.age(self.record.created()), self.term_age());
+        // A new leader may withhold its first route table.
+        let routed = if age > term {
+            term.saturating_sub(REPORT_DELAY)
+        } else {
+            age
+        };
+        routed < delay && !self.new_ports().is_empty() || self.blocked_port().is_some()
+    }
+
+    /// Whether `old` must keep running because of a new port.
+    pub(super) fn keeps_for_ports(&self, old: &ScheduledTask) -> bool {
+        !may_hold_ports(old) && self.has_doubtful_port(REPORT_DELAY)
+    }
+
+    /// Whether no instance may be done because of a new port.
+    pub(super) fn waits_for_ports(&self) -> bool {
+        self.has_doubtful_port(REPORT_DELAY_MIN)
+    }
+}
+
+impl Engine {
+    /// Starts the rollback of an update whose new port stays blocked, whatever failures its settings tolerate. Returns
+    /// whether it did.
+    pub(super) fn roll_back_for_port(&mut self, now: Now, record: &UpdateRecord) -> bool {
+        let (key, update) = (record.key(), record.update());
+        let blocked = UpdatedJob::new(self, record, now).blocked_port();
+        let Some(rolling) = self.leader.updates.rolling.get_mut(&key.job) else {
+            return false;
+        };
+        let since = rolling.port_blocked_since.unwrap_or(now.mono);
+        rolling.port_blocked_since = blocked.as_ref().map(|_| since);
+        let Some(port) = blocked.filter(|_| now.mono.since(since) >= REPORT_DELAY) else {
+            return false;
+        };
+        let message = format!(
+            "the new version exposes {port}. Free the port or expose another one, then deploy again."
+        );
+        let mut instances = update.desired.iter().flat_map(|it| it.instances());
+        let failure = UpdateFailure {
+            cause: UpdateFailureCause::Unplaceable,
+            instance: instances.next().unwrap_or_default(),
+            task: None,
+        };
+        let status = UpdateStatus::RollingBack;
+        self.run_step(now, |step| {
+            set_status_after(step, key, status, None, Some(&message), Some(failure));
+        });
+        true
+    }
+}
