@@ -53,6 +53,7 @@ mod off_host_backups;
 mod outage;
 mod partitions;
 mod per_host;
+mod private_network;
 mod program;
 mod programs;
 mod prometheus;

@@ -75,6 +75,7 @@ need bash:bash monit:monit promtool:prometheus sshd:openssh-server ssh:openssh-c
 python3 -c 'import ensurepip' 2>/dev/null || need :python3-venv
 if for_any e2e mesos deployment; then
     need java:default-jre-headless /usr/share/java/zookeeper.jar:zookeeper prometheus:prometheus mmdebstrap:mmdebstrap
+    need slirp4netns:slirp4netns nft:nftables
     # For the unpacked Docker engine, and for Mesos.
     for library in libdevmapper1.02.1 libsasl2-2; do dpkg -s $library >/dev/null 2>&1 || need ":$library"; done
 fi
