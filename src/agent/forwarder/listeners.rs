@@ -24,8 +24,8 @@ pub(super) struct Listeners {
     sockets: BTreeMap<u16, Sockets>,
     /// The one among them that accepts links.
     pub(super) link_port: Option<u16>,
-    /// When another program last held each port, and the tasks behind it then. New tasks end the reservation, because
-    /// that program may have been their predecessor, or the user has stopped it in order to deploy.
+    /// When another program last held each port, and the tasks behind it then. The reservation holds only while
+    /// these serve: that program may be the predecessor of new ones, or the user has stopped it in order to deploy.
     foreign: BTreeMap<u16, (Instant, Vec<TaskId>)>,
 }
 
@@ -115,11 +115,13 @@ impl Listeners {
         foreign: Option<(Instant, Vec<TaskId>)>,
     ) -> Result<Sockets, String> {
         let (port, now) = (route.exposed.port, clock::now());
-        let tasks = route.all_backends().map(|it| it.task.clone()).collect();
+        let tasks: Vec<_> = route.all_backends().map(|it| it.task.clone()).collect();
         let bound = bind(port, route.exposed.is_public, replaced);
         match (&bound, foreign) {
             (Err(_), _) => drop(self.foreign.insert(port, (now, tasks))),
-            (Ok(_), Some(held)) if held.1 == tasks && now.since(held.0) < RESTART_GRACE => {
+            (Ok(_), Some(held))
+                if !tasks.is_empty() && held.1 == tasks && now.since(held.0) < RESTART_GRACE =>
+            {
                 self.foreign.insert(port, held);
                 return Err(format!(
                     "another program has just closed it, and has {RESTART_GRACE:?} to restart"
