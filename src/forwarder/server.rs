@@ -315,8 +315,11 @@ impl Forwarder {
                 is_private,
             } = &self.listeners[listener];
             match Socket::accept(socket, *address) {
-                Ok((client, _, port)) if *is_private => self.add(port, client, Origin::ELSEWHERE),
-                Ok((mut client, origin, port)) => {
+                Ok((client, _, local)) if *is_private => {
+                    self.add(local.port(), client, Origin::ELSEWHERE)
+                }
+                Ok((mut client, peer, local)) => {
+                    let (port, origin) = (local.port(), Origin::of(peer, local.ip(), networks > 0));
                     if Some(port) == self.link_port {
                         self.limit_anonymous();
                         client.start_link(Link::accept(self.dialer.keys(self.now)), Vec::new());

@@ -144,11 +144,12 @@ impl Socket {
         })
     }
 
-    /// Accepts a client on a listener that is bound to `bound`. Also returns the port that it has connected to.
+    /// Accepts a client on a listener that is bound to `bound`. Also returns its address, and the one that it
+    /// has connected to.
     pub(crate) fn accept(
         listener: &TcpListener,
         bound: SocketAddr,
-    ) -> Result<(Self, Origin, u16), Errno> {
+    ) -> Result<(Self, IpAddr, SocketAddr), Errno> {
         let (socket, peer) = rustix::net::acceptfrom_with(listener, FLAGS)?;
         let peer = SocketAddr::try_from(peer.ok_or(Errno::NOTCONN)?)?;
         let local = if bound.ip().is_unspecified() {
@@ -156,11 +157,7 @@ impl Socket {
         } else {
             bound
         };
-        Ok((
-            Self::new(socket, true)?,
-            Origin::of(peer.ip(), local.ip()),
-            local.port(),
-        ))
+        Ok((Self::new(socket, true)?, peer.ip(), local))
     }
 
     /// Starts a non-blocking connect. The socket becomes writable or broken when it completes.

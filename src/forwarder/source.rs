@@ -25,9 +25,10 @@ impl Origin {
     /// A client outside this host's network, whose connection has arrived from a local address.
     pub(crate) const ELSEWHERE: Self = Self::Remote(IpAddr::V4(RELAY));
 
-    pub(crate) fn of(peer: IpAddr, local: IpAddr) -> Self {
+    /// The tasks in private networks connect from the host's own addresses, which then prove nothing.
+    pub(crate) fn of(peer: IpAddr, local: IpAddr, has_private_networks: bool) -> Self {
         let (peer, local) = (peer.to_canonical(), local.to_canonical());
-        if local != RELAY && (peer.is_loopback() || peer == local) {
+        if local != RELAY && (peer.is_loopback() || peer == local && !has_private_networks) {
             Self::Local
         } else {
             Self::Remote(local)
@@ -103,8 +104,10 @@ mod tests {
             ("127.0.0.1", "127.255.255.1", Some("127.255.255.1")),
         ] {
             let expected = remote.map_or(Origin::Local, |it| Origin::Remote(it.parse().unwrap()));
-            let origin = Origin::of(peer.parse().unwrap(), local.parse().unwrap());
+            let origin = Origin::of(peer.parse().unwrap(), local.parse().unwrap(), false);
             assert_eq!(origin, expected, "{peer} to {local}");
         }
+        let own = "192.0.2.1".parse().unwrap();
+        assert_eq!(Origin::of(own, own, true), Origin::Remote(own));
     }
 }

@@ -15,7 +15,7 @@ from hosts import NAMES, PROJECT, documented, shell, wait_for
 from load import load
 
 DAEMON_PORTS = {8081, 8083, 1338, 32000}
-PUBLIC_PORTS = {5432, 8000}
+PUBLIC_PORTS = {5432, 8000, 8004}
 PRIVATE_PORTS = {"everywhere": 8001, "ipv4": 8002, "ipv6": 8003}
 IN_TASK = "aurora task exec local/shop/prod/shell/0 --"
 ETH_P_ALL = 3
@@ -121,6 +121,9 @@ def check_outbound(cluster):
     one = cluster.hosts[0]
     assert "200 OK" in one.run(f"{IN_TASK} {fetch.format(cluster.network.outside, 5000, '/v2/')}", "shop")
     assert one.run(f"{IN_TASK} {fetch.format('localhost', 8003, '/name')}", "shop").endswith("ipv6")
+    for address in "localhost", one.address:
+        assert one.run(f"{IN_TASK} bash -c 'cat </dev/tcp/{address}/8004'", "shop") == one.address
+    assert one.run("bash -c 'cat </dev/tcp/localhost/8004'") == "127.0.0.1"
     # The host's own loopback ports are not the task's.
     assert one.attempt(f"{IN_TASK} {fetch.format('localhost', 8081, '/')}", "shop").returncode != 0
 
@@ -184,7 +187,7 @@ def the_same_holds_with_ufw(cluster):
     for host in cluster.hosts:
         # The hosts are in this network, and the test is not. It reads the API and uses the public ports.
         host.run(allow.replace("10.0.0.0/24", "10.81.0.0/28"))
-        host.run("ufw allow 8081,1338,5432,8000/tcp; ufw --force enable")
+        host.run("ufw allow 8081,1338,5432,8000,8004/tcp; ufw --force enable")
     check_beside_other_rules(cluster, {8081, 1338} | PUBLIC_PORTS)
 
 
