@@ -84,7 +84,7 @@ struct Upstream {
     is_used: bool,
     /// Where the unanswered HTTP requests begin.
     request: Position,
-    /// When either side was first seen broken.
+    /// When the last data of a broken side was read.
     failed_at: Option<Instant>,
 }
 
@@ -499,10 +499,17 @@ impl Connection {
             (true, false) => (client, backend),
             (false, true) => (backend, client),
         };
+        if !broken.is_eof {
+            return false;
+        }
         // No event announces an acknowledgement, so this polls with backoff.
         let waited = now.since(*upstream.failed_at.get_or_insert(now));
         self.deadline = Some(now + waited.clamp(Duration::from_millis(1), RETRY_INTERVAL));
-        broken.is_eof && other.is_delivered() || waited >= LINGER_TIMEOUT
+        if waited >= LINGER_TIMEOUT && broken.is_complete() {
+            // The kernel delivers the rest to a slow reader.
+            other.close();
+        }
+        other.is_delivered() || waited >= LINGER_TIMEOUT
     }
 
     /// Returns whether more data may be pending. EOF is read only after all data is written.
