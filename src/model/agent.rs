@@ -30,8 +30,6 @@ pub enum Capability {
     ImageLayers = 9,
     /// Maps the users of an image, as a job without processes needs unless an engine runs it.
     ImageUsers = 10,
-    /// Lets a job with processes bind a target below 1024.
-    PrivilegedPorts = 11,
 }
 
 impl Capability {
@@ -59,9 +57,6 @@ impl Capability {
             Self::Init => "Agent does not support init: upgrade it",
             Self::ImageLayers => "Agent cannot mount images: see its log",
             Self::ImageUsers => "Agent cannot run an image without processes: see its log",
-            Self::PrivilegedPorts => {
-                "Agent cannot let a process bind a target below 1024: run the agent as root or upgrade it"
-            }
         }
     }
 }
@@ -92,7 +87,6 @@ impl Capabilities {
         let process = config.runtime.image_process.as_ref();
         // An older agent does not probe its host, and is assumed to run images.
         let is_probed = self.has(Capability::Init) && !container.is_docker();
-        let has_low_port = config.runtime.fixed_ports().any(|it| it < 1_024);
         let needs = [
             (Capability::Docker, container.is_docker()),
             (
@@ -118,10 +112,6 @@ impl Capabilities {
             (
                 Capability::Init,
                 process.is_some_and(|it| it.init.is_some()),
-            ),
-            (
-                Capability::PrivilegedPorts,
-                has_low_port && process.is_none() && !container.is_docker(),
             ),
         ];
         let is_lacking = |(it, is_needed): &(Capability, bool)| *is_needed && !self.has(*it);

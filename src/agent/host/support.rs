@@ -1,7 +1,6 @@
 //! The capabilities that depend on this host's kernel, file systems and programs.
 
 use aurora_base::sync::Mutex;
-use aurora_executor::isolation::can_bind_for_tasks;
 use aurora_executor::{network, root};
 use aurora_model::{Capabilities, Capability};
 use aurora_net::rt;
@@ -44,15 +43,16 @@ impl SupportMonitor {
     /// Probes the host. Blocks.
     pub(crate) fn probe(work_dir: &Path, image_store: &Path) -> Self {
         let mut new = Self::default();
-        let mut capabilities =
-            Vec::from_iter(allows_low_ports().then_some(Capability::PrivilegedPorts));
         if Uid::effective().is_root() {
             let failure = std::thread::scope(|scope| {
                 scope.spawn(|| new.probe_network());
                 root::probe(work_dir, image_store)
             });
             let lacking = failure.as_ref().map(|(it, _)| *it);
-            capabilities.extend(IMAGES.into_iter().take_while(|it| Some(*it) != lacking));
+            new.fixed.capabilities = IMAGES
+                .into_iter()
+                .take_while(|it| Some(*it) != lacking)
+                .collect();
             if let Some((capability, error)) = failure {
                 log::info!("this host cannot run all images: {error}");
                 new.fixed
@@ -60,7 +60,6 @@ impl SupportMonitor {
                     .insert(capability as u32, error.to_string());
             }
         }
-        new.fixed.capabilities = capabilities.into_iter().collect();
         new
     }
 
@@ -109,10 +108,4 @@ impl SupportMonitor {
 fn installation() -> Installation {
     let libraries = fs::metadata("/etc/ld.so.cache").and_then(|it| it.modified());
     (network::missing_packages(), libraries.ok())
-}
-
-/// An operator may have opened the ports from 80 to all users, for an agent without root.
-fn allows_low_ports() -> bool {
-    let first = fs::read_to_string("/proc/sys/net/ipv4/ip_unprivileged_port_start");
-    can_bind_for_tasks() || first.is_ok_and(|it| it.trim().parse().is_ok_and(|it: u16| it <= 80))
 }
