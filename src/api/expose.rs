@@ -4,6 +4,7 @@ use super::{Api, validate};
 use aurora_domain::validate::{Invalid, reject};
 use aurora_engine::check_port_conflicts;
 use aurora_engine::view::{AgentView, View};
+use aurora_model::job_data::JobData;
 use aurora_model::{Capability, ExposedPort, Network, ObserverPort, TaskConfig};
 use aurora_thrift::api::{JobConfiguration, JobProblemKind};
 use std::collections::BTreeSet;
@@ -125,6 +126,14 @@ impl Api {
 
     /// Checks the exposed ports of a job that is planned or submitted.
     pub(super) fn check_exposed_ports(&self, config: &TaskConfig) -> Result<(), Invalid> {
+        let data = config.executor.as_ref().and_then(|it| it.data.as_deref());
+        if config.runtime.has_private_network()
+            && data.is_some_and(|it| JobData::parse(it).announce.is_some())
+        {
+            return reject(
+                "announce needs network='host', because nothing but an Expose reaches a private network.",
+            );
+        }
         let exposed = config.runtime.expose.iter().map(|it| it.port);
         for port in exposed.chain(config.runtime.fixed_ports()) {
             let view = self.scheduler.view();

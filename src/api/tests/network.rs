@@ -58,6 +58,22 @@ fn only_new_image_jobs_of_a_new_installation_default_to_a_private_network() {
     assert_eq!(network(6, false, image("new", None)), None);
     assert_eq!(network(5, true, image("new", None)), None);
 
+    let mut announced = image("announced", Some("private"));
+    let data = r#"{"task": {"processes": []}, "announce": {"primary_port": "http"}}"#;
+    announced
+        .task_config
+        .as_mut()
+        .unwrap()
+        .executor_config
+        .as_mut()
+        .unwrap()
+        .data = Some(data.to_owned());
+    let (api, _) = services(Tables::default(), View::default(), Ok(Reply::invalid("")));
+    let rejected = api
+        .check_exposed_ports(&api.validate_job(&announced).unwrap().task)
+        .unwrap_err();
+    assert!(rejected.message.contains("network='host'"), "{rejected}");
+
     let mut plain = image("plain", Some("private"));
     plain.task_config.as_mut().unwrap().container = None;
     let rejected = validate::job(&Rules::default(), &plain).unwrap_err();

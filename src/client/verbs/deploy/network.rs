@@ -4,28 +4,31 @@ use super::load::exposed_ports;
 use super::plan::Step;
 use crate::exit::CommandError;
 use crate::session::Session;
-use aurora_model::{Network, ProblemKind};
+use aurora_model::ProblemKind;
 use aurora_thrift::api::{GetProblemsResult, TaskConfig};
 use aurora_thrift::service::{NoArguments, Request};
 
 const SHARED: &str = "the image shares its host's network, where every local user and task is a loopback client, \
     whom many images trust. For a network of its own, run it without a Docker engine and set network='private'; \
     network='host' removes this note";
-const ANNOUNCED: &str = "the ports in 'announce' are not reachable in a private network. Use Expose, or set network='host'";
+const ANNOUNCED: &str = "the announced port is behind an Expose. If the cluster closes task ports, as a new one does, \
+    clients on other machines must use the exposed port, or the job must announce another";
 
 /// Adds lines to the plan. `wanted` is the task as the scheduler has completed it.
 pub(super) fn annotate(step: &mut Step, wanted: &TaskConfig) {
-    let Some(runtime) = &wanted.runtime else {
+    let Some(runtime) = wanted.runtime.as_ref().filter(|it| !it.expose.is_empty()) else {
         return;
     };
-    match runtime.network.as_deref().and_then(Network::parse) {
-        None if runtime.image_process.is_some() && !runtime.expose.is_empty() => {
-            step.hints.push(SHARED.to_owned())
-        }
-        Some(Network::Private) if step.job.job["announce"].is_object() => {
-            step.warnings.push(ANNOUNCED.to_owned())
-        }
-        _ => {}
+    if runtime.image_process.is_some() && runtime.network.is_none() {
+        step.hints.push(SHARED.to_owned());
+    }
+    let announced = step.job.job["announce"]["primary_port"].as_str();
+    let mut closed = runtime
+        .expose
+        .iter()
+        .filter(|it| !it.is_public || it.target != Some(it.port));
+    if announced.is_some() && closed.any(|it| it.name.as_deref() == announced) {
+        step.hints.push(ANNOUNCED.to_owned());
     }
 }
 
