@@ -4,7 +4,8 @@ use super::respond::{self, ReadResult, Rejection};
 use super::{Api, health};
 use aurora_access::Caller;
 use aurora_base::sync::Mutex;
-use aurora_model::{Problem, ReadPolicy};
+use aurora_base::terminal;
+use aurora_model::{Capability, Problem, ReadPolicy};
 use aurora_thrift::api::{self, GetProblemsResult};
 use std::sync::Arc;
 
@@ -48,8 +49,44 @@ impl Api {
             .visible_problems(caller, problems.iter().collect())
             .await?;
         let notes = notes.iter().map(|it| &it.problem).collect();
-        let notes = self.visible_problems(caller, notes).await?;
+        let mut notes = self.visible_problems(caller, notes).await?;
+        notes.extend(self.image_obstacles(caller));
         Ok(respond::found(GetProblemsResult { problems, notes }))
+    }
+
+    /// Describes the hosts that cannot run some images. That is a problem only once a job is pending.
+    fn image_obstacles(&self, caller: &Caller) -> Vec<api::Problem> {
+        let view = self.scheduler.view();
+        let is_relevant = |it: u32| {
+            it != Capability::PrivateNetwork as u32 || self.config.expose.has_private_networks
+        };
+        let notes = view
+            .agents
+            .iter()
+            .filter(|it| it.connected)
+            .filter_map(|agent| {
+                let (_, obstacle) = agent
+                    .profile
+                    .obstacles
+                    .iter()
+                    .find(|it| is_relevant(*it.0))?;
+                Some(api::Problem {
+                    kind: Some("images_unavailable".to_owned()),
+                    subject_type: Some("host".to_owned()),
+                    subject: Some(agent.host.clone()),
+                    summary: Some(format!("host {} cannot run all images", agent.host)),
+                    detail: self
+                        .shows_internals(caller)
+                        .then(|| obstacle.replace(terminal::is_control, " ")),
+                    remedy: Some("Fix the cause, or run images on other hosts.".to_owned()),
+                    ..api::Problem::default()
+                })
+            });
+        notes.collect()
+    }
+
+    fn shows_internals(&self, caller: &Caller) -> bool {
+        caller.is_authenticated() || self.access.read_policy() == ReadPolicy::Public
     }
 
     /// Converts problems, without the details that the read policy hides from `caller`.
@@ -60,8 +97,7 @@ impl Api {
     ) -> Result<Vec<api::Problem>, Rejection> {
         let jobs: Vec<_> = problems.iter().filter_map(|it| it.subject.job()).collect();
         let hidden = self.hidden(caller, jobs).await?;
-        let shows_internals =
-            caller.is_authenticated() || self.access.read_policy() == ReadPolicy::Public;
+        let shows_internals = self.shows_internals(caller);
         let convert = |problem: &Problem| {
             let job = problem.subject.job();
             let is_shown = job.map_or(shows_internals, |job| !hidden.contains(job));

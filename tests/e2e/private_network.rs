@@ -255,6 +255,11 @@ fn image_waits_for_a_host_that_can_run_it() {
         "a",
         "Host 127.0.0.1: cannot create an ID-mapped mount",
     );
+    let report = succeed(&world, &["doctor"]);
+    assert!(
+        report.contains("Cause: cannot create an ID-mapped mount"),
+        "{report}"
+    );
 }
 
 const BIND: &str = "
