@@ -219,6 +219,7 @@ fi
 %{shared_script check-flags-for-downgrade}
 if [ "$1" -ge 1 ] && %{is_before_0_6}; then
     check_flags_for_downgrade aurora-agent
+    open_task_ports
 fi
 # Tasks keep running, so leave behind the script that stops them.
 if [ "$1" = 0 ]; then

@@ -20,7 +20,7 @@ use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Holds the name of the table while it may exist. `packaging/bin/end-tasks` reads it too.
+/// Holds the name of the table while it may exist. The packages' scripts delete both at a purge or a downgrade.
 const MARKER_FILE: &str = "firewall";
 /// Other programs change many rules in a row.
 const SETTLE_TIME: Duration = Duration::from_millis(50);
@@ -66,7 +66,7 @@ impl Firewall {
             aurora_base::frame::checksum(rules.as_bytes())
         );
         if self.installed.as_ref() == Some(closed) {
-            if !std::mem::take(&mut self.is_suspect) || closed.is_empty() {
+            if !std::mem::take(&mut self.is_suspect) || !self.marker.exists() {
                 return Ok(());
             }
             let list = format!("list table inet {table}");
