@@ -44,8 +44,8 @@ impl ProcessSetup {
     /// Builds the task's file system and moves into it. An image that runs as built replaces the order's user.
     pub(super) fn enter_root(&mut self, root: &RootSpec, order: &mut Order) -> io::Result<()> {
         let mut network_files = Vec::new();
-        if self.network.is_some() {
-            network_files = network::configuration_files(order);
+        if let Some(own) = &self.network {
+            network_files = network::configuration_files(order, own.has_ipv6);
             nix::unistd::sethostname(network::host_name(order))?;
         }
         let namespace = root.enter(&order.identity, self.image.as_ref(), network_files)?;

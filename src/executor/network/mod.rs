@@ -27,6 +27,7 @@ use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use std::collections::BTreeSet;
 use std::fs::{self, File, Permissions};
 use std::io::{self, PipeReader, PipeWriter, Read};
+use std::net::UdpSocket;
 use std::os::fd::{AsFd, AsRawFd};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -52,6 +53,7 @@ pub(crate) struct TaskNetwork {
     _network: PrivateNetwork,
     /// The helper has the only reader.
     exit: PipeWriter,
+    pub(crate) has_ipv6: bool,
 }
 
 impl TaskNetwork {
@@ -63,7 +65,8 @@ impl TaskNetwork {
         cgroup: Option<&Path>,
     ) -> io::Result<Self> {
         let (owner, namespace) = create_network_namespace(HELPER_ID)?;
-        let helper = StartingHelper::spawn(&owner, &namespace, cgroup)?;
+        let has_ipv6 = is_host_ipv6_only();
+        let helper = StartingHelper::spawn(&owner, &namespace, cgroup, has_ipv6)?;
         configure(&namespace)?;
         let own_ports = order.ports.iter().map(|(_, port)| *port).collect();
         let network = PrivateNetwork::create(namespace, own_ports, exposed)?;
@@ -71,6 +74,7 @@ impl TaskNetwork {
         Ok(Self {
             _network: network,
             exit: helper.wait()?,
+            has_ipv6,
         })
     }
 
@@ -120,6 +124,17 @@ pub fn probe() -> io::Result<()> {
     })
 }
 
+/// Like Docker, a network has IPv4 only, unless that would leave it without any route. Connecting a UDP socket only looks
+/// up the route; these addresses are reserved for documentation.
+fn is_host_ipv6_only() -> bool {
+    let has_route = |local, remote| {
+        UdpSocket::bind(local)
+            .and_then(|it| it.connect(remote))
+            .is_ok()
+    };
+    !has_route("0.0.0.0:0", "203.0.113.1:9") && has_route("[::]:0", "[2001:db8:ffff::1]:9")
+}
+
 /// Moves this thread into a network namespace.
 fn enter(namespace: &File) -> io::Result<()> {
     let kind = Some(LinkNameSpaceType::Network);
@@ -133,6 +148,8 @@ fn configure(namespace: &File) -> io::Result<()> {
     dummy::add(dummy::V4)?;
     // IPv6 may be disabled.
     dummy::add(dummy::V6).unwrap_or_default();
+    // Duplicate address detection would delay IPv6 by a second.
+    fs::write("/proc/sys/net/ipv6/conf/default/accept_dad", "0").unwrap_or_default();
     fs::write("/proc/sys/net/ipv4/ip_unprivileged_port_start", "0")?;
     // Fails in a user namespace, which lacks some of these groups. Only `ping` needs it.
     fs::write("/proc/sys/net/ipv4/ping_group_range", "0 2147483647").unwrap_or_default();
@@ -146,7 +163,12 @@ struct StartingHelper {
 }
 
 impl StartingHelper {
-    fn spawn(owner: &File, namespace: &File, cgroup: Option<&Path>) -> io::Result<Self> {
+    fn spawn(
+        owner: &File,
+        namespace: &File,
+        cgroup: Option<&Path>,
+        has_ipv6: bool,
+    ) -> io::Result<Self> {
         let (exit_reader, exit) = io::pipe()?;
         let (ready, ready_writer) = io::pipe()?;
         let (errors, errors_writer) = io::pipe()?;
@@ -154,6 +176,7 @@ impl StartingHelper {
         command
             .args(["--configure", "--mtu=65520", "--disable-host-loopback"])
             .args(["--enable-seccomp", "--exit-fd=0", "--netns-type=path"])
+            .args(has_ipv6.then_some("--enable-ipv6"))
             .arg(format!("--cidr={SUBNET}"))
             .arg(format!("--ready-fd={}", ready_writer.as_raw_fd()))
             .arg(format!("/proc/self/fd/{}", namespace.as_raw_fd()))

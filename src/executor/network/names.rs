@@ -3,7 +3,7 @@
 use super::NAME_SERVER;
 use aurora_protocol::order::Order;
 use std::fs;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 use std::path::Path;
 
 /// Maximum length of a DNS label.
@@ -22,23 +22,24 @@ pub(crate) fn host_name(order: &Order) -> String {
 }
 
 /// Derives the task's files from the host's. Must be called before the host name changes.
-pub(crate) fn configuration_files(order: &Order) -> Vec<(&'static Path, String)> {
+pub(crate) fn configuration_files(order: &Order, has_ipv6: bool) -> Vec<(&'static Path, String)> {
     let [resolver_path, hosts_path, name_path] = crate::root::NETWORK_FILES.map(Path::new);
     let read = |path| String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned();
     let kernel_name = nix::unistd::gethostname().unwrap_or_default();
     let real_names = [&*kernel_name.to_string_lossy(), &order.hostname];
     let name = host_name(order);
     vec![
-        (resolver_path, resolver(&read(resolver_path))),
+        (resolver_path, resolver(&read(resolver_path), has_ipv6)),
         (hosts_path, hosts(&read(hosts_path), &name, &real_names)),
         (name_path, format!("{name}\n")),
     ]
 }
 
 /// Replaces the name servers that the task cannot reach with the helper's relay.
-fn resolver(of_host: &str) -> String {
+fn resolver(of_host: &str, has_ipv6: bool) -> String {
     let relay = format!("nameserver {NAME_SERVER}");
-    let is_reachable = |it: Ipv4Addr| !it.is_loopback() && !it.is_unspecified();
+    let is_reachable =
+        |it: IpAddr| (has_ipv6 || it.is_ipv4()) && !it.is_loopback() && !it.is_unspecified();
     let mut lines = Vec::new();
     for line in of_host.lines() {
         let line = match Vec::from_iter(line.split_whitespace())[..] {
@@ -101,8 +102,9 @@ mod tests {
     fn unreachable_name_servers_become_the_relay() {
         let of_host = "nameserver 127.0.0.53\nnameserver fd00::1\nnameserver 10.0.0.1\nsearch a\noptions edns0";
         let expected = "nameserver 192.0.0.3\nnameserver 10.0.0.1\nsearch a\noptions edns0\n";
-        assert_eq!(resolver(of_host), expected);
-        assert_eq!(resolver(""), "nameserver 192.0.0.3\n");
+        assert_eq!(resolver(of_host, false), expected);
+        assert!(resolver(of_host, true).contains("nameserver fd00::1"));
+        assert_eq!(resolver("", false), "nameserver 192.0.0.3\n");
     }
 
     #[test]

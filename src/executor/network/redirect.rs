@@ -166,6 +166,7 @@ fn rules(has_ipv6: bool) -> String {
                 oif lo accept
                 ip daddr 127.0.0.0/8 drop
                 ip daddr 0.0.0.0/8 drop
+                ip6 daddr {{ ::/96, ::ffff:0:0/96 }} drop
             }}
         }}\n"
     )
