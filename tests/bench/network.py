@@ -30,7 +30,7 @@ NEAR, FAR = "10.83.0.1", "10.83.0.2"
 ON_FAR = "ip netns exec far"
 IMAGE = "127.0.0.1:5000/busybox:1"
 LOADS = {"requests": "-c32 URL/", "connections": "-c32 -H 'Connection: close' URL/", "1mib": "-c4 URL/bulk"}
-LIMITS = "global\n nbthread 1\n maxconn 200\n {}\ndefaults\n timeout connect 5s\n timeout client 30s\n timeout server 30s\n"
+LIMITS = "global\nnbthread 1\nmaxconn 200\n{}\ndefaults\ntimeout connect 5s\ntimeout client 30s\ntimeout server 30s\n"
 FILES = {
     "origin.cfg": LIMITS.format("tune.bufsize 1100000")
     + """frontend origin
@@ -48,7 +48,7 @@ FILES = {
     "docker.json": '{"deprecated-key-path": "/run/key.json"}',
     "origin.aurora": """
 command = 'HTTP={{thermos.ports[http]}} DIRECT=1{{port}} exec /usr/sbin/haproxy -f origin.cfg'
-jobs = [Service(cluster='bench', role='games', environment='prod', name='origin{{port}}', constraints={'host': '{{on}}'},
+jobs = [Service(cluster='bench', role='games', environment='prod', name='on{{port}}', constraints={'host': '{{on}}'},
   files=[Files('origin.cfg'), Files('bulk')], expose=[Expose('http', '{{port}}', check='/')],
   task=Task(processes=[Process(name='main', cmdline=command)], resources=Resources(cpu=4, ram=256*MB, disk=64*MB)))]
 """,
@@ -94,11 +94,12 @@ def start_cluster(name: str, programs: str, port: int, flags: str, hosts: dict[s
     Path(name, "clusters.json").write_text(json.dumps([{"name": "bench", "scheduler_uri": f"http://{NEAR}:{port}"}]))
     aurora, key = f"{programs}/aurora", f"-agent_key_file={name}/agent.key"
     run(f"{aurora} log initialize --path={name}/db")
-    ports = f"-http_port={port} -peer_port={port + 1}"
-    start(f"{aurora} scheduler -cluster_name=bench -hostname={NEAR} -native_log_file_path={name}/db {key} {ports} {flags}")
+    flags += f" -http_port={port} -peer_port={port + 1}"
+    start(f"{aurora} scheduler -cluster_name=bench -hostname={NEAR} -native_log_file_path={name}/db {key} {flags}")
     wait_for(lambda: is_listening(port))
     for address, prefix in hosts.items():
-        work = f"-work_dir={Path(name, address).absolute()} -resources=cpus:64 -cgroup_root=aurora-bench-{name}{address}"
+        work = f"-work_dir={Path(name, address).absolute()} -cgroup_root=aurora-bench-{name}{address}"
+        work += " -resources=cpus:64"
         start(f"{prefix} {aurora} agent -hostname={address} -scheduler={NEAR}:{port + 1} -observer_port=0 {key} {work}")
     client = f"AURORA_CONFIG_ROOT={name} {aurora}"
     wait_for(lambda: len(re.findall("worker.*healthy", subprocess.getoutput(f"{client} host list"))) == len(hosts))

@@ -124,8 +124,8 @@ pub fn probe() -> io::Result<()> {
     })
 }
 
-/// Like Docker, a network has IPv4 only, unless that would leave it without any route. Connecting a UDP socket only looks
-/// up the route; these addresses are reserved for documentation.
+/// Like Docker, a network has IPv4 only, unless that would leave it without any route. Connecting a UDP socket only
+/// looks up the route; these addresses are reserved for documentation.
 fn is_host_ipv6_only() -> bool {
     let has_route = |local, remote| {
         UdpSocket::bind(local)

@@ -185,8 +185,8 @@ pub fn signal(seen: &ProcessStat, signal: Signal) -> bool {
     is_same && kill(Pid::from_raw(seen.pid), signal).is_ok()
 }
 
-/// Returns the host's boot ID, or an empty string if it is unavailable. It is read once: a system container has its own,
-/// which a new mount of `/proc` does not show.
+/// Returns the host's boot ID, or an empty string if it is unavailable. It is read once: a system container has its
+/// own, which a new mount of `/proc` does not show.
 pub fn boot_id() -> String {
     static ID: OnceLock<String> = OnceLock::new();
     let read = || fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();

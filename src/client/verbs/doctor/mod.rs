@@ -98,8 +98,8 @@ fn critical(kind: &str, summary: &str, detail: &str, remedy: &str) -> Problem {
     }
 }
 
-/// Fetches the problems and the notes. Unlike other commands, this waits only briefly for a scheduler, because its absence is itself
-/// the diagnosis.
+/// Fetches the problems and the notes. Unlike other commands, this waits only briefly for a scheduler, because its
+/// absence is itself the diagnosis.
 fn fetch(
     session: &mut Session<'_, '_>,
     cluster: &str,
