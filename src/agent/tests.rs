@@ -68,7 +68,12 @@ fn agent_offers_its_host_and_stops_on_shutdown() {
         };
         assert_eq!((offer.host.as_str(), tasks.len()), ("h1", 0));
         assert_eq!((offer.total.cpus.0, offer.total.ports), (2000, 9));
-        assert!(offer.profile.link_port.is_some_and(|it| !offer.ports.contains(it)));
+        assert!(
+            offer
+                .profile
+                .link_port
+                .is_some_and(|it| !offer.ports.contains(it))
+        );
         let names: Vec<&str> = offer.attributes.iter().map(|a| a.name.as_str()).collect();
         assert_eq!(names, ["host", "rack"]);
         assert_ne!(offer.profile.observer, ObserverPort::Default);

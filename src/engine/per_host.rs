@@ -269,7 +269,24 @@ impl Engine {
     }
 }
 
+/// Gives up the tasks of an agent whose host was reinstalled. They would occupy it forever.
+fn end_replaced_tasks(step: &mut Step<'_>, connections: &Connections, job: &JobKey) {
+    let tables = &step.tables;
+    let replaced = tables.active_tasks_of_job(job).filter(|task| {
+        let host = task.host.as_ref().and_then(|it| tables.host(it));
+        task.status == ScheduleStatus::Partitioned
+            && host.is_some_and(|it| {
+                task.agent.as_ref() != Some(&it.agent) && connections.is_connected(it)
+            })
+    });
+    for task in replaced.map(|it| it.id.clone()).collect::<Vec<_>>() {
+        let reason = Reason::new(Cause::AgentLost, "Its host has a new agent.");
+        step.transition(&task, ScheduleStatus::Lost, reason);
+    }
+}
+
 fn review(step: &mut Step<'_>, connections: &Connections, job: &JobKey) {
+    end_replaced_tasks(step, connections, job);
     let tables = &step.tables;
     let update = tables.updates().active_of(job).map(|it| it.status());
     // Nothing would restore an instance for as long as the update is paused.

@@ -40,7 +40,7 @@ pub(super) fn join(world: &mut World, name: &str) {
     agent.profile.capabilities = agent.profile.capabilities.with(Capability::Runtime);
     agent.attributes = vec![Attribute {
         name: "host".to_owned(),
-        values: [name.to_owned()].into(),
+        values: [agent.host.as_deref().unwrap_or(name).to_owned()].into(),
     }];
     world.agent_up(name);
     world.run_all();
@@ -198,6 +198,41 @@ fn tasks_survive_a_failover_and_a_long_partition() {
     }
     assert_eq!(layout(&world), "a1 b1 c1 d1");
     assert_eq!(world.started.len(), 4);
+}
+
+#[test]
+fn reinstalled_host_gets_a_new_instance() {
+    let mut world = deployed(per_host(1));
+    world.agent_down("b");
+    world.skip(600);
+    world.agents.entry(AgentId::new("new")).or_default().host = Some("b".into());
+    join(&mut world, "new");
+    world.skip(5);
+    world.run_all();
+    assert_eq!(layout(&world), "a1 b1 c1");
+}
+
+#[test]
+fn update_keeps_instances_on_their_hosts_while_others_join() {
+    let mut world = deployed(per_host(1));
+    let update = world.started(&start(per_host(2), 1, guarded(1)));
+    for name in ["d", "e", "f", "g"] {
+        join(&mut world, name);
+    }
+    assert_eq!(world.conclude(&update).0, S::RolledForward);
+    let (tables, job) = (world.tables(), key("j"));
+    let first = (0..3).map(|it| {
+        tables
+            .active_instance(&job, it)
+            .unwrap()
+            .host
+            .clone()
+            .unwrap()
+    });
+    assert_eq!(
+        BTreeSet::from_iter(first),
+        ["a", "b", "c"].map(Into::into).into()
+    );
 }
 
 #[test]

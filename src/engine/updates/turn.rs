@@ -24,6 +24,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// How long the host of a per-host instance is reserved for its replacement, which would otherwise take a host that has
+/// joined meanwhile and leave this one without an instance. It covers the default time to stop.
+const PER_HOST_HOLD: Duration = Duration::from_secs(90);
+
 const PULSE_TIMEOUT_MESSAGE: &str = "Pulses from external service have timed out.";
 
 /// Interval between the turns of an update that has a progress deadline or uses `overlap`.
@@ -96,7 +100,13 @@ impl Engine {
                 .updates
                 .mark_at(now.mono + pause, job.clone(), instance);
         }
-        if let Some(hold) = self.context.options.update_affinity {
+        let is_per_host = record
+            .update()
+            .desired
+            .iter()
+            .any(|it| it.config.runtime.is_per_host);
+        let hold = self.context.options.update_affinity;
+        if let Some(hold) = hold.or(is_per_host.then_some(PER_HOST_HOLD)) {
             self.reserve_for_updates(now, after.reserved, hold);
         }
         self.apply_step(now, done);
@@ -287,7 +297,9 @@ fn apply_action(
             let agent = task.agent.clone().filter(|_| task.status.is_assigned());
             if let Some(agent) = agent
                 && !is_placed
-                && next.is_some_and(|next| fits_in_place(&task.config, next))
+                && next.is_some_and(|next| {
+                    next.runtime.is_per_host || fits_in_place(&task.config, next)
+                })
             {
                 let key = (task.job().clone(), instance);
                 notes.after.reserved.push((key, agent));
