@@ -112,9 +112,17 @@ fn port_that_some_host_can_open_or_that_the_job_already_has_is_no_obstacle() {
 }
 
 #[test]
-fn task_without_named_ports_may_hand_over_its_own_port() {
-    let mut old = exposing(0, &[]);
-    old.port_names.clear();
+fn task_may_hand_over_its_own_port() {
+    let (mut unnamed, mut mentioned) = (exposing(0, &[]), exposing(0, &[]));
+    unnamed.port_names.clear();
+    mentioned
+        .runtime
+        .env
+        .insert("BIND".to_owned(), "0.0.0.0:80".to_owned());
+    [unnamed, mentioned].into_iter().for_each(hand_over);
+}
+
+fn hand_over(old: TaskConfig) {
     let mut world = running(Some(old));
     let update = world.started(&start(exposing(1, &[80]), 1, guarded(1)));
     block(&mut world, "a", &[80]);

@@ -23,9 +23,13 @@ const REPORT_DELAY: Duration = Duration::from_secs(3);
 const REPORT_DELAY_MIN: Duration = Duration::from_secs(1);
 
 /// Whether a task may itself listen on a port that its next version exposes. One with named ports is assumed to use
-/// those.
-fn may_hold_ports(task: &ScheduledTask) -> bool {
-    task.config.port_names.is_empty()
+/// those, unless its processes or its environment mention the number.
+fn may_hold(task: &ScheduledTask, port: u16) -> bool {
+    let (config, number) = (&task.config, port.to_string());
+    let data = config.executor.iter().filter_map(|it| it.data.as_deref());
+    let texts = data.chain(config.runtime.env.values().map(String::as_str));
+    let mut numbers = texts.flat_map(|it| it.split(|it: char| !it.is_ascii_digit()));
+    config.port_names.is_empty() || numbers.any(|it| it == number)
 }
 
 impl UpdatedJob<'_> {
@@ -65,7 +69,7 @@ impl UpdatedJob<'_> {
             }
             let host = hosts().find(|host| {
                 let mut tasks = self.engine.head.tasks_on_agent(&host.agent);
-                !tasks.any(|it| it.job() == job && may_hold_ports(it))
+                !tasks.any(|it| it.job() == job && may_hold(it, port))
             })?;
             let (name, reason) = (&host.host, &report(host)?.reason);
             Some(format!(
@@ -88,7 +92,8 @@ impl UpdatedJob<'_> {
 
     /// Whether `old` must keep running because of a new port.
     pub(super) fn keeps_for_ports(&self, old: &ScheduledTask) -> bool {
-        !may_hold_ports(old) && self.has_doubtful_port(REPORT_DELAY)
+        !self.new_ports().into_iter().any(|it| may_hold(old, it))
+            && self.has_doubtful_port(REPORT_DELAY)
     }
 
     /// Whether no instance may be done because of a new port.
@@ -112,7 +117,8 @@ impl Engine {
             return false;
         };
         let message = format!(
-            "the new version exposes {port}. Free the port or expose another one, then deploy again."
+            "the new version exposes {port}. Free the port or expose another one, then deploy again. If the \
+             running version listens there, stop the job first."
         );
         let mut instances = update.desired.iter().flat_map(|it| it.instances());
         let failure = UpdateFailure {
