@@ -103,25 +103,25 @@ impl Api {
         Ok(job)
     }
 
-    /// Applies the cluster's default network. A job that was stored without one keeps its host's.
+    /// Applies the cluster's default network. A stored job keeps a private one, and its host's if it never chose that.
     pub(super) fn choose_network(&self, config: &mut TaskConfig) {
-        let is_undecided =
-            |it: &TaskConfig| it.runtime.image_process.is_some() && it.runtime.network.is_none();
-        if !self.config.expose.has_private_networks
-            || !is_undecided(config)
-            || config.container.is_docker()
-        {
+        let has_default =
+            |it: &TaskConfig| it.runtime.image_process.is_some() && !it.container.is_docker();
+        if !has_default(config) || config.runtime.network.is_some() {
             return;
         }
         let tables = self.scheduler.tables();
         let stored = tables.job_record(&config.job);
-        let is_stored = stored.is_some_and(|it| {
-            let task = &it.current().job.task;
-            is_undecided(task) && !task.container.is_docker()
-        });
-        if !is_stored && tables.level() >= Network::LEVEL {
-            config.runtime.network = Some(Network::Private);
-        }
+        let stored = stored
+            .as_ref()
+            .map(|it| &it.current().job.task)
+            .filter(|it| has_default(it));
+        let is_private =
+            self.config.expose.has_private_networks && tables.level() >= Network::LEVEL;
+        config.runtime.network = match stored.map(|it| it.runtime.network) {
+            Some(kept @ (None | Some(Network::Private))) => kept,
+            Some(Some(Network::Host)) | None => is_private.then_some(Network::Private),
+        };
     }
 
     /// Checks the exposed ports of a job that is planned or submitted.

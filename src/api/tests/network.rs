@@ -25,15 +25,17 @@ fn image(name: &str, network: Option<&str>) -> JobConfiguration {
 fn only_new_image_jobs_of_a_new_installation_default_to_a_private_network() {
     let network = |level, is_on, job: JobConfiguration| {
         let mut tables = Tables::default();
-        let add = Op::AddTasks {
-            config: validate::job(&Rules::default(), &image("stored", None))
-                .unwrap()
-                .task,
-            tasks: vec![(0, aurora_model::TaskId::new("t"))],
-            event: event(aurora_model::ScheduleStatus::Pending, 1),
-        };
         tables.set_level(level);
-        tables.apply(&add).unwrap();
+        for (name, network) in [("stored", None), ("private", Some("private"))] {
+            let add = Op::AddTasks {
+                config: validate::job(&Rules::default(), &image(name, network))
+                    .unwrap()
+                    .task,
+                tasks: vec![(0, aurora_model::TaskId::new(name))],
+                event: event(aurora_model::ScheduleStatus::Pending, 1),
+            };
+            tables.apply(&add).unwrap();
+        }
         let mut config = ApiConfig::default();
         config.expose.has_private_networks = is_on;
         let api = Api::new(
@@ -56,6 +58,7 @@ fn only_new_image_jobs_of_a_new_installation_default_to_a_private_network() {
     );
     assert_eq!(network(6, true, description("processes")), None);
     assert_eq!(network(6, false, image("new", None)), None);
+    assert_eq!(network(6, false, image("private", None)), Some("private"));
     assert_eq!(network(5, true, image("new", None)), None);
 
     let mut announced = image("announced", Some("private"));

@@ -4,8 +4,8 @@ use super::load::exposed_ports;
 use super::plan::Step;
 use crate::exit::CommandError;
 use crate::session::Session;
-use aurora_model::ProblemKind;
-use aurora_thrift::api::{GetProblemsResult, TaskConfig};
+use aurora_model::{Network, ProblemKind};
+use aurora_thrift::api::{GetProblemsResult, Resource, TaskConfig};
 use aurora_thrift::service::{NoArguments, Request};
 
 const SHARED: &str = "the image shares its host's network, where every local user and task is a loopback client, \
@@ -16,11 +16,22 @@ const ANNOUNCED: &str = "the announced port is behind an Expose. If the cluster 
 
 /// Adds lines to the plan. `wanted` is the task as the scheduler has completed it.
 pub(super) fn annotate(step: &mut Step, wanted: &TaskConfig) {
-    let Some(runtime) = wanted.runtime.as_ref().filter(|it| !it.expose.is_empty()) else {
+    let Some(runtime) = &wanted.runtime else {
         return;
     };
-    if runtime.image_process.is_some() && runtime.network.is_none() {
+    if runtime.image_process.is_some() && runtime.network.is_none() && !runtime.expose.is_empty() {
         step.hints.push(SHARED.to_owned());
+    }
+    for resource in &wanted.resources {
+        if let Resource::NamedPort(name) = resource
+            && runtime.network.as_deref() == Some(Network::Private.name())
+            && runtime
+                .expose
+                .iter()
+                .all(|it| it.name.as_ref() != Some(name))
+        {
+            step.hints.push(format!("port {name} is reachable only inside the task's private network; Expose it, or set network='host'"));
+        }
     }
     let announced = step.job.job["announce"]["primary_port"].as_str();
     let mut closed = runtime
