@@ -144,6 +144,8 @@ fn explain(states: &JobStates<'_>, update: &Arc<UpdateRecord>, summary: &str) ->
     if let Some(failure) = end.and_then(|it| it.failure.as_ref()) {
         let what = match failure.cause {
             F::TaskExited => "exited",
+            // Only a blocked port fails an instance that has no task to blame.
+            F::Unplaceable if failure.task.is_none() => "has a port that no host can open",
             F::Unplaceable => "fits no host",
             F::NotReady => "was not ready",
             F::HostUnreachable => "needs an unreachable host",
