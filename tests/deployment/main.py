@@ -121,6 +121,7 @@ SCENARIOS = {
         network.traffic_continues_without_agents,
         network.the_same_holds_beside_docker,
         network.the_same_holds_with_ufw,
+        network.firewall_that_blocks_links_is_reported,
         network.open_port_is_reported_and_purge_removes_the_rules,
     ],
     "etcd": [

@@ -202,6 +202,14 @@ def check_beside_other_rules(cluster, expected_ports):
     assert list(map(foreign_rules, cluster.hosts)) == before
 
 
+def firewall_that_blocks_links_is_reported(cluster):
+    three = cluster.hosts[2]
+    three.run("ufw insert 1 deny 32000/tcp")
+    wait_for("the report", lambda: f"cannot connect to {three.address}:32000" in three.run("aurora status", "shop"))
+    three.run("ufw delete deny 32000/tcp")
+    wait_for("the recovery", lambda: "32000" not in three.run("aurora status", "shop"))
+
+
 def open_port_is_reported_and_purge_removes_the_rules(cluster):
     one, two, _ = cluster.hosts
     nft = two.path("/usr/sbin/nft")

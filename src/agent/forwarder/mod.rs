@@ -15,6 +15,7 @@ mod firewall;
 mod listeners;
 mod local;
 mod process;
+mod reachability;
 mod resolver;
 mod routes;
 
@@ -32,6 +33,7 @@ use futures_lite::{FutureExt, future};
 use listeners::Listeners;
 use local::{Networks, Tasks};
 use process::{Configuration, Process};
+use reachability::Reachability;
 use resolver::Resolver;
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -64,6 +66,7 @@ pub(crate) struct Supervisor {
     table: Option<RouteTable>,
     listeners: Listeners,
     resolver: Resolver,
+    reachability: Reachability,
     /// Keyed by the name of their control socket.
     processes: BTreeMap<String, Process>,
     next_start: Instant,
@@ -95,6 +98,7 @@ impl Supervisor {
             networks: Networks::default(),
             listeners: Listeners::default(),
             resolver: Resolver::default(),
+            reachability: Reachability::default(),
             processes: BTreeMap::new(),
             next_start: Instant::ZERO,
             blocked: Vec::new(),
@@ -118,7 +122,10 @@ impl Supervisor {
         let mut apply_at = Instant::ZERO;
         loop {
             let local = self.ports.fixed_change().or(self.tasks.next_change());
-            let (routed, resolved) = (routing.change(), self.resolver.change());
+            let (routed, resolved) = (
+                routing.change(),
+                self.resolver.change().or(self.reachability.change()),
+            );
             // A table also follows each new connection, which may have used a new key.
             if let Some(mut table) = routing.take_table() {
                 routes::inherit_links(&mut table, self.table.as_ref(), &self.agent);
@@ -198,15 +205,13 @@ impl Supervisor {
                 .await;
         }
         let open = self.close_ports(tasks).await;
-        let (mut blocked, is_complete) = match &table {
+        let (mut blocked, mut retry_at) = match &table {
             Some(table) => self.forward(table, tasks).await,
-            None => (Vec::new(), true),
+            None => (Vec::new(), Instant::NEVER),
         };
-        let retry_at = match (is_complete && blocked.is_empty(), open.is_empty()) {
-            (false, _) => clock::now() + RETRY_INTERVAL,
-            (true, false) => clock::now() + FIREWALL_RETRY_INTERVAL,
-            (true, true) => Instant::NEVER,
-        };
+        if !open.is_empty() {
+            retry_at = retry_at.min(clock::now() + FIREWALL_RETRY_INTERVAL);
+        }
         blocked.extend(open);
         self.set_blocked(blocked);
         retry_at
@@ -236,8 +241,8 @@ impl Supervisor {
         ports.into_iter().map(open).collect()
     }
 
-    /// Configures the forwarders. Returns the ports that cannot be served, and whether all else has succeeded.
-    async fn forward(&mut self, table: &RouteTable, tasks: &Tasks) -> (Vec<BlockedPort>, bool) {
+    /// Configures the forwarders. Returns the ports that cannot be served, and the time of the next retry.
+    async fn forward(&mut self, table: &RouteTable, tasks: &Tasks) -> (Vec<BlockedPort>, Instant) {
         let targets = local::targets(tasks);
         let (routes, mut is_complete) =
             routes::resolve(table, &self.agent, &targets, &self.resolver);
@@ -305,7 +310,12 @@ impl Supervisor {
                 is_complete = false;
             }
         }
-        (blocked, is_complete)
+        let (unreachable, mut retry_at) = self.reachability.update(&current.routes);
+        if !is_complete || !blocked.is_empty() {
+            retry_at = retry_at.min(clock::now() + RETRY_INTERVAL);
+        }
+        blocked.extend(unreachable);
+        (blocked, retry_at)
     }
 
     fn set_blocked(&mut self, blocked: Vec<BlockedPort>) {
@@ -320,9 +330,7 @@ impl Supervisor {
                     "cannot close the task ports behind port {port} to other machines: {reason}"
                 );
             } else {
-                log::error!(
-                    "cannot forward port {port}: {reason}; retrying every {RETRY_INTERVAL:?}"
-                );
+                log::error!("cannot forward port {port}: {reason}; retrying");
             }
         }
         for BlockedPort { port, .. } in self.blocked.iter().filter(|it| !it.is_open) {
