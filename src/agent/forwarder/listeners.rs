@@ -1,17 +1,16 @@
 //! Binds the exposed ports, so that the forwarder needs no privileges.
 
-use aurora_base::clock::{self, Instant};
 use aurora_model::{Ports, TaskId};
 use aurora_protocol::routes::{BlockedPort, Route};
 use nix::errno::Errno;
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::ops::RangeInclusive;
-use std::time::Duration;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{self as unix, UnixDatagram};
 
-/// How long a port stays reserved for another program that has closed it, which may only be restarting.
-const RESTART_GRACE: Duration = Duration::from_secs(15);
 /// A smaller range of task ports cannot spare one for links, which then use the default range.
 const SPARE_RANGE_MIN: u32 = 8;
 const DEFAULT_RANGE: RangeInclusive<u16> = 31_000..=32_000;
@@ -24,9 +23,18 @@ pub(super) struct Listeners {
     sockets: BTreeMap<u16, Sockets>,
     /// The one among them that accepts links.
     pub(super) link_port: Option<u16>,
-    /// When another program last held each port, and the tasks behind it then. The reservation holds only while
-    /// these serve: that program may be the predecessor of new ones, or the user has stopped it in order to deploy.
-    foreign: BTreeMap<u16, (Instant, Vec<TaskId>)>,
+    /// The ports that another program has held.
+    foreign: BTreeMap<u16, Holder>,
+    /// Shows other agents on this host which ports this one holds.
+    markers: BTreeMap<u16, UnixDatagram>,
+}
+
+#[derive(Debug)]
+enum Holder {
+    Agent,
+    /// It may only be restarting, so the port stays reserved for it while these tasks serve. Before other tasks start,
+    /// the user has had the chance to stop it, or it was their predecessor.
+    Program(Vec<TaskId>),
 }
 
 impl Listeners {
@@ -105,6 +113,15 @@ impl Listeners {
                 self.sockets.insert(port, sockets);
             }
         }
+        self.markers
+            .retain(|port, _| self.sockets.contains_key(port));
+        for port in self.sockets.keys() {
+            if let (Entry::Vacant(entry), Ok(address)) = (self.markers.entry(*port), marker(*port))
+                && let Ok(socket) = UnixDatagram::bind_addr(&address)
+            {
+                entry.insert(socket);
+            }
+        }
         blocked
     }
 
@@ -112,25 +129,29 @@ impl Listeners {
         &mut self,
         route: &Route,
         replaced: &[(SocketAddr, TcpListener)],
-        foreign: Option<(Instant, Vec<TaskId>)>,
+        holder: Option<Holder>,
     ) -> Result<Sockets, String> {
-        let (port, now) = (route.exposed.port, clock::now());
+        let port = route.exposed.port;
         let tasks: Vec<_> = route.all_backends().map(|it| it.task.clone()).collect();
-        let bound = bind(port, route.exposed.is_public, replaced);
-        match (&bound, foreign) {
-            (Err(_), _) => drop(self.foreign.insert(port, (now, tasks))),
-            (Ok(_), Some(held))
-                if !tasks.is_empty() && held.1 == tasks && now.since(held.0) < RESTART_GRACE =>
-            {
-                self.foreign.insert(port, held);
-                return Err(format!(
-                    "another program has just closed it, and has {RESTART_GRACE:?} to restart"
-                ));
+        let is_marked = || UnixDatagram::unbound()?.connect_addr(&marker(port)?);
+        let (holder, reason) = match (bind(port, route.exposed.is_public, replaced), holder) {
+            (Err(reason), Some(Holder::Agent)) => (Holder::Agent, reason),
+            (Err(reason), _) if is_marked().is_ok() => (Holder::Agent, reason),
+            (Err(reason), _) => (Holder::Program(tasks), reason),
+            (Ok(_), Some(Holder::Program(seen))) if !tasks.is_empty() && seen == tasks => {
+                let reason = "it is reserved for another program that was listening there; if that is gone for good, \
+                              restart the job or this host's agent";
+                (Holder::Program(seen), reason.to_owned())
             }
-            (Ok(_), _) => {}
-        }
-        bound
+            (Ok(sockets), _) => return Ok(sockets),
+        };
+        self.foreign.insert(port, holder);
+        Err(reason)
     }
+}
+
+fn marker(port: u16) -> io::Result<unix::SocketAddr> {
+    unix::SocketAddr::from_abstract_name(format!("aurora-port-{port}"))
 }
 
 /// Binds both address families or neither, so that `localhost` cannot reach two different programs.
@@ -162,4 +183,58 @@ fn bind(
 fn is_unsupported(error: &io::Error) -> bool {
     let errno = error.raw_os_error().map(Errno::from_raw);
     matches!(errno, Some(Errno::EAFNOSUPPORT | Errno::EADDRNOTAVAIL))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use aurora_model::{AgentId, ExposedPort, JobKey};
+    use aurora_protocol::routes::Backend;
+
+    fn route(port: u16, task: &str) -> Route {
+        Route {
+            job: JobKey::new("role", "prod", "db").unwrap(),
+            exposed: ExposedPort {
+                name: "sql".to_owned(),
+                port,
+                is_public: false,
+                check: None,
+                uses_proxy_protocol: false,
+                drain_secs: 0,
+                target: None,
+            },
+            backends: vec![Backend {
+                task: TaskId::new(task),
+                agent: AgentId::new("other"),
+                host: "other".to_owned(),
+                address: None,
+                port: 31_000,
+                is_fallback: false,
+                uses_proxy_protocol: false,
+                link_port: None,
+                is_agent_unknown: false,
+            }],
+            linked: Vec::new(),
+            peers: Vec::new(),
+            is_host_local: false,
+        }
+    }
+
+    #[test]
+    fn port_of_another_program_stays_reserved_until_the_tasks_change() {
+        let daemon = TcpListener::bind("127.0.0.1:0").unwrap();
+        let (port, mut listeners) = (daemon.local_addr().unwrap().port(), Listeners::default());
+        let mut reasons = |task| {
+            Vec::from_iter(
+                listeners
+                    .update([route(port, task)].iter())
+                    .into_iter()
+                    .map(|it| it.reason),
+            )
+        };
+        assert!(reasons("a")[0].contains("is listening"));
+        drop(daemon);
+        assert!(reasons("a")[0].contains("reserved") && reasons("a")[0].contains("reserved"));
+        assert_eq!(reasons("b"), [""; 0]);
+    }
 }
