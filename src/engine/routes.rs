@@ -6,7 +6,8 @@ use super::timers::Timer;
 use aurora_base::clock::Now;
 use aurora_domain::update::InjectedBug;
 use aurora_model::{
-    AgentId, Cause, ExposedPort, InstanceId, JobKey, ScheduleStatus, ScheduledTask, UpdateStatus,
+    AgentId, Cause, ExposedPort, InstanceId, JobKey, ScheduleStatus, ScheduledTask, TaskConfig,
+    UpdateStatus,
 };
 use aurora_protocol::routes::{Backend, BlockedPort, Peer, Route, RouteTable};
 use aurora_storage::Tables;
@@ -186,7 +187,7 @@ fn task_routes(
         let predecessor = misses_agents.then(|| lost.before(task));
         let candidate = predecessor.flatten().unwrap_or(task);
         for exposed in &task.config.runtime.expose {
-            let route = route_of(&mut by_port, task.job(), exposed);
+            let route = route_of(&mut by_port, &task.config, exposed);
             if route.job == *task.job() {
                 add_backend(route, candidate, exposed, readiness, absent);
             }
@@ -273,7 +274,7 @@ fn add_update_routes(by_port: &mut BTreeMap<u16, Route>, tables: &Tables) {
         let desired = update.desired.iter().filter(|_| is_forward);
         for group in update.initial.iter().chain(desired) {
             for exposed in &group.config.runtime.expose {
-                route_of(by_port, &group.config.job, exposed);
+                route_of(by_port, &group.config, exposed);
             }
         }
     }
@@ -281,11 +282,11 @@ fn add_update_routes(by_port: &mut BTreeMap<u16, Route>, tables: &Tables) {
 
 fn route_of<'a>(
     by_port: &'a mut BTreeMap<u16, Route>,
-    job: &JobKey,
+    config: &TaskConfig,
     exposed: &ExposedPort,
 ) -> &'a mut Route {
     by_port.entry(exposed.port).or_insert_with(|| Route {
-        job: job.clone(),
+        job: config.job.clone(),
         exposed: ExposedPort {
             // Backends carry their own ports, and older agents would reject a table with this field.
             target: None,
@@ -294,6 +295,7 @@ fn route_of<'a>(
         backends: Vec::new(),
         linked: Vec::new(),
         peers: Vec::new(),
+        is_host_local: config.runtime.is_per_host && exposed.target == Some(exposed.port),
     })
 }
 

@@ -26,6 +26,8 @@ pub struct Route {
     pub linked: Vec<Backend>,
     /// The hosts that connect to the job's task ports directly, even if these are closed.
     pub peers: Vec<Peer>,
+    /// Whether each host serves only its own instance, and leaves the port closed without one.
+    pub is_host_local: bool,
 }
 
 impl Route {
@@ -83,7 +85,7 @@ pub struct BlockedPort {
 tagged_struct! {
     BlockedPort { 0 port, 1 reason, 2 is_open }
     RouteTable { 0 routes, 1 closes_task_ports }
-    Route { 0 job, 1 exposed, 2 backends, 3 linked, 4 peers }
+    Route { 0 job, 1 exposed, 2 backends, 3 linked, 4 peers, 5 is_host_local }
     Peer { 0 agent, 1 host, 2 address }
     Backend {
         0 task, 1 agent, 2 host, 3 address, 4 port, 5 is_fallback, 6 uses_proxy_protocol, 7 link_port,

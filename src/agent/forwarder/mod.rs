@@ -252,7 +252,14 @@ impl Supervisor {
         is_complete &= self.adopt().await;
         // A local task with the same fixed port serves this host itself.
         let fixed = self.ports.fixed();
-        let is_forwarded = |route: &&Route| !fixed.contains(&route.exposed.port);
+        let is_forwarded = |route: &&Route| {
+            let port = route.exposed.port;
+            let mut private = tasks
+                .values()
+                .filter(|it| it.is_private)
+                .flat_map(|it| &it.ports);
+            !fixed.contains(&port) && (!route.is_host_local || private.any(|it| it.0.port == port))
+        };
         let mut blocked = self
             .listeners
             .update(table.routes.iter().filter(is_forwarded));
@@ -282,6 +289,23 @@ impl Supervisor {
             targets,
             keys,
         };
+        is_complete &= self.configure(table, &current, active).await;
+        let (unreachable, mut retry_at) = self.reachability.update(&current.routes);
+        if !is_complete || !blocked.is_empty() {
+            retry_at = retry_at.min(clock::now() + RETRY_INTERVAL);
+        }
+        blocked.extend(unreachable);
+        (blocked, retry_at)
+    }
+
+    /// Sends the configuration to every forwarder, and the listeners to the `active` one. Returns whether all took it.
+    async fn configure(
+        &mut self,
+        table: &RouteTable,
+        current: &Configuration,
+        active: Option<String>,
+    ) -> bool {
+        let mut is_complete = true;
         // ORDER: the new forwarder accepts before the old one stops.
         let mut names: Vec<String> = self.processes.keys().cloned().collect();
         names.sort_by_key(|name| Some(name) != active.as_ref());
@@ -310,12 +334,7 @@ impl Supervisor {
                 is_complete = false;
             }
         }
-        let (unreachable, mut retry_at) = self.reachability.update(&current.routes);
-        if !is_complete || !blocked.is_empty() {
-            retry_at = retry_at.min(clock::now() + RETRY_INTERVAL);
-        }
-        blocked.extend(unreachable);
-        (blocked, retry_at)
+        is_complete
     }
 
     fn set_blocked(&mut self, blocked: Vec<BlockedPort>) {

@@ -77,29 +77,32 @@ pub(super) fn resolve(
             .linked
             .iter()
             .filter(|it| it.agent == *own || it.link_port.is_some());
-        let backends = route.backends.iter().chain(linked).filter_map(|backend| {
-            let base = if backend.agent == *own {
-                targets.get(&(backend.task.clone(), port))?.clone()
-            } else {
-                let resolved = resolver.get(&backend.host);
-                // A name that resolves to loopback is correct only for another agent on this host.
-                let ip = resolved
-                    .filter(|ip| !ip.is_loopback())
-                    .or(observed(&backend.address))
-                    .or(resolved);
-                is_complete &= ip.is_some();
-                control::Backend {
-                    task: Some(backend.task.clone()),
-                    link_port: backend.link_port,
-                    ..control::Backend::at((ip?.to_canonical(), backend.port).into())
-                }
-            };
-            Some(control::Backend {
-                is_fallback: backend.is_fallback,
-                uses_proxy_protocol: backend.uses_proxy_protocol,
-                ..base
-            })
-        });
+        let backends = route.backends.iter().chain(linked);
+        let backends = backends
+            .filter(|it| !route.is_host_local || it.agent == *own)
+            .filter_map(|backend| {
+                let base = if backend.agent == *own {
+                    targets.get(&(backend.task.clone(), port))?.clone()
+                } else {
+                    let resolved = resolver.get(&backend.host);
+                    // A name that resolves to loopback is correct only for another agent on this host.
+                    let ip = resolved
+                        .filter(|ip| !ip.is_loopback())
+                        .or(observed(&backend.address))
+                        .or(resolved);
+                    is_complete &= ip.is_some();
+                    control::Backend {
+                        task: Some(backend.task.clone()),
+                        link_port: backend.link_port,
+                        ..control::Backend::at((ip?.to_canonical(), backend.port).into())
+                    }
+                };
+                Some(control::Backend {
+                    is_fallback: backend.is_fallback,
+                    uses_proxy_protocol: backend.uses_proxy_protocol,
+                    ..base
+                })
+            });
         routes.push(control::Route {
             port,
             is_http: route.exposed.check.is_some(),

@@ -91,6 +91,7 @@ mod tests {
             backends: ["local", "remote", "unknown"].map(backend).into(),
             linked: Vec::new(),
             peers: Vec::new(),
+            is_host_local: false,
         }];
         let mut routing = Routing {
             table: Some(Arc::new(RouteTable {

@@ -11,6 +11,7 @@ use aurora_thrift::service::{NoArguments, Request};
 const SHARED: &str = "the image shares its host's network, where every local user and task is a loopback client, \
     whom many images trust. For a network of its own, run it without a Docker engine and set network='private'; \
     network='host' removes this note";
+const EDGE: &str = "in a private network, the instances see neither client addresses nor UDP. For those, set network='host'";
 const ANNOUNCED: &str = "the announced port is behind an Expose. If the cluster closes task ports, as a new one does, \
     clients on other machines must use the exposed port, or the job must announce another";
 
@@ -22,9 +23,17 @@ pub(super) fn annotate(step: &mut Step, wanted: &TaskConfig) {
     if runtime.image_process.is_some() && runtime.network.is_none() && !runtime.expose.is_empty() {
         step.hints.push(SHARED.to_owned());
     }
+    let is_private = runtime.network.as_deref() == Some(Network::Private.name());
+    let is_edge = runtime
+        .expose
+        .iter()
+        .any(|it| it.is_public && it.target == Some(it.port));
+    if is_private && is_edge && runtime.is_per_host == Some(true) {
+        step.warnings.push(EDGE.to_owned());
+    }
     for resource in &wanted.resources {
         if let Resource::NamedPort(name) = resource
-            && runtime.network.as_deref() == Some(Network::Private.name())
+            && is_private
             && runtime
                 .expose
                 .iter()

@@ -20,6 +20,7 @@ fn table(port: u16) -> Arc<RouteTable> {
         backends: Vec::new(),
         linked: Vec::new(),
         peers: Vec::new(),
+        is_host_local: false,
     }];
     Arc::new(RouteTable {
         routes,
