@@ -209,9 +209,16 @@ fn is_bound(port: u16) -> bool {
     is_in_use(port, SockType::Stream) || is_in_use(port, SockType::Datagram)
 }
 
-/// Whether a TCP socket has this port on any local address. Only root can check a port below 1024.
+/// Whether a TCP socket has this port on the addresses of `localhost`, where a task is probed. One on another address,
+/// such as the 127.0.0.53 of systemd-resolved, need not conflict. Only root can check a port below 1024.
 pub(super) fn is_listening(port: u16) -> bool {
-    is_in_use(port, SockType::Stream)
+    let addresses = [
+        (Ipv4Addr::LOCALHOST, port).into(),
+        (Ipv6Addr::LOCALHOST, port).into(),
+    ];
+    addresses
+        .into_iter()
+        .any(|it| try_bind(it, SockType::Stream) == Err(Errno::EADDRINUSE))
 }
 
 fn is_in_use(port: u16, kind: SockType) -> bool {
@@ -264,6 +271,22 @@ mod tests {
             if let Ok(socket) = UdpSocket::bind(address) {
                 assert!(is_bound(socket.local_addr().unwrap().port()), "{address}");
             }
+        }
+    }
+
+    #[test]
+    fn fixed_port_may_be_in_use_on_another_address() {
+        for (address, expected) in [
+            ("0.0.0.0:0", true),
+            ("127.0.0.1:0", true),
+            ("127.0.0.53:0", false),
+        ] {
+            let listener = TcpListener::bind(address).unwrap();
+            assert_eq!(
+                is_listening(listener.local_addr().unwrap().port()),
+                expected,
+                "{address}"
+            );
         }
     }
 

@@ -103,7 +103,7 @@ async fn claim_fixed_ports(task: &LocalTask, order: &Order) -> Option<Prepared> 
         if clock::now() >= deadline {
             return Some(Prepared::Failed(format!(
                 "Port {port}, the target of Expose, is in use by another program on {}. Find it with \
-                 \"sudo ss -ltnp 'sport = :{port}'\" and stop it, or make the image listen on another port.",
+                 \"sudo ss -ltnp 'sport = :{port}'\" and stop it, or make the task listen on another port.",
                 order.hostname
             )));
         }
