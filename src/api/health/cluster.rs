@@ -105,7 +105,7 @@ fn voters(members: &[MemberSummary]) -> (Vec<&MemberSummary>, Vec<&MemberSummary
     voters.partition(|it| it.is_reachable)
 }
 
-fn list<'a>(names: impl ExactSizeIterator<Item = &'a str>) -> String {
+pub(super) fn list<'a>(names: impl ExactSizeIterator<Item = &'a str>) -> String {
     let others = names.len().saturating_sub(NAMED_MAX);
     let named = Vec::from_iter(names.take(NAMED_MAX)).join(", ");
     match others {

@@ -1,8 +1,9 @@
 //! Finds the task ports that other machines can reach although they are not public.
 
 use super::Finding;
+use super::cluster::list;
 use aurora_engine::view::View;
-use aurora_model::{ProblemKind, ScheduleStatus, Subject};
+use aurora_model::{JobKey, ProblemKind, ScheduleStatus, Subject};
 use aurora_storage::Tables;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -51,16 +52,25 @@ pub(crate) fn open_ports(tables: &Tables, view: &View) -> Vec<Finding> {
                 }
                 None => continue,
             };
-            found.entry(task.job()).or_insert_with(|| {
-                let summary = format!(
-                    "task port {port} of {} on {host} is open to other machines, unless the server listens only on \
-                     127.0.0.1",
-                    task.job()
-                );
-                let subject = Subject::Job(task.job().clone());
-                Finding::new(ProblemKind::PortOpen, subject, &summary, format!("{remedy}.")).with_detail(Some(cause))
-            });
+            let (ports, _) = found
+                .entry(task.job())
+                .or_insert((Vec::new(), (cause, remedy)));
+            ports.push(format!("{port} on {host}"));
         }
     }
-    found.into_values().collect()
+    let finding = |(job, (ports, (cause, remedy))): (&JobKey, (Vec<String>, (&str, &str)))| {
+        let summary = format!(
+            "{job} is open to other machines at task port {}, unless it listens only on loopback",
+            list(ports.iter().map(String::as_str))
+        );
+        let subject = Subject::Job(job.clone());
+        Finding::new(
+            ProblemKind::PortOpen,
+            subject,
+            &summary,
+            format!("{remedy}."),
+        )
+        .with_detail(Some(cause))
+    };
+    found.into_iter().map(finding).collect()
 }
