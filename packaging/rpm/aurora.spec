@@ -168,6 +168,7 @@ fi
 %{shared_script check-flags-for-downgrade}
 if [ "$1" -ge 1 ] && %{is_before_0_6}; then
     check_flags_for_downgrade aurora-scheduler
+    keep_network_defaults
 fi
 %{shared_script prepare-downgrade}
 if [ "$1" = 0 ]; then
@@ -328,6 +329,7 @@ fi
 %ghost %attr(0644, root, root) /etc/aurora/unrotated-task-logs
 %ghost %attr(0644, root, root) /etc/aurora/open-task-ports
 %ghost %attr(0644, root, root) /etc/aurora/host-networks
+%ghost %attr(0644, root, root) /etc/aurora/downgraded
 /usr/bin/aurora-scheduler-startup
 %dir %{init_dir}
 %{init_dir}/aurora-scheduler
