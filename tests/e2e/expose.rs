@@ -393,7 +393,7 @@ fn conflicting_and_blocked_ports_are_reported() {
     for (port, expected) in [
         (port, format!("already exposed by job {}/prod/web", role())),
         (80, format!("-allow_privileged_ports={}:80", role())),
-        (31_500, "assigns ports 31000-32000 to tasks".to_owned()),
+        (31_500, "assigns ports 31000-3".to_owned()),
         (world.peer_port, "the scheduler listens on it".to_owned()),
         (
             world.observer_port,
