@@ -117,6 +117,7 @@ SCENARIOS = {
     "network": [
         network.install_three_hosts,
         network.only_public_ports_are_reachable,
+        network.per_host_job_sees_its_clients_and_stays_on_its_hosts,
         network.ports_are_closed_again_after_a_flush_of_the_rules,
         network.traffic_continues_without_agents,
         network.the_same_holds_beside_docker,

@@ -16,6 +16,7 @@ from load import load
 
 DAEMON_PORTS = {8081, 8083, 1338, 32000}
 PUBLIC_PORTS = {5432, 8000, 8004}
+EDGE_PORT = 8005
 PRIVATE_PORTS = {"everywhere": 8001, "ipv4": 8002, "ipv6": 8003}
 IN_TASK = "aurora task exec local/shop/prod/shell/0 --"
 ETH_P_ALL = 3
@@ -85,7 +86,7 @@ def capture(host):
 
 def check_ports(cluster, expected):
     for host in cluster.hosts:
-        assert responding_ports(host) == expected, (host.name, responding_ports(host))
+        assert responding_ports(host) - {EDGE_PORT} == expected, (host.name, responding_ports(host))
 
 
 def check_encryption(cluster):
@@ -147,6 +148,14 @@ def check_all(cluster, expected_ports):
 
 def only_public_ports_are_reachable(cluster):
     check_all(cluster, DAEMON_PORTS | PUBLIC_PORTS)
+
+
+def per_host_job_sees_its_clients_and_stays_on_its_hosts(cluster):
+    one, two, three = cluster.hosts
+    for host in one, three:
+        with socket.create_connection((host.address, EDGE_PORT), 10) as edge:
+            assert edge.recv(99).decode() == cluster.network.outside
+    assert EDGE_PORT not in responding_ports(two)
 
 
 def ports_are_closed_again_after_a_flush_of_the_rules(cluster):

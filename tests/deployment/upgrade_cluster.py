@@ -111,7 +111,11 @@ def upgraded_cluster_deploys(cluster):
 
 def upgrade_is_rolled_back(cluster):
     """The old release takes over the tasks and the job versions that the new one created."""
+    for host in cluster.hosts:
+        host.run("rm /etc/aurora/open-task-ports; systemctl restart aurora-scheduler")
+    wait_for("closed ports", lambda: any("aurora_" in it.run("nft list tables") for it in cluster.hosts))
     replace_packages(cluster, list(cluster.hosts), "old")
+    assert not any("aurora_" in it.run("nft list tables") for it in cluster.hosts)
     check_health(cluster)
     with load(cluster):
         tutorial.shop(cluster, "aurora job revert web")
@@ -120,6 +124,7 @@ def upgrade_is_rolled_back(cluster):
 
 def level_is_raised_after_a_second_upgrade(cluster):
     replace_packages(cluster, list(cluster.hosts), "current")
+    assert not any(it.path("/etc/aurora/open-task-ports").exists() for it in cluster.hosts)
     with load(cluster):
         cluster.follower().run(documented("packaging/manual/install.md", "raise-level"))
     assert level(cluster.leader()) == LEVEL > OLD_LEVEL
