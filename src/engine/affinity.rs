@@ -19,6 +19,9 @@ use std::time::Duration;
 #[derive(Debug, Default)]
 pub(super) struct Affinity {
     by_instance: BTreeMap<InstanceKey, (AgentId, Instant)>,
+    /// Whether other tasks may use a reserved host. They may without update affinity, when only per-host instances
+    /// have reservations.
+    is_shared: bool,
     /// Number of reservations per agent.
     agents: BTreeMap<AgentId, usize>,
 }
@@ -56,7 +59,7 @@ impl Affinity {
 
     /// Whether a host is reserved for any instance.
     pub(super) fn is_reserved(&self, agent: &AgentId) -> bool {
-        self.agents.contains_key(agent)
+        !self.is_shared && self.agents.contains_key(agent)
     }
 
     /// The number of reservations.
@@ -108,6 +111,7 @@ impl Engine {
         kept: Vec<(InstanceKey, AgentId)>,
         hold: Duration,
     ) {
+        self.leader.affinity.is_shared = self.context.options.update_affinity.is_none();
         for (instance, agent) in kept {
             let old = self.head.active_instance(&instance.0, instance.1);
             let stop = old.map(|it| it.config.runtime.stop_timeout());

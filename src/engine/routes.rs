@@ -189,6 +189,8 @@ fn task_routes(
         for exposed in &task.config.runtime.expose {
             let route = route_of(&mut by_port, &task.config, exposed);
             if route.job == *task.job() {
+                // While a job changes to per-host, its old tasks still need the forwarders.
+                route.is_host_local &= is_host_local(&task.config, exposed);
                 add_backend(route, candidate, exposed, readiness, absent);
             }
         }
@@ -295,8 +297,12 @@ fn route_of<'a>(
         backends: Vec::new(),
         linked: Vec::new(),
         peers: Vec::new(),
-        is_host_local: config.runtime.is_per_host && exposed.target == Some(exposed.port),
+        is_host_local: is_host_local(config, exposed),
     })
+}
+
+fn is_host_local(config: &TaskConfig, exposed: &ExposedPort) -> bool {
+    config.runtime.is_per_host && exposed.target == Some(exposed.port)
 }
 
 fn add_backend(

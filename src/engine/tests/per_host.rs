@@ -201,6 +201,35 @@ fn tasks_survive_a_failover_and_a_long_partition() {
 }
 
 #[test]
+fn port_stays_forwarded_until_every_instance_is_per_host() {
+    let mut world = World::new(5);
+    for name in ["a", "b"] {
+        let profile = &mut world.agents.entry(AgentId::new(name)).or_default().profile;
+        profile.capabilities = profile.capabilities.with(Capability::FixedPorts);
+        join(&mut world, name);
+    }
+    let (mut old, mut new) = (per_host(1), per_host(2));
+    old.runtime.is_per_host = false;
+    for (config, target) in [(&mut old, None), (&mut new, Some(8000))] {
+        config.runtime.expose = super::readiness::exposed(8000, 0).runtime.expose;
+        config.runtime.expose[0].target = target;
+    }
+    let first = world.started(&start(old, 2, guarded(1)));
+    world.conclude(&first);
+    let update = world.started(&start(new, 2, guarded(1)));
+    while !layout(&world).contains('2') {
+        world.learn();
+        world.deliver();
+        world.pass(std::time::Duration::from_millis(50));
+        world.turn();
+    }
+    world.learn();
+    assert!(!world.engine.poll_routes().unwrap().routes[0].is_host_local);
+    assert_eq!(world.conclude(&update).0, S::RolledForward);
+    assert!(world.engine.poll_routes().unwrap().routes[0].is_host_local);
+}
+
+#[test]
 fn reinstalled_host_gets_a_new_instance() {
     let mut world = deployed(per_host(1));
     world.agent_down("b");

@@ -29,7 +29,8 @@ fn may_hold(task: &ScheduledTask, port: u16) -> bool {
     let data = config.executor.iter().filter_map(|it| it.data.as_deref());
     let texts = data.chain(config.runtime.env.values().map(String::as_str));
     let mut numbers = texts.flat_map(|it| it.split(|it: char| !it.is_ascii_digit()));
-    config.port_names.is_empty() || numbers.any(|it| it == number)
+    let is_exposed = config.runtime.expose.iter().any(|it| it.port == port);
+    config.port_names.is_empty() || !is_exposed && numbers.any(|it| it == number)
 }
 
 impl UpdatedJob<'_> {

@@ -25,7 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How long the host of a per-host instance is reserved for its replacement, which would otherwise take a host that has
-/// joined meanwhile and leave this one without an instance. It covers the default time to stop.
+/// joined meanwhile and leave this one without an instance. Other tasks may use the host meanwhile.
 const PER_HOST_HOLD: Duration = Duration::from_secs(90);
 
 const PULSE_TIMEOUT_MESSAGE: &str = "Pulses from external service have timed out.";
