@@ -30,6 +30,7 @@ pub use networks::{HELPER_MODE, Networks, serve_sockets};
 pub use privileges::drop_privileges;
 pub use server::Forwarder;
 pub use socket::listen;
+pub use source::host_addresses;
 
 /// The first argument that selects this mode of `aurora-executor`.
 pub const MODE: &str = "forward";

@@ -68,8 +68,7 @@ impl Sources {
             return Some(preferred);
         }
         if now >= self.expires {
-            let interfaces = nix::ifaddrs::getifaddrs().into_iter().flatten();
-            self.addresses = interfaces.filter_map(|it| ip_of(&it.address?)).collect();
+            self.addresses = host_addresses();
             self.expires = now + RETRY_INTERVAL;
         }
         let found = self.addresses.iter().copied().find(is_suitable);
@@ -78,6 +77,12 @@ impl Sources {
         }
         found
     }
+}
+
+/// Returns the addresses of this host's interfaces.
+pub fn host_addresses() -> Vec<IpAddr> {
+    let interfaces = nix::ifaddrs::getifaddrs().into_iter().flatten();
+    interfaces.filter_map(|it| ip_of(&it.address?)).collect()
 }
 
 fn ip_of(address: &SockaddrStorage) -> Option<IpAddr> {

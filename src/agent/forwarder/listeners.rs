@@ -135,9 +135,14 @@ impl Listeners {
         let tasks: Vec<_> = route.all_backends().map(|it| it.task.clone()).collect();
         let is_marked = || UnixDatagram::unbound()?.connect_addr(&marker(port)?);
         let (holder, reason) = match (bind(port, route.exposed.is_public, replaced), holder) {
-            (Err(reason), Some(Holder::Agent)) => (Holder::Agent, reason),
-            (Err(reason), _) if is_marked().is_ok() => (Holder::Agent, reason),
-            (Err(reason), _) => (Holder::Program(tasks), reason),
+            (Err(error), _) if error.kind() != io::ErrorKind::AddrInUse => {
+                return Err(error.to_string());
+            }
+            (Err(error), Some(Holder::Agent)) => (Holder::Agent, error.to_string()),
+            (Err(error), _) if replaced.is_empty() && is_marked().is_ok() => {
+                (Holder::Agent, error.to_string())
+            }
+            (Err(error), _) => (Holder::Program(tasks), error.to_string()),
             (Ok(_), Some(Holder::Program(seen))) if !tasks.is_empty() && seen == tasks => {
                 let reason = "it is reserved for another program that was listening there; if that is gone for good, \
                               restart the job or this host's agent";
@@ -155,11 +160,7 @@ fn marker(port: u16) -> io::Result<unix::SocketAddr> {
 }
 
 /// Binds both address families or neither, so that `localhost` cannot reach two different programs.
-fn bind(
-    port: u16,
-    is_public: bool,
-    replaced: &[(SocketAddr, TcpListener)],
-) -> Result<Sockets, String> {
+fn bind(port: u16, is_public: bool, replaced: &[(SocketAddr, TcpListener)]) -> io::Result<Sockets> {
     let ips: [IpAddr; 2] = if is_public {
         [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()]
     } else {
@@ -172,9 +173,16 @@ fn bind(
             Ok(socket) => sockets.push((address, socket)),
             Err(error) if address.is_ipv6() && is_unsupported(&error) => {}
             Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
-                return Err(format!("another program is listening on {address}"));
+                return Err(io::Error::new(
+                    error.kind(),
+                    format!("another program is listening on {address}"),
+                ));
             }
-            Err(error) => return Err(format!("cannot listen on {address}: {error}")),
+            Err(error) => {
+                return Err(io::Error::other(format!(
+                    "cannot listen on {address}: {error}"
+                )));
+            }
         }
     }
     Ok(sockets)

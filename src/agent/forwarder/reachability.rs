@@ -6,7 +6,7 @@ use aurora_forwarder::control::Route;
 use aurora_net::rt::{self, Notified, Notify};
 use aurora_protocol::routes::BlockedPort;
 use smol::Async;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use std::time::Duration;
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);
 const INTERVAL: Duration = Duration::from_secs(30);
 const FAILED_INTERVAL: Duration = Duration::from_secs(3);
-/// Maximum number of backends checked per route, which bounds the cost in a large cluster.
+/// A route with instances on more hosts is not checked, which bounds the cost in a large cluster.
 const CHECKED_MAX: usize = 3;
 
 /// The error of the last check of each address, and when the next one is due.
@@ -39,9 +39,12 @@ impl Reachability {
             // The leader reports the hosts of fallbacks itself.
             let preferred = route.backends.iter().filter(|it| !it.is_fallback);
             let links = preferred.map(|it| Some(SocketAddr::new(it.address.0.ip(), it.link_port?)));
-            let links: Vec<_> = links.collect::<Option<_>>().unwrap_or_default();
+            let links = links.collect::<Option<BTreeSet<_>>>();
             let mut errors = Vec::new();
-            for &address in links.iter().take(CHECKED_MAX) {
+            for address in links
+                .filter(|it| it.len() <= CHECKED_MAX)
+                .unwrap_or_default()
+            {
                 let known = || previous.remove(&address).unwrap_or_default();
                 let (error, due) = checks.entry(address).or_insert_with(known);
                 if *due <= clock::now() {

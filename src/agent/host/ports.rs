@@ -209,16 +209,14 @@ fn is_bound(port: u16) -> bool {
     is_in_use(port, SockType::Stream) || is_in_use(port, SockType::Datagram)
 }
 
-/// Whether a TCP socket has this port on the addresses of `localhost`, where a task is probed. One on another address,
-/// such as the 127.0.0.53 of systemd-resolved, need not conflict. Only root can check a port below 1024.
+/// Whether a TCP socket has this port on an address of an interface. One on another loopback address, such as the
+/// 127.0.0.53 of systemd-resolved, need not conflict. Only root can check a port below 1024.
 pub(super) fn is_listening(port: u16) -> bool {
-    let addresses = [
-        (Ipv4Addr::LOCALHOST, port).into(),
-        (Ipv6Addr::LOCALHOST, port).into(),
-    ];
+    let mut addresses = aurora_forwarder::host_addresses();
+    addresses.push(Ipv4Addr::LOCALHOST.into());
     addresses
         .into_iter()
-        .any(|it| try_bind(it, SockType::Stream) == Err(Errno::EADDRINUSE))
+        .any(|ip| try_bind((ip, port).into(), SockType::Stream) == Err(Errno::EADDRINUSE))
 }
 
 fn is_in_use(port: u16, kind: SockType) -> bool {
