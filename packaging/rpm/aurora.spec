@@ -182,6 +182,8 @@ fi
 :
 
 %postun scheduler
+# The package does not own these, because a downgrade to 0.5.0 would then erase them.
+[ "$1" != 0 ] || rm -f /etc/aurora/open-task-ports /etc/aurora/host-networks /etc/aurora/downgraded
 if [ "$1" -ge 1 ]; then
     %{keep_init_path aurora-scheduler}
 fi
@@ -327,9 +329,6 @@ fi
 %ghost %attr(0644, root, root) /etc/aurora/public-reads
 %ghost %attr(0644, root, root) /etc/aurora/unprotected
 %ghost %attr(0644, root, root) /etc/aurora/unrotated-task-logs
-%ghost %attr(0644, root, root) /etc/aurora/open-task-ports
-%ghost %attr(0644, root, root) /etc/aurora/host-networks
-%ghost %attr(0644, root, root) /etc/aurora/downgraded
 /usr/bin/aurora-scheduler-startup
 %dir %{init_dir}
 %{init_dir}/aurora-scheduler
