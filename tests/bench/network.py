@@ -102,7 +102,7 @@ def start_cluster(name: str, programs: str, port: int, flags: str, hosts: dict[s
         work += " -resources=cpus:64"
         start(f"{prefix} {aurora} agent -hostname={address} -scheduler={NEAR}:{port + 1} -observer_port=0 {key} {work}")
     client = f"AURORA_CONFIG_ROOT={name} {aurora}"
-    wait_for(lambda: len(re.findall("worker.*healthy", subprocess.getoutput(f"{client} host list"))) == len(hosts))
+    wait_for(lambda: len(re.findall(r"\bhealthy", subprocess.getoutput(f"{client} host list"))) == len(hosts))
     return client
 
 
