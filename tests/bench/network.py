@@ -138,8 +138,9 @@ def start_container() -> float:
     return clock_in(run(f"docker run --rm {IMAGE} /busybox adjtimex")) - began
 
 
-def private_mb(pattern: str) -> float:
-    texts = (Path(f"/proc/{pid}/smaps_rollup").read_text() for pid in run(f"pgrep -f '{pattern}'").split())
+def private_mb(pattern: str, file_in_root: str = "") -> float:
+    found = (Path("/proc", pid) for pid in run(f"pgrep -f '{pattern}'").split())
+    texts = ((it / "smaps_rollup").read_text() for it in found if (it / "root" / file_in_root).exists())
     return median(int(text.split("Private_Dirty:")[1].split()[0]) / 1024 for text in texts)
 
 
@@ -155,7 +156,7 @@ def measure_images(client: str, runs: int) -> None:
     for index in range(runs):
         start_image(client, f"memory{index}", 600)
     time.sleep(2)
-    figure("memory_executor_mb", private_mb("^[^ ]*aurora-executor .*prod-memory"), "MB")
+    figure("memory_executor_mb", private_mb("^[^ ]*aurora-executor --task-dir", "busybox"), "MB")
     figure("memory_slirp4netns_mb", private_mb("^slirp4netns"), "MB")
 
 

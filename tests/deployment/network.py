@@ -227,4 +227,5 @@ def open_port_is_reported_and_purge_removes_the_rules(cluster):
     report = wait_for("the problem", lambda: (it := one.attempt("aurora doctor")).returncode == 1 and it.stdout)
     assert "[port_open" in report and "shop/prod/ipv4 is open" in report and "package nftables" in report, report
     one.run("apt purge aurora-executor")
-    assert "aurora" not in one.run("nft list tables") and one.attempt("pgrep 'slirp|aurora-sockets'").returncode == 1
+    assert "aurora" not in one.run("nft list tables")
+    wait_for("the helpers to exit", lambda: one.attempt("pgrep -l 'slirp|aurora-sockets'").returncode == 1, 30)

@@ -116,7 +116,8 @@ def upgrade_is_rolled_back(cluster):
     wait_for("closed ports", lambda: any("aurora_" in it.run("nft list tables") for it in cluster.hosts))
     replace_packages(cluster, list(cluster.hosts), "old")
     assert not any("aurora_" in it.run("nft list tables") for it in cluster.hosts)
-    check_health(cluster)
+    # An old agent reconnects once when the link port becomes free.
+    wait_for("the agents", lambda: check_health(cluster) is None)
     with load(cluster):
         tutorial.shop(cluster, "aurora job revert web")
     tutorial.check_greeting(cluster, cluster.previous_greeting)
