@@ -140,11 +140,8 @@ impl Supervisor {
                 self.tasks.set_applied(version);
                 routing.set_blocked_ports(&self.blocked);
             }
+            // This comes first, because a notification that loses the race is dropped.
             let is_stale = async {
-                routed.or(rt::sleep_until(apply_at)).await;
-                false
-            };
-            let is_stale = is_stale.or(async {
                 let exit = next_exit(&mut self.processes, &self.directory);
                 resolved
                     .or(local)
@@ -152,6 +149,10 @@ impl Supervisor {
                     .or(self.firewall.next_change())
                     .await;
                 true
+            };
+            let is_stale = is_stale.or(async {
+                routed.or(rt::sleep_until(apply_at)).await;
+                false
             });
             if is_stale.await {
                 apply_at = Instant::ZERO;
