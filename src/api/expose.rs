@@ -105,8 +105,9 @@ impl Api {
 
     /// Applies the cluster's default network. A stored job keeps a private one, and its host's if it never chose that.
     pub(super) fn choose_network(&self, config: &mut TaskConfig) {
-        let has_default =
-            |it: &TaskConfig| it.runtime.image_process.is_some() && !it.container.is_docker();
+        let has_default = |it: &TaskConfig| {
+            it.runtime.image_process.is_some() && it.container.allows_private_network()
+        };
         if !has_default(config) || config.runtime.network.is_some() {
             return;
         }

@@ -14,7 +14,7 @@ use super::listener::Listener;
 use super::logs::Logs;
 use super::memory::MemoryCgroup;
 use super::mesos::{AgentLink, AgentOrder, DiskLimit};
-use super::network::{HELPER_EXITED, TaskNetwork};
+use super::network::{HELPER_EXITED, TaskNetwork, wait_for_agent};
 use super::os::{Children, Output, Program, Spawn, peek, proc, reap, signal_group};
 use super::os::{has_connections, interest, release_unused_memory, wait_ready};
 use super::paths::{LOGS, SHARED_MEMORY_LIMIT};
@@ -151,6 +151,13 @@ impl Runner {
 
     /// Runs until the task has terminated and its terminal state is on disk.
     pub(super) fn run(&mut self) {
+        let order = &self.start.order;
+        if order.container.is_docker()
+            && order.runtime.has_private_network()
+            && let Err(reason) = wait_for_agent()
+        {
+            self.start.supervisor.fail(clock::now(), reason);
+        }
         loop {
             self.apply_effects();
             self.write(clock::now());

@@ -175,11 +175,11 @@ fn create_network(
     root: Option<&RootSpec>,
     cgroup: Option<&Path>,
 ) -> Result<Option<TaskNetwork>, String> {
-    if !order.runtime.has_private_network() {
+    if !order.runtime.has_private_network() || order.container.is_docker() {
         return Ok(None);
     }
     let root = root.filter(|it| it.image.is_some());
-    let root = root.ok_or("A private network needs an image that runs without an engine.")?;
+    let root = root.ok_or("A private network needs an image.")?;
     let network = TaskNetwork::create(order, &root.exposed_ports, cgroup);
     let network = network.map_err(|error| format!("Cannot set up the task's network: {error}"))?;
     Ok(Some(network))

@@ -50,6 +50,15 @@ impl Container {
         !matches!(self, Self::Mesos { image: None, .. })
     }
 
+    /// Whether tasks can have a private network: they have an image, and no Docker parameter sets up another network.
+    pub fn allows_private_network(&self) -> bool {
+        let is_network = |it: &DockerParameter| matches!(&*it.name, "net" | "network" | "publish");
+        match self {
+            Self::Docker { parameters, .. } => !parameters.iter().any(is_network),
+            Self::Mesos { image, .. } => image.is_some(),
+        }
+    }
+
     /// Whether a Docker engine runs the tasks.
     pub fn is_docker(&self) -> bool {
         matches!(self, Self::Docker { .. })

@@ -34,6 +34,7 @@ pub(crate) struct Engine {
     pub image: (String, String),
     /// Port of the same registry with authentication (user `me`, password `secret`).
     pub private: u16,
+    network: &'static str,
     daemon: Option<Child>,
     registries: Vec<Child>,
 }
@@ -60,6 +61,11 @@ fn is_podman() -> bool {
 
 /// Starts the engine and the registry, or skips the test.
 pub(crate) fn start(name: &str) -> Option<Engine> {
+    start_with_network(name, "--bridge=none")
+}
+
+/// `network` is the option of `dockerd` that configures its bridge.
+pub(crate) fn start_with_network(name: &str, network: &'static str) -> Option<Engine> {
     let daemon = if is_podman() { "podman" } else { "dockerd" };
     let programs = [daemon, "docker", "docker-registry", "busybox"];
     let missing: Vec<&str> = programs
@@ -78,6 +84,7 @@ pub(crate) fn start(name: &str) -> Option<Engine> {
             dir,
             image: (format!("127.0.0.1:{port}/tools/box"), "1".to_owned()),
             private,
+            network,
             daemon: None,
             registries: Vec::new(),
         };
@@ -171,7 +178,7 @@ impl Engine {
             format!("--pidfile={}", place("docker.pid")),
             format!("--host=unix://{}", self.socket().display()),
             "--iptables=false".to_owned(),
-            "--bridge=none".to_owned(),
+            self.network.to_owned(),
         ];
         self.daemon = Some(self.spawn("dockerd", &args));
         self.wait_for_daemon();

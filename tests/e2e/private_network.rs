@@ -1,6 +1,6 @@
 //! Private networks, images as process 1, privileged targets, and hosts that lack what those need.
 
-use crate::containers::{last_message, wait_for_terminal_task};
+use crate::containers::{self, last_message, wait_for_terminal_task};
 use crate::engine::{self, Engine};
 use crate::image_jobs::{exec, key, logs, succeed, write_jobs};
 use crate::job::status_of;
@@ -13,11 +13,12 @@ use nix::unistd::Pid;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use serde_json::json;
 use std::fs::{self, File};
-use std::io::{Read, Write};
-use std::net::{TcpListener, UdpSocket};
+use std::io::{self, Read, Write};
+use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::os::fd::AsFd;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
+use std::time::Duration;
 
 /// The test host's only address besides loopback.
 const HOST: &str = "198.51.100.1";
@@ -77,6 +78,14 @@ fn create(world: &World, name: &str, fields: &str) {
 fn wait_for_status(world: &World, name: &str, expected: &str) {
     wait(expected, || {
         text(&world.client(&["job", "status", &key(name)])).contains(expected)
+    });
+}
+
+fn wait_for_exec(world: &World, name: &str) {
+    let instance = format!("{}/0", key(name));
+    wait("the agent", || {
+        let output = world.client(&["task", "exec", &instance, "--", "true"]);
+        output.status.success()
     });
 }
 
@@ -158,11 +167,7 @@ fn private_network_reaches_out_but_not_the_hosts_loopback() {
 
     drop(agent);
     let _agent = Agent::start(&world, resolver);
-    let instance = format!("{}/0", key("My_web"));
-    wait("the agent", || {
-        let output = world.client(&["task", "exec", &instance, "--", "true"]);
-        output.status.success()
-    });
+    wait_for_exec(&world, "My_web");
     let names = "my-web-0 my-web-0 my-web-0 eth0 lo\n127.0.0.1";
     let expected = format!("{names}\n{HOST}\nclosed\nclosed\n");
     assert_eq!(exec(&world, "My_web", INSIDE), expected);
@@ -179,6 +184,68 @@ fn private_network_reaches_out_but_not_the_hosts_loopback() {
     wait_for_terminal_task(&world, "batch");
     assert_eq!(logs(&world, "batch"), format!("{HOST}\nHOSTNAME=batch-0\n"));
     wait("the helper to exit", || helpers().is_empty());
+}
+
+/// Serves the client's address on port 80, after a request to an exposed port that must succeed at once.
+const CONTAINER: &str = "busybox nc localhost 8081 </dev/null | grep -c . >/tmp/first
+exec busybox nc -ll -p 80 -e sh -c 'busybox netstat -tn | grep -c 192.0.0.8'";
+
+#[test]
+fn docker_container_is_reachable_only_at_its_exposed_ports() {
+    let programs = require_program("nft").and_then(|_| require_program("slirp4netns"));
+    if programs.and_then(|_| enter_new_network()).is_none() {
+        return;
+    }
+    let Some(engine) = engine::start_with_network("bridge", "--bip=172.31.0.1/24") else {
+        return;
+    };
+    serve_client_addresses(7000);
+    let mut world = containers::world(
+        "docker-network",
+        &engine,
+        &["-private_image_networks=true"],
+        &[],
+    );
+    let image = format!("container=Docker(image='{}')", engine.name());
+    let read = |address: &str| {
+        io::read_to_string(TcpStream::connect_timeout(
+            &address.parse().unwrap(),
+            Duration::from_secs(1),
+        )?)
+    };
+    for (name, port, script) in [
+        ("db", 8081, "exec busybox nc -ll -p 80 -e echo db"),
+        ("web", 8080, CONTAINER),
+    ] {
+        let fields =
+            format!("command=['sh', '-c', {script:?}], expose=[Expose('tcp', {port}, target=80)]");
+        create(&world, name, &format!("{image}, {fields}"));
+        wait_for_status(&world, name, "RUNNING");
+    }
+    let inside = format!(
+        "busybox hostname; cat /tmp/first; busybox nc localhost 8081; busybox nc {HOST} 7000"
+    );
+    let check = |world: &World| {
+        assert_ne!(
+            read("127.0.0.1:8080")
+                .unwrap()
+                .trim()
+                .parse::<u32>()
+                .unwrap(),
+            0
+        );
+        assert_eq!(
+            read("172.31.0.3:80").unwrap_err().kind(),
+            io::ErrorKind::TimedOut
+        );
+        assert_eq!(exec(world, "web", &inside), "web-0\n1\ndb\n172.31.0.3\n");
+    };
+    check(&world);
+    world.kill_agent();
+    let socket = format!("-docker_socket={}", engine.socket().display());
+    world.start_agent_as([world.agent_args(), vec![socket]].concat());
+    wait_for_exec(&world, "web");
+    check(&world);
 }
 
 /// Pushes an image whose entrypoint runs its `/init`, which prints its PID and runs its arguments.

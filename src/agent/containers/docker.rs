@@ -18,7 +18,7 @@ use aurora_base::percent;
 use aurora_base::rng::Rng;
 use aurora_executor::confinement;
 use aurora_executor::engine::{self, EXECUTOR_CAPABILITIES};
-use aurora_executor::paths;
+use aurora_executor::{network, paths};
 use aurora_model::{Container, DockerParameter, VolumeMode};
 use aurora_net::http1::Method;
 use aurora_net::rt;
@@ -278,6 +278,11 @@ impl Docker {
         if let Some(workdir) = overrides.and_then(|it| it.workdir.as_ref()) {
             // So that the engine creates it.
             container.insert("WorkingDir".to_owned(), json!(workdir));
+        }
+        if start.order.runtime.has_private_network() {
+            host.insert("NetworkMode".to_owned(), json!("bridge"));
+            let name = network::host_name(start.order);
+            container.entry("Hostname").or_insert(json!(name));
         }
         if let secs @ 1.. = start.order.runtime.stop_timeout_secs {
             // Applies when the engine itself stops the container, such as before its restart.

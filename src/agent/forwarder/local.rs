@@ -71,7 +71,7 @@ impl Networks {
             for (id, directory, executor) in running {
                 let opened = previous
                     .remove(&id)
-                    .map_or_else(|| PrivateNetwork::open(&directory, executor), Ok);
+                    .map_or_else(|| PrivateNetwork::open(&directory, executor, &exposed), Ok);
                 let result = opened
                     .and_then(|it| networks.entry(id.clone()).or_insert(it).redirect(&exposed));
                 // The executor of a short task may just have exited.

@@ -38,6 +38,11 @@ fn only_new_image_jobs_of_a_new_installation_default_to_a_private_network() {
         }
         let mut config = ApiConfig::default();
         config.expose.has_private_networks = is_on;
+        config.rules.allow_docker_parameters = true;
+        config
+            .rules
+            .allowed_container_types
+            .insert(validate::ContainerType::Docker);
         let api = Api::new(
             Handle::scripted(tables, View::default(), |_, _| unreachable!()),
             config,
@@ -60,6 +65,15 @@ fn only_new_image_jobs_of_a_new_installation_default_to_a_private_network() {
     assert_eq!(network(6, false, image("new", None)), None);
     assert_eq!(network(6, false, image("private", None)), Some("private"));
     assert_eq!(network(5, true, image("new", None)), None);
+    for (parameter, expected) in [("label", Some("private")), ("network", None)] {
+        let mut job = image("new", None);
+        let (name, value) = (Some(parameter.to_owned()), Some("host".to_owned()));
+        job.task_config.as_mut().unwrap().container = Some(Container::Docker(DockerContainer {
+            image: Some("nginx".to_owned()),
+            parameters: vec![DockerParameter { name, value }],
+        }));
+        assert_eq!(network(6, true, job), expected);
+    }
 
     let mut announced = image("announced", Some("private"));
     let data = r#"{"task": {"processes": []}, "announce": {"primary_port": "http"}}"#;

@@ -57,11 +57,9 @@ impl Rules {
         if self.is_mesos {
             check_for_mesos(&config.runtime)?;
         }
-        if config.runtime.has_private_network()
-            && (!config.container.has_image() || config.container.is_docker())
-        {
+        if config.runtime.has_private_network() && !config.container.allows_private_network() {
             return reject(
-                "network='private' requires an image that runs without a Docker engine, as with image='nginx'.",
+                "network='private' requires an image, and excludes the Docker parameters network and publish.",
             );
         }
         check_env(&config.runtime)?;

@@ -4,17 +4,21 @@
 //! the host needs no interface, route or firewall rule. It passes nothing inward: the forwarder connects to the task
 //! with sockets that it creates in the namespace.
 //!
+//! A Docker container uses its engine's bridge instead, on which it accepts no connections.
+//!
 //! The cluster's exposed ports are `localhost:PORT` inside too. An nftables rule diverts them to one transparent
 //! listener, from which the forwarder accepts. No socket is bound to those ports, so the task can still use them.
 
 mod names;
 mod redirect;
 
-pub(crate) use names::{configuration_files, host_name};
+pub(crate) use names::configuration_files;
+pub use names::host_name;
 pub use redirect::PrivateNetwork;
 
 use crate::os::{create_network_namespace, on_own_thread, set_ids, set_loopback_up};
 use crate::os::{spawn_helper, unshare_mounts};
+use crate::paths;
 use aurora_forwarder::dummy;
 use aurora_forwarder::nft::SYSTEM_PATH;
 use aurora_protocol::order::{Identity, Order};
@@ -32,6 +36,7 @@ use std::os::fd::{AsFd, AsRawFd};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 const HELPER: &str = "slirp4netns";
 /// The helper's user and group on the host. Like the forwarder's, it must not belong to an account.
@@ -41,6 +46,7 @@ const SUBNET: &str = "192.0.0.0/25";
 /// The address in [`SUBNET`] at which the helper relays to the host's first IPv4 name server.
 const NAME_SERVER: &str = "192.0.0.3";
 const START_TIMEOUT_MS: u16 = 30_000;
+const POLL_INTERVAL_MS: u16 = 5;
 const TUN: &str = "/dev/net/tun";
 
 /// The failure message of a task whose helper has exited.
@@ -69,7 +75,7 @@ impl TaskNetwork {
         let helper = StartingHelper::spawn(&owner, &namespace, cgroup, has_ipv6)?;
         configure(&namespace)?;
         let own_ports = order.ports.iter().map(|(_, port)| *port).collect();
-        let network = PrivateNetwork::create(namespace, own_ports, exposed)?;
+        let network = PrivateNetwork::create(namespace, own_ports, exposed, "")?;
         network.save(Path::new("."))?;
         Ok(Self {
             _network: network,
@@ -86,6 +92,17 @@ impl TaskNetwork {
     pub(crate) fn has_helper_exited(&self) -> bool {
         poll(&mut [self.poll_fd()], PollTimeout::ZERO) == Ok(1)
     }
+}
+
+/// Blocks until the agent has set up the network of this Docker container. The error is the task's failure message.
+pub(crate) fn wait_for_agent() -> Result<(), String> {
+    for _ in 0..START_TIMEOUT_MS / POLL_INTERVAL_MS {
+        if Path::new(paths::NETWORK).exists() {
+            return Ok(());
+        }
+        std::thread::sleep(Duration::from_millis(POLL_INTERVAL_MS.into()));
+    }
+    Err("The agent did not set up the task's network in time; see its log.".to_owned())
 }
 
 /// Returns the packages that a private network needs and this host lacks.
@@ -115,7 +132,7 @@ pub fn probe() -> io::Result<()> {
     on_own_thread(|| {
         let (_, namespace) = create_network_namespace(HELPER_ID)?;
         configure(&namespace)?;
-        let created = PrivateNetwork::create(namespace, BTreeSet::new(), &BTreeSet::new());
+        let created = PrivateNetwork::create(namespace, BTreeSet::new(), &BTreeSet::new(), "");
         created.map_err(needs("nft_tproxy and nft_socket"))?;
         let tun = unshare_mounts()
             .and_then(|()| provide_tun())

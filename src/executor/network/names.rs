@@ -10,7 +10,7 @@ use std::path::Path;
 const LABEL_BYTES_MAX: usize = 63;
 
 /// The task's host name: a DNS label that is the same for all tasks of an instance.
-pub(crate) fn host_name(order: &Order) -> String {
+pub fn host_name(order: &Order) -> String {
     let suffix = format!("-{}", order.instance);
     let name = order.job.to_ascii_lowercase();
     let mut name = name.replace(|it: char| !it.is_ascii_alphanumeric(), "-");

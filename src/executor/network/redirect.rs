@@ -4,6 +4,7 @@ use crate::os::on_own_thread;
 use crate::paths;
 use aurora_base::missing::MissingOk;
 use aurora_forwarder::nft;
+use aurora_protocol::order::Order;
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, SockaddrStorage};
 use nix::sys::socket::{bind, setsockopt, socket, sockopt};
 use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open};
@@ -13,11 +14,16 @@ use std::fs::{self, File};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::os::fd::{AsRawFd, RawFd};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 /// The listener's own port. Its service, TCPMUX, is obsolete.
 const LISTENER_PORT: u16 = 1;
 const BACKLOG: i32 = 4_096;
+/// The host and other containers could otherwise reach every port over the engine's bridge.
+const CLOSE_BRIDGE: &str = "table inet aurora {
+    chain inbound { type filter hook input priority filter; iif != lo ct state new drop; }
+}\n";
 
 /// The network namespace of a running task.
 #[derive(Debug)]
@@ -50,12 +56,13 @@ impl PrivateNetwork {
         namespace: File,
         own_ports: BTreeSet<u16>,
         exposed: &BTreeSet<u16>,
+        more_rules: &str,
     ) -> io::Result<Self> {
         let listener = listen(Ipv6Addr::UNSPECIFIED.into());
         let listener = listener.or_else(|_| listen(Ipv4Addr::UNSPECIFIED.into()))?;
         let diverted = exposed - &own_ports;
         let rules = rules(listener.local_addr()?.is_ipv6());
-        nft::run(&(rules + &replace_ports(&diverted)))?;
+        nft::run(&(rules + more_rules + &replace_ports(&diverted)))?;
         Ok(Self {
             namespace,
             listener,
@@ -78,12 +85,38 @@ impl PrivateNetwork {
         fs::write(directory.join(paths::NETWORK), serde_json::to_vec(&record)?)
     }
 
-    /// Opens the network of a task whose executor has written its header.
+    /// Sets up the network that an engine has created, for which the executor in its container lacks the privileges.
+    /// Every agent repeats that, and its listener replaces the previous one.
+    fn of_engine(directory: &Path, pid: i32, exposed: &BTreeSet<u16>) -> io::Result<Self> {
+        let order = Order::decode(&fs::read(directory.join(paths::ORDER))?);
+        let ports = order.map_err(io::Error::other)?.ports;
+        let own_ports = ports.iter().map(|(_, port)| *port).collect();
+        let namespace = File::open(format!("/proc/{pid}/ns/net"))?;
+        if namespace.metadata()?.ino() == fs::metadata("/proc/thread-self/ns/net")?.ino() {
+            return Err(io::Error::other("its container has the host's network"));
+        }
+        let mut network = on_own_thread(|| {
+            super::configure(&namespace)?;
+            Self::create(namespace, own_ports, exposed, CLOSE_BRIDGE)
+        })?;
+        network.initial_ports = directory.join(paths::NETWORK_PORTS);
+        fs::write(directory.join(paths::NETWORK), "")?;
+        Ok(network)
+    }
+
+    /// Opens the network of a task whose executor has written its header. A new one gets the `exposed` ports.
     ///
     /// # Errors
     ///
     /// The task has no private network, or its executor has exited.
-    pub fn open(task_directory: &Path, executor_host_pid: i32) -> io::Result<Self> {
+    pub fn open(
+        task_directory: &Path,
+        executor_host_pid: i32,
+        exposed: &BTreeSet<u16>,
+    ) -> io::Result<Self> {
+        if task_directory.join(paths::ENGINE).exists() {
+            return Self::of_engine(task_directory, executor_host_pid, exposed);
+        }
         let record = fs::read(task_directory.join(paths::NETWORK))?;
         let record: NetworkRecord = serde_json::from_slice(&record)?;
         let executor = Pid::from_raw(executor_host_pid).ok_or(io::ErrorKind::InvalidInput)?;
@@ -138,6 +171,8 @@ fn listen(ip: IpAddr) -> io::Result<TcpListener> {
     // Connections inherit both. Without the first, they would keep the task from binding their port.
     setsockopt(&socket, sockopt::ReuseAddr, &true)?;
     setsockopt(&socket, sockopt::TcpNoDelay, &true)?;
+    // In an engine's network, the forwarder may still have the listener of the previous agent.
+    setsockopt(&socket, sockopt::ReusePort, &true)?;
     let address = SockaddrStorage::from(SocketAddr::new(ip, LISTENER_PORT));
     bind(socket.as_raw_fd(), &address)?;
     rustix::net::listen(&socket, BACKLOG)?;
@@ -150,7 +185,9 @@ fn rules(has_ipv6: bool) -> String {
     let ipv6 = format!("ip6 daddr ::1 meta l4proto tcp tproxy ip6 to :{LISTENER_PORT}");
     let ipv6 = if has_ipv6 { &ipv6 } else { "" };
     format!(
-        "table inet aurora {{
+        "table inet aurora
+        flush table inet aurora
+        table inet aurora {{
             set exposed {{ type inet_service; }}
             chain divert {{
                 type filter hook prerouting priority mangle
@@ -192,10 +229,11 @@ mod tests {
         let (_, namespace) = crate::os::create_network_namespace(1).unwrap();
         super::super::configure(&namespace).unwrap();
         let (own, exposed) = (BTreeSet::from([80]), BTreeSet::from([80, 5432]));
-        let created = PrivateNetwork::create(namespace, own, &exposed).unwrap();
+        let created = PrivateNetwork::create(namespace, own, &exposed, "").unwrap();
         let directory = temp_dir("network");
         created.save(directory.path()).unwrap();
-        let open = || PrivateNetwork::open(directory.path(), std::process::id().cast_signed());
+        let open =
+            || PrivateNetwork::open(directory.path(), std::process::id().cast_signed(), &exposed);
         let mut network = open().unwrap();
         assert_eq!(network.diverted, Some(BTreeSet::from([5432])));
         let connect = |port: u16| TcpStream::connect(("127.0.0.1", port));

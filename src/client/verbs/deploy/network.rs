@@ -9,8 +9,7 @@ use aurora_thrift::api::{GetProblemsResult, Resource, TaskConfig};
 use aurora_thrift::service::{NoArguments, Request};
 
 const SHARED: &str = "the image shares its host's network, where every local user and task is a loopback client, \
-    whom many images trust. For a network of its own, run it without a Docker engine and set network='private'; \
-    network='host' removes this note";
+    whom many images trust. For a network of its own, set network='private'; network='host' removes this note";
 const EDGE: &str = "in a private network, the instances see neither client addresses nor UDP. For those, set network='host'";
 const ANNOUNCED: &str = "the announced port is behind an Expose. If the cluster closes task ports, as a new one does, \
     clients on other machines must use the exposed port, or the job must announce another";
