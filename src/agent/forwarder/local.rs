@@ -36,7 +36,7 @@ pub(super) fn targets(tasks: &Tasks) -> Targets {
 }
 
 /// Returns the task ports of the host that are not public, each with its exposed port.
-pub(super) fn private_ports(tasks: &Tasks) -> impl Iterator<Item = &(ExposedPort, u16)> {
+pub(super) fn ports_to_close(tasks: &Tasks) -> impl Iterator<Item = &(ExposedPort, u16)> {
     let ports = tasks
         .values()
         .filter(|it| !it.is_private)
@@ -46,7 +46,7 @@ pub(super) fn private_ports(tasks: &Tasks) -> impl Iterator<Item = &(ExposedPort
 
 /// Returns the ports to close. `peers` gives the addresses that may reach the task ports behind an exposed port.
 pub(super) fn closed_ports(tasks: &Tasks, peers: impl Fn(u16) -> BTreeSet<IpAddr>) -> ClosedPorts {
-    private_ports(tasks)
+    ports_to_close(tasks)
         .map(|(exposed, port)| (*port, peers(exposed.port)))
         .collect()
 }

@@ -232,7 +232,7 @@ impl Supervisor {
             return Vec::new();
         };
         let ports =
-            local::private_ports(tasks).filter(|_| table.is_some_and(|it| it.closes_task_ports));
+            local::ports_to_close(tasks).filter(|_| table.is_some_and(|it| it.closes_task_ports));
         let ports: BTreeSet<u16> = ports.map(|(exposed, _)| exposed.port).collect();
         let open = |port| BlockedPort {
             port,
