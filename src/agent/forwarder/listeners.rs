@@ -1,5 +1,6 @@
 //! Binds the exposed ports, so that the forwarder needs no privileges.
 
+use aurora_base::clock::{self, Instant};
 use aurora_model::{Ports, TaskId};
 use aurora_protocol::routes::{BlockedPort, Route};
 use nix::errno::Errno;
@@ -35,9 +36,31 @@ enum Holder {
     /// It may only be restarting, so the port stays reserved for it while these tasks serve. Before other tasks start,
     /// the user has had the chance to stop it, or it was their predecessor.
     Program(Vec<TaskId>),
+    /// A program held it under the previous agent, and may still be starting, as after a boot.
+    Returning(Instant),
 }
 
 impl Listeners {
+    /// Reserves these ports for the programs that held them, until the deadline.
+    pub(super) fn reserving(ports: BTreeSet<u16>, deadline: Instant) -> Self {
+        let foreign = ports
+            .into_iter()
+            .map(|it| (it, Holder::Returning(deadline)));
+        Self {
+            foreign: foreign.collect(),
+            ..Self::default()
+        }
+    }
+
+    /// The ports that are reserved for other programs.
+    pub(super) fn reserved(&self) -> BTreeSet<u16> {
+        let programs = self
+            .foreign
+            .iter()
+            .filter(|(_, it)| !matches!(it, Holder::Agent));
+        programs.map(|(port, _)| *port).collect()
+    }
+
     pub(super) fn iter(&self) -> impl Iterator<Item = &(SocketAddr, TcpListener)> {
         self.sockets.values().flatten()
     }
@@ -66,20 +89,18 @@ impl Listeners {
     /// Binds the link port, unless it was adopted. It is the highest free one in the range of task ports, which a
     /// firewall between the hosts has always had to allow.
     pub(super) fn open_link(&mut self, range: &Ports, claimed: &BTreeSet<u16>) -> Option<u16> {
+        if self.link_port.is_some() {
+            return self.link_port;
+        }
         let others = DEFAULT_RANGE.filter(|it| !range.contains(*it) && !claimed.contains(it));
         let spare = range
             .free(claimed)
             .filter(|_| range.count() >= SPARE_RANGE_MIN);
         let candidates: Vec<u16> = others.chain(spare).collect();
-        if self.link_port.is_none() {
-            let mut bound = candidates
-                .into_iter()
-                .rev()
-                .filter_map(|it| Some((it, bind(it, true, &[]).ok()?)));
-            let (port, sockets) = bound.next()?;
-            self.sockets.insert(port, sockets);
-            self.link_port = Some(port);
-        }
+        let try_bind = |it| Some((it, bind(it, true, &[]).ok()?));
+        let (port, sockets) = candidates.into_iter().rev().find_map(try_bind)?;
+        self.sockets.insert(port, sockets);
+        self.link_port = Some(port);
         self.link_port
     }
 
@@ -145,8 +166,13 @@ impl Listeners {
             (Err(error), _) => (Holder::Program(tasks), error.to_string()),
             (Ok(_), Some(Holder::Program(seen))) if !tasks.is_empty() && seen == tasks => {
                 let reason = "it is reserved for another program that was listening there; if that is gone for good, \
-                              restart the job or this host's agent";
+                              restart the job";
                 (Holder::Program(seen), reason.to_owned())
+            }
+            (Ok(_), Some(Holder::Returning(deadline))) if clock::now() < deadline => {
+                let reason = "it is briefly reserved for another program that was listening there before this host's \
+                              agent started";
+                (Holder::Returning(deadline), reason.to_owned())
             }
             (Ok(sockets), _) => return Ok(sockets),
         };
@@ -244,5 +270,18 @@ mod tests {
         drop(daemon);
         assert!(reasons("a")[0].contains("reserved") && reasons("a")[0].contains("reserved"));
         assert_eq!(reasons("b"), [""; 0]);
+    }
+
+    #[test]
+    fn port_from_before_a_restart_is_reserved_until_the_deadline() {
+        for (deadline, is_reserved) in [(Instant::NEVER, true), (Instant::ZERO, false)] {
+            let [port] = aurora_testkit::free_ports();
+            let mut listeners = Listeners::reserving([port].into(), deadline);
+            for task in ["a", "b"] {
+                listeners.update([route(port, task)].iter());
+                assert_eq!(listeners.is_public(port).is_none(), is_reserved);
+                assert_eq!(listeners.reserved().contains(&port), is_reserved);
+            }
+        }
     }
 }

@@ -4,6 +4,7 @@
 //! forwarder/routes      the last route table, for use before a scheduler connects
 //!          /ID.sock     a forwarder's control socket; ID identifies the executable that it runs
 //!          /firewall    the name of the nftables table, while it may exist
+//!          /reserved    the exposed ports that other programs hold
 //!          /stderr      why the last forwarder failed
 //! ```
 //!
@@ -35,6 +36,7 @@ use local::{Networks, Tasks};
 use process::{Configuration, Process};
 use reachability::Reachability;
 use resolver::Resolver;
+use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::fs::{self, DirBuilder};
@@ -45,6 +47,9 @@ use std::task::Poll;
 use std::time::Duration;
 
 const TABLE_FILE: &str = "routes";
+const RESERVED_FILE: &str = "reserved";
+/// Time for a program to listen again on a port that it held before the agent started.
+const RETURN_TIMEOUT: Duration = Duration::from_secs(120);
 /// Interval between attempts to bind a port, resolve a host or start a forwarder.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between attempts to close ports, each of which runs a program.
@@ -86,6 +91,8 @@ impl Supervisor {
             host.exposed_tasks(),
         );
         tasks.set_applied(0);
+        let reserved = fs::read(directory.join(RESERVED_FILE)).unwrap_or_default();
+        let reserved = serde_json::from_slice(&reserved).unwrap_or_default();
         Self {
             table: load(&directory),
             firewall: Firewall::new(&directory, &agent),
@@ -96,7 +103,7 @@ impl Supervisor {
             ports: host.ports(),
             tasks,
             networks: Networks::default(),
-            listeners: Listeners::default(),
+            listeners: Listeners::reserving(reserved, clock::now() + RETURN_TIMEOUT),
             resolver: Resolver::default(),
             reachability: Reachability::default(),
             processes: BTreeMap::new(),
@@ -175,26 +182,12 @@ impl Supervisor {
     }
 
     async fn store(&mut self, table: RouteTable) {
-        let (directory, is_empty) = (self.directory.clone(), table.routes.is_empty());
-        let mut bytes = Vec::new();
-        frame::encode(&Encoder::message(Vec::new()).finish(&table), &mut bytes);
+        if !table.routes.is_empty() || self.directory.exists() {
+            let mut bytes = Vec::new();
+            frame::encode(&Encoder::message(Vec::new()).finish(&table), &mut bytes);
+            write(&self.directory, TABLE_FILE, bytes).await;
+        }
         self.table = Some(table);
-        if is_empty && !directory.exists() {
-            return;
-        }
-        // DURABILITY: a sync would delay the table. A file that a power failure has corrupted is ignored.
-        let stored = rt::unblock(move || {
-            create_directory(&directory)?;
-            let temporary = directory.join("routes.new");
-            fs::write(&temporary, bytes)?;
-            fs::rename(temporary, directory.join(TABLE_FILE))
-        });
-        if let Err(error) = stored.await {
-            log::warn!(
-                "cannot store the route table in {}: {error}",
-                self.directory.display()
-            );
-        }
     }
 
     /// Applies the table and the state of this host's tasks. Returns the time of the next retry.
@@ -261,9 +254,14 @@ impl Supervisor {
                 .flat_map(|it| &it.ports);
             !fixed.contains(&port) && (!route.is_host_local || private.any(|it| it.0.port == port))
         };
+        let reserved = self.listeners.reserved();
         let mut blocked = self
             .listeners
             .update(table.routes.iter().filter(is_forwarded));
+        if reserved != self.listeners.reserved() {
+            let ports = json!(self.listeners.reserved()).to_string();
+            write(&self.directory, RESERVED_FILE, ports.into()).await;
+        }
         let is_needed = !routes.is_empty() || !targets.is_empty();
         let active = match self.active(is_needed).await {
             Ok(active) => active,
@@ -431,6 +429,19 @@ async fn next_exit(processes: &mut BTreeMap<String, Process>, directory: &Path) 
     } else {
         log::info!("the forwarder exited after its last connection");
     }
+}
+
+async fn write(directory: &Path, name: &str, bytes: Vec<u8>) {
+    let (directory, path) = (directory.to_owned(), directory.join(name));
+    // DURABILITY: a sync would delay the routes. A file that a power failure has corrupted is ignored.
+    rt::unblock(move || {
+        let temporary = path.with_extension("new");
+        let written = create_directory(&directory).and_then(|()| fs::write(&temporary, bytes));
+        if let Err(error) = written.and_then(|()| fs::rename(temporary, &path)) {
+            log::warn!("cannot write {}: {error}", path.display());
+        }
+    })
+    .await;
 }
 
 fn create_directory(directory: &Path) -> io::Result<()> {
