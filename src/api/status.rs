@@ -93,11 +93,12 @@ fn problem(cause: &JobCause, shows_detail: bool) -> JobProblem {
 impl Context<'_> {
     fn status(&self, record: &JobRecord) -> api::JobStatus {
         let (tables, key, current) = (self.tables, record.key(), record.current());
-        let tasks: Vec<_> = tables.active_tasks_of_job(key).collect();
+        let (health, is_shown) = (self.states.of(record), !self.hidden.contains(key));
+        let mut tasks: Vec<_> = tables.active_tasks_of_job(key).collect();
+        tasks.retain(|it| !health.excused.contains(&it.instance));
         let running = tasks
             .iter()
             .filter(|it| it.status == ScheduleStatus::Running);
-        let (health, is_shown) = (self.states.of(record), !self.hidden.contains(key));
         let problems = health.causes.iter().map(|it| problem(it, is_shown));
         let next_run = tables
             .cron_job(key)
@@ -115,7 +116,8 @@ impl Context<'_> {
             is_failing: health.is_failing(record),
             running: count(running.count()),
             active: count(tasks.len()),
-            desired: tables.desired_count(record).cast_signed(),
+            desired: (tables.desired_count(record).cast_signed() - count(health.excused.len()))
+                .max(0),
             version: current.number.cast_signed(),
             restarts: count(tasks.iter().map(|task| self.restarts(task)).sum()),
             exposed_ports: exposed.map(|it| i32::from(it.port)).collect(),

@@ -73,5 +73,9 @@ fn instances_follow_hosts_that_join_and_drain() {
     wait("the host to be down", || {
         text(&world.client(&["host", "list"])).contains("dead")
     });
-    assert!(run(&world, &["status"], true).contains("healthy"));
+    let status = run(&world, &["status"], true);
+    assert!(
+        status.contains("healthy") && status.contains(" 1/1 "),
+        "{status}"
+    );
 }

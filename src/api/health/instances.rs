@@ -81,8 +81,21 @@ pub(super) fn suspects<'a>(states: &JobStates<'a>) -> BTreeMap<&'a JobKey, Suspe
     found
 }
 
+/// Returns the instances of a per-host job on failed hosts, which are reported by themselves, unless it has no others.
+pub(super) fn excused(states: &JobStates<'_>, record: &JobRecord) -> BTreeSet<InstanceId> {
+    let tasks = states.tables.active_tasks_of_job(record.key());
+    let tasks = tasks.take_while(|_| record.current().job.task.runtime.is_per_host);
+    let (away, others): (Vec<_>, Vec<_>) = tasks.partition(|it| is_cut_off(states, it));
+    let excused = away.iter().filter(|_| !others.is_empty());
+    excused.map(|it| it.instance).collect()
+}
+
 /// Returns the causes of a job's instances, and the number of instances that are missing.
-pub(super) fn causes(states: &JobStates<'_>, record: &JobRecord) -> (Vec<JobCause>, usize) {
+pub(super) fn causes(
+    states: &JobStates<'_>,
+    record: &JobRecord,
+    excused: &BTreeSet<InstanceId>,
+) -> (Vec<JobCause>, usize) {
     let (tables, job, none) = (states.tables, record.key(), Suspects::default());
     let suspects = states.suspects.as_ref();
     let suspects = suspects.map(|all| all.get(job).unwrap_or(&none));
@@ -94,16 +107,9 @@ pub(super) fn causes(states: &JobStates<'_>, record: &JobRecord) -> (Vec<JobCaus
     };
     let (mut found, mut missing) = (BTreeMap::<_, JobCause>::new(), BTreeSet::new());
     let update = tables.updates().active_of(job).map(|it| it.update());
-    // A per-host job does not need a failed host, which is reported by itself, unless it has no other.
-    let is_excused = |task: &ScheduledTask| {
-        let mut all = tables.active_tasks_of_job(job);
-        task.config.runtime.is_per_host
-            && is_cut_off(states, task)
-            && all.any(|it| !is_cut_off(states, it))
-    };
     for task in tasks
         .iter()
-        .filter(|it| !is_excused(it))
+        .filter(|it| !excused.contains(&it.instance))
         .filter(|it| is_kept(it) || update.is_some() && is_cut_off(states, it))
     {
         let sample = states.usage.of_task(task);

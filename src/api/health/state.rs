@@ -136,8 +136,10 @@ pub struct JobHealth {
     pub condition: JobCondition,
     /// At most one of each kind, most specific first.
     pub causes: Vec<JobCause>,
-    /// Number of instances with an active task.
+    /// Number of instances with an active task, except the `excused` ones.
     pub active: usize,
+    /// The instances of a per-host job that do not count, because their hosts have failed.
+    pub(crate) excused: BTreeSet<InstanceId>,
     /// Number of those that are pending, unreachable or not ready, and not merely starting.
     pub missing: usize,
     /// Whether the job is meant to run.
@@ -230,6 +232,7 @@ impl<'a> JobStates<'a> {
                 condition: JobCondition::Killed,
                 causes: Vec::new(),
                 active: 0,
+                excused: BTreeSet::new(),
                 missing: 0,
                 lifecycle: api::JobState::Killed,
             },
@@ -239,17 +242,19 @@ impl<'a> JobStates<'a> {
     /// Returns the state of a job.
     pub fn of(&self, record: &JobRecord) -> JobHealth {
         let lifecycle = self.lifecycle(record);
+        let excused = instances::excused(self, record);
         let (mut causes, missing) = match lifecycle {
             api::JobState::Stopped | api::JobState::Succeeded => (Vec::new(), 0),
             api::JobState::Killed => (Vec::from_iter(outcomes::of_update(self, record, false)), 0),
-            api::JobState::Active | api::JobState::Failed => self.causes(record),
+            api::JobState::Active | api::JobState::Failed => self.causes(record, &excused),
         };
         causes.sort_by_key(|it| it.kind);
         let tasks = self.tables.job(record.key());
         let mut health = JobHealth {
             condition: JobCondition::Healthy,
             causes,
-            active: tasks.map_or(0, |it| it.active_count()),
+            active: tasks.map_or(0, |it| it.active_count()) - excused.len(),
+            excused,
             missing,
             lifecycle,
         };
@@ -280,8 +285,8 @@ impl<'a> JobStates<'a> {
     }
 
     /// Returns the causes of a job that is meant to run, and the number of missing instances.
-    fn causes(&self, record: &JobRecord) -> (Vec<JobCause>, usize) {
-        let (mut causes, missing) = instances::causes(self, record);
+    fn causes(&self, record: &JobRecord, excused: &BTreeSet<InstanceId>) -> (Vec<JobCause>, usize) {
+        let (mut causes, missing) = instances::causes(self, record, excused);
         let is_mixed = causes.iter().any(|it| it.kind == CauseKind::MixedVersions);
         causes.extend(outcomes::of_update(self, record, is_mixed));
         causes.extend(outcomes::of_runs(self, record));
