@@ -153,8 +153,11 @@ fn dead_host_does_not_hold_up_an_update() {
         world.agent_down(host);
         world.skip(down_secs);
         assert_eq!(deploy(&mut world, per_host(2)), S::RolledForward);
-        assert_eq!(world.members(), [(2, T::Running); 2]);
+        assert_eq!(layout(&world).matches('2').count(), 2);
+        // The update has not waited for the grace period of an unreachable agent.
+        assert_eq!(layout(&world).contains("KILLING"), down_secs < 75);
         join(&mut world, host);
+        world.skip(5);
         world.run_all();
         assert_eq!(layout(&world), "a2 b2 c2");
     }

@@ -394,7 +394,11 @@ impl Updater {
     fn need(&self, instance: InstanceId, job: &impl JobView) -> NextStep {
         let task = job.active_task(instance);
         let has_no_host = match (&task, self.target(instance)) {
-            (Some(task), _) => job.is_on_failed_host(task) && self.is_target(task),
+            // The host stops the old task when it returns, and then gets a new instance.
+            (Some(task), _) => {
+                job.is_on_failed_host(task)
+                    && (self.is_target(task) || task.status == ScheduleStatus::Killing)
+            }
             (None, target) => target.is_some_and(|it| !job.needs_task(instance, it)),
         };
         if has_no_host {
