@@ -42,6 +42,13 @@ fn instances_follow_hosts_that_join_and_drain() {
     world.start_all();
     let batch = job_file(&world, "v1", "False");
     assert!(run(&world, &["deploy", &batch], false).contains("a batch or cron job"));
+    let direct = job_file(
+        &world,
+        "v1",
+        "True, expose=[Expose('peer', 2380, target=2380)]",
+    );
+    let plan = run(&world, &["deploy", "--dry-run", &direct], true);
+    assert!(plan.contains("port 2380: instances that connect"), "{plan}");
     let file = job_file(&world, "v1", "True");
     assert!(run(&world, &["deploy", &file], true).contains("1 instance, one per host"));
 

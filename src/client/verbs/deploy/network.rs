@@ -11,6 +11,8 @@ use aurora_thrift::service::{NoArguments, Request};
 const SHARED: &str = "the image shares its host's network, where every local user and task is a loopback client, \
     whom many images trust. For a network of its own, set network='private'; network='host' removes this note";
 const EDGE: &str = "in a private network, the instances see neither client addresses nor UDP. For those, set network='host'";
+const DIRECT: &str = "instances that connect to each other's host at this port bypass the forwarder, so that traffic \
+    is not encrypted. Use the program's own TLS, unless the network between the hosts is private";
 const ANNOUNCED: &str = "the announced port is behind an Expose. If the cluster closes task ports, as a new one does, \
     clients on other machines must use the exposed port, or the job must announce another";
 
@@ -29,6 +31,12 @@ pub(super) fn annotate(step: &mut Step, wanted: &TaskConfig) {
         .any(|it| it.is_public && it.target == Some(it.port));
     if is_private && is_edge && runtime.is_per_host == Some(true) {
         step.warnings.push(EDGE.to_owned());
+    }
+    let has_peers = step.job.config.instance_count > 1 || runtime.is_per_host == Some(true);
+    for it in &runtime.expose {
+        if has_peers && !is_private && !it.is_public && it.target == Some(it.port) {
+            step.hints.push(format!("port {}: {DIRECT}", it.port));
+        }
     }
     for resource in &wanted.resources {
         if let Resource::NamedPort(name) = resource
