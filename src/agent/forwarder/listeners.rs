@@ -275,7 +275,11 @@ mod tests {
     #[test]
     fn port_from_before_a_restart_is_reserved_until_the_deadline() {
         for (deadline, is_reserved) in [(Instant::NEVER, true), (Instant::ZERO, false)] {
-            let [port] = aurora_testkit::free_ports();
+            let port = TcpListener::bind("127.0.0.1:0")
+                .unwrap()
+                .local_addr()
+                .unwrap()
+                .port();
             let mut listeners = Listeners::reserving([port].into(), deadline);
             for task in ["a", "b"] {
                 listeners.update([route(port, task)].iter());

@@ -41,7 +41,7 @@ fn only_new_image_jobs_of_a_new_installation_default_to_a_private_network() {
         config.rules.allow_docker_parameters = true;
         config
             .rules
-            .allowed_container_types
+            .container_types
             .insert(validate::ContainerType::Docker);
         let api = Api::new(
             Handle::scripted(tables, View::default(), |_, _| unreachable!()),
