@@ -32,7 +32,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);
 const LINK_TIMEOUT: Duration = Duration::from_secs(3);
 /// Replaces the backend's own keep-alive timeout while an HTTP client has no backend.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
-/// Time for one side to receive the last data of the other, which has failed. The reset would discard it.
+/// Time for one side to read more of the last data of the other, which has failed. The reset would discard it.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval between checks whether another host has gone silent.
 const SILENCE_INTERVAL: Duration = Duration::from_secs(10);
@@ -84,8 +84,8 @@ struct Upstream {
     is_used: bool,
     /// Where the unanswered HTTP requests begin.
     request: Position,
-    /// When the last data of a broken side was read.
-    failed_at: Option<Instant>,
+    /// Once one side is broken: the bytes that the other has acknowledged, and since when.
+    stalled: Option<(u64, Instant)>,
 }
 
 impl Upstream {
@@ -275,7 +275,7 @@ impl Connection {
                     is_draining: false,
                     is_used: false,
                     request: Position::default(),
-                    failed_at: None,
+                    stalled: None,
                 };
                 self.enter(
                     State::Connecting(Box::new(upstream)),
@@ -499,17 +499,17 @@ impl Connection {
             (true, false) => (client, backend),
             (false, true) => (backend, client),
         };
-        if !broken.is_eof {
-            return false;
-        }
-        // No event announces an acknowledgement, so this polls with backoff.
-        let waited = now.since(*upstream.failed_at.get_or_insert(now));
+        // No event announces an acknowledgement, so this polls with backoff. The other side may never read again,
+        // because it is blocked in writing to the broken one.
+        let acknowledged = other.acknowledged();
+        upstream.stalled.take_if(|it| it.0 != acknowledged);
+        let waited = now.since(upstream.stalled.get_or_insert((acknowledged, now)).1);
         self.deadline = Some(now + waited.clamp(Duration::from_millis(1), RETRY_INTERVAL));
         if waited >= LINGER_TIMEOUT && broken.is_complete() {
             // The kernel delivers the rest to a slow reader.
             other.close();
         }
-        other.is_delivered() || waited >= LINGER_TIMEOUT
+        broken.is_eof && other.is_delivered() || waited >= LINGER_TIMEOUT
     }
 
     /// Returns whether more data may be pending. EOF is read only after all data is written.

@@ -419,6 +419,36 @@ fn reset_follows_the_last_data_in_both_directions() {
 }
 
 #[test]
+fn reset_reaches_a_side_that_is_blocked_in_writing() {
+    let server = Server::new();
+    let forwarder = Fixture::new(false, &[server.backend()]);
+    let fill = |mut stream: &TcpStream, timeout| {
+        stream.set_write_timeout(Some(timeout)).unwrap();
+        std::iter::repeat_with(|| stream.write(&[0; 65_536]))
+            .find_map(Result::err)
+            .unwrap()
+            .kind()
+    };
+    let blocked = [true, false].map(|is_client_reset| {
+        let (client, task) = (forwarder.connect(), server.accept());
+        let (first, second) = if is_client_reset {
+            (client, task)
+        } else {
+            (task, client)
+        };
+        fill(&first, Duration::from_millis(200));
+        reset(first);
+        second
+    });
+    for stream in blocked {
+        assert_ne!(
+            fill(&stream, Duration::from_secs(60)),
+            io::ErrorKind::WouldBlock
+        );
+    }
+}
+
+#[test]
 fn exit_of_a_forwarder_resets_both_ends() {
     let hosts = Hosts::new(false);
     let (client, task) = (hosts.near.connect(), hosts.server.accept());
