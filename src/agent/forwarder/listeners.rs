@@ -104,10 +104,12 @@ impl Listeners {
         self.link_port
     }
 
-    /// Binds and closes sockets to match the routes. Returns the ports that could not be bound.
+    /// Binds and closes sockets to match the routes. Returns the ports that could not be bound. A port is not reserved
+    /// while its route `has_predecessor`, which may be the program that holds it.
     pub(super) fn update<'a>(
         &mut self,
         routes: impl Iterator<Item = &'a Route>,
+        has_predecessor: impl Fn(&Route) -> bool,
     ) -> Vec<BlockedPort> {
         let (mut previous, mut blocked) = (std::mem::take(&mut self.sockets), Vec::new());
         self.sockets
@@ -117,9 +119,12 @@ impl Listeners {
             let (port, is_public) = (route.exposed.port, route.exposed.is_public);
             let mut sockets = previous.remove(&port).unwrap_or_default();
             if sockets.first().map(|(it, _)| it.ip().is_unspecified()) != Some(is_public) {
+                // ORDER: before the bind, because the predecessor may exit in between.
+                let may_be_own = has_predecessor(route);
                 match self.bind_unless_reserved(route, &sockets, foreign.remove(&port)) {
                     Ok(bound) => sockets = bound,
                     Err(reason) => {
+                        self.foreign.retain(|it, _| *it != port || !may_be_own);
                         blocked.push(BlockedPort {
                             port,
                             reason,
@@ -261,7 +266,7 @@ mod tests {
         let mut reasons = |task| {
             Vec::from_iter(
                 listeners
-                    .update([route(port, task)].iter())
+                    .update([route(port, task)].iter(), |_| false)
                     .into_iter()
                     .map(|it| it.reason),
             )
@@ -270,6 +275,18 @@ mod tests {
         drop(daemon);
         assert!(reasons("a")[0].contains("reserved") && reasons("a")[0].contains("reserved"));
         assert_eq!(reasons("b"), [""; 0]);
+    }
+
+    #[test]
+    fn port_of_the_jobs_previous_version_is_not_reserved() {
+        let old = TcpListener::bind("127.0.0.1:0").unwrap();
+        let (routes, mut listeners) = (
+            [route(old.local_addr().unwrap().port(), "new")],
+            Listeners::default(),
+        );
+        assert_eq!(listeners.update(routes.iter(), |_| true).len(), 1);
+        drop(old);
+        assert_eq!(listeners.update(routes.iter(), |_| false), []);
     }
 
     #[test]
@@ -282,7 +299,7 @@ mod tests {
                 .port();
             let mut listeners = Listeners::reserving([port].into(), deadline);
             for task in ["a", "b"] {
-                listeners.update([route(port, task)].iter());
+                listeners.update([route(port, task)].iter(), |_| false);
                 assert_eq!(listeners.is_public(port).is_none(), is_reserved);
                 assert_eq!(listeners.reserved().contains(&port), is_reserved);
             }

@@ -257,7 +257,9 @@ impl Supervisor {
         let reserved = self.listeners.reserved();
         let mut blocked = self
             .listeners
-            .update(table.routes.iter().filter(is_forwarded));
+            .update(table.routes.iter().filter(is_forwarded), |it| {
+                self.tasks.has_predecessor(&it.job, it.exposed.port)
+            });
         if reserved != self.listeners.reserved() {
             let ports = json!(self.listeners.reserved()).to_string();
             write(&self.directory, RESERVED_FILE, ports.into()).await;
@@ -267,7 +269,7 @@ impl Supervisor {
             Ok(active) => active,
             Err(error) => {
                 // Refusing clients is better than leaving them in a backlog that nobody accepts from.
-                self.listeners.update(std::iter::empty());
+                self.listeners.update(std::iter::empty(), |_| false);
                 let reason = format!("cannot start the forwarder: {error}");
                 let block = |port| BlockedPort {
                     port,

@@ -3,7 +3,7 @@
 use super::directory::{History, TaskDirectory};
 use aurora_base::sync::Mutex;
 use aurora_executor::readiness;
-use aurora_model::{ExposedPort, TaskId, TaskReport, TaskState};
+use aurora_model::{ExposedPort, JobKey, TaskId, TaskReport, TaskState};
 use aurora_net::rt::{self, Notified, Notify};
 use aurora_protocol::order::Order;
 use std::collections::BTreeMap;
@@ -36,6 +36,8 @@ pub(crate) struct ExposedTasks(Arc<(Mutex<State>, Notify, Notify)>);
 #[derive(Debug, Default)]
 struct State {
     tasks: BTreeMap<TaskId, ExposedTask>,
+    /// The job of every task on this host, as `ROLE/ENVIRONMENT/NAME`.
+    jobs: BTreeMap<TaskId, String>,
     version: u64,
     /// The version that the firewall and the forwarder have; `None` without a supervisor.
     applied: Option<u64>,
@@ -58,13 +60,31 @@ impl ExposedTasks {
             directory: directory.path().to_owned(),
             executor: None,
         };
+        let job = format!("{}/{}/{}", order.role, order.environment, order.job);
+        self.0.0.lock().jobs.insert(task.clone(), job);
         if new.is_private || !new.ports.is_empty() {
             self.change(|tasks| tasks.insert(task.clone(), new).is_none());
         }
     }
 
     pub(super) fn remove(&self, task: &TaskId) {
+        self.0.0.lock().jobs.remove(task);
         self.change(|tasks| tasks.remove(task).is_some());
+    }
+
+    /// Whether a task of this job runs here in a version that does not expose the port, and so may listen on it.
+    pub(crate) fn has_predecessor(&self, job: &JobKey, port: u16) -> bool {
+        let (state, job) = (self.0.0.lock(), job.to_string());
+        let exposes = |task| {
+            state
+                .tasks
+                .get(task)
+                .is_some_and(|it| it.ports.iter().any(|it| it.0.port == port))
+        };
+        state
+            .jobs
+            .iter()
+            .any(|(task, it)| *it == job && !exposes(task))
     }
 
     pub(super) fn note_report(&self, report: &TaskReport) {

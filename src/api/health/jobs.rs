@@ -123,8 +123,8 @@ impl Job<'_> {
         let found = match cause.kind {
             K::PortUnavailable(port) | K::PortBlocked(port) if is_active => {
                 let what = format!("cannot expose port {port}");
-                let remedy = "Stop the program that uses the port on that host, or expose another port. If the host cannot connect \
-                     to another, open that one's firewall.";
+                let remedy = "Stop the program that uses the port on that host and restart the job, or expose \
+                     another port. If the host cannot connect to another, open that one's firewall.";
                 let found = self.finding(ProblemKind::PortBlocked, &what, remedy.to_owned());
                 let found = found.with_detail(Some(&cause.summary)).after(MISSING_GRACE);
                 return Some(found.critical_if(cause.kind == K::PortUnavailable(port)));
