@@ -47,7 +47,10 @@ pub(super) fn join(world: &mut World, name: &str) {
 }
 
 fn deployed(config: TaskConfig) -> World {
-    let mut world = World::new(5);
+    deployed_in(World::new(5), config)
+}
+
+fn deployed_in(mut world: World, config: TaskConfig) -> World {
     for name in ["a", "b", "c"] {
         join(&mut world, name);
     }
@@ -148,14 +151,17 @@ fn full_host_leaves_an_instance_pending() {
 
 #[test]
 fn dead_host_does_not_hold_up_an_update() {
-    for (host, down_secs) in [("a", 0), ("b", 100), ("c", 40)] {
-        let mut world = deployed(per_host(1));
+    for (host, down_secs) in [("a", 0), ("b", 400), ("c", 40)] {
+        let world = World::with(5, |it| {
+            it.unreachable_agent_grace = std::time::Duration::from_secs(300)
+        });
+        let mut world = deployed_in(world, per_host(1));
         world.agent_down(host);
         world.skip(down_secs);
         assert_eq!(deploy(&mut world, per_host(2)), S::RolledForward);
         assert_eq!(layout(&world).matches('2').count(), 2);
         // The update has not waited for the grace period of an unreachable agent.
-        assert_eq!(layout(&world).contains("KILLING"), down_secs < 75);
+        assert_eq!(layout(&world).contains("KILLING"), down_secs < 300);
         join(&mut world, host);
         world.skip(5);
         world.run_all();
