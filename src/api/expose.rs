@@ -5,7 +5,7 @@ use aurora_domain::validate::{Invalid, reject};
 use aurora_engine::check_port_conflicts;
 use aurora_engine::view::{AgentView, View};
 use aurora_model::job_data::JobData;
-use aurora_model::{Capability, ExposedPort, Network, ObserverPort, TaskConfig};
+use aurora_model::{Capability, Network, ObserverPort, TaskConfig};
 use aurora_thrift::api::{JobConfiguration, JobProblemKind};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -147,21 +147,27 @@ impl Api {
 }
 
 /// Describes the hosts that cannot serve a port, if there are any.
-pub(super) fn blocked_port(view: &View, exposed: &ExposedPort) -> Option<(JobProblemKind, String)> {
-    if view.blocked_ports.is_empty() {
+pub(super) fn blocked_port(
+    view: &View,
+    port: u16,
+    is_private: bool,
+) -> Option<(JobProblemKind, String)> {
+    if view.blocked_ports.is_empty() && !is_private {
         return None;
     }
     let is_serving =
         |it: &&AgentView| it.connected && it.profile.capabilities.has(Capability::Runtime);
     let agents = view.agents.iter().filter(is_serving);
     let mut blocked = agents.clone().filter_map(|agent| {
-        let ports = view.blocked_ports.get(&agent.agent)?;
-        Some((
-            &agent.host,
-            ports.iter().find(|it| it.port == exposed.port)?,
-        ))
+        let mut reports = view.blocked_ports.get(&agent.agent).into_iter().flatten();
+        let reason = reports
+            .find(|it| it.port == port)
+            .map(|it| it.reason.as_str());
+        let is_too_old = is_private && agent.profile.link_port.is_none();
+        let too_old = "only an agent of 0.6.0 or later reaches a private network; upgrade it";
+        Some((&agent.host, reason.or(is_too_old.then_some(too_old))?))
     });
-    let (host, first) = blocked.next()?;
+    let (host, reason) = blocked.next()?;
     let others = blocked.count();
     let kind = if others + 1 == agents.count() {
         JobProblemKind::PortUnavailable
@@ -174,10 +180,7 @@ pub(super) fn blocked_port(view: &View, exposed: &ExposedPort) -> Option<(JobPro
     };
     Some((
         kind,
-        format!(
-            "port {} is not forwarded on {hosts}: {}",
-            first.port, first.reason
-        ),
+        format!("port {port} is not forwarded on {hosts}: {reason}"),
     ))
 }
 

@@ -290,8 +290,11 @@ impl<'a> JobStates<'a> {
         let is_mixed = causes.iter().any(|it| it.kind == CauseKind::MixedVersions);
         causes.extend(outcomes::of_update(self, record, is_mixed));
         causes.extend(outcomes::of_runs(self, record));
-        for exposed in &record.current().job.task.runtime.expose {
-            if let Some((kind, message)) = blocked_port(self.view, exposed) {
+        let runtime = &record.current().job.task.runtime;
+        for exposed in &runtime.expose {
+            if let Some((kind, message)) =
+                blocked_port(self.view, exposed.port, runtime.has_private_network())
+            {
                 let kind = match kind {
                     JobProblemKind::PortUnavailable => CauseKind::PortUnavailable(exposed.port),
                     _ => CauseKind::PortBlocked(exposed.port),

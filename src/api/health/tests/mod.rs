@@ -400,3 +400,21 @@ fn backups_are_stale_by_age_or_failure() {
     cluster.leader.backups.error = Some("disk full".to_owned());
     assert_eq!(cluster.kinds(0), [K::BackupStale]);
 }
+
+#[test]
+fn private_network_is_blocked_on_a_host_without_links() {
+    for (link_port, is_private, is_blocked) in [
+        (None, true, true),
+        (None, false, false),
+        (Some(1), true, false),
+    ] {
+        let mut cluster = Cluster::new();
+        cluster.set_agent(true, "0.5.0");
+        let mut agent = cluster.view.agents[0].clone();
+        agent.profile.capabilities = [aurora_model::Capability::Runtime].into_iter().collect();
+        agent.profile.link_port = link_port;
+        cluster.view.agents = vec![agent].into();
+        let blocked = crate::expose::blocked_port(&cluster.view, 80, is_private);
+        assert_eq!(blocked.is_some(), is_blocked);
+    }
+}
