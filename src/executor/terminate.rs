@@ -83,8 +83,7 @@ impl Terminator {
 
     /// Signals all remaining descendants that existed at the first signal.
     pub(super) fn signal_all(&mut self) {
-        let rest = self.first.as_mut().map(std::mem::take);
-        for process in rest.unwrap_or_default() {
+        for process in self.first.clone().unwrap_or_default() {
             self.signal_once(&process, Signal::SIGTERM);
         }
     }
