@@ -28,6 +28,14 @@ pub(crate) fn config_of(task: &ScheduledTask) -> Option<&TaskConfig> {
     task.assigned_task.as_ref()?.task.as_ref()
 }
 
+pub(crate) fn has_private_network(config: &TaskConfig) -> bool {
+    let private = Some(aurora_model::Network::Private.name());
+    config
+        .runtime
+        .iter()
+        .any(|it| it.network.as_deref() == private)
+}
+
 pub(crate) fn is_per_host(config: &TaskConfig) -> bool {
     config.runtime.iter().any(|it| it.is_per_host == Some(true))
 }

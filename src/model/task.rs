@@ -269,6 +269,17 @@ impl ScheduledTask {
         &self.config.job
     }
 
+    /// Returns the ports that the task listens on. In a private network, its targets replace the assigned ones.
+    pub fn listening_ports(&self) -> NamedPorts {
+        let mut ports = self.ports.clone();
+        for exposed in &self.config.runtime.expose {
+            if let (Some(port), Some(target)) = (ports.get_mut(&exposed.name), exposed.target) {
+                *port = target;
+            }
+        }
+        ports
+    }
+
     /// Returns the time of the last event.
     pub fn last_event_at(&self) -> Option<Timestamp> {
         self.events.last().map(|e| e.at)

@@ -164,6 +164,18 @@ fn private_network_reaches_out_but_not_the_hosts_loopback() {
     let readiness = tasks.next().unwrap().unwrap().path().join("readiness");
     assert_eq!(ipv6_ports(&fs::read(readiness).unwrap()), [80]);
     drop(TcpListener::bind("[::1]:80").unwrap());
+    wait_for_status(&world, "My_web", "u'http': 80}");
+    let tunnel = world.client(&[
+        "task",
+        "ssh",
+        "-L",
+        "8000:http",
+        &format!("{}/0", key("My_web")),
+    ]);
+    assert!(
+        text(&tunnel).contains("cannot reach a private network"),
+        "{tunnel:?}"
+    );
 
     drop(agent);
     let _agent = Agent::start(&world, resolver);

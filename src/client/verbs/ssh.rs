@@ -4,6 +4,7 @@ use crate::args::{TaskRun, TaskScp, TaskSsh};
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::key::{ClusterJob, InstanceSpec, TaskInstance};
 use crate::session::Session;
+use crate::task::has_private_network;
 use aurora_base::template;
 use aurora_thrift::api::{AssignedTask, LIVE_STATES};
 use serde_json::json;
@@ -27,6 +28,7 @@ struct SshTarget {
     host: String,
     instance: i32,
     ports: BTreeMap<String, i32>,
+    has_private_network: bool,
     /// The task's directory, as a glob that the remote shell expands.
     directory: String,
 }
@@ -40,6 +42,7 @@ impl SshTarget {
                 "{root}/slaves/*/frameworks/*/executors/thermos-{id}/runs/{run}{end}"
             ),
             id,
+            has_private_network: task.task.as_ref().is_some_and(has_private_network),
             role: task.task?.job?.role?,
             host: task.slave_host?,
             instance: task.instance_id,
@@ -227,6 +230,11 @@ pub(crate) fn ssh(session: &mut Session<'_, '_>, args: &TaskSsh) -> Outcome {
     let target = &places[0];
     let mut command = Command::new("ssh");
     command.arg("-t").args(words(args.ssh_options.as_ref()));
+    if target.has_private_network && !args.tunnels.is_empty() {
+        return Err(CommandError::parameter(
+            "A tunnel cannot reach a private network. Forward the job's exposed port with 'ssh -L' instead.",
+        ));
+    }
     for tunnel in &args.tunnels {
         let port = target.ports.get(&tunnel.name).ok_or_else(|| {
             CommandError::parameter(format!(
@@ -391,6 +399,7 @@ mod tests {
 
     fn target() -> SshTarget {
         SshTarget {
+            has_private_network: false,
             id: "t1".to_owned(),
             role: "www".to_owned(),
             host: "host1".to_owned(),

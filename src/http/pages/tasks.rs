@@ -141,7 +141,7 @@ fn details(context: &Context, task: &ScheduledTask) -> Markup {
             (timeline(context, task))
             p.soft { "Task " code { (task.id) } }
             @if !task.ports.is_empty() {
-                p.soft { "Ports " @for (name, port) in &task.ports { code { (name) "=" (port) } " " } }
+                p.soft { "Ports " @for (name, port) in task.listening_ports() { code { (name) "=" (port) } " " } }
             }
             @if let Some(ancestor) = &task.ancestor { p.soft { "Replaces " code { (ancestor) } } }
         }

@@ -49,7 +49,7 @@ pub fn quota_to_wire(quota: aurora_model::Quota) -> api::ResourceAggregate {
 
 /// Converts a task with its placement and events.
 pub fn scheduled_task_to_wire(task: &aurora_model::ScheduledTask) -> api::ScheduledTask {
-    let ports = task.ports.iter();
+    let ports = task.listening_ports().into_iter();
     api::ScheduledTask {
         last_probe: None,
         assigned_task: Some(api::AssignedTask {
@@ -58,7 +58,7 @@ pub fn scheduled_task_to_wire(task: &aurora_model::ScheduledTask) -> api::Schedu
             slave_host: task.host.as_deref().map(str::to_owned),
             task: Some(task_config_to_wire(&task.config)),
             assigned_ports: ports
-                .map(|(name, port)| (name.clone(), i32::from(*port)))
+                .map(|(name, port)| (name, i32::from(port)))
                 .collect::<BTreeMap<_, _>>(),
             instance_id: task.instance.cast_signed(),
         }),

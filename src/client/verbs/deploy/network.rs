@@ -4,7 +4,8 @@ use super::load::exposed_ports;
 use super::plan::Step;
 use crate::exit::CommandError;
 use crate::session::Session;
-use aurora_model::{Network, ProblemKind};
+use crate::task::has_private_network;
+use aurora_model::ProblemKind;
 use aurora_thrift::api::{GetProblemsResult, Resource, TaskConfig};
 use aurora_thrift::service::{NoArguments, Request};
 
@@ -24,7 +25,7 @@ pub(super) fn annotate(step: &mut Step, wanted: &TaskConfig) {
     if runtime.image_process.is_some() && runtime.network.is_none() && !runtime.expose.is_empty() {
         step.hints.push(SHARED.to_owned());
     }
-    let is_private = runtime.network.as_deref() == Some(Network::Private.name());
+    let is_private = has_private_network(wanted);
     let is_edge = runtime
         .expose
         .iter()
