@@ -27,7 +27,7 @@ mod source;
 mod tests;
 
 pub use networks::{HELPER_MODE, Networks, serve_sockets};
-pub use privileges::drop_privileges;
+pub use privileges::{UID, drop_privileges};
 pub use server::Forwarder;
 pub use socket::listen;
 pub use source::host_addresses;

@@ -6,7 +6,7 @@ use std::io;
 
 /// No distribution assigns this UID. As `nobody`, the forwarder could be signaled by tasks of that role.
 /// `packaging/bin/end-tasks` identifies the forwarder by it.
-const UID: u32 = 65_533;
+pub const UID: u32 = 65_533;
 const NOGROUP: u32 = 65_534;
 
 /// Raises the descriptor limit, and switches to an unprivileged user if the caller is root. The process must have

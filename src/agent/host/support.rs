@@ -4,7 +4,7 @@ use aurora_base::sync::Mutex;
 use aurora_executor::{network, root};
 use aurora_model::{Capabilities, Capability};
 use aurora_net::rt;
-use nix::unistd::Uid;
+use nix::unistd::{Uid, User};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
@@ -44,6 +44,13 @@ impl SupportMonitor {
     pub(crate) fn probe(work_dir: &Path, image_store: &Path) -> Self {
         let mut new = Self::default();
         if Uid::effective().is_root() {
+            for uid in [aurora_forwarder::UID, network::HELPER_ID] {
+                if let Ok(Some(User { name, .. })) = User::from_uid(Uid::from_raw(uid)) {
+                    log::warn!(
+                        "user {name} can interrupt the connections of tasks, because the agent's helpers run as uid {uid}; give that user another uid"
+                    );
+                }
+            }
             let failure = std::thread::scope(|scope| {
                 scope.spawn(|| new.probe_network());
                 root::probe(work_dir, image_store)

@@ -40,7 +40,7 @@ use std::time::Duration;
 
 const HELPER: &str = "slirp4netns";
 /// The helper's user and group on the host. Like the forwarder's, it must not belong to an account.
-const HELPER_ID: u32 = 65_532;
+pub const HELPER_ID: u32 = 65_532;
 /// Reserved by RFC 6890 for protocols within a host, so it hides no real network.
 const SUBNET: &str = "192.0.0.0/25";
 /// The address in [`SUBNET`] at which the helper relays to the host's first IPv4 name server.
