@@ -199,7 +199,7 @@ fn private_network_reaches_out_but_not_the_hosts_loopback() {
 }
 
 /// Serves the client's address on port 80, after a request to an exposed port that must succeed at once.
-const CONTAINER: &str = "busybox nc localhost 8081 </dev/null | grep -c . >/tmp/first
+const CONTAINER: &str = "busybox nc localhost 8081 </dev/null | grep -c . >$MESOS_SANDBOX/first
 exec busybox nc -ll -p 80 -e sh -c 'busybox netstat -tn | grep -c 192.0.0.8'";
 
 #[test]
@@ -235,7 +235,7 @@ fn docker_container_is_reachable_only_at_its_exposed_ports() {
         wait_for_status(&world, name, "RUNNING");
     }
     let inside = format!(
-        "busybox hostname; cat /tmp/first; busybox nc localhost 8081; busybox nc {HOST} 7000"
+        "busybox hostname; cat $MESOS_SANDBOX/first; busybox nc localhost 8081; busybox nc {HOST} 7000"
     );
     let check = |world: &World| {
         assert_ne!(
