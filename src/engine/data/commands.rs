@@ -3,6 +3,7 @@
 use super::store;
 use crate::command::DataCommand;
 use crate::commands::check_not_updating;
+use crate::per_host::is_per_host;
 use crate::step::{Outgoing, Step};
 use aurora_model::{InstanceId, JobKey};
 use aurora_storage::{DataPin, DataState, Reply};
@@ -38,8 +39,15 @@ fn check_unused(step: &Step<'_>, pin: &DataPin, name: &str) -> Result<(), Reply>
         None => Ok(()),
         Some(task) => Err(Reply::invalid(format!(
             "Data '{name}' of {}/{} is in use by a {} task. Stop it first with 'aurora job stop' or \
-             'aurora job kill'.",
-            pin.job, pin.instance, task.status
+             'aurora {}'.",
+            pin.job,
+            pin.instance,
+            task.status,
+            if task.config.runtime.is_per_host {
+                "host drain"
+            } else {
+                "job kill"
+            }
         ))),
     }
 }
@@ -88,6 +96,19 @@ fn move_to(
             "Host {host:?} is unknown. Start its agent first, and use the agent's host name."
         )));
     };
+    let other = step
+        .tables
+        .data()
+        .of_job(job)
+        .find(|it| it.instance != instance && (it.agent == target.agent || it.host == host));
+    if let Some(other) = other.filter(|_| is_per_host(&step.tables, job)) {
+        return Err(Reply::invalid(format!(
+            "Job {job} has one instance per host, and {host} already has the data of instance {0}, so one of the two \
+             would stay unused. To replace it, stop the job and run 'aurora data remove {1}/{0}' first.",
+            other.instance,
+            job.name()
+        )));
+    }
     let mut pin = DataPin::clone(old);
     (pin.agent, pin.host) = (target.agent.clone(), target.host.clone());
     for (name, state) in &mut pin.directories {

@@ -3,7 +3,7 @@
 use super::guarded_updates::guarded;
 use super::updates::{start, version};
 use super::world::{World, config, create, key};
-use crate::command::{AdminCommand, Command, JobAction, JobCommand};
+use crate::command::{AdminCommand, Command, DataCommand, JobAction, JobCommand};
 use aurora_model::{
     AgentId, Attribute, Capability, Constraint, ConstraintKind, DataDirectory, PartitionPolicy,
     ScheduleStatus as T, SlaPolicy, TaskConfig, TaskState, UpdateStatus as S,
@@ -289,6 +289,37 @@ fn instance_with_data_returns_to_its_host() {
     control(&mut world, &config, JobAction::Start);
     assert_eq!(layout(&world), "a1 b1 c1 d1");
     assert_eq!(world.member(0).host, Some(first));
+}
+
+#[test]
+fn data_of_a_dead_host_moves_only_to_a_host_without_any() {
+    let mut config = per_host(1);
+    let (name, path) = ("d".to_owned(), None);
+    config.runtime.data = vec![DataDirectory { name, path }];
+    let mut world = deployed(config.clone());
+    let [dead, other] = [0, 1].map(|it| world.member(it).host.as_deref().unwrap().to_owned());
+    world.agent_down(&dead);
+    world.skip(100);
+    let move_to = |world: &mut World, host: &str| {
+        let (job, instance, host) = (key("j"), 0, host.to_owned());
+        world
+            .submit(&Command::Data(DataCommand::Move {
+                job,
+                instance,
+                host,
+            }))
+            .messages
+            .concat()
+    };
+    assert!(move_to(&mut world, &dead).contains("'aurora host drain'"));
+    drain(&mut world, &dead);
+    assert_eq!(move_to(&mut world, &dead), "");
+    control(&mut world, &config, JobAction::Stop);
+    assert!(move_to(&mut world, &other).contains("already has the data of instance 1"));
+    join(&mut world, "d");
+    assert_eq!(move_to(&mut world, "d"), "");
+    control(&mut world, &config, JobAction::Start);
+    assert_eq!(world.member(0).host.as_deref(), Some("d"));
 }
 
 #[test]
