@@ -187,8 +187,8 @@ fn restore(session: &mut Session<'_, '_>, args: &BackupRestore) -> Result<(), Co
     drop(upload);
     let mut effects = stage(session, &cluster, &name)?;
     effects.push(format!(
-        "This replaces all jobs, secrets and quotas of cluster {cluster}: changes since the backup are lost. Data \
-         directories are neither restored nor deleted."
+        "This replaces all jobs, secrets, quotas and host drains of cluster {cluster}: changes since the backup are \
+         lost. Data directories are neither restored nor deleted."
     ));
     if args.yes {
         effects.iter().for_each(|line| session.ctx.print(line));
