@@ -1,7 +1,9 @@
 //! Records with every operation, field and variant that feature level 6 added.
 
 use super::*;
-use aurora_model::{ProblemKind, Subject, UpdateFailure, UpdateFailureCause};
+use aurora_model::{
+    Network, ProblemKind, RuntimeConfig, Subject, UpdateFailure, UpdateFailureCause,
+};
 
 fn ops() -> Vec<Op> {
     let kind = ProblemKind::SharedMemoryAtRisk;
@@ -85,9 +87,9 @@ fn application_ops() -> Vec<Op> {
     Vec::from([Some(application), None].map(set).map(Op::Version))
 }
 
-fn stop_timeout() -> Op {
+fn add_task(change: fn(&mut RuntimeConfig)) -> Op {
     let mut config = TaskConfig::empty(JobKey::new("role", "prod", "job").unwrap());
-    config.runtime.stop_timeout_secs = 600;
+    change(&mut config.runtime);
     Op::AddTasks {
         config: Arc::new(config),
         tasks: vec![(0, TaskId::new("t-0"))],
@@ -95,40 +97,22 @@ fn stop_timeout() -> Op {
     }
 }
 
-#[test]
-fn network_and_init_require_level_6() {
-    let init = aurora_model::ImageProcess {
-        init: Some(false),
-        ..Default::default()
-    };
-    for (network, image_process) in [
-        (Some(aurora_model::Network::Host), None),
-        (None, Some(init)),
-    ] {
-        let mut config = TaskConfig::empty(JobKey::new("role", "prod", "job").unwrap());
-        (config.runtime.network, config.runtime.image_process) = (network, image_process);
-        let add = Op::AddTasks {
-            config: Arc::new(config),
-            tasks: vec![(0, TaskId::new("t-0"))],
-            event: event(ScheduleStatus::Pending),
-        };
-        assert_eq!(required_level(&[add]), 6);
-    }
+fn stop_timeout() -> Op {
+    add_task(|it| it.stop_timeout_secs = 600)
+}
+
+fn network_ops() -> Vec<Op> {
+    vec![
+        add_task(|it| it.network = Some(Network::Host)),
+        add_task(|it| it.network = Some(Network::Private)),
+        add_task(|it| it.image_process.get_or_insert_default().init = Some(false)),
+        add_task(|it| it.is_per_host = true),
+    ]
 }
 
 #[test]
 fn stop_timeout_requires_level_6() {
     assert_eq!(required_level(&[stop_timeout()]), 6);
-}
-
-#[test]
-fn per_host_requires_level_6() {
-    let mut op = stop_timeout();
-    if let Op::AddTasks { config, .. } = &mut op {
-        let runtime = &mut Arc::make_mut(config).runtime;
-        (runtime.stop_timeout_secs, runtime.is_per_host) = (0, true);
-    }
-    assert_eq!(required_level(&[op]), 6);
 }
 
 pub(super) fn records() -> Vec<Record> {
@@ -138,6 +122,7 @@ pub(super) fn records() -> Vec<Record> {
         batch(overlap_ops()),
         batch(application_ops()),
         batch(vec![stop_timeout()]),
+        batch(network_ops()),
     ]
 }
 
@@ -148,6 +133,7 @@ fn every_operation_requires_level_6() {
         .chain(guarded_update_ops())
         .chain(overlap_ops())
         .chain(application_ops())
+        .chain(network_ops())
     {
         assert_eq!(required_level(std::slice::from_ref(&op)), 6, "{op:?}");
     }
