@@ -104,6 +104,19 @@ mod tests {
     use super::*;
 
     #[test]
+    fn anonymous_volume_counts_although_podman_lists_it_as_a_bind() {
+        let directory = aurora_testkit::temp_dir("volumes");
+        let container = serde_json::json!({
+            "HostConfig": {"Binds": ["a1:/vol:rw"]},
+            "Mounts": [{"Type": "volume", "Name": "a1", "Source": "/volumes/a1"}],
+        });
+        let engine = Engine::new("socket".into());
+        link(directory.path(), &Order::default(), &container, &engine).unwrap();
+        let target = fs::read_link(directory.path().join(paths::LAYER).join("volume-0"));
+        assert_eq!(target.unwrap(), Path::new("/volumes/a1"));
+    }
+
+    #[test]
     fn upper_directory_is_read_from_the_root_mount() {
         let other = "9 8 0:9 / /x rw - overlay overlay rw,upperdir=/other\n";
         let root = "8 1 0:7 / / rw master:1 - overlay overlay rw,lowerdir=/a:/b,upperdir=/my\\040disk/5/fs,workdir=/w";
