@@ -55,7 +55,6 @@ impl ImageProcessSpec {
         } else {
             job.command
         };
-        let has_own_entrypoint = job.entrypoint.is_some();
         let mut words = job.entrypoint.unwrap_or(image.entrypoint);
         // `--entrypoint ''` clears the entrypoint.
         if words == [""] {
@@ -75,8 +74,7 @@ impl ImageProcessSpec {
             ));
         }
         let program = words[0].rsplit('/').next().unwrap_or_default();
-        let is_init_system = INIT_SYSTEMS.contains(&program);
-        let by_program = (is_init_system || has_own_entrypoint).then_some(!is_init_system);
+        let by_program = INIT_SYSTEMS.contains(&program).then_some(false);
         Ok(Self {
             init: job.init.or(by_program),
             words,
@@ -148,7 +146,7 @@ mod tests {
         for (of_image, of_job, init, expected) in [
             ("/sbin/init", None, None, Some(false)),
             ("/sbin/init", None, Some(true), Some(true)),
-            ("/sbin/init", Some("sh"), None, Some(true)),
+            ("/sbin/init", Some("sh"), None, None),
             ("app", Some("s6-svscan /run"), None, Some(false)),
             ("app", None, Some(false), Some(false)),
             ("/bin/dumb-init", None, None, None),

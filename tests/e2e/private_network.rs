@@ -286,14 +286,22 @@ fn image_with_an_init_system_is_process_1() {
     for (name, fields, expected) in [
         ("detected", "", true),
         ("refused", "init=True", false),
-        ("replaced", "entrypoint=['sh', '/init']", false),
-        ("forced", "entrypoint=['sh', '/init'], init=False", true),
+        ("wrapped", "entrypoint=['sh', '/init']", true),
     ] {
         create(&world, name, &format!("{image}, {fields}"));
         let task = wait_for_terminal_task(&world, name);
         assert_eq!(status_of(&task), S::Finished, "{}", last_message(&task));
         assert_eq!(logs(&world, name) == "pid 1\n", expected, "{name}");
     }
+
+    let forced = "network='host', command=['sh', '-c', 'echo pid $$'], init=False";
+    create(
+        &world,
+        "forced",
+        &format!("image='{}', {forced}", engine.name()),
+    );
+    wait_for_terminal_task(&world, "forced");
+    assert_eq!(logs(&world, "forced"), "pid 1\n");
 
     let check = "ShellHealthChecker(shell_command='grep -q trap /proc/1/cmdline && test -e /up')";
     let check = format!(
