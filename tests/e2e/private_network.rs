@@ -342,6 +342,10 @@ fn image_waits_for_a_host_that_can_run_it() {
         "a",
         "Host 127.0.0.1: cannot create an ID-mapped mount",
     );
+    let job = "Service(cluster='local', role='nobody', environment='devel', name='b', image='127.0.0.1:1/a@sha256:' + '0' * 64)";
+    let file = write_jobs(&world, &format!("jobs = [{job}]"));
+    let plan = text(&world.client(&["deploy", "--dry-run", &file]));
+    assert!(plan.contains("cannot create an ID-mapped mount"), "{plan}");
     let report = succeed(&world, &["doctor"]);
     assert!(
         report.contains("Cause: cannot create an ID-mapped mount"),

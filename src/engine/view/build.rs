@@ -9,8 +9,8 @@ use crate::view::{AgentView, PendingGroup, View};
 use aurora_base::clock::Now;
 use aurora_base::format::shorten;
 use aurora_base::terminal;
-use aurora_domain::placement::{PendingReason, missing_user_reason};
-use aurora_model::ScheduleStatus;
+use aurora_domain::placement::{AgentHost, NearestFit, PendingReason, missing_user_reason};
+use aurora_model::{ScheduleStatus, TaskConfig};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -20,6 +20,34 @@ const LISTED_MAX: usize = 3;
 const LISTED_WITHOUT_USER_MAX: usize = 10;
 /// Maximum length of an agent's explanation.
 const OBSTACLE_CHARS_MAX: usize = 500;
+
+/// The reasons of the nearest fit. What agents report about a capability that they lack replaces its general text.
+pub(super) fn nearest_reasons<'a>(
+    nearest: &NearestFit,
+    hosts: impl Iterator<Item = &'a AgentHost>,
+    config: &TaskConfig,
+) -> Vec<PendingReason> {
+    let mut reasons = nearest.reasons();
+    let hosts = hosts.take_while(|_| !config.container.is_plain());
+    let obstacles = hosts.filter(|it| it.connected).filter_map(|it| {
+        let lacking = it.profile.capabilities.lacking(config)?;
+        Some((
+            &it.host,
+            lacking,
+            it.profile.obstacles.get(&(lacking as u32))?,
+        ))
+    });
+    for (host, lacking, obstacle) in obstacles.take(LISTED_MAX) {
+        let general = PendingReason::Text(lacking.missing_reason().to_owned());
+        reasons.retain(|it| *it != general);
+        let obstacle = obstacle.replace(terminal::is_control, " ");
+        reasons.push(PendingReason::Text(format!(
+            "Host {host}: {}",
+            shorten(&obstacle, OBSTACLE_CHARS_MAX)
+        )));
+    }
+    reasons
+}
 
 impl Engine {
     /// Builds the view of pending groups, hosts and counters. The event loop fills in the rest.
@@ -112,38 +140,12 @@ impl Engine {
             });
         let stopping = stopping.chain(taken.take(LISTED_MAX));
         let missing_user = self.missing_user(group.config.job.role());
-        let reasons = self.nearest_reasons(group).into_iter().chain(missing_user);
+        let reasons = nearest_reasons(&group.nearest, self.leader.hosts.iter(), &group.config)
+            .into_iter()
+            .chain(missing_user);
         reasons
             .chain(paused.chain(stopping).map(PendingReason::Text))
             .collect()
-    }
-
-    /// The reasons of the nearest fit. What agents report about a capability that they lack replaces its general text.
-    fn nearest_reasons(&self, group: &Group) -> Vec<PendingReason> {
-        let mut reasons = group.nearest.reasons();
-        let hosts = self
-            .leader
-            .hosts
-            .iter()
-            .take_while(|_| !group.config.container.is_plain());
-        let obstacles = hosts.filter(|it| it.connected).filter_map(|it| {
-            let lacking = it.profile.capabilities.lacking(&group.config)?;
-            Some((
-                &it.host,
-                lacking,
-                it.profile.obstacles.get(&(lacking as u32))?,
-            ))
-        });
-        for (host, lacking, obstacle) in obstacles.take(LISTED_MAX) {
-            let general = PendingReason::Text(lacking.missing_reason().to_owned());
-            reasons.retain(|it| *it != general);
-            let obstacle = obstacle.replace(terminal::is_control, " ");
-            reasons.push(PendingReason::Text(format!(
-                "Host {host}: {}",
-                shorten(&obstacle, OBSTACLE_CHARS_MAX)
-            )));
-        }
-        reasons
     }
 
     /// Lists the hosts on which a role's user does not exist.

@@ -1,6 +1,7 @@
 //! Predicts whether all instances of a job will find a host once they replace its current tasks.
 
 use super::amounts::MaxResources;
+use super::build::nearest_reasons;
 use super::forecast::{Forecast, is_stopping};
 use crate::capacity::{is_revocable, needs};
 use crate::fixed_ports;
@@ -228,7 +229,7 @@ impl<'a> Trial<'a> {
         let overhead = self.demand.need.minus(*requested);
         let totals = self.hosts().map(|it| it.total.minus(overhead));
         let total = totals.fold(Resources::default(), Resources::max_each);
-        let mut reasons = self.nearest.reasons();
+        let mut reasons = nearest_reasons(&self.nearest, self.hosts(), self.demand.config);
         reasons.extend(self.other.clone().map(PendingReason::Text));
         let text = PendingReason::join(&reasons, ", ");
         match (MaxResources { total, ..self.most }).explain_all(&reasons, requested) {

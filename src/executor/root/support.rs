@@ -45,7 +45,9 @@ fn try_all(scratch: &Path, store: &Path, capability: &mut Capability) -> io::Res
     mount(NONE, "/", NONE, MsFlags::MS_REC | MsFlags::MS_PRIVATE, NONE)?;
     // The store is created by the first pull.
     let existing = store.ancestors().find_map(|it| File::open(it).ok());
-    let store_tree = Tree::take_top(existing.ok_or(io::ErrorKind::NotFound)?)?.restrict(false)?;
+    let store_tree = Tree::take_top(existing.ok_or(io::ErrorKind::NotFound)?)?.restrict(false).map_err(|error| {
+        io::Error::other(format!("{error}. An image without processes needs Linux 5.19: upgrade the kernel, or use a Docker engine"))
+    })?;
 
     *capability = Capability::ImageLayers;
     let image = ImageSpec {
