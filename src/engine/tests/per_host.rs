@@ -170,6 +170,36 @@ fn dead_host_does_not_hold_up_an_update() {
 }
 
 #[test]
+fn skipped_host_gets_its_instance_back_during_the_update() {
+    let mut world = deployed(per_host(1));
+    let first = world.member(0).host.as_deref().unwrap().to_owned();
+    world.agent_down(&first);
+    world.skip(40);
+    let update = world.started(&start(per_host(2), 1, guarded(1)));
+    world.run_all();
+    assert_eq!(world.members()[0], (1, T::Killing));
+    join(&mut world, &first);
+    world.run_all();
+    assert_eq!(
+        (world.state(&update), world.members()[0]),
+        (S::RollingForward, (2, T::Running))
+    );
+    assert_eq!(world.conclude(&update).0, S::RolledForward);
+    assert_eq!(layout(&world), "a2 b2 c2");
+}
+
+#[test]
+fn change_to_a_fixed_number_replaces_the_instance_of_a_dead_host() {
+    let mut world = deployed(per_host(1));
+    let first = world.member(0).host.as_deref().unwrap().to_owned();
+    world.agent_down(&first);
+    world.skip(40);
+    let update = world.started(&start(version("j", 2), 3, guarded(1)));
+    assert_eq!(world.conclude(&update).0, S::RolledForward);
+    assert_eq!(world.members(), [(2, T::Running); 3]);
+}
+
+#[test]
 fn update_fails_if_every_host_is_dead() {
     let mut world = deployed(per_host(1));
     for host in ["a", "b", "c"] {

@@ -269,7 +269,10 @@ impl Updater {
         let is_late =
             self.is_guarded && is_forward && is_done && !InjectedBug::IgnoreLateFailures.is_on();
         let is_watched = self.is_working(instance) || is_late && !self.failed.contains(&instance);
-        if is_watched && !is_excused && self.count_failure(task) {
+        // The update has skipped its host, which has now returned and stopped it.
+        let was_skipped =
+            is_done && task.config.runtime.is_per_host && task.status == ScheduleStatus::Killed;
+        if was_skipped || is_watched && !is_excused && self.count_failure(task) {
             self.working.insert(instance);
             self.waiting.insert(instance);
         }
@@ -394,10 +397,11 @@ impl Updater {
     fn need(&self, instance: InstanceId, job: &impl JobView) -> NextStep {
         let task = job.active_task(instance);
         let has_no_host = match (&task, self.target(instance)) {
-            // The host stops the old task when it returns, and then gets a new instance.
-            (Some(task), _) => {
-                job.is_on_failed_host(task)
-                    && (self.is_target(task) || task.status == ScheduleStatus::Killing)
+            (Some(task), target) => {
+                // Nothing would replace an instance of a fixed number after the update.
+                let is_left = task.status == ScheduleStatus::Killing
+                    && target.is_none_or(|it| it.runtime.is_per_host);
+                job.is_on_failed_host(task) && (is_left || self.is_target(task))
             }
             (None, target) => target.is_some_and(|it| !job.needs_task(instance, it)),
         };
