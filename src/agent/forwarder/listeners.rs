@@ -1,7 +1,7 @@
 //! Binds the exposed ports, so that the forwarder needs no privileges.
 
 use aurora_base::clock::{self, Instant};
-use aurora_model::{Ports, TaskId};
+use aurora_model::{JobKey, Ports, TaskId};
 use aurora_protocol::routes::{BlockedPort, Route};
 use nix::errno::Errno;
 use std::collections::btree_map::Entry;
@@ -104,12 +104,12 @@ impl Listeners {
         self.link_port
     }
 
-    /// Binds and closes sockets to match the routes. Returns the ports that could not be bound. A port is not reserved
-    /// while its route `has_predecessor`, which may be the program that holds it.
+    /// Binds and closes sockets to match the routes. Returns the ports that could not be bound. `local` lists a job's tasks
+    /// on this host, one of which may be the program that holds its port.
     pub(super) fn update<'a>(
         &mut self,
         routes: impl Iterator<Item = &'a Route>,
-        has_predecessor: impl Fn(&Route) -> bool,
+        local: impl Fn(&JobKey) -> Vec<TaskId>,
     ) -> Vec<BlockedPort> {
         let (mut previous, mut blocked) = (std::mem::take(&mut self.sockets), Vec::new());
         self.sockets
@@ -119,12 +119,12 @@ impl Listeners {
             let (port, is_public) = (route.exposed.port, route.exposed.is_public);
             let mut sockets = previous.remove(&port).unwrap_or_default();
             if sockets.first().map(|(it, _)| it.ip().is_unspecified()) != Some(is_public) {
-                // ORDER: before the bind, because the predecessor may exit in between.
-                let may_be_own = has_predecessor(route);
-                match self.bind_unless_reserved(route, &sockets, foreign.remove(&port)) {
+                // ORDER: before the bind, because a local task may exit in between.
+                let mut tasks = local(&route.job);
+                tasks.extend(route.all_backends().map(|it| it.task.clone()));
+                match self.bind_unless_reserved(route, tasks, &sockets, foreign.remove(&port)) {
                     Ok(bound) => sockets = bound,
                     Err(reason) => {
-                        self.foreign.retain(|it, _| *it != port || !may_be_own);
                         blocked.push(BlockedPort {
                             port,
                             reason,
@@ -154,11 +154,11 @@ impl Listeners {
     fn bind_unless_reserved(
         &mut self,
         route: &Route,
+        tasks: Vec<TaskId>,
         replaced: &[(SocketAddr, TcpListener)],
         holder: Option<Holder>,
     ) -> Result<Sockets, String> {
         let port = route.exposed.port;
-        let tasks: Vec<_> = route.all_backends().map(|it| it.task.clone()).collect();
         let is_marked = || UnixDatagram::unbound()?.connect_addr(&marker(port)?);
         let (holder, reason) = match (bind(port, route.exposed.is_public, replaced), holder) {
             (Err(error), _) if error.kind() != io::ErrorKind::AddrInUse => {
@@ -227,7 +227,7 @@ fn is_unsupported(error: &io::Error) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use aurora_model::{AgentId, ExposedPort, JobKey};
+    use aurora_model::{AgentId, ExposedPort};
     use aurora_protocol::routes::Backend;
 
     fn route(port: u16, task: &str) -> Route {
@@ -266,7 +266,7 @@ mod tests {
         let mut reasons = |task| {
             Vec::from_iter(
                 listeners
-                    .update([route(port, task)].iter(), |_| false)
+                    .update([route(port, task)].iter(), |_| Vec::new())
                     .into_iter()
                     .map(|it| it.reason),
             )
@@ -278,15 +278,20 @@ mod tests {
     }
 
     #[test]
-    fn port_of_the_jobs_previous_version_is_not_reserved() {
+    fn reservation_ends_with_the_jobs_previous_task() {
         let old = TcpListener::bind("127.0.0.1:0").unwrap();
         let (routes, mut listeners) = (
             [route(old.local_addr().unwrap().port(), "new")],
             Listeners::default(),
         );
-        assert_eq!(listeners.update(routes.iter(), |_| true).len(), 1);
+        assert_eq!(
+            listeners
+                .update(routes.iter(), |_| vec![TaskId::new("old")])
+                .len(),
+            1
+        );
         drop(old);
-        assert_eq!(listeners.update(routes.iter(), |_| false), []);
+        assert_eq!(listeners.update(routes.iter(), |_| Vec::new()), []);
     }
 
     #[test]
@@ -299,7 +304,7 @@ mod tests {
                 .port();
             let mut listeners = Listeners::reserving([port].into(), deadline);
             for task in ["a", "b"] {
-                listeners.update([route(port, task)].iter(), |_| false);
+                listeners.update([route(port, task)].iter(), |_| Vec::new());
                 assert_eq!(listeners.is_public(port).is_none(), is_reserved);
                 assert_eq!(listeners.reserved().contains(&port), is_reserved);
             }

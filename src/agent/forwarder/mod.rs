@@ -258,7 +258,7 @@ impl Supervisor {
         let mut blocked = self
             .listeners
             .update(table.routes.iter().filter(is_forwarded), |it| {
-                self.tasks.has_predecessor(&it.job, it.exposed.port)
+                self.tasks.of_job(it)
             });
         if reserved != self.listeners.reserved() {
             let ports = json!(self.listeners.reserved()).to_string();
@@ -269,7 +269,7 @@ impl Supervisor {
             Ok(active) => active,
             Err(error) => {
                 // Refusing clients is better than leaving them in a backlog that nobody accepts from.
-                self.listeners.update(std::iter::empty(), |_| false);
+                self.listeners.update(std::iter::empty(), |_| Vec::new());
                 let reason = format!("cannot start the forwarder: {error}");
                 let block = |port| BlockedPort {
                     port,

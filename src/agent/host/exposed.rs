@@ -72,19 +72,11 @@ impl ExposedTasks {
         self.change(|tasks| tasks.remove(task).is_some());
     }
 
-    /// Whether a task of this job runs here in a version that does not expose the port, and so may listen on it.
-    pub(crate) fn has_predecessor(&self, job: &JobKey, port: u16) -> bool {
+    /// Returns the tasks of a job on this host.
+    pub(crate) fn of_job(&self, job: &JobKey) -> Vec<TaskId> {
         let (state, job) = (self.0.0.lock(), job.to_string());
-        let exposes = |task| {
-            state
-                .tasks
-                .get(task)
-                .is_some_and(|it| it.ports.iter().any(|it| it.0.port == port))
-        };
-        state
-            .jobs
-            .iter()
-            .any(|(task, it)| *it == job && !exposes(task))
+        let tasks = state.jobs.iter().filter(|(_, it)| **it == job);
+        tasks.map(|(task, _)| task.clone()).collect()
     }
 
     pub(super) fn note_report(&self, report: &TaskReport) {
