@@ -5,7 +5,7 @@ use aurora_domain::validate::{Invalid, reject};
 use aurora_engine::check_port_conflicts;
 use aurora_engine::view::{AgentView, View};
 use aurora_model::job_data::JobData;
-use aurora_model::{Capability, Network, ObserverPort, TaskConfig};
+use aurora_model::{Capability, DockerParameter, Network, ObserverPort, TaskConfig};
 use aurora_thrift::api::{JobConfiguration, JobProblemKind};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -106,7 +106,8 @@ impl Api {
     /// Applies the cluster's default network. A stored job keeps a private one, and its host's if it never chose that.
     pub(super) fn choose_network(&self, config: &mut TaskConfig) {
         let has_default = |it: &TaskConfig| {
-            it.runtime.image_process.is_some() && it.container.allows_private_network()
+            it.runtime.image_process.is_some()
+                && !it.container.has_parameter(&DockerParameter::NETWORK)
         };
         if !has_default(config) || config.runtime.network.is_some() {
             return;
@@ -133,6 +134,15 @@ impl Api {
         {
             return reject(
                 "announce needs network='host', because nothing but an Expose reaches a private network.",
+            );
+        }
+        let container = &config.container;
+        if config.runtime.has_private_network()
+            && (container.has_parameter(&DockerParameter::NETWORK)
+                || container.has_parameter(&["publish"]))
+        {
+            return reject(
+                "The Docker parameters network and publish need network='host'. In a private network, use Expose.",
             );
         }
         let exposed = config.runtime.expose.iter().map(|it| it.port);

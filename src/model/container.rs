@@ -50,13 +50,9 @@ impl Container {
         !matches!(self, Self::Mesos { image: None, .. })
     }
 
-    /// Whether tasks can have a private network: they have an image, and no Docker parameter sets up another network.
-    pub fn allows_private_network(&self) -> bool {
-        let is_network = |it: &DockerParameter| matches!(&*it.name, "net" | "network" | "publish");
-        match self {
-            Self::Docker { parameters, .. } => !parameters.iter().any(is_network),
-            Self::Mesos { image, .. } => image.is_some(),
-        }
+    /// Whether a Docker parameter has one of these names.
+    pub fn has_parameter(&self, names: &[&str]) -> bool {
+        matches!(self, Self::Docker { parameters, .. } if parameters.iter().any(|it| names.contains(&&*it.name)))
     }
 
     /// Whether a Docker engine runs the tasks.
@@ -80,6 +76,9 @@ pub struct DockerParameter {
 }
 
 impl DockerParameter {
+    /// The names of the parameter that selects a network.
+    pub const NETWORK: [&str; 2] = ["net", "network"];
+
     /// The parameters that agents support, named after the long options of `docker run`.
     pub const KNOWN: &[&str] = &[
         "add-host",

@@ -215,7 +215,10 @@ fn docker_container_is_reachable_only_at_its_exposed_ports() {
     let mut world = containers::world(
         "docker-network",
         &engine,
-        &["-private_image_networks=true"],
+        &[
+            "-private_image_networks=true",
+            "-allow_docker_parameters=true",
+        ],
         &[],
     );
     let image = format!("container=Docker(image='{}')", engine.name());

@@ -65,9 +65,9 @@ fn only_new_image_jobs_of_a_new_installation_default_to_a_private_network() {
     assert_eq!(network(6, false, image("new", None)), None);
     assert_eq!(network(6, false, image("private", None)), Some("private"));
     assert_eq!(network(5, true, image("new", None)), None);
-    for (parameter, expected) in [("label", Some("private")), ("network", None)] {
+    for (parameter, expected) in [("publish", Some("private")), ("network", None)] {
         let mut job = image("new", None);
-        let (name, value) = (Some(parameter.to_owned()), Some("host".to_owned()));
+        let (name, value) = (Some(parameter.to_owned()), Some("80:80".to_owned()));
         job.task_config.as_mut().unwrap().container = Some(Container::Docker(DockerContainer {
             image: Some("nginx".to_owned()),
             parameters: vec![DockerParameter { name, value }],

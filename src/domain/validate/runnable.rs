@@ -71,7 +71,7 @@ pub(super) fn check_parameters(parameters: &[DockerParameter]) -> Result<(), Inv
 fn check_published(parameters: &[DockerParameter]) -> Result<(), Invalid> {
     let mut networks = parameters
         .iter()
-        .filter(|it| it.name == "net" || it.name == "network");
+        .filter(|it| DockerParameter::NETWORK.contains(&&*it.name));
     let is_mapping = |it: &DockerParameter| {
         let mut ports = it.value.split('/').next().unwrap_or_default().rsplit(':');
         it.name == "publish" && ports.next() != ports.next()

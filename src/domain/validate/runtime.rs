@@ -57,10 +57,8 @@ impl Rules {
         if self.is_mesos {
             check_for_mesos(&config.runtime)?;
         }
-        if config.runtime.has_private_network() && !config.container.allows_private_network() {
-            return reject(
-                "network='private' requires an image, and excludes the Docker parameters network and publish.",
-            );
+        if config.runtime.has_private_network() && !config.container.has_image() {
+            return reject("network='private' requires an image.");
         }
         check_env(&config.runtime)?;
         check_files(&config.runtime.files)?;

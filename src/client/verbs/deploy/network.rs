@@ -6,7 +6,7 @@ use crate::exit::CommandError;
 use crate::session::Session;
 use crate::task::has_private_network;
 use aurora_model::ProblemKind;
-use aurora_thrift::api::{GetProblemsResult, Resource, TaskConfig};
+use aurora_thrift::api::{Container, DockerParameter, GetProblemsResult, Resource, TaskConfig};
 use aurora_thrift::service::{NoArguments, Request};
 
 const SHARED: &str = "the image shares its host's network, where every local user and task is a loopback client, \
@@ -22,7 +22,14 @@ pub(super) fn annotate(step: &mut Step, wanted: &TaskConfig) {
     let Some(runtime) = &wanted.runtime else {
         return;
     };
-    if runtime.image_process.is_some() && runtime.network.is_none() && !runtime.expose.is_empty() {
+    let is_network = |it: &DockerParameter| {
+        it.name
+            .iter()
+            .any(|it| aurora_model::DockerParameter::NETWORK.contains(&&**it))
+    };
+    let is_chosen = runtime.network.is_some()
+        || matches!(&wanted.container, Some(Container::Docker(it)) if it.parameters.iter().any(is_network));
+    if runtime.image_process.is_some() && !is_chosen && !runtime.expose.is_empty() {
         step.hints.push(SHARED.to_owned());
     }
     let is_private = has_private_network(wanted);
