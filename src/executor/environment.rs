@@ -108,7 +108,9 @@ impl Environment {
         env: &[(String, String)],
         secrets: &Secrets,
     ) -> Self {
-        if order.runtime.has_private_network() {
+        if order.runtime.has_private_network()
+            && engine::parameters(order, "hostname").next().is_none()
+        {
             let name = ("HOSTNAME".to_owned(), super::network::host_name(order));
             self.inherited.insert(0, name);
         }

@@ -156,7 +156,7 @@ impl Runner {
             && order.runtime.has_private_network()
             && let Err(reason) = wait_for_agent()
         {
-            self.start.supervisor.fail(clock::now(), reason);
+            self.start.supervisor.mark_lost(clock::now(), reason);
         }
         loop {
             self.apply_effects();

@@ -94,7 +94,7 @@ impl TaskNetwork {
     }
 }
 
-/// Blocks until the agent has set up the network of this Docker container. The error is the task's failure message.
+/// Blocks until the agent has set up the network of this Docker container. The error is why the task is lost.
 pub(crate) fn wait_for_agent() -> Result<(), String> {
     for _ in 0..START_TIMEOUT_MS / POLL_INTERVAL_MS {
         if Path::new(paths::NETWORK).exists() {
