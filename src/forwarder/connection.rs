@@ -33,7 +33,7 @@ const LINK_TIMEOUT: Duration = Duration::from_secs(3);
 /// Replaces the backend's own keep-alive timeout while an HTTP client has no backend.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 /// Time for one side to read more of the last data of the other, which has failed. The reset would discard it.
-const LINGER_TIMEOUT: Duration = Duration::from_secs(10);
+const LINGER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval between checks whether another host has gone silent.
 const SILENCE_INTERVAL: Duration = Duration::from_secs(10);
 /// Reads per direction before other connections get their turn.

@@ -442,7 +442,7 @@ fn reset_reaches_a_side_that_is_blocked_in_writing() {
     });
     for stream in blocked {
         assert_ne!(
-            fill(&stream, Duration::from_secs(60)),
+            fill(&stream, Duration::from_secs(120)),
             io::ErrorKind::WouldBlock
         );
     }
