@@ -237,6 +237,13 @@ fn docker_container_is_reachable_only_at_its_exposed_ports() {
         create(&world, name, &format!("{image}, {fields}"));
         wait_for_status(&world, name, "RUNNING");
     }
+    let publish = "parameters=[Parameter(name='publish', value='80:80')]";
+    let job = format!(
+        "cluster='local', role='nobody', environment='devel', name='p', container=Docker(image='a', {publish})"
+    );
+    let file = write_jobs(&world, &format!("jobs = [Job({job})]"));
+    let rejected = text(&world.client(&["job", "create", &key("p"), &file]));
+    assert!(rejected.contains("need network='host'"), "{rejected}");
     let inside = format!(
         "busybox hostname; cat $MESOS_SANDBOX/first; busybox nc localhost 8081; busybox nc {HOST} 7000"
     );
