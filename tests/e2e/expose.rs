@@ -369,6 +369,29 @@ fn service_keeps_its_port_if_the_new_one_is_in_use() {
 }
 
 #[test]
+fn job_takes_its_port_back_from_the_forwarder() {
+    let mut world = World::new("port-back");
+    world.start_all();
+    let port = free_port();
+    let [key, file] = job(&world, "web", "v1", &port.to_string());
+    let exposing = fs::read_to_string(&file).unwrap();
+    let first = exposing.replace("name='web',", "name='web', instances=2,");
+    fs::write(&file, first).unwrap();
+    succeed(&world, &["deploy", &file]);
+    let listening = exposing.replace("{{thermos.ports[http]}} v1", &format!("{port} v2"));
+    let expose = format!("expose=[Expose('http', {port}, check='/')],");
+    fs::write(&file, listening.replace(&expose, "")).unwrap();
+    // The other instance keeps the route.
+    succeed(
+        &world,
+        &["update", "start", "--wait", &format!("{key}/0"), &file],
+    );
+    wait("the new version", || {
+        request("127.0.0.1", port).is_ok_and(|it| it == "v2")
+    });
+}
+
+#[test]
 fn conflicting_and_blocked_ports_are_reported() {
     let mut world = World::new("ports");
     world

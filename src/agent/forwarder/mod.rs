@@ -241,7 +241,11 @@ impl Supervisor {
         let (routes, mut is_complete) =
             routes::resolve(table, &self.agent, &targets, &self.resolver);
         let exposed: BTreeSet<u16> = routes.iter().map(|it| it.port).collect();
-        self.ports.set_exposed(exposed.clone());
+        let jobs = table
+            .routes
+            .iter()
+            .map(|it| (it.exposed.port, it.job.clone()));
+        self.ports.set_exposed(jobs.collect());
         is_complete &= self.networks.update(tasks, exposed).await;
         is_complete &= self.adopt().await;
         // A local task with the same fixed port serves this host itself.

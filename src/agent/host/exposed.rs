@@ -36,8 +36,8 @@ pub(crate) struct ExposedTasks(Arc<(Mutex<State>, Notify, Notify)>);
 #[derive(Debug, Default)]
 struct State {
     tasks: BTreeMap<TaskId, ExposedTask>,
-    /// The job of every task on this host, as `ROLE/ENVIRONMENT/NAME`.
-    jobs: BTreeMap<TaskId, String>,
+    /// The job of every task on this host.
+    jobs: BTreeMap<TaskId, JobKey>,
     version: u64,
     /// The version that the firewall and the forwarder have; `None` without a supervisor.
     applied: Option<u64>,
@@ -60,8 +60,8 @@ impl ExposedTasks {
             directory: directory.path().to_owned(),
             executor: None,
         };
-        let job = format!("{}/{}/{}", order.role, order.environment, order.job);
-        self.0.0.lock().jobs.insert(task.clone(), job);
+        let job = super::ports::job_of(order).map(|it| (task.clone(), it));
+        self.0.0.lock().jobs.extend(job);
         if new.is_private || !new.ports.is_empty() {
             self.change(|tasks| tasks.insert(task.clone(), new).is_none());
         }
@@ -74,8 +74,8 @@ impl ExposedTasks {
 
     /// Returns the tasks of a job on this host.
     pub(crate) fn of_job(&self, job: &JobKey) -> Vec<TaskId> {
-        let (state, job) = (self.0.0.lock(), job.to_string());
-        let tasks = state.jobs.iter().filter(|(_, it)| **it == job);
+        let state = self.0.0.lock();
+        let tasks = state.jobs.iter().filter(|(_, it)| *it == job);
         tasks.map(|(task, _)| task.clone()).collect()
     }
 

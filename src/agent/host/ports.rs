@@ -7,7 +7,7 @@
 //! never probed after their check, so a probe cannot race with a task's own bind.
 
 use aurora_base::sync::Mutex;
-use aurora_model::{PortRange, Ports, TaskId};
+use aurora_model::{JobKey, PortRange, Ports, TaskId};
 use aurora_net::rt::{self, Notified, Notify};
 use aurora_protocol::order::Order;
 use futures_lite::FutureExt;
@@ -38,8 +38,8 @@ pub struct PortMonitor {
     /// The fixed ports of tasks, which the forwarder must leave to them. Never locked while probing.
     fixed: Arc<Mutex<BTreeMap<TaskId, Vec<u16>>>>,
     fixed_changed: Arc<Notify>,
-    /// The cluster's exposed ports.
-    exposed: Arc<Mutex<BTreeSet<u16>>>,
+    /// The cluster's exposed ports, with their jobs.
+    exposed: Arc<Mutex<BTreeMap<u16, JobKey>>>,
 }
 
 #[derive(Debug, Default)]
@@ -116,12 +116,22 @@ impl PortMonitor {
     }
 
     /// Sets the exposed ports that new private networks start with.
-    pub(crate) fn set_exposed(&self, ports: BTreeSet<u16>) {
+    pub(crate) fn set_exposed(&self, ports: BTreeMap<u16, JobKey>) {
         *self.exposed.lock() = ports;
     }
 
     pub(crate) fn exposed(&self) -> BTreeSet<u16> {
-        self.exposed.lock().clone()
+        self.exposed.lock().keys().copied().collect()
+    }
+
+    /// The ports that another version of its job exposes, if a task without named ports may listen there itself.
+    pub(super) fn taken_back(&self, order: &Order) -> Vec<u16> {
+        let may_listen = order.ports.is_empty() && !order.runtime.has_private_network();
+        let (exposed, job) = (self.exposed.lock(), job_of(order));
+        let own = exposed
+            .iter()
+            .filter(|(_, it)| may_listen && Some(*it) == job.as_ref());
+        own.map(|(port, _)| *port).collect()
     }
 
     pub(crate) fn busy(&self) -> BTreeSet<u16> {
@@ -175,6 +185,10 @@ impl PortMonitor {
         }
         self.changed.notify_all();
     }
+}
+
+pub(super) fn job_of(order: &Order) -> Option<JobKey> {
+    JobKey::new(&order.role, &order.environment, &order.job).ok()
 }
 
 /// The ports of this host that a task uses.

@@ -92,7 +92,8 @@ async fn claim_ports(task: &LocalTask, order: &Order) -> Option<Prepared> {
 /// Waits until the forwarder and the previous task have closed the task's fixed ports. Returns the task's outcome if
 /// one stays in use.
 async fn claim_fixed_ports(task: &LocalTask, order: &Order) -> Option<Prepared> {
-    let fixed = || order.runtime.fixed_ports();
+    let taken_back = task.shared.ports.taken_back(order);
+    let fixed = || order.runtime.fixed_ports().chain(taken_back.clone());
     task.shared.ports.reserve_fixed(&task.id, fixed().collect());
     let deadline = clock::now() + FIXED_PORT_TIMEOUT;
     loop {
@@ -101,6 +102,8 @@ async fn claim_fixed_ports(task: &LocalTask, order: &Order) -> Option<Prepared> 
             return Some(Prepared::Killed);
         }
         if clock::now() >= deadline {
+            // The task may not need a port that it only takes back.
+            order.runtime.fixed_ports().next()?;
             return Some(Prepared::Failed(format!(
                 "Port {port}, the target of Expose, is in use by another program on {}. Find it with \
                  \"sudo ss -ltnp 'sport = :{port}'\" and stop it, or make the task listen on another port.",
