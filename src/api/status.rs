@@ -7,7 +7,7 @@ use super::respond::{self, ReadResult};
 use aurora_access::Caller;
 use aurora_base::clock::{self, Timestamp};
 use aurora_domain::cron;
-use aurora_model::{JobKey, Problem, ScheduleStatus, ScheduledTask};
+use aurora_model::{InstanceId, JobKey, Problem, ScheduleStatus, ScheduledTask};
 use aurora_scheduler::usage::Usage;
 use aurora_storage::{JobKind, JobRecord, Tables};
 use aurora_thrift::api::{self, GetJobStatuses, GetJobStatusesResult, JobProblem, JobProblemKind};
@@ -104,6 +104,14 @@ impl Context<'_> {
             .cron_job(key)
             .and_then(|it| cron::next_run(it, self.now));
         let exposed = current.job.task.runtime.expose.iter();
+        let is_kept = |it: &&InstanceId| {
+            tables
+                .active_instance(key, **it)
+                .is_some_and(|it| it.status != ScheduleStatus::Killing)
+        };
+        let desired = tables
+            .desired_count(record)
+            .saturating_sub(health.excused.iter().filter(is_kept).count() as u32);
         api::JobStatus {
             key: Some(convert::job_key_to_wire(key)),
             kind: Some(match current.kind() {
@@ -116,8 +124,7 @@ impl Context<'_> {
             is_failing: health.is_failing(record),
             running: count(running.count()),
             active: count(tasks.len()),
-            desired: (tables.desired_count(record).cast_signed() - count(health.excused.len()))
-                .max(0),
+            desired: desired.cast_signed(),
             version: current.number.cast_signed(),
             restarts: count(tasks.iter().map(|task| self.restarts(task)).sum()),
             exposed_ports: exposed.map(|it| i32::from(it.port)).collect(),

@@ -43,7 +43,11 @@ pub(crate) fn is_per_host(config: &TaskConfig) -> bool {
 /// Returns the active tasks, without those of a per-host job on unreachable hosts unless it has no others.
 pub(crate) fn expected(tasks: &[ScheduledTask]) -> impl Iterator<Item = &ScheduledTask> {
     let is_away = |it: &ScheduledTask| {
-        it.status == Some(ScheduleStatus::Partitioned) && config_of(it).is_some_and(is_per_host)
+        // An update leaves such a task stopping.
+        matches!(
+            it.status,
+            Some(ScheduleStatus::Partitioned | ScheduleStatus::Killing)
+        ) && config_of(it).is_some_and(is_per_host)
     };
     let active = tasks.iter().filter(|it| is_active(it));
     let has_others = active.clone().any(|it| !is_away(it));

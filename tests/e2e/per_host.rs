@@ -39,6 +39,9 @@ fn wait_for_instances(world: &World, count: usize) {
 fn instances_follow_hosts_that_join_and_drain() {
     let mut world = World::new("per-host");
     world.flags.push("-agent_timeout=4secs".to_owned());
+    world
+        .flags
+        .push("-unreachable_agent_grace=10mins".to_owned());
     world.start_all();
     let batch = job_file(&world, "v1", "False");
     assert!(run(&world, &["deploy", &batch], false).contains("a batch or cron job"));
@@ -85,4 +88,9 @@ fn instances_follow_hosts_that_join_and_drain() {
         status.contains("healthy") && status.contains(" 1/1 "),
         "{status}"
     );
+    run(&world, &["deploy", &job_file(&world, "v3", "True")], true);
+    // The deploy has not waited until the dead host's task is given up.
+    let key = format!("local/{}/prod/node", role());
+    assert!(run(&world, &["job", "status", &key], true).contains("status: KILLING"));
+    assert!(run(&world, &["status"], true).contains(" 1/1 "));
 }
