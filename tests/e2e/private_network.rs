@@ -244,6 +244,15 @@ fn docker_container_is_reachable_only_at_its_exposed_ports() {
     let file = write_jobs(&world, &format!("jobs = [Job({job})]"));
     let rejected = text(&world.client(&["job", "create", &key("p"), &file]));
     assert!(rejected.contains("need network='host'"), "{rejected}");
+    let job = job
+        .replace("'publish', value='80:80'", "'network', value='bridge'")
+        .replace("'a'", &format!("'{}'", engine.name()));
+    let file = write_jobs(
+        &world,
+        &format!("jobs = [Service({job}, expose=[Expose('tcp', 8082)])]"),
+    );
+    let plan = text(&world.client(&["deploy", "--dry-run", &file]));
+    assert!(plan.contains("Expose cannot reach"), "{plan}");
     let inside = format!(
         "busybox hostname; cat $MESOS_SANDBOX/first; busybox nc localhost 8081; busybox nc {HOST} 7000"
     );

@@ -5,32 +5,49 @@ use super::plan::Step;
 use crate::exit::CommandError;
 use crate::session::Session;
 use crate::task::has_private_network;
-use aurora_model::ProblemKind;
-use aurora_thrift::api::{Container, DockerParameter, GetProblemsResult, Resource, TaskConfig};
+use aurora_model::{DockerParameter, ProblemKind};
+use aurora_thrift::api::{Container, GetProblemsResult, Resource, TaskConfig};
 use aurora_thrift::service::{NoArguments, Request};
 
 const SHARED: &str = "the image shares its host's network, where every local user and task is a loopback client, \
     whom many images trust. For a network of its own, set network='private'; network='host' removes this note";
 const EDGE: &str = "in a private network, the instances see neither client addresses nor UDP. For those, set network='host'";
+const UNREACHABLE: &str = "Expose cannot reach a container with the Docker parameter network. Replace that with network='private'";
 const DIRECT: &str = "instances that connect to each other's host at this port bypass the forwarder, so that traffic \
     is not encrypted. Use the program's own TLS, unless the network between the hosts is private";
 const ANNOUNCED: &str = "the announced port is behind an Expose. If the cluster closes task ports, as a new one does, \
     clients on other machines must use the exposed port, or the job must announce another";
+
+/// Returns the last value of a Docker parameter.
+fn parameter<'a>(config: &'a TaskConfig, names: &[&str]) -> Option<&'a str> {
+    let Some(Container::Docker(docker)) = &config.container else {
+        return None;
+    };
+    let mut all = docker.parameters.iter();
+    all.rfind(|it| names.contains(&it.name.as_deref().unwrap_or_default()))?
+        .value
+        .as_deref()
+}
 
 /// Adds lines to the plan. `wanted` is the task as the scheduler has completed it.
 pub(super) fn annotate(step: &mut Step, wanted: &TaskConfig) {
     let Some(runtime) = &wanted.runtime else {
         return;
     };
-    let is_network = |it: &DockerParameter| {
-        it.name
-            .iter()
-            .any(|it| aurora_model::DockerParameter::NETWORK.contains(&&**it))
-    };
-    let is_chosen = runtime.network.is_some()
-        || matches!(&wanted.container, Some(Container::Docker(it)) if it.parameters.iter().any(is_network));
-    if runtime.image_process.is_some() && !is_chosen && !runtime.expose.is_empty() {
+    let network = parameter(wanted, &DockerParameter::NETWORK);
+    let is_exposed = !runtime.expose.is_empty();
+    if runtime.image_process.is_some()
+        && runtime.network.is_none()
+        && network.is_none()
+        && is_exposed
+    {
         step.hints.push(SHARED.to_owned());
+    }
+    if is_exposed
+        && network.is_some_and(|it| it != "host")
+        && parameter(wanted, &["publish"]).is_none()
+    {
+        step.warnings.push(UNREACHABLE.to_owned());
     }
     let is_private = has_private_network(wanted);
     let is_edge = runtime
