@@ -202,6 +202,25 @@ fn private_network_reaches_out_but_not_the_hosts_loopback() {
 const CONTAINER: &str = "busybox nc localhost 8081 </dev/null | grep -c . >$MESOS_SANDBOX/first
 exec busybox nc -ll -p 80 -e sh -c 'busybox netstat -tn | grep -c 192.0.0.8'";
 
+fn check_network_parameters(world: &World, engine: &Engine) {
+    let publish = "parameters=[Parameter(name='publish', value='80:80')]";
+    let job = format!(
+        "cluster='local', role='nobody', environment='devel', name='p', container=Docker(image='a', {publish})"
+    );
+    let file = write_jobs(world, &format!("jobs = [Job({job})]"));
+    let rejected = text(&world.client(&["job", "create", &key("p"), &file]));
+    assert!(rejected.contains("need network='host'"), "{rejected}");
+    let job = job
+        .replace("'publish', value='80:80'", "'network', value='bridge'")
+        .replace("'a'", &format!("'{}'", engine.name()));
+    let file = write_jobs(
+        world,
+        &format!("jobs = [Service({job}, expose=[Expose('tcp', 8082)])]"),
+    );
+    let plan = text(&world.client(&["deploy", "--dry-run", &file]));
+    assert!(plan.contains("Expose cannot reach"), "{plan}");
+}
+
 #[test]
 fn docker_container_is_reachable_only_at_its_exposed_ports() {
     let programs = require_program("nft").and_then(|_| require_program("slirp4netns"));
@@ -237,22 +256,7 @@ fn docker_container_is_reachable_only_at_its_exposed_ports() {
         create(&world, name, &format!("{image}, {fields}"));
         wait_for_status(&world, name, "RUNNING");
     }
-    let publish = "parameters=[Parameter(name='publish', value='80:80')]";
-    let job = format!(
-        "cluster='local', role='nobody', environment='devel', name='p', container=Docker(image='a', {publish})"
-    );
-    let file = write_jobs(&world, &format!("jobs = [Job({job})]"));
-    let rejected = text(&world.client(&["job", "create", &key("p"), &file]));
-    assert!(rejected.contains("need network='host'"), "{rejected}");
-    let job = job
-        .replace("'publish', value='80:80'", "'network', value='bridge'")
-        .replace("'a'", &format!("'{}'", engine.name()));
-    let file = write_jobs(
-        &world,
-        &format!("jobs = [Service({job}, expose=[Expose('tcp', 8082)])]"),
-    );
-    let plan = text(&world.client(&["deploy", "--dry-run", &file]));
-    assert!(plan.contains("Expose cannot reach"), "{plan}");
+    check_network_parameters(&world, &engine);
     let inside = format!(
         "busybox hostname; cat $MESOS_SANDBOX/first; busybox nc localhost 8081; busybox nc {HOST} 7000"
     );
