@@ -104,6 +104,19 @@ impl RuntimeConfig {
         self.targets().filter(|_| !self.has_private_network())
     }
 
+    /// Whether a task may itself listen on a port of its host that another version exposes. One with named ports is
+    /// assumed to use those, unless its executor's `data` or its environment mentions the number.
+    pub fn may_listen_on(&self, port: u16, has_named_ports: bool, data: &str) -> bool {
+        let texts = self.env.values().map(String::as_str).chain([data]);
+        let mut numbers = texts.flat_map(|it| it.split(|it: char| !it.is_ascii_digit()));
+        let (number, is_exposed) = (
+            port.to_string(),
+            self.expose.iter().any(|it| it.port == port),
+        );
+        !self.has_private_network()
+            && (!has_named_ports || !is_exposed && numbers.any(|it| it == number))
+    }
+
     /// Returns a human-readable description of each setting, keyed by a name such as `env[HOME]`.
     pub fn describe(&self) -> Vec<(String, String)> {
         let mut all = Vec::new();

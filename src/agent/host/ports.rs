@@ -38,8 +38,15 @@ pub struct PortMonitor {
     /// The fixed ports of tasks, which the forwarder must leave to them. Never locked while probing.
     fixed: Arc<Mutex<BTreeMap<TaskId, Vec<u16>>>>,
     fixed_changed: Arc<Notify>,
-    /// The cluster's exposed ports, with their jobs.
-    exposed: Arc<Mutex<BTreeMap<u16, JobKey>>>,
+    /// The cluster's exposed ports.
+    exposed: Arc<Mutex<BTreeMap<u16, Exposure>>>,
+}
+
+#[derive(Debug)]
+struct Exposure {
+    job: JobKey,
+    /// Its tasks that may listen on the port themselves, so that the forwarder must not.
+    holders: BTreeSet<TaskId>,
 }
 
 #[derive(Debug, Default)]
@@ -82,7 +89,11 @@ impl PortMonitor {
     /// Releases the ports of a terminated task. Blocks during a scan.
     pub(super) fn release(&self, task: &TaskId) {
         self.claims.lock().tasks.remove(task);
-        if self.fixed.lock().remove(task).is_some() {
+        let mut has_changed = self.fixed.lock().remove(task).is_some();
+        for it in self.exposed.lock().values_mut() {
+            has_changed |= it.holders.remove(task);
+        }
+        if has_changed {
             self.fixed_changed.notify_all();
         }
     }
@@ -107,7 +118,15 @@ impl PortMonitor {
     }
 
     pub(crate) fn fixed(&self) -> BTreeSet<u16> {
-        self.fixed.lock().values().flatten().copied().collect()
+        let mut ports: BTreeSet<u16> = self.fixed.lock().values().flatten().copied().collect();
+        let exposed = self.exposed.lock();
+        ports.extend(
+            exposed
+                .iter()
+                .filter(|it| !it.1.holders.is_empty())
+                .map(|it| *it.0),
+        );
+        ports
     }
 
     /// Completes when the fixed ports change.
@@ -117,21 +136,34 @@ impl PortMonitor {
 
     /// Sets the exposed ports that new private networks start with.
     pub(crate) fn set_exposed(&self, ports: BTreeMap<u16, JobKey>) {
-        *self.exposed.lock() = ports;
+        let mut exposed = self.exposed.lock();
+        exposed.retain(|port, it| ports.get(port) == Some(&it.job));
+        for (port, job) in ports {
+            let holders = BTreeSet::new();
+            exposed.entry(port).or_insert(Exposure { job, holders });
+        }
     }
 
     pub(crate) fn exposed(&self) -> BTreeSet<u16> {
         self.exposed.lock().keys().copied().collect()
     }
 
-    /// The ports that another version of its job exposes, if a task without named ports may listen there itself.
-    pub(super) fn taken_back(&self, order: &Order) -> Vec<u16> {
-        let may_listen = order.ports.is_empty() && !order.runtime.has_private_network();
-        let (exposed, job) = (self.exposed.lock(), job_of(order));
-        let own = exposed
-            .iter()
-            .filter(|(_, it)| may_listen && Some(*it) == job.as_ref());
-        own.map(|(port, _)| *port).collect()
+    /// Makes the forwarder close the ports that another version of a task's job exposes, if the task may listen there
+    /// itself. Returns them.
+    pub(super) fn take_back(&self, task: &TaskId, order: &Order) -> Vec<u16> {
+        let (job, mut taken) = (job_of(order), Vec::new());
+        for (port, it) in self.exposed.lock().iter_mut() {
+            if Some(&it.job) == job.as_ref()
+                && order
+                    .runtime
+                    .may_listen_on(*port, !order.ports.is_empty(), &order.data)
+            {
+                it.holders.insert(task.clone());
+                taken.push(*port);
+                self.fixed_changed.notify_all();
+            }
+        }
+        taken
     }
 
     pub(crate) fn busy(&self) -> BTreeSet<u16> {
@@ -300,6 +332,28 @@ mod tests {
                 "{address}"
             );
         }
+    }
+
+    #[test]
+    fn port_is_taken_back_only_while_its_job_exposes_it() {
+        let (monitor, task) = (PortMonitor::default(), TaskId::new("t"));
+        let [role, environment, job] = ["r", "prod", "own"].map(str::to_owned);
+        let order = Order {
+            role,
+            environment,
+            job,
+            ..Order::default()
+        };
+        for (next_owner, is_kept) in [("other", false), ("own", true)] {
+            let expose =
+                |name| monitor.set_exposed([(80, JobKey::new("r", "prod", name).unwrap())].into());
+            expose("own");
+            assert_eq!(monitor.take_back(&task, &order), [80]);
+            expose(next_owner);
+            assert_eq!(monitor.fixed().contains(&80), is_kept);
+        }
+        monitor.release(&task);
+        assert!(monitor.fixed().is_empty());
     }
 
     #[test]

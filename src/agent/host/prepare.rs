@@ -92,18 +92,18 @@ async fn claim_ports(task: &LocalTask, order: &Order) -> Option<Prepared> {
 /// Waits until the forwarder and the previous task have closed the task's fixed ports. Returns the task's outcome if
 /// one stays in use.
 async fn claim_fixed_ports(task: &LocalTask, order: &Order) -> Option<Prepared> {
-    let taken_back = task.shared.ports.taken_back(order);
-    let fixed = || order.runtime.fixed_ports().chain(taken_back.clone());
-    task.shared.ports.reserve_fixed(&task.id, fixed().collect());
+    let fixed: Vec<u16> = order.runtime.fixed_ports().collect();
+    task.shared.ports.reserve_fixed(&task.id, fixed.clone());
+    let all = [fixed.clone(), task.shared.ports.take_back(&task.id, order)].concat();
     let deadline = clock::now() + FIXED_PORT_TIMEOUT;
     loop {
-        let port = fixed().find(|port| ports::is_listening(*port))?;
+        let port = all.iter().find(|port| ports::is_listening(**port))?;
         if task.killed_at().is_some() {
             return Some(Prepared::Killed);
         }
         if clock::now() >= deadline {
             // The task may not need a port that it only takes back.
-            order.runtime.fixed_ports().next()?;
+            fixed.contains(port).then_some(())?;
             return Some(Prepared::Failed(format!(
                 "Port {port}, the target of Expose, is in use by another program on {}. Find it with \
                  \"sudo ss -ltnp 'sport = :{port}'\" and stop it, or make the task listen on another port.",

@@ -22,15 +22,14 @@ const REPORT_DELAY: Duration = Duration::from_secs(3);
 /// Time for that report before an instance is done. It is shorter, because it delays successful deploys.
 const REPORT_DELAY_MIN: Duration = Duration::from_secs(1);
 
-/// Whether a task may itself listen on a port that its next version exposes. One with named ports is assumed to use
-/// those, unless its processes or its environment mention the number.
 fn may_hold(task: &ScheduledTask, port: u16) -> bool {
-    let (config, number) = (&task.config, port.to_string());
-    let data = config.executor.iter().filter_map(|it| it.data.as_deref());
-    let texts = data.chain(config.runtime.env.values().map(String::as_str));
-    let mut numbers = texts.flat_map(|it| it.split(|it: char| !it.is_ascii_digit()));
-    let is_exposed = config.runtime.expose.iter().any(|it| it.port == port);
-    config.port_names.is_empty() || !is_exposed && numbers.any(|it| it == number)
+    let config = &task.config;
+    let data = config.executor.as_ref().and_then(|it| it.data.as_deref());
+    config.runtime.may_listen_on(
+        port,
+        !config.port_names.is_empty(),
+        data.unwrap_or_default(),
+    )
 }
 
 impl UpdatedJob<'_> {
