@@ -171,21 +171,29 @@ fn dead_host_does_not_hold_up_an_update() {
 
 #[test]
 fn skipped_host_gets_its_instance_back_during_the_update() {
-    let mut world = deployed(per_host(1));
-    let first = world.member(0).host.as_deref().unwrap().to_owned();
-    world.agent_down(&first);
-    world.skip(40);
-    let update = world.started(&start(per_host(2), 1, guarded(1)));
-    world.run_all();
-    assert_eq!(world.members()[0], (1, T::Killing));
-    join(&mut world, &first);
-    world.run_all();
-    assert_eq!(
-        (world.state(&update), world.members()[0]),
-        (S::RollingForward, (2, T::Running))
-    );
-    assert_eq!(world.conclude(&update).0, S::RolledForward);
-    assert_eq!(layout(&world), "a2 b2 c2");
+    for is_already_stopping in [false, true] {
+        let world = World::with(5, |it| {
+            it.unreachable_agent_grace = std::time::Duration::from_secs(300)
+        });
+        let mut world = deployed_in(world, per_host(1));
+        let first = world.member(0).host.as_deref().unwrap().to_owned();
+        world.agent_down(&first);
+        world.skip(40);
+        if is_already_stopping {
+            deploy(&mut world, per_host(3));
+        }
+        let update = world.started(&start(per_host(2), 1, guarded(1)));
+        world.run_all();
+        assert_eq!(world.members()[0], (1, T::Killing));
+        join(&mut world, &first);
+        world.run_all();
+        assert_eq!(
+            (world.state(&update), world.members()[0]),
+            (S::RollingForward, (2, T::Running))
+        );
+        assert_eq!(world.conclude(&update).0, S::RolledForward);
+        assert_eq!(layout(&world), "a2 b2 c2");
+    }
 }
 
 #[test]

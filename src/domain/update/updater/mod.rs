@@ -145,6 +145,8 @@ pub struct Updater {
     /// When an instance last gave up its turn, which stores no event.
     requeued_at: Option<Instant>,
     done: BTreeSet<InstanceId>,
+    /// The instances that are left stopping on a failed host, and need a task if it returns.
+    skipped: BTreeSet<InstanceId>,
     /// Failure count and last failed task of each instance.
     failures: BTreeMap<InstanceId, (u32, TaskId)>,
     failed: BTreeSet<InstanceId>,
@@ -195,6 +197,7 @@ impl Updater {
             unplaceable: BTreeMap::new(),
             requeued_at: None,
             done: past.done.clone(),
+            skipped: BTreeSet::new(),
             failures: BTreeMap::new(),
             failed: past.failed.clone(),
             last_failure: exited(past.failed.last().copied().unwrap_or_default(), None),
@@ -269,9 +272,7 @@ impl Updater {
         let is_late =
             self.is_guarded && is_forward && is_done && !InjectedBug::IgnoreLateFailures.is_on();
         let is_watched = self.is_working(instance) || is_late && !self.failed.contains(&instance);
-        // The update has skipped its host, which has now returned and stopped it.
-        let was_skipped =
-            is_done && task.config.runtime.is_per_host && task.status == ScheduleStatus::Killed;
+        let was_skipped = self.skipped.remove(&instance) && task.status == ScheduleStatus::Killed;
         if was_skipped || is_watched && !is_excused && self.count_failure(task) {
             self.working.insert(instance);
             self.waiting.insert(instance);
@@ -437,6 +438,7 @@ impl Updater {
         actions: &mut Vec<InstanceAction>,
     ) {
         if need == NextStep::Nothing {
+            self.note_if_skipped(instance, job);
             let event = Some(self.direction.done());
             actions.push(InstanceAction {
                 instance,
@@ -454,6 +456,14 @@ impl Updater {
             event,
         });
         self.advance(instance, need, job, actions);
+    }
+
+    fn note_if_skipped(&mut self, instance: InstanceId, job: &impl JobView) {
+        let task = job.active_task(instance);
+        if task.is_some_and(|it| it.status == ScheduleStatus::Killing && job.is_on_failed_host(&it))
+        {
+            self.skipped.insert(instance);
+        }
     }
 
     /// Ends the turn of an instance whose task has not been stopped. It is next once the batch size allows it.
@@ -518,6 +528,7 @@ impl Updater {
             None if need != NextStep::Nothing => None,
             Some(_) | None => {
                 self.done.insert(instance);
+                self.note_if_skipped(instance, job);
                 Some(self.direction.done())
             }
         };
