@@ -104,14 +104,10 @@ impl Context<'_> {
             .cron_job(key)
             .and_then(|it| cron::next_run(it, self.now));
         let exposed = current.job.task.runtime.expose.iter();
-        let is_kept = |it: &&InstanceId| {
-            tables
-                .active_instance(key, **it)
-                .is_some_and(|it| it.status != ScheduleStatus::Killing)
-        };
+        let is_desired = |it: &&InstanceId| tables.instances_after_update(key, true).contains(it);
         let desired = tables
             .desired_count(record)
-            .saturating_sub(health.excused.iter().filter(is_kept).count() as u32);
+            .saturating_sub(health.excused.iter().filter(is_desired).count() as u32);
         api::JobStatus {
             key: Some(convert::job_key_to_wire(key)),
             kind: Some(match current.kind() {

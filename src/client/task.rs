@@ -40,7 +40,7 @@ pub(crate) fn is_per_host(config: &TaskConfig) -> bool {
     config.runtime.iter().any(|it| it.is_per_host == Some(true))
 }
 
-/// Returns the active tasks, without those of a per-host job on unreachable hosts unless it has no others.
+/// Returns the active tasks, without those of a per-host job that are unreachable or stopping, unless it has no others.
 pub(crate) fn expected(tasks: &[ScheduledTask]) -> impl Iterator<Item = &ScheduledTask> {
     let is_away = |it: &ScheduledTask| {
         // An update leaves such a task stopping.
