@@ -104,8 +104,8 @@ impl Listeners {
         self.link_port
     }
 
-    /// Binds and closes sockets to match the routes. Returns the ports that could not be bound. `local` lists a job's tasks
-    /// on this host, one of which may be the program that holds its port.
+    /// Binds and closes sockets to match the routes. Returns the ports that could not be bound. `local` lists a job's
+    /// tasks on this host, one of which may be the program that holds its port.
     pub(super) fn update<'a>(
         &mut self,
         routes: impl Iterator<Item = &'a Route>,
