@@ -115,9 +115,10 @@ def upgrade_is_rolled_back(cluster):
         host.run("rm /etc/aurora/open-task-ports; systemctl restart aurora-scheduler")
     wait_for("closed ports", lambda: any("aurora_" in it.run("nft list tables") for it in cluster.hosts))
     # What a scheduler inherits when it joins.
-    cluster.hosts[0].write("/etc/aurora/joined/scheduler.flags", "-close_task_ports=true\n-private_image_networks=false\n")
+    inherited = "/etc/aurora/joined/scheduler.flags"
+    cluster.hosts[0].write(inherited, "-close_task_ports=true\n-private_image_networks=false\n")
     replace_packages(cluster, list(cluster.hosts), "old")
-    assert cluster.hosts[0].path("/etc/aurora/joined/scheduler.flags").read_text() == ""
+    assert cluster.hosts[0].path(inherited).read_text() == ""
     assert not any("aurora_" in it.run("nft list tables") for it in cluster.hosts)
     # An old agent reconnects once when the link port becomes free.
     wait_for("the agents", lambda: check_health(cluster) is None)
