@@ -103,13 +103,12 @@ pub async fn run(
     let bundles = BundleSource::new(options.key.clone());
     options.host.bundles = Some(bundles.clone());
     let (host, reports) = TaskHost::open(options.host.clone())?;
+    options.key.open_host(&work_dir);
     let mut forwarder = Supervisor::new(&work_dir, executor, options.key.clone(), &host);
     let config = session_config(&options, &host, &mut forwarder).await?;
     host.ports().watch(config.ports.clone());
     options.drain.open(&work_dir);
-    if options.drain.is_on() {
-        log::warn!("this host is draining and offers no resources; send SIGUSR2 to resume");
-    }
+    warn_if_draining(&options);
     let mut status = SessionStatus::new(options.drain.clone(), host.disk_space(), docker_socket)
         .with_missing_users(host.missing_users())
         .with_ports(host.ports());
@@ -163,6 +162,12 @@ pub async fn run(
     }
     log::info!("agent {} stopped", host.agent_id());
     Ok(())
+}
+
+fn warn_if_draining(options: &AgentOptions) {
+    if options.drain.is_on() {
+        log::warn!("this host is draining and offers no resources; send SIGUSR2 to resume");
+    }
 }
 
 /// Reports every change of the connection until `exit`. Never returns.

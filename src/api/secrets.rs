@@ -18,7 +18,7 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-const NO_KEY: &str = "This scheduler has no replica.key to encrypt secrets with. Run 'aurora-log initialize \
+pub(crate) const NO_KEY: &str = "This scheduler has no replica.key to encrypt secrets with. Run 'aurora-log initialize \
     --path=/root/new/db', copy /root/new/replica.key next to the scheduler's log (mode 0640, owned like the log), and \
     restart the scheduler.";
 

@@ -2,24 +2,31 @@
 
 use aurora_api::{LogMembers, MemberRemoval, MemberRemovalError};
 use aurora_driver::embedded::ClusterSource;
-use aurora_model::AgentId;
+use aurora_model::{AgentId, SecretValue};
 use aurora_net::rt::Notified;
 use aurora_protocol::agent::Membership;
 use aurora_replog::{LogHandle, MemberInfo, RemoveError};
 use aurora_scheduler::Handle;
+use aurora_scheduler::keys::KeyKeeper;
 use aurora_thrift::api::{MemberRole, MemberSummary};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 #[derive(Debug)]
 pub(super) struct LogCluster {
     log: LogHandle,
     scheduler: Handle,
+    pub(super) keys: Option<Arc<KeyKeeper>>,
 }
 
 impl LogCluster {
-    pub(super) fn new(log: &LogHandle, scheduler: &Handle) -> Self {
+    pub(super) fn new(log: &LogHandle, scheduler: &Handle, keys: Option<Arc<KeyKeeper>>) -> Self {
         let (log, scheduler) = (log.clone(), scheduler.clone());
-        Self { log, scheduler }
+        Self {
+            log,
+            scheduler,
+            keys,
+        }
     }
 }
 
@@ -51,6 +58,22 @@ impl ClusterSource for LogCluster {
     fn knows(&self, agent: &AgentId, host: &str) -> bool {
         let tables = self.scheduler.tables();
         tables.host(host).is_some_and(|it| it.agent == *agent) || tables.load(agent).is_some()
+    }
+
+    fn permits(&self, agent: &AgentId, proven: Option<&str>) -> bool {
+        self.scheduler.tables().keys().permits(agent, proven)
+    }
+
+    fn ticket(&self, public: &str) -> Option<SecretValue> {
+        Some(SecretValue(
+            self.keys.as_ref()?.keys.ticket(public).bytes().to_vec(),
+        ))
+    }
+
+    fn present(&self, agent: &AgentId, host: &str, proven: Option<&str>) {
+        if let Some(keeper) = &self.keys {
+            keeper.present(agent, host, proven);
+        }
     }
 }
 

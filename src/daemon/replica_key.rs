@@ -1,9 +1,60 @@
 //! The key that all replicas of the log share.
 
 use super::exit::Failure;
+use super::flags::SchedulerPlan;
 use super::log_tool::{self, AGENT_KEY, REPLICA_KEY};
+use aurora_net::Protocol;
+use aurora_net::keyring::Keyring;
 use aurora_net::keys::{self, KeyKind, SecretKey};
+use aurora_net::listener::PeerListener;
+use aurora_net::rt::{self, Shutdown};
+use aurora_replog::LogHandle;
+use aurora_scheduler::Handle;
+use aurora_scheduler::keys::{KeyKeeper, Keys};
+use aurora_storage::secrets::SecretCipher;
+use futures_lite::FutureExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// Opens this scheduler's keys, and sets the plan's cipher for secrets. Returns `None` without a replica key.
+pub(super) fn open_keys(plan: &mut SchedulerPlan) -> Option<(Arc<Keyring>, Arc<Keys>)> {
+    let (key, file) = plan.replica_key.clone()?;
+    let keyring = Keyring::open(key, file, &plan.log.path, &plan.hostname);
+    let cipher = Arc::new(SecretCipher::new(
+        &keyring.key.derive(SecretCipher::KEY_LABEL),
+    ));
+    plan.engine.secret_cipher = Some(Arc::clone(&cipher));
+    let (agent_key, known) = plan.agents_key.clone();
+    let agent = plan.mesos.is_none().then_some((agent_key, known.file));
+    Some((
+        Arc::clone(&keyring),
+        Arc::new(Keys::new(keyring, agent, cipher)),
+    ))
+}
+
+/// Serves renewals, and records and rotates keys while this scheduler leads, until `shutdown`.
+pub(super) fn keep(
+    (keyring, keys): (Arc<Keyring>, Arc<Keys>),
+    peers: &mut PeerListener,
+    handle: &Handle,
+    log: &LogHandle,
+    shutdown: &Shutdown,
+) -> Arc<KeyKeeper> {
+    let keeper = Arc::new(KeyKeeper::new(
+        Arc::clone(&keys),
+        handle.clone(),
+        log.clone(),
+    ));
+    let (own, handle, shutdown) = (Arc::clone(&keeper), handle.clone(), shutdown.clone());
+    let renewing = keyring.serve(peers.route(Protocol::Renew), move |host| {
+        keys.renew(&handle.tables(), host)
+    });
+    rt::spawn("keys", async move {
+        own.run().or(renewing).or(shutdown.wait()).await
+    })
+    .detach();
+    keeper
+}
 
 /// Reads the key that all replicas share, and returns it with its path.
 ///

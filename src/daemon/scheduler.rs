@@ -8,7 +8,8 @@ use super::flags::{SCHEDULER_FLAGS, SchedulerPlan, Values, help};
 use super::log_group::Group;
 use super::notify::{Advice, Notifier};
 use super::{
-    agents_key, discovery, hardening, health, join, local_socket, logging, open_files, signals,
+    agents_key, discovery, hardening, health, join, local_socket, logging, open_files, replica_key,
+    signals,
 };
 use async_channel::Receiver;
 use aurora_access::Access;
@@ -25,6 +26,7 @@ use aurora_mesos_calls::MesosCalls;
 use aurora_model::AgentId;
 use aurora_net::Protocol;
 use aurora_net::http1::{Drained, Limits, Listeners};
+use aurora_net::keyring::Keyring;
 use aurora_net::keys::SecretKey;
 use aurora_net::listener::PeerListener;
 use aurora_net::rt::{self, Fiber, Shutdown, ShutdownTrigger};
@@ -34,6 +36,7 @@ use aurora_replog::{LogEvent, LogHandle, NetworkSetup, Role, Standing};
 use aurora_scheduler::backups::Backups;
 use aurora_scheduler::bundles::Bundles;
 use aurora_scheduler::coordinator;
+use aurora_scheduler::keys::Keys;
 use aurora_scheduler::{Handle, RunError};
 use futures_lite::FutureExt;
 use futures_lite::future::Boxed;
@@ -227,7 +230,8 @@ async fn serve(
     let access = super::flags::open_access(&plan.access)?;
     let local = local_socket::open(plan.local_socket.as_deref())?;
     let replica_key = plan.replica_key.as_ref().map(|(key, _)| key.clone());
-    let network = log_network(&plan, &mut peers);
+    let (keyring, keys) = replica_key::open_keys(&mut plan).unzip();
+    let network = keyring.clone().map(|it| log_network(it, &mut peers));
     let notifier = Notifier::from_env();
     let path = plan.log.path.display();
     let reading = format!("Reading and verifying the log at {path}");
@@ -252,7 +256,7 @@ async fn serve(
     let mesos = mesos.map(|(it, _)| MesosDriver::new(with_webui_url(it, scheme, &advertised.http)));
     let (driver, driver_events) = choose_driver(mesos.as_ref(), own.clone());
     let (handle, running) = aurora_scheduler::start(
-        loop_options(&plan, &advertised, &backups),
+        loop_options(&plan, &advertised, &backups, keys.clone()),
         log.clone(),
         log_events,
         driver,
@@ -260,7 +264,9 @@ async fn serve(
         shutdown.clone(),
     );
     aurora_scheduler::usage::collect(&handle, Arc::new(own.0.clone()));
-    let cluster = Arc::new(LogCluster::new(&log, &handle));
+    let keep = |it| replica_key::keep(it, &mut peers, &handle, &log, &shutdown);
+    let cluster = Arc::new(LogCluster::new(&log, &handle, keyring.zip(keys).map(keep)));
+    calls.follow_cluster(Arc::clone(&cluster) as _);
     // ORDER: agents trust a scheduler that reports no cluster ID.
     own.0
         .follow_cluster(Arc::clone(&cluster) as _, shutdown.clone());
@@ -272,10 +278,9 @@ async fn serve(
     watch(&plan, &handle, &log, notifier, &shutdown);
     let join = join_server(&plan, &advertised, &handle, &log, &access);
     rt::spawn("join", join.run(joiners)).detach();
-    let (live, advertising) =
-        start_discovery(&mut plan, http.local_addr()?.port(), &handle, &shutdown);
-    start_metrics(&plan, &handle, &log);
     let address = http.local_addr()?;
+    let (live, advertising) = start_discovery(&mut plan, address.port(), &handle, &shutdown);
+    start_metrics(&plan, &handle, &log);
     log::info!("serving {scheme}://{address}, agents on {}", plan.peers);
     let health = health::start(&plan, &handle, &log, &backups, shutdown.clone());
     let calls = Peers::new(calls, mesos.as_ref().map(|it| &it.0), handle.clone());
@@ -290,8 +295,7 @@ async fn serve(
     // Whatever stopped the loop, everything else must stop too.
     trigger.fire();
     last_orders.fire();
-    let group = plan.group.take();
-    finish(server, advertising, &log, access, group).await;
+    finish(server, advertising, &log, access, plan.group.take()).await;
     ended.or_else(|error| outcome(&error, &plan, &log))
 }
 
@@ -317,15 +321,13 @@ async fn bind(
     Ok((peers, advertised))
 }
 
-/// Returns the log's routes on the peer port, or `None` without a replica key.
-fn log_network(plan: &SchedulerPlan, peers: &mut PeerListener) -> Option<NetworkSetup> {
-    let (key, key_file) = plan.replica_key.clone()?;
-    Some(NetworkSetup {
-        key,
-        key_file,
+/// Returns the log's routes on the peer port.
+fn log_network(keyring: Arc<Keyring>, peers: &mut PeerListener) -> NetworkSetup {
+    NetworkSetup {
+        keyring,
         replicas: peers.route(Protocol::Replica),
         operators: peers.route(Protocol::Control),
-    })
+    }
 }
 
 /// Configures forwarding to the leader's address in the log, which, unlike its `-hostname`, every member is known to
@@ -445,7 +447,7 @@ async fn open_log(
     };
     if !has_key && log.0.has_other_voters() {
         // Fails with the advice for a missing key.
-        super::replica_key::load(None, &plan.log.path, true)?;
+        replica_key::load(None, &plan.log.path, true)?;
     }
     opened.fire();
     alive.join().await?;
@@ -475,6 +477,7 @@ fn loop_options(
     plan: &SchedulerPlan,
     advertised: &Advertised,
     backups: &Backups,
+    keys: Option<Arc<Keys>>,
 ) -> aurora_scheduler::Options {
     // Mesos agents do not use the key.
     let agents_key = plan.mesos.is_none().then_some(&plan.agents_key.1);
@@ -485,6 +488,7 @@ fn loop_options(
         address: advertised.http.clone(),
         agents_address: advertised.agents.clone(),
         agents_key: agents_key.cloned(),
+        keys,
         max_leading: plan.max_leading,
         awaits_master: plan.mesos.as_ref().map(|(_, delay)| *delay),
         backups: Some(backups.clone()),
@@ -501,7 +505,7 @@ fn watch(
     shutdown: &Shutdown,
 ) {
     let (key, agents_key) = plan.agents_key.clone();
-    stats::global().text("agent_key_fingerprint", &agents_key.fingerprint);
+    stats::global().text("agent_key_fingerprint", &key.fingerprint());
     let comparing = agents_key::compare(
         key,
         agents_key,
@@ -600,6 +604,7 @@ fn http_state(
     };
     let api = Api::new(handle.clone(), plan.api.clone())
         .with_members(Arc::clone(&cluster) as _)
+        .with_keys(cluster.keys.clone())
         .with_health(health.clone())
         .with_token_issuer(issuer)
         .with_backups(backups)

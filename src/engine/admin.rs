@@ -32,6 +32,7 @@ pub(super) fn run(step: &mut Step<'_>, command: &AdminCommand) -> Result<Reply, 
             step.transition(task, *status, Reason::new(Cause::Forced, reason).by(user));
         }
         AdminCommand::Invite(invitation) => invitations::create(step, invitation)?,
+        AdminCommand::Keys(command) => crate::keys::run(step, command)?,
         AdminCommand::PruneTasks { query } => prune(step, query)?,
         AdminCommand::RemoveHost(removal) => return hosts::remove(step, removal),
         AdminCommand::SetQuota { role, quota } => set_quota(step, role, *quota)?,
@@ -101,6 +102,7 @@ impl Engine {
             | AdminCommand::SetQuota { .. }
             | AdminCommand::ClaimInvitation { .. }
             | AdminCommand::Invite(_)
+            | AdminCommand::Keys(_)
             | AdminCommand::StoreAlerts(_)
             | AdminCommand::StartMaintenance { .. } => return false,
         }

@@ -9,6 +9,7 @@ use crate::rename::is_former_name;
 use crate::step::{Outgoing, Reason, Step};
 use aurora_base::clock::Now;
 use aurora_model::{AgentId, Cause, ScheduleStatus, ScheduledTask, TaskReport};
+use aurora_storage::keys::HostKeyRecord;
 use aurora_storage::{DataPin, Op, RemovedHost, Reply, Tables};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -129,6 +130,9 @@ pub(crate) fn remove(step: &mut Step<'_>, removal: &HostRemoval) -> Result<Reply
     if step.tables.host(&removal.host).is_some() {
         step.apply(Op::RemoveHost { host: host() });
     }
+    if level >= HostKeyRecord::LEVEL {
+        crate::keys::remove_host(step, &removal.host, &found.agents);
+    }
     if level >= RemovedHost::LEVEL {
         let earlier = step.tables.removed_hosts().get(&removal.host);
         let earlier = earlier.iter().flat_map(|it| &it.agents);
@@ -142,6 +146,7 @@ pub(crate) fn remove(step: &mut Step<'_>, removal: &HostRemoval) -> Result<Reply
 /// Accepts the agents of a removed host again. Does nothing for other hosts.
 pub(crate) fn readmit(step: &mut Step<'_>, host: &str) {
     if step.tables.removed_hosts().get(host).is_some() {
+        crate::keys::readmit(step, host);
         let host = host.to_owned();
         step.apply(Op::ReadmitHost { host });
     }

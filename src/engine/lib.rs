@@ -34,6 +34,7 @@ mod holds;
 mod hosts;
 mod invitations;
 mod job_counters;
+mod keys;
 mod limit_counts;
 mod maintenance;
 mod options;

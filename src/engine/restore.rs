@@ -144,6 +144,9 @@ fn restored(restoring: &Restoring, head: &Tables, zone: &Arc<str>) -> Tables {
         })));
     }
     data::restore(&restoring.tables).for_each(&mut apply);
+    crate::keys::restore(&restoring.tables, head)
+        .into_iter()
+        .for_each(&mut apply);
     alerts::restore(&restoring.tables, head).for_each(&mut apply);
     // The leader's address in the backup is outdated.
     if let Some(leader) = head.leader() {

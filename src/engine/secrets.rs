@@ -77,7 +77,7 @@ fn set(step: &mut Step<'_>, secret: &Arc<StoredSecret>) -> Result<Reply, Reply> 
             id.role, id.environment
         )));
     }
-    step.apply(Op::SetSecret(Arc::clone(secret)));
+    step.apply(Op::SetSecret(crate::keys::reseal(step, secret)));
     for op in unused_versions(&step.tables) {
         step.apply(op);
     }

@@ -12,8 +12,9 @@ use std::io;
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// How long a key stays valid after the agent has replaced it, because hosts do not all get a new key at once.
-const KEY_OVERLAP: Duration = Duration::from_secs(600);
+/// How long a key stays valid after the agent has replaced it, because hosts do not all get a new key at once. A
+/// removed host has it too.
+const KEY_OVERLAP: Duration = Duration::from_secs(30);
 
 /// What the forwarder needs to reach its backends.
 #[derive(Debug, Default)]

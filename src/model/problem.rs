@@ -76,6 +76,12 @@ pub enum ProblemKind {
     MemberDown,
     /// The agent of a host is disconnected.
     HostDown,
+    /// Several connected hosts have one name.
+    DuplicateHost,
+    /// A removed host's keys still work.
+    KeysNotRevoked,
+    /// No operator has verified a copy of the replica key since its rotation.
+    KeyNotSaved,
     /// A work directory or the log is running out of space.
     LowDisk,
     /// Tasks of a job, or processes within them, keep failing.
@@ -110,11 +116,14 @@ pub enum ProblemKind {
 
 impl ProblemKind {
     /// All kinds, in order.
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 22] = [
         Self::NoLeader,
         Self::QuorumAtRisk,
         Self::MemberDown,
         Self::HostDown,
+        Self::DuplicateHost,
+        Self::KeysNotRevoked,
+        Self::KeyNotSaved,
         Self::LowDisk,
         Self::CrashLoop,
         Self::InstancesMissing,
@@ -139,6 +148,9 @@ impl ProblemKind {
             Self::QuorumAtRisk => "quorum_at_risk",
             Self::MemberDown => "member_down",
             Self::HostDown => "host_down",
+            Self::DuplicateHost => "duplicate_host",
+            Self::KeysNotRevoked => "keys_not_revoked",
+            Self::KeyNotSaved => "key_not_saved",
             Self::LowDisk => "low_disk",
             Self::CrashLoop => "crash_loop",
             Self::InstancesMissing => "instances_missing",
@@ -254,6 +266,7 @@ tagged_enum! {
         7 PortBlocked, 8 CronFailed, 9 CronMissed, 10 RunFailed, 11 Rollback, 12 BackupStale, 13 ClockSkew,
         14 VersionSkew, 15 CertificateExpiring, 16 NotificationFailed, 17 SharedMemoryAtRisk since 6,
         18 PortOpen since 6,
+        29 DuplicateHost since 6, 30 KeysNotRevoked since 6, 31 KeyNotSaved since 6,
     }
     Severity { 0 Critical, 1 Warning }
     Subject { 0 Cluster, 1 Member(address), 2 Host(name), 3 Job(job) }

@@ -312,6 +312,11 @@ pub struct Connection {
 }
 
 impl Connection {
+    /// Returns the public host key that the dialer of an accepted connection has proven.
+    pub fn host(&self) -> Option<String> {
+        self.reader.cipher.host()
+    }
+
     fn new(stream: TcpStream, cipher: Cipher, reads: u64, writes: u64, limit: usize) -> Self {
         Self {
             reader: FrameReader::new(stream.clone(), cipher.clone(), reads, limit),
@@ -347,13 +352,14 @@ pub async fn dial(
     timeout: Duration,
 ) -> Result<Connection, ConnectionError> {
     stream.set_nodelay(true)?;
+    key.bind(&stream);
     let cipher = with_timeout(timeout, noise::dial(&mut stream, protocol, key)).await?;
     let (reads, writes) = (noise::ACCEPTOR_FIRST, noise::DIALER_FIRST);
     Ok(Connection::new(stream, cipher, reads, writes, limit))
 }
 
 /// Performs the handshake with a dialer whose preamble named `protocol`. Calls `on_authenticated` once the dialer has
-/// proven that it holds the key.
+/// proven that it holds one of the keys.
 ///
 /// # Errors
 ///
@@ -361,13 +367,15 @@ pub async fn dial(
 pub async fn accept(
     mut stream: TcpStream,
     protocol: Protocol,
-    key: &SecretKey,
+    is_host: bool,
+    keys: &[SecretKey],
     limit: usize,
     timeout: Duration,
     on_authenticated: impl FnOnce(),
 ) -> Result<Connection, ConnectionError> {
     stream.set_nodelay(true)?;
-    let handshake = noise::accept(&mut stream, protocol, key, on_authenticated);
+    keys.iter().for_each(|key| key.bind(&stream));
+    let handshake = noise::accept(&mut stream, protocol, is_host, keys, on_authenticated);
     let cipher = with_timeout(timeout, handshake).await?;
     let (reads, writes) = (noise::DIALER_FIRST, noise::ACCEPTOR_FIRST);
     Ok(Connection::new(stream, cipher, reads, writes, limit))
@@ -405,7 +413,14 @@ mod tests {
             let (near, far) = zip(noise::dial(&mut near, Protocol::Agent, &key), async {
                 let mut preamble = [0; PREAMBLE_BYTES];
                 far.read_exact(&mut preamble).await.unwrap();
-                noise::accept(&mut far, Protocol::Agent, &key, || ()).await
+                noise::accept(
+                    &mut far,
+                    Protocol::Agent,
+                    false,
+                    std::slice::from_ref(&key),
+                    || (),
+                )
+                .await
             })
             .await;
             (near.unwrap(), far.unwrap())

@@ -4,15 +4,20 @@
 //! rejected, as is a world-readable file. A byte-order mark, blank lines and either style of line ending are tolerated,
 //! because editors add them.
 
+use super::host_key::HostKey;
 use aurora_base::rng::{Rng, secret_bytes};
+use aurora_base::sync::Mutex;
 use aurora_base::{advice, config_file};
+use smol::Async;
 use snow::params::HashChoice;
 use snow::resolvers::{CryptoResolver, DefaultResolver};
 use std::fmt;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
+use std::net::{Shutdown, TcpStream};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Weak};
 use thiserror::Error;
 
 /// Length of a key in bytes.
@@ -32,19 +37,22 @@ const FINGERPRINT_BYTES: usize = 8;
 pub enum KeyKind {
     /// Agents and schedulers.
     Agent,
+    /// Nobody: it identifies one daemon. See [`HostKey`].
+    Host,
     /// The replicas of a log. Never leaves the scheduler hosts.
     Replica,
-    /// A joining host and the schedulers: see [`crate::token`]. Never stored in a file.
+    /// One host and the schedulers: a [join token](crate::token) or a [ticket](crate::keyring).
     Token,
 }
 
 impl KeyKind {
-    const ALL: [Self; 2] = [Self::Agent, Self::Replica];
+    const ALL: [Self; 4] = [Self::Agent, Self::Host, Self::Replica, Self::Token];
 
     /// Returns the first word of a key file.
     const fn header(self) -> &'static str {
         match self {
             Self::Agent => "aurora-agent-key-1",
+            Self::Host => "aurora-host-key-1",
             Self::Replica => "aurora-replica-key-1",
             Self::Token => "aurora-token-1",
         }
@@ -54,6 +62,7 @@ impl KeyKind {
     pub const fn name(self) -> &'static str {
         match self {
             Self::Agent => "agent key",
+            Self::Host => "host key",
             Self::Replica => "replica key",
             Self::Token => "token",
         }
@@ -66,25 +75,64 @@ impl fmt::Display for KeyKind {
     }
 }
 
-/// A key in memory. Never printed, not even by `Debug`.
+/// A key in memory. Never printed, not even by `Debug`. Clones share its value, and so follow a rotation.
 #[derive(Clone)]
 pub struct SecretKey {
     kind: KeyKind,
-    bytes: [u8; KEY_BYTES],
+    value: Arc<Mutex<Value>>,
     /// Sent in the clear before the handshake, if the acceptor has to select one of many keys.
     pub(super) id: Option<u64>,
+    /// The identity that a dialer proves along with this key.
+    pub(super) host: Option<Arc<HostKey>>,
+}
+
+struct Value {
+    bytes: [u8; KEY_BYTES],
+    /// The connections that authenticated with these bytes.
+    streams: Vec<Weak<Async<TcpStream>>>,
 }
 
 impl SecretKey {
     /// Creates a key from raw bytes.
     pub fn from_bytes(kind: KeyKind, bytes: [u8; KEY_BYTES]) -> Self {
-        let id = None;
-        Self { kind, bytes, id }
+        let streams = Vec::new();
+        Self {
+            kind,
+            value: Arc::new(Mutex::new(Value { bytes, streams })),
+            id: None,
+            host: None,
+        }
     }
 
     pub(super) fn with_id(self, id: u64) -> Self {
         let id = Some(id);
         Self { id, ..self }
+    }
+
+    /// Makes a dialer prove that it is `host`. Releases before 0.6.0 close such a connection.
+    #[must_use]
+    pub fn with_host(self, host: Option<Arc<HostKey>>) -> Self {
+        Self { host, ..self }
+    }
+
+    /// Changes the value of all clones, and closes the connections that authenticated with the previous one.
+    pub fn rotate(&self, bytes: [u8; KEY_BYTES]) {
+        let mut value = self.value.lock();
+        if std::mem::replace(&mut value.bytes, bytes) != bytes {
+            for stream in value.streams.drain(..).filter_map(|it| it.upgrade()) {
+                // It may already be closed.
+                drop(stream.get_ref().shutdown(Shutdown::Both));
+            }
+        }
+    }
+
+    /// Closes `stream` at the next rotation. Call this before the handshake reads the key.
+    pub(super) fn bind(&self, stream: &smol::net::TcpStream) {
+        let streams = &mut self.value.lock().streams;
+        if streams.len() == streams.capacity() {
+            streams.retain(|it| it.strong_count() > 0);
+        }
+        streams.push(Arc::downgrade(&stream.clone().into()));
     }
 
     /// Generates a key from the operating system's entropy source.
@@ -100,8 +148,8 @@ impl SecretKey {
     }
 
     /// Returns the raw key bytes.
-    pub fn bytes(&self) -> &[u8; KEY_BYTES] {
-        &self.bytes
+    pub fn bytes(&self) -> [u8; KEY_BYTES] {
+        self.value.lock().bytes
     }
 
     /// Derives a key for the purpose named by `label`, using HMAC-BLAKE2s.
@@ -109,7 +157,7 @@ impl SecretKey {
         let hash = DefaultResolver.resolve_hash(&HashChoice::Blake2s);
         let mut hash = hash.expect("BLAKE2s is available, as the handshake uses it");
         let mut derived = [0; KEY_BYTES];
-        hash.hmac(&self.bytes, label.as_bytes(), &mut derived);
+        hash.hmac(&self.bytes(), label.as_bytes(), &mut derived);
         derived
     }
 
@@ -119,7 +167,7 @@ impl SecretKey {
         let mut hash = hash.expect("BLAKE2s is available, as the handshake uses it");
         let mut digest = [0; 32];
         hash.input(self.kind.header().as_bytes());
-        hash.input(&self.bytes);
+        hash.input(&self.bytes());
         hash.result(&mut digest);
         hex::encode(&digest[..FINGERPRINT_BYTES])
     }
@@ -241,19 +289,42 @@ pub fn save(path: &Path, key: &SecretKey, owner: Option<(u32, u32)>) -> Result<(
     written
 }
 
-/// Writes `key` to a new file.
+/// Atomically replaces or creates a key file. It keeps its owner, and its group if this process may set that.
 ///
 /// # Errors
 ///
-/// The file exists or cannot be written.
-pub fn write_new(temp_path: &Path, key: &SecretKey) -> Result<(), KeyError> {
+/// On an I/O error.
+pub fn replace(path: &Path, key: &SecretKey) -> Result<(), KeyError> {
+    let path = &fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
+    let temp_path = with_suffix(path, &format!("{}.new", Rng::from_os().next_u64()));
+    let replaced = write_new(&temp_path, key).and_then(|()| {
+        if let Ok(old) = fs::metadata(path) {
+            // Only root can give a file away, and the writer can read its own file.
+            drop(chown(&temp_path, None, Some(old.gid())));
+            drop(chown(&temp_path, Some(old.uid()), None));
+        }
+        fs::rename(&temp_path, path).map_err(io_error("replace", path))
+    });
+    replaced.inspect_err(|_| drop(fs::remove_file(&temp_path)))?;
+    sync_parent(path)
+}
+
+/// Appends an extension, and keeps the existing one.
+pub(super) fn with_suffix(path: &Path, extension: &str) -> PathBuf {
+    let mut name = path.components().as_path().as_os_str().to_owned();
+    name.push(format!(".{extension}"));
+    name.into()
+}
+
+/// Writes `key` to a new file.
+fn write_new(temp_path: &Path, key: &SecretKey) -> Result<(), KeyError> {
     let mut file = OpenOptions::new()
         .write(true)
         .create_new(true)
         .mode(KEY_FILE_MODE)
         .open(temp_path)
         .map_err(io_error("create", temp_path))?;
-    let line = format!("{} {}\n", key.kind.header(), hex::encode(key.bytes));
+    let line = format!("{} {}\n", key.kind.header(), hex::encode(key.bytes()));
     // The umask may have removed the group read permission, which the other daemon needs.
     file.set_permissions(fs::Permissions::from_mode(KEY_FILE_MODE))
         .and_then(|()| file.write_all(line.as_bytes()))
@@ -269,6 +340,10 @@ fn publish(temp_path: &Path, path: &Path) -> Result<(), KeyError> {
         },
         _ => io_error("create", path)(error),
     })?;
+    sync_parent(path)
+}
+
+fn sync_parent(path: &Path) -> Result<(), KeyError> {
     let parent = match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent,
         _ => Path::new("."),
@@ -330,7 +405,7 @@ mod tests {
         let path = temp.path().join("key");
         let key = generate_for(&path, KeyKind::Agent, None).unwrap();
         assert_eq!(fs::metadata(&path).unwrap().mode() & 0o777, KEY_FILE_MODE);
-        assert_eq!(load(&path, KeyKind::Agent).unwrap().bytes, key.bytes);
+        assert_eq!(load(&path, KeyKind::Agent).unwrap().bytes(), key.bytes());
         let before = fs::read(&path).unwrap();
         assert!(matches!(
             generate_for(&path, KeyKind::Agent, None),
@@ -399,7 +474,7 @@ mod tests {
         ] {
             fs::write(&path, &text).unwrap();
             let read = load(&path, KeyKind::Agent).unwrap();
-            assert_eq!(read.bytes, key.bytes, "{text:?}");
+            assert_eq!(read.bytes(), key.bytes(), "{text:?}");
         }
     }
 

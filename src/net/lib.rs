@@ -16,9 +16,12 @@
 pub mod compare;
 pub mod frames;
 pub mod gssapi;
+pub mod host_key;
 pub mod http1;
+pub mod keyring;
 pub mod keys;
 pub mod listener;
+pub mod machine;
 pub mod network;
 pub mod noise;
 mod preamble;

@@ -141,7 +141,10 @@ async fn dispatch(
         log::debug!("{peer}: no preamble: {error}");
         return;
     }
-    let route = Protocol::from_preamble(&preamble).and_then(|p| Some((p, routes.get(&p)?)));
+    let for_host = Protocol::from_host_preamble(&preamble);
+    let route = Protocol::from_preamble(&preamble)
+        .or(for_host)
+        .and_then(|p| Some((p, routes.get(&p)?)));
     let Some((protocol, route)) = route else {
         log::debug!("{peer}: unknown protocol");
         if HTTP_METHODS.iter().any(|it| preamble.starts_with(it)) {
@@ -154,6 +157,7 @@ async fn dispatch(
         stream,
         peer,
         protocol,
+        is_host: for_host.is_some(),
         pending,
     };
     match route.try_send(incoming) {
@@ -186,6 +190,7 @@ pub struct Incoming {
     stream: TcpStream,
     peer: SocketAddr,
     protocol: Protocol,
+    is_host: bool,
     pending: PendingSlot,
 }
 
@@ -200,7 +205,7 @@ impl Incoming {
         self.stream.local_addr().ok()
     }
 
-    /// Reads the ID that follows the preamble of [`Protocol::Join`].
+    /// Reads the ID that follows the preamble of [`Protocol::Join`] or [`Protocol::Renew`].
     ///
     /// # Errors
     ///
@@ -224,12 +229,21 @@ impl Incoming {
         key: &SecretKey,
         limit: usize,
     ) -> Result<(Connection, Slot), ConnectionError> {
+        self.handshake_any(std::slice::from_ref(key), limit).await
+    }
+
+    pub(super) async fn handshake_any(
+        self,
+        keys: &[SecretKey],
+        limit: usize,
+    ) -> Result<(Connection, Slot), ConnectionError> {
         let timeout = self.pending.slots.limits.timeout;
         let on_authenticated = || self.pending.set_stage(Stage::Authenticated);
         let handshake = frames::accept(
             self.stream,
             self.protocol,
-            key,
+            self.is_host,
+            keys,
             limit,
             timeout,
             on_authenticated,

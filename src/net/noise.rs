@@ -10,9 +10,11 @@
 //! the new keys. On the wire, every message is a big-endian `u16` length followed by that many bytes. An acceptor that
 //! cannot decrypt the first message replies with length zero, in the clear, and closes. This reveals no more than
 //! closing does, but lets the dialer report the cause.
+//!
+//! A dialer with a host key uses `XNpsk0` instead, whose third message proves that key.
 
 use super::keys::SecretKey;
-use super::preamble::Protocol;
+use super::preamble::{HOST_PREFIX, Protocol};
 use futures_lite::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use snow::{Builder, HandshakeState, StatelessTransportState};
 use std::fmt;
@@ -21,6 +23,7 @@ use std::sync::Arc;
 use thiserror::Error;
 
 const PATTERN: &str = "Noise_NNpsk0_25519_ChaChaPoly_BLAKE2s";
+const HOST_PATTERN: &str = "Noise_XNpsk0_25519_ChaChaPoly_BLAKE2s";
 
 /// Size of the authentication tag.
 pub(crate) const TAG_BYTES: usize = 16;
@@ -28,7 +31,7 @@ pub(crate) const TAG_BYTES: usize = 16;
 /// Maximum size of a record on the wire, excluding its length prefix.
 pub(crate) const RECORD_BYTES_MAX: usize = 65_535;
 
-/// Maximum size of a handshake message. Valid ones have 48 bytes.
+/// Maximum size of a handshake message. Valid ones have up to 64 bytes.
 const HANDSHAKE_BYTES_MAX: usize = 96;
 
 /// The reason why a handshake failed.
@@ -73,6 +76,11 @@ impl fmt::Debug for Cipher {
 pub struct BadRecord(pub u64);
 
 impl Cipher {
+    /// Returns the public host key that the dialer has proven to this acceptor.
+    pub(crate) fn host(&self) -> Option<String> {
+        self.state.get_remote_static().map(hex::encode)
+    }
+
     /// Encrypts `plain` as record number `nonce`, and appends it to `out` with a length prefix.
     ///
     /// # Panics
@@ -134,12 +142,15 @@ pub async fn dial<S: AsyncRead + AsyncWrite + Unpin>(
     key: &SecretKey,
 ) -> Result<Cipher, HandshakeError> {
     let wrong_key = || HandshakeError::WrongKey(key.kind());
-    let mut state = begin(protocol, key, true);
+    let mut state = begin(protocol, key, key.host.is_some(), true);
     let mut message = [0; HANDSHAKE_BYTES_MAX];
     let length = state
         .write_message(&[], &mut message)
         .expect("the first message fits in 96 bytes");
     let mut first = protocol.preamble().to_vec();
+    if key.host.is_some() {
+        first[..HOST_PREFIX.len()].copy_from_slice(HOST_PREFIX);
+    }
     first.extend(key.id.into_iter().flat_map(u64::to_be_bytes));
     push_record(&message[..length], &mut first);
     stream.write_all(&first).await?;
@@ -151,16 +162,26 @@ pub async fn dial<S: AsyncRead + AsyncWrite + Unpin>(
     state
         .read_message(response, &mut [])
         .map_err(|_| wrong_key())?;
-    let cipher = finish(state);
     let mut confirmation = Vec::new();
-    cipher.seal(0, &[], &mut confirmation);
+    if key.host.is_some() {
+        let length = state.write_message(&[], &mut message);
+        push_record(
+            &message[..length.map_err(|_| wrong_key())?],
+            &mut confirmation,
+        );
+    }
+    let cipher = finish(state);
+    if confirmation.is_empty() {
+        cipher.seal(0, &[], &mut confirmation);
+    }
     stream.write_all(&confirmation).await?;
     stream.flush().await?;
     Ok(cipher)
 }
 
 /// Runs the acceptor's side, after the preamble has been read. Calls `on_authenticated` once the first message has been
-/// verified: it may be a replay, but was created with the key. Has no timeout of its own.
+/// verified: it may be a replay, but was created with one of the keys. `is_host` comes from the preamble. Has no timeout
+/// of its own.
 ///
 /// # Errors
 ///
@@ -172,18 +193,22 @@ pub async fn dial<S: AsyncRead + AsyncWrite + Unpin>(
 pub async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
     stream: &mut S,
     protocol: Protocol,
-    key: &SecretKey,
+    is_host: bool,
+    keys: &[SecretKey],
     on_authenticated: impl FnOnce(),
 ) -> Result<Cipher, HandshakeError> {
-    let wrong_key = || HandshakeError::WrongKey(key.kind());
-    let mut state = begin(protocol, key, false);
+    let wrong_key = || HandshakeError::WrongKey(protocol.key_kind());
     let mut message = [0; HANDSHAKE_BYTES_MAX];
     let first = read_short_record(stream, &mut message).await?;
-    if state.read_message(first, &mut []).is_err() {
+    let state = keys.iter().find_map(|key| {
+        let mut state = begin(protocol, key, is_host, false);
+        state.read_message(first, &mut []).ok().map(|_| state)
+    });
+    let Some(mut state) = state else {
         stream.write_all(&[0, 0]).await?;
         stream.flush().await?;
         return Err(wrong_key());
-    }
+    };
     on_authenticated();
     let length = state
         .write_message(&[], &mut message)
@@ -192,8 +217,12 @@ pub async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
     push_record(&message[..length], &mut response);
     stream.write_all(&response).await?;
     stream.flush().await?;
-    let cipher = finish(state);
     let confirmation = read_short_record(stream, &mut message).await?;
+    if is_host {
+        let proven = state.read_message(confirmation, &mut []);
+        return proven.map(|_| finish(state)).map_err(|_| wrong_key());
+    }
+    let cipher = finish(state);
     let mut nothing = Vec::new();
     match cipher.open(0, confirmation, &mut nothing) {
         Ok(()) if nothing.is_empty() => Ok(cipher),
@@ -201,11 +230,17 @@ pub async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
     }
 }
 
-fn begin(protocol: Protocol, key: &SecretKey, dialer: bool) -> HandshakeState {
+fn begin(protocol: Protocol, key: &SecretKey, is_host: bool, dialer: bool) -> HandshakeState {
     assert_eq!(key.kind(), protocol.key_kind(), "key for {protocol:?}");
-    let params = PATTERN.parse().expect("the pattern is well formed");
+    let pattern = if is_host { HOST_PATTERN } else { PATTERN };
+    let params = pattern.parse().expect("the pattern is well formed");
+    let (shared, own) = (key.bytes(), key.host.as_ref().map(|it| it.private()));
     let built = Builder::new(params)
-        .psk(0, key.bytes())
+        .psk(0, &shared)
+        .and_then(|b| match &own {
+            Some(own) => b.local_private_key(own),
+            None => Ok(b),
+        })
         .and_then(|b| b.prologue(protocol.preamble()))
         .and_then(|b| {
             if dialer {
@@ -220,7 +255,7 @@ fn begin(protocol: Protocol, key: &SecretKey, dialer: bool) -> HandshakeState {
 fn finish(state: HandshakeState) -> Cipher {
     let state = state
         .into_stateless_transport_mode()
-        .expect("two messages complete this pattern");
+        .expect("the handshake is complete");
     Cipher {
         state: Arc::new(state),
     }
@@ -283,7 +318,14 @@ mod tests {
     ) -> Result<Cipher, HandshakeError> {
         let mut preamble = [0; PREAMBLE_BYTES];
         stream.read_exact(&mut preamble).await?;
-        accept(&mut stream, protocol, key, || ()).await
+        accept(
+            &mut stream,
+            protocol,
+            false,
+            std::slice::from_ref(key),
+            || (),
+        )
+        .await
     }
 
     type Ends = (
@@ -321,12 +363,13 @@ mod tests {
         // ring provides only the random number generator.
         let resolver = FallbackResolver::new(Box::new(DefaultResolver), Box::new(RingResolver));
         let (key, resolver) = (key(1), Box::new(resolver));
+        let shared = key.bytes();
         let older = Builder::with_resolver(PATTERN.parse().unwrap(), resolver);
-        let older = older.psk(0, key.bytes()).unwrap();
+        let older = older.psk(0, &shared).unwrap();
         let older = older.prologue(Protocol::Agent.preamble()).unwrap();
         let mut ends = [
             older.build_initiator().unwrap(),
-            begin(Protocol::Agent, &key, false),
+            begin(Protocol::Agent, &key, false, false),
         ];
         for (from, to) in [(0, 1), (1, 0)] {
             let mut message = [0; HANDSHAKE_BYTES_MAX];
@@ -379,7 +422,7 @@ mod tests {
             near.read_to_end(&mut Vec::new()).await.ok();
         };
         rt::block_on(zip(talk, async move {
-            accept(&mut far, Protocol::Agent, &key(1), || ()).await
+            accept(&mut far, Protocol::Agent, false, &[key(1)], || ()).await
         }))
         .1
     }
@@ -400,7 +443,7 @@ mod tests {
 
     #[test]
     fn modified_or_replayed_first_message_is_rejected() {
-        let mut state = begin(Protocol::Agent, &key(1), true);
+        let mut state = begin(Protocol::Agent, &key(1), false, true);
         let mut message = [0; HANDSHAKE_BYTES_MAX];
         let length = state.write_message(&[], &mut message).unwrap();
         let mut first = Vec::new();

@@ -5,6 +5,9 @@ use super::keys::KeyKind;
 /// Length of every preamble.
 pub(crate) const PREAMBLE_BYTES: usize = 16;
 
+/// The start of a preamble whose dialer also proves a [host key](crate::host_key), in place of `AURORA1`.
+pub(crate) const HOST_PREFIX: &[u8] = b"AURORA2";
+
 /// Protocols of the port for agents and replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Protocol {
@@ -20,6 +23,8 @@ pub enum Protocol {
     Forward,
     /// A joining host's connection to a scheduler. Uses a [token](crate::token), whose ID follows the preamble.
     Join,
+    /// A request for the keys that a rotation has replaced. Uses a [ticket](crate::keyring), whose ID follows the preamble.
+    Renew,
     /// A connection between replicas of the log. Uses the replica key.
     Replica,
     /// Replication of the content of `Files` between schedulers. Uses the replica key.
@@ -28,13 +33,14 @@ pub enum Protocol {
 
 impl Protocol {
     /// All protocols.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Agent,
         Self::AgentFiles,
         Self::Calls,
         Self::Control,
         Self::Forward,
         Self::Join,
+        Self::Renew,
         Self::Replica,
         Self::ReplicaFiles,
     ];
@@ -48,6 +54,7 @@ impl Protocol {
             Self::Control => b"AURORA1 control\n",
             Self::Forward => b"AURORA1 forward\n",
             Self::Join => b"AURORA1 join   \n",
+            Self::Renew => b"AURORA1 renew  \n",
             Self::Replica => b"AURORA1 replica\n",
             Self::ReplicaFiles => b"AURORA1 rfiles \n",
         }
@@ -58,12 +65,18 @@ impl Protocol {
         Self::ALL.into_iter().find(|p| p.preamble() == bytes)
     }
 
+    /// Returns the protocol with this preamble, if it has the [`HOST_PREFIX`].
+    pub(crate) fn from_host_preamble(bytes: &[u8]) -> Option<Self> {
+        let name = bytes.strip_prefix(HOST_PREFIX)?;
+        Self::ALL.into_iter().find(|p| p.preamble().ends_with(name))
+    }
+
     /// Returns the kind of key that the protocol uses.
     pub(crate) const fn key_kind(self) -> KeyKind {
         match self {
             Self::Agent | Self::AgentFiles | Self::Calls => KeyKind::Agent,
             Self::Control | Self::Forward | Self::Replica | Self::ReplicaFiles => KeyKind::Replica,
-            Self::Join => KeyKind::Token,
+            Self::Join | Self::Renew => KeyKind::Token,
         }
     }
 }

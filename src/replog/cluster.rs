@@ -59,6 +59,8 @@ pub struct MemberInfo {
     pub lag: Option<u64>,
     /// The member's release. Releases before 0.4.0 do not report it.
     pub version: Option<String>,
+    /// The public host key of another member. Releases before 0.6.0 do not report it.
+    pub host_key: Option<String>,
     /// The highest feature level that the member supports.
     pub feature_level: Option<u32>,
     /// The reason why a learner cannot be promoted, other than an even number of voters. Known on the leader, and on a
@@ -210,6 +212,7 @@ fn members(shown: &PublishedState, known: &BTreeMap<ReplicaId, PeerInfo>) -> Vec
             is_reachable: id == me || peer.is_some_and(|it| it.is_connected),
             lag: peer.map(|it| newest.saturating_sub(it.pulse.learned.0)),
             version: profile.map(|it| it.version.to_string()),
+            host_key: peer.and_then(|it| it.host_key.clone()),
             feature_level: peer.map(|it| it.hello.feature_level),
             obstacle: ensemble.obstacles.get(&id).cloned(),
         };

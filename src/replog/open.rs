@@ -20,7 +20,7 @@ use aurora_logstore::evidence::{EvidenceFile, EvidenceOpenError};
 use aurora_logstore::store::{Store, StoreError};
 use aurora_logstore::stored::{Evidence, StoredError};
 use aurora_logstore::wal::{self, WalStore};
-use aurora_net::keys::SecretKey;
+use aurora_net::keyring::Keyring;
 use aurora_net::listener::Incoming;
 use aurora_net::rt::Worker;
 use aurora_paxos::{Incarnation, Member, Options, Position, Recovered, ReplicaId, Status, Timing};
@@ -55,10 +55,8 @@ pub struct LogOptions {
 /// The key and incoming connections for peer and control traffic.
 #[derive(Debug)]
 pub struct NetworkSetup {
-    /// The key shared by all replicas.
-    pub key: SecretKey,
-    /// The path of the key, for error messages.
-    pub key_file: PathBuf,
+    /// The key shared by all replicas, and this replica's own.
+    pub keyring: Arc<Keyring>,
     /// Connections for `Protocol::Replica`.
     pub replicas: Receiver<Incoming>,
     /// Connections for `Protocol::Control`.
@@ -392,15 +390,14 @@ impl OpenContext {
         let mut network = None;
         if let Some(setup) = self.setup.take() {
             let (connected, events, entries) = Network::new(NetworkOptions {
-                key: setup.key.clone(),
-                key_file: setup.key_file,
+                keyring: Arc::clone(&setup.keyring),
                 hello,
                 shared: Arc::clone(&shared),
                 rng: Rng::from_seed(self.boot_rng.next_u64()),
                 worker: self.worker.clone(),
             });
             let control = Control {
-                key: setup.key,
+                key: setup.keyring.key.clone(),
                 commands: self.commands.downgrade(),
                 shared: Arc::clone(&shared),
                 network: connected.clone(),

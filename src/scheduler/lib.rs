@@ -9,6 +9,7 @@ pub mod bundles;
 mod changes;
 pub mod coordinator;
 mod handle;
+pub mod keys;
 mod metrics;
 mod port;
 mod run;

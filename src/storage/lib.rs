@@ -9,6 +9,7 @@ mod alert;
 pub mod backup;
 mod data;
 mod invitation;
+pub mod keys;
 mod op;
 mod query;
 mod removed_hosts;

@@ -3,6 +3,7 @@
 use super::alert::Alert;
 use super::data::DataPin;
 use super::invitation::Invitation;
+use super::keys::{HostKeyRecord, KeyOwner, Rotation};
 use super::removed_hosts::RemovedHost;
 use super::reply::CachedReply;
 use super::secrets::{SecretId, StoredSecret};
@@ -166,6 +167,12 @@ pub enum Op {
         /// The invitation ID.
         id: u64,
     },
+    /// Stores the public key of a daemon.
+    SetHostKey(Arc<HostKeyRecord>),
+    /// Removes the public key of a daemon.
+    RemoveHostKey(KeyOwner),
+    /// Stores the last rotation of the shared keys.
+    SetRotation(Arc<Rotation>),
     /// Stores a problem and the state of its notifications.
     SetAlert(Arc<Alert>),
     /// Removes an alert.
@@ -260,6 +267,9 @@ tagged_enum! {
         49 RemoveAlert { 0 kind, 1 subject } since 5,
         56 AddSecondaryTask { 0 config, 1 instance, 2 task, 3 event } since 6,
         57 HandOver { 0 task } since 6,
+        68 SetHostKey(record) since 6,
+        69 RemoveHostKey(owner) since 6,
+        70 SetRotation(rotation) since 6,
     }
 }
 tagged_struct!(Leader { 0 term, 1 http, 2 agents });

@@ -391,4 +391,6 @@ service! {
     InviteHost(InviteHost) "inviteHost" Admin,
     ListHosts(ListHosts) "listHosts" Open,
     RemoveHost(RemoveHost) "removeHost" Admin,
+    RotateKeys(NoArguments) "rotateKeys" Admin,
+    VerifyKey(VerifyKey) "verifyKey" Admin,
 }

@@ -148,6 +148,7 @@ impl Live {
             address: "localhost:1".into(),
             agents_address: "localhost:2".into(),
             agents_key: None,
+            keys: None,
             max_leading: Duration::from_secs(1_000_000),
             awaits_master: None,
             backups: None,

@@ -117,6 +117,7 @@ fn start(path: &Path) -> (Handle, LogHandle, ShutdownTrigger) {
         address: "here:8081".into(),
         agents_address: "here:8083".into(),
         agents_key: None,
+        keys: None,
         max_leading: Duration::from_secs(86_400),
         awaits_master: None,
         backups: None,

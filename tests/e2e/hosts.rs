@@ -20,7 +20,7 @@ jobs = [service('web'), service('db', data=[Data('pg')]),
         service('guarded', sla_policy=CoordinatorSlaPolicy(coordinator_url='http://127.0.0.1:PORT'))]
 ";
 
-struct Agent(Child);
+pub(crate) struct Agent(pub Child);
 
 impl Drop for Agent {
     fn drop(&mut self) {
@@ -29,7 +29,7 @@ impl Drop for Agent {
     }
 }
 
-fn agent_args(world: &World, host: &str, peer_port: u16) -> Vec<String> {
+pub(crate) fn agent_args(world: &World, host: &str, peer_port: u16) -> Vec<String> {
     let replaced = ["-hostname=", "-observer_port=", "-work_dir=", "-scheduler="];
     let mut args = world.agent_args();
     args.retain(|arg| !replaced.iter().any(|flag| arg.starts_with(flag)));
@@ -48,7 +48,7 @@ fn agent(world: &World, host: &str, peer_port: u16) -> Agent {
 }
 
 /// Runs the client, and checks its exit code and a part of its output.
-fn expect(world: &World, line: &str, code: i32, part: &str) {
+pub(crate) fn expect(world: &World, line: &str, code: i32, part: &str) {
     let output = world.client(&line.split(' ').collect::<Vec<_>>());
     let (status, output) = (output.status.code(), text(&output));
     assert!(
@@ -70,12 +70,12 @@ fn create(world: &World, job: &str, host: &str, tasks: u32) {
     wait_for(world, host, "/agent/tasks", &tasks.into());
 }
 
-fn list(world: &World) -> Vec<Value> {
+pub(crate) fn list(world: &World) -> Vec<Value> {
     let output = world.client(&["host", "list", "--json"]);
     serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{}", text(&output)))
 }
 
-fn wait_for(world: &World, host: &str, pointer: &str, value: &Value) {
+pub(crate) fn wait_for(world: &World, host: &str, pointer: &str, value: &Value) {
     wait(&format!("{pointer} of {host} to be {value}"), || {
         let hosts = list(world);
         let found = hosts.iter().find(|it| it["host"] == host);

@@ -30,6 +30,7 @@ mod forward;
 mod growth;
 mod health;
 mod host_faults;
+mod host_keys;
 mod hosts;
 mod https;
 mod image_jobs;

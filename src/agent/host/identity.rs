@@ -1,4 +1,4 @@
-//! The agent's ID and the highest leader term it has accepted, as stored in the work directory.
+//! The agent's ID, its host key and the highest leader term it has accepted, as stored in the work directory.
 
 use super::error::HostError;
 use aurora_base::durable;
@@ -6,12 +6,16 @@ use aurora_base::frame;
 use aurora_base::missing::MissingOk;
 use aurora_base::rng::Rng;
 use aurora_model::AgentId;
+use aurora_net::host_key::HostKey;
+use aurora_net::keys::KeyError;
+use aurora_net::machine;
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
 const AGENT_ID: &str = "agent_id";
+const HOST_KEY: &str = "host.key";
 const FENCE: &str = "fence";
 const FENCE_BYTES_MAX: usize = 64;
 
@@ -28,9 +32,18 @@ pub(super) fn file_error(path: &Path) -> impl Fn(io::Error) -> HostError + '_ {
     }
 }
 
-/// Reads the agent's ID, generating it on first use.
-pub(super) fn open_agent_id(work_dir: &Path) -> Result<AgentId, HostError> {
+/// Reads the agent's ID, generating it on first use and in a copy of the work directory on another machine.
+pub(super) fn open_agent_id(work_dir: &Path, host: &str) -> Result<AgentId, HostError> {
     let path = work_dir.join(AGENT_ID);
+    let claimed = machine::claim(work_dir, "machine", host, &[HOST_KEY, AGENT_ID]);
+    if let Some(differences) = claimed.map_err(file_error(work_dir))? {
+        log::warn!(
+            "{} was copied from another machine ({differences} changed), so this agent is a new host without the \
+             original's tasks and data pins. If this machine replaces the original, stop the agent and rename \
+             {AGENT_ID}.original and {HOST_KEY}.original back",
+            work_dir.display()
+        );
+    }
     if let Some(bytes) = fs::read(&path).missing_ok().map_err(file_error(&path))? {
         let text = String::from_utf8(bytes).unwrap_or_default();
         let text = text.trim();
@@ -40,10 +53,30 @@ pub(super) fn open_agent_id(work_dir: &Path) -> Result<AgentId, HostError> {
         }
         return Ok(AgentId::new(text));
     }
+    // Two agents must never share a key.
+    clear_host_key(work_dir)?;
     let id = Rng::from_os().uuid();
     let bytes = format!("{id}\n").into_bytes();
     durable::write(work_dir, AGENT_ID, &bytes).map_err(file_error(&path))?;
     Ok(AgentId::new(&id))
+}
+
+/// Reads the agent's own key, generating it on first use.
+pub(crate) fn open_host_key(work_dir: &Path) -> Result<HostKey, KeyError> {
+    HostKey::open(&work_dir.join(HOST_KEY))
+}
+
+/// Makes a stopped agent generate a new host key.
+///
+/// # Errors
+///
+/// The file cannot be removed.
+pub fn clear_host_key(work_dir: &Path) -> Result<(), HostError> {
+    let path = work_dir.join(HOST_KEY);
+    fs::remove_file(&path)
+        .missing_ok()
+        .map(drop)
+        .map_err(file_error(&path))
 }
 
 /// The ID of the agent in `work_dir`, if one has run there.

@@ -138,7 +138,7 @@ impl Shared {
         let tasks_dir = work_dir.join("tasks");
         create_directory(&tasks_dir, 0o711)?;
         durable::sync_directory(&work_dir).map_err(file_error(&work_dir))?;
-        let agent_id = identity::open_agent_id(&work_dir)?;
+        let agent_id = identity::open_agent_id(&work_dir, &config.hostname)?;
         let ended = EndedLog::open(&work_dir).map_err(file_error(&work_dir))?;
         let term = identity::read_fence(&work_dir)?;
         let is_root = nix::unistd::Uid::effective().is_root();

@@ -14,12 +14,14 @@ use aurora_base::rng::Rng;
 use aurora_model::ReadPolicy;
 use aurora_net::Protocol;
 use aurora_net::frames::{self, Connection, ConnectionError};
-use aurora_net::keys::SecretKey;
+use aurora_net::keyring::Renewal;
+use aurora_net::keys::{KeyKind, SecretKey};
 use aurora_net::noise::HandshakeError;
 use aurora_net::rt;
 use aurora_protocol::agent::{
     AgentMessage, MESSAGE_BYTES_MAX, Membership, SchedulerMessage, Version,
 };
+use aurora_protocol::routes::RouteTable;
 use futures_lite::FutureExt;
 use smol::net::TcpStream;
 use std::sync::Arc;
@@ -41,6 +43,8 @@ pub(super) struct LeaderConnection {
     pub(super) membership: Option<Membership>,
     /// Whether it leads another cluster, in which the agent is only a guest: see [`super::search`].
     pub(super) is_guest: bool,
+    /// Whether it supports host keys.
+    pub(super) proves_host: bool,
     pub(super) connection: Connection,
     pub(super) version: Version,
     /// The offer that was sent to it.
@@ -151,7 +155,7 @@ impl<R: TaskRunner> Dialer<R> {
         has_waited: &mut bool,
     ) -> Result<LeaderConnection, LinkError> {
         let timeout = self.config.timing.connect;
-        let mut connection = self.connect().await?;
+        let (mut connection, proves_host) = self.connect().await?;
         let sent_offer = self.status.offering();
         let frames = hello(&self.runner, &self.config, &sent_offer).greeting(version);
         let (Some(frames), Some(beat)) = (frames, AgentMessage::Heartbeat.encode(version)) else {
@@ -182,10 +186,7 @@ impl<R: TaskRunner> Dialer<R> {
                 }
             };
             match SchedulerMessage::decode(&bytes)? {
-                SchedulerMessage::Heartbeat => {
-                    *has_waited = true;
-                    missed_heartbeats = 0;
-                }
+                SchedulerMessage::Heartbeat => (*has_waited, missed_heartbeats) = (true, 0),
                 SchedulerMessage::Reject { leader, reason } => {
                     self.report_rejection(&reason, leader, membership.as_ref())
                         .await;
@@ -209,6 +210,7 @@ impl<R: TaskRunner> Dialer<R> {
                         read_policy,
                         membership,
                         is_guest: false,
+                        proves_host,
                         connection,
                         version,
                         sent_offer,
@@ -221,20 +223,56 @@ impl<R: TaskRunner> Dialer<R> {
         }
     }
 
-    async fn connect(&self) -> Result<Connection, LinkError> {
-        let (keys, file_error) = self.config.key.candidates();
-        let wrong_key = HandshakeError::WrongKey(aurora_net::keys::KeyKind::Agent);
-        for key in keys {
-            match self.connect_with(&key).await {
-                Ok(connection) => {
-                    self.config.key.set_accepted(key);
-                    return Ok(connection);
+    /// Also returns whether the connection proves the host key.
+    async fn connect(&self) -> Result<(Connection, bool), LinkError> {
+        use HandshakeError::{Closed, Io, WrongKey};
+        loop {
+            let (keys, file_error) = self.config.key.candidates();
+            for key in keys {
+                let host = self.config.key.host();
+                let mut proves_host = host.is_some();
+                let mut connected = self.connect_with(&key.clone().with_host(host)).await;
+                // An older scheduler does not know the preamble.
+                if proves_host
+                    && matches!(connected, Err(ConnectionError::Handshake(Closed | Io(_))))
+                {
+                    (connected, proves_host) = (self.connect_with(&key).await, false);
                 }
-                Err(ConnectionError::Handshake(HandshakeError::WrongKey(_))) => {}
-                Err(error) => return Err(error.into()),
+                match connected {
+                    Ok(connection) => {
+                        self.config.key.set_accepted(key);
+                        return Ok((connection, proves_host));
+                    }
+                    Err(ConnectionError::Handshake(WrongKey(_))) => {}
+                    Err(error) => return Err(error.into()),
+                }
+            }
+            match self.config.key.renew(&self.scheduler).await {
+                Renewal::Agent { .. } => {}
+                Renewal::Removed => return Err(self.leave().await),
+                Renewal::Unknown | Renewal::Replica(_) => {
+                    let wrong_key = ConnectionError::from(WrongKey(KeyKind::Agent));
+                    return Err(file_error.map_or(wrong_key.into(), LinkError::Key));
+                }
             }
         }
-        Err(file_error.map_or(ConnectionError::from(wrong_key).into(), LinkError::Key))
+    }
+
+    /// Stops the tasks of a removed host, which run elsewhere by now, and closes its exposed ports.
+    async fn leave(&self) -> LinkError {
+        if self.status.scheduler().is_none() {
+            self.status.routing.set_table(RouteTable::default());
+            for report in self
+                .runner
+                .reports()
+                .iter()
+                .filter(|it| !it.state.is_terminal())
+            {
+                // An unknown task has already ended.
+                drop(self.runner.kill(&report.task).await);
+            }
+        }
+        LinkError::Removed
     }
 
     async fn connect_with(&self, key: &SecretKey) -> Result<Connection, ConnectionError> {

@@ -302,6 +302,9 @@ async fn serve_forever<R: TaskRunner>(
         if let Some(policy) = welcomed.read_policy.filter(|_| !welcomed.is_guest) {
             status.read_policy.set(policy).await;
         }
+        let membership = welcomed.membership.as_ref().filter(|_| !welcomed.is_guest);
+        let ticket = membership.and_then(|it| it.ticket.clone());
+        config.key.set_leader(welcomed.proves_host, ticket).await;
         log::info!("connected to scheduler {scheduler}, which leads in term {term}");
         status.set(Some(&scheduler));
         let sent_offer = welcomed.sent_offer.clone();

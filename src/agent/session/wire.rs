@@ -30,6 +30,8 @@ pub(super) enum LinkError {
     Proto(#[from] ProtoError),
     #[error("{0}")]
     Rejected(String),
+    #[error("this host was removed from the cluster; 'aurora host join' adds it again")]
+    Removed,
     #[error("unexpected {0}")]
     Unexpected(&'static str),
     #[error("timed out sending")]

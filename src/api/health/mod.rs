@@ -7,6 +7,7 @@
 mod cluster;
 mod instances;
 mod jobs;
+pub(crate) mod keys;
 mod message;
 mod outcomes;
 pub(crate) mod ports;
@@ -163,6 +164,7 @@ pub struct Evaluation {
 pub fn evaluate(facts: &Facts<'_>) -> Evaluation {
     let mut findings = cluster::findings(facts);
     findings.extend(jobs::findings(facts));
+    findings.extend(keys::findings(facts));
     // Otherwise the operator has left them open, which is worth only a note.
     if facts.view.closes_task_ports {
         findings.extend(ports::open_ports(facts.tables, facts.view));
@@ -185,6 +187,8 @@ fn is_unknown(facts: &Facts<'_>, (kind, subject): &ProblemKey) -> bool {
         }
         K::CrashLoop | K::InstancesMissing | K::PortBlocked | K::VersionSkew => is_new_leader,
         K::NotificationFailed | K::PortOpen | K::SharedMemoryAtRisk => is_new_leader,
+        K::DuplicateHost => is_new_leader,
+        K::KeysNotRevoked | K::KeyNotSaved => false,
         K::NoLeader | K::QuorumAtRisk | K::MemberDown | K::HostDown | K::BackupStale => false,
         K::CronFailed | K::CronMissed | K::RunFailed | K::Rollback => false,
     }

@@ -1,15 +1,17 @@
 //! Methods that list and remove hosts. A host is a member of the log, an agent, or both under one name.
 
 mod draining;
+mod keys;
 pub(super) mod merge;
 
 use super::respond::{self, Handled, ReadResult, Rejection};
 use super::{Api, Origin, Outcome};
 use aurora_base::address::HostPort;
 use aurora_base::{clock, version};
-use aurora_engine::command::{AdminCommand, Command, HostRemoval};
+use aurora_engine::command::{AdminCommand, Command, HostRemoval, KeyCommand};
 use aurora_engine::view::{AgentView, Lifecycle, View};
 use aurora_model::{AgentState, HostAttributes, Resources};
+use aurora_storage::keys::KeyState;
 use aurora_storage::{AgentLoad, RemovedHost, Tables};
 use aurora_thrift::api::{
     AgentConnection, AgentSummary, HostResources, HostSummary, ListHosts, ListHostsResult,
@@ -205,10 +207,14 @@ impl Api {
     pub(super) async fn remove_host(&self, origin: Origin<'_>, args: RemoveHost) -> Handled {
         let name = respond::required(args.host, "host")?;
         let tables = self.scheduler.read().await?;
-        let hosts = merge::merge(&tables, self.log_members());
+        let mut hosts = merge::merge(&tables, self.log_members());
+        hosts.extend(key_holder(&tables, &name));
         let Some(host) = hosts.iter().find(|it| it.is_named(&name)) else {
             removal_record(&tables, &name).ok_or_else(|| unknown_host(&tables, &hosts, &name))?;
-            return Ok(respond::with(ResponseCode::Ok, [format!("{name} is removed.")]).into());
+            let notes = [format!("{name} is removed.")]
+                .into_iter()
+                .chain(self.revoke_keys().await?);
+            return Ok(respond::with(ResponseCode::Ok, notes).into());
         };
         let removal = HostRemoval {
             forget_data: args.forget_data,
@@ -230,6 +236,12 @@ impl Api {
                 self.submit(origin, command.clone()).await?;
             }
             let address = member.address.as_deref().unwrap_or_default();
+            if self.key_keeper().is_ok() {
+                // ORDER: afterwards, nothing may be left that connects the host with its scheduler.
+                let (address, host) = (address.to_owned(), host.name.clone());
+                let leave = AdminCommand::Keys(KeyCommand::Leave { address, host });
+                self.submit(origin, Command::Admin(leave)).await?;
+            }
             notes.push(members.remove(address).await.map_err(|error| match error {
                 MemberRemovalError::Rejected(reason) => {
                     respond::invalid(format!("The quorum needs its scheduler: {reason}"))
@@ -247,7 +259,10 @@ impl Api {
         let mut outcome = self.submit(origin, command).await?;
         let is_ok = outcome.is_ok();
         if let Outcome::Response(response) = &mut outcome {
-            notes.extend(is_ok.then(|| format!("{} is removed.", host.name)));
+            if is_ok {
+                notes.push(format!("{} is removed.", host.name));
+                notes.extend(self.revoke_keys().await?);
+            }
             let details = notes
                 .into_iter()
                 .map(Some)
@@ -256,4 +271,15 @@ impl Api {
         }
         Ok(outcome)
     }
+}
+
+/// A scheduler that is no longer listed may still hold the keys.
+fn key_holder<'a>(tables: &Tables, name: &str) -> Option<Host<'a>> {
+    let mut keys = tables.keys().all();
+    let found = keys.find(|it| it.host == name && it.state == KeyState::Active)?;
+    Some(Host {
+        name: found.host.clone(),
+        member: None,
+        record: None,
+    })
 }

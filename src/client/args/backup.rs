@@ -22,6 +22,7 @@ pub(crate) struct Backup {
 pub(crate) enum BackupVerb {
     Save(BackupSave),
     Verify(BackupVerify),
+    VerifyKey(BackupVerifyKey),
     Restore(BackupRestore),
 }
 
@@ -52,6 +53,22 @@ pub(crate) struct BackupVerify {
     /// the backup file
     #[argh(positional, arg_name = "file")]
     pub file: PathBuf,
+}
+
+/// Check that a copy of replica.key decrypts the secrets in new backups.
+#[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
+#[argh(
+    subcommand,
+    name = "verify-key",
+    example = "aurora backup verify-key replica.key"
+)]
+pub(crate) struct BackupVerifyKey {
+    /// the copy; only its fingerprint is sent
+    #[argh(positional, arg_name = "file")]
+    pub file: PathBuf,
+    /// the cluster, if several are configured
+    #[argh(option, arg_name = "name")]
+    pub cluster: Option<String>,
 }
 
 /// Replace the cluster state with a backup file.

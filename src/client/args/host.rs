@@ -27,6 +27,7 @@ pub(crate) enum HostVerb {
     Drain(HostDrain),
     Activate(HostActivate),
     Remove(HostRemove),
+    RotateKeys(HostRotateKeys),
 }
 
 /// Print the command that joins a new host to the cluster.
@@ -126,6 +127,15 @@ pub(crate) struct HostRemove {
     /// forget the data pinned to the host; its instances start elsewhere with empty directories
     #[argh(switch)]
     pub forget_data: bool,
+    /// the cluster, if several are configured
+    #[argh(option, arg_name = "name")]
+    pub cluster: Option<String>,
+}
+
+/// Replace the keys that the hosts share, and encrypt the secrets again.
+#[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
+#[argh(subcommand, name = "rotate-keys", example = "aurora host rotate-keys")]
+pub(crate) struct HostRotateKeys {
     /// the cluster, if several are configured
     #[argh(option, arg_name = "name")]
     pub cluster: Option<String>,

@@ -35,6 +35,9 @@ pub(crate) fn run(session: &mut Session<'_, '_>, verb: &BackupVerb) -> Outcome {
             describe(session.ctx, &args.file, "is intact", &verified);
             session.ctx.print(NOT_INCLUDED);
         }
+        BackupVerb::VerifyKey(args) => {
+            return host::verify_key(session, &args.file, args.cluster.as_ref());
+        }
         BackupVerb::Restore(args) => restore(session, args)?,
     }
     Ok(Exit::Ok)

@@ -34,7 +34,6 @@ use aurora_replog::{FILES_DIRECTORY, LogOptions, Peers};
 use aurora_scheduler::AgentsKey;
 use aurora_scheduler::backups::{BackupDirectory, BackupOptions};
 use aurora_scheduler::bundles::BundleOptions;
-use aurora_storage::secrets::SecretCipher;
 use log::LevelFilter;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -113,10 +112,6 @@ impl SchedulerPlan {
         let access = access(flags)?;
         warnings.extend(warning(&access, http));
         let mut engine = engine_options(flags, &hostname, executor, tiers.clone())?;
-        let derived = replica_key
-            .as_ref()
-            .map(|(key, _)| key.derive(SecretCipher::KEY_LABEL));
-        engine.secret_cipher = derived.map(|key| SecretCipher::new(&key).into());
         let mut api = api_config(flags, tiers)?;
         let mesos = mesos_plan(flags, &hostname, &mut engine, &mut api, &mut warnings)?;
         warnings.extend(match mesos {

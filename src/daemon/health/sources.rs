@@ -42,7 +42,7 @@ impl Sources {
             log: log.clone(),
             cluster: plan.cluster.clone(),
             members: Arc::new(crate::daemon::cluster_source::LogCluster::new(
-                log, scheduler,
+                log, scheduler, None,
             )),
             backups: backups.clone(),
             backup_interval: plan.health.backup_interval,

@@ -164,7 +164,9 @@ impl Installation {
         let log = self.log_path()?;
         let (flag, default) = match kind {
             KeyKind::Replica => ("replica_key_file", log_tool::replica_key_beside(&log)),
-            KeyKind::Agent | KeyKind::Token => ("agent_key_file", log_tool::agent_key_beside(&log)),
+            KeyKind::Agent | KeyKind::Host | KeyKind::Token => {
+                ("agent_key_file", log_tool::agent_key_beside(&log))
+            }
         };
         Some(
             self.scheduler

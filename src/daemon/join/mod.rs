@@ -199,6 +199,13 @@ fn stop_and_reset(
     if !is_same_cluster {
         aurora_agent::host::clear_fence(&work_dir).map_err(|error| error.to_string())?;
     }
+    // Copies of a removed host's keys must stay useless.
+    if cluster.has_removed_host {
+        aurora_agent::host::clear_host_key(&work_dir).map_err(|error| error.to_string())?;
+    }
+    if let Some(path) = local.log_path().filter(|_| action != LogAction::Keep) {
+        aurora_net::keyring::Keyring::reset(&path);
+    }
     if let Some(path) = local.log_path().filter(|_| action == LogAction::SetAside) {
         let aside = aurora_replog::offline::set_aside(&path);
         let aside = aside.map_err(io_error("set aside the log in", &path))?;

@@ -72,7 +72,8 @@ pub(super) fn until_healthy(
             }
             Err(CallError::WrongToken(address)) => {
                 return Err(format!(
-                    "{address} rejected this host's agent key; join again with a new token"
+                    "{address} rejected this host's agent key, as it does after 'aurora host remove'; join again \
+                     with a new token"
                 ));
             }
             Err(error) => (format!("the cluster ({error})"), AGENT),

@@ -34,6 +34,7 @@ pub struct TaskCalls(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     key: SecretKey,
+    cluster: std::sync::OnceLock<Arc<dyn super::ClusterSource>>,
     agents: Mutex<Agents>,
     handshake_errors: Throttle,
 }
@@ -63,6 +64,8 @@ enum LinkError {
     Unknown(#[from] DecodeError),
     #[error("unexpected message")]
     Unexpected,
+    #[error("it lacks the host key of agent {0}")]
+    Impostor(AgentId),
 }
 
 impl TaskCalls {
@@ -70,6 +73,7 @@ impl TaskCalls {
     pub fn start(key: SecretKey, incoming: Receiver<Incoming>, shutdown: Shutdown) -> Self {
         let calls = Self(Arc::new(Shared {
             key,
+            cluster: std::sync::OnceLock::new(),
             agents: Mutex::default(),
             handshake_errors: Throttle::new(Duration::from_secs(10)),
         }));
@@ -85,6 +89,11 @@ impl TaskCalls {
         };
         rt::spawn("task calls", accepting).detach();
         calls
+    }
+
+    /// Makes agents prove the keys that `source` has recorded.
+    pub fn follow_cluster(&self, source: Arc<dyn super::ClusterSource>) {
+        self.0.cluster.get_or_init(|| source);
     }
 
     /// Relays a call and waits up to `limit` for the response.
@@ -147,6 +156,7 @@ impl TaskCalls {
     }
 
     async fn run(&self, connection: Connection) -> Result<(), LinkError> {
+        let proven = connection.host();
         let Connection {
             mut reader,
             writer,
@@ -156,6 +166,14 @@ impl TaskCalls {
             return Err(LinkError::Unexpected);
         };
         let agent = AgentId::new(&agent);
+        if self
+            .0
+            .cluster
+            .get()
+            .is_some_and(|it| !it.permits(&agent, proven.as_deref()))
+        {
+            return Err(LinkError::Impostor(agent));
+        }
         let (outbox, calls) = async_channel::bounded(OUTBOX);
         let pending = PendingCalls::default();
         let _closing = pending.closing();

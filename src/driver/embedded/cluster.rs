@@ -1,6 +1,6 @@
 //! The cluster membership that is reported to agents.
 
-use aurora_model::AgentId;
+use aurora_model::{AgentId, SecretValue};
 use aurora_net::rt::Notified;
 use aurora_protocol::agent::{Hello, Membership};
 use std::collections::BTreeSet;
@@ -8,7 +8,7 @@ use std::fmt;
 use std::sync::Arc;
 
 /// The driver's source of membership. Its methods must not block.
-pub trait ClusterSource: Send + Sync + 'static {
+pub trait ClusterSource: fmt::Debug + Send + Sync + 'static {
     /// Returns the current membership, without the agent-specific fields.
     fn membership(&self) -> Membership;
 
@@ -23,6 +23,19 @@ pub trait ClusterSource: Send + Sync + 'static {
 
     /// Whether the log has a record of this agent.
     fn knows(&self, agent: &AgentId, host: &str) -> bool;
+
+    /// Whether a peer that has proven this public key may act as `agent`.
+    fn permits(&self, _agent: &AgentId, _proven: Option<&str>) -> bool {
+        true
+    }
+
+    /// Returns the [ticket](Membership::ticket) for a public key.
+    fn ticket(&self, _public: &str) -> Option<SecretValue> {
+        None
+    }
+
+    /// Reports the key of an agent that has registered, and has therefore stored its ticket.
+    fn present(&self, _agent: &AgentId, _host: &str, _proven: Option<&str>) {}
 }
 
 /// A snapshot of the membership.

@@ -100,15 +100,24 @@ struct AcceptedAgent {
 }
 
 /// Tracks which membership an agent has received.
-#[derive(Default)]
 struct MembershipFeed {
+    /// The public key that the agent has proven.
+    proven: Option<String>,
     sent: Option<Membership>,
 }
 
 impl MembershipFeed {
     /// Returns the message to send if the membership has changed.
     fn poll(&mut self, shared: &Shared, hello: &Hello) -> Option<SchedulerMessage> {
-        let current = shared.registry.membership_for(hello);
+        let ticket = shared
+            .cluster
+            .get()
+            .zip(self.proven.as_ref())
+            .and_then(|(it, key)| it.ticket(key));
+        let current = shared
+            .registry
+            .membership_for(hello)
+            .map(|it| Membership { ticket, ..it });
         let changed = current.filter(|it| self.sent.as_ref() != Some(it))?;
         self.sent = Some(changed.clone());
         Some(SchedulerMessage::Membership(Box::new(changed)))
@@ -126,15 +135,24 @@ async fn greet(
 ) -> Result<Option<AcceptedAgent>, LinkError> {
     let timeout = shared.options.timeout;
     let (hello, version) = receive_hello(&mut connection.reader, timeout).await?;
-    let (mut notified, mut membership) = (None, MembershipFeed::default());
+    let (mut notified, proven) = (None, connection.host());
+    let mut membership = MembershipFeed { proven, sent: None };
     loop {
         // ORDER: subscribe before the admission check, so that no change is missed.
         let changes = shared.registry.changes();
+        let proven = membership.proven.as_deref();
+        let is_genuine = shared
+            .cluster
+            .get()
+            .is_none_or(|it| it.permits(&hello.agent, proven));
         let admitted = shared.registry.admit(&hello, shared.options.agent_timeout);
+        let admitted =
+            admitted.and_then(|term| is_genuine.then_some(term).ok_or_else(|| impostor(&hello)));
         // A copy of an agent must not take over the address of the original.
-        if !admitted
-            .as_ref()
-            .is_err_and(|rejection| rejection.needs_attention)
+        if is_genuine
+            && !admitted
+                .as_ref()
+                .is_err_and(|rejection| rejection.needs_attention)
         {
             shared.registry.set_address(&hello.agent, peer);
         }
@@ -169,6 +187,19 @@ async fn greet(
             send(&mut connection.writer, &response, version, timeout).await?;
         }
         wait_for_change(connection, &changes, version, timeout).await?;
+    }
+}
+
+fn impostor(hello: &Hello) -> Rejection {
+    Rejection {
+        reason: format!(
+            "agent {} on {} does not have the host key that the cluster has recorded for it; run release 0.6.0 or \
+             later with the original file 'host.key' in its work directory, or remove the file 'agent_id' there to \
+             make it a new host",
+            hello.agent, hello.host
+        ),
+        leader: None,
+        needs_attention: true,
     }
 }
 
@@ -267,7 +298,7 @@ async fn serve_agent(
         writer,
         hangup,
     } = connection;
-    let agent = &hello.agent;
+    let (agent, host) = (&hello.agent, &hello.host);
     let (outbox, orders) = rt::queue(term.orders);
     let supports_routes = hello.profile.capabilities.has(Capability::Runtime);
     let link = Link {
@@ -280,22 +311,14 @@ async fn serve_agent(
     let number = match register(shared, &mut reader, hello, term, &link).await {
         Ok(number) => number,
         Err(LinkError::Connection(ConnectionError::Closed) | LinkError::Replaced) => {
-            log::debug!(
-                "agent {agent} on {} disconnected before registering",
-                hello.host
-            );
-            return;
+            return log::debug!("agent {agent} on {host} disconnected before registering");
         }
-        Err(error) => {
-            log::warn!("agent {agent} on {}: {error}", hello.host);
-            return;
-        }
+        Err(error) => return log::warn!("agent {agent} on {host}: {error}"),
     };
-    log::info!(
-        "agent {agent} on {} connected from {}",
-        hello.host,
-        link.peer
-    );
+    log::info!("agent {agent} on {host} connected from {peer}");
+    if let Some(cluster) = shared.cluster.get() {
+        cluster.present(agent, &hello.host, membership.proven.as_deref());
+    }
     if shared.usage.get().is_some() {
         shared.registry.request_usage(Some(agent));
     }

@@ -77,6 +77,7 @@ struct Shared {
     /// Throttles log messages about rejected agents.
     rejections: Throttle,
     usage: OnceLock<Arc<dyn UsageSink>>,
+    cluster: OnceLock<Arc<dyn ClusterSource>>,
 }
 
 /// The driver for Aurora's own agents. Cheap to clone; clones share the same state.
@@ -107,6 +108,7 @@ impl EmbeddedDriver {
             handshake_errors: Throttle::new(Duration::from_secs(10)),
             rejections: Throttle::new(Duration::from_secs(10)),
             usage: OnceLock::new(),
+            cluster: OnceLock::new(),
         });
         let accepting = accept_agents(Arc::clone(&shared), incoming, shutdown);
         rt::spawn("agent-connections", accepting).detach();
@@ -116,6 +118,7 @@ impl EmbeddedDriver {
     /// Reports the membership from `source` to agents, until `shutdown`.
     pub fn follow_cluster(&self, source: Arc<dyn ClusterSource>, shutdown: Shutdown) {
         let shared = Arc::clone(&self.shared);
+        shared.cluster.get_or_init(|| Arc::clone(&source));
         shared
             .registry
             .set_cluster(ClusterState::read(Arc::clone(&source)));

@@ -1,6 +1,7 @@
 //! Operator commands.
 
 use aurora_model::{AgentId, ProblemKey, Quota, ScheduleStatus, ScheduledTask, SlaPolicy, TaskId};
+use aurora_storage::keys::{HostKeyRecord, KeyOwner, Rotation};
 use aurora_storage::{Alert, Invitation, InvitationClaim, Tables, TaskQuery};
 use std::collections::BTreeSet;
 use std::fmt;
@@ -41,6 +42,8 @@ pub enum AdminCommand {
     },
     /// Stores an invitation for a new host.
     Invite(Invitation),
+    /// Changes the keys of hosts.
+    Keys(KeyCommand),
     /// Deletes terminal tasks.
     PruneTasks {
         /// Selects the tasks. Must not include active states.
@@ -98,6 +101,33 @@ pub struct HostRemoval {
     pub forget_data: bool,
     /// The requesting user.
     pub user: String,
+}
+
+/// A change to the keys of hosts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum KeyCommand {
+    /// Records the keys that daemons have presented.
+    Record(Vec<HostKeyRecord>),
+    /// Announces the removal of a member, whose key is revoked once it has left the log.
+    Leave {
+        /// Its peer address.
+        address: String,
+        /// The name of its host.
+        host: String,
+    },
+    /// Replaces the shared keys, and encrypts the secrets again.
+    Rotate {
+        /// The rotation that this one follows.
+        after: Option<Arc<Rotation>>,
+        /// The new keys.
+        rotation: Arc<Rotation>,
+        /// The fingerprint of the new agent key; `None` on Mesos.
+        agent_key: Option<String>,
+        /// The leaving daemons that do not get the new keys.
+        revoked: Vec<KeyOwner>,
+    },
+    /// Records that an operator has a copy of the replica key with this fingerprint.
+    ConfirmSaved(String),
 }
 
 /// The tables of a backup that is to be restored.

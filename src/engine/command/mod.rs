@@ -6,7 +6,8 @@ mod job;
 mod update;
 
 pub use admin::{
-    AdminCommand, AlertChanges, HostRemoval, Restored, SlaDecision, SlaReply, SlaRequest,
+    AdminCommand, AlertChanges, HostRemoval, KeyCommand, Restored, SlaDecision, SlaReply,
+    SlaRequest,
 };
 pub use data::DataCommand;
 pub use job::{DeployCommand, JobAction, JobCommand};

@@ -17,6 +17,8 @@ pub struct Membership {
     pub knows_agent: bool,
     /// Whether an operator has removed the agent's host.
     pub is_agent_removed: bool,
+    /// For an agent that has proven a host key, the ticket with which it renews the agent key after a rotation.
+    pub ticket: Option<aurora_model::SecretValue>,
 }
 
 impl Membership {
@@ -25,5 +27,5 @@ impl Membership {
 }
 
 tagged_struct! {
-    Membership { 0 cluster, 1 addresses, 2 sender, 3 is_blank, 4 knows_agent, 5 is_agent_removed }
+    Membership { 0 cluster, 1 addresses, 2 sender, 3 is_blank, 4 knows_agent, 5 is_agent_removed, 6 ticket }
 }

@@ -9,6 +9,7 @@ use aurora_base::clock;
 use aurora_base::rng::Rng;
 use aurora_net::Protocol;
 use aurora_net::frames::{self, Connection, ConnectionError};
+use aurora_net::keyring::Renewal;
 use aurora_net::listener::Incoming;
 use aurora_net::noise::HandshakeError;
 use aurora_net::rt;
@@ -58,6 +59,7 @@ pub(super) async fn keep_connected(inner: Arc<Inner>, address: Arc<str>, mut rng
     let mut logged_at = None;
     loop {
         inner.until_missing(&address).await;
+        let used = inner.keyring.key.bytes();
         match dial(&inner, &address).await {
             Ok(id) => {
                 // Wait by ID, since `address` may be an alias of the one that the peer advertises.
@@ -70,10 +72,26 @@ pub(super) async fn keep_connected(inner: Arc<Inner>, address: Arc<str>, mut rng
                 return;
             }
             Err(error) => {
+                let renewal = match &error {
+                    DialError::Connection(ConnectionError::Handshake(
+                        HandshakeError::WrongKey(_),
+                    )) => inner.keyring.renew(&address).await,
+                    _ => Renewal::Unknown,
+                };
+                if inner.keyring.key.bytes() != used {
+                    delay = Duration::ZERO;
+                    continue;
+                }
                 let now = clock::now();
                 if logged_at.is_none_or(|logged_at| now.since(logged_at) > LOG_INTERVAL) {
                     logged_at = Some(now);
-                    log_failure(&inner, &address, &error);
+                    match renewal {
+                        Renewal::Removed => log::error!(
+                            "this scheduler was removed from the cluster of {address}, which has revoked its keys; \
+                             'aurora host join' adds it again"
+                        ),
+                        _ => log_failure(&inner, &address, &error),
+                    }
                 }
             }
         }
@@ -88,7 +106,7 @@ fn log_failure(inner: &Inner, address: &str, error: &DialError) {
             log::error!(
                 "the replica at {address} has a different replica key; all replicas of a log must share one: copy \
                  {key} to that host (mode 0640, same owner as the log), or copy its key to this host",
-                key = inner.key_file.display()
+                key = inner.keyring.key_file.display()
             );
         }
         // The rejection is reported elsewhere.
@@ -103,7 +121,7 @@ async fn dial(inner: &Arc<Inner>, address: &Arc<str>) -> Result<ReplicaId, DialE
     let connection = frames::dial(
         stream,
         Protocol::Replica,
-        &inner.key,
+        &inner.keyring.key,
         FRAME_BYTES_MAX,
         TIMEOUT,
     );
@@ -120,7 +138,7 @@ async fn dial(inner: &Arc<Inner>, address: &Arc<str>) -> Result<ReplicaId, DialE
             send(&mut connection, &Frame::Claim(inner.claim())).await?;
             return Err(DialError::Foreign);
         }
-        Frame::Message(_) | Frame::Profile(_) | Frame::Pulse(_) => {
+        Frame::HostKey(_) | Frame::Message(_) | Frame::Profile(_) | Frame::Pulse(_) => {
             return Err(DialError::UnexpectedFrame);
         }
     };
@@ -211,7 +229,10 @@ pub(super) async fn accept_all(inner: Arc<Inner>, incoming: Receiver<Incoming>) 
 
 async fn accept(inner: Arc<Inner>, incoming: Incoming) {
     let peer = incoming.peer();
-    let (mut connection, _slot) = match incoming.handshake(&inner.key, FRAME_BYTES_MAX).await {
+    let (mut connection, _slot) = match incoming
+        .handshake(&inner.keyring.key, FRAME_BYTES_MAX)
+        .await
+    {
         Ok(accepted) => accepted,
         Err(ConnectionError::Handshake(HandshakeError::WrongKey(_))) => {
             if let Some(muted) = inner.wrong_key.admit(clock::now()) {
@@ -219,7 +240,7 @@ async fn accept(inner: Arc<Inner>, incoming: Incoming) {
                     "a replica at {peer} has a different replica key; all replicas of a log must share one: copy \
                      {key} to that host (mode 0640, same owner as the log), or copy its key to this host ({muted} \
                      similar messages suppressed)",
-                    key = inner.key_file.display()
+                    key = inner.keyring.key_file.display()
                 );
             }
             return;
@@ -234,6 +255,7 @@ async fn accept(inner: Arc<Inner>, incoming: Incoming) {
         Ok(Frame::Hello(hello)) => establish(&inner, connection, hello, false).await,
         Ok(
             Frame::Claim(_)
+            | Frame::HostKey(_)
             | Frame::Message(_)
             | Frame::Profile(_)
             | Frame::Pulse(_)

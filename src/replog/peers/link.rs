@@ -67,6 +67,7 @@ pub(super) async fn run(
         queue: Arc::clone(&established.queue),
         version: None,
         sends_profile: established.hello.supports_join(),
+        sends_host_key: established.hello.feature_level >= Frame::HOST_KEY_LEVEL,
         activity,
     };
     let sending = sender.run(writer, hangup.clone());
@@ -117,6 +118,10 @@ async fn receive_all(
                 inner.note_profile(established, &profile);
                 inner.events.send(PeerEvent::Profile(profile)).await.is_ok()
             }
+            Ok(Frame::HostKey(key)) => {
+                inner.note_host_key(established, key);
+                true
+            }
             Ok(Frame::Claim(claim)) => {
                 inner.report_foreign(claim).await;
                 return "the peer belongs to another cluster".to_owned();
@@ -151,6 +156,7 @@ struct LinkWriter {
     /// Version of the last `Hello` sent. The one from the handshake may already be stale.
     version: Option<u64>,
     sends_profile: bool,
+    sends_host_key: bool,
     activity: ActivityCounters,
 }
 
@@ -183,6 +189,15 @@ impl LinkWriter {
             }
             if self.version.replace(version) != Some(version) {
                 writer.feed(&Frame::Hello(self.inner.hello()).encode());
+                if let Some(key) = self
+                    .inner
+                    .keyring
+                    .host
+                    .as_ref()
+                    .filter(|_| self.sends_host_key)
+                {
+                    writer.feed(&Frame::HostKey(key.public()).encode());
+                }
                 if self.sends_profile {
                     writer.feed(&Frame::Profile(self.inner.profile()).encode());
                 }

@@ -12,12 +12,12 @@ use aurora_base::rng::Rng;
 use aurora_base::sync::Mutex;
 use aurora_net::Throttle;
 use aurora_net::frames::Hangup;
+use aurora_net::keyring::Keyring;
 use aurora_net::keys::SecretKey;
 use aurora_net::listener::Incoming;
 use aurora_net::rt::{Fiber, Worker};
 use aurora_paxos::{Message, ReplicaId};
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
@@ -31,10 +31,8 @@ const LOG_INTERVAL: Duration = Duration::from_secs(30);
 /// Options for a [`Network`].
 #[derive(Debug)]
 pub(crate) struct NetworkOptions {
-    /// The key shared by all replicas.
-    pub key: SecretKey,
-    /// The path of the key, for error messages.
-    pub key_file: PathBuf,
+    /// This replica's keys.
+    pub keyring: Arc<Keyring>,
     /// This replica's initial `Hello`.
     pub hello: Hello,
     /// The state of this replica.
@@ -76,6 +74,8 @@ pub(crate) struct PeerInfo {
     pub hello: Arc<Hello>,
     /// The peer's latest profile, unless it runs an older release.
     pub profile: Option<Arc<Profile>>,
+    /// The peer's public host key, if it has one.
+    pub host_key: Option<String>,
     /// The peer's latest keepalive.
     pub pulse: Keepalive,
     /// Time of the last `Hello` or keepalive from the peer.
@@ -91,8 +91,7 @@ pub(crate) struct Network(pub(super) Arc<Inner>);
 /// The state shared by all fibers of a network.
 #[derive(Debug)]
 pub(super) struct Inner {
-    pub(super) key: SecretKey,
-    pub(super) key_file: PathBuf,
+    pub(super) keyring: Arc<Keyring>,
     pub(super) worker: Worker,
     shared: Arc<Shared>,
     started: Instant,
@@ -138,8 +137,7 @@ impl Network {
         let (events, events_rx) = async_channel::bounded(EVENTS_MAX);
         let (entries, entries_rx) = async_channel::bounded(ENTRIES_MAX);
         let inner = Arc::new(Inner {
-            key: options.key,
-            key_file: options.key_file,
+            keyring: Arc::clone(&options.keyring),
             worker: options.worker,
             shared: options.shared,
             started: clock::now(),
@@ -246,7 +244,7 @@ impl Network {
 
     /// Returns the key shared by all replicas.
     pub(crate) fn key(&self) -> &SecretKey {
-        &self.0.key
+        &self.0.keyring.key
     }
 
     /// Returns the `Hello` of each connected replica.
@@ -452,6 +450,12 @@ impl Inner {
         }
     }
 
+    pub(super) fn note_host_key(&self, established: &Established, key: String) {
+        if let Some(known) = self.lock().known.get_mut(&established.hello.member.id) {
+            known.host_key = Some(key);
+        }
+    }
+
     /// Records a keepalive.
     pub(super) fn note(&self, established: &Established, pulse: Keepalive) {
         let mut state = self.lock();
@@ -538,6 +542,7 @@ impl State {
         let known = PeerInfo {
             hello: Arc::clone(hello),
             profile: before.and_then(|it| it.profile.clone()),
+            host_key: before.and_then(|it| it.host_key.clone()),
             pulse,
             last_contact: now,
             is_connected: true,

@@ -140,8 +140,12 @@ impl Node {
     {
         let mut listener = listener(self.port).await;
         let reach = NetworkSetup {
-            key: self.key.clone(),
-            key_file: "/key".into(),
+            keyring: aurora_net::keyring::Keyring::open(
+                self.key.clone(),
+                "/key".into(),
+                &self.path(),
+                "",
+            ),
             replicas: listener.route(Protocol::Replica),
             operators: listener.route(Protocol::Control),
         };
@@ -335,7 +339,7 @@ fn three_replicas_form_append_and_survive_leader_loss() {
 async fn tool(nodes: &mut [Node], args: &[&str]) -> (u8, String) {
     let scratch = Scratch::new();
     let file = scratch.path().join("replica.key");
-    aurora_net::keys::write_new(&file, &nodes[0].key).unwrap();
+    aurora_net::keys::replace(&file, &nodes[0].key).unwrap();
     let mut args: Vec<String> = args.iter().map(|arg| (*arg).to_owned()).collect();
     args.push(format!("--key={}", file.display()));
     let running = rt::spawn("tool", async move {

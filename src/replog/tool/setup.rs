@@ -7,11 +7,13 @@ use async_channel::Receiver;
 use aurora_base::address::HostPort;
 use aurora_base::rng::Rng;
 use aurora_net::Protocol;
+use aurora_net::keyring::{Keyring, Renewal};
 use aurora_net::keys::SecretKey;
 use aurora_net::listener::{Incoming, ListenLimits, PeerListener};
 use aurora_net::rt::{self, Shutdown, ShutdownTrigger};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The default peer port.
@@ -132,9 +134,12 @@ impl ReplicaSetup {
         let mut files = None;
         let network = network.map(|(key, mut listener)| {
             files = Some((key.clone(), listener.route(Protocol::ReplicaFiles)));
+            let keyring = Keyring::open(key, self.key, &options.path, &options.address);
+            let renewing =
+                Arc::clone(&keyring).serve(listener.route(Protocol::Renew), |_| Renewal::Unknown);
+            rt::spawn("renewals", renewing).detach();
             let network = NetworkSetup {
-                key,
-                key_file: self.key,
+                keyring,
                 replicas: listener.route(Protocol::Replica),
                 operators: listener.route(Protocol::Control),
             };

@@ -149,6 +149,8 @@ pub(crate) enum Frame {
     Message(Message),
     /// Follows a `Hello`.
     Profile(Profile),
+    /// The sender's public host key. Only for a peer that supports [`Frame::HOST_KEY_LEVEL`].
+    HostKey(String),
     /// The state of the sender.
     Pulse(Keepalive),
     /// The last frame on a rejected connection.
@@ -179,6 +181,7 @@ enum FrameV1<'a> {
         has_jobs: Option<bool>,
         is_joiner: bool,
     },
+    HostKey(&'a str),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -336,6 +339,9 @@ impl From<RejectionV1<'_>> for Rejection {
 }
 
 impl Frame {
+    /// The feature level that introduced [`Frame::HostKey`].
+    pub(crate) const HOST_KEY_LEVEL: u32 = 6;
+
     /// Encodes the frame.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
@@ -357,6 +363,7 @@ impl Frame {
                 is_witness: it.is_witness,
                 removals: it.removals.iter().map(|(id, at)| (id.0, at.0)).collect(),
             },
+            Self::HostKey(key) => FrameV1::HostKey(key),
             Self::Hello(hello) => FrameV1::Hello(hello.into()),
             Self::Message(message) => FrameV1::Message(message.into()),
             Self::Pulse(pulse) => FrameV1::Pulse((*pulse).into()),
@@ -403,6 +410,7 @@ impl Frame {
                         .collect(),
                 })
             }
+            FrameV1::HostKey(key) => Self::HostKey(key.chars().take(64).collect()),
             FrameV1::Hello(hello) => Self::Hello(hello.try_into().map_err(malformed)?),
             FrameV1::Message(message) => Self::Message(message.try_into().map_err(malformed)?),
             FrameV1::Pulse(pulse) => Self::Pulse(pulse.try_into().map_err(malformed)?),

@@ -106,7 +106,7 @@ impl Bundles {
         }));
         let bundles = self.clone();
         rt::spawn("files", async move {
-            let agents = bundles.accept(agents, Some(agents_key), None);
+            let agents = bundles.accept(agents, Some(agents_key), Some(&scheduler));
             let replicas =
                 bundles.accept(replicas, bundles.0.replica_key.clone(), Some(&scheduler));
             let serving = async {

@@ -5,10 +5,13 @@ use super::{BundleError, BundleId, Bundles};
 use crate::Handle;
 use async_channel::Receiver;
 use aurora_base::clock;
+use aurora_model::AgentId;
 use aurora_net::keys::{KeyKind, SecretKey};
 use aurora_net::listener::Incoming;
 use aurora_net::rt;
 use aurora_protocol::bundles::{MESSAGE_BYTES_MAX, Request, Response};
+use aurora_storage::Tables;
+use aurora_storage::keys::KeyOwner;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -16,8 +19,8 @@ use std::time::Duration;
 const HEARTBEAT: Duration = Duration::from_secs(5);
 
 impl Bundles {
-    /// Serves the connections that authenticate with `key`. Without a key, all are rejected. `scheduler` is needed only
-    /// for [`Request::Sync`].
+    /// Serves the connections that authenticate with `key`. Without a key, all are rejected. A witness has no
+    /// `scheduler`.
     pub(super) async fn accept(
         &self,
         connections: Receiver<Incoming>,
@@ -37,9 +40,9 @@ impl Bundles {
                 };
                 let mut link = Link(connection);
                 let served = match key.kind() {
-                    KeyKind::Agent => bundles.serve_agent(&mut link).await,
+                    KeyKind::Agent => bundles.serve_agent(&mut link, scheduler.as_ref()).await,
                     KeyKind::Replica => bundles.serve_replica(&mut link, scheduler.as_ref()).await,
-                    KeyKind::Token => return,
+                    KeyKind::Host | KeyKind::Token => return,
                 };
                 if let Err(error) = served {
                     log::debug!("files connection from {peer}: {error}");
@@ -49,11 +52,19 @@ impl Bundles {
         }
     }
 
-    async fn serve_agent(&self, link: &mut Link) -> Result<(), BundleError> {
+    async fn serve_agent(
+        &self,
+        link: &mut Link,
+        scheduler: Option<&Handle>,
+    ) -> Result<(), BundleError> {
         let Request::Get(id) = link.request().await? else {
             let rejection = Response::Failed("agents may only download".to_owned());
             return Ok(link.respond(&rejection).await?);
         };
+        if !scheduler.is_some_and(|it| is_needed(&it.tables(), link.0.host().as_deref(), &id)) {
+            let rejection = Response::Failed("no task of this host uses these files".to_owned());
+            return Ok(link.respond(&rejection).await?);
+        }
         let mut fetching = pin!(self.fetch(&id));
         loop {
             match rt::timeout(HEARTBEAT, &mut fetching).await {
@@ -114,6 +125,25 @@ impl Bundles {
         let writer = self.on_disk(id, move |it, id| it.write(id, size)).await?;
         link.respond(&Response::Ready).await?;
         link.receive_content(writer).await
+    }
+}
+
+/// Whether a task on an agent that the dialer may act as uses the bundle.
+fn is_needed(tables: &Tables, proven: Option<&str>, id: &BundleId) -> bool {
+    let has_task = |agent: &AgentId| {
+        tables.tasks_on_agent(agent).any(|task| {
+            let (role, mut files) = (task.config.job.role(), task.config.runtime.files.iter());
+            files.any(|it| BundleId::new(role, &it.digest).as_ref() == Some(id))
+        })
+    };
+    match proven
+        .and_then(|it| tables.keys().find(it))
+        .map(|it| &it.owner)
+    {
+        Some(KeyOwner::Agent(agent)) => has_task(agent),
+        _ => tables
+            .loaded_agents()
+            .any(|it| tables.keys().permits(it, proven) && has_task(it)),
     }
 }
 

@@ -13,7 +13,8 @@
 //!   only once, so the flag can be left in place.
 //! - **An older log** has no fingerprint. While another scheduler leads it, the daemon tests the local key against the
 //!   leader's agent port and reports the result here.
-//! - **A restored backup** gets the key of the leader that restores it, since the agents have that key.
+//! - **A restored backup** gets the key of the leader that restores it, since the agents have that key,
+//!   unless the backup holds its successor.
 
 use super::leading::hand_over;
 use super::{Loop, RunError};
@@ -151,6 +152,16 @@ impl KeyCheck {
 }
 
 impl<L: LogPort> Loop<L> {
+    /// Switches to the keys of the last committed rotation, before anything needs a secret that it has encrypted.
+    pub(super) fn follow_keys(&mut self) {
+        let tables = self.engine.followed().unwrap_or(self.engine.tables());
+        let changed = self.options.keys.as_ref().and_then(|it| it.follow(tables));
+        if let Some((fingerprint, check)) = changed.zip(self.key.as_mut()) {
+            aurora_base::stats::global().text("agent_key_fingerprint", &fingerprint);
+            check.key.fingerprint = fingerprint;
+        }
+    }
+
     /// Compares the key with the log's fingerprint while this scheduler is a follower.
     pub(super) fn check_key(&mut self, now: Instant) -> Result<(), RunError> {
         let Some(check) = &mut self.key else {
@@ -253,10 +264,14 @@ impl<L: LogPort> Loop<L> {
     pub(super) fn with_own_key(&self, command: Command) -> Command {
         match (command, &self.key) {
             (Command::Admin(AdminCommand::Restore(Restored(tables))), Some(check)) => {
-                if tables
-                    .agent_key()
-                    .is_some_and(|it| it != check.key.fingerprint)
-                {
+                let successor = self
+                    .options
+                    .keys
+                    .as_ref()
+                    .and_then(|it| it.successor(&tables));
+                let own =
+                    successor.map_or_else(|| check.key.fingerprint.clone(), |it| it.fingerprint());
+                if tables.agent_key().is_some_and(|it| it != own) {
                     log::warn!(
                         "the backup was taken with a different agent key: tasks on hosts that still have that key \
                          will be lost unless the hosts get {}",
@@ -264,7 +279,7 @@ impl<L: LogPort> Loop<L> {
                     );
                 }
                 let mut tables = Tables::clone(&tables);
-                let kept = tables.apply(&Op::SetAgentKey(check.key.fingerprint.clone()));
+                let kept = tables.apply(&Op::SetAgentKey(own));
                 kept.expect("this op has no preconditions");
                 Command::Admin(AdminCommand::Restore(Restored(Arc::new(tables))))
             }

@@ -61,6 +61,7 @@ impl<L: LogPort> Loop<L> {
         if self.term.is_some() {
             self.step_down();
         }
+        self.follow_keys();
         if !self.may_lead(ballot) {
             return Ok(());
         }

@@ -98,6 +98,8 @@ pub struct Options {
     pub agents_address: String,
     /// The agent key. If `None`, any scheduler may lead.
     pub agents_key: Option<AgentsKey>,
+    /// The keys that follow the rotations in the log. `None` without a replica key.
+    pub keys: Option<Arc<crate::keys::Keys>>,
     /// Maximum duration of a term before it is handed over, if another scheduler can lead.
     pub max_leading: Duration,
     /// The registration timeout, if the driver must register with a Mesos master (`-max_registration_delay`). The
@@ -522,6 +524,7 @@ impl<L: LogPort> Loop<L> {
         self.stale |= self.engine.deadline() <= now.mono;
         self.check_size();
         self.check_level();
+        self.follow_keys();
         self.check_key(now.mono)?;
         self.run_due_work(now);
         self.engine.seal();

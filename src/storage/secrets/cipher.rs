@@ -3,6 +3,7 @@
 //! A sealed value is the nonce, then the encrypted value padded with NUL bytes, then the tag.
 
 use super::{SecretId, StoredSecret};
+use aurora_base::sync::Mutex;
 use aurora_model::SecretValue;
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use std::fmt;
@@ -10,8 +11,29 @@ use std::fmt;
 /// Values are padded to a multiple of this, to hide the length of passwords.
 const BLOCK_BYTES: usize = 256;
 
-/// Encrypts and decrypts the secrets of a cluster.
-pub struct SecretCipher(LessSafeKey);
+/// Encrypts and decrypts the secrets of a cluster. It seals with its first key, and opens with any.
+pub struct SecretCipher(Mutex<Vec<Entry>>);
+
+struct Entry {
+    bytes: [u8; 32],
+    /// The fingerprint under which a rotation can select it.
+    name: Option<String>,
+}
+
+fn aead(key: &[u8; 32]) -> LessSafeKey {
+    LessSafeKey::new(
+        UnboundKey::new(&CHACHA20_POLY1305, key).expect("the key has the right length"),
+    )
+}
+
+fn seal_with(key: &[u8; 32], aad: Aad<String>, value: &[u8], nonce: [u8; NONCE_LEN]) -> Vec<u8> {
+    let mut body = value.to_vec();
+    body.resize(value.len().next_multiple_of(BLOCK_BYTES), 0);
+    let unique = Nonce::assume_unique_for_key(nonce);
+    let sealed = aead(key).seal_in_place_append_tag(unique, aad, &mut body);
+    sealed.expect("values are far below the cipher's limit");
+    [nonce.as_slice(), &body].concat()
+}
 
 impl SecretCipher {
     /// The label with which the key is derived from the replica key. Changing it makes all secrets unreadable.
@@ -19,8 +41,16 @@ impl SecretCipher {
 
     /// Creates a cipher from a derived key.
     pub fn new(key: &[u8; 32]) -> Self {
-        let key = UnboundKey::new(&CHACHA20_POLY1305, key).expect("the key has the right length");
-        Self(LessSafeKey::new(key))
+        let (bytes, name) = (*key, None);
+        Self(Mutex::new(vec![Entry { bytes, name }]))
+    }
+
+    /// Adds a derived key. Only one with a `name` can be the target of [`reseal`](Self::reseal).
+    pub fn add(&self, bytes: [u8; 32], name: Option<String>) {
+        let mut entries = self.0.lock();
+        if !entries.iter().any(|it| it.bytes == bytes) {
+            entries.push(Entry { bytes, name });
+        }
     }
 
     /// Encrypts a value without NUL bytes. `nonce` must be random.
@@ -31,24 +61,35 @@ impl SecretCipher {
         value: &[u8],
         nonce: [u8; NONCE_LEN],
     ) -> Vec<u8> {
-        let mut body = value.to_vec();
-        body.resize(value.len().next_multiple_of(BLOCK_BYTES), 0);
-        let unique = Nonce::assume_unique_for_key(nonce);
-        let sealed = self
-            .0
-            .seal_in_place_append_tag(unique, aad(id, version), &mut body);
-        sealed.expect("values are far below the cipher's limit");
-        [nonce.as_slice(), &body].concat()
+        seal_with(&self.0.lock()[0].bytes, aad(id, version), value, nonce)
+    }
+
+    /// Encrypts a secret with the key of this name. Returns `None` if either key is missing.
+    pub fn reseal(&self, secret: &StoredSecret, name: &str) -> Option<StoredSecret> {
+        let (value, entries) = (self.open(secret)?, self.0.lock());
+        let key = entries.iter().find(|it| it.name.as_deref() == Some(name))?;
+        // The nonce has only ever been used with this value.
+        let (nonce, aad) = (
+            *secret.sealed.first_chunk()?,
+            aad(&secret.id, secret.version),
+        );
+        let sealed = seal_with(&key.bytes, aad, &value.0, nonce);
+        Some(StoredSecret {
+            sealed,
+            ..secret.clone()
+        })
     }
 
     /// Decrypts a secret. Returns `None` if it was encrypted with another key, or altered.
     pub fn open(&self, secret: &StoredSecret) -> Option<SecretValue> {
         let (nonce, body) = secret.sealed.split_first_chunk()?;
-        let (nonce, mut body) = (Nonce::assume_unique_for_key(*nonce), body.to_vec());
-        let aad = aad(&secret.id, secret.version);
-        let padded = self.0.open_in_place(nonce, aad, &mut body).ok()?;
-        let value = padded.split(|byte| *byte == 0).next()?;
-        Some(SecretValue(value.to_vec()))
+        self.0.lock().iter().rev().find_map(|key| {
+            let (nonce, mut body) = (Nonce::assume_unique_for_key(*nonce), body.to_vec());
+            let aad = aad(&secret.id, secret.version);
+            let padded = aead(&key.bytes).open_in_place(nonce, aad, &mut body).ok()?;
+            let value = padded.split(|byte| *byte == 0).next()?;
+            Some(SecretValue(value.to_vec()))
+        })
     }
 }
 

@@ -97,6 +97,9 @@ impl Tables {
             }
             Op::SetRemovedHost(record) => self.removed_hosts.set(record),
             Op::ReadmitHost { host } => self.removed_hosts.remove(host),
+            Op::SetHostKey(record) => self.keys.set(record),
+            Op::RemoveHostKey(owner) => self.keys.remove(owner),
+            Op::SetRotation(it) => self.keys.rotation = Some(Arc::clone(it)),
             Op::SetInvitation(it) => drop(self.invitations.insert(it.id, it.clone())),
             Op::RemoveInvitation { id } => drop(self.invitations.remove(id)),
             Op::SetAlert(it) => drop(self.alerts.insert(it.problem.key(), Arc::clone(it))),

@@ -22,6 +22,7 @@ pub use snapshot::Snapshot;
 use super::alert::Alert;
 use super::data::{DataPin, DataPins};
 use super::invitation::Invitation;
+use super::keys::HostKeys;
 use super::op::Leader;
 use super::removed_hosts::RemovedHosts;
 use super::reply::CachedReply;
@@ -73,6 +74,7 @@ pub struct Tables {
     records: Trie<JobRecord>,
     data: DataPins,
     removed_hosts: RemovedHosts,
+    keys: HostKeys,
     invitations: OrdMap<u64, Invitation>,
     alerts: OrdMap<ProblemKey, Arc<Alert>>,
 }
@@ -508,6 +510,11 @@ impl Tables {
     /// Returns all hosts, ordered by name.
     pub fn hosts(&self) -> impl Iterator<Item = &Arc<HostAttributes>> {
         self.hosts.iter()
+    }
+
+    /// Returns the keys of the hosts.
+    pub fn keys(&self) -> &HostKeys {
+        &self.keys
     }
 
     /// Returns the hosts that operators have removed.

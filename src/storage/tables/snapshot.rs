@@ -8,11 +8,13 @@ use super::trie::Trie;
 use crate::data::DataPins;
 use crate::op::Op;
 use crate::removed_hosts::RemovedHosts;
+use crate::reply::CachedReply;
 use crate::secrets::{SecretId, Secrets};
 use crate::stored::Chunk;
 use crate::updates::{Cursor, Updates};
 use crate::versions::JobRecord;
 use aurora_model::{HostAttributes, InstanceKey, JobKey, ScheduledTask, TaskConfig, TaskId};
+use imbl::OrdMap;
 use std::mem::discriminant;
 use std::ops::Bound;
 use std::sync::Arc;
@@ -35,7 +37,7 @@ enum Next {
     RemovedHosts(Option<String>),
     /// The data pins after this one.
     Pins(Option<InstanceKey>),
-    /// Quotas, cron jobs, invitations and alerts.
+    /// Quotas, cron jobs, invitations, keys and alerts.
     Roles,
     /// The secrets after this one.
     Secrets(Option<SecretId>),
@@ -118,6 +120,7 @@ impl Snapshot {
             records,
             data,
             removed_hosts,
+            keys,
             invitations,
             alerts,
             // In the header of every record.
@@ -148,19 +151,13 @@ impl Snapshot {
                 ops.extend(quotas.map(|(role, quota)| Op::SetQuota { role, quota }));
                 ops.extend(cron_jobs.values().cloned().map(Op::SetCronJob));
                 ops.extend(invitations.values().cloned().map(Op::SetInvitation));
+                ops.extend(keys.all().cloned().map(Op::SetHostKey));
+                ops.extend(keys.rotation().cloned().map(Op::SetRotation));
                 ops.extend(alerts.values().cloned().map(Op::SetAlert));
                 Next::Secrets(None)
             }
             Next::Secrets(after) => take_secrets(secrets, after, ops),
-            Next::Replies(after) => {
-                let from = after.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
-                let rest = responses.range::<_, str>((from, Bound::Unbounded));
-                let rest = rest.map(|(key, response)| {
-                    let (request, response) = (key.clone(), (**response).clone());
-                    (key, Op::SetReply { request, response })
-                });
-                fill(ops, rest).map_or(Next::Maintenance, |last| Next::Replies(Some(last)))
-            }
+            Next::Replies(after) => take_replies(responses, after.as_deref(), ops),
             Next::Maintenance => {
                 ops.extend(maintenance.values().cloned().map(Op::SetMaintenance));
                 Next::Records(None)
@@ -248,6 +245,20 @@ fn take_records(records: &Trie<JobRecord>, after: Option<&JobKey>, ops: &mut Vec
 }
 
 /// Adds secrets until the chunk is full by count or by size, and returns the part that follows.
+fn take_replies(
+    replies: &OrdMap<String, Arc<CachedReply>>,
+    after: Option<&str>,
+    ops: &mut Vec<Op>,
+) -> Next {
+    let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+    let rest = replies.range::<_, str>((from, Bound::Unbounded));
+    let rest = rest.map(|(key, response)| {
+        let (request, response) = (key.clone(), (**response).clone());
+        (key, Op::SetReply { request, response })
+    });
+    fill(ops, rest).map_or(Next::Maintenance, |last| Next::Replies(Some(last)))
+}
+
 fn take_secrets(secrets: &Secrets, after: Option<SecretId>, ops: &mut Vec<Op>) -> Next {
     let mut bytes = 0;
     for (id, versions) in secrets.after(after) {

@@ -99,4 +99,9 @@ thrift_struct! {
         1 host "host": opt String,
         2 forget_data "forgetData": plain bool,
     }
+
+    /// The arguments of `verifyKey`: the fingerprint of a copy of the replica key.
+    VerifyKey {
+        1 fingerprint "fingerprint": opt String,
+    }
 }

@@ -10,10 +10,13 @@ use crate::names::default_cluster;
 use crate::progress::Progress;
 use crate::scheduler::{self, Retry};
 use crate::session::Session;
+use aurora_net::keys::{self, KeyKind};
 use aurora_thrift::api::{
-    HostSummary, Hosts, ListHosts, ListHostsResult, MemberRole, RemoveHost, ResponseCode,
+    HostSummary, Hosts, ListHosts, ListHostsResult, MemberRole, RemoveHost, Response, ResponseCode,
+    VerifyKey,
 };
 use aurora_thrift::service::{EndMaintenance, Request};
+use std::path::Path;
 use std::time::Duration;
 
 /// Must exceed the duration of a failover.
@@ -29,6 +32,15 @@ pub(crate) fn run(session: &mut Session<'_, '_>, verb: &HostVerb) -> Outcome {
         HostVerb::Drain(args) => drain::drain(session, args),
         HostVerb::Activate(args) => activate(session, args),
         HostVerb::Remove(args) => remove(session, args),
+        HostVerb::RotateKeys(args) => {
+            let cluster = cluster(session, args.cluster.as_ref())?;
+            let response = session.call(
+                &cluster,
+                &Request::RotateKeys(Box::default()),
+                Retry::Always,
+            )?;
+            print_outcome(session, response, "Cannot rotate the keys:")
+        }
     }
 }
 
@@ -183,9 +195,36 @@ fn remove(session: &mut Session<'_, '_>, args: &HostRemove) -> Outcome {
         session.ctx.time().sleep(POLL_INTERVAL);
     };
     session.ctx.report("host", args.host.as_str());
+    print_outcome(session, response, &format!("Cannot remove {}:", args.host))
+}
+
+/// Runs `aurora backup verify-key`.
+pub(super) fn verify_key(
+    session: &mut Session<'_, '_>,
+    file: &Path,
+    named: Option<&String>,
+) -> Outcome {
+    let key =
+        keys::load(file, KeyKind::Replica).map_err(|it| CommandError::failure(it.to_string()))?;
+    let (cluster, fingerprint) = (cluster(session, named)?, Some(key.fingerprint()));
+    let request = Request::VerifyKey(Box::new(VerifyKey { fingerprint }));
+    let response = session.call(&cluster, &request, Retry::Always)?;
+    scheduler::expect_ok(
+        session.ctx,
+        response,
+        Exit::Api,
+        &format!("{}:", file.display()),
+    )?;
+    session.ctx.print(&format!(
+        "{} is the current replica key of cluster {cluster}.",
+        file.display()
+    ));
+    Ok(Exit::Ok)
+}
+
+fn print_outcome(session: &mut Session<'_, '_>, response: Response, heading: &str) -> Outcome {
     if response.response_code != Some(ResponseCode::Ok) {
-        let heading = format!("Cannot remove {}:", args.host);
-        scheduler::expect_ok(session.ctx, response, Exit::Api, &heading)?;
+        scheduler::expect_ok(session.ctx, response, Exit::Api, heading)?;
         return Ok(Exit::Api);
     }
     for message in response.details.into_iter().filter_map(|it| it.message) {

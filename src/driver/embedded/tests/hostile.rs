@@ -12,8 +12,16 @@ impl Raw {
         let mut preamble = [0; 16];
         stream.read_exact(&mut preamble).await.unwrap();
         let limit = MESSAGE_BYTES_MAX;
-        let accepted =
-            frames::accept(stream, Protocol::Agent, &key(1), limit, TIMEOUT, || ()).await;
+        let accepted = frames::accept(
+            stream,
+            Protocol::Agent,
+            false,
+            &[key(1)],
+            limit,
+            TIMEOUT,
+            || (),
+        )
+        .await;
         let Connection { reader, writer, .. } = accepted.unwrap();
         Self(reader, writer)
     }

@@ -5,7 +5,7 @@ use aurora_agent::session::AgentKey;
 use aurora_net::keys;
 use aurora_protocol::agent::Membership;
 
-#[derive(Default)]
+#[derive(Default, Debug)]
 struct TestCluster {
     membership: Mutex<Membership>,
     retired: Mutex<BTreeSet<AgentId>>,

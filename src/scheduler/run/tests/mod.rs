@@ -202,6 +202,7 @@ fn bench_with(max_leading: Duration, agents_key: Option<AgentsKey>) -> Harness {
         address: "here:8081".into(),
         agents_address: "here:8083".into(),
         agents_key,
+        keys: None,
         max_leading,
         awaits_master: None,
         backups: None,

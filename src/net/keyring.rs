@@ -1,0 +1,260 @@
+//! A replica's keys across rotations, and the protocol with which a host catches up on a rotation that it missed.
+//!
+//! A host that is rejected with its old key dials [`Protocol::Renew`]. Its *ticket*, which is derived from an earlier
+//! replica key and its own public key, authenticates the scheduler: no other worker knows it. The host key authenticates
+//! the host. A removed host has both, but is no longer listed.
+
+use super::frames::{self, ConnectionError};
+use super::host_key::HostKey;
+use super::keys::{self, KeyKind, SecretKey};
+use super::listener::Incoming;
+use super::{Protocol, machine, rt};
+use async_channel::Receiver;
+use aurora_base::sync::Mutex;
+use aurora_base::tagged::{Decoder, Encoder};
+use aurora_base::{tagged_enum, tagged_struct};
+use smol::net::TcpStream;
+use std::error::Error;
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use std::{fmt, fs, io};
+
+const MESSAGE_BYTES_MAX: usize = 1 << 16;
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The replica keys of a cluster, and who may have them.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Ring {
+    /// In hexadecimal, the current one first.
+    pub keys: Vec<String>,
+    /// The public keys of the members at the last rotation.
+    pub members: Vec<String>,
+}
+
+impl Ring {
+    /// Returns the keys, the current one first.
+    pub fn keys(&self) -> impl Iterator<Item = SecretKey> {
+        self.keys
+            .iter()
+            .filter_map(|it| from_hex(KeyKind::Replica, it))
+    }
+}
+
+/// Decodes a key.
+pub fn from_hex(kind: KeyKind, digits: &str) -> Option<SecretKey> {
+    Some(SecretKey::from_bytes(
+        kind,
+        hex::FromHex::from_hex(digits).ok()?,
+    ))
+}
+
+/// A scheduler's response to a host. Does not implement `Debug`, because it may contain keys.
+pub enum Renewal {
+    /// The scheduler has nothing for this host.
+    Unknown,
+    /// The host was removed from the cluster.
+    Removed,
+    /// For a member of the log.
+    Replica(Ring),
+    /// For an agent.
+    Agent {
+        /// The agent key, in hexadecimal.
+        key: String,
+        /// The fingerprints of its predecessors. A lagging scheduler must not take an agent back to one of them.
+        retired: Vec<String>,
+    },
+}
+
+tagged_struct!(Ring { 0 keys, 1 members });
+tagged_enum! {
+    Renewal { 0 Unknown, 1 Removed, 2 Replica(ring), 3 Agent { 0 key, 1 retired } }
+}
+
+fn ticket_id(public: &str) -> u64 {
+    let id = public
+        .get(..16)
+        .and_then(|it| u64::from_str_radix(it, 16).ok());
+    id.unwrap_or_default()
+}
+
+fn derive_ticket(replica_key: &SecretKey, id: u64) -> SecretKey {
+    SecretKey::from_bytes(
+        KeyKind::Token,
+        replica_key.derive(&format!("ticket {id:016x}")),
+    )
+}
+
+/// Requests the current keys from the scheduler at `address`. Any failure counts as [`Renewal::Unknown`].
+pub async fn request(address: &str, ticket: SecretKey, host: &Arc<HostKey>) -> Renewal {
+    let key = ticket
+        .with_id(ticket_id(&host.public()))
+        .with_host(Some(Arc::clone(host)));
+    let exchange = async {
+        let stream = TcpStream::connect(address).await?;
+        let mut connection =
+            frames::dial(stream, Protocol::Renew, &key, MESSAGE_BYTES_MAX, TIMEOUT).await?;
+        Ok::<_, ConnectionError>(
+            Decoder::message(&connection.reader.receive().await?)
+                .finish()
+                .ok(),
+        )
+    };
+    match rt::timeout(TIMEOUT, exchange).await {
+        Ok(Ok(Some(renewal))) => renewal,
+        _ => Renewal::Unknown,
+    }
+}
+
+/// The keys of one replica.
+pub struct Keyring {
+    /// The current replica key. Its clones follow a rotation.
+    pub key: SecretKey,
+    /// The file of that key.
+    pub key_file: PathBuf,
+    /// `None` if it cannot be stored.
+    pub host: Option<Arc<HostKey>>,
+    ring_file: PathBuf,
+    ring: Mutex<Ring>,
+}
+
+impl fmt::Debug for Keyring {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Keyring")
+    }
+}
+
+fn open_host_key(log: &Path, address: &str) -> Result<HostKey, Box<dyn Error>> {
+    let file = keys::with_suffix(log, "host-key");
+    let name = file.file_name().unwrap_or_default().to_string_lossy();
+    let directory = file.parent().unwrap_or(&file);
+    machine::claim(directory, &format!("{name}.machine"), address, &[&name])?;
+    Ok(HostKey::open(&file)?)
+}
+
+impl Keyring {
+    /// Opens the files next to the `log` directory. If a rotation has replaced `key`, continues with its successor.
+    pub fn open(key: SecretKey, key_file: PathBuf, log: &Path, address: &str) -> Arc<Self> {
+        let log = &std::path::absolute(log.components().as_path()).unwrap_or_default();
+        let host = open_host_key(log, address).inspect_err(|error| {
+            log::error!(
+                "this replica has no host key, so the cluster's keys cannot be rotated: {error}"
+            );
+        });
+        let keyring = Self {
+            ring: Mutex::new(Ring {
+                keys: vec![hex::encode(key.bytes())],
+                members: Vec::new(),
+            }),
+            ring_file: keys::with_suffix(log, "keyring"),
+            host: host.ok().map(Arc::new),
+            key,
+            key_file,
+        };
+        let stored = fs::read(&keyring.ring_file).unwrap_or_default();
+        keyring.adopt(Decoder::message(&stored).finish().unwrap_or_default());
+        Arc::new(keyring)
+    }
+
+    /// Deletes the identity and the earlier keys of a stopped replica that is about to join a cluster.
+    pub fn reset(log: &Path) {
+        for extension in ["host-key", "keyring"] {
+            drop(fs::remove_file(keys::with_suffix(log, extension)));
+        }
+    }
+
+    /// Returns the current and the earlier keys.
+    pub fn ring(&self) -> Ring {
+        self.ring.lock().clone()
+    }
+
+    /// Returns the ticket of the host with this public key.
+    pub fn ticket(&self, public: &str) -> SecretKey {
+        derive_ticket(&self.key, ticket_id(public))
+    }
+
+    /// Switches to `ring` if it contains the current key, so that keys only move forward and a key that an operator has
+    /// installed stays. Returns whether it does. Blocks while the files are written.
+    pub fn adopt(&self, ring: Ring) -> bool {
+        let mut own = self.ring.lock();
+        let is_successor = ring.keys.contains(&own.keys[0]);
+        let Some(newest) = ring.keys().next().filter(|_| is_successor) else {
+            return false;
+        };
+        if *own != ring
+            && let Err(error) = self.store(&ring)
+        {
+            log::error!("cannot write {}: {error}", self.ring_file.display());
+        }
+        if newest.bytes() != self.key.bytes() {
+            match keys::replace(&self.key_file, &newest) {
+                Ok(()) => log::info!(
+                    "the replica key was rotated; {} has the new one",
+                    self.key_file.display()
+                ),
+                Err(error) => {
+                    log::error!("the replica key was rotated, but its file is outdated: {error}")
+                }
+            }
+            self.key.rotate(newest.bytes());
+        }
+        *own = ring;
+        true
+    }
+
+    fn store(&self, ring: &Ring) -> io::Result<()> {
+        let (draft, mut options) = (
+            keys::with_suffix(&self.ring_file, "new"),
+            fs::File::options(),
+        );
+        let mut file = options
+            .write(true)
+            .create(true)
+            .truncate(true)
+            .mode(0o600)
+            .open(&draft)?;
+        file.write_all(&Encoder::message(Vec::new()).finish(ring))?;
+        file.sync_all()?;
+        fs::rename(draft, &self.ring_file)
+    }
+
+    /// Asks a replica that has rejected this one's key for its successor.
+    pub async fn renew(&self, address: &str) -> Renewal {
+        let Some(host) = &self.host else {
+            return Renewal::Unknown;
+        };
+        match request(address, self.ticket(&host.public()), host).await {
+            Renewal::Replica(ring) if !self.adopt(ring.clone()) => Renewal::Unknown,
+            renewal => renewal,
+        }
+    }
+
+    /// Serves renewals until the listener closes. `other` responds to the public keys that are not those of members.
+    pub async fn serve(
+        self: Arc<Self>,
+        connections: Receiver<Incoming>,
+        other: impl Fn(&str) -> Renewal + Clone + Send + 'static,
+    ) {
+        while let Ok(mut incoming) = connections.recv().await {
+            let (ring, other) = (self.ring(), other.clone());
+            let serving = async move {
+                let id = incoming.read_token_id().await?;
+                let tickets = Vec::from_iter(ring.keys().map(|key| derive_ticket(&key, id)));
+                let (mut connection, _slot) = incoming.handshake_any(&tickets, 0).await?;
+                let renewal = match connection.host().filter(|it| ticket_id(it) == id) {
+                    Some(host) if ring.members.contains(&host) => Renewal::Replica(ring),
+                    Some(host) => other(&host),
+                    None => Renewal::Unknown,
+                };
+                let bytes = Encoder::message(Vec::new()).finish(&renewal);
+                connection.writer.send(&bytes).await
+            };
+            rt::spawn("renewal", async {
+                drop(rt::timeout(TIMEOUT, serving).await)
+            })
+            .detach();
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! Detects that a daemon's files were copied to another machine.
+//!
+//! A clone has every file of its original, so only the facts around them differ. Another hardware ID is conclusive. Each
+//! of the other facts also changes on its own, with a rename, a new network card or a new disk, so it takes two.
+
+use aurora_base::durable;
+use nix::ifaddrs::getifaddrs;
+use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::{fs, io};
+
+const HARDWARE: &str = "hardware";
+const HARDWARE_FILES: [&str; 2] = [
+    "/sys/class/dmi/id/product_uuid",
+    "/proc/device-tree/serial-number",
+];
+
+/// The known values of each fact. Stored as one line per value.
+type Facts = BTreeMap<String, BTreeSet<String>>;
+
+fn parse(text: &str) -> Facts {
+    let mut facts = Facts::new();
+    for (fact, value) in text.lines().filter_map(|line| line.trim().split_once(' ')) {
+        facts
+            .entry(fact.to_owned())
+            .or_default()
+            .insert(value.to_owned());
+    }
+    facts
+}
+
+fn describe(directory: &Path, host: &str) -> io::Result<String> {
+    let read = |file| fs::read_to_string(file).unwrap_or_default();
+    let mut lines = vec![
+        format!("name {host}"),
+        format!("directory {}", fs::metadata(directory)?.ino()),
+        format!("machine-id {}", read("/etc/machine-id").trim()),
+    ];
+    let ids = HARDWARE_FILES.map(|file| read(file).trim_matches(['\0', '\n']).to_lowercase());
+    lines.extend(ids.iter().map(|id| format!("{HARDWARE} {id}")));
+    let links = getifaddrs().into_iter().flatten();
+    let links = links.filter_map(|it| it.address?.as_link_addr()?.addr());
+    let links = links.filter(|address| *address != [0; 6]);
+    lines.extend(links.map(|address| format!("MAC {}", hex::encode(address))));
+    Ok(lines.join("\n") + "\n")
+}
+
+/// Returns the facts that differ, if they indicate another machine. An unknown fact does not differ.
+fn differences(before: &str, now: &str) -> Option<String> {
+    let (mut before, now) = (parse(before), parse(now));
+    before.retain(|fact, old| now.get(fact).is_some_and(|new| new.is_disjoint(old)));
+    let is_other = before.len() > 1 || before.contains_key(HARDWARE);
+    is_other.then(|| Vec::from_iter(before.into_keys()).join(", "))
+}
+
+/// Records this machine in the file `name`. If that file was written on another machine, first renames the files of the
+/// original's `identity` to `NAME.original`, and returns the facts that differ.
+///
+/// # Errors
+///
+/// A file cannot be renamed or written.
+pub fn claim(
+    directory: &Path,
+    name: &str,
+    host: &str,
+    identity: &[&str],
+) -> io::Result<Option<String>> {
+    let now = describe(directory, host)?;
+    let before = fs::read_to_string(directory.join(name)).unwrap_or_default();
+    let differences = differences(&before, &now);
+    if differences.is_some() {
+        for file in identity
+            .iter()
+            .map(|it| directory.join(it))
+            .filter(|it| it.exists())
+        {
+            fs::rename(&file, super::keys::with_suffix(&file, "original"))?;
+        }
+    }
+    if before != now {
+        match durable::write(directory, name, now.as_bytes()) {
+            // A full disk must not keep the original from starting.
+            Err(error) if differences.is_none() => {
+                log::warn!("cannot record this machine in {name}: {error}")
+            }
+            written => written?,
+        }
+    }
+    Ok(differences)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_change_is_the_same_machine_unless_it_is_the_hardware() {
+        let before = "name a\ndirectory 1\nhardware x\nMAC 01\nMAC 02\n";
+        for (now, expected) in [
+            ("name b\ndirectory 1\nhardware x\nMAC 01\nMAC 03\n", None),
+            ("name a\ndirectory 2\nhardware \n", None),
+            ("name a\ndirectory 1\nhardware x\nMAC 03\n", None),
+            (
+                "name a\ndirectory 1\nhardware y\nMAC 01\n",
+                Some("hardware"),
+            ),
+            ("name b\ndirectory 1\nMAC 03\n", Some("MAC, name")),
+        ] {
+            assert_eq!(differences(before, now).as_deref(), expected, "{now}");
+        }
+        assert_eq!(differences("", before), None);
+    }
+}

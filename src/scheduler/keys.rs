@@ -1,0 +1,374 @@
+//! Records the keys of hosts, rotates the keys that they share, and follows the rotations in the log.
+//!
+//! One log entry holds a rotation, the secrets under the new key, and that key for each remaining member. Nobody uses a
+//! new key before that entry is committed. Agents, and members that missed the entry, [renew](aurora_net::keyring)
+//! their keys when the old ones are rejected.
+
+use crate::Handle;
+use aurora_base::clock;
+use aurora_base::sync::Mutex;
+use aurora_base::tagged::{Decoder, Encoder};
+use aurora_base::tagged_struct;
+use aurora_engine::command::{AdminCommand, Command, KeyCommand};
+use aurora_model::AgentId;
+use aurora_net::host_key::{self, HostKey};
+use aurora_net::keyring::{Keyring, Renewal, Ring, from_hex};
+use aurora_net::keys::{self, KeyKind, SecretKey};
+use aurora_net::rt::{self, Notify};
+use aurora_replog::LogHandle;
+use aurora_storage::keys::{HostKeyRecord, KeyOwner, KeyState, Rotation};
+use aurora_storage::secrets::SecretCipher;
+use aurora_storage::{ReplyCode, Tables};
+use futures_lite::FutureExt;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Number of rotations that a host can miss.
+const HISTORY_MAX: usize = 500;
+/// Minimum interval between checks for new hosts and removals.
+const INTERVAL: Duration = Duration::from_millis(500);
+
+/// The content of [`Rotation::sealed`].
+struct Sealed {
+    ring: Ring,
+    agent_key: String,
+}
+
+tagged_struct!(Sealed { 0 ring, 1 agent_key });
+
+fn envelope(replica_key: &SecretKey) -> HostKey {
+    SecretKey::from_bytes(KeyKind::Host, replica_key.derive("aurora rotation 1")).into()
+}
+
+/// A rotation that removals require.
+#[derive(Debug, Default)]
+pub struct Revocation {
+    /// The removed daemons whose keys still work.
+    pub leaving: Vec<Arc<HostKeyRecord>>,
+    /// The hosts and members that a rotation would lock out, because they have no key of their own.
+    pub keyless: Vec<String>,
+}
+
+impl Revocation {
+    /// `members` are the peer addresses of the log. Without `has_agents`, the hosts belong to Mesos.
+    pub fn of(tables: &Tables, members: &[&str], has_agents: bool) -> Self {
+        let keys = tables.keys();
+        let has_left = |it: &&Arc<HostKeyRecord>| {
+            let is_member =
+                matches!(&it.owner, KeyOwner::Member(at) if members.contains(&at.as_str()));
+            it.state == KeyState::Leaving && !is_member
+        };
+        let leaving = Vec::from_iter(keys.all().filter(has_left).cloned());
+        let agents = tables.hosts().filter(|_| has_agents);
+        let agents = agents.map(|it| (it.host.as_str(), KeyOwner::Agent(it.agent.clone())));
+        let members = members
+            .iter()
+            .map(|it| (*it, KeyOwner::Member((*it).to_owned())));
+        let is_own = |key: &str| !key.is_empty() && leaving.iter().all(|it| it.public != key);
+        let keyless = members
+            .chain(agents)
+            .filter(|(_, it)| !keys.get(it).is_some_and(|it| is_own(&it.public)));
+        let keyless = keyless.map(|(name, _)| name.to_owned()).collect();
+        Self { leaving, keyless }
+    }
+}
+
+/// The keys of one scheduler.
+pub struct Keys {
+    keyring: Arc<Keyring>,
+    /// The agent key and its file; `None` on Mesos.
+    agent: Option<(SecretKey, PathBuf)>,
+    cipher: Arc<SecretCipher>,
+    /// The last rotation that was examined, and the replica key at that time.
+    followed: Mutex<Option<(Arc<Rotation>, [u8; 32])>>,
+}
+
+impl std::fmt::Debug for Keys {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Keys")
+    }
+}
+
+impl Keys {
+    /// Also gives `cipher` the earlier keys, so that older backups stay readable.
+    pub fn new(
+        keyring: Arc<Keyring>,
+        agent: Option<(SecretKey, PathBuf)>,
+        cipher: Arc<SecretCipher>,
+    ) -> Self {
+        let keys = Self {
+            keyring,
+            agent,
+            cipher,
+            followed: Mutex::default(),
+        };
+        keys.keyring
+            .ring()
+            .keys()
+            .for_each(|it| keys.add_to_cipher(&it, false));
+        keys
+    }
+
+    fn add_to_cipher(&self, key: &SecretKey, is_current: bool) {
+        let name = is_current.then(|| key.fingerprint());
+        self.cipher.add(key.derive(SecretCipher::KEY_LABEL), name);
+    }
+
+    fn open(&self, rotation: &Rotation) -> Option<Sealed> {
+        let granted = || {
+            let host = self.keyring.host.as_ref()?;
+            let bytes = host.unseal(rotation.grants.get(&host.public())?)?;
+            Some(SecretKey::from_bytes(
+                KeyKind::Replica,
+                bytes.try_into().ok()?,
+            ))
+        };
+        let ring = self.keyring.ring();
+        let known = ring
+            .keys()
+            .find(|it| it.fingerprint() == rotation.replica_key);
+        let plain = envelope(&known.or_else(granted)?).unseal(&rotation.sealed)?;
+        Decoder::message(&plain).finish().ok()
+    }
+
+    /// Returns the agent key that has replaced this scheduler's in `tables`.
+    pub(crate) fn successor(&self, tables: &Tables) -> Option<SecretKey> {
+        let (rotation, (own, _)) = tables.keys().rotation().zip(self.agent.as_ref())?;
+        let is_retired = rotation.retired_agent_keys.contains(&own.fingerprint());
+        from_hex(
+            KeyKind::Agent,
+            &self.open(rotation).filter(|_| is_retired)?.agent_key,
+        )
+    }
+
+    /// Switches to the keys of the last committed rotation. Returns the agent key's fingerprint if that has changed.
+    pub(crate) fn follow(&self, tables: &Tables) -> Option<String> {
+        let (rotation, own) = (tables.keys().rotation()?, self.keyring.key.bytes());
+        let last = self.followed.lock().replace((Arc::clone(rotation), own));
+        if last.is_some_and(|(last, key)| Arc::ptr_eq(&last, rotation) && key == own) {
+            return None;
+        }
+        let ring = self.open(rotation)?.ring;
+        if self.keyring.adopt(ring.clone()) {
+            for (age, key) in ring.keys().enumerate() {
+                self.add_to_cipher(&key, age == 0);
+            }
+        }
+        let (new, (own, file)) = self.successor(tables).zip(self.agent.as_ref())?;
+        match keys::replace(file, &new) {
+            Ok(()) => log::info!(
+                "the agent key was rotated; {} has the new one",
+                file.display()
+            ),
+            Err(error) => {
+                log::error!("the agent key was rotated, but its file is outdated: {error}")
+            }
+        }
+        own.rotate(new.bytes());
+        Some(new.fingerprint())
+    }
+
+    /// Responds to a host that is not a member. The key and the host's state come from the same tables.
+    pub fn renew(&self, tables: &Tables, public: &str) -> Renewal {
+        let (Some(record), Some(rotation)) = (tables.keys().find(public), tables.keys().rotation())
+        else {
+            return Renewal::Unknown;
+        };
+        match (record.state, &record.owner, self.open(rotation)) {
+            (KeyState::Revoked, ..) => Renewal::Removed,
+            (KeyState::Active, KeyOwner::Agent(_), Some(sealed)) => Renewal::Agent {
+                key: sealed.agent_key,
+                retired: rotation.retired_agent_keys.clone(),
+            },
+            _ => Renewal::Unknown,
+        }
+    }
+
+    /// Returns the ticket of an agent with this public key.
+    pub fn ticket(&self, public: &str) -> SecretKey {
+        self.keyring.ticket(public)
+    }
+
+    /// Generates new keys. The replica key stays unless `replaces_all` is set or a scheduler is leaving, because
+    /// operators keep a copy of it.
+    fn prepare(
+        &self,
+        tables: &Tables,
+        leaving: &[Arc<HostKeyRecord>],
+        replaces_all: bool,
+    ) -> Option<KeyCommand> {
+        let is_member = |it: &Arc<HostKeyRecord>| matches!(it.owner, KeyOwner::Member(_));
+        let after = tables.keys().rotation().cloned();
+        let (mut rotation, mut ring) = (
+            after.as_deref().cloned().unwrap_or_default(),
+            self.keyring.ring(),
+        );
+        let members = tables.keys().all().take_while(|it| is_member(it));
+        let members = members.filter(|it| it.state != KeyState::Revoked && !leaving.contains(it));
+        ring.members = members.map(|it| it.public.clone()).collect();
+        if replaces_all || leaving.iter().any(is_member) {
+            let key = SecretKey::random(KeyKind::Replica);
+            ring.keys.insert(0, hex::encode(key.bytes()));
+            ring.keys.truncate(HISTORY_MAX);
+            let grant =
+                |public: &String| Some((public.clone(), host_key::seal(public, &key.bytes())?));
+            rotation.grants = ring.members.iter().filter_map(grant).collect();
+            rotation.unsaved_since = Some(clock::wall());
+            self.add_to_cipher(&key, true);
+        }
+        let (replica_key, agent_key) = (ring.keys().next()?, SecretKey::random(KeyKind::Agent));
+        let retired = self.agent.iter().map(|(key, _)| key.fingerprint());
+        rotation.retired_agent_keys.splice(..0, retired);
+        rotation.retired_agent_keys.truncate(HISTORY_MAX);
+        rotation.replica_key = replica_key.fingerprint();
+        let sealed = Sealed {
+            ring,
+            agent_key: hex::encode(agent_key.bytes()),
+        };
+        let plain = Encoder::message(Vec::new()).finish(&sealed);
+        rotation.sealed = host_key::seal(&envelope(&replica_key).public(), &plain)?;
+        Some(KeyCommand::Rotate {
+            after,
+            rotation: Arc::new(rotation),
+            agent_key: self.agent.is_some().then(|| agent_key.fingerprint()),
+            revoked: leaving.iter().map(|it| it.owner.clone()).collect(),
+        })
+    }
+}
+
+/// The leader's part: it records keys and rotates.
+#[derive(Debug)]
+pub struct KeyKeeper {
+    /// This scheduler's keys.
+    pub keys: Arc<Keys>,
+    scheduler: Handle,
+    log: LogHandle,
+    /// The host names and public keys of agents that have connected, until they are recorded.
+    presented: Mutex<BTreeMap<AgentId, (String, String)>>,
+    change: Notify,
+    turn: smol::lock::Mutex<()>,
+}
+
+impl KeyKeeper {
+    /// Creates the keeper, which does nothing until it [runs](Self::run).
+    pub fn new(keys: Arc<Keys>, scheduler: Handle, log: LogHandle) -> Self {
+        let (presented, change, turn) = Default::default();
+        Self {
+            keys,
+            scheduler,
+            log,
+            presented,
+            change,
+            turn,
+        }
+    }
+
+    /// Notes the key of an agent that has connected. An agent that was rolled back has none.
+    pub fn present(&self, agent: &AgentId, host: &str, public: Option<&str>) {
+        match public {
+            Some(public) => self
+                .presented
+                .lock()
+                .insert(agent.clone(), (host.to_owned(), public.to_owned())),
+            None => self.presented.lock().remove(agent),
+        };
+        self.change.notify_all();
+    }
+
+    /// Returns the fingerprint of the current replica key.
+    pub fn fingerprint(&self) -> String {
+        self.keys.keyring.key.fingerprint()
+    }
+
+    /// Settles after every change, until it is dropped.
+    pub async fn run(&self) {
+        loop {
+            let change = self.log.on_activity().or(self.change.listen());
+            rt::sleep(INTERVAL).await;
+            if !self.scheduler.is_ready() {
+                self.presented.lock().clear();
+            } else if self.log.feature_level() >= HostKeyRecord::LEVEL
+                && let Err(error) = self.settle(false, None).await
+            {
+                log::debug!("cannot update the keys: {error}");
+            }
+            change.await;
+        }
+    }
+
+    async fn submit(&self, request: Option<&str>, command: KeyCommand) -> Result<(), String> {
+        let command = Command::Admin(AdminCommand::Keys(command));
+        let reply = self
+            .scheduler
+            .submit(request.map(str::to_owned), command)
+            .await;
+        let reply = reply.map_err(|error| error.to_string())?;
+        (reply.code == ReplyCode::Ok)
+            .then_some(())
+            .ok_or_else(|| reply.messages.join("; "))
+    }
+
+    /// Records new keys. Then rotates if a removal requires it or `replaces_all` is set, unless that would lock out a
+    /// host. Returns the state before the rotation.
+    ///
+    /// # Errors
+    ///
+    /// This scheduler is no longer the leader.
+    pub async fn settle(
+        &self,
+        replaces_all: bool,
+        request: Option<&str>,
+    ) -> Result<Revocation, String> {
+        let _turn = self.turn.lock().await;
+        let (members, presented) = (self.log.members(), self.presented.lock().clone());
+        let own = self.keys.keyring.host.as_ref().map(|it| it.public());
+        let of_members = members
+            .iter()
+            .filter(|it| it.is_reachable)
+            .filter_map(|it| {
+                let host = aurora_base::address::HostPort::parse_with_port(&it.address)?
+                    .host
+                    .to_owned();
+                let public = if it.is_local { &own } else { &it.host_key };
+                Some((
+                    KeyOwner::Member(it.address.clone()),
+                    (host, public.clone()?),
+                ))
+            });
+        let of_agents = presented
+            .iter()
+            .map(|(agent, it)| (KeyOwner::Agent(agent.clone()), it.clone()));
+        let (tables, state) = (self.scheduler.tables(), KeyState::Active);
+        let records = of_members.chain(of_agents);
+        let records = records.map(|(owner, (host, public))| HostKeyRecord {
+            owner,
+            host,
+            public,
+            state,
+        });
+        let records = Vec::from_iter(records.filter(|new| {
+            let old = tables
+                .keys()
+                .get(&new.owner)
+                .filter(|it| it.state != KeyState::Revoked);
+            old.is_none_or(|old| (&old.host, &old.public) != (&new.host, &new.public))
+        }));
+        if !records.is_empty() {
+            self.submit(None, KeyCommand::Record(records)).await?;
+        }
+        self.presented
+            .lock()
+            .retain(|agent, it| presented.get(agent) != Some(it));
+        let tables = self.scheduler.tables();
+        let addresses = Vec::from_iter(members.iter().map(|it| it.address.as_str()));
+        let found = Revocation::of(&tables, &addresses, self.keys.agent.is_some());
+        if found.keyless.is_empty() && (replaces_all || !found.leaving.is_empty()) {
+            let command = self.keys.prepare(&tables, &found.leaving, replaces_all);
+            self.submit(request, command.ok_or("cannot encrypt the new keys")?)
+                .await?;
+        }
+        Ok(found)
+    }
+}

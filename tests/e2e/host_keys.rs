@@ -1,0 +1,339 @@
+//! Host keys: a removed host is out, a clone is a new host, and the other hosts follow every rotation.
+
+use crate::ensemble::Ensemble;
+use crate::hosts::{Agent, agent_args, expect, list, wait_for};
+use crate::world::{AURORA, World, processes_below, role, text, wait};
+use aurora_net::host_key::HostKey;
+use aurora_net::keyring::{self, Renewal};
+use aurora_net::keys::{self, KeyKind};
+use aurora_net::{Protocol, compare, rt};
+use aurora_storage::secrets::SecretCipher;
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+/// Starts an agent with its own copy of the agent key.
+fn start(world: &World, directory: &str, host: &str, port: u16) -> Agent {
+    let key = world.path(&format!("{directory}.key"));
+    if !key.exists() {
+        fs::copy(world.path("agent.key"), &key).unwrap();
+    }
+    let mut args = agent_args(world, directory, port);
+    args.retain(|it| !it.starts_with("-agent_key_file=") && !it.starts_with("-hostname="));
+    args.push(format!("-agent_key_file={}", key.display()));
+    args.push(format!("-hostname={host}"));
+    Agent(world.spawn(Path::new(AURORA), directory, &args))
+}
+
+fn worker(world: &World, host: &str, port: u16) -> Agent {
+    let agent = start(world, host, host, port);
+    wait_for(world, host, "/agent/connected", &true.into());
+    agent
+}
+
+fn read(world: &World, file: &str) -> String {
+    fs::read_to_string(world.path(file)).unwrap_or_default()
+}
+
+fn wait_for_log(world: &World, name: &str, part: &str) {
+    wait(part, || read(world, &format!("{name}.log")).contains(part));
+}
+
+fn accepts(world: &World, port: u16, protocol: Protocol, file: &str, kind: KeyKind) -> bool {
+    let (key, address) = (
+        keys::load(&world.path(file), kind).unwrap(),
+        format!("127.0.0.1:{port}"),
+    );
+    rt::block_on(compare::holds_same_key(
+        &address,
+        protocol,
+        &key,
+        Duration::from_secs(30),
+    ))
+    .unwrap()
+}
+
+fn set_secret(world: &World, name: &str) {
+    fs::write(world.path("value"), format!("value of {name}")).unwrap();
+    let output = Command::new(AURORA)
+        .args(["secret", "set", &format!("local/{}/prod/{name}", role())])
+        .env("AURORA_CONFIG_ROOT", &world.dir)
+        .stdin(fs::File::open(world.path("value")).unwrap())
+        .output();
+    assert!(
+        output.as_ref().unwrap().status.success(),
+        "{}",
+        text(&output.unwrap())
+    );
+}
+
+/// Runs a service on `host` that only stays up if it gets the secret `before` and its upload.
+fn run_on(world: &World, name: &str, host: &str) {
+    fs::create_dir_all(world.path("upload")).unwrap();
+    fs::write(world.path("upload/file"), name).unwrap();
+    let job = format!(
+        "jobs = [Service(cluster='local', role='{}', environment='prod', name='{name}', constraints={{'host': '{host}'}},
+           env={{'V': Secret('before')}}, files=[Files('upload')], update_config=UpdateConfig(watch_secs=1),
+           task=Task(processes=[Process(name='main', cmdline='test \"$V\" = \"value of before\" && exec sleep 1000')],
+                     resources=Resources(cpu=0.1, ram=32*MB, disk=16*MB)))]",
+        role()
+    );
+    fs::write(world.path("job.aurora"), job).unwrap();
+    expect(
+        world,
+        &format!("deploy --yes {}", world.path("job.aurora").display()),
+        0,
+        "",
+    );
+}
+
+fn wait_for_doctor(world: &World, part: &str, is_shown: bool) {
+    wait(part, || {
+        text(&world.client(&["doctor"])).contains(part) == is_shown
+    });
+}
+
+#[test]
+fn removed_worker_is_out_and_the_others_renew_their_key() {
+    let mut world = World::new("host-keys-worker");
+    world.flags = vec!["-agent_timeout=2secs".into()];
+    world.start_scheduler();
+    world.wait_for_leader();
+    let (world, port) = (&world, world.peer_port);
+    let [up, down, gone] = ["up", "down", "gone"].map(|host| worker(world, host, port));
+    set_secret(world, "before");
+    run_on(world, "left", "gone");
+    let (replica_key, gone_key) = (read(world, "replica.key"), read(world, "gone.key"));
+    drop((down, gone));
+    wait_for(world, "gone", "/health", &"dead".into());
+    expect(world, "host remove gone", 0, "Its keys are revoked");
+    assert_eq!(
+        read(world, "replica.key"),
+        replica_key,
+        "operators keep a copy of it"
+    );
+    assert!(!accepts(
+        world,
+        port,
+        Protocol::Agent,
+        "gone.key",
+        KeyKind::Agent
+    ));
+
+    // The host that is down misses two rotations, one of which replaces the key behind its ticket.
+    let backup = world.path("old.backup").display().to_string();
+    expect(world, &format!("backup save {backup}"), 0, "");
+    expect(
+        world,
+        "host rotate-keys",
+        0,
+        "does not decrypt the secrets in new backups",
+    );
+    let _down = worker(world, "down", port);
+    for host in ["up", "down"] {
+        run_on(world, host, host);
+        assert_eq!(
+            read(world, &format!("{host}.key")),
+            read(world, "agent.key")
+        );
+    }
+    assert!(!processes_below(&world.path("gone")).is_empty());
+    let gone = start(world, "gone", "gone", port);
+    wait_for_log(world, "gone", "this host was removed");
+    drop(gone);
+    wait("the removed host's task to stop", || {
+        processes_below(&world.path("gone")).is_empty()
+    });
+    assert_eq!(read(world, "gone.key"), gone_key);
+
+    // Its ticket does not make it another host, and neither does the agent key.
+    let ticket = keys::load(&world.path("up/ticket"), KeyKind::Token).unwrap();
+    let own = HostKey::open(&world.path("gone/host.key")).unwrap().into();
+    let renewal = rt::block_on(keyring::request(&format!("127.0.0.1:{port}"), ticket, &own));
+    assert!(matches!(renewal, Renewal::Unknown));
+    fs::create_dir(world.path("impostor")).unwrap();
+    fs::copy(world.path("up/agent_id"), world.path("impostor/agent_id")).unwrap();
+    drop(up);
+    let _impostor = start(world, "impostor", "up", port);
+    wait_for_log(world, "impostor", "does not have the host key");
+
+    check_saved_key(world, &replica_key);
+}
+
+/// `doctor` asks for a new copy of the replica key until the operator has verified one.
+fn check_saved_key(world: &World, replica_key: &str) {
+    wait_for_doctor(world, "verify-key", true);
+    fs::write(world.path("saved.key"), replica_key).unwrap();
+    let verify = |file| format!("backup verify-key {}", world.path(file).display());
+    expect(
+        world,
+        &verify("saved.key"),
+        10,
+        "not the current replica key",
+    );
+    expect(
+        world,
+        &verify("replica.key"),
+        0,
+        "is the current replica key",
+    );
+    wait_for_doctor(world, "verify-key", false);
+}
+
+#[test]
+fn restore_keeps_revocations_and_reads_the_secrets_of_an_earlier_key() {
+    let mut world = World::new("host-keys-restore");
+    world.start_scheduler();
+    world.wait_for_leader();
+    let port = world.peer_port;
+    let _agents = ["stays", "gone"].map(|host| worker(&world, host, port));
+    set_secret(&world, "before");
+    run_on(&world, "first", "stays");
+    let backup = world.path("old.backup").display().to_string();
+    expect(&world, &format!("backup save {backup}"), 0, "");
+    expect(&world, "host remove gone", 0, "Its keys are revoked");
+    expect(&world, "host rotate-keys", 0, "The keys are rotated");
+    let view = world.view();
+    let restore =
+        std::thread::spawn(move || expect(&view, &format!("backup restore --yes {backup}"), 0, ""));
+    assert_eq!(world.join_scheduler(), 0);
+    world.start_scheduler();
+    restore.join().unwrap();
+    run_on(&world, "second", "stays");
+    let ticket = keys::load(&world.path("gone/ticket"), KeyKind::Token).unwrap();
+    let own = HostKey::open(&world.path("gone/host.key")).unwrap().into();
+    let renewal = rt::block_on(keyring::request(&format!("127.0.0.1:{port}"), ticket, &own));
+    assert!(matches!(renewal, Renewal::Removed));
+}
+
+fn start_member(ensemble: &mut Ensemble, index: usize) {
+    let file = |kind| ensemble.world.path(&format!("{kind}{index}.key"));
+    let (agent, replica) = (file("agent"), file("replica"));
+    if !replica.exists() {
+        fs::copy(ensemble.world.path("replica.key"), &replica).unwrap();
+        fs::copy(ensemble.world.path("agent.key"), &agent).unwrap();
+    }
+    ensemble.members[index].agents_key = Some(agent);
+    ensemble.flags = vec![format!("-replica_key_file={}", replica.display())];
+    ensemble.start(index);
+}
+
+#[test]
+fn removed_scheduler_decrypts_no_secret_and_a_member_that_was_down_catches_up() {
+    let mut ensemble = Ensemble::new("host-keys-scheduler");
+    let uris = ensemble
+        .members
+        .iter()
+        .map(|it| format!("http://127.0.0.1:{}", it.http));
+    let clusters = format!(
+        r#"[{{"name": "local", "scheduler_uri": "{}"}}]"#,
+        Vec::from_iter(uris).join(",")
+    );
+    fs::write(ensemble.world.path("clusters.json"), clusters).unwrap();
+    (0..3).for_each(|index| start_member(&mut ensemble, index));
+    wait("all replicas to vote", || ensemble.all_vote());
+    let _worker = worker(&ensemble.world, "worker", ensemble.peer(0));
+    set_secret(&ensemble.world, "before");
+    expect(
+        &ensemble.world,
+        "host rotate-keys",
+        0,
+        "The keys are rotated",
+    );
+
+    // Only the returning member can complete the quorum, so it has to renew its key from a follower.
+    let leader = ensemble.wait_for_leader();
+    let (down, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    ensemble.kill(down);
+    expect(
+        &ensemble.world,
+        "host rotate-keys",
+        0,
+        "The keys are rotated",
+    );
+    let key =
+        |ensemble: &Ensemble, index: usize| read(&ensemble.world, &format!("replica{index}.key"));
+    wait("the follower's key", || {
+        key(&ensemble, other) == key(&ensemble, leader)
+    });
+    assert_ne!(key(&ensemble, down), key(&ensemble, leader));
+    ensemble.kill(leader);
+    start_member(&mut ensemble, down);
+    ensemble.wait_for_leader();
+    start_member(&mut ensemble, leader);
+    let is_healthy = |it: &serde_json::Value| it["health"] == "healthy";
+    wait("all hosts", || list(&ensemble.world).iter().all(is_healthy));
+
+    let gone = ensemble.wait_for_leader();
+    let (world, stays) = (&ensemble.world, (gone + 1) % 3);
+    expect(
+        world,
+        &format!("host remove {}", ensemble.address(gone)),
+        0,
+        "Its keys are revoked",
+    );
+    set_secret(world, "after");
+    run_on(world, "job", "worker");
+    let (replica, agent) = (format!("replica{gone}.key"), format!("agent{gone}.key"));
+    for (protocol, file, kind) in [
+        (Protocol::Forward, &replica, KeyKind::Replica),
+        (Protocol::Agent, &agent, KeyKind::Agent),
+    ] {
+        assert!(
+            !accepts(world, ensemble.peer(stays), protocol, file, kind),
+            "{file}"
+        );
+    }
+    check_backup(world, &replica, &format!("replica{stays}.key"));
+}
+
+fn check_backup(world: &World, removed_key: &str, current_key: &str) {
+    let backup = world.path("new.backup");
+    expect(world, &format!("backup save {}", backup.display()), 0, "");
+    let mut decoder = aurora_storage::backup::Decoder::new();
+    decoder.take(&fs::read(backup).unwrap()).unwrap();
+    let tables = decoder.finish().unwrap().tables;
+    let readable = |file: &str| {
+        let key = keys::load(&world.path(file), KeyKind::Replica).unwrap();
+        let cipher = SecretCipher::new(&key.derive(SecretCipher::KEY_LABEL));
+        tables
+            .secrets()
+            .all()
+            .filter(|it| cipher.open(it).is_some())
+            .count()
+    };
+    assert_eq!((readable(removed_key), readable(current_key)), (0, 2));
+}
+
+#[test]
+fn clone_is_a_new_host_a_renamed_host_is_not_and_one_name_for_two_is_reported() {
+    let mut world = World::new("host-keys-clone");
+    world.start_scheduler();
+    world.wait_for_leader();
+    let (world, port) = (&world, world.peer_port);
+    drop(worker(world, "one", port));
+    let copied = Command::new("cp")
+        .arg("-a")
+        .args([world.path("one"), world.path("two")])
+        .status();
+    assert!(copied.unwrap().success());
+    let identity = |directory: &str| {
+        ["agent_id", "host.key"].map(|it| read(world, &format!("{directory}/{it}")))
+    };
+    let original = identity("one");
+    let clone = worker(world, "two", port);
+    assert!(
+        identity("two")
+            .iter()
+            .zip(&original)
+            .all(|(new, old)| new != old)
+    );
+    assert!(read(world, "two.log").contains("copied from another machine"));
+
+    let _renamed = start(world, "one", "two", port);
+    wait_for_doctor(world, "2 hosts are named two", true);
+    assert_eq!(identity("one"), original);
+    drop(clone);
+    wait_for_doctor(world, "hosts are named", false);
+}
