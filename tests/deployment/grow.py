@@ -172,6 +172,7 @@ def cluster_shrinks_to_one(cluster):
         for host in others:
             host.run(f"sudo aurora host drain {host.name}; sudo aurora host remove {host.name}")
             cluster.hosts.remove(host)
+    cluster.removed = others
     assert roles(one) == ["leader"]
     one.shut_down()
     one.boot()
@@ -179,3 +180,22 @@ def cluster_shrinks_to_one(cluster):
     tutorial.check_orders(cluster)
     deploy_site(one, one)
     assert roles(one) == ["leader"]
+
+
+def removed_hosts_can_do_nothing(cluster):
+    """Their daemons keep running: a scheduler, and a worker that has joined once more."""
+    [one], (scheduler, worker) = cluster.hosts, cluster.removed
+    command = join(cluster, worker, one, role="")
+    deploy_site(one, worker)
+    one.run(f"sudo aurora host drain {worker.name}; sudo aurora host remove {worker.name}")
+    cluster.hosts.remove(worker)
+    wait_for("the revocation", lambda: "this host was removed" in worker.run("systemctl status aurora-agent"))
+    wait_for("its ports to close", lambda: not worker.run(f"ss -Hltn sport = {SITE_PORT}"))
+    assert worker.attempt(f"{command} --timeout 10s").returncode != 0
+    assert scheduler.attempt("printf x | timeout 8 aurora secret set shop/prod/planted").returncode != 0
+    assert "planted" not in one.run("aurora secret list")
+    for name in ("agent.key", "replica.key"):
+        key = one.path(f"{STATE}/{name}").read_text().split()[-1]
+        assert not any(it.run(f"grep -rls {key} /etc /var/lib/aurora || :") for it in cluster.removed), name
+    assert roles(one) == ["leader"]
+    deploy_site(one, one)

@@ -74,6 +74,7 @@ SCENARIOS = {
         grow.every_survivor_deploys,
         grow.dead_host_is_replaced,
         grow.cluster_shrinks_to_one,
+        grow.removed_hosts_can_do_nothing,
     ],
     "upgrade3": [
         upgrade_cluster.old_release_runs_the_tutorial,

@@ -133,6 +133,9 @@ def level_is_raised_after_a_second_upgrade(cluster):
     with load(cluster):
         cluster.follower().run(documented("packaging/manual/install.md", "raise-level"))
     assert level(cluster.leader()) == LEVEL > OLD_LEVEL
+    with load(cluster):
+        cluster.follower().run("sudo aurora host rotate-keys")
+    # The restart needs the pin and the secret that 0.5.0 stored.
     tutorial.shop(cluster, "aurora job stop db; aurora job start db")
     tutorial.check_orders(cluster)
     check_health(cluster)
