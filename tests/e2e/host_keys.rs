@@ -337,3 +337,77 @@ fn clone_is_a_new_host_a_renamed_host_is_not_and_one_name_for_two_is_reported() 
     drop(clone);
     wait_for_doctor(world, "hosts are named", false);
 }
+
+#[test]
+fn witness_follows_a_rotation_and_renews_a_member() {
+    let mut ensemble = Ensemble::new("host-keys-witness");
+    let world = &ensemble.world;
+    let uris = [0, 1].map(|it| format!("http://127.0.0.1:{}", ensemble.members[it].http));
+    let clusters = format!(
+        r#"[{{"name": "local", "scheduler_uri": "{}"}}]"#,
+        uris.join(",")
+    );
+    fs::write(world.path("clusters.json"), clusters).unwrap();
+    fs::copy(world.path("replica.key"), world.path("witness.key")).unwrap();
+    let args = [
+        "log".to_owned(),
+        "replica".to_owned(),
+        format!("--path={}", ensemble.disk(2).display()),
+        format!(
+            "--peers={}",
+            [0, 1, 2].map(|it| ensemble.address(it)).join(",")
+        ),
+        format!("--address={}", ensemble.address(2)),
+        format!("--port={}", ensemble.peer(2)),
+        format!("--key={}", world.path("witness.key").display()),
+        "--ip=127.0.0.1".to_owned(),
+    ];
+    ensemble.members[2].child = Some(world.spawn(Path::new(AURORA), "witness", &args));
+    (0..2).for_each(|index| start_member(&mut ensemble, index));
+    wait("all replicas to vote", || ensemble.all_vote());
+    expect(
+        &ensemble.world,
+        "host rotate-keys",
+        0,
+        "The keys are rotated",
+    );
+    let leader = ensemble.wait_for_leader();
+    ensemble.kill(1 - leader);
+    expect(
+        &ensemble.world,
+        "host rotate-keys",
+        0,
+        "The keys are rotated",
+    );
+    let key = read(&ensemble.world, &format!("replica{leader}.key"));
+    assert_ne!(key, read(&ensemble.world, "replica.key"));
+    wait("the witness's key", || {
+        read(&ensemble.world, "witness.key") == key
+    });
+    ensemble.kill(leader);
+    start_member(&mut ensemble, 1 - leader);
+    ensemble.wait_for_leader();
+}
+
+#[test]
+fn rotation_waits_for_a_host_without_a_key() {
+    let mut world = World::new("host-keys-deferred");
+    world.start_scheduler();
+    world.wait_for_leader();
+    let (world, port) = (&world, world.peer_port);
+    // Without a usable key file, it connects as agents of 0.5.0 do.
+    fs::create_dir_all(world.path("old/host.key")).unwrap();
+    fs::write(world.path("old/agent_id"), "old\n").unwrap();
+    let [old, _gone] = ["old", "gone"].map(|host| worker(world, host, port));
+    expect(world, "host remove gone", 0, "would lock out old");
+    expect(world, "host rotate-keys", 10, "would lock out old");
+    wait_for_doctor(world, "gone still holds", true);
+    drop(old);
+    fs::remove_dir(world.path("old/host.key")).unwrap();
+    let _old = worker(world, "old", port);
+    wait_for_log(world, "gone", "this host was removed");
+    wait_for_doctor(world, "gone still holds", false);
+    wait("the new key", || {
+        read(world, "old.key") == read(world, "agent.key")
+    });
+}

@@ -110,6 +110,47 @@ fn network_ops() -> Vec<Op> {
     ]
 }
 
+fn key_ops() -> Vec<Op> {
+    use crate::keys::{HostKeyRecord, KeyOwner, KeyState, Rotation};
+    let (member, agent) = (
+        KeyOwner::Member("a:1".into()),
+        KeyOwner::Agent(AgentId::new("b")),
+    );
+    let set = |(owner, state): (&KeyOwner, _)| {
+        let (owner, host, public) = (owner.clone(), "a".into(), "ab12".into());
+        Op::SetHostKey(Arc::new(HostKeyRecord {
+            owner,
+            host,
+            public,
+            state,
+        }))
+    };
+    let states = [
+        (&member, KeyState::Active),
+        (&agent, KeyState::Leaving),
+        (&agent, KeyState::Revoked),
+    ];
+    let mut ops = Vec::from(states.map(set));
+    ops.push(Op::RemoveHostKey(agent));
+    ops.push(Op::SetRotation(Arc::new(Rotation {
+        replica_key: "cd34".into(),
+        grants: [("ab12".into(), vec![1, 2])].into(),
+        sealed: vec![3, 4],
+        retired_agent_keys: vec!["ef56".into()],
+        unsaved_since: Some(Timestamp(7)),
+    })));
+    let kinds = [
+        ProblemKind::DuplicateHost,
+        ProblemKind::KeysNotRevoked,
+        ProblemKind::KeyNotSaved,
+    ];
+    ops.extend(kinds.map(|kind| Op::RemoveAlert {
+        kind,
+        subject: Subject::Cluster,
+    }));
+    ops
+}
+
 #[test]
 fn stop_timeout_requires_level_6() {
     assert_eq!(required_level(&[stop_timeout()]), 6);
@@ -123,6 +164,7 @@ pub(super) fn records() -> Vec<Record> {
         batch(application_ops()),
         batch(vec![stop_timeout()]),
         batch(network_ops()),
+        batch(key_ops()),
     ]
 }
 
@@ -134,6 +176,7 @@ fn every_operation_requires_level_6() {
         .chain(overlap_ops())
         .chain(application_ops())
         .chain(network_ops())
+        .chain(key_ops())
     {
         assert_eq!(required_level(std::slice::from_ref(&op)), 6, "{op:?}");
     }
