@@ -9,15 +9,11 @@
 use super::roster::{Entry, Roster};
 use crate::daemon::exit::Failure;
 use aurora_base::base64;
-use aurora_net::keys::{self, KEY_BYTES, KeyKind, SecretKey};
-use snow::{Builder, Keypair};
+use aurora_net::host_key::{self, HostKey};
+use aurora_net::keys::{self, KeyKind, SecretKey};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
-
-/// One-way encryption for a known public key.
-const PATTERN: &str = "Noise_N_25519_ChaChaPoly_BLAKE2s";
-const MESSAGE_BYTES_MAX: usize = 256;
 
 /// The key files next to the log.
 #[derive(Clone, Debug)]
@@ -29,7 +25,7 @@ pub(crate) struct KeyFiles {
 
 pub(super) struct KeyExchange {
     files: KeyFiles,
-    keypair: Keypair,
+    keypair: HostKey,
     /// The replica key, followed by the agent key if there is one.
     own_keys: Vec<u8>,
     /// The addresses of the ensemble, once the conditions for an exchange were met.
@@ -37,7 +33,7 @@ pub(super) struct KeyExchange {
 }
 
 impl KeyExchange {
-    pub(super) fn new(files: KeyFiles, replica_key: &SecretKey) -> Result<Self, Failure> {
+    pub(super) fn new(files: KeyFiles, replica_key: &SecretKey) -> Self {
         let mut own_keys = replica_key.bytes().to_vec();
         if let Some(Ok(key)) = files
             .agent
@@ -46,19 +42,16 @@ impl KeyExchange {
         {
             own_keys.extend(key.bytes());
         }
-        let keypair = noise().generate_keypair();
-        let keypair =
-            keypair.map_err(|error| Failure::new(format!("cannot generate a key: {error}")))?;
-        Ok(Self {
+        Self {
             files,
-            keypair,
+            keypair: SecretKey::random(KeyKind::Host).into(),
             own_keys,
             members: BTreeSet::new(),
-        })
+        }
     }
 
     pub(super) fn public_key(&self) -> String {
-        base64::encode(&self.keypair.public)
+        base64::encode(&hex::decode(self.keypair.public()).unwrap_or_default())
     }
 
     /// Sends or adopts keys. Returns the entry that replaces `own`, if it changes.
@@ -133,26 +126,14 @@ impl KeyExchange {
     }
 
     fn seal(&self, public_key: &str) -> Option<String> {
-        let public_key = base64::decode(public_key).filter(|key| key.len() == KEY_BYTES)?;
-        let mut state = noise()
-            .remote_public_key(&public_key)
-            .ok()?
-            .build_initiator()
-            .ok()?;
-        let mut message = [0; MESSAGE_BYTES_MAX];
-        let length = state.write_message(&self.own_keys, &mut message).ok()?;
-        Some(base64::encode(&message[..length]))
+        let public_key = hex::encode(base64::decode(public_key)?);
+        host_key::seal(&public_key, &self.own_keys).map(|it| base64::encode(&it))
     }
 
     /// Returns the replica key and the agent key.
     fn open(&self, sealed: &str) -> Option<(SecretKey, Option<SecretKey>)> {
-        let builder = noise().local_private_key(&self.keypair.private).ok()?;
-        let mut plain = [0; MESSAGE_BYTES_MAX];
-        let mut state = builder.build_responder().ok()?;
-        let length = state
-            .read_message(&base64::decode(sealed)?, &mut plain)
-            .ok()?;
-        let (replica, agent) = plain[..length].split_first_chunk()?;
+        let plain = self.keypair.unseal(&base64::decode(sealed)?)?;
+        let (replica, agent) = plain.split_first_chunk()?;
         let agent = agent
             .try_into()
             .ok()
@@ -161,29 +142,15 @@ impl KeyExchange {
     }
 }
 
-fn noise<'a>() -> Builder<'a> {
-    Builder::new(PATTERN.parse().expect("the pattern is well formed"))
-}
-
 /// Replaces a key file atomically, keeping the original as `NAME.replaced`.
 fn replace(file: &Path, key: &SecretKey) -> Result<(), Failure> {
     let failed =
         |error: String| Failure::new(format!("cannot replace {}: {error}", file.display()));
-    let (draft, backup) = (
-        file.with_extension("key.adopted"),
-        file.with_extension("key.replaced"),
-    );
-    // Left over from an interrupted attempt, if it exists.
-    fs::remove_file(&draft).ok();
-    keys::save(&draft, key, None).map_err(|error| failed(error.to_string()))?;
-    let swap = || {
-        if file.exists() && !backup.exists() {
-            fs::hard_link(file, &backup)?;
-        }
-        fs::rename(&draft, file)?;
-        fs::File::open(file.parent().unwrap_or(Path::new("/")))?.sync_all()
-    };
-    swap().map_err(|error| failed(error.to_string()))
+    let backup = file.with_extension("key.replaced");
+    if file.exists() && !backup.exists() {
+        fs::hard_link(file, &backup).map_err(|error| failed(error.to_string()))?;
+    }
+    keys::replace(file, key).map_err(|error| failed(error.to_string()))
 }
 
 #[cfg(test)]
@@ -221,7 +188,7 @@ mod tests {
                     replica,
                     agent: Some(agent),
                 };
-                let exchange = KeyExchange::new(files, &key).unwrap();
+                let exchange = KeyExchange::new(files, &key);
                 entry.public_key = Some(exchange.public_key());
                 exchanges.push((entry.address(), exchange));
             }

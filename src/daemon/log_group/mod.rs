@@ -93,9 +93,7 @@ impl PeerDiscovery {
             .key_files
             .clone()
             .filter(|_| aurora_replog::is_unused(&self.log));
-        let exchange = exchange
-            .map(|files| KeyExchange::new(files, key))
-            .transpose()?;
+        let exchange = exchange.map(|files| KeyExchange::new(files, key));
         entry.public_key = exchange.as_ref().map(KeyExchange::public_key);
         let (peers, keeper) = self.wait_for_peers(entry, exchange, notifier).await?;
         // Write durably: a list truncated by a power loss would describe a different ensemble.
