@@ -277,8 +277,17 @@ impl Engine {
 
     /// Sets the feature level of new entries, which all members must be able to read. Defaults to this release's level.
     pub fn set_level(&mut self, level: u32) {
-        self.context.level = level;
+        let is_changed = std::mem::replace(&mut self.context.level, level) != level;
         self.head.set_level(level);
+        if is_changed && self.replay.is_none() {
+            // Plans take the level from the published tables, and no write may follow to update those.
+            let in_flight = self.in_flight.iter_mut().flat_map(|it| &mut it.tables);
+            for tables in in_flight.chain([&mut self.committed]) {
+                Arc::make_mut(tables).set_level(level);
+            }
+            self.effects
+                .push_back(Effect::Publish(Arc::clone(&self.committed)));
+        }
     }
 
     /// Writes this scheduler's address to the log, so that followers can redirect clients to it.

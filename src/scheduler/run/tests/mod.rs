@@ -656,3 +656,31 @@ fn entries_use_the_logs_level_and_newer_log_is_not_led() {
         assert!(bench.appended.try_recv().is_err());
     });
 }
+
+#[test]
+fn raised_level_applies_to_the_next_command_and_to_the_published_tables() {
+    rt::block_on(async {
+        let bench = bench();
+        let (handle, ballot) = (&bench.handle, bench.ballot);
+        bench.log.send(LogEvent::Leading { ballot }).await.unwrap();
+        until(handle, |_| handle.is_ready()).await;
+        bench.level.store(2, Ordering::Relaxed);
+        let voting = LogEvent::Status(ReplicaStatus::Voting);
+        bench.log.send(voting).await.unwrap();
+        until(handle, |_| handle.tables().level() == 2).await;
+
+        bench.level.store(3, Ordering::Relaxed);
+        let secret = aurora_storage::secrets::StoredSecret {
+            id: aurora_storage::secrets::SecretId::new("role", "prod", "db"),
+            version: 1,
+            sealed: vec![0; 300],
+            at: Default::default(),
+            user: "u".into(),
+        };
+        let set = aurora_engine::command::SecretCommand::Set(Arc::new(secret));
+        let reply = soon(handle.submit(None, Command::Secret(set)))
+            .await
+            .unwrap();
+        assert_eq!(reply.code, ReplyCode::Ok, "{reply:?}");
+    });
+}
