@@ -9,7 +9,7 @@ use super::exit::{CommandError, Exit};
 use aurora_base::rng::Rng;
 use aurora_base::secret::hide;
 use aurora_thrift::api::{Response, ResponseCode, ResponseResult};
-use aurora_thrift::service::{Request, Scope};
+use aurora_thrift::service::{NoArguments, Request, Scope};
 use indicatif::ProgressBar;
 use std::cell::Cell;
 use std::fs::File;
@@ -378,7 +378,17 @@ impl Scheduler {
                     );
                     Err(CommandError::new(Exit::Api, message))
                 }
-                Err(error) => scheduler.classify(method, Retry::Always, error).map(Err),
+                Err(error) => {
+                    // Only the API distinguishes an election from a log that was never initialized.
+                    let probe = Request::GetRoleSummary(Box::new(NoArguments));
+                    if matches!(error, TransportError::Unavailable(_))
+                        && let Ok(reply) = scheduler.transport.exchange(&probe, None)
+                        && reply.response.response_code == Some(ResponseCode::ErrorTransient)
+                    {
+                        scheduler.not_ready(&reply)?;
+                    }
+                    scheduler.classify(method, Retry::Always, error).map(Err)
+                }
             }
         })
     }

@@ -134,6 +134,19 @@ fn backup_from_a_follower_restores_files_and_secrets_on_a_fresh_cluster() {
     let key = fs::read(old.world.path("replica.key")).unwrap();
     drop(old);
 
+    let mut empty = World::uninitialized("backup-uninitialized");
+    empty.start_scheduler();
+    let file = empty.path("saved").display().to_string();
+    fs::write(&file, &saved).unwrap();
+    for args in [
+        &["backup", "restore", "--yes", &file][..],
+        &["backup", "save", &file],
+    ] {
+        let output = text(&empty.client(args));
+        assert!(output.contains("aurora-log initialize"), "{output}");
+    }
+    drop(empty);
+
     let mut world = World::new("backup-restore");
     prepare(&world);
     fs::write(world.path("saved"), saved).unwrap();
