@@ -128,6 +128,14 @@ pub enum Value {
 }
 
 impl Value {
+    /// Returns the configuration that this value sets, if any.
+    pub fn configuration(&self) -> Option<&Arc<Configuration>> {
+        match self {
+            Self::Configure(configuration) => Some(configuration),
+            Self::Append(_) | Self::Nop | Self::Truncate { .. } => None,
+        }
+    }
+
     /// Returns the approximate size in memory.
     pub fn size_bytes(&self) -> usize {
         32 + match self {

@@ -330,6 +330,17 @@ impl Replica {
         !others(self.configuration()) && !newest.is_some_and(|c| others(&c.configuration))
     }
 
+    /// Returns the configurations that are accepted but not learned. They may have been chosen, so an election needs a
+    /// quorum of each.
+    pub fn unlearned_configurations(&self) -> Vec<Arc<Configuration>> {
+        let runs = self.acceptor.accepted_from(self.acceptor.learned.next());
+        let mut found = Vec::new();
+        for run in runs {
+            found.extend(run.values.iter().filter_map(Value::configuration).cloned());
+        }
+        found
+    }
+
     /// Returns the promised ballot.
     pub fn promised(&self) -> Ballot {
         self.acceptor.promised

@@ -120,11 +120,12 @@ impl LogHandle {
         }
     }
 
-    /// Whether the stored membership has a voter other than this replica.
+    /// Whether the stored membership, or a change to it that may have been chosen, has a voter other than this replica.
     pub fn has_other_voters(&self) -> bool {
         let shown = self.shared.lock();
-        let configuration = shown.ensemble.configuration.as_ref();
-        configuration.is_some_and(|it| it.members.keys().any(|id| *id != shown.ensemble.me.id))
+        let ensemble = &shown.ensemble;
+        let mut all = ensemble.configuration.iter().chain(&ensemble.unlearned);
+        all.any(|it| it.members.keys().any(|id| *id != ensemble.me.id))
     }
 
     /// Returns the voters and learners, sorted by address. Omits removed replicas, and learners that have not connected
@@ -191,7 +192,7 @@ impl LogHandle {
 fn members(shown: &PublishedState, known: &BTreeMap<ReplicaId, PeerInfo>) -> Vec<MemberInfo> {
     let ensemble = &shown.ensemble;
     let me = ensemble.me.id;
-    let configuration = ensemble.configuration.as_ref();
+    let configuration = ensemble.effective(known);
     let slots = configuration.filter(|_| shown.status != Status::Empty);
     let slots = slots.filter(|it| ensemble.is_formed || it.members.len() > 1);
     let slots = slots.map(|it| &it.members);

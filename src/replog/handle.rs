@@ -3,7 +3,7 @@
 use super::ENTRY_BYTES_MAX;
 use super::cluster::Owner;
 use super::error::AppendError;
-use super::peers::Network;
+use super::peers::{Network, PeerInfo};
 use super::wire::{Change, Response};
 use async_channel::{Receiver, Sender};
 use aurora_base::clock;
@@ -196,11 +196,27 @@ pub(super) struct Ensemble {
     pub(super) me: Member,
     pub(super) address: Arc<str>,
     pub(super) configuration: Option<Arc<Configuration>>,
+    /// Configurations that an election also needs a quorum of. Empty while a leader is known.
+    pub(super) unlearned: Vec<Arc<Configuration>>,
     pub(super) is_formed: bool,
     pub(super) promised: Ballot,
     pub(super) removed: BTreeSet<ReplicaId>,
     /// The reasons why learners cannot be promoted, or why this replica cannot join.
     pub(super) obstacles: BTreeMap<ReplicaId, String>,
+}
+
+impl Ensemble {
+    /// Returns the configuration to report: the first that lacks a connected quorum, and otherwise the learned one.
+    pub(super) fn effective(
+        &self,
+        known: &BTreeMap<ReplicaId, PeerInfo>,
+    ) -> Option<&Arc<Configuration>> {
+        let is_up =
+            |id: &&ReplicaId| **id == self.me.id || known.get(id).is_some_and(|it| it.is_connected);
+        let mut all = self.configuration.iter().chain(&self.unlearned);
+        let blocked = all.find(|it| it.members.keys().filter(is_up).count() < it.quorum as usize);
+        blocked.or(self.configuration.as_ref())
+    }
 }
 
 #[derive(Debug)]

@@ -15,7 +15,7 @@ pub(super) fn report(
 ) -> StatusReport {
     let ensemble = &shown.ensemble;
     let empty = BTreeMap::new();
-    let configuration = ensemble.configuration.as_deref();
+    let configuration = ensemble.effective(known).map(|it| &**it);
     let slots = configuration.map_or(&empty, |c| &c.members);
     let leader = shown.leader.map(|ballot| ballot.replica);
     let role = |id: ReplicaId| match slots.get(&id) {
@@ -43,7 +43,10 @@ pub(super) fn report(
         cluster: configuration.map_or(0, |c| c.cluster),
         is_formed: ensemble.is_formed,
         quorum: configuration.map_or(0, |c: &Configuration| c.quorum),
-        feature_level: configuration.map_or(0, |c| c.feature_level),
+        feature_level: ensemble
+            .configuration
+            .as_ref()
+            .map_or(0, |c| c.feature_level),
         reporter: ensemble.me,
         members,
     }

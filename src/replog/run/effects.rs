@@ -210,6 +210,10 @@ impl Runner {
         shown.stats.first = self.core.first().0;
         shown.stats.learned = self.core.learned().0;
         shown.stats.end = self.core.end().0;
+        shown.ensemble.unlearned = match shown.leader {
+            Some(_) => Vec::new(),
+            None => self.core.unlearned_configurations(),
+        };
         shown.ensemble.me = self.core.me();
         shown.ensemble.promised = self.core.promised();
         drop(shown);

@@ -354,6 +354,22 @@ fn newcomer_with_address_of_running_member_is_rejected() {
     });
 }
 
+/// Runs `force-new-ensemble`, and then the command that it prints.
+fn force(node: &Node) {
+    let path = format!("--path={}", node.path().display());
+    let mut args = vec!["force-new-ensemble".to_owned(), path];
+    for expected in [1, 0] {
+        let (mut out, mut err) = (Vec::new(), Vec::new());
+        let files = crate::tool::FileStore::NONE;
+        assert_eq!(
+            crate::tool::main(args.clone(), &mut out, &mut err, files),
+            expected
+        );
+        let err = String::from_utf8(err).unwrap();
+        args.extend(err.split_whitespace().last().map(str::to_owned));
+    }
+}
+
 #[test]
 fn forced_ensemble_with_long_log_admits_newcomers() {
     rt::block_on(async {
@@ -366,22 +382,54 @@ fn forced_ensemble_with_long_log_admits_newcomers() {
         until_all_have(&mut nodes, "before").await;
         stop(&mut nodes).await;
         nodes.truncate(1);
-        let path = format!("--path={}", nodes[0].path().display());
-        let mut args = vec!["force-new-ensemble".to_owned(), path];
-        for expected in [1, 0] {
-            let (mut out, mut err) = (Vec::new(), Vec::new());
-            let files = crate::tool::FileStore::NONE;
-            assert_eq!(
-                crate::tool::main(args.clone(), &mut out, &mut err, files),
-                expected
-            );
-            let err = String::from_utf8(err).unwrap();
-            args.extend(err.split_whitespace().last().map(str::to_owned));
-        }
+        force(&nodes[0]);
         nodes[0].start(&[], 1).await;
         append(&mut nodes, "first").await;
         join(&mut nodes, 0).await;
         assert_eq!(nodes[1].log().cluster_id(), nodes[0].log().cluster_id());
+        stop(&mut nodes).await;
+    });
+}
+
+#[test]
+fn promotion_that_was_accepted_but_not_chosen_is_reported_and_can_be_forced() {
+    use aurora_paxos::{Change, Incarnation, Member, Record, ReplicaId, Run, Value};
+    rt::block_on(async {
+        let mut nodes = standalone().await;
+        stop(&mut nodes).await;
+        let lost = [Node::new().await, Node::new().await];
+        let (mut disk, recovered) = crate::open::open_disk(&nodes[0].path()).unwrap();
+        let learners = (1..).zip(&lost).map(|(id, node)| {
+            let (id, incarnation) = (ReplicaId(id), Incarnation(0));
+            (Member { id, incarnation }, node.address().into())
+        });
+        let (learners, replaces) = (learners.collect(), None);
+        let promoted = Change::Promote { learners, replaces }.apply(&recovered.configuration);
+        let values = vec![Value::Configure(Arc::new(promoted.unwrap()))];
+        let end = recovered
+            .accepted
+            .iter()
+            .map(Run::last)
+            .fold(recovered.learned, Ord::max);
+        let runs = Run::cut(recovered.promised, end.next(), values);
+        disk.commit(runs.into_iter().map(Record::Run).collect())
+            .unwrap();
+        disk.attest().unwrap();
+        drop(disk);
+
+        nodes[0].start(&[], 1).await;
+        until(&mut nodes, "the lost voters are listed", |nodes| {
+            let members = nodes[0].log().members().into_iter();
+            members.filter(|it| it.is_voter && !it.is_reachable).count() == 2
+        })
+        .await;
+        assert_eq!(nodes[0].log().ensemble().quorum, 2);
+        stop(&mut nodes).await;
+
+        force(&nodes[0]);
+        nodes[0].start(&[], 1).await;
+        append(&mut nodes, "second").await;
+        assert!(nodes[0].has(b"first"));
         stop(&mut nodes).await;
     });
 }

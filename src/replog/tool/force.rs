@@ -1,6 +1,6 @@
 //! `aurora-log force-new-ensemble`: recovery from the permanent loss of a quorum.
 
-use super::read::pending;
+use super::read::{pending, unlearned_configurations};
 use super::verify::stopped_replica;
 use super::{Failure, args};
 use crate::layout;
@@ -18,7 +18,10 @@ use std::sync::Arc;
 pub(super) fn run(options: &args::ForceNewEnsemble, out: &mut dyn Write) -> Result<(), Failure> {
     let path = args::path(options.path.as_ref())?;
     let (mut disk, recovered) = stopped_replica(&path)?;
-    let members = &recovered.configuration.members;
+    // An accepted change may have been chosen, so the replica cannot lead without the members that it adds.
+    let unlearned = unlearned_configurations(&recovered);
+    let mut members = recovered.configuration.members.clone();
+    members.extend(unlearned.iter().flat_map(|it| it.members.clone()));
     if recovered.configured == Position::ZERO {
         return Err(Failure(format!(
             "the replica in {} does not belong to an ensemble yet: there is nothing to force",
@@ -35,7 +38,8 @@ pub(super) fn run(options: &args::ForceNewEnsemble, out: &mut dyn Write) -> Resu
     let last = recovered.learned.plus(kept.len() as u64);
     let loss = format!("{:032x}:{last}", recovered.configuration.cluster);
     if options.accept_loss.as_deref() != Some(loss.as_str()) {
-        let slots: Vec<&str> = members.values().map(|slot| &*slot.address).collect();
+        let others = members.iter().filter(|(id, _)| **id != recovered.me.id);
+        let slots: Vec<&str> = others.map(|(_, slot)| &*slot.address).collect();
         return Err(Failure(format!(
             "This makes the replica in {path} the only member of a new ensemble. It holds entries up to {learned} \
              that are known to be chosen{accepted}. Anything acknowledged after {last} is lost permanently, as is \
@@ -67,7 +71,9 @@ pub(super) fn run(options: &args::ForceNewEnsemble, out: &mut dyn Write) -> Resu
     if let (Some(slot), Some(address)) = (configuration.members.get_mut(&me.id), address) {
         slot.address = address;
     }
-    configuration.feature_level = recovered.configuration.feature_level;
+    // The kept entries may need a level that this replica has accepted but not learned.
+    let levels = unlearned.iter().map(|it| it.feature_level);
+    configuration.feature_level = levels.fold(recovered.configuration.feature_level, u32::max);
     let configuration = Arc::new(configuration);
     disk.commit(records(&recovered, kept, me, &configuration))
         .and_then(|_| disk.attest())

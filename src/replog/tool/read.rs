@@ -5,9 +5,10 @@ use super::verify::stopped_replica;
 use super::{Failure, args};
 use aurora_logstore::cursor::Cursor;
 use aurora_logstore::disk::Disk;
-use aurora_paxos::{Entry, Position, Recovered, Value};
+use aurora_paxos::{Configuration, Entry, Position, Recovered, Value};
 use std::collections::BTreeMap;
 use std::io::Write;
+use std::sync::Arc;
 
 /// Approximate number of bytes held in memory at a time.
 const PAGE_BYTES: usize = 1 << 20;
@@ -79,6 +80,14 @@ pub(crate) fn pending(recovered: &Recovered) -> BTreeMap<Position, Entry> {
         }
     }
     pending
+}
+
+/// Returns the membership changes that are accepted but not learned.
+pub(super) fn unlearned_configurations(recovered: &Recovered) -> Vec<Arc<Configuration>> {
+    let entries = pending(recovered).into_values();
+    entries
+        .filter_map(|it| it.value.configuration().cloned())
+        .collect()
 }
 
 fn line(

@@ -75,6 +75,13 @@ pub(super) fn describe(recovered: &Recovered, out: &mut dyn Write) -> Result<(),
         "members     {members}, quorum {}",
         configuration.quorum
     )?;
+    for next in super::read::unlearned_configurations(recovered) {
+        let (members, quorum) = (next.members.len(), next.quorum);
+        writeln!(
+            out,
+            "accepted    {members} members, quorum {quorum} (may be chosen)"
+        )?;
+    }
     writeln!(out, "promised    {}", recovered.promised)?;
     writeln!(out, "first       {}", recovered.first)?;
     writeln!(out, "learned     {}", recovered.learned)?;
