@@ -76,6 +76,26 @@ groups:
         annotations:
           summary: "An update of {{ $labels.subject }} failed or was rolled back"
           description: *doctor
+      - alert: AuroraFilesLost
+        expr: max without (instance) (aurora_problem{kind="files_lost"})
+        annotations:
+          summary: "The Files of {{ $labels.subject }} are lost"
+          description: *doctor
+      - alert: AuroraFilesCopiesMissing
+        expr: max without (instance) (aurora_problem{kind="files_copies_missing"})
+        annotations:
+          summary: "Scheduler {{ $labels.subject }} lacks copies of Files"
+          description: *doctor
+      - alert: AuroraSecretsUnreadable
+        expr: max without (instance) (aurora_problem{kind="secrets_unreadable"})
+        annotations:
+          summary: "The leader cannot decrypt some secrets"
+          description: *doctor
+      - alert: AuroraRuntimeMissing
+        expr: max without (instance) (aurora_problem{kind="runtime_missing"})
+        annotations:
+          summary: "The containers of {{ $labels.subject }} could not start again"
+          description: *doctor
       - alert: AuroraBackupStale
         expr: max without (instance) (aurora_problem{kind="backup_stale"})
         annotations:

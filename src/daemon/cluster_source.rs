@@ -7,6 +7,7 @@ use aurora_net::rt::Notified;
 use aurora_protocol::agent::Membership;
 use aurora_replog::{LogHandle, MemberInfo, RemoveError};
 use aurora_scheduler::Handle;
+use aurora_scheduler::bundles::Bundles;
 use aurora_scheduler::keys::KeyKeeper;
 use aurora_thrift::api::{MemberRole, MemberSummary};
 use std::collections::BTreeSet;
@@ -16,13 +17,20 @@ use std::sync::Arc;
 pub(super) struct LogCluster {
     log: LogHandle,
     scheduler: Handle,
+    bundles: Bundles,
     pub(super) keys: Option<Arc<KeyKeeper>>,
 }
 
 impl LogCluster {
-    pub(super) fn new(log: &LogHandle, scheduler: &Handle, keys: Option<Arc<KeyKeeper>>) -> Self {
+    pub(super) fn new(
+        log: &LogHandle,
+        scheduler: &Handle,
+        bundles: &Bundles,
+        keys: Option<Arc<KeyKeeper>>,
+    ) -> Self {
         let (log, scheduler) = (log.clone(), scheduler.clone());
         Self {
+            bundles: bundles.clone(),
             log,
             scheduler,
             keys,
@@ -99,7 +107,14 @@ fn summary(member: MemberInfo) -> MemberSummary {
 
 impl LogMembers for LogCluster {
     fn list(&self) -> Vec<MemberSummary> {
-        self.log.members().into_iter().map(summary).collect()
+        let mut incomplete = self.bundles.incomplete_members();
+        let members = self.log.members().into_iter().map(|mut it| {
+            if it.is_voter && it.is_reachable {
+                it.obstacle = incomplete.remove(&it.address);
+            }
+            summary(it)
+        });
+        members.collect()
     }
 
     fn quorum(&self) -> u32 {

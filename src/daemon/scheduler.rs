@@ -265,7 +265,8 @@ async fn serve(
     );
     aurora_scheduler::usage::collect(&handle, Arc::new(own.0.clone()));
     let keep = |it| replica_key::keep(it, &mut peers, &handle, &log, &shutdown);
-    let cluster = Arc::new(LogCluster::new(&log, &handle, keyring.zip(keys).map(keep)));
+    let keeper = keyring.zip(keys).map(keep);
+    let cluster = Arc::new(LogCluster::new(&log, &handle, &bundles, keeper));
     calls.follow_cluster(Arc::clone(&cluster) as _);
     // ORDER: agents trust a scheduler that reports no cluster ID.
     own.0
@@ -282,7 +283,7 @@ async fn serve(
     let (live, advertising) = start_discovery(&mut plan, address.port(), &handle, &shutdown);
     start_metrics(&plan, &handle, &log);
     log::info!("serving {scheme}://{address}, agents on {}", plan.peers);
-    let health = health::start(&plan, &handle, &log, &backups, shutdown.clone());
+    let health = health::start(&plan, &handle, &log, (&backups, &bundles), shutdown.clone());
     let calls = Peers::new(calls, mesos.as_ref().map(|it| &it.0), handle.clone());
     let stores = (backups, bundles, cluster, health);
     let mut state = http_state(&plan, advertised, handle, stores, &access, &trigger);

@@ -84,6 +84,14 @@ pub enum ProblemKind {
     KeyNotSaved,
     /// A work directory or the log is running out of space.
     LowDisk,
+    /// The content of a job's `Files` is on no scheduler and in no backup.
+    FilesLost,
+    /// A voter lacks copies of `Files`.
+    FilesCopiesMissing,
+    /// The leader's key cannot decrypt some secrets.
+    SecretsUnreadable,
+    /// Hosts lack what they need to start a job's container again.
+    RuntimeMissing,
     /// Tasks of a job, or processes within them, keep failing.
     CrashLoop,
     /// A job runs fewer instances than it should.
@@ -116,7 +124,7 @@ pub enum ProblemKind {
 
 impl ProblemKind {
     /// All kinds, in order.
-    pub const ALL: [Self; 22] = [
+    pub const ALL: [Self; 26] = [
         Self::NoLeader,
         Self::QuorumAtRisk,
         Self::MemberDown,
@@ -125,6 +133,10 @@ impl ProblemKind {
         Self::KeysNotRevoked,
         Self::KeyNotSaved,
         Self::LowDisk,
+        Self::FilesLost,
+        Self::FilesCopiesMissing,
+        Self::SecretsUnreadable,
+        Self::RuntimeMissing,
         Self::CrashLoop,
         Self::InstancesMissing,
         Self::PortBlocked,
@@ -152,6 +164,10 @@ impl ProblemKind {
             Self::KeysNotRevoked => "keys_not_revoked",
             Self::KeyNotSaved => "key_not_saved",
             Self::LowDisk => "low_disk",
+            Self::FilesLost => "files_lost",
+            Self::FilesCopiesMissing => "files_copies_missing",
+            Self::SecretsUnreadable => "secrets_unreadable",
+            Self::RuntimeMissing => "runtime_missing",
             Self::CrashLoop => "crash_loop",
             Self::InstancesMissing => "instances_missing",
             Self::PortBlocked => "port_blocked",
@@ -267,6 +283,7 @@ tagged_enum! {
         14 VersionSkew, 15 CertificateExpiring, 16 NotificationFailed, 17 SharedMemoryAtRisk since 6,
         18 PortOpen since 6,
         29 DuplicateHost since 6, 30 KeysNotRevoked since 6, 31 KeyNotSaved since 6,
+        38 FilesLost since 6, 39 FilesCopiesMissing since 6, 40 SecretsUnreadable since 6, 41 RuntimeMissing since 6,
     }
     Severity { 0 Critical, 1 Warning }
     Subject { 0 Cluster, 1 Member(address), 2 Host(name), 3 Job(job) }

@@ -35,7 +35,7 @@ mod torn;
 mod wire;
 mod writer;
 
-pub use aurora_paxos::{Ballot, Position};
+pub use aurora_paxos::{Ballot, Position, ReplicaId};
 pub use cluster::{MemberInfo, Owner, Removal, RemoveError, Standing};
 pub use error::{AppendError, InitializeError, OpenError};
 pub use handle::{EnsembleStatus, LogEvent, LogHandle, LogStats, ReplicaStatus};

@@ -1,6 +1,7 @@
 //! `Files` from the upload to the sandbox: replication, backups and collection.
 
 use crate::ensemble::Ensemble;
+use crate::health::await_doctor;
 use crate::job::{self, Outcome, job_of, status_of};
 use crate::world::{AURORA, World, exchange, free_ports, role, text, wait};
 use crate::{containers, engine, growth};
@@ -237,11 +238,22 @@ fn upload_survives_the_leader_and_reaches_a_replaced_disk() {
     app.run(&ensemble.world, "app", 1);
     assert!(app.is_in(&ensemble.disk(absent)));
 
+    // A member with a new disk is not healthy until it has its copy.
     fs::remove_dir_all(ensemble.disk(leader)).unwrap();
+    let obstacle = ensemble.disk(leader).join("files");
+    fs::create_dir_all(ensemble.disk(leader)).unwrap();
+    fs::write(&obstacle, "").unwrap();
     ensemble.start(leader);
-    wait("the empty disk to be filled", || {
-        app.is_in(&ensemble.disk(leader))
+    let port = ensemble.members[follower].http;
+    let clusters = format!(r#"[{{"name": "local", "scheduler_uri": "http://127.0.0.1:{port}"}}]"#);
+    fs::write(ensemble.world.path("clusters.json"), clusters).unwrap();
+    let hosts = || text(&ensemble.world.client(&["host", "list"]));
+    wait("the missing copy", || {
+        hosts().contains("lacks 1 Files upload(s)")
     });
+    fs::remove_file(obstacle).unwrap();
+    wait("the empty disk to be filled", || !hosts().contains("Files"));
+    assert!(app.is_in(&ensemble.disk(leader)));
 
     // The leader replaces its corrupt copy while an agent waits for it.
     ensemble.world.kill_agent();
@@ -488,4 +500,64 @@ fn one_backup_file_restores_files_onto_empty_disks() {
     assert_eq!(app.head(new.http_port), 404);
     app.put(new.http_port);
     app.wait_for_starts(&old, "app", 2);
+}
+
+#[test]
+fn lone_scheduler_repairs_an_upload_from_its_backup_or_reports_the_loss() {
+    let mut world = World::new("files-repair");
+    world.start_scheduler();
+    world.wait_for_leader();
+    let (app, log) = (Archive::new(&world, "v1", 100_000), world.path("db"));
+    let corrupt = || fs::write(app.path(&log), vec![0; app.bytes.len()]).unwrap();
+    app.put(world.http_port);
+    submit(&world, &app.job(&world, "app", 1));
+    let saved = world.path("saved").display().to_string();
+    assert!(world.client(&["backup", "save", &saved]).status.success());
+    admin(&world, &["scheduler_backup_now", "local"]);
+
+    // The second backup usually replaces the first, which has the only intact copy.
+    corrupt();
+    admin(&world, &["scheduler_backup_now", "local"]);
+    assert!(app.is_in(&log));
+
+    let restart = |world: &mut World| {
+        world.kill_scheduler();
+        corrupt();
+        world.start_scheduler();
+        world.wait_for_leader();
+    };
+    restart(&mut world);
+    wait("the repair", || app.is_in(&log));
+
+    fs::remove_dir_all(world.path("backups")).unwrap();
+    restart(&mut world);
+    let (status, problems) = await_doctor(&world, "files_lost", 1);
+    assert_eq!(
+        (status, &problems[0]["detail"]),
+        (2, &"Files('app')".into())
+    );
+    let incomplete = format!("{saved}.incomplete");
+    for (args, expected) in [
+        (
+            ["admin", "scheduler_backup_now", "local"],
+            "missing the content",
+        ),
+        (["backup", "save", &saved], "/devel/app: Files('app')"),
+        (
+            ["backup", "verify", &incomplete],
+            "/devel/app: Files('app')",
+        ),
+    ] {
+        let output = world.client(&args);
+        assert!(
+            !output.status.success() && text(&output).contains(expected),
+            "{}",
+            text(&output)
+        );
+    }
+    assert!(world.client(&["backup", "verify", &saved]).status.success());
+    await_doctor(&world, "backup_stale", 1);
+
+    app.put(world.http_port);
+    await_doctor(&world, "files_lost", 0);
 }

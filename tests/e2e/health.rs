@@ -115,7 +115,7 @@ fn write_job(world: &World, name: &str, process: &str, fields: &str) -> String {
 }
 
 /// Waits until `doctor` lists this number of problems of a kind. Returns its exit status and those problems.
-fn await_doctor(world: &World, kind: &str, count: usize) -> (i32, Vec<Value>) {
+pub(crate) fn await_doctor(world: &World, kind: &str, count: usize) -> (i32, Vec<Value>) {
     let mut found = (0, Vec::new());
     wait(&format!("{count} of {kind} in doctor"), || {
         let output = world.client(&["doctor", "--json"]);

@@ -98,7 +98,7 @@ fn is_drained(record: &HostAttributes) -> bool {
 }
 
 /// The reachable and the unreachable voters.
-fn voters(members: &[MemberSummary]) -> (Vec<&MemberSummary>, Vec<&MemberSummary>) {
+pub(super) fn voters(members: &[MemberSummary]) -> (Vec<&MemberSummary>, Vec<&MemberSummary>) {
     let voters = members
         .iter()
         .filter(|it| it.role != Some(MemberRole::Learner));
@@ -368,6 +368,9 @@ fn backups(facts: &Facts<'_>) -> Option<Finding> {
     let has_always_led = facts.members.len() <= 1 && age.is_some();
     let is_due = is_open || has_always_led || leader.leading_for > limit;
     let summary = match age {
+        _ if leader.backups.is_incomplete => {
+            "the last backup lacks the content of some Files".to_owned()
+        }
         _ if leader.backups.error.is_some() => "the last backup failed".to_owned(),
         Some(age) if is_due && age > limit => {
             format!(
@@ -378,9 +381,13 @@ fn backups(facts: &Facts<'_>) -> Option<Finding> {
         None if is_due => "the leader has no backup".to_owned(),
         Some(_) | None => return None,
     };
+    let fix = if leader.backups.is_incomplete && !leader.lost_files.is_empty() {
+        "Deploy the jobs whose Files are lost"
+    } else {
+        "Check that -backup_dir on the leader is writable and has space"
+    };
     let remedy = format!(
-        "Check that -backup_dir on the leader is writable and has space, then run 'aurora_admin \
-         scheduler_backup_now {}'.",
+        "{fix}, then run 'aurora_admin scheduler_backup_now {}'.",
         leader.cluster
     );
     let finding = Finding::new(ProblemKind::BackupStale, Subject::Cluster, &summary, remedy);

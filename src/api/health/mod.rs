@@ -11,6 +11,7 @@ pub(crate) mod keys;
 mod message;
 mod outcomes;
 pub(crate) mod ports;
+mod restart;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -27,10 +28,13 @@ use aurora_base::terminal;
 use aurora_engine::view::View;
 use aurora_model::{JobKey, Problem, ProblemKey, ProblemKind, Severity, Subject};
 use aurora_scheduler::backups::BackupStatus;
+use aurora_scheduler::bundles::FilesByJob;
 use aurora_scheduler::usage::Usage;
 use aurora_storage::Tables;
+use aurora_storage::secrets::SecretCipher;
 use aurora_thrift::api::MemberSummary;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Maximum length of a summary or detail, in characters.
@@ -77,6 +81,10 @@ pub struct Leader {
     pub backups: BackupStatus,
     /// Maximum interval between automatic backups.
     pub backup_interval: Duration,
+    /// The jobs whose `Files` could not be repaired.
+    pub lost_files: FilesByJob,
+    /// `None` without a replica key.
+    pub secret_cipher: Option<Arc<SecretCipher>>,
     /// The file systems of the log and the backups.
     pub disks: Vec<Disk>,
     /// Expiry time of the TLS certificate.
@@ -163,6 +171,7 @@ pub struct Evaluation {
 /// Finds all current issues. The cost grows with the number of jobs and hosts, but not with the number of tasks.
 pub fn evaluate(facts: &Facts<'_>) -> Evaluation {
     let mut findings = cluster::findings(facts);
+    findings.extend(restart::findings(facts));
     findings.extend(jobs::findings(facts));
     findings.extend(keys::findings(facts));
     // Otherwise the operator has left them open, which is worth only a note.
@@ -190,6 +199,8 @@ fn is_unknown(facts: &Facts<'_>, (kind, subject): &ProblemKey) -> bool {
         K::DuplicateHost => is_new_leader,
         K::KeysNotRevoked | K::KeyNotSaved => false,
         K::NoLeader | K::QuorumAtRisk | K::MemberDown | K::HostDown | K::BackupStale => false,
+        K::FilesLost | K::FilesCopiesMissing | K::RuntimeMissing => is_new_leader,
+        K::SecretsUnreadable => false,
         K::CronFailed | K::CronMissed | K::RunFailed | K::Rollback => false,
     }
 }

@@ -32,6 +32,13 @@ pub(crate) fn run(session: &mut Session<'_, '_>, verb: &BackupVerb) -> Outcome {
         BackupVerb::Save(args) => save(session, args)?,
         BackupVerb::Verify(args) => {
             let verified = verify(&args.file)?;
+            if let Some(lacking) = lacking_files(&args.file)? {
+                return Err(CommandError::failure(format!(
+                    "{} is incomplete. {lacking}\nA restore needs another backup that has this content, or a deploy \
+                     of these jobs afterwards.",
+                    args.file.display()
+                )));
+            }
             describe(session.ctx, &args.file, "is intact", &verified);
             session.ctx.print(NOT_INCLUDED);
         }
@@ -67,6 +74,16 @@ fn verify(path: &Path) -> Result<Verified, CommandError> {
             LoadError::Missing { .. } | LoadError::Name { .. } => error.to_string(),
         })
     })
+}
+
+/// Describes the content that the jobs of a backup need and that the file lacks, if any.
+fn lacking_files(path: &Path) -> Result<Option<String>, CommandError> {
+    let jobs = backups::lacking_files(path).map_err(|it| CommandError::failure(it.to_string()))?;
+    let lines = Vec::from_iter(
+        jobs.iter()
+            .map(|(job, files)| format!("\n  {job}: {files}")),
+    );
+    Ok((!lines.is_empty()).then(|| format!("It lacks the content of:{}", lines.concat())))
 }
 
 fn describe(ctx: &mut Context<'_>, path: &Path, state: &str, verified: &Verified) {
@@ -155,15 +172,28 @@ fn save(session: &mut Session<'_, '_>, args: &BackupSave) -> Result<(), CommandE
             error.message
         ))
     })?;
-    draft.persist(&target).map_err(|it| failed(it.error))?;
+    let lacking = lacking_files(draft.path())?;
+    // An incomplete backup must not replace a complete one, but its tables may be all that is left.
+    let mut saved = target.clone();
+    if lacking.is_some() {
+        saved.as_mut_os_string().push(".incomplete");
+    }
+    draft.persist(&saved).map_err(|it| failed(it.error))?;
     durable::sync_directory(directory).map_err(&failed)?;
+    ctx.report("missing_files", missing_count);
+    if let Some(lacking) = lacking {
+        return Err(CommandError::failure(format!(
+            "The backup is incomplete, and was saved as {} instead. {lacking}\nRun 'aurora deploy' for these jobs, \
+             and save again.",
+            saved.display()
+        )));
+    }
     describe(ctx, &args.file, "is saved", &verified);
     ctx.print(NOT_INCLUDED);
-    ctx.report("missing_files", missing_count);
     if missing_count > 0 {
         ctx.print_error(&format!(
-            "Warning: the backup lacks {missing_count} Files upload(s) that the schedulers have lost. Deploy \
-             the affected jobs, and save again."
+            "Warning: the backup lacks {missing_count} Files upload(s) that the schedulers have lost. Only \
+             earlier versions of jobs use them, so a revert to those fails."
         ));
     }
     Ok(())

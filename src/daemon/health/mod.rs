@@ -16,6 +16,7 @@ use aurora_engine::view::Lifecycle;
 use aurora_model::Problem;
 use aurora_net::rt::{self, Shutdown};
 use aurora_replog::LogHandle;
+use aurora_scheduler::bundles::Bundles;
 use aurora_scheduler::{Backups, Handle};
 use aurora_storage::ReplyCode;
 use delivery::{Delivered, Delivery};
@@ -39,12 +40,12 @@ pub(super) fn start(
     plan: &SchedulerPlan,
     scheduler: &Handle,
     log: &LogHandle,
-    backups: &Backups,
+    (backups, bundles): (&Backups, &Bundles),
     shutdown: Shutdown,
 ) -> Health {
     let (health, delivery) = (Health::default(), Delivery::new(plan));
     let monitor = Monitor {
-        sources: Sources::new(plan, scheduler, log, backups),
+        sources: Sources::new(plan, scheduler, log, backups, bundles),
         health: health.clone(),
         leaderless: Tracker::new([], delivery.has_cluster_url()),
         delivery,

@@ -8,9 +8,11 @@ use aurora_base::version;
 use aurora_model::ProblemKey;
 use aurora_net::tls::ServerTls;
 use aurora_replog::LogHandle;
+use aurora_scheduler::bundles::Bundles;
 use aurora_scheduler::usage::HostUsage;
 use aurora_scheduler::{Backups, Handle};
 use aurora_storage::Tables;
+use aurora_storage::secrets::SecretCipher;
 use nix::sys::statvfs::statvfs;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -25,6 +27,8 @@ pub(super) struct Sources {
     members: Arc<dyn LogMembers>,
     backups: Backups,
     backup_interval: Duration,
+    bundles: Bundles,
+    secret_cipher: Option<Arc<SecretCipher>>,
     log_path: PathBuf,
     tls: Option<ServerTls>,
     uses_mesos: bool,
@@ -36,16 +40,19 @@ impl Sources {
         scheduler: &Handle,
         log: &LogHandle,
         backups: &Backups,
+        bundles: &Bundles,
     ) -> Self {
         Self {
             scheduler: scheduler.clone(),
             log: log.clone(),
             cluster: plan.cluster.clone(),
             members: Arc::new(crate::daemon::cluster_source::LogCluster::new(
-                log, scheduler, None,
+                log, scheduler, bundles, None,
             )),
             backups: backups.clone(),
             backup_interval: plan.health.backup_interval,
+            bundles: bundles.clone(),
+            secret_cipher: plan.engine.secret_cipher.clone(),
             log_path: plan.log.path.clone(),
             tls: plan.tls.clone(),
             uses_mesos: plan.mesos.is_some(),
@@ -67,6 +74,8 @@ impl Sources {
             leading_for,
             backups: self.backups.status(),
             backup_interval: self.backup_interval,
+            lost_files: self.bundles.lost_files(tables),
+            secret_cipher: self.secret_cipher.clone(),
             disks: [self.log_path.as_path(), self.backups.dir()]
                 .into_iter()
                 .filter_map(disk)

@@ -412,8 +412,7 @@ fn promotion_that_was_accepted_but_not_chosen_is_reported_and_can_be_forced() {
             .map(Run::last)
             .fold(recovered.learned, Ord::max);
         let runs = Run::cut(recovered.promised, end.next(), values);
-        disk.commit(runs.into_iter().map(Record::Run).collect())
-            .unwrap();
+        disk.commit(runs.into_iter().map(Record::Run)).unwrap();
         disk.attest().unwrap();
         drop(disk);
 

@@ -9,7 +9,7 @@ use crate::bundles::{BundleError, BundleId};
 use aurora_base::frame;
 use aurora_protocol::bundles::{CHUNK_BYTES, decode, encode};
 use sha2::{Digest, Sha256};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::FileExt;
@@ -92,8 +92,8 @@ impl Archive {
         Ok(())
     }
 
-    pub(super) fn bundle_count(&self) -> usize {
-        self.entries.len()
+    pub(super) fn ids(&self) -> impl Iterator<Item = &BundleId> {
+        self.entries.iter().map(|it| &it.id)
     }
 
     /// Returns the offset of the regular backup.
@@ -193,27 +193,25 @@ impl<'a> Section<'a> {
     }
 }
 
-/// Writes bundles to a new backup in `dir`. A bundle that fails is skipped, because the tables matter more. Returns the
-/// last such failure, ignoring bundles that were already missing.
+/// Writes bundles to a new backup in `dir`. A bundle that fails is skipped, because the tables matter more. Returns
+/// those failures.
 pub(super) fn write<'a>(
     file: &mut File,
     dir: &Path,
     store: &Arc<Store>,
     ids: impl Iterator<Item = &'a BundleId>,
-) -> io::Result<Option<BundleError>> {
-    let (mut section, mut failure) = (Section::new(file), None);
+) -> io::Result<BTreeMap<BundleId, BundleError>> {
+    let (mut section, mut skipped) = (Section::new(file), BTreeMap::new());
     for id in ids {
         let start = section.file.stream_position()?;
         if let Err(error) = section.add(dir, store, id) {
             log::warn!("failed to add files {id} to the backup: {error}");
             section.file.set_len(start)?;
             section.file.seek(SeekFrom::Start(start))?;
-            if !matches!(error, BundleError::Missing) {
-                failure = Some(error);
-            }
+            skipped.insert(id.clone(), error);
         }
     }
-    section.finish().map(|()| failure)
+    section.finish().map(|()| skipped)
 }
 
 /// Copies the wanted bundles into the store, each from the first of these backups that has an intact copy.
@@ -242,7 +240,10 @@ pub(super) fn import(
                 continue;
             }
             match archive.import(entry, store) {
-                Ok(()) => drop(wanted.remove(&entry.id)),
+                Ok(()) => {
+                    log::info!("imported files {} from {}", entry.id, path.display());
+                    wanted.remove(&entry.id);
+                }
                 Err(error @ (BundleError::Disk(..) | BundleError::NoSpace { .. })) => {
                     return Err(error);
                 }

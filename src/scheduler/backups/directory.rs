@@ -2,7 +2,7 @@
 
 use super::content::{self, Archive};
 use crate::bundles::store::Store;
-use crate::bundles::{BundleError, referenced_by};
+use crate::bundles::{BundleError, BundleId, FilesByJob, needed_files, referenced_by};
 use aurora_base::clock::{self, Timestamp};
 use aurora_base::durable;
 use aurora_base::missing::MissingOk;
@@ -11,6 +11,7 @@ use aurora_storage::Tables;
 use aurora_storage::backup::{Backup, BackupError, BackupSummary, Decoder, Encoder, Header};
 use jiff::tz::TimeZone;
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
+use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
@@ -182,7 +183,14 @@ impl BackupDirectory {
         let created = create(&draft).and_then(|mut file| {
             if let Some(store) = store {
                 let bundles = referenced_by(&tables);
-                left_out = content::write(&mut file, &self.dir, store, bundles.keys())?;
+                let mut skipped = content::write(&mut file, &self.dir, store, bundles.keys())?;
+                let needed = needed_files(&tables, |id| skipped.contains_key(id));
+                // Content that only earlier versions use fails the backup only if the scheduler has it.
+                skipped.retain(|_, cause| !matches!(cause, BundleError::Missing));
+                left_out = skipped.into_values().next();
+                if !needed.is_empty() {
+                    left_out.get_or_insert(BundleError::Missing);
+                }
             }
             Ok(file)
         });
@@ -198,7 +206,7 @@ impl BackupDirectory {
         match saved {
             Ok(()) => {
                 self.prune(&name);
-                let backups = self.newest_first(&name);
+                let backups = self.newest_first(Some(&name));
                 if let Err(error) =
                     content::deduplicate(backups, DUPLICATE_BYTES_MAX, &draft, create)
                 {
@@ -218,23 +226,21 @@ impl BackupDirectory {
     }
 
     /// The path of `first`, then those of the other backups, newest first.
-    fn newest_first(&self, first: &str) -> impl Iterator<Item = PathBuf> {
+    fn newest_first(&self, first: Option<&str>) -> impl Iterator<Item = PathBuf> {
         let backups = self.by_age(self.names().unwrap_or_default());
         let others = backups.into_iter().rev().map(|(_, name)| name);
-        let others = others.filter(move |name| name != first);
-        let names = std::iter::once(first.to_owned()).chain(others);
+        let others = others.filter(move |name| Some(name.as_str()) != first);
+        let names = first.map(str::to_owned).into_iter().chain(others);
         names.map(|name| self.dir.join(name))
     }
 
-    /// Copies the bundles that `tables` references from backup `id` into the store. Missing ones are taken from other
-    /// backups if possible.
-    pub(super) fn import(
+    /// Copies the wanted bundles into the store, from backup `id` or else from the newest backup that has them.
+    pub(crate) fn import(
         &self,
-        id: &str,
-        tables: &Tables,
+        id: Option<&str>,
+        wanted: BTreeSet<BundleId>,
         store: &Arc<Store>,
     ) -> Result<(), BundleError> {
-        let wanted = referenced_by(tables).into_keys().collect();
         content::import(self.newest_first(id), store, wanted)
     }
 
@@ -427,9 +433,24 @@ pub fn verify(path: &Path) -> Result<Verified, LoadError> {
     }
     Ok(Verified {
         header: summary.header,
-        bundle_count: archive.bundle_count(),
+        bundle_count: archive.ids().count(),
         bytes: archive.tables_offset() + summary.bytes,
     })
+}
+
+/// Returns the jobs of a backup that could not start after a restore from this file alone. Loads the tables.
+///
+/// # Errors
+///
+/// See [`LoadError`].
+pub fn lacking_files(path: &Path) -> Result<FilesByJob, LoadError> {
+    let tables = load(path)?.tables;
+    let archive = Archive::open(path).map_err(|cause| LoadError::Io {
+        path: path.to_owned(),
+        cause,
+    })?;
+    let included: BTreeSet<_> = archive.ids().collect();
+    Ok(needed_files(&tables, |id| !included.contains(id)))
 }
 
 /// Checks the tables of a backup file.

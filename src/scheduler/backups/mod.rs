@@ -14,6 +14,6 @@ mod service;
 mod tests;
 mod transfer;
 
-pub use directory::{BackupDirectory, LoadError, SaveError, Verified, verify};
+pub use directory::{BackupDirectory, LoadError, SaveError, Verified, lacking_files, verify};
 pub use service::{BackupOptions, BackupStatus, Backups, RecoveryError};
 pub use transfer::{Export, UploadError, upload_name};

@@ -1,7 +1,7 @@
 //! Periodic backups, and the backup that is staged for a restore.
 
 use super::directory::{BackupDirectory, LoadError, SaveError};
-use crate::bundles::{BundleError, Bundles};
+use crate::bundles::{BundleError, Bundles, references};
 use async_channel::{Receiver, Sender, bounded};
 use aurora_base::clock::{self, Instant, Timestamp};
 use aurora_base::stats::{self, Counter};
@@ -10,7 +10,6 @@ use aurora_model::{ScheduledTask, TaskId};
 use aurora_net::rt;
 use aurora_storage::backup::Header;
 use aurora_storage::{Op, Tables, TaskQuery};
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -58,6 +57,8 @@ pub struct BackupStatus {
     pub newest: Option<Timestamp>,
     /// The error of the last attempt, if it failed.
     pub error: Option<String>,
+    /// Whether that attempt wrote a backup that lacks bundles.
+    pub is_incomplete: bool,
 }
 
 /// A loaded backup that is waiting to be committed.
@@ -112,10 +113,13 @@ impl Backups {
 
     /// Like [`Backups::start`], but backups include the referenced bundles.
     pub fn start_with(options: BackupOptions, bundles: Option<Bundles>) -> Self {
+        if let Some(bundles) = &bundles {
+            bundles.repair_from(&options.directory);
+        }
         let (work, queue) = bounded(QUEUE);
         let status = Arc::new(Mutex::new(BackupStatus {
             newest: options.directory.newest_time(),
-            error: None,
+            ..BackupStatus::default()
         }));
         let backups = Self {
             status: Arc::clone(&status),
@@ -220,8 +224,9 @@ impl Backups {
             return Ok(());
         };
         let (directory, id) = (self.options.directory.clone(), id.to_owned());
-        let (tables, store) = (Arc::clone(tables), Arc::clone(bundles.store()));
-        rt::unblock(move || directory.import(&id, &tables, &store)).await
+        let wanted = references(tables).await.into_keys().collect();
+        let store = Arc::clone(bundles.store());
+        rt::unblock(move || directory.import(Some(&id), wanted, &store)).await
     }
 
     /// Returns warning lines that list the jobs of a staged backup whose files are missing.
@@ -229,11 +234,7 @@ impl Backups {
         let Some(bundles) = &self.bundles else {
             return Vec::new();
         };
-        let mut jobs = BTreeMap::<_, BTreeSet<_>>::new();
-        for (job, path) in bundles.fetch_all(staged).await.into_values().flatten() {
-            let files = format!("Files('{}')", path.escape_debug());
-            jobs.entry(job).or_default().insert(files);
-        }
+        let jobs = Bundles::by_job(bundles.fetch_all(staged).await);
         let summary = (!jobs.is_empty()).then(|| {
             format!(
                 "The backup is missing files of {} job(s), in their current or an earlier version. Copy a newer \
@@ -242,7 +243,7 @@ impl Backups {
                 self.dir().display()
             )
         });
-        let line = |(job, files)| format!("{job}: {}", Vec::from_iter(files).join(", "));
+        let line = |(job, files)| format!("{job}: {files}");
         summary
             .into_iter()
             .chain(jobs.into_iter().map(line))
@@ -354,7 +355,8 @@ async fn run_worker(
             Work::Save { tables, done } => {
                 let options = Arc::clone(&options);
                 if let Some(bundles) = &bundles {
-                    // A new leader may still be missing some bundles.
+                    // ORDER: repair first, because this backup may replace the one with the last intact copy.
+                    bundles.verify_all(&tables).await;
                     bundles.fetch_all(&tables).await;
                 }
                 let store = bundles.as_ref().map(|it| Arc::clone(it.store()));
@@ -370,10 +372,14 @@ async fn run_worker(
                     Ok(_) => {
                         *status.lock() = BackupStatus {
                             newest: Some(clock::wall()),
-                            error: None,
+                            ..BackupStatus::default()
                         }
                     }
-                    Err(error) => status.lock().error = Some(error.to_string()),
+                    Err(error) => {
+                        let mut status = status.lock();
+                        status.error = Some(error.to_string());
+                        status.is_incomplete = matches!(error, SaveError::Incomplete { .. });
+                    }
                 }
                 if let Some(done) = done
                     && done.send(saved).await.is_err()

@@ -3,6 +3,7 @@
 //! - `store` manages the directory; `link` and `serve` transfer bundles to other schedulers and to agents.
 //! - `replicate` copies a bundle to a quorum, and fetches one that is missing locally.
 //! - `sync` is the leader's periodic repair and garbage collection pass over all schedulers.
+//! - `inventory` reports the lost bundles, and the members that lack copies.
 //! - `owner` completes the copies before a learner votes or a voter leaves.
 //!
 //! **Durability.** An upload, and later the submission of a job, succeeds only when a quorum of the current members has
@@ -13,6 +14,7 @@
 //! confirmed. A submission marks its bundles on a quorum before it commits, so a concurrent sync cannot remove them.
 
 mod error;
+mod inventory;
 mod link;
 mod owner;
 mod replicate;
@@ -24,23 +26,26 @@ pub(crate) mod tests;
 
 pub use aurora_protocol::bundles::BundleId;
 pub use error::BundleError;
+pub use inventory::FilesByJob;
+pub(crate) use inventory::needed_files;
 
 use crate::Handle;
+use crate::backups::BackupDirectory;
 use async_channel::Receiver;
 use aurora_base::stats;
 use aurora_base::sync::Mutex;
-use aurora_model::{JobKey, RuntimeConfig};
+use aurora_model::{JobKey, RuntimeConfig, TaskConfig};
 use aurora_net::http1::Upload;
 use aurora_net::keys::SecretKey;
 use aurora_net::listener::Incoming;
 use aurora_net::rt::{self, Notify, Shutdown};
-use aurora_replog::LogHandle;
 use aurora_replog::tool::WitnessFiles;
+use aurora_replog::{LogHandle, ReplicaId};
 use aurora_storage::Tables;
 use futures_lite::{FutureExt, future};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use store::Store;
 
@@ -67,6 +72,12 @@ struct Shared {
     transfers: replicate::Transfers,
     /// Referenced bundles that the background repair has yet to fetch.
     wanted: Mutex<BTreeSet<BundleId>>,
+    /// Bundles that the background repair found neither on a scheduler nor in a backup. They may have returned since.
+    lost: Mutex<BTreeSet<BundleId>>,
+    /// The number of copies that each checked replica lacks. `None` unless this is the leader and jobs use bundles.
+    missing_copies: Mutex<Option<BTreeMap<ReplicaId, u64>>>,
+    /// The source of bundles that no scheduler has. A witness has none.
+    backups: OnceLock<BackupDirectory>,
     /// Wakes the background repair.
     repair: Notify,
     /// Wakes the sync of a cluster that had no bundles.
@@ -87,6 +98,9 @@ impl Bundles {
             replica_key,
             transfers: replicate::Transfers::default(),
             wanted: Mutex::default(),
+            lost: Mutex::default(),
+            missing_copies: Mutex::default(),
+            backups: OnceLock::new(),
             repair: Notify::default(),
             used: Notify::default(),
         }))
@@ -137,6 +151,11 @@ impl Bundles {
     /// The size limit of an upload.
     pub fn bytes_max(&self) -> u64 {
         self.0.options.bytes_max
+    }
+
+    /// Enables repairs from these backups.
+    pub(crate) fn repair_from(&self, backups: &BackupDirectory) {
+        self.0.backups.get_or_init(|| backups.clone());
     }
 
     pub(crate) fn store(&self) -> &Arc<Store> {
@@ -209,11 +228,18 @@ impl Bundles {
         }
     }
 
+    /// Verifies the local copies of the referenced bundles.
+    pub(crate) async fn verify_all(&self, tables: &Arc<Tables>) {
+        for id in references(tables).await.keys() {
+            self.on_disk(id, |it, id| it.verify(id)).await;
+        }
+    }
+
     /// Fetches the referenced bundles that are missing locally, and returns those that could not be fetched.
     pub(crate) async fn fetch_all(&self, tables: &Arc<Tables>) -> References {
         let mut missing = References::new();
         for (id, users) in references(tables).await {
-            if self.fetch(&id).await.is_err() {
+            if self.recover(&id).await.is_err() {
                 missing.insert(id, users);
             }
         }
@@ -226,9 +252,13 @@ pub(crate) type References = BTreeMap<BundleId, BTreeSet<(JobKey, String)>>;
 
 /// The bundles of all configurations that may still start.
 pub(crate) fn referenced_by(tables: &Tables) -> References {
+    used_by(tables.referenced_configs())
+}
+
+fn used_by<'a>(configs: impl Iterator<Item = &'a Arc<TaskConfig>>) -> References {
     let mut references = References::new();
     let mut previous = None;
-    for config in tables.referenced_configs() {
+    for config in configs {
         let (job, files) = (&config.job, &config.runtime.files);
         // The instances of a job usually share one configuration.
         if files.is_empty() || previous.replace((job, files)) == Some((job, files)) {

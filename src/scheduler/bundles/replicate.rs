@@ -5,12 +5,13 @@ use super::{BundleError, BundleId, Bundles};
 use aurora_base::sync::Mutex;
 use aurora_net::rt::{self, Notify};
 use aurora_protocol::bundles::{Request, Response};
-use aurora_replog::Role;
+use aurora_replog::{ReplicaId, Role};
 use std::collections::BTreeSet;
 
 /// Another scheduler.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Peer {
+    pub(super) id: ReplicaId,
     pub(super) address: String,
     /// False if the peer is joining or was removed.
     pub(super) is_member: bool,
@@ -61,6 +62,7 @@ impl Bundles {
                 needed -= usize::from(is_member);
             } else {
                 peers.push(Peer {
+                    id: it.member.id,
                     address: it.address,
                     is_member,
                     is_connected: it.is_connected,
@@ -159,6 +161,21 @@ impl Bundles {
             }
         }
         Err(failure)
+    }
+
+    /// Like [`Self::fetch`], but falls back to this scheduler's backups.
+    pub(super) async fn recover(&self, id: &BundleId) -> Result<u64, BundleError> {
+        let fetched = self.fetch(id).await;
+        let (Err(BundleError::Missing), Some(backups)) = (&fetched, self.0.backups.get().cloned())
+        else {
+            return fetched;
+        };
+        let _guard = self.0.transfers.lock(id, None).await;
+        let import = self.on_disk(id, move |store, id| {
+            backups.import(None, [id.clone()].into(), store)?;
+            store.touch(id).ok_or(BundleError::Missing)
+        });
+        import.await
     }
 
     async fn pull(&self, id: &BundleId, address: &str) -> Result<u64, BundleError> {

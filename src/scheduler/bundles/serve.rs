@@ -65,7 +65,7 @@ impl Bundles {
             let rejection = Response::Failed("no task of this host uses these files".to_owned());
             return Ok(link.respond(&rejection).await?);
         }
-        let mut fetching = pin!(self.fetch(&id));
+        let mut fetching = pin!(self.recover(&id));
         loop {
             match rt::timeout(HEARTBEAT, &mut fetching).await {
                 Ok(Ok(_)) => return self.send(link, &id).await,

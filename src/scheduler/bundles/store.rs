@@ -94,6 +94,12 @@ impl Store {
         (!status.is_corrupt).then_some(size)
     }
 
+    /// Whether the store has a copy that is not known to be corrupt.
+    pub(super) fn has(&self, id: &BundleId) -> bool {
+        let is_corrupt = self.statuses.lock().get(id).is_some_and(|it| it.is_corrupt);
+        !is_corrupt && self.path(id).exists()
+    }
+
     /// Opens a bundle, unless it is missing or corrupt.
     pub(crate) fn read(self: &Arc<Self>, id: &BundleId) -> Result<Reader, BundleError> {
         self.touch(id).ok_or(BundleError::Missing)?;

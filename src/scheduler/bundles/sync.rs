@@ -4,6 +4,7 @@
 //! the leader of a cluster without bundles.
 
 use super::link::{Link, rejection};
+use super::replicate::Peer;
 use super::{BundleError, BundleId, Bundles, references};
 use crate::Handle;
 use aurora_base::backoff::Backoff;
@@ -19,6 +20,8 @@ use std::time::Duration;
 
 /// Interval between syncs, unless the grace period is shorter.
 const SYNC_INTERVAL: Duration = Duration::from_secs(30);
+/// Maximum interval between syncs while copies are in progress. A member is not healthy until a sync has counted them.
+const REPAIR_INTERVAL_MAX: Duration = Duration::from_secs(8);
 /// Minimum interval between syncs with the same members.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Interval between checks for new members. It is short because a manually added member votes before it has its copies.
@@ -53,6 +56,7 @@ impl Bundles {
             if scheduler.is_ready() && self.is_in_use(scheduler).await {
                 let mut retry = Duration::ZERO;
                 while scheduler.is_ready() && self.sync_and_wait(scheduler, &mut retry).await {}
+                *self.0.missing_copies.lock() = None;
             }
             ready.or(used).await;
         }
@@ -77,16 +81,21 @@ impl Bundles {
         let collects = !tables.is_blank();
         drop(tables);
         let (peers, _) = self.peers();
-        let sync = |address: String| {
+        let lost_count = self.begin_count(&ids, &peers).await;
+        let sync = |Peer { id, address, .. }| {
             let (bundles, ids) = (self.clone(), Arc::clone(&ids));
             rt::spawn("files sync", async move {
                 let synced = bundles.sync_peer(&address, &ids, collects).await;
                 let report = |error: &_| log::debug!("cannot sync files with {address}: {error}");
-                synced.inspect_err(report).ok()
+                let synced = synced.inspect_err(report).ok();
+                bundles.record_missing(id, synced.map(|it| it.missing.saturating_sub(lost_count)));
+                synced
             })
         };
-        let syncs: Vec<_> = peers.iter().map(|it| sync(it.address.clone())).collect();
+        let syncs: Vec<_> = peers.iter().cloned().map(sync).collect();
         let missing = self.retain(ids.to_vec()).await;
+        let me = self.0.log.ensemble().reporter.id;
+        self.record_missing(me, Some(missing.saturating_sub(lost_count)));
         let stored = if collects {
             self.collect(began, self.0.options.grace).await
         } else {
@@ -106,8 +115,11 @@ impl Bundles {
         if ids.is_empty() && inventories.iter().all(is_empty) {
             return false;
         }
-        let is_repairing = inventories.iter().flatten().any(|it| it.missing > 0);
-        let backoff = Backoff::new(POLL_INTERVAL, SYNC_INTERVAL);
+        let is_repairing = inventories
+            .iter()
+            .flatten()
+            .any(|it| it.missing > lost_count);
+        let backoff = Backoff::new(POLL_INTERVAL, REPAIR_INTERVAL_MAX);
         *retry = if is_repairing {
             backoff.double(*retry)
         } else {
@@ -128,6 +140,22 @@ impl Bundles {
                 return true;
             }
         }
+    }
+
+    /// Prepares the counts of missing copies for a sync. Returns the number of lost bundles, which every member lacks.
+    async fn begin_count(&self, ids: &[BundleId], peers: &[Peer]) -> u64 {
+        let me = self.0.log.ensemble().reporter.id;
+        {
+            let mut counts = self.0.missing_copies.lock();
+            let mut kept = counts.take().unwrap_or_default();
+            kept.retain(|id, _| {
+                *id == me || peers.iter().any(|it| it.id == *id && it.is_connected)
+            });
+            *counts = (!ids.is_empty()).then_some(kept);
+        }
+        let bundles = self.clone();
+        let lost = rt::unblock(move || bundles.lost()).await;
+        ids.iter().filter(|id| lost.contains(id)).count() as u64
     }
 
     /// Starts the missing copies here and on the connected members, and returns their number.
@@ -220,23 +248,34 @@ impl Bundles {
             synced.await;
             synced = self.0.repair.listen();
             failed.retain(|_, at| clock::now().since(*at) < SCRUB_INTERVAL);
+            self.0.lost.lock().retain(|id| failed.contains_key(id));
             let wanted = std::mem::take(&mut *self.0.wanted.lock());
             for id in wanted {
-                let Err(error) = self.fetch(&id).await else {
+                let Err(error) = self.recover(&id).await else {
                     failed.remove(&id);
+                    self.0.lost.lock().remove(&id);
                     continue;
                 };
+                if matches!(error, BundleError::Missing) {
+                    self.0.lost.lock().insert(id.clone());
+                }
                 if failed.insert(id.clone(), clock::now()).is_none() {
                     log::warn!("referenced files {id} are missing: {error}");
                 }
             }
             let store = Arc::clone(&self.0.store);
-            rt::unblock(move || {
-                while let Some(id) = store.take_unverified(SCRUB_INTERVAL) {
-                    store.verify(&id);
-                }
-            })
-            .await;
+            let scrub = rt::unblock(move || {
+                let due = std::iter::from_fn(|| store.take_unverified(SCRUB_INTERVAL));
+                Vec::from_iter(
+                    due.inspect(|id| store.verify(id))
+                        .filter(|id| !store.has(id)),
+                )
+            });
+            let corrupt = scrub.await;
+            if !corrupt.is_empty() {
+                self.0.wanted.lock().extend(corrupt);
+                self.0.repair.notify_all();
+            }
         }
     }
 }

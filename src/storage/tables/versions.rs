@@ -116,9 +116,17 @@ impl Tables {
         }
     }
 
-    /// Returns every configuration that is running or may still start: those of active tasks, active updates in both
-    /// directions, cron jobs and retained versions. May contain duplicates.
+    /// Returns every configuration that is running or may still start: [`Self::live_configs`] and all retained
+    /// versions. May contain duplicates.
     pub fn referenced_configs(&self) -> impl Iterator<Item = &Arc<TaskConfig>> {
+        let versions = self.records.iter().flat_map(|record| record.versions());
+        self.live_configs()
+            .chain(versions.map(|version| &version.job.task))
+    }
+
+    /// Returns the configurations that start without a deploy or a revert: those of active tasks, active updates in
+    /// both directions, cron jobs, and jobs that are stopped or scaled to zero. May contain duplicates.
+    pub fn live_configs(&self) -> impl Iterator<Item = &Arc<TaskConfig>> {
         let ids = self.jobs.iter();
         let ids = ids.flat_map(|job| job.active_ids());
         let mut last = None;
@@ -127,11 +135,17 @@ impl Tables {
             .filter(move |config| last.replace(Arc::as_ptr(config)) != Some(Arc::as_ptr(config)));
         let updates = self.updates.active().map(|record| record.update());
         let updates = updates.flat_map(|update| update.initial.iter().chain(&update.desired));
-        let versions = self.records.iter().flat_map(|record| record.versions());
+        let records = self.records.iter();
+        let paused = records.filter(|it| {
+            matches!(
+                it.state(),
+                JobState::Stopped { .. } | JobState::ScaledToZero
+            )
+        });
         tasks
             .chain(updates.map(|group| &group.config))
             .chain(self.cron_jobs.values().map(|cron| &cron.job.task))
-            .chain(versions.map(|version| &version.job.task))
+            .chain(paused.map(|record| &record.current().job.task))
     }
 
     pub(super) fn apply_version_op(&mut self, op: &VersionOp) -> Result<(), ApplyError> {

@@ -245,6 +245,11 @@ impl Cluster {
         })
     }
 
+    fn find(&self, kind: ProblemKind) -> Option<Problem> {
+        let findings = self.evaluate(0).findings.into_iter();
+        findings.map(|it| it.problem).find(|it| it.kind == kind)
+    }
+
     /// Returns the kinds of the findings, and marks them as open.
     fn kinds(&mut self, secs: i64) -> Vec<ProblemKind> {
         let findings = self.evaluate(secs).findings;
@@ -416,5 +421,51 @@ fn private_network_is_blocked_on_a_host_without_links() {
         cluster.view.agents = vec![agent].into();
         let blocked = crate::expose::blocked_port(&cluster.view, 80, is_private);
         assert_eq!(blocked.is_some(), is_blocked);
+    }
+}
+
+#[test]
+fn unreadable_secret_is_critical_if_a_job_needs_it() {
+    use aurora_storage::secrets::{SecretId, StoredSecret};
+    let mut cluster = Cluster::new();
+    let config = tasks::config("j", |_| {});
+    let id = SecretId::new(config.job.role(), config.job.environment(), "db");
+    let cipher = Arc::new(SecretCipher::new(&[1; 32]));
+    let secret = StoredSecret {
+        sealed: cipher.seal(&id, 1, b"value", [0; 12]),
+        id,
+        version: 1,
+        at: at(0),
+        user: "ann".to_owned(),
+    };
+    cluster
+        .tables
+        .apply(&Op::SetSecret(Arc::new(secret)))
+        .unwrap();
+    let severity = |cluster: &Cluster| Some(cluster.find(K::SecretsUnreadable)?.severity);
+    cluster.leader.secret_cipher = Some(cipher);
+    assert_eq!(severity(&cluster), None);
+    cluster.leader.secret_cipher = Some(Arc::new(SecretCipher::new(&[2; 32])));
+    assert_eq!(severity(&cluster), Some(Severity::Warning));
+    let task = tasks::task(0, S::Running, 0, |it| {
+        let (name, version) = ("db".to_owned(), 1);
+        it.runtime
+            .secrets
+            .insert("DB".to_owned(), aurora_model::SecretRef { name, version });
+    });
+    cluster.tables.apply(&Op::RestoreTask(task)).unwrap();
+    assert_eq!(severity(&cluster), Some(Severity::Critical));
+}
+
+#[test]
+fn missing_copies_are_critical_below_a_quorum() {
+    let mut cluster = Cluster::new();
+    cluster.set_members(&[true, true, true]);
+    for (index, expected) in [(1, Severity::Warning), (2, Severity::Critical)] {
+        cluster.members[index].problem = Some("lacks 1 Files upload(s)".to_owned());
+        assert_eq!(
+            cluster.find(K::FilesCopiesMissing).unwrap().severity,
+            expected
+        );
     }
 }

@@ -1,0 +1,155 @@
+//! Checks of what jobs need to start again: their files, secrets and container runtime. Running tasks hide a loss.
+
+use super::cluster::{list, voters};
+use super::{Facts, Finding};
+use crate::hosts::live_agent;
+use aurora_model::{Capabilities, ProblemKind, Subject};
+use aurora_storage::JobRecord;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// Longer than a sync of the copies, and than a key rotation.
+const GRACE: Duration = Duration::from_secs(2);
+/// Longer than the restart of a Docker engine.
+const RUNTIME_GRACE: Duration = Duration::from_secs(15);
+
+pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
+    let mut found = Vec::from_iter(unreadable_secrets(facts));
+    for (job, files) in &facts.leader.lost_files {
+        let summary = format!(
+            "{job} cannot start again: its Files are missing or corrupt on every scheduler"
+        );
+        let remedy = "Run 'aurora deploy' for it, which uploads them again, or copy a backup that has them into the \
+                      leader's -backup_dir, with a name that starts with scheduler-backup-. Check the schedulers' disks.";
+        let finding = Finding::new(
+            ProblemKind::FilesLost,
+            Subject::Job(job.clone()),
+            &summary,
+            remedy.to_owned(),
+        );
+        found.push(finding.with_detail(Some(files)).critical_if(true));
+    }
+    found.extend(missing_copies(facts));
+    // Hosts are mostly alike, so this keeps the check of each job short.
+    let mut offered = Vec::new();
+    for agent in facts
+        .view
+        .agents
+        .iter()
+        .filter(|it| it.connected && !facts.leader.uses_mesos)
+    {
+        if !offered.contains(&agent.profile.capabilities) {
+            offered.push(agent.profile.capabilities);
+        }
+    }
+    found.extend(
+        facts
+            .tables
+            .stored_records()
+            .filter_map(|it| missing_runtime(facts, it, &offered)),
+    );
+    found
+}
+
+fn missing_copies(facts: &Facts<'_>) -> Vec<Finding> {
+    let (up, _) = voters(facts.members);
+    let complete_count = up.iter().filter(|it| it.problem.is_none()).count();
+    let findings = up.iter().filter_map(|member| {
+        let (address, problem) = (member.address.as_ref()?, member.problem.as_ref()?);
+        let summary = format!("scheduler {address} does not have all copies of Files yet");
+        let remedy = "Keep the disks of the other schedulers until it has. If that takes long, check its log and its \
+                      free disk space.";
+        let subject = Subject::Member(address.clone());
+        let finding = Finding::new(ProblemKind::FilesCopiesMissing, subject, &summary, remedy.to_owned());
+        Some(finding.with_detail(Some(problem)).critical_if(complete_count < facts.leader.quorum).after(GRACE))
+    });
+    findings.collect()
+}
+
+/// One finding covers all secrets, because the cause is one key. It names jobs, since listing secrets needs permission.
+fn unreadable_secrets(facts: &Facts<'_>) -> Option<Finding> {
+    let (secrets, leader) = (facts.tables.secrets(), facts.leader);
+    let reader = secrets.reader(leader.secret_cipher.as_deref(), &leader.cluster);
+    let unreadable = Vec::from_iter(secrets.all().filter(|it| reader.open(it).is_none()));
+    if unreadable.is_empty() {
+        return None;
+    }
+    let uses = facts
+        .tables
+        .secret_uses(unreadable.iter().map(|it| it.id.role.as_str()));
+    let users = unreadable
+        .iter()
+        .filter_map(|it| uses.get(&it.id))
+        .flatten();
+    let jobs: BTreeSet<String> = users.map(|(job, _)| job.to_string()).collect();
+    let summary = format!(
+        "the leader's replica.key cannot decrypt {} secret(s)",
+        unreadable.len()
+    );
+    let detail =
+        (!jobs.is_empty()).then(|| format!("needed by {}", list(jobs.iter().map(String::as_str))));
+    let remedy = "Install the replica.key that encrypted them and restart the schedulers, or run 'aurora secret set' \
+                  for each one that 'aurora secret list' shows as unreadable. Until then, do not restart their jobs.";
+    let finding = Finding::new(
+        ProblemKind::SecretsUnreadable,
+        Subject::Cluster,
+        &summary,
+        remedy.to_owned(),
+    );
+    Some(
+        finding
+            .with_detail(detail.as_deref())
+            .critical_if(!jobs.is_empty())
+            .after(GRACE),
+    )
+}
+
+/// Finds a job whose hosts no longer support its container, or a cron job that no host could run.
+fn missing_runtime(
+    facts: &Facts<'_>,
+    record: &JobRecord,
+    offered: &[Capabilities],
+) -> Option<Finding> {
+    let (job, config, tables) = (record.key(), &record.current().job.task, facts.tables);
+    if config.container.is_plain() {
+        return None;
+    }
+    let mut lacking = offered.iter().find_map(|it| it.lacking(config))?;
+    let has_no_host = offered.iter().all(|it| it.lacking(config).is_some());
+    let mut hosts = BTreeSet::new();
+    for task in tables.active_tasks_of_job(job) {
+        let host = task.host.as_deref().and_then(|it| tables.host(it));
+        let agent = host
+            .and_then(|it| live_agent(facts.view, it))
+            .filter(|it| it.connected);
+        if let Some((agent, capability)) =
+            agent.and_then(|it| Some((it, it.profile.capabilities.lacking(&task.config)?)))
+        {
+            hosts.insert(agent.host.as_str());
+            lacking = capability;
+        }
+    }
+    let place = match hosts.len() {
+        0 if has_no_host && tables.cron_job(job).is_some() => "any host".to_owned(),
+        0 => return None,
+        _ => list(hosts.into_iter()),
+    };
+    let summary = format!("{job} cannot start again on {place}");
+    let remedy = if config.container.is_docker() {
+        "Start the Docker engine there ('systemctl start docker'), and check that the agent may use its socket."
+    } else {
+        "Fix the cause that the agent's log and the note 'images_unavailable' give for that host."
+    };
+    let finding = Finding::new(
+        ProblemKind::RuntimeMissing,
+        Subject::Job(job.clone()),
+        &summary,
+        remedy.to_owned(),
+    );
+    Some(
+        finding
+            .with_detail(Some(lacking.missing_reason()))
+            .critical_if(has_no_host)
+            .after(RUNTIME_GRACE),
+    )
+}
