@@ -48,7 +48,12 @@ fn subject(request: &Request) -> Option<String> {
         }
         Request::MoveData(args) => {
             let instance = some_of(args.job.as_ref()?, [&args.instance]);
-            Some(format!("{instance} to {}", args.host.as_ref()?))
+            let accept = if args.accept == Some(true) {
+                " (accept)"
+            } else {
+                ""
+            };
+            Some(format!("{instance} to {}{accept}", args.host.as_ref()?))
         }
         Request::InviteHost(args) if args.is_scheduler => Some("scheduler".to_owned()),
         Request::InviteHost(_) => Some("worker".to_owned()),

@@ -10,7 +10,7 @@ use aurora_thrift::convert;
 use std::collections::BTreeSet;
 
 fn usage(tables: &Tables, pin: &DataPin, name: &str, state: &DataState) -> DataUsage {
-    let declares = |config: &TaskConfig| config.runtime.data.iter().any(|it| it.name == name);
+    let declares = |config: &TaskConfig| config.runtime.own_data().any(|it| it == name);
     let task = tables.active_instance(&pin.job, pin.instance);
     if *state == DataState::Removing {
         return DataUsage::Removing;
@@ -89,6 +89,7 @@ impl Api {
             job: respond::asserted_key(args.job.as_ref())?,
             instance: instance_id(args.instance)?,
             host: respond::required(args.host, "host")?,
+            accept: args.accept == Some(true),
         };
         self.submit(origin, Command::Data(command)).await
     }

@@ -126,5 +126,6 @@ fn order(task: &ScheduledTask, tables: &Tables, context: &StepContext) -> Launch
         secret_values: BTreeMap::new(),
         existing_data: data::existing(tables, task),
         is_secondary: task.is_secondary,
+        data_claims: data::claims(tables, task),
     }
 }

@@ -275,6 +275,8 @@ impl Engine {
                 let only: BTreeSet<_> = agent_host.iter().map(|it| it.agent.clone()).collect();
                 (Some(only), self.leader.limit_counts.get(&self.head, config))
             }
+            // It waits for the owner of its data, not for room.
+            None if config.runtime.shared_data().next().is_some() => return 0,
             None => (
                 self.leader.hosts.only(config),
                 self.limits_for_unpinned(config),

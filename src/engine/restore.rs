@@ -143,7 +143,7 @@ fn restored(restoring: &Restoring, head: &Tables, zone: &Arc<str>) -> Tables {
             ..CronJob::clone(cron)
         })));
     }
-    data::restore(&restoring.tables).for_each(&mut apply);
+    data::restore(&restoring.tables, head).for_each(&mut apply);
     crate::keys::restore(&restoring.tables, head)
         .into_iter()
         .for_each(&mut apply);

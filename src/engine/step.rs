@@ -288,7 +288,7 @@ impl<'a> Step<'a> {
         host: &ArcStr,
         ports: NamedPorts,
     ) {
-        if !task.config.runtime.data.is_empty() {
+        if task.config.runtime.own_data().next().is_some() {
             data::pin(self, task, agent, host);
         }
         let event = self.event(Some(task), ScheduleStatus::Assigned, Reason::default());

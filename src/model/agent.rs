@@ -30,6 +30,8 @@ pub enum Capability {
     ImageLayers = 9,
     /// Maps the users of an image, as a job without processes needs unless an engine runs it.
     ImageUsers = 10,
+    /// Implements [`DataClaim`](crate::DataClaim) and [`DataDirectory::of`](crate::DataDirectory::of).
+    DataIdentity = 16,
 }
 
 impl Capability {
@@ -54,6 +56,7 @@ impl Capability {
             Self::PrivateNetwork => {
                 "Agent cannot give an image a private network: install slirp4netns and nftables, upgrade it, or set network='host'"
             }
+            Self::DataIdentity => "Agent cannot share data or check its identity: upgrade it",
             Self::Init => "Agent does not support init: upgrade it",
             Self::ImageLayers => "Agent cannot mount images: see its log",
             Self::ImageUsers => "Agent cannot run an image without processes: see its log",
@@ -96,6 +99,10 @@ impl Capabilities {
             (Capability::ImageLayers, is_probed && container.has_image()),
             (Capability::ImageUsers, is_probed && process.is_some()),
             (Capability::Runtime, !config.runtime.is_empty()),
+            (
+                Capability::DataIdentity,
+                config.runtime.shared_data().next().is_some(),
+            ),
             (Capability::ImageProcess, process.is_some()),
             (
                 Capability::FixedPorts,

@@ -8,6 +8,7 @@ mod agent;
 mod constraint;
 mod container;
 mod cron;
+mod data;
 mod event;
 mod host;
 mod identifier;
@@ -31,6 +32,7 @@ pub use agent::{AgentProfile, AgentState, Capabilities, Capability, ObserverPort
 pub use constraint::{Constraint, ConstraintKind};
 pub use container::{Container, DockerParameter, Image, Volume, VolumeMode};
 pub use cron::{CronJob, CronOutcome, CronRun, CronTrigger, MISSED_COUNT_MAX};
+pub use data::DataClaim;
 pub use event::{Cause, Exit, TaskEvent};
 pub use host::{
     AgentId, AgentSession, Attribute, HostAttributes, MaintenanceMode, MaintenanceRequest,

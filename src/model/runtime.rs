@@ -84,6 +84,21 @@ impl RuntimeConfig {
         *self == Self::default()
     }
 
+    /// The names of the directories that the job owns.
+    pub fn own_data(&self) -> impl Iterator<Item = &String> {
+        self.data
+            .iter()
+            .filter(|it| it.of.is_none())
+            .map(|it| &it.name)
+    }
+
+    /// The directories of other jobs, as the owner's name and the directory's name.
+    pub fn shared_data(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.data
+            .iter()
+            .filter_map(|it| Some((it.of.as_ref()?, &it.name)))
+    }
+
     /// The job's `stop_timeout_secs`, or zero. Every timeout that includes the stop of a task is extended by it.
     pub fn stop_timeout(&self) -> Duration {
         Duration::from_secs(self.stop_timeout_secs.into())
@@ -138,13 +153,12 @@ impl RuntimeConfig {
                 format!("{digest:.12} ({})", format::bytes(*size)),
             );
         }
-        for DataDirectory { name, path } in &self.data {
+        for DataDirectory { name, path, of } in &self.data {
+            let kind = of
+                .as_ref()
+                .map_or("persistent".to_owned(), |job| format!("shared from {job}"));
             let mount = path.as_ref().map(|path| format!(" at {path}"));
-            add(
-                "data",
-                name,
-                format!("persistent{}", mount.unwrap_or_default()),
-            );
+            add("data", name, format!("{kind}{}", mount.unwrap_or_default()));
         }
         for it in &self.expose {
             let mut parts = vec![format!("port {}", it.port)];
@@ -216,6 +230,8 @@ pub struct DataDirectory {
     pub name: String,
     /// The mount point in a container.
     pub path: Option<String>,
+    /// The job of the same role and environment that owns the directory, if it is not this one.
+    pub of: Option<String>,
 }
 
 /// A fixed TCP port that every host forwards to a named port of the job's ready instances.
@@ -246,6 +262,6 @@ tagged_struct! {
     }
     SecretRef { 0 name, 1 version }
     Bundle { 0 path, 1 digest, 2 size }
-    DataDirectory { 0 name, 1 path }
+    DataDirectory { 0 name, 1 path, 2 of since 6 }
     ExposedPort { 0 name, 1 port, 2 is_public, 3 check, 4 uses_proxy_protocol, 5 drain_secs, 6 target since 5 }
 }

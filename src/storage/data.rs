@@ -1,7 +1,7 @@
 //! Pins: the host that stores the data directories of an instance.
 
 use aurora_base::{tagged_enum, tagged_struct};
-use aurora_model::{AgentId, InstanceId, InstanceKey, JobKey, TaskId};
+use aurora_model::{AgentId, DataClaim, InstanceId, InstanceKey, JobKey, TaskId};
 use imbl::{OrdMap, OrdSet};
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -20,6 +20,10 @@ pub struct DataPin {
     pub host: String,
     /// The directories by name. Never empty.
     pub directories: BTreeMap<String, DataState>,
+    /// The identity and generation of each directory that has them.
+    pub claims: BTreeMap<String, DataClaim>,
+    /// The task that the last generations were issued to, until it reports that it has written them.
+    pub opener: Option<TaskId>,
 }
 
 /// The state of a data directory, as known to the scheduler.
@@ -122,5 +126,5 @@ impl DataPins {
     }
 }
 
-tagged_struct!(DataPin { 0 job, 1 instance, 2 agent, 3 host, 4 directories });
+tagged_struct!(DataPin { 0 job, 1 instance, 2 agent, 3 host, 4 directories, 5 claims since 6, 6 opener since 6 });
 tagged_enum!(DataState { 0 Unconfirmed(task), 1 Exists, 2 Removing, 3 RemovalFailed(reason) });

@@ -140,7 +140,7 @@ pub(super) async fn prepare(task: &LocalTask, order: &Order) -> Option<Prepared>
             return Some(Prepared::Failed(reason));
         }
         root.volumes.push(MountSpec {
-            is_data: is_trusted && data::is_own(order, data_dir, &outside),
+            is_data: is_trusted && data::is_own(order, data_dir, &outside, root.ids),
             outside,
             inside: PathBuf::from(&volume.container_path),
             is_read_only: volume.mode == VolumeMode::ReadOnly,

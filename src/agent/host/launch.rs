@@ -156,6 +156,7 @@ pub(super) fn to_stored(order: &LaunchOrder, identity: Identity, config: &HostCo
         data_paths: Vec::new(),
         existing_data: order.existing_data.iter().cloned().collect(),
         is_secondary: order.is_secondary,
+        data_claims: order.data_claims.clone(),
     }
 }
 

@@ -352,6 +352,7 @@ fn capabilities(offering: &OfferState) -> Capabilities {
         Capability::FixedPorts,
         Capability::StopTimeout,
         Capability::Init,
+        Capability::DataIdentity,
     ];
     all.into_iter()
         .chain(offering.has_engine.then_some(Capability::Docker))

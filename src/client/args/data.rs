@@ -49,6 +49,9 @@ pub(crate) struct DataMove {
     /// the new host
     #[argh(positional, arg_name = "host")]
     pub host: String,
+    /// use the copy on this host even if it is older or has no identity
+    #[argh(switch)]
+    pub accept: bool,
 }
 
 /// Delete the data directories of a stopped job or instance.

@@ -283,6 +283,7 @@ pub(crate) fn move_to(session: &mut Session<'_, '_>, args: &DataMove) -> Outcome
         job: Some(convert::job_key(&key.job)),
         instance,
         host: Some(new.clone()),
+        accept: args.accept.then_some(true),
     }));
     let heading = (Exit::Api, "Cannot move the data:");
     session.call_ok(&key.cluster, &request, Retry::Always, heading)?;

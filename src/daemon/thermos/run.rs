@@ -261,6 +261,7 @@ fn order(job: &LoadedJob, options: &RunOptions) -> Result<LaunchOrder, String> {
         is_revocable: false,
         feature_level: aurora_base::version::feature_level(),
         existing_data: Default::default(),
+        data_claims: Default::default(),
         is_secondary: false,
         runtime,
         secret_values: Default::default(),

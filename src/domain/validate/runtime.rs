@@ -232,6 +232,19 @@ fn check_data(config: &TaskConfig) -> Result<(), Invalid> {
                 quoted(name)
             ));
         }
+        if let Some(owner) = &directory.of {
+            if !is_identifier(owner) || owner == config.job.name() {
+                return reject(format!(
+                    "Data '{name}' has of={}, which must be the name of another job in the same role and environment.",
+                    quoted(owner)
+                ));
+            }
+            if config.runtime.is_per_host {
+                return reject(format!(
+                    "Data '{name}' cannot have 'of' in a job with instances='per-host'."
+                ));
+            }
+        }
         let Some(path) = &directory.path else {
             continue;
         };
@@ -361,6 +374,7 @@ mod tests {
             data: vec![DataDirectory {
                 name: "pg".into(),
                 path: Some("/var/pg".into()),
+                of: None,
             }],
             expose: vec![ExposedPort {
                 name: "http".into(),

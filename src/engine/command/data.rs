@@ -14,6 +14,8 @@ pub enum DataCommand {
         instance: InstanceId,
         /// The host that has a copy of the directories.
         host: String,
+        /// Whether to use that copy even if it is older or has no identity.
+        accept: bool,
     },
     /// Removes directories.
     Remove {

@@ -5,7 +5,7 @@ use crate::command::DataCommand;
 use crate::commands::check_not_updating;
 use crate::per_host::is_per_host;
 use crate::step::{Outgoing, Step};
-use aurora_model::{InstanceId, JobKey};
+use aurora_model::{DataClaim, InstanceId, JobKey};
 use aurora_storage::{DataPin, DataState, Reply};
 use std::collections::BTreeSet;
 
@@ -16,7 +16,8 @@ pub(crate) fn run(step: &mut Step<'_>, command: &DataCommand) -> Result<Reply, R
             job,
             instance,
             host,
-        } => move_to(step, job, *instance, host),
+            accept,
+        } => move_to(step, job, *instance, host, *accept),
         DataCommand::Remove {
             job,
             instances,
@@ -34,8 +35,27 @@ fn not_found(job: &JobKey) -> Reply {
 
 /// Rejects a directory that an active task declares, even a pending one: it expects the content.
 fn check_unused(step: &Step<'_>, pin: &DataPin, name: &str) -> Result<(), Reply> {
+    let beside =
+        |it: &&JobKey| (it.role(), it.environment()) == (pin.job.role(), pin.job.environment());
+    let jobs = step.tables.jobs().filter(beside);
+    let tasks = jobs.filter_map(|job| step.tables.active_instance(job, pin.instance));
+    for task in tasks.filter(|it| it.status.is_assigned()) {
+        if task
+            .config
+            .runtime
+            .shared_data()
+            .any(|(owner, it)| owner == pin.job.name() && it == name)
+        {
+            return Err(Reply::invalid(format!(
+                "Data '{name}' of {}/{} is in use by {}. Wait for that job, or stop it with 'aurora job stop'.",
+                pin.job,
+                pin.instance,
+                task.job()
+            )));
+        }
+    }
     let task = step.tables.active_instance(&pin.job, pin.instance);
-    match task.filter(|task| task.config.runtime.data.iter().any(|it| it.name == name)) {
+    match task.filter(|task| task.config.runtime.own_data().any(|it| it == name)) {
         None => Ok(()),
         Some(task) => Err(Reply::invalid(format!(
             "Data '{name}' of {}/{} is in use by a {} task. Stop it first with 'aurora job stop' or \
@@ -87,6 +107,7 @@ fn move_to(
     job: &JobKey,
     instance: InstanceId,
     host: &str,
+    accept: bool,
 ) -> Result<Reply, Reply> {
     check_not_updating(step, job)?;
     let old = step.tables.data().get(job, instance);
@@ -120,6 +141,15 @@ fn move_to(
             )));
         }
         *state = DataState::Exists;
+        if accept {
+            // It gets a new identity, so that no other copy can pass for it.
+            let claim = DataClaim {
+                is_accepted: true,
+                ..DataClaim::default()
+            };
+            pin.claims.insert(name.clone(), claim);
+            pin.opener = None;
+        }
     }
     store(step, pin);
     Ok(Reply::ok())

@@ -15,7 +15,7 @@ mod placement;
 mod reports;
 
 pub(crate) use commands::run;
-pub(crate) use placement::{existing, pin, pinned_host};
+pub(crate) use placement::{claims, existing, issue, pin, pinned_host};
 pub(crate) use reports::{agent_up, handle_report};
 
 use crate::step::Step;
@@ -23,7 +23,9 @@ use aurora_storage::{DataPin, DataState, Op, Tables};
 use std::sync::Arc;
 
 /// Stores a pin if it has changed, or removes it if it has no directory left.
-fn store(step: &mut Step<'_>, pin: DataPin) {
+fn store(step: &mut Step<'_>, mut pin: DataPin) {
+    pin.claims
+        .retain(|name, _| pin.directories.contains_key(name));
     let stored = step.tables.data().get(&pin.job, pin.instance);
     if pin.directories.is_empty() {
         let DataPin { job, instance, .. } = pin;
@@ -35,9 +37,23 @@ fn store(step: &mut Step<'_>, pin: DataPin) {
 
 /// Marks all directories of a backup as existing. Since the backup, an unconfirmed one may have been created, and
 /// a removed one created again.
-pub(crate) fn restore(backup: &Tables) -> impl Iterator<Item = Op> {
+///
+/// A restore does not change the disks, so what `head` knows about their generations stays.
+pub(crate) fn restore<'a>(backup: &'a Tables, head: &'a Tables) -> impl Iterator<Item = Op> + 'a {
     backup.data().iter().map(|pin| {
         let mut pin = DataPin::clone(pin);
+        let newer = head.data().get(&pin.job, pin.instance);
+        if let Some(newer) = newer.filter(|it| it.claims.values().any(|it| it.confirmed > 0)) {
+            for (name, claim) in newer
+                .claims
+                .iter()
+                .filter(|it| pin.directories.contains_key(it.0))
+            {
+                pin.claims.insert(name.clone(), *claim);
+            }
+            (pin.agent, pin.host) = (newer.agent.clone(), newer.host.clone());
+            pin.opener.clone_from(&newer.opener);
+        }
         for state in pin.directories.values_mut() {
             *state = DataState::Exists;
         }

@@ -9,7 +9,7 @@ use aurora_base::clock::Now;
 use aurora_domain::placement::{
     AgentHost, Demand, HostIndex, Limits, PendingReason, Rejection, evaluate, missing_user_reason,
 };
-use aurora_model::{AgentId, ScheduledTask, TaskConfig, TaskId};
+use aurora_model::{AgentId, Capability, DataClaim, ScheduledTask, TaskConfig, TaskId};
 use aurora_storage::{DataPin, DataState, Tables};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,7 +27,7 @@ pub(crate) fn pinned_host<'m>(
 
 /// Pins the instance of a task that is being assigned, and records the directories that the task may create.
 pub(crate) fn pin(step: &mut Step<'_>, task: &ScheduledTask, agent: &AgentId, host: &str) {
-    let mut pin = match step.tables.pin_of(task) {
+    let mut pin = match step.tables.own_pin(task) {
         Some(pin) => DataPin::clone(pin),
         None => DataPin {
             job: task.job().clone(),
@@ -35,17 +35,84 @@ pub(crate) fn pin(step: &mut Step<'_>, task: &ScheduledTask, agent: &AgentId, ho
             agent: agent.clone(),
             host: host.to_owned(),
             directories: BTreeMap::new(),
+            claims: BTreeMap::new(),
+            opener: None,
         },
     };
-    for directory in &task.config.runtime.data {
-        let state = match pin.directories.get(&directory.name) {
+    for name in task.config.runtime.own_data() {
+        let state = match pin.directories.get(name) {
             None => DataState::Unconfirmed(task.id.clone()),
             // Includes unconfirmed directories, since a successor agent cannot determine whether they were created.
             Some(_) => DataState::Exists,
         };
-        pin.directories.insert(directory.name.clone(), state);
+        pin.directories.insert(name.clone(), state);
     }
     store(step, pin);
+}
+
+/// Issues the next generation of its own directories to a task that was just assigned.
+pub(crate) fn issue(step: &mut Step<'_>, task: &ScheduledTask, agent_host: &AgentHost) {
+    let is_supported = step.context.level >= DataClaim::LEVEL && checks_identity(agent_host);
+    let Some(pin) = step.tables.own_pin(task).filter(|_| is_supported) else {
+        return;
+    };
+    let mut pin = DataPin::clone(pin);
+    for name in task.config.runtime.own_data() {
+        let claim = pin.claims.entry(name.clone()).or_default();
+        if claim.id == 0 {
+            claim.id = step.context.rng.next_u64() | 1;
+        }
+        claim.issued += 1;
+    }
+    pin.opener = Some(task.id.clone());
+    store(step, pin);
+}
+
+fn checks_identity(agent_host: &AgentHost) -> bool {
+    agent_host
+        .profile
+        .capabilities
+        .has(Capability::DataIdentity)
+}
+
+/// Returns what the agent must check in a task's directories.
+pub(crate) fn claims(tables: &Tables, task: &ScheduledTask) -> BTreeMap<String, DataClaim> {
+    let claim = |it: &aurora_model::DataDirectory| {
+        let pin = match &it.of {
+            Some(owner) => tables.shared_pin(task, owner),
+            None => tables.own_pin(task),
+        };
+        Some((it.name.clone(), *pin?.claims.get(&it.name)?))
+    };
+    task.config.runtime.data.iter().filter_map(claim).collect()
+}
+
+/// Checks that every directory that a task shares exists, and is on the host that the task is pinned to.
+fn check_shared(tables: &Tables, task: &ScheduledTask) -> Result<(), String> {
+    for (owner, name) in task.config.runtime.shared_data() {
+        let exists = |pin: &&Arc<DataPin>| {
+            matches!(
+                pin.directories.get(name),
+                Some(DataState::Exists | DataState::RemovalFailed(_))
+            )
+        };
+        let data = format!("'{name}' of {owner}/{}", task.instance);
+        let Some(pin) = tables.shared_pin(task, owner).filter(exists) else {
+            return Err(format!(
+                "Data {data} does not exist: that instance must declare it and run once"
+            ));
+        };
+        if tables
+            .pin_of(task)
+            .is_some_and(|first| first.host != pin.host)
+        {
+            return Err(format!(
+                "Data {data} is on another host, {}: see 'aurora data move'",
+                pin.host
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Returns the directories that must already exist when the task starts.
@@ -94,7 +161,13 @@ impl Engine {
         now: Now,
         group: &Group,
     ) -> Option<Result<&AgentHost, PendingReason>> {
-        let (task, pin) = self.pinned(group)?;
+        let Some((task, pin)) = self.pinned(group) else {
+            group.config.runtime.shared_data().next()?;
+            let task = self.head.task(group.tasks.values().next()?)?;
+            return Some(Err(PendingReason::Text(
+                check_shared(&self.head, task).err()?,
+            )));
+        };
         let agent_host = self.available_host(now, task, pin);
         let agent_host = agent_host.and_then(|it| self.check_capacity(task, it).map(|()| it));
         Some(agent_host.map_err(|reason| {
@@ -118,6 +191,10 @@ impl Engine {
                     .to_owned(),
             );
         };
+        check_shared(&self.head, task)?;
+        if !pin.claims.is_empty() && !checks_identity(agent_host) {
+            return Err(Capability::DataIdentity.missing_reason().to_owned());
+        }
         let agent = &agent_host.agent;
         if self.leader.strays.blocks(agent, task.job()) {
             return Err("the host is still stopping a lost task".to_owned());

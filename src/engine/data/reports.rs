@@ -27,7 +27,7 @@ pub(crate) fn handle_report(step: &mut Step<'_>, agent: &AgentId, report: &TaskR
     let unconfirmed = DataState::Unconfirmed(report.task.clone());
     let task = step.tables.task(&report.task);
     let pin = match task {
-        Some(task) if task.agent.as_ref() == Some(agent) => step.tables.pin_of(task),
+        Some(task) if task.agent.as_ref() == Some(agent) => step.tables.own_pin(task),
         Some(_) => None,
         // The task was pruned while its agent was disconnected.
         None => pins
@@ -41,6 +41,13 @@ pub(crate) fn handle_report(step: &mut Step<'_>, agent: &AgentId, report: &TaskR
         let states = pin.directories.values_mut();
         for state in states.filter(|state| **state == unconfirmed) {
             *state = DataState::Exists;
+        }
+        if pin.opener.take_if(|it| *it == report.task).is_some() {
+            for name in task.iter().flat_map(|it| it.config.runtime.own_data()) {
+                if let Some(claim) = pin.claims.get_mut(name) {
+                    (claim.confirmed, claim.is_accepted) = (claim.issued, false);
+                }
+            }
         }
         // A successor agent has found the directories.
         if task.is_some_and(|task| task.status.is_assigned()) {
@@ -168,6 +175,8 @@ impl Engine {
                             agent: agent.clone(),
                             host: agent_host.host.to_string(),
                             directories: BTreeMap::new(),
+                            claims: BTreeMap::new(),
+                            opener: None,
                         },
                     };
                     pin.directories.entry(key.name).or_insert(DataState::Exists);

@@ -20,13 +20,19 @@ fn db(cpus: i64) -> TaskConfig {
         c.is_service = true;
         c.resources.cpus = MilliCpus(cpus);
         let (name, path) = ("pg".to_owned(), None);
-        c.runtime.data = vec![DataDirectory { name, path }];
+        c.runtime.data = vec![DataDirectory {
+            name,
+            path,
+            of: None,
+        }];
     })
 }
 
 fn connect(world: &mut World, agent: &str, host: &str) {
     let fake = world.agents.entry(AgentId::new(agent)).or_default();
-    fake.profile.capabilities = [Capability::Runtime].into_iter().collect();
+    fake.profile.capabilities = [Capability::Runtime, Capability::DataIdentity]
+        .into_iter()
+        .collect();
     fake.host = Some(host.to_owned());
     fake.attributes = vec![Attribute {
         name: "host".into(),
@@ -349,6 +355,7 @@ fn move_repins_a_stopped_instance_and_ignores_the_old_copy() {
             job: key("db"),
             instance: 0,
             host: host.to_owned(),
+            accept: false,
         })
     };
     let mut world = pinned();
@@ -379,4 +386,43 @@ fn forgetting_releases_the_instance_and_deletes_nothing() {
         (agent_of(&world, 0).unwrap(), removals(&world)),
         ("b".into(), 0)
     );
+}
+
+#[test]
+fn restore_keeps_the_host_and_generation_of_moved_data() {
+    let mut world = pinned();
+    let backup = world.tables();
+    world.submit(&kill("db"));
+    world.run_until_idle();
+    let (job, host) = (key("db"), "b".to_owned());
+    world.submit(&Command::Data(DataCommand::Move {
+        job,
+        instance: 0,
+        host,
+        accept: false,
+    }));
+    world.submit(&create(db(100), 1));
+    run_all(&mut world);
+    world.submit(&Command::Admin(AdminCommand::Restore(Restored(backup))));
+    world.crash(0);
+    let tables = world.tables();
+    let pin = tables.data().get(&key("db"), 0).unwrap();
+    assert_eq!((&*pin.host, pin.claims["pg"].confirmed), ("b", 2));
+}
+
+#[test]
+fn shared_data_places_a_job_on_the_host_of_its_owner() {
+    let mut world = pinned();
+    let sharing = |name: &str, owner: &str| {
+        let mut config = db(100);
+        (config.job, config.runtime.data[0].of) = (key(name), Some(owner.to_owned()));
+        create(config, 1)
+    };
+    world.submit(&sharing("backup", "db"));
+    world.submit(&sharing("orphan", "gone"));
+    wait(&mut world, 5);
+    let tables = world.tables();
+    let host = |job| tables.active_instance(&key(job), 0).unwrap().host.clone();
+    assert_eq!((host("backup"), host("orphan")), (Some("a".into()), None));
+    assert_eq!(tables.data().iter().count(), 1);
 }

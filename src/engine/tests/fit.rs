@@ -20,6 +20,7 @@ fn with_data(name: &str, percent: i64) -> TaskConfig {
     config.runtime.data = vec![DataDirectory {
         name: "d".into(),
         path: None,
+        of: None,
     }];
     config
 }

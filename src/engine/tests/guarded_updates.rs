@@ -25,7 +25,11 @@ fn with_data(number: i64) -> TaskConfig {
     // One instance per host.
     config.resources.ram_mb = 3_000;
     let (name, path) = ("d".to_owned(), None);
-    config.runtime.data = vec![DataDirectory { name, path }];
+    config.runtime.data = vec![DataDirectory {
+        name,
+        path,
+        of: None,
+    }];
     config
 }
 

@@ -84,7 +84,13 @@ fn live_host_must_be_empty_and_gets_no_tasks_until_readmitted() {
 #[test]
 fn pinned_data_is_listed_and_dropped_only_on_request() {
     let (name, path) = ("pg".to_owned(), None);
-    let mut world = world(|it| it.runtime.data = vec![DataDirectory { name, path }]);
+    let mut world = world(|it| {
+        it.runtime.data = vec![DataDirectory {
+            name,
+            path,
+            of: None,
+        }]
+    });
     world.agent_down("a");
     let rejection = world.submit(&remove("a", |_| {}));
     assert_eq!(rejection.code, ReplyCode::InvalidRequest);

@@ -517,7 +517,11 @@ fn set_quota(world: &mut World, quota: Resources) {
 fn task_with_data_stops_first() {
     let mut new = web(NEW, 500);
     let (name, path) = ("db".to_owned(), None);
-    new.runtime.data = vec![DataDirectory { name, path }];
+    new.runtime.data = vec![DataDirectory {
+        name,
+        path,
+        of: None,
+    }];
     let rollout = Rollout::of(web(OLD, 500), new, |_| {});
     assert!(matches!(rollout.tasks()[..], [(NEW, _)]));
 }

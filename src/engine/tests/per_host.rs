@@ -315,7 +315,11 @@ fn update_keeps_instances_on_their_hosts_while_others_join() {
 fn instance_with_data_returns_to_its_host() {
     let mut config = per_host(1);
     let (name, path) = ("d".to_owned(), None);
-    config.runtime.data = vec![DataDirectory { name, path }];
+    config.runtime.data = vec![DataDirectory {
+        name,
+        path,
+        of: None,
+    }];
     let mut world = deployed(config.clone());
     let first = world.member(0).host.clone().unwrap();
     drain(&mut world, &first);
@@ -333,7 +337,11 @@ fn instance_with_data_returns_to_its_host() {
 fn data_of_a_dead_host_moves_only_to_a_host_without_any() {
     let mut config = per_host(1);
     let (name, path) = ("d".to_owned(), None);
-    config.runtime.data = vec![DataDirectory { name, path }];
+    config.runtime.data = vec![DataDirectory {
+        name,
+        path,
+        of: None,
+    }];
     let mut world = deployed(config.clone());
     let [dead, other] = [0, 1].map(|it| world.member(it).host.as_deref().unwrap().to_owned());
     world.agent_down(&dead);
@@ -345,6 +353,7 @@ fn data_of_a_dead_host_moves_only_to_a_host_without_any() {
                 job,
                 instance,
                 host,
+                accept: false,
             }))
             .messages
             .concat()

@@ -48,7 +48,7 @@ pub(crate) fn follow_data_removal(step: &mut Step<'_>, pin: &DataPin, name: &str
         let job = &record.current().job;
         let last = step.tables.active_instances(&pin.job).pop_last();
         let count = last.map_or(job.instance_count, |it| it + 1);
-        pin.instance < count && job.task.runtime.data.iter().any(|it| it.name == name)
+        pin.instance < count && job.task.runtime.own_data().any(|it| it == name)
     });
     if is_needed {
         mark_data_replaced(step, &pin.job);

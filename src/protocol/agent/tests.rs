@@ -90,6 +90,7 @@ fn scheduler_messages() -> Vec<SchedulerMessage> {
             output_file: Some("g".to_owned()),
         }],
         existing_data: Default::default(),
+        data_claims: Default::default(),
         is_secondary: false,
         runtime: Default::default(),
         secret_values: Default::default(),

@@ -593,12 +593,22 @@ impl Tables {
         &self.data
     }
 
-    /// Returns the pin of a task's instance, if the task declares data directories.
+    /// Returns the pin that decides the host of a task with data: its own, or else that of a job whose data it shares.
     pub fn pin_of(&self, task: &ScheduledTask) -> Option<&Arc<DataPin>> {
-        if task.config.runtime.data.is_empty() {
-            return None;
-        }
+        let shared = || self.shared_pin(task, task.config.runtime.shared_data().next()?.0);
+        self.own_pin(task).or_else(shared)
+    }
+
+    /// Returns the pin of a task's instance, if the task declares directories of its own.
+    pub fn own_pin(&self, task: &ScheduledTask) -> Option<&Arc<DataPin>> {
+        task.config.runtime.own_data().next()?;
         self.data.get(task.job(), task.instance)
+    }
+
+    /// Returns the pin of the same instance in the job `owner` of a task's role and environment.
+    pub fn shared_pin(&self, task: &ScheduledTask, owner: &str) -> Option<&Arc<DataPin>> {
+        let owner = JobKey::new(task.job().role(), task.job().environment(), owner).ok()?;
+        self.data.get(&owner, task.instance)
     }
 
     /// Whether a task and its replacements can run only on the host of their data.

@@ -49,5 +49,6 @@ thrift_struct! {
         1 job "job": opt JobKey,
         2 instance "instance": plain i32,
         3 host "host": opt String,
+        4 accept "accept": opt bool,
     }
 }

@@ -47,6 +47,7 @@ thrift_struct! {
     DataDirectory {
         1 name "name": opt String,
         2 path "path": opt String,
+        3 of "of": opt String,
     }
 
     /// A port that every host forwards to ready instances.

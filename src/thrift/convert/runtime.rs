@@ -30,6 +30,7 @@ pub fn runtime_config(wire: Option<&api::RuntimeConfig>) -> Converted<model::Run
     let data = wire.data.iter().map(|it| {
         Ok(model::DataDirectory {
             name: set(it.name.clone(), "Data name")?,
+            of: it.of.clone(),
             path: it.path.clone(),
         })
     });
@@ -97,6 +98,7 @@ pub fn runtime_config_to_wire(config: &model::RuntimeConfig) -> Option<api::Runt
         size: it.size.cast_signed(),
     });
     let data = config.data.iter().map(|it| api::DataDirectory {
+        of: it.of.clone(),
         name: Some(it.name.clone()),
         path: it.path.clone(),
     });

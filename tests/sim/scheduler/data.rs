@@ -27,6 +27,7 @@ pub fn config(name: &str) -> TaskConfig {
     config.runtime.data = vec![DataDirectory {
         name: "d".to_owned(),
         path: None,
+        of: None,
     }];
     config.constraints = [Constraint {
         name: "dedicated".to_owned(),

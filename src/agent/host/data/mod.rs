@@ -10,6 +10,7 @@
 //! Only the agent can write to the parents of a directory, so root may use their paths.
 
 pub(super) mod id_ranges;
+mod stamp;
 mod store;
 #[cfg(test)]
 mod tests;
@@ -23,10 +24,12 @@ use super::local_task::{LocalTask, Prepared};
 use super::shared::Shared;
 use aurora_base::backoff::Backoff;
 use aurora_base::{clock, durable};
+use aurora_executor::isolation::IdRange;
 use aurora_model::{TaskId, Volume, VolumeMode};
 use aurora_net::rt;
 use aurora_protocol::data::{DIRECTORIES_PER_REPORT, DataKey, DataOrder, DataReport};
 use aurora_protocol::order::Order;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,8 +50,8 @@ const ERROR_CHARS_MAX: usize = 1_000;
 
 /// Adds the paths of the data directories to an order, and their mounts if it has an image.
 pub(super) fn add_paths(order: &mut Order, root: &Path) {
-    let instance = store::instance_of(root, order);
     for directory in &order.runtime.data {
+        let instance = store::parent_of(root, order, directory);
         let outside = instance.join(store::escape(&directory.name));
         let mut path = outside.display().to_string();
         if order.container.has_image() {
@@ -64,9 +67,17 @@ pub(super) fn add_paths(order: &mut Order, root: &Path) {
     }
 }
 
-/// Whether a path of the host is one of the order's data directories.
-pub(super) fn is_own(order: &Order, root: &Path, path: &Path) -> bool {
-    path.parent() == Some(&store::instance_of(root, order))
+/// Whether a path of the host is one of the order's own data directories, or a shared one that an image already owns.
+pub(super) fn is_own(order: &Order, root: &Path, path: &Path, ids: Option<IdRange>) -> bool {
+    let is_mapped = || {
+        path.metadata()
+            .is_ok_and(|found| ids.is_some_and(|it| it.ids().contains(&found.uid())))
+    };
+    let mut directories = order.runtime.data.iter();
+    directories.any(|it| {
+        path.parent() == Some(&store::parent_of(root, order, it))
+            && (it.of.is_none() || is_mapped())
+    })
 }
 
 /// Sets [`has_data`](aurora_model::TaskReport::has_data) for a task that has opened its directories.
@@ -106,7 +117,11 @@ pub(super) async fn prepare(task: &LocalTask, order: &Order) -> Option<Prepared>
             Ok(()) => return None,
             Err(OpenError::InUse(_)) if waited < QUIET_WAIT => String::new(),
             Err(error @ OpenError::InUse(_)) => error.to_string(),
-            Err(error @ OpenError::Missing { .. }) if waited < MISSING_TIMEOUT => error.to_string(),
+            Err(error @ (OpenError::Missing { .. } | OpenError::Mismatch { .. }))
+                if waited < MISSING_TIMEOUT =>
+            {
+                error.to_string()
+            }
             Err(error) => return Some(Prepared::Failed(error.to_string())),
         };
         if !message.is_empty() && message != reported {

@@ -1,8 +1,8 @@
 //! Creates, lists and deletes data directories. Every method blocks.
 
 use super::super::access_check;
-use super::id_ranges;
 use super::users::{IsAlive, LastUser, USER_FILE};
+use super::{id_ranges, stamp};
 use aurora_base::durable;
 use aurora_base::missing::MissingOk;
 use aurora_base::rng::Rng;
@@ -10,7 +10,7 @@ use aurora_base::sync::Mutex;
 use aurora_executor::confined::{remove_tree, transfer_ownership};
 use aurora_executor::engine::EngineSpec;
 use aurora_executor::isolation::IdRange;
-use aurora_model::{JobKey, is_identifier};
+use aurora_model::{DataDirectory, JobKey, is_identifier};
 use aurora_protocol::data::DataKey;
 use aurora_protocol::order::{Identity, Order};
 use nix::unistd::Uid;
@@ -43,6 +43,17 @@ pub(super) enum OpenError {
         name: String,
         host: String,
         path: PathBuf,
+    },
+    #[error(
+        "Data '{name}' on host {host} is not current: {reason}. Mount or restore {path}. To use it as it is, stop the \
+         job and run 'aurora data move --accept {instance} {host}'."
+    )]
+    Mismatch {
+        name: String,
+        host: String,
+        path: PathBuf,
+        instance: String,
+        reason: String,
     },
     #[error("Cannot use data directory {path}: {reason}")]
     Unusable { path: PathBuf, reason: String },
@@ -81,6 +92,64 @@ fn instance_path(root: &Path, job: [&str; 3], instance: u32) -> PathBuf {
 pub(super) fn instance_of(root: &Path, order: &Order) -> PathBuf {
     let job = [&*order.role, &*order.environment, &*order.job];
     instance_path(root, job, order.instance)
+}
+
+/// The parent of one of an order's directories, which may belong to another job.
+pub(super) fn parent_of(root: &Path, order: &Order, directory: &DataDirectory) -> PathBuf {
+    let job = directory.of.as_ref().unwrap_or(&order.job);
+    instance_path(root, [&order.role, &order.environment, job], order.instance)
+}
+
+/// Rejects a directory that must exist and is missing, or that is not the current copy.
+fn check_current(
+    order: &Order,
+    directory: &DataDirectory,
+    path: &Path,
+    last: Option<&LastUser>,
+) -> Result<(), OpenError> {
+    let (name, host, path) = (
+        directory.name.clone(),
+        order.hostname.clone(),
+        path.to_owned(),
+    );
+    if metadata(&path)?.is_none() {
+        let must_exist = directory.of.is_some() || order.existing_data.contains(&name);
+        return if must_exist {
+            Err(OpenError::Missing { name, host, path })
+        } else {
+            Ok(())
+        };
+    }
+    let (record, claim) = (
+        last.and_then(|it| it.records.get(&name)),
+        order.data_claims.get(&name),
+    );
+    let Some(reason) = claim.and_then(|it| stamp::mismatch(&path, record, it)) else {
+        return Ok(());
+    };
+    let job = directory.of.as_ref().unwrap_or(&order.job);
+    let instance = format!(
+        "{}/{}/{job}/{}",
+        order.role, order.environment, order.instance
+    );
+    Err(OpenError::Mismatch {
+        name,
+        host,
+        path,
+        instance,
+        reason,
+    })
+}
+
+/// Makes an empty file system look like a new directory. `initdb` rejects one that contains `lost+found`.
+fn take_file_system(path: &Path, user: &Identity) -> io::Result<()> {
+    fs::remove_dir(path.join(stamp::LOST_AND_FOUND)).missing_ok()?;
+    let directory = File::open(path)?;
+    directory.set_permissions(Permissions::from_mode(0o700))?;
+    if user.is_switched {
+        fchown(&directory, Some(user.uid), Some(user.gid))?;
+    }
+    directory.sync_all()
 }
 
 fn directory_path(instance: &Path, name: &str) -> Result<PathBuf, OpenError> {
@@ -196,29 +265,38 @@ impl DataStore {
         is_alive: IsAlive<'_>,
     ) -> Result<(), OpenError> {
         let _guard = self.lock.lock();
+        for directory in order.runtime.data.iter().filter(|it| it.of.is_some()) {
+            self.check_shared(order, directory)?;
+        }
+        if order.runtime.own_data().next().is_none() {
+            return Ok(());
+        }
         let instance = instance_of(&self.root, order);
         self.check_parents(&instance)?;
+        let last = LastUser::read(&instance).map_err(failed(&instance))?;
         // An image chooses the owner of its data.
         let has_image_user = EngineSpec::has_image_user(task_dir);
         let ids = id_ranges::find(&self.root, &order.role);
         let is_mapped = |found: &Metadata| ids.is_some_and(|it| it.ids().contains(&found.uid()));
         let (mut paths, mut new) = (Vec::new(), Vec::new());
-        for name in order.runtime.data.iter().map(|it| &it.name) {
+        for directory in order.runtime.data.iter().filter(|it| it.of.is_none()) {
+            let name = &directory.name;
             let path = directory_path(&instance, name)?;
+            check_current(order, directory, &path, last.as_ref())?;
+            let may_be_empty = !order.existing_data.contains(name)
+                || order.data_claims.get(name).is_some_and(|it| it.is_accepted);
+            if may_be_empty && stamp::is_mounted(&path) && stamp::is_empty(&path) {
+                take_file_system(&path, &order.identity).map_err(failed(&path))?;
+            }
             match metadata(&path)? {
                 Some(found) if found.is_dir() && (has_image_user || is_mapped(&found)) => {}
                 Some(found) => check_owner(&path, &found, &order.identity)?,
-                None if order.existing_data.contains(name) => {
-                    let (name, host) = (name.clone(), order.hostname.clone());
-                    return Err(OpenError::Missing { name, host, path });
-                }
                 None => new.push(path.clone()),
             }
             paths.push(path);
         }
-        let last = LastUser::read(&instance).map_err(failed(&instance))?;
         if last.as_ref().is_none_or(|last| last.task != order.task) {
-            LastUser::check_gone(last.as_ref(), &paths, is_alive)?;
+            LastUser::check_gone(last.as_ref(), &paths, is_alive, task_dir.parent())?;
         }
         create_parents(&instance).map_err(failed(&instance))?;
         if let Some(ids) = ids {
@@ -245,9 +323,36 @@ impl DataStore {
                 .and_then(|()| fs::rename(&temporary, &path))
                 .map_err(failed(&path))?;
         }
+        let mut user = LastUser::of(order, task_dir);
+        user.records = last.map(|it| it.records).unwrap_or_default();
+        for (name, path) in order.runtime.own_data().zip(&paths) {
+            if let Some(claim) = order.data_claims.get(name) {
+                let record = stamp::write(path, claim).map_err(failed(path))?;
+                user.records.insert(name.clone(), record);
+            }
+        }
         // Also syncs the renames.
-        let written = LastUser::of(order, task_dir).write(&instance);
-        written.map_err(failed(&instance))
+        user.write(&instance).map_err(failed(&instance))
+    }
+
+    /// Checks a directory of another job. Nothing is recorded, so its owner never waits for this task.
+    fn check_shared(&self, order: &Order, directory: &DataDirectory) -> Result<(), OpenError> {
+        let instance = parent_of(&self.root, order, directory);
+        self.check_parents(&instance)?;
+        let path = directory_path(&instance, &directory.name)?;
+        let last = LastUser::read(&instance).map_err(failed(&instance))?;
+        check_current(order, directory, &path, last.as_ref())?;
+        let (found, user) = (metadata(&path)?.filter(Metadata::is_dir), &order.identity);
+        let owner = found
+            .ok_or_else(|| unusable(&path, "not a directory"))?
+            .uid();
+        if !order.container.has_image() && user.is_switched && ![0, owner].contains(&user.uid) {
+            let reason = format!(
+                "it belongs to user ID {owner}. If its job runs an image, run this job in one too."
+            );
+            return Err(unusable(&path, reason));
+        }
+        Ok(())
     }
 
     /// Rejects parents in which another user could replace a directory with a symlink.
@@ -288,7 +393,7 @@ impl DataStore {
         if metadata(&path)?.is_some() {
             let last = LastUser::read(&instance).map_err(failed(&instance))?;
             let last = last.filter(|last| last.names.contains(&key.name));
-            LastUser::check_gone(last.as_ref(), std::slice::from_ref(&path), is_alive)?;
+            LastUser::check_gone(last.as_ref(), std::slice::from_ref(&path), is_alive, None)?;
             let removed = instance.join(format!("{REMOVED}{}", Rng::from_os().uuid()));
             fs::rename(&path, removed)
                 .and_then(|()| durable::sync_directory(&instance))

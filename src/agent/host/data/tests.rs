@@ -46,6 +46,7 @@ fn order(task: &str) -> Order {
     order.runtime.data = vec![DataDirectory {
         name: "pg".to_owned(),
         path: Some("/var/lib/pg".to_owned()),
+        of: None,
     }];
     order
 }
@@ -169,4 +170,51 @@ fn role_owns_the_directory_and_root_its_parents() {
     let error = fixture.open(&order).unwrap_err().to_string();
     assert!(error.contains("only root can write"), "{error}");
     assert!(fixture.store.retire(&key(), &|_| false).is_err());
+}
+
+fn claiming(confirmed: u64) -> Order {
+    let mut order = order(&format!("task-{confirmed}"));
+    let claim = aurora_model::DataClaim {
+        id: 7,
+        confirmed,
+        issued: confirmed + 1,
+        is_accepted: false,
+    };
+    order.data_claims.insert("pg".to_owned(), claim);
+    order
+}
+
+#[test]
+fn older_or_replaced_directory_is_rejected() {
+    let fixture = Fixture::new();
+    fixture.open(&claiming(0)).unwrap();
+    let error = fixture.open(&claiming(2)).unwrap_err().to_string();
+    assert!(error.contains("generation 1 instead of 2"), "{error}");
+    fixture.open(&claiming(1)).unwrap();
+    assert_eq!(fs::read_dir(fixture.path(PG)).unwrap().count(), 0);
+    let mut other = claiming(2);
+    other.data_claims.get_mut("pg").unwrap().id = 8;
+    assert!(matches!(
+        fixture.open(&other),
+        Err(OpenError::Mismatch { .. })
+    ));
+}
+
+#[test]
+fn shared_directory_is_never_created_and_blocks_nobody() {
+    let fixture = Fixture::new();
+    let mut backup = order("backup");
+    (backup.job, backup.runtime.data[0].of) = ("backup".to_owned(), Some("db".to_owned()));
+    assert!(matches!(
+        fixture.open(&backup),
+        Err(OpenError::Missing { .. })
+    ));
+    fixture.open(&order("first")).unwrap();
+    let (store, task_dir) = (&fixture.store, fixture.path("task"));
+    store.open(&backup, &task_dir, &|_| true).unwrap();
+    store
+        .open(&order("second"), &task_dir, &|it| it.as_str() == "backup")
+        .unwrap();
+    add_paths(&mut backup, Path::new("/data"));
+    assert_eq!(backup.data_paths[0].1, "/data/shop/prod/db/0/pg");
 }

@@ -4,6 +4,7 @@
 //! and tasks from before a reset of the work directory. The search ignores processes with a controlling terminal, so
 //! that an operator's shell does not prevent a task from starting.
 
+use super::stamp::Record;
 use super::store::{OpenError, failed};
 use aurora_base::durable;
 use aurora_base::missing::MissingOk;
@@ -11,6 +12,7 @@ use aurora_executor::os::proc;
 use aurora_model::TaskId;
 use aurora_protocol::order::Order;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -30,15 +32,19 @@ pub(super) struct LastUser {
     task_dir: PathBuf,
     /// The directories that it declares.
     pub(super) names: Vec<String>,
+    /// The state of each directory that has an identity, including those of earlier tasks.
+    #[serde(default)]
+    pub(super) records: BTreeMap<String, Record>,
 }
 
 impl LastUser {
     pub(super) fn of(order: &Order, task_dir: &Path) -> Self {
-        let names = order.runtime.data.iter().map(|it| it.name.clone());
+        let names = order.runtime.own_data().cloned();
         Self {
             task: order.task.clone(),
             task_dir: task_dir.to_owned(),
             names: names.collect(),
+            records: BTreeMap::new(),
         }
     }
 
@@ -57,10 +63,12 @@ impl LastUser {
     }
 
     /// Fails if any process of the `last` task is still running, or a process of a directory's owner has it open.
+    /// Processes of the live tasks in the directory `tasks` do not count: they may share the data.
     pub(super) fn check_gone(
         last: Option<&Self>,
         directories: &[PathBuf],
         is_alive: IsAlive<'_>,
+        tasks: Option<&Path>,
     ) -> Result<(), OpenError> {
         if let Some(last) = last.filter(|it| is_alive(&TaskId::new(&it.task))) {
             return Err(OpenError::InUse(format!("task {}", last.task)));
@@ -71,9 +79,21 @@ impl LastUser {
         if last.is_none() && directories.is_empty() {
             return Ok(());
         }
-        for process in proc::all().map_err(failed(Path::new("/proc")))? {
+        let all = proc::all().map_err(failed(Path::new("/proc")))?;
+        let cwd = |pid: i32| fs::read_link(format!("/proc/{pid}/cwd")).ok();
+        let is_executor = |pid: &i32| {
+            let directory = cwd(*pid).filter(|it| tasks.is_some() && it.parent() == tasks);
+            let task = directory.as_ref().and_then(|it| it.file_name()?.to_str());
+            task.is_some_and(|it| is_alive(&TaskId::new(it)))
+        };
+        let executors = all.iter().map(|it| it.pid).filter(is_executor).collect();
+        let of_live_tasks = proc::with_descendants(&all, executors);
+        for process in all.iter().filter(|it| !of_live_tasks.contains(&it.pid)) {
             let base = PathBuf::from(format!("/proc/{}", process.pid));
-            let is_leftover = last.is_some_and(|it| points_into(&base.join("cwd"), &it.task_dir));
+            // Any user may enter the directory of a task, but only these can write to its data.
+            let may_write = |uid| uid == 0 || directories.iter().any(|it| it.1 == uid);
+            let is_leftover = last.is_some_and(|it| points_into(&base.join("cwd"), &it.task_dir))
+                && user_of(&base).is_some_and(may_write);
             if u32::try_from(process.pid) != Ok(std::process::id())
                 && (is_leftover || has_open(&base, &directories))
                 && !has_terminal(&base)
@@ -93,12 +113,17 @@ fn points_into(link: &Path, directory: &Path) -> bool {
     })
 }
 
-/// Whether a process runs as the owner of a directory, and has its working directory or an open file in it.
-fn has_open(process: &Path, directories: &[(PathBuf, u32)]) -> bool {
+/// Returns the real user ID of a process.
+fn user_of(process: &Path) -> Option<u32> {
     let status = fs::read(process.join("status")).unwrap_or_default();
     let status = String::from_utf8_lossy(&status);
     let ids = status.lines().find_map(|line| line.strip_prefix("Uid:"));
-    let uid = ids.and_then(|ids| ids.split_whitespace().next()?.parse().ok());
+    ids.and_then(|ids| ids.split_whitespace().next()?.parse().ok())
+}
+
+/// Whether a process runs as the owner of a directory, and has its working directory or an open file in it.
+fn has_open(process: &Path, directories: &[(PathBuf, u32)]) -> bool {
+    let uid = user_of(process);
     let mut owned = directories.iter().filter(|(_, owner)| Some(*owner) == uid);
     owned.any(|(directory, _)| {
         let files = fs::read_dir(process.join("fd")).into_iter().flatten();

@@ -109,6 +109,7 @@ pub(super) fn config(
     let data = items(&job["data"]).map(|it| DataDirectory {
         name: name(it),
         path: text(&it["path"]),
+        of: text(&it["of"]),
     });
     config.data = data.collect();
     for (at, given) in items(&job["expose"]).enumerate() {

@@ -58,6 +58,10 @@ pub(super) fn plan(
         steps[at].replaces_data = !warnings.is_empty();
         steps[at].warnings.extend(warnings);
     }
+    for at in 0..steps.len() {
+        let warnings = same_names(&steps[at], steps);
+        steps[at].warnings.extend(warnings);
+    }
     let replaced = steps.iter().filter(|it| it.replaces_data);
     let replaced: Vec<_> = replaced
         .map(|it| (it.scope(), it.key.job.clone()))
@@ -83,7 +87,31 @@ fn declared(job: &JobConfiguration) -> BTreeSet<&str> {
     let runtime = job.task_config.iter().flat_map(|it| &it.runtime);
     runtime
         .flat_map(|it| &it.data)
+        .filter(|it| it.of.is_none())
         .filter_map(|it| it.name.as_deref())
+        .collect()
+}
+
+/// Returns a warning for each new directory of a job whose name another job declares too.
+fn same_names(step: &Step, steps: &[Step]) -> Vec<String> {
+    let before = declared_before(step);
+    let warning = |name: &str| {
+        let mut others = steps
+            .iter()
+            .filter(|it| it.key != step.key && it.scope() == step.scope());
+        let other = others
+            .find(|it| declared(&it.job.config).contains(name))?
+            .key
+            .job
+            .name();
+        Some(format!(
+            "data '{name}' is not the directory of that name in {other}: each job has its own. To share one, declare \
+             Data('{name}', of='OWNER') in the job that does not own it"
+        ))
+    };
+    let new = declared(&step.job.config).into_iter();
+    new.filter(|it| step.action.is_change() && !before.contains(it))
+        .filter_map(warning)
         .collect()
 }
 

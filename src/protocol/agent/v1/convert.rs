@@ -320,6 +320,7 @@ impl TryFrom<v1::LaunchOrder> for LaunchOrder {
             },
             uris: order.uris.into_iter().map(Into::into).collect(),
             existing_data: Default::default(),
+            data_claims: Default::default(),
             is_secondary: false,
             runtime: Default::default(),
             secret_values: Default::default(),

@@ -21,6 +21,7 @@ fn runtime() -> RuntimeConfig {
         data: vec![DataDirectory {
             name: "db".into(),
             path: Some("/var/lib/db".into()),
+            of: None,
         }],
         expose: vec![ExposedPort {
             name: "http".into(),
@@ -133,6 +134,8 @@ fn data_ops() -> Vec<Op> {
         instance: 1,
         agent: AgentId::new("agent"),
         host: "host".into(),
+        claims: BTreeMap::new(),
+        opener: None,
         directories: BTreeMap::from([
             ("a".into(), DataState::Unconfirmed(TaskId::new("t-0"))),
             ("b".into(), DataState::Exists),

@@ -1,0 +1,109 @@
+//! Stores and checks the identity and generation of a data directory.
+//!
+//! They are an extended attribute of the directory, which follows snapshots and `cp -a` and adds no entry to it. A
+//! [`Record`] beside the directory covers file systems and copies without extended attributes.
+
+use aurora_model::DataClaim;
+use nix::unistd::Uid;
+use rustix::fs::{
+    AtFlags, CWD, StatxAttributes, StatxFlags, XattrFlags, fsetxattr, lgetxattr, statx,
+};
+use rustix::io::Errno;
+use serde::{Deserialize, Serialize};
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+/// `mkfs` creates it at the root of a file system, and `fsck` creates it again when it is needed.
+pub(super) const LOST_AND_FOUND: &str = "lost+found";
+
+/// The state of a directory when a task last opened it.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct Record {
+    id: u64,
+    generation: u64,
+    has_attribute: bool,
+    was_mounted: bool,
+    /// The inode of its parent. If that differs, this record was copied along with the directory.
+    parent: u64,
+}
+
+/// Tasks cannot read a trusted attribute, so they cannot copy it to another directory either.
+fn attribute() -> &'static str {
+    if Uid::effective().is_root() {
+        "trusted.aurora.data"
+    } else {
+        "user.aurora.data"
+    }
+}
+
+fn read_attribute(path: &Path) -> Option<(u64, u64)> {
+    let mut bytes = [0_u8; 64];
+    let length = lgetxattr(path, attribute(), &mut bytes[..]).ok()?;
+    serde_json::from_slice(bytes.get(..length)?).ok()
+}
+
+fn parent_inode(path: &Path) -> u64 {
+    path.parent()
+        .and_then(|it| it.metadata().ok())
+        .map_or(0, |it| it.ino())
+}
+
+pub(super) fn is_mounted(path: &Path) -> bool {
+    let found = statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::empty());
+    found.is_ok_and(|it| it.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
+}
+
+pub(super) fn is_empty(path: &Path) -> bool {
+    fs::read_dir(path).is_ok_and(|mut entries| {
+        entries.all(|it| it.is_ok_and(|it| it.file_name() == LOST_AND_FOUND))
+    })
+}
+
+impl Record {
+    /// Whether this describes a directory that lacks the attribute.
+    fn applies_to(&self, path: &Path) -> bool {
+        let is_mounted = is_mounted(path);
+        let is_unmounted = self.was_mounted && !is_mounted;
+        if self.parent != parent_inode(path) {
+            !(is_unmounted && is_empty(path))
+        } else if is_mounted && !self.was_mounted {
+            // Its files were moved to a disk of their own.
+            !is_empty(path)
+        } else {
+            !self.has_attribute && !is_unmounted
+        }
+    }
+}
+
+/// Returns why a directory is not the one that is claimed.
+pub(super) fn mismatch(path: &Path, record: Option<&Record>, claim: &DataClaim) -> Option<String> {
+    let recorded = || {
+        record
+            .filter(|it| it.applies_to(path))
+            .map(|it| (it.id, it.generation))
+    };
+    claim.mismatch(read_attribute(path).or_else(recorded))
+}
+
+/// Durably marks a directory with the issued generation. Returns the record to store beside it.
+pub(super) fn write(path: &Path, claim: &DataClaim) -> io::Result<Record> {
+    let directory = File::open(path)?;
+    // After a restore, the directory may be ahead of its pin.
+    let ahead = read_attribute(path).filter(|(id, _)| *id == claim.id);
+    let generation = ahead.map_or(claim.issued, |(_, it)| it.max(claim.issued));
+    let value = serde_json::to_vec(&(claim.id, generation))?;
+    let has_attribute = match fsetxattr(&directory, attribute(), &value, XattrFlags::empty()) {
+        Err(Errno::NOTSUP | Errno::PERM) if read_attribute(path).is_none() => false,
+        result => result.map(|()| true)?,
+    };
+    directory.sync_all()?;
+    Ok(Record {
+        id: claim.id,
+        generation,
+        has_attribute,
+        was_mounted: is_mounted(path),
+        parent: parent_inode(path),
+    })
+}
