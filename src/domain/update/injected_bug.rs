@@ -36,6 +36,12 @@ pub enum InjectedBug {
     HandOverUnready,
     /// A task stops some time into its turn, although other instances have gone down meanwhile.
     StopAfterOthers,
+    /// A pin does not record that a task has written its generation.
+    ForgetGeneration,
+    /// A restore replaces the pins with those of the backup.
+    RestoreOldPins,
+    /// Data can be moved or forgotten while a task uses it.
+    MoveDataInUse,
 }
 
 thread_local! {

@@ -5,6 +5,7 @@ use crate::command::DataCommand;
 use crate::commands::check_not_updating;
 use crate::per_host::is_per_host;
 use crate::step::{Outgoing, Step};
+use aurora_domain::update::InjectedBug;
 use aurora_model::{DataClaim, InstanceId, JobKey};
 use aurora_storage::{DataPin, DataState, Reply};
 use std::collections::BTreeSet;

@@ -19,6 +19,7 @@ pub(crate) use placement::{claims, existing, issue, pin, pinned_host};
 pub(crate) use reports::{agent_up, handle_report};
 
 use crate::step::Step;
+use aurora_domain::update::InjectedBug;
 use aurora_storage::{DataPin, DataState, Op, Tables};
 use std::sync::Arc;
 
@@ -40,20 +41,17 @@ fn store(step: &mut Step<'_>, mut pin: DataPin) {
 ///
 /// A restore does not change the disks, so what `head` knows about their generations stays.
 pub(crate) fn restore<'a>(backup: &'a Tables, head: &'a Tables) -> impl Iterator<Item = Op> + 'a {
-    backup.data().iter().map(|pin| {
+    let is_known = |pin: &&Arc<DataPin>| {
+        let mut claims = pin.claims.values();
+        claims.any(|it| it.confirmed > 0 || it.is_accepted) && !InjectedBug::RestoreOldPins.is_on()
+    };
+    // A later pin of the same instance replaces the backup's.
+    let pins = backup
+        .data()
+        .iter()
+        .chain(head.data().iter().filter(is_known));
+    pins.map(|pin| {
         let mut pin = DataPin::clone(pin);
-        let newer = head.data().get(&pin.job, pin.instance);
-        if let Some(newer) = newer.filter(|it| it.claims.values().any(|it| it.confirmed > 0)) {
-            for (name, claim) in newer
-                .claims
-                .iter()
-                .filter(|it| pin.directories.contains_key(it.0))
-            {
-                pin.claims.insert(name.clone(), *claim);
-            }
-            (pin.agent, pin.host) = (newer.agent.clone(), newer.host.clone());
-            pin.opener.clone_from(&newer.opener);
-        }
         for state in pin.directories.values_mut() {
             *state = DataState::Exists;
         }

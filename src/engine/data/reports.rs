@@ -5,6 +5,7 @@ use crate::step::{Outgoing, Step};
 use crate::{Effect, Engine};
 use aurora_base::clock::Now;
 use aurora_domain::placement::AgentHost;
+use aurora_domain::update::InjectedBug;
 use aurora_model::{
     AgentId, Capability, InstanceKey, RuntimeConfig, TaskId, TaskReport, TaskState,
 };
@@ -42,7 +43,9 @@ pub(crate) fn handle_report(step: &mut Step<'_>, agent: &AgentId, report: &TaskR
         for state in states.filter(|state| **state == unconfirmed) {
             *state = DataState::Exists;
         }
-        if pin.opener.take_if(|it| *it == report.task).is_some() {
+        if pin.opener.take_if(|it| *it == report.task).is_some()
+            && !InjectedBug::ForgetGeneration.is_on()
+        {
             for name in task.iter().flat_map(|it| it.config.runtime.own_data()) {
                 if let Some(claim) = pin.claims.get_mut(name) {
                     (claim.confirmed, claim.is_accepted) = (claim.issued, false);

@@ -12,6 +12,7 @@
 
 mod agents;
 mod clients;
+mod copies;
 mod data;
 mod deploys;
 mod log_checker;

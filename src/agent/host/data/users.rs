@@ -4,6 +4,7 @@
 //! and tasks from before a reset of the work directory. The search ignores processes with a controlling terminal, so
 //! that an operator's shell does not prevent a task from starting.
 
+use super::super::directory::TaskDirectory;
 use super::stamp::Record;
 use super::store::{OpenError, failed};
 use aurora_base::durable;
@@ -83,8 +84,8 @@ impl LastUser {
         let cwd = |pid: i32| fs::read_link(format!("/proc/{pid}/cwd")).ok();
         let is_executor = |pid: &i32| {
             let directory = cwd(*pid).filter(|it| tasks.is_some() && it.parent() == tasks);
-            let task = directory.as_ref().and_then(|it| it.file_name()?.to_str());
-            task.is_some_and(|it| is_alive(&TaskId::new(it)))
+            let other = directory.filter(|it| last.is_none_or(|last| last.task_dir != *it));
+            other.is_some_and(|it| TaskDirectory::at(it).is_executor_alive().unwrap_or(false))
         };
         let executors = all.iter().map(|it| it.pid).filter(is_executor).collect();
         let of_live_tasks = proc::with_descendants(&all, executors);

@@ -151,6 +151,30 @@ fn key_ops() -> Vec<Op> {
     ops
 }
 
+fn data_ops() -> Vec<Op> {
+    let claim = aurora_model::DataClaim {
+        id: 7,
+        confirmed: 1,
+        issued: 2,
+        is_accepted: true,
+    };
+    let pin = crate::DataPin {
+        job: key(),
+        instance: 1,
+        agent: AgentId::new("agent"),
+        host: "host".into(),
+        directories: [("a".into(), crate::DataState::Exists)].into(),
+        claims: [("a".into(), claim)].into(),
+        opener: Some(TaskId::new("t-0")),
+    };
+    let (name, path, of) = ("a".into(), None, Some("db".into()));
+    let shared = vec![aurora_model::DataDirectory { name, path, of }];
+    vec![
+        Op::SetDataPin(Arc::new(pin)),
+        add_task(|it| it.data.clone_from(&shared)),
+    ]
+}
+
 #[test]
 fn stop_timeout_requires_level_6() {
     assert_eq!(required_level(&[stop_timeout()]), 6);
@@ -165,6 +189,7 @@ pub(super) fn records() -> Vec<Record> {
         batch(vec![stop_timeout()]),
         batch(network_ops()),
         batch(key_ops()),
+        batch(data_ops()),
     ]
 }
 
@@ -177,6 +202,7 @@ fn every_operation_requires_level_6() {
         .chain(application_ops())
         .chain(network_ops())
         .chain(key_ops())
+        .chain(data_ops())
     {
         assert_eq!(required_level(std::slice::from_ref(&op)), 6, "{op:?}");
     }
