@@ -36,6 +36,9 @@ fn not_found(job: &JobKey) -> Reply {
 
 /// Rejects a directory that an active task declares, even a pending one: it expects the content.
 fn check_unused(step: &Step<'_>, pin: &DataPin, name: &str) -> Result<(), Reply> {
+    if InjectedBug::MoveDataInUse.is_on() {
+        return Ok(());
+    }
     let beside =
         |it: &&JobKey| (it.role(), it.environment()) == (pin.job.role(), pin.job.environment());
     let jobs = step.tables.jobs().filter(beside);

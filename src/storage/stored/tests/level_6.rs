@@ -167,12 +167,11 @@ fn data_ops() -> Vec<Op> {
         claims: [("a".into(), claim)].into(),
         opener: Some(TaskId::new("t-0")),
     };
-    let (name, path, of) = ("a".into(), None, Some("db".into()));
-    let shared = vec![aurora_model::DataDirectory { name, path, of }];
-    vec![
-        Op::SetDataPin(Arc::new(pin)),
-        add_task(|it| it.data.clone_from(&shared)),
-    ]
+    let share = |it: &mut RuntimeConfig| {
+        let (name, path, of) = ("a".into(), None, Some("db".into()));
+        it.data = vec![aurora_model::DataDirectory { name, path, of }];
+    };
+    vec![Op::SetDataPin(Arc::new(pin)), add_task(share)]
 }
 
 #[test]
