@@ -41,6 +41,16 @@ groups:
         annotations:
           summary: "Job {{ $labels.subject }} runs fewer instances than desired"
           description: *doctor
+      - alert: AuroraDataUnusable
+        expr: max without (instance) (aurora_problem{kind="data_unusable"})
+        annotations:
+          summary: "A data directory of {{ $labels.subject }} cannot be used"
+          description: *doctor
+      - alert: AuroraDataCopies
+        expr: max without (instance) (aurora_problem{kind="data_copies"})
+        annotations:
+          summary: "A data directory of {{ $labels.subject }} exists on several hosts"
+          description: *doctor
       - alert: AuroraPortBlocked
         expr: max without (instance) (aurora_problem{kind="port_blocked"})
         annotations:

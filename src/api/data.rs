@@ -5,7 +5,9 @@ use super::{Api, Origin};
 use aurora_engine::command::{Command, DataCommand};
 use aurora_model::{InstanceId, TaskConfig};
 use aurora_storage::{DataPin, DataState, Tables};
-use aurora_thrift::api::{DataStatus, DataUsage, ListData, ListDataResult, MoveData, RemoveData};
+use aurora_thrift::api::{
+    DataCopy, DataStatus, DataUsage, ListData, ListDataResult, MoveData, RemoveData,
+};
 use aurora_thrift::convert;
 use std::collections::BTreeSet;
 
@@ -27,6 +29,15 @@ fn usage(tables: &Tables, pin: &DataPin, name: &str, state: &DataState) -> DataU
         DataUsage::Idle
     } else {
         DataUsage::Undeclared
+    }
+}
+
+fn to_wire((host, copy): (&str, &aurora_protocol::data::DataCopy)) -> DataCopy {
+    DataCopy {
+        host: Some(host.to_owned()),
+        path: Some(copy.path.clone()),
+        size_bytes: copy.size.map(u64::cast_signed),
+        generation: copy.generation.cast_signed(),
     }
 }
 
@@ -57,7 +68,14 @@ impl Api {
             if !hosts.is_empty() && !hosts.contains(&pin.host) {
                 continue;
             }
-            directories.extend(pin.directories.iter().map(|(name, state)| DataStatus {
+            let found = pin
+                .directories
+                .iter()
+                .map(|it| (it, view.data_copies(pin, it.0)));
+            directories.extend(found.map(|((name, state), copies)| DataStatus {
+                fault: copies.fault,
+                copy: copies.pinned.map(|it| to_wire((&pin.host, it))),
+                other_copies: copies.others.into_iter().map(to_wire).collect(),
                 job: Some(convert::job_key_to_wire(&pin.job)),
                 instance: pin.instance.cast_signed(),
                 name: Some(name.clone()),

@@ -42,6 +42,9 @@ impl Engine {
             if matches!(op, Op::SetDataPin(_) | Op::RemoveDataPin { .. }) {
                 self.on_capacity_freed(now);
             }
+            if let Op::SetDataPin(pin) = op {
+                self.survey_soon(now, &pin.agent);
+            }
             if let Op::Update(op) = op {
                 let pulses = &mut self.context.pulses;
                 self.leader.updates.follow_op(&self.head, op, pulses);

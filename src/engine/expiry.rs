@@ -103,6 +103,7 @@ impl Engine {
                     self.context.count("scheduler_resource_offers", connected);
                 }
             }
+            Timer::Survey { agent } => self.request_survey(now, agent),
             Timer::Pause { agent } => self.pause_ends(now, &agent),
             Timer::PruneUpdates => {
                 let interval = if self.prune_updates(now) {

@@ -166,6 +166,7 @@ impl Engine {
             }
             self.leader.blocked_ports.remove(agent);
             self.leader.open_ports.remove(agent);
+            self.leader.surveys.latest.remove(agent);
         }
     }
 

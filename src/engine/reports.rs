@@ -101,6 +101,7 @@ impl Engine {
         let (agent, done) = (agent.clone(), step.done());
         self.put_host(now, agent_host, done, reports);
         self.sync_data(&agent);
+        self.survey_soon(now, &agent);
     }
 
     /// Applies the step that registered a host, and offers the host to pending groups.
@@ -138,6 +139,7 @@ impl Engine {
         {
             self.context.count("offers_rescinded", 1);
             self.leader.hosts.disconnect(agent);
+            self.leader.surveys.latest.remove(agent);
             self.leader.disconnected_at = now.mono;
             if let Some(index) = self.leader.preemption.index() {
                 index.disconnect(agent);

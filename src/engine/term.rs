@@ -64,6 +64,7 @@ pub(super) struct LeaderState {
     pub(super) affinity: Affinity,
     pub(super) limit_counts: LimitCounts,
     pub(super) holds: Holds,
+    pub(super) surveys: crate::data::survey::Surveys,
     pub(super) per_host: PerHostJobs,
     pub(super) failing: FailingAgents,
     pub(super) strays: Strays,

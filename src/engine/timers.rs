@@ -35,6 +35,8 @@ pub(super) enum Timer {
     Pause { agent: AgentId },
     /// Prune old updates.
     PruneUpdates,
+    /// Request the data directories of a host.
+    Survey { agent: AgentId },
     /// Take a snapshot.
     Snapshot,
     /// A task's state timer expires.

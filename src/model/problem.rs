@@ -92,6 +92,10 @@ pub enum ProblemKind {
     SecretsUnreadable,
     /// Hosts lack what they need to start a job's container again.
     RuntimeMissing,
+    /// A data directory is missing, outdated or replaced.
+    DataUnusable,
+    /// A data directory exists on several hosts.
+    DataCopies,
     /// Tasks of a job, or processes within them, keep failing.
     CrashLoop,
     /// A job runs fewer instances than it should.
@@ -124,7 +128,7 @@ pub enum ProblemKind {
 
 impl ProblemKind {
     /// All kinds, in order.
-    pub const ALL: [Self; 26] = [
+    pub const ALL: [Self; 28] = [
         Self::NoLeader,
         Self::QuorumAtRisk,
         Self::MemberDown,
@@ -137,6 +141,8 @@ impl ProblemKind {
         Self::FilesCopiesMissing,
         Self::SecretsUnreadable,
         Self::RuntimeMissing,
+        Self::DataUnusable,
+        Self::DataCopies,
         Self::CrashLoop,
         Self::InstancesMissing,
         Self::PortBlocked,
@@ -168,6 +174,8 @@ impl ProblemKind {
             Self::FilesCopiesMissing => "files_copies_missing",
             Self::SecretsUnreadable => "secrets_unreadable",
             Self::RuntimeMissing => "runtime_missing",
+            Self::DataUnusable => "data_unusable",
+            Self::DataCopies => "data_copies",
             Self::CrashLoop => "crash_loop",
             Self::InstancesMissing => "instances_missing",
             Self::PortBlocked => "port_blocked",
@@ -284,6 +292,7 @@ tagged_enum! {
         18 PortOpen since 6,
         29 DuplicateHost since 6, 30 KeysNotRevoked since 6, 31 KeyNotSaved since 6,
         38 FilesLost since 6, 39 FilesCopiesMissing since 6, 40 SecretsUnreadable since 6, 41 RuntimeMissing since 6,
+        32 DataUnusable since 6, 33 DataCopies since 6,
     }
     Severity { 0 Critical, 1 Warning }
     Subject { 0 Cluster, 1 Member(address), 2 Host(name), 3 Job(job) }

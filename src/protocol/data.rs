@@ -8,6 +8,9 @@ use aurora_model::{InstanceId, JobKey};
 /// Maximum number of directories in one [`DataReport::Found`].
 pub const DIRECTORIES_PER_REPORT: usize = 1_000;
 
+/// Maximum number of directories in one [`DataReport::Copies`].
+pub const COPIES_PER_REPORT: usize = 5_000;
+
 /// Identifies a data directory.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DataKey {
@@ -19,6 +22,21 @@ pub struct DataKey {
     pub name: String,
 }
 
+/// A copy of a data directory, as its host found it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DataCopy {
+    /// The directory.
+    pub key: DataKey,
+    /// Its path on the host.
+    pub path: String,
+    /// Its disk usage in bytes, once that has been measured.
+    pub size: Option<u64>,
+    /// Its identity, or zero if it has none.
+    pub id: u64,
+    /// Its generation, or zero if it has no identity.
+    pub generation: u64,
+}
+
 /// An order about data directories. Only for agents with [`Capability::Runtime`](aurora_model::Capability::Runtime).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DataOrder {
@@ -26,6 +44,8 @@ pub enum DataOrder {
     List,
     /// Delete a directory, unless it is in use.
     Remove(DataKey),
+    /// Describe the directories. Only for agents with [`DataIdentity`](aurora_model::Capability::DataIdentity).
+    Survey,
 }
 
 /// The reply to a [`DataOrder`].
@@ -33,6 +53,8 @@ pub enum DataOrder {
 pub enum DataReport {
     /// Some of the directories on the host.
     Found(Vec<DataKey>),
+    /// The directories on the host, up to [`COPIES_PER_REPORT`].
+    Copies(Vec<DataCopy>),
     /// The outcome of a deletion.
     Removed {
         /// The directory.
@@ -43,7 +65,8 @@ pub enum DataReport {
 }
 
 tagged_struct!(DataKey { 0 job, 1 instance, 2 name });
+tagged_struct!(DataCopy { 0 key, 1 path, 2 size, 3 id, 4 generation });
 tagged_enum! {
-    DataOrder { 0 List, 1 Remove(key) }
-    DataReport { 0 Found(keys), 1 Removed { 0 key, 1 error } }
+    DataOrder { 0 List, 1 Remove(key), 2 Survey }
+    DataReport { 0 Found(keys), 1 Removed { 0 key, 1 error }, 2 Copies(copies) }
 }

@@ -139,7 +139,29 @@ fn data_stays_on_its_host_until_it_is_moved_or_removed() {
     fs::rename(to, cluster.world.path("two-data")).unwrap();
     cluster.wait_for_starts("two", 3);
 
+    // The first host still has the older copy.
     cluster.run("job killall KEY");
+    cluster.run("data move db one");
+    wait("the fault", || {
+        cluster
+            .run("data list")
+            .contains("unusable: it is an older copy")
+    });
+    wait("the problem", || {
+        cluster
+            .command("doctor")
+            .1
+            .contains("has another copy on two")
+    });
+    assert!(cluster.list()[0]["copy"]["size_bytes"].as_u64() > Some(0));
+    cluster.run("job create KEY FILE");
+    cluster.wait_for_status("Data 'pg' on host one is not current");
+    cluster.run("job killall KEY");
+    cluster.run("data move --accept db one");
+    cluster.run("job create KEY FILE");
+    cluster.wait_for_starts("one", 3);
+    cluster.run("job killall KEY");
+    cluster.run("data move db two");
     cluster.fails("data remove db", "--yes");
     drop(two);
     wait("the disconnect", || {

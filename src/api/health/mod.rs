@@ -5,6 +5,7 @@
 //! None performs I/O or reads a clock; the daemon's monitor drives them.
 
 mod cluster;
+mod data;
 mod instances;
 mod jobs;
 pub(crate) mod keys;
@@ -173,6 +174,7 @@ pub fn evaluate(facts: &Facts<'_>) -> Evaluation {
     let mut findings = cluster::findings(facts);
     findings.extend(restart::findings(facts));
     findings.extend(jobs::findings(facts));
+    findings.extend(data::findings(facts));
     findings.extend(keys::findings(facts));
     // Otherwise the operator has left them open, which is worth only a note.
     if facts.view.closes_task_ports {
@@ -201,6 +203,7 @@ fn is_unknown(facts: &Facts<'_>, (kind, subject): &ProblemKey) -> bool {
         K::NoLeader | K::QuorumAtRisk | K::MemberDown | K::HostDown | K::BackupStale => false,
         K::FilesLost | K::FilesCopiesMissing | K::RuntimeMissing => is_new_leader,
         K::SecretsUnreadable => false,
+        K::DataUnusable | K::DataCopies => is_new_leader,
         K::CronFailed | K::CronMissed | K::RunFailed | K::Rollback => false,
     }
 }

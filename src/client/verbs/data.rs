@@ -9,7 +9,9 @@ use crate::scheduler::Retry;
 use crate::session::Session;
 use aurora_base::{format, terminal};
 use aurora_model::JobKey;
-use aurora_thrift::api::{DataStatus, DataUsage, ListData, ListDataResult, MoveData, RemoveData};
+use aurora_thrift::api::{
+    DataCopy, DataStatus, DataUsage, ListData, ListDataResult, MoveData, RemoveData,
+};
 use aurora_thrift::service::Request;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -58,23 +60,42 @@ fn table(cluster: &str, directories: &[DataStatus]) -> String {
         if let Some(error) = &it.removal_error {
             state.push_str(&format!(", removal failed: {error}"));
         }
-        let instance = format!("{}/{}", full_key(cluster, it), it.instance);
-        [
-            instance,
-            text(&it.name).into(),
-            text(&it.host).into(),
-            state,
-        ]
+        if let Some(fault) = &it.fault {
+            state.push_str(&format!(", unusable: {fault}"));
+        }
+        let line = |host: &Option<String>, state: String, copy: Option<&DataCopy>| {
+            let size = copy
+                .and_then(|it| it.size_bytes)
+                .map(|it| format::bytes(it.cast_unsigned()));
+            let path = copy.and_then(|it| it.path.clone());
+            let instance = format!("{}/{}", full_key(cluster, it), it.instance);
+            let [size, path] = [size, path].map(|it| it.unwrap_or_else(|| "-".to_owned()));
+            [
+                instance,
+                text(&it.name).into(),
+                text(host).into(),
+                state,
+                size,
+                path,
+            ]
+        };
+        let mut lines = vec![line(&it.host, state, it.copy.as_ref())];
+        for copy in &it.other_copies {
+            let state = format!("other copy, generation {}", copy.generation);
+            lines.push(line(&copy.host, state, Some(copy)));
+        }
+        lines
     };
-    let head = ["INSTANCE", "NAME", "HOST", "STATE"].map(str::to_owned);
+    let head = ["INSTANCE", "NAME", "HOST", "STATE", "SIZE", "PATH"].map(str::to_owned);
     let rows: Vec<_> = [head]
         .into_iter()
-        .chain(directories.iter().map(row))
+        .chain(directories.iter().flat_map(row))
         .collect();
     format::table(&rows).join("\n")
 }
 
 fn to_json(cluster: &str, directories: &[DataStatus]) -> Value {
+    let copy = |it: &DataCopy| json!({"host": it.host, "path": it.path, "size_bytes": it.size_bytes, "generation": it.generation});
     let one = |it: &DataStatus| {
         json!({
             "job": full_key(cluster, it),
@@ -84,6 +105,9 @@ fn to_json(cluster: &str, directories: &[DataStatus]) -> Value {
             "host_connected": it.is_host_connected,
             "state": it.usage.map(DataUsage::name),
             "removal_error": it.removal_error,
+            "fault": it.fault,
+            "copy": it.copy.as_ref().map(copy),
+            "other_copies": Vec::from_iter(it.other_copies.iter().map(copy)),
         })
     };
     directories.iter().map(one).collect()

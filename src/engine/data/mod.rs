@@ -13,6 +13,7 @@
 mod commands;
 mod placement;
 mod reports;
+pub(crate) mod survey;
 
 pub(crate) use commands::run;
 pub(crate) use placement::{claims, existing, issue, pin, pinned_host};

@@ -62,13 +62,13 @@ pub(crate) fn issue(step: &mut Step<'_>, task: &ScheduledTask, agent_host: &Agen
         if claim.id == 0 {
             claim.id = step.context.rng.next_u64() | 1;
         }
-        claim.issued += 1;
+        claim.issued = claim.issued.saturating_add(1);
     }
     pin.opener = Some(task.id.clone());
     store(step, pin);
 }
 
-fn checks_identity(agent_host: &AgentHost) -> bool {
+pub(super) fn checks_identity(agent_host: &AgentHost) -> bool {
     agent_host
         .profile
         .capabilities

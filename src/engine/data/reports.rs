@@ -159,12 +159,20 @@ impl Engine {
         let Some(agent_host) = self.leader.hosts.get(agent) else {
             return;
         };
+        if let DataReport::Copies(copies) = report {
+            let host = agent_host.host.to_string();
+            if agent_host.connected {
+                self.record_survey(now, agent, host, copies);
+            }
+            return;
+        }
         let hosts = &self.leader.hosts;
         let mut step = Step::new(now, &mut self.context, &self.head);
         let is_here = |step: &Step<'_>, pin: &DataPin| {
             pinned_host(pin, &step.tables, hosts).is_some_and(|it| it.agent == *agent)
         };
         match report {
+            DataReport::Copies(_) => {}
             // Directories that are missing from the log, because it was restored from an older backup or reinitialized.
             DataReport::Found(keys) => {
                 for key in keys {

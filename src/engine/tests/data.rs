@@ -426,3 +426,27 @@ fn shared_data_places_a_job_on_the_host_of_its_owner() {
     assert_eq!((host("backup"), host("orphan")), (Some("a".into()), None));
     assert_eq!(tables.data().iter().count(), 1);
 }
+
+#[test]
+fn newer_copy_on_another_host_outdates_the_pinned_one() {
+    let mut world = pinned();
+    let pin = |world: &World| Arc::clone(world.tables().data().get(&key("db"), 0).unwrap());
+    for (agent, generation) in [("b", 5), ("a", 1)] {
+        let (id, path) = (pin(&world).claims["pg"].id, "/pg".to_owned());
+        let copy = aurora_protocol::data::DataCopy {
+            key: pg(),
+            path,
+            size: None,
+            id,
+            generation,
+        };
+        // The first report may answer a request from before the change.
+        for _ in 0..2 {
+            reply(&mut world, agent, DataReport::Copies(vec![copy.clone()]));
+        }
+    }
+    let view = world.engine.view();
+    let copies = view.data_copies(&pin(&world), "pg");
+    assert!(copies.fault.unwrap().contains("generation 1 instead of 5"));
+    assert_eq!(copies.others[0].0, "b");
+}

@@ -68,6 +68,7 @@ impl Engine {
             blocked_ports: self.leader.blocked_ports.clone(),
             closes_task_ports: self.context.options.closes_task_ports,
             open_ports: self.leader.open_ports.clone(),
+            data_surveys: self.leader.surveys.latest.clone(),
             unknown_tasks: self.context.unknown_tasks.clone(),
             readiness: Arc::clone(&self.leader.readiness),
             counters: self.counters(),

@@ -6,6 +6,7 @@ mod build;
 mod fit;
 mod forecast;
 
+pub use crate::data::survey::{Copies, Survey};
 pub use agents::AgentViews;
 pub use amounts::MaxResources;
 pub use fit::Remedy;
@@ -140,6 +141,8 @@ pub struct View {
     pub closes_task_ports: bool,
     /// The exposed ports whose task port each agent cannot close.
     pub open_ports: BTreeMap<AgentId, Vec<BlockedPort>>,
+    /// The data directories that each connected agent last reported.
+    pub data_surveys: imbl::OrdMap<AgentId, Arc<Survey>>,
     /// Predicts placements and the replies to commands; `None` before the first view of the engine.
     pub forecast: Option<Forecast>,
     /// The readiness of running tasks.

@@ -4,7 +4,7 @@ use super::{
     AgentMessage, Hello, Membership, Order, ProtoError, REPORTS_PER_MESSAGE, SchedulerMessage,
     TASKS_PER_RECONCILE, TEXT_BYTES_MAX,
 };
-use crate::data::{DIRECTORIES_PER_REPORT, DataKey, DataOrder, DataReport};
+use crate::data::{COPIES_PER_REPORT, DIRECTORIES_PER_REPORT, DataKey, DataOrder, DataReport};
 use crate::routes::Route;
 use crate::usage::{DISKS_PER_REPORT, TASKS_PER_REPORT, UsageReport};
 use aurora_model::{AgentProfile, AgentState, Resources, TaskId, TaskReport};
@@ -43,6 +43,14 @@ fn data_report(report: &DataReport) -> Checked {
                 "number of directories",
             )?;
             keys.iter().try_for_each(data_key)
+        }
+        DataReport::Copies(copies) => {
+            check(copies.len() <= COPIES_PER_REPORT, "number of directories")?;
+            check(
+                copies.iter().all(|it| it.path.len() <= TEXT_BYTES_MAX),
+                "length of a path",
+            )?;
+            copies.iter().try_for_each(|it| data_key(&it.key))
         }
         DataReport::Removed { key, error } => {
             let length = error.as_ref().map_or(0, String::len);
@@ -141,7 +149,7 @@ pub(super) fn scheduler_message(message: &SchedulerMessage) -> Checked {
         }
         SchedulerMessage::Order { order, .. } => match order {
             Order::Acknowledge { task, .. } | Order::Kill { task } => task_id(task),
-            Order::Data(DataOrder::List) | Order::ReportUsage => Ok(()),
+            Order::Data(DataOrder::List | DataOrder::Survey) | Order::ReportUsage => Ok(()),
             Order::Data(DataOrder::Remove(key)) => data_key(key),
             Order::Launch { order, .. } => {
                 check(order.uris.len() <= ITEMS_MAX, "number of URIs")?;

@@ -23,6 +23,17 @@ thrift_struct! {
         5 is_host_connected "isHostConnected": plain bool,
         6 usage "usage": opt DataUsage,
         7 removal_error "removalError": opt String,
+        8 fault "fault": opt String,
+        9 copy "copy": opt DataCopy,
+        10 other_copies "otherCopies": list DataCopy,
+    }
+
+    /// A copy of a data directory on a connected host.
+    DataCopy {
+        1 host "host": opt String,
+        2 path "path": opt String,
+        3 size_bytes "sizeBytes": opt i64,
+        4 generation "generation": plain i64,
     }
 
     /// The arguments of `listData`. Without any, it lists all directories.

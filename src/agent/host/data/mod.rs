@@ -10,6 +10,7 @@
 //! Only the agent can write to the parents of a directory, so root may use their paths.
 
 pub(super) mod id_ranges;
+mod sizes;
 mod stamp;
 mod store;
 #[cfg(test)]
@@ -45,6 +46,8 @@ const QUIET_WAIT: Duration = Duration::from_secs(1);
 const MISSING_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long other orders wait for a listing or a deletion.
 const ORDER_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long they wait for the sizes of directories. The next survey reports those that take longer.
+const SIZE_TIMEOUT: Duration = Duration::from_millis(100);
 /// Maximum length of an error in a report, in characters.
 const ERROR_CHARS_MAX: usize = 1_000;
 
@@ -140,12 +143,27 @@ impl TaskHost {
     pub async fn data(&self, order: DataOrder) -> Vec<DataReport> {
         match order {
             DataOrder::List => self.list_data().await,
+            DataOrder::Survey => self.survey_data().await,
             DataOrder::Remove(key) => {
                 let error = self.remove_data(key.clone()).await.err();
                 let error = error.map(|it| it.to_string().chars().take(ERROR_CHARS_MAX).collect());
                 vec![DataReport::Removed { key, error }]
             }
         }
+    }
+
+    async fn survey_data(&self) -> Vec<DataReport> {
+        let (shared, (done, measured)) = (self.shared.clone(), async_channel::bounded(1));
+        let measure = rt::unblock(move || {
+            let paths = shared.data.survey().into_iter().map(|it| it.path.into());
+            shared.data.sizes.refresh(paths);
+            done.try_send(()).is_ok()
+        });
+        rt::spawn("data-sizes", measure).detach();
+        drop(rt::timeout(SIZE_TIMEOUT, measured.recv()).await);
+        let shared = self.shared.clone();
+        let copies = rt::timeout(ORDER_TIMEOUT, rt::unblock(move || shared.data.survey())).await;
+        copies.into_iter().map(DataReport::Copies).collect()
     }
 
     async fn list_data(&self) -> Vec<DataReport> {

@@ -77,14 +77,14 @@ impl Record {
     }
 }
 
-/// Returns why a directory is not the one that is claimed.
-pub(super) fn mismatch(path: &Path, record: Option<&Record>, claim: &DataClaim) -> Option<String> {
+/// Returns the identity and generation of a directory, if it has them.
+pub(super) fn read(path: &Path, record: Option<&Record>) -> Option<(u64, u64)> {
     let recorded = || {
         record
             .filter(|it| it.applies_to(path))
             .map(|it| (it.id, it.generation))
     };
-    claim.mismatch(read_attribute(path).or_else(recorded))
+    read_attribute(path).or_else(recorded)
 }
 
 /// Durably marks a directory with the issued generation. Returns the record to store beside it.

@@ -11,7 +11,7 @@ use aurora_executor::confined::{remove_tree, transfer_ownership};
 use aurora_executor::engine::EngineSpec;
 use aurora_executor::isolation::IdRange;
 use aurora_model::{DataDirectory, JobKey, is_identifier};
-use aurora_protocol::data::DataKey;
+use aurora_protocol::data::{COPIES_PER_REPORT, DataCopy, DataKey};
 use aurora_protocol::order::{Identity, Order};
 use nix::unistd::Uid;
 use std::fs::{self, DirBuilder, File, Metadata, Permissions};
@@ -124,7 +124,7 @@ fn check_current(
         last.and_then(|it| it.records.get(&name)),
         order.data_claims.get(&name),
     );
-    let Some(reason) = claim.and_then(|it| stamp::mismatch(&path, record, it)) else {
+    let Some(reason) = claim.and_then(|it| it.mismatch(stamp::read(&path, record))) else {
         return Ok(());
     };
     let job = directory.of.as_ref().unwrap_or(&order.job);
@@ -243,13 +243,18 @@ pub(in crate::host) struct DataStore {
     root: PathBuf,
     /// Makes the check for another user atomic with the change that follows.
     lock: Mutex<()>,
+    pub(super) sizes: super::sizes::Sizes,
 }
 
 impl DataStore {
     /// Returns a store at `root`, which is created when a task first needs it.
     pub(in crate::host) fn new(root: PathBuf) -> Self {
         let lock = Mutex::new(());
-        Self { root, lock }
+        Self {
+            root,
+            lock,
+            sizes: Default::default(),
+        }
     }
 
     /// Prevents tasks from opening directories until the result is dropped.
@@ -432,6 +437,24 @@ impl DataStore {
     /// The directories that the last task of each instance declared. Others, such as an operator's copies, must not
     /// become removable.
     pub(super) fn list(&self) -> Vec<DataKey> {
+        let declared = self
+            .copies()
+            .into_iter()
+            .filter(|(_, is_declared)| *is_declared);
+        declared.map(|(copy, _)| copy.key).collect()
+    }
+
+    /// Describes the directories that tasks have used.
+    pub(super) fn survey(&self) -> Vec<DataCopy> {
+        self.copies()
+            .into_iter()
+            .take(COPIES_PER_REPORT)
+            .map(|(copy, _)| copy)
+            .collect()
+    }
+
+    /// Returns the directories that tasks have used, and whether the last task of their instance declared them.
+    fn copies(&self) -> Vec<(DataCopy, bool)> {
         let key = |path: PathBuf| {
             let mut parts = path.ancestors().map(unescape);
             let [name, instance, job, environment, role] = [(); 5].map(|()| parts.next()?);
@@ -441,13 +464,33 @@ impl DataStore {
                 name: name?,
             })
         };
-        let declared = |instance: PathBuf| {
-            let last = LastUser::read(&instance).ok().flatten();
-            let names = last.map(|it| it.names).unwrap_or_default();
-            let keys = subdirectories(&instance).filter_map(key);
-            keys.filter(move |it| names.contains(&it.name))
-        };
-        self.instances().into_iter().flat_map(declared).collect()
+        let mut found = Vec::new();
+        for instance in self.instances() {
+            let Ok(Some(last)) = LastUser::read(&instance) else {
+                continue;
+            };
+            for (key, path) in
+                subdirectories(&instance).filter_map(|it| Some((key(it.clone())?, it)))
+            {
+                let (is_declared, record) =
+                    (last.names.contains(&key.name), last.records.get(&key.name));
+                if is_declared || record.is_some() {
+                    let (id, generation) = stamp::read(&path, record).unwrap_or_default();
+                    let (size, path) = (self.sizes.get(&path), path.display().to_string());
+                    found.push((
+                        DataCopy {
+                            key,
+                            path,
+                            size,
+                            id,
+                            generation,
+                        },
+                        is_declared,
+                    ));
+                }
+            }
+        }
+        found
     }
 
     fn instances(&self) -> Vec<PathBuf> {

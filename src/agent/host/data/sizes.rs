@@ -1,0 +1,45 @@
+//! Caches the sizes of data directories, because measuring a large tree takes minutes.
+
+use aurora_base::clock::{self, Instant};
+use aurora_base::sync::Mutex;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// A directory is measured again after this multiple of the time that its last measurement took.
+const IDLE_FACTOR: u32 = 100;
+
+#[derive(Debug, Default)]
+pub(super) struct Sizes {
+    /// The size of each directory, and when it is next due.
+    known: Mutex<BTreeMap<PathBuf, (u64, Instant)>>,
+    is_measuring: AtomicBool,
+}
+
+impl Sizes {
+    pub(super) fn get(&self, path: &Path) -> Option<u64> {
+        self.known.lock().get(path).map(|(size, _)| *size)
+    }
+
+    /// Measures those of `paths` that are due, and forgets all others. Blocks, unless another call is running.
+    pub(super) fn refresh(&self, paths: impl Iterator<Item = PathBuf>) {
+        if self.is_measuring.swap(true, Ordering::Acquire) {
+            return;
+        }
+        let paths: std::collections::BTreeSet<_> = paths.collect();
+        self.known.lock().retain(|path, _| paths.contains(path));
+        for path in paths {
+            let began = clock::now();
+            let is_due = self
+                .known
+                .lock()
+                .get(&path)
+                .is_none_or(|(_, due)| *due <= began);
+            if is_due && let Ok(size) = crate::limits::disk_usage(&path) {
+                let due = began + clock::now().since(began) * IDLE_FACTOR;
+                self.known.lock().insert(path, (size, due));
+            }
+        }
+        self.is_measuring.store(false, Ordering::Release);
+    }
+}
