@@ -265,10 +265,8 @@ impl Engine {
         let Some(index) = &self.leader.preemption.index else {
             return 0;
         };
-        let demand = Demand {
-            config,
-            need: needs(config, options.executor_overhead),
-        };
+        let need = needs(config, options.executor_overhead);
+        let demand = Demand { config, need };
         let (only, mut limits) = match self.leader.pending.get(id).and_then(|it| self.pinned(it)) {
             Some((task, pin)) => {
                 let agent_host = self.available_host(now, task, pin).ok();

@@ -208,6 +208,41 @@ fn next_task_waits_for_the_processes_of_a_reset_work_directory() {
     assert!(!cluster.directory("one").exists());
 }
 
+/// A job that copies the service's file, and keeps the directory open.
+const SHARING: &str = "
+reader = Process(name='main', cmdline='cd {{data[pg]}}; cp starts backup; exec sleep 1000')
+jobs = [jobs[0](name='backup', data=[Data('pg', of='db')], task=jobs[0].task()(processes=[reader]))]
+";
+
+#[test]
+fn job_that_shares_data_does_not_delay_its_owner() {
+    let cluster = Cluster::start("data-shared");
+    let _one = cluster.agent("one");
+    cluster.run("job create KEY FILE");
+    cluster.wait_for_starts("one", 1);
+    let file = JOB.replace("ROLE", &role()) + SHARING;
+    fs::write(cluster.world.path("db.aurora"), file).unwrap();
+    cluster.run(&format!("job create local/{}/prod/backup FILE", role()));
+    let backup = cluster.directory("one").join("backup");
+    wait("the backup", || {
+        fs::read(&backup).is_ok_and(|it| it == b"start\n")
+    });
+    let first = job::tasks_with_retries(&cluster.world);
+    let first = first.iter().map(job::id_of).find(|it| it.contains("-db-"));
+    let lose = ForceTaskState {
+        task_id: first,
+        status: Some(S::Lost),
+    };
+    job::call(
+        &cluster.world,
+        &Request::ForceTaskState(Box::new(lose)),
+        None,
+    );
+    cluster.wait_for_starts("one", 2);
+    cluster.run("job killall KEY");
+    cluster.fails("data remove db --yes", "prod/backup");
+}
+
 #[test]
 fn data_is_mounted_in_containers() {
     let Some(engine) = engine::start("data") else {

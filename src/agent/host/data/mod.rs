@@ -160,7 +160,9 @@ impl TaskHost {
             done.try_send(()).is_ok()
         });
         rt::spawn("data-sizes", measure).detach();
-        drop(rt::timeout(SIZE_TIMEOUT, measured.recv()).await);
+        if rt::timeout(SIZE_TIMEOUT, measured.recv()).await.is_err() {
+            log::debug!("the data directories are still being measured");
+        }
         let shared = self.shared.clone();
         let copies = rt::timeout(ORDER_TIMEOUT, rt::unblock(move || shared.data.survey())).await;
         copies.into_iter().map(DataReport::Copies).collect()

@@ -159,7 +159,7 @@ fn data_ops() -> Vec<Op> {
         is_accepted: true,
     };
     let pin = crate::DataPin {
-        job: key(),
+        job: JobKey::new("role", "prod", "db").unwrap(),
         instance: 1,
         agent: AgentId::new("agent"),
         host: "host".into(),
