@@ -93,6 +93,11 @@ const DIGEST: usize = 9;
 /// Well below the log's maximum entry size, because the last step may overshoot it.
 const FULL_BATCH: usize = 2 << 20;
 
+/// The reply to a command that would use up the log's reserve.
+const DISK_FULL: &str = "The disk of the leading scheduler is full. Until space is freed, it accepts no new jobs, \
+    updates, secrets or snapshots. Run 'aurora doctor' to find the disk; 'aurora job stop' and 'aurora data remove' \
+    still work.";
+
 /// The creation, modification or removal of a task.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TaskChange {
@@ -195,6 +200,8 @@ pub struct Engine {
     leader: LeaderState,
     /// Whether the driver is receiving host events.
     receives_host_events: bool,
+    /// Whether the log's reserve must be saved for the commands that free disk space.
+    is_disk_full: bool,
     /// The time of the last [`Engine::handle_timeout`].
     seen_at: Now,
 }
@@ -228,6 +235,7 @@ impl Engine {
             next_ticket: 1,
             effects: VecDeque::new(),
             receives_host_events: true,
+            is_disk_full: false,
             seen_at: Now::default(),
         }
     }
@@ -240,6 +248,11 @@ impl Engine {
     /// Sets whether the driver is receiving host events.
     pub fn set_receives_host_events(&mut self, is_receiving: bool) {
         self.receives_host_events = is_receiving;
+    }
+
+    /// Sets whether the log's disk is full, and returns the previous value.
+    pub fn set_disk_full(&mut self, is_full: bool) -> bool {
+        std::mem::replace(&mut self.is_disk_full, is_full)
     }
 
     /// The committed tables.
@@ -382,6 +395,14 @@ impl Engine {
         if !self.is_leading() || self.is_restoring() {
             let result = Err(SubmitError::NotReady);
             self.effects.push_back(Effect::Reply { token, result });
+            return;
+        }
+        if self.is_disk_full
+            && command.adds_data()
+            && request.is_none_or(|it| self.head.cached_reply(it).is_none())
+        {
+            let reply = Reply::with(ReplyCode::Error, DISK_FULL);
+            self.open.outbox.push(Outgoing::reply(token, reply));
             return;
         }
         if let Command::Admin(AdminCommand::Restore(restored)) = command {
@@ -609,9 +630,12 @@ impl Engine {
     /// Starts a snapshot of the committed tables, unless one is in progress.
     pub(crate) fn begin_snapshot(&mut self) {
         if self.is_leading() && self.leader.snapshot.is_none() && self.committed.version() > 0 {
-            let attempt = self.context.rng.next_u64();
-            let snapshot = Snapshot::new(Arc::clone(&self.committed), attempt);
-            self.leader.snapshot = Some((snapshot, self.position));
+            // It would use up the log's reserve. The backup is still due, since it may go to another disk.
+            if !self.is_disk_full {
+                let attempt = self.context.rng.next_u64();
+                let snapshot = Snapshot::new(Arc::clone(&self.committed), attempt);
+                self.leader.snapshot = Some((snapshot, self.position));
+            }
             let tables = Arc::clone(&self.committed);
             self.effects.push_back(Effect::Snapshot(tables));
         }

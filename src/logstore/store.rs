@@ -108,6 +108,11 @@ pub trait Store: Send + Sync {
     /// Returns the approximate disk usage.
     fn usage(&self) -> Usage;
 
+    /// Whether the disk is so full that a write to the database might fail. Work that can wait must then wait.
+    fn is_disk_full(&self) -> bool {
+        false
+    }
+
     /// Whether changes are waiting for [`Store::checkpoint`]. If it is not called, a later commit will block on that
     /// work.
     fn needs_checkpoint(&self) -> bool {

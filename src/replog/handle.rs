@@ -12,6 +12,7 @@ use aurora_net::rt::{Notified, Notify};
 use aurora_paxos::{Ballot, Configuration, Member, Position, ReplicaId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
+use std::path::Path;
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
@@ -254,6 +255,7 @@ pub struct LogHandle {
     pub(super) commands: Sender<Command>,
     pub(super) shared: Arc<Shared>,
     pub(super) network: Option<Network>,
+    pub(super) path: Arc<Path>,
 }
 
 impl std::fmt::Debug for LogHandle {
@@ -268,6 +270,11 @@ impl LogHandle {
     /// Returns the voting status of the replica.
     pub fn status(&self) -> ReplicaStatus {
         self.shared.lock().status
+    }
+
+    /// Whether the replica's disk is full, so that further entries use up its reserve.
+    pub fn is_disk_full(&self) -> bool {
+        super::reserve::is_disk_full(&self.path)
     }
 
     /// Returns this replica's ballot if it is the leader.

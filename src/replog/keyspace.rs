@@ -12,8 +12,8 @@
 //! fjall writes tables on a background thread, which exits on its first error, such as a full disk. A commit inside
 //! fjall would then wait for that thread forever, so commits wait here instead, where the failure can be detected.
 
-use super::integrity;
 use super::torn::Torn;
+use super::{integrity, layout, reserve};
 use aurora_base::advice;
 use aurora_logstore::store::{self, Batch, Changes, Store, StoreError, Usage, Visit};
 use aurora_logstore::stored::META_KEY;
@@ -287,6 +287,8 @@ impl Store for FjallStore {
     /// Ingests large change sets directly as a table. Going through the journal and memtable would write each run twice
     /// and keep it in memory.
     fn absorb(&self, changes: &Changes) -> Result<(), StoreError> {
+        // The replica may have been opened on a full disk. A failure was logged then.
+        reserve::allocate(&layout::replica_path(&self.path).join(layout::WAL)).unwrap_or_default();
         let values = changes.values().flatten();
         if values.map(|value| value.len()).sum::<usize>() < TABLE_BYTES {
             return self.commit(Batch::of(changes));
@@ -330,6 +332,10 @@ impl Store for FjallStore {
             compacted.map_err(self.failed("compacting the log"))?;
         }
         Ok(())
+    }
+
+    fn is_disk_full(&self) -> bool {
+        reserve::is_disk_full(&self.path)
     }
 
     fn usage(&self) -> Usage {

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! PATH/replica/evidence    two evidence slots; also the lock
-//! PATH/replica/ahead       the write-ahead file
+//! PATH/replica/ahead       the write-ahead file, and the reserve beyond its end
 //! PATH/replica/store/      the database
 //! PATH/files/              owned by the scheduler, which stores the content of `Files` here
 //! PATH/.initializing/      an interrupted initialization; safe to delete
@@ -35,7 +35,8 @@ pub(crate) const SET_ASIDE: &str = "set-aside";
 pub const FILES_DIRECTORY: &str = "files";
 /// The evidence file in a replica directory.
 pub(crate) const EVIDENCE: &str = "evidence";
-const WAL: &str = "ahead";
+/// The write-ahead file in a replica directory.
+pub(crate) const WAL: &str = "ahead";
 /// The database in a replica directory.
 pub(crate) const STORE: &str = "store";
 

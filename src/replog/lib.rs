@@ -29,6 +29,7 @@ mod peers;
 mod reinstate;
 mod removals;
 mod report;
+mod reserve;
 mod run;
 pub mod tool;
 mod torn;

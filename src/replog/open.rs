@@ -8,6 +8,7 @@ use super::layout::{self, PathContent};
 use super::peers::{Network, NetworkOptions};
 use super::reinstate::reinstate;
 use super::removals::Removals;
+use super::reserve;
 use super::run::{Empty, Members, Receivers, Runner, Transport};
 use super::torn::Torn;
 use super::wire::Hello;
@@ -298,6 +299,12 @@ fn wrap_with_wal(
         cause: advice::explain(path, &error),
         is_environmental: true,
     })?;
+    if let Err(error) = reserve::allocate(&directory.join(layout::WAL)) {
+        log::warn!(
+            "cannot allocate the log's reserve, so a full disk may stop the scheduler: {}",
+            advice::explain(path, &error)
+        );
+    }
     WalStore::open(
         Arc::new(database),
         Box::new(file),
@@ -416,6 +423,7 @@ impl OpenContext {
             commands: self.commands.clone(),
             shared: Arc::clone(&shared),
             network,
+            path: self.path.as_path().into(),
         };
         let receivers = Receivers {
             commands: Commands::new(self.command_rx.clone()),

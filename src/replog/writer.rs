@@ -239,7 +239,7 @@ impl<'a> Meter<'a> {
 
 fn is_compaction_due(disk: &mut Disk) -> bool {
     // Querying the store's size takes system calls, which is too costly for every commit.
-    if disk.swept_bytes() < COMPACT_BYTES {
+    if disk.swept_bytes() < COMPACT_BYTES || disk.store().is_disk_full() {
         return false;
     }
     // Compacting during a sweep rewrites data that is about to be deleted, so raise the threshold. It cannot be

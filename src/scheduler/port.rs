@@ -47,6 +47,11 @@ pub trait LogPort: Send + Sync + 'static {
     /// Whether no other scheduler could lead.
     fn is_alone(&self) -> bool;
 
+    /// Whether the log's disk is full, so that further entries use up its reserve.
+    fn is_disk_full(&self) -> bool {
+        false
+    }
+
     /// Returns the term of the leader that is presumed alive.
     fn leader(&self) -> Option<u64>;
 
@@ -82,6 +87,10 @@ impl LogPort for LogHandle {
 
     fn is_alone(&self) -> bool {
         Self::is_alone(self)
+    }
+
+    fn is_disk_full(&self) -> bool {
+        Self::is_disk_full(self)
     }
 
     fn leader(&self) -> Option<u64> {

@@ -501,7 +501,8 @@ impl Drop for SmallDisk {
 #[test]
 fn full_disk_exits_with_status_70_without_data_loss() {
     let mut world = World::uninitialized("full");
-    let Some(disk) = SmallDisk::mount(world.path("db"), "size=10m") else {
+    // Not full at the start, but too small for a checkpoint.
+    let Some(disk) = SmallDisk::mount(world.path("db"), "size=11m") else {
         skip("cannot mount a tmpfs");
         return;
     };

@@ -478,6 +478,10 @@ impl Store for Writer {
         Ok(())
     }
 
+    fn is_disk_full(&self) -> bool {
+        self.0.state().condition == DiskCondition::Full
+    }
+
     fn usage(&self) -> Usage {
         Usage::default()
     }
@@ -499,7 +503,8 @@ impl RawFile for InPlace {
         let file = state.file(self.1);
         let end = offset + bytes.len();
         if file.bytes.len() < end {
-            if is_full {
+            // The reserve is allocated beyond the end of the file.
+            if is_full && offset < WAL_BYTES {
                 return Err(io::Error::from(io::ErrorKind::StorageFull));
             }
             file.bytes.resize(end, 0);

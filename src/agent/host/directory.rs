@@ -306,7 +306,14 @@ impl TaskDirectory {
         };
         let mut bytes = Vec::new();
         Record::Task(record.clone()).encode(&mut bytes);
-        durable::write(&self.path, paths::VERDICT, &bytes)?;
+        match durable::write(&self.path, paths::VERDICT, &bytes) {
+            // A task that has started never starts again, so the next agent also finds it terminated. Until it is
+            // reported, its data cannot be removed to free space.
+            Err(error) if error.kind() == io::ErrorKind::StorageFull && last.is_some() => {
+                return Ok(record);
+            }
+            written => written?,
+        }
         if let Some(parent) = self.path.parent() {
             durable::sync_directory(parent)?;
         }

@@ -12,6 +12,7 @@ use aurora_net::machine;
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::io;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 const AGENT_ID: &str = "agent_id";
@@ -127,5 +128,17 @@ pub(super) fn write_fence(work_dir: &Path, term: u64) -> Result<(), HostError> {
     let mut bytes = Vec::new();
     frame::encode(&payload, &mut bytes);
     let path: PathBuf = work_dir.join(FENCE);
-    durable::write(work_dir, FENCE, &bytes).map_err(file_error(&path))
+    let written = match durable::write(work_dir, FENCE, &bytes) {
+        // Without the term, the agent would reject the orders that free space.
+        // DURABILITY: the record is within one sector and keeps its length, so the write is atomic.
+        Err(error)
+            if error.kind() == io::ErrorKind::StorageFull
+                && fs::metadata(&path).is_ok_and(|it| it.len() == bytes.len() as u64) =>
+        {
+            let file = fs::File::options().write(true).open(&path);
+            file.and_then(|file| file.write_all_at(&bytes, 0).and_then(|()| file.sync_data()))
+        }
+        written => written,
+    };
+    written.map_err(file_error(&path))
 }

@@ -98,6 +98,24 @@ pub enum Command {
     },
 }
 
+impl Command {
+    /// Whether the command may write much to the log, and is never needed to free disk space.
+    pub(super) fn adds_data(&self) -> bool {
+        match self {
+            Self::Deploy(deploy) => deploy.change.as_ref().is_some_and(Self::adds_data),
+            other => matches!(
+                other,
+                Self::AddInstances { .. }
+                    | Self::Admin(AdminCommand::Restore(_) | AdminCommand::Snapshot)
+                    | Self::CreateJob { .. }
+                    | Self::ScheduleCronJob { .. }
+                    | Self::Secret(SecretCommand::Set(_))
+                    | Self::Update(UpdateCommand::Start { .. })
+            ),
+        }
+    }
+}
+
 /// A change to a secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SecretCommand {

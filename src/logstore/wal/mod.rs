@@ -12,6 +12,11 @@
 //! database. A background thread checkpoints them while commits continue; a commit blocks only if that thread falls
 //! behind. Until then the changes are kept in memory ([`pending`]), where readers find them.
 //!
+//! **Reserve.** While the disk is full, checkpoints wait. Once both areas are in use, records are appended to a reserve
+//! behind them, and remain in memory. The reserve is allocated in advance and never released, because a task that keeps
+//! writing would take any space that is freed. The first commit that finds free space, or the end of the reserve,
+//! checkpoints everything and returns to the first area.
+//!
 //! **Recovery.** Starting from the state of the database, the chain of records is replayed into memory. Nothing has
 //! been written when [`super::disk`] verifies that all acknowledged commits are present. Before the first new commit,
 //! the replayed changes are checkpointed and writing restarts at the beginning of the file.
@@ -24,8 +29,8 @@
 //!   The records still exist and are replayed.
 //! - A commit larger than an area is written directly to the database, after all earlier ones. Later records reference
 //!   its state.
-//! - A full disk cannot fail a write to the preallocated file. It fails the database, and thus the log; acknowledged
-//!   commits remain in the file and are recovered once there is free space.
+//! - A disk that fills up during a checkpoint fails the database, and thus the log. Acknowledged commits remain in the
+//!   file, and a restart continues in the reserve. Once that is used up, the log needs free space.
 //! - If the file is lost or corrupt, recovery ends too early, which the evidence ([`super::evidence`]) reveals. In a
 //!   single-replica log, where no peer could detect this, the evidence is therefore synced after every commit.
 //!   (Evidence stored in this file, under the same sync, could not distinguish a torn write from one that was lost
@@ -53,8 +58,10 @@ use std::ops::ControlFlow;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// Size of the file. The size of an area bounds memory use and the work of recovery.
+/// Size of both areas together, which bounds memory use and the work of recovery.
 pub const FILE_BYTES: usize = 8 << 20;
+/// Size of the reserve, as a multiple of both areas.
+pub const RESERVE_FACTOR: usize = 4;
 /// Size of the chunks in which the file is read or zeroed. Linux caches a file in the units in which it was written,
 /// and each sync processes a whole unit.
 const CHUNK_BYTES: usize = 64 << 10;
@@ -75,7 +82,7 @@ pub struct WalStore {
 /// The write position and state of the file.
 struct Writer {
     file: Box<dyn RawFile>,
-    /// The target size of the file, and whether it has been allocated.
+    /// The size of both areas, which is also the offset of the reserve, and whether they have been allocated.
     length: usize,
     is_allocated: bool,
     /// Offsets of the current area and of the next record.
@@ -119,12 +126,14 @@ impl WalStore {
         };
         let mut waiting = PendingChanges::default();
         let mut records = BTreeMap::new();
-        for area in [0, length / 2] {
-            let used = read_used(file.as_ref(), area, length / 2).map_err(unread)?;
+        for area in [0, length / 2, length] {
+            let used = read_used(file.as_ref(), area, area_bytes(area, length)).map_err(unread)?;
             let read = record::read_all(&used)?.into_iter();
-            records.extend(read.map(|record| (record.follows, record.batch)));
+            records.extend(read.map(|(record, end)| (record.follows, (record.batch, area + end))));
         }
-        while let Some(batch) = match records.remove(&state) {
+        // Treat the second area as full, so that the first commit checkpoints everything and starts in the first area.
+        let (mut area, mut next) = (length / 2, length);
+        while let Some((batch, end)) = match records.remove(&state) {
             _ if injected_bug::is_on("forget-the-write-ahead-file") => None,
             None if injected_bug::is_on("follow-any-state") => {
                 records.pop_first().map(|first| first.1)
@@ -133,6 +142,10 @@ impl WalStore {
         } {
             state = state_after(&batch).unwrap_or_default();
             waiting.add(batch);
+            if end > next {
+                // The record is in the reserve, and must not be overwritten before a checkpoint.
+                (area, next) = (length, end);
+            }
         }
         waiting.seal();
         if waiting.sealed().is_some() {
@@ -147,10 +160,8 @@ impl WalStore {
             is_allocated,
             file,
             length,
-            // Treat the last area as full, so that the first commit checkpoints everything and starts in the first
-            // area.
-            area: length / 2,
-            next: length,
+            area,
+            next,
             state,
             record: Vec::new(),
         };
@@ -196,6 +207,15 @@ pub fn zero_fill(file: &dyn RawFile, length: usize) -> io::Result<()> {
     offsets.try_for_each(|at| file.write(&zeros[..CHUNK_BYTES.min(length - at)], at))
 }
 
+/// Returns the size of the area, or the reserve, at an offset.
+fn area_bytes(area: usize, length: usize) -> usize {
+    if area == length {
+        length * RESERVE_FACTOR
+    } else {
+        length / 2
+    }
+}
+
 /// Reads the part of an area that may contain records.
 fn read_used(file: &dyn RawFile, area: usize, length: usize) -> io::Result<Vec<u8>> {
     let (mut bytes, mut next) = (Vec::new(), 0);
@@ -231,11 +251,27 @@ fn failed(doing: &'static str, log: &std::path::Path, error: &io::Error) -> Stor
 impl Writer {
     /// Whether the buffered record fits in the rest of the area.
     fn has_space(&self) -> bool {
-        self.next + self.record.len() <= self.area + self.length / 2
+        self.next + self.record.len() <= self.area + area_bytes(self.area, self.length)
     }
 
-    /// Continues at the start of the other area.
+    fn is_in_reserve(&self) -> bool {
+        self.area == self.length
+    }
+
+    /// Continues in the reserve. Returns whether the buffered record fits there.
+    fn enter_reserve(&mut self) -> bool {
+        if self.is_allocated && !self.is_in_reserve() {
+            (self.area, self.next) = (self.length, self.length);
+        }
+        self.is_in_reserve() && self.has_space()
+    }
+
+    /// Continues at the start of the other area, or of the first one after the reserve.
     fn switch_area(&mut self) -> io::Result<()> {
+        if self.is_in_reserve() {
+            // Its records are obsolete. An empty frame spares every later recovery from reading them.
+            self.file.write(&[0; 16], self.length)?;
+        }
         if !self.is_allocated {
             zero_fill(self.file.as_ref(), self.length)?;
             self.is_allocated = true;
@@ -266,7 +302,12 @@ impl Store for WalStore {
         let writer = &mut *writer;
         record::encode(writer.state, &batch, &mut writer.record);
         let state = state_after(&batch).unwrap_or(writer.state);
-        if writer.record.len() > writer.length / 2 {
+        let is_oversized = writer.record.len() > writer.length / 2;
+        let needs_database = is_oversized
+            || writer.is_in_reserve()
+            || !writer.has_space() && self.waiting.lock().sealed().is_some();
+        let uses_reserve = needs_database && self.is_disk_full() && writer.enter_reserve();
+        if is_oversized && !uses_reserve {
             writer.record = Vec::new();
             self.checkpoint_all()?;
             self.database.commit(batch)?;
@@ -274,7 +315,10 @@ impl Store for WalStore {
             return Ok(());
         }
         let failed = |error| failed("writing the log", &self.log, &error);
-        if !writer.has_space() {
+        if writer.is_in_reserve() && !uses_reserve {
+            self.checkpoint_all()?;
+            writer.switch_area().map_err(failed)?;
+        } else if !writer.has_space() {
             if !injected_bug::is_on("overwrite-what-is-not-settled") {
                 self.advance(true)?;
             }
@@ -331,8 +375,13 @@ impl Store for WalStore {
         }
     }
 
+    fn is_disk_full(&self) -> bool {
+        self.database.is_disk_full()
+    }
+
     fn needs_checkpoint(&self) -> bool {
-        self.waiting.lock().sealed().is_some()
+        let is_waiting = self.waiting.lock().sealed().is_some();
+        is_waiting && !self.is_disk_full()
     }
 
     fn checkpoint(&self) -> Result<(), StoreError> {

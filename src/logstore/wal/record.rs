@@ -57,16 +57,16 @@ pub(crate) fn encode(follows: u64, batch: &Batch, out: &mut Vec<u8>) {
     frame::encode_with(out, |out| append::encoded(&envelope, out));
 }
 
-/// Decodes the records at the start of an area, up to the first invalid frame.
+/// Decodes the records at the start of an area, up to the first invalid frame. Returns each with its end offset.
 ///
 /// # Errors
 ///
 /// If the area was written by a newer release.
-pub(crate) fn read_all(area: &[u8]) -> Result<Vec<Record>, StoredError> {
+pub(crate) fn read_all(area: &[u8]) -> Result<Vec<(Record, usize)>, StoredError> {
     let (mut records, mut next) = (Vec::new(), 0);
     while let Ok(Some((payload, end))) = frame::decode(area, next, area.len()) {
         match stored::decode_payload(WHAT, VERSION, payload) {
-            Ok(RecordEnvelope::V1(stored)) => records.push(stored.into()),
+            Ok(RecordEnvelope::V1(stored)) => records.push((stored.into(), end)),
             // A newer release would have written from the start of the area. Later frames may be stale bytes from
             // before a wraparound, such as a log entry inside an old record.
             Err(newer @ StoredError::Newer { .. }) if next == 0 => return Err(newer),
@@ -117,7 +117,7 @@ mod tests {
             follows: 300,
             batch: batch(),
         };
-        assert_eq!(read_all(&bytes).unwrap(), [record]);
+        assert_eq!(read_all(&bytes).unwrap(), [(record, bytes.len())]);
     }
 
     #[test]

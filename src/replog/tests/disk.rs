@@ -52,6 +52,7 @@ pub(super) struct Memory {
     pub(super) scanned: AtomicU64,
     /// Number of the commit that fails; its changes may or may not be applied.
     pub(super) fails_at: AtomicU64,
+    pub(super) is_disk_full: std::sync::atomic::AtomicBool,
 }
 
 impl Store for Memory {
@@ -90,6 +91,10 @@ impl Store for Memory {
 
     fn compact(&self) -> Result<(), StoreError> {
         Ok(())
+    }
+
+    fn is_disk_full(&self) -> bool {
+        self.is_disk_full.load(Ordering::SeqCst)
     }
 
     fn usage(&self) -> Usage {
@@ -541,6 +546,7 @@ fn made(scratch: &Scratch, store: &Arc<Memory>) -> (super::Opened, Runner) {
         commands,
         shared: Arc::clone(&shared),
         network: None,
+        path: scratch.path().into(),
     };
     let rng = Rng::from_seed(1);
     let runner = {

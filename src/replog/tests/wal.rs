@@ -118,6 +118,9 @@ fn every_commit_is_visible_to_readers_and_after_restart() {
         let batch = batch(number, &changes);
         apply(&mut wanted, &batch);
         store.commit(batch).unwrap();
+        if rng.one_in(150) {
+            database.is_disk_full.fetch_not(Ordering::SeqCst);
+        }
         match rng.below(200) {
             0 => store = open(&scratch, &database),
             1 => store.checkpoint_all().unwrap(),
@@ -133,6 +136,26 @@ fn every_commit_is_visible_to_readers_and_after_restart() {
         (50..3_000).contains(&settled),
         "{settled} commits reached the database"
     );
+}
+
+#[test]
+fn full_disk_defers_database_writes_until_reserve_is_used_up() {
+    let (scratch, database) = (Scratch::in_memory(), database());
+    database.is_disk_full.store(true, Ordering::SeqCst);
+    let (mut store, mut number) = (open(&scratch, &database), 0);
+    while database.commits.load(Ordering::SeqCst) == 0 {
+        assert!(!store.needs_checkpoint());
+        number += 1;
+        // One of the records is larger than an area.
+        let value = vec![1; if number == 30 { LENGTH } else { 500 }];
+        let changes = [(number as u8, Some(value))];
+        store.commit(batch(number, &changes)).unwrap();
+        if number % 20 == 0 {
+            store = open(&scratch, &database);
+        }
+        assert_eq!(scanned(&store, b"r", usize::MAX).len() as u64, number);
+    }
+    assert!((100..130).contains(&number), "{number} commits");
 }
 
 #[test]
@@ -203,7 +226,8 @@ struct CachedFile {
 
 impl RawFile for CachedFile {
     fn read(&self, offset: usize, most: usize) -> io::Result<Vec<u8>> {
-        Ok(self.cache.lock().unwrap()[offset..][..most].to_vec())
+        let rest = &self.cache.lock().unwrap()[offset..];
+        Ok(rest[..most.min(rest.len())].to_vec())
     }
 
     fn write(&self, bytes: &[u8], offset: usize) -> io::Result<()> {

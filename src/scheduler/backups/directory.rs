@@ -136,7 +136,11 @@ impl BackupDirectory {
         let probe = self
             .dir
             .join(format!("{UNFINISHED}probe-{}", std::process::id()));
-        create(&probe).map_err(io_error("create a file in", &self.dir))?;
+        match create(&probe) {
+            // The scheduler must start, so that space can be freed. Each failed backup is reported.
+            Err(error) if error.kind() == io::ErrorKind::StorageFull => return Ok(()),
+            created => created.map_err(io_error("create a file in", &self.dir))?,
+        };
         fs::remove_file(&probe).map_err(io_error("remove", &probe))
     }
 

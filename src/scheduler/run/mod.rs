@@ -73,6 +73,9 @@ const STANDALONE_HEARTBEAT: Duration = Duration::from_secs(5);
 /// Interval at which a follower checks for the current leader.
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+/// Minimum interval between checks of the log's disk.
+const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
 /// Minimum interval between views.
 const VIEW_INTERVAL: Duration = Duration::from_millis(100);
 /// Building views may take at most 1/`VIEW_SHARE` of the loop's time. A view lists every pending task, which is slow
@@ -222,6 +225,7 @@ pub fn start<L: LogPort>(
         published_at: Instant::ZERO,
         view_pause: VIEW_INTERVAL,
         routes_due: Instant::ZERO,
+        disk_check_due: Instant::ZERO,
         stale: true,
         urgent: false,
         unknown_tasks: 0,
@@ -274,6 +278,8 @@ struct Loop<L> {
     view_pause: Duration,
     /// The earliest time for the next route table.
     routes_due: Instant,
+    /// The earliest time for the next check of the log's disk.
+    disk_check_due: Instant,
     stale: bool,
     /// Whether the view must be published immediately, because responses to clients depend on it.
     urgent: bool,
@@ -336,6 +342,7 @@ impl<L: LogPort> Loop<L> {
                 end = clock::now() + DRAIN_TIMEOUT;
             }
             let began = clock::now();
+            self.check_disk(began);
             let is_agent_event = matches!(input, Input::Driver(_));
             self.take(input)?;
             if end == Instant::NEVER {
@@ -511,6 +518,22 @@ impl<L: LogPort> Loop<L> {
             self.lifecycle = lifecycle;
             self.stale = true;
             self.urgent = true;
+        }
+    }
+
+    fn check_disk(&mut self, now: Instant) {
+        if now < self.disk_check_due {
+            return;
+        }
+        self.disk_check_due = now + DISK_CHECK_INTERVAL;
+        let is_full = self.log.is_disk_full();
+        match (self.engine.set_disk_full(is_full), is_full) {
+            (false, true) => log::error!(
+                "the disk of the log is full; its reserve is kept for stopping jobs and removing data. Free some \
+                 space before the reserve runs out"
+            ),
+            (true, false) => log::info!("the disk of the log has free space again"),
+            (false, false) | (true, true) => {}
         }
     }
 
