@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// File name in the work directory.
 const FILE: &str = "ended";
@@ -34,6 +34,7 @@ struct EndedRecord {
 /// The file of IDs and its in-memory copy.
 #[derive(Debug)]
 pub(super) struct EndedLog {
+    directory: PathBuf,
     file: File,
     offset: u64,
     ids: BTreeMap<TaskId, Timestamp>,
@@ -73,7 +74,7 @@ impl EndedLog {
                 bytes.len()
             );
         }
-        if ids.len() > IDS_MAX {
+        if ids.len() >= IDS_MAX {
             let mut by_age: Vec<_> = ids.into_iter().collect();
             by_age.sort_by_key(|(_, at)| *at);
             ids = by_age
@@ -93,6 +94,7 @@ impl EndedLog {
         file.set_len(offset as u64)?;
         durable::sync_directory(directory)?;
         Ok(Self {
+            directory: directory.to_owned(),
             file,
             offset: offset as u64,
             ids,
@@ -104,12 +106,16 @@ impl EndedLog {
         self.ids.get(task).copied()
     }
 
-    /// Stores an ID durably.
+    /// Stores an ID durably, after dropping the oldest ones if there are too many.
     ///
     /// # Errors
     ///
     /// The write failed; the ID is then not recorded.
     pub(super) fn append(&mut self, task: &TaskId, at: Timestamp) -> io::Result<()> {
+        if self.ids.len() >= IDS_MAX {
+            // A failure may leave the open file replaced, so nothing is appended until this has succeeded.
+            *self = Self::open(&self.directory)?;
+        }
         let mut bytes = Vec::new();
         encode(task, at, &mut bytes);
         self.file.write_all_at(&bytes, self.offset)?;
@@ -144,6 +150,25 @@ mod tests {
         drop(log);
         let log = EndedLog::open(scratch.path()).unwrap();
         assert_eq!(log.ended_at(&b), Some(Timestamp(3)));
+    }
+
+    #[test]
+    fn oldest_ids_are_dropped_while_open() {
+        let scratch = temp_dir("ended-trim");
+        let id = |n: usize| TaskId::new(&format!("task-{n}"));
+        let at = |n: usize| Timestamp(i64::try_from(n).unwrap());
+        let mut bytes = Vec::new();
+        (1..IDS_MAX).for_each(|n| encode(&id(n), at(n), &mut bytes));
+        fs::write(scratch.path().join(FILE), &bytes).unwrap();
+        let mut log = EndedLog::open(scratch.path()).unwrap();
+        for n in IDS_MAX..IDS_MAX + 3 {
+            log.append(&id(n), at(n)).unwrap();
+        }
+        assert_eq!(log.ids.len(), IDS_MAX / 2 + 2);
+        assert!(log.offset < bytes.len() as u64);
+        assert_eq!(log.ended_at(&id(1)), None);
+        assert_eq!(log.ended_at(&id(IDS_MAX)), Some(at(IDS_MAX)));
+        assert!(EndedLog::open(scratch.path()).unwrap().ids == log.ids);
     }
 
     #[test]
