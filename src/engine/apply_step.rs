@@ -15,7 +15,7 @@ use std::time::Duration;
 const RETRY_WITHIN: Duration = Duration::from_secs(1);
 
 /// Above this number of groups, freed capacity triggers no early retries.
-const MAX_RETRIED_GROUPS: usize = 1_000;
+pub(super) const MAX_RETRIED_GROUPS: usize = 1_000;
 
 impl Engine {
     /// Runs `change` as one step and applies it.
@@ -64,6 +64,7 @@ impl Engine {
         for change in &done.changes {
             self.follow(now, change);
             self.follow_holds(change);
+            self.follow_launches(now, change);
             self.leader.per_host.follow(change);
             self.leader.updates.follow_task(change);
         }

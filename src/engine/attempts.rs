@@ -6,6 +6,7 @@ use super::capacity::{is_revocable, needs};
 use super::failing::FailingAgents;
 use super::fixed_ports;
 use super::holds::Holds;
+use super::launches::Launches;
 use super::options::EngineOptions;
 use super::pending::Group;
 use super::preempt::Preemption;
@@ -106,6 +107,7 @@ struct PlacementContext<'e> {
     hosts: &'e HostIndex,
     affinity: &'e Affinity,
     failing: &'e FailingAgents,
+    launches: &'e Launches,
     strays: &'e Strays,
     holds: &'e Holds,
     preemption: &'e Preemption,
@@ -137,6 +139,7 @@ impl<'e> PlacementContext<'e> {
         let is_closed = |agent_host: &AgentHost| {
             let config = demand.config;
             self.failing.is_closed(&agent_host.agent, config, self.now)
+                || self.launches.busy.contains(&agent_host.agent)
                 || self.strays.blocks(&agent_host.agent, &config.job)
                 || fixed_ports::holder(tables, &agent_host.agent, config).is_some()
                 || config
@@ -205,6 +208,7 @@ impl Engine {
                 hosts: &self.leader.hosts,
                 affinity: &self.leader.affinity,
                 failing: &self.leader.failing,
+                launches: &self.leader.launches,
                 strays: &self.leader.strays,
                 holds: &self.leader.holds,
                 preemption: &self.leader.preemption,

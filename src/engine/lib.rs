@@ -35,6 +35,7 @@ mod hosts;
 mod invitations;
 mod job_counters;
 mod keys;
+mod launches;
 mod limit_counts;
 mod maintenance;
 mod options;

@@ -31,6 +31,9 @@ pub struct EngineOptions {
     pub max_tasks_per_job: u32,
     /// Maximum number of tasks placed per attempt.
     pub max_tasks_per_attempt: usize,
+    /// Number of ASSIGNED tasks at which a host is skipped, until half of them have started. The last attempt may
+    /// exceed it.
+    pub max_launches_per_host: usize,
     /// Maximum number of attempts per second, with a burst of one second's worth; `None` for no limit.
     pub max_attempts_per_sec: Option<u32>,
     /// Delay before a new group's first attempt, which lets more tasks join it.
@@ -126,6 +129,7 @@ impl Default for EngineOptions {
             closes_task_ports: false,
             max_tasks_per_job: 4_000,
             max_tasks_per_attempt: 100,
+            max_launches_per_host: 256,
             max_attempts_per_sec: None,
             first_schedule_delay: Duration::from_millis(1),
             schedule_penalty: Backoff::new(secs(1), mins(1)),

@@ -15,7 +15,7 @@ use super::step::{Reason, Step};
 use super::timers::Timer;
 use super::{Engine, EngineOptions};
 use aurora_base::clock::{Instant, Now};
-use aurora_domain::placement::{AgentHost, Demand, Limits, mismatch};
+use aurora_domain::placement::{AgentHost, Demand, Limits, evaluate, mismatch};
 use aurora_domain::preemption::{Index, Preemptor, VictimFilter, choose};
 use aurora_model::{AgentId, Cause, ScheduleStatus, ScheduledTask, TaskConfig, TaskId};
 use aurora_storage::Tables;
@@ -280,6 +280,16 @@ impl Engine {
                 self.limits_for_unpinned(config),
             ),
         };
+        // A host that is only busy starting other tasks will take these soon.
+        let busy = self.leader.launches.busy.iter();
+        let busy = busy.filter(|it| only.as_ref().is_none_or(|only| only.contains(*it)));
+        if busy.filter_map(|it| self.leader.hosts.get(it)).any(|it| {
+            let left = self.leader.revocable.left(&self.head, it, &options);
+            let free = || left.seen_by(is_revocable(config, &options), options.revocable);
+            it.connected && evaluate(&demand, &it.candidate(), limits.as_ref(), free).is_none()
+        }) {
+            return 0;
+        }
         let preemptor = Preemptor {
             config,
             need: demand.need,

@@ -5,6 +5,7 @@ use super::cron::CronQueue;
 use super::expiry::{HOUSEKEEPING_INTERVAL, OFFER_INTERVAL};
 use super::failing::FailingAgents;
 use super::holds::Holds;
+use super::launches::Launches;
 use super::limit_counts::LimitCounts;
 use super::maintenance::Coordination;
 use super::pending::Pending;
@@ -67,6 +68,7 @@ pub(super) struct LeaderState {
     pub(super) surveys: crate::data::survey::Surveys,
     pub(super) per_host: PerHostJobs,
     pub(super) failing: FailingAgents,
+    pub(super) launches: Launches,
     pub(super) strays: Strays,
     pub(super) host_names: HostNames,
     pub(super) revocable: Revocable,

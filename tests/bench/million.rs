@@ -122,7 +122,12 @@ fn placed(live: &Live) -> u64 {
 fn place(path: &Path, tasks: u64, hosts: u64) -> Run {
     let offers = (0..hosts).map(|n| cluster::offer(n, total())).collect();
     let running = figures::argument("running", 0) == 1;
-    let live = Arc::new(Live::new(path, EngineOptions::default(), offers, running));
+    let mut options = EngineOptions::default();
+    if !running {
+        // The hosts never report, so their launches stay in flight.
+        options.max_launches_per_host = usize::MAX;
+    }
+    let live = Arc::new(Live::new(path, options, offers, running));
     rt::block_on(allow(&live, tasks));
     let start = figures::now();
     let next = Arc::new(AtomicU64::new(0));

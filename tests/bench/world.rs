@@ -46,6 +46,7 @@ impl World {
         let options = EngineOptions {
             max_tasks_per_job: u32::MAX,
             max_tasks_per_attempt: batch,
+            max_launches_per_host: usize::MAX,
             snapshot_interval: NEVER,
             reconcile: (NEVER, NEVER),
             reconcile_implicitly: (NEVER, NEVER),

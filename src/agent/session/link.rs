@@ -2,7 +2,7 @@
 
 use super::dial::LeaderConnection;
 use super::ledger::SharedLedger;
-use super::order_handler::{self, OrderHandler};
+use super::order_handler::{self, OrderError, OrderHandler};
 use super::report_forwarder::ReportForwarder;
 use super::usage_reporter::UsageReporter;
 use super::wire::{LinkError, flush_with_timeout, receive};
@@ -23,6 +23,10 @@ use std::time::Duration;
 
 /// Capacity of the send queue. The channel preallocates its slots, so messages are boxed.
 const OUTBOX_CAPACITY: usize = 1_024;
+
+/// Number of orders that are read ahead of their execution. It covers the launches that a scheduler sends at a time, and
+/// the acknowledgments of their reports.
+const ORDERS_CAPACITY: usize = 2_048;
 
 /// Number of bytes batched before a flush.
 const BATCH_BYTES: usize = 256 << 10;
@@ -124,7 +128,8 @@ pub(super) async fn serve<R: TaskRunner>(
     left.map_or(CloseReason::Lost(reason), CloseReason::Left)
 }
 
-/// Handles incoming messages until the connection closes.
+/// Handles incoming messages until the connection closes. Orders that have not been started by then are dropped, like
+/// those still in transit.
 async fn read_messages<R: TaskRunner>(
     mut reader: FrameReader,
     handler: &OrderHandler<'_, R>,
@@ -132,69 +137,72 @@ async fn read_messages<R: TaskRunner>(
     updates: Sender<Membership>,
     is_guest: bool,
 ) -> LinkError {
-    let mut read_ahead = None;
-    loop {
-        let received = match read_ahead.take() {
-            Some(received) => received,
-            None => receive(&mut reader, timing.dead_after).await,
-        };
-        let message = match received {
-            Ok(message) => message,
-            Err(error) => return error,
-        };
-        let handled = match message {
-            SchedulerMessage::Heartbeat => Ok(()),
-            SchedulerMessage::Membership(membership) => {
-                drop(updates.force_send(*membership));
-                Ok(())
+    let (queue, orders) = async_channel::bounded(ORDERS_CAPACITY);
+    let mut closed = None;
+    let reading = async {
+        closed = Some(loop {
+            match receive(&mut reader, timing.dead_after).await {
+                Ok(SchedulerMessage::Heartbeat) => {}
+                Ok(SchedulerMessage::Membership(it)) => drop(updates.force_send(*it)),
+                // A guest keeps the routes and the fence of its own cluster.
+                Ok(SchedulerMessage::Order {
+                    order: Order::Routes(_),
+                    ..
+                }) if is_guest => {}
+                Ok(SchedulerMessage::Order { term, order }) => {
+                    // ORDER: ahead of the queue, or a backlog of launches would cause the report to be resent.
+                    if let Order::Acknowledge { sequence, task } = &order {
+                        handler.ledger.lock().handle_acknowledged(task, *sequence);
+                    }
+                    let own_term = is_guest.then(|| handler.runner.highest_term());
+                    let order = Box::new((own_term.unwrap_or(term), order));
+                    queue.send(order).await.unwrap_or_default();
+                    // Read on, so that launches that arrive together are stored together.
+                    continue;
+                }
+                Ok(SchedulerMessage::Reject { reason, .. }) => break LinkError::Dismissed(reason),
+                Ok(SchedulerMessage::Welcome { .. }) => {
+                    break LinkError::Unexpected("second welcome");
+                }
+                Err(error) => break error,
             }
-            // A guest keeps the routes and the fence of its own cluster.
-            SchedulerMessage::Order {
-                order: Order::Routes(_),
-                ..
-            } if is_guest => Ok(()),
-            SchedulerMessage::Order { order, .. } if is_guest => {
-                handler
-                    .handle_order(handler.runner.highest_term(), order)
-                    .await
-            }
-            SchedulerMessage::Order {
-                term,
-                order: order @ Order::Launch { .. },
-            } => {
-                let mut launches = vec![order];
-                read_ahead = take_launches(&mut reader, timing, term, &mut launches).await;
-                handler.handle_concurrently(term, launches).await
-            }
-            SchedulerMessage::Order { term, order } => handler.handle_order(term, order).await,
-            SchedulerMessage::Reject { reason, .. } => return LinkError::Dismissed(reason),
-            SchedulerMessage::Welcome { .. } => return LinkError::Unexpected("second welcome"),
-        };
-        if let Err(error) = handled {
-            return error.into();
-        }
-        // A continuous stream of orders must not starve the reports.
-        future::yield_now().await;
+            future::yield_now().await;
+        });
+        queue.close();
+        future::pending().await
+    };
+    match execute_orders(&orders, handler).or(reading).await {
+        Ok(()) => closed.expect("only the reader closes the queue"),
+        Err(error) => error.into(),
     }
 }
 
-/// Adds the launches of `term` that have already arrived. Returns the message after them, if that has arrived too.
-async fn take_launches(
-    reader: &mut FrameReader,
-    timing: Timing,
-    term: u64,
-    launches: &mut Vec<Order>,
-) -> Option<Result<SchedulerMessage, LinkError>> {
-    while launches.len() < CONCURRENT_LAUNCHES_MAX {
-        match future::poll_once(receive(reader, timing.dead_after)).await? {
-            Ok(SchedulerMessage::Order {
-                term: next_term,
-                order: order @ Order::Launch { .. },
-            }) if next_term == term => launches.push(order),
-            other => return Some(other),
+/// Executes orders in sequence, and consecutive launches concurrently, until the queue is closed.
+async fn execute_orders<R: TaskRunner>(
+    orders: &Receiver<Box<(u64, Order)>>,
+    handler: &OrderHandler<'_, R>,
+) -> Result<(), OrderError> {
+    let is_launch = |order: &Order| matches!(order, Order::Launch { .. });
+    let mut next = None;
+    loop {
+        if next.is_none() {
+            next = orders.recv().await.ok();
         }
+        let Some(first) = next.take().filter(|_| !orders.is_closed()) else {
+            return Ok(());
+        };
+        let (term, mut batch) = (first.0, vec![first.1]);
+        while is_launch(&batch[0]) && batch.len() < CONCURRENT_LAUNCHES_MAX {
+            next = orders.try_recv().ok();
+            match next.take_if(|it| it.0 == term && is_launch(&it.1)) {
+                Some(launch) => batch.push(launch.1),
+                None => break,
+            }
+        }
+        handler.handle_concurrently(term, batch).await?;
+        // A continuous stream of orders must not starve the reports.
+        future::yield_now().await;
     }
-    None
 }
 
 /// The writing half.

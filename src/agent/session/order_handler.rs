@@ -58,7 +58,6 @@ impl<R: TaskRunner> OrderHandler<'_, R> {
         check_fence(self.runner, term).await?;
         match order {
             Order::Acknowledge { sequence, task } => {
-                self.ledger.lock().handle_acknowledged(&task, sequence);
                 // This sequence number belongs to no report of the host, so there is nothing to acknowledge.
                 if sequence != UNKNOWN_TASK_SEQUENCE {
                     self.runner.acknowledge(&task, sequence).await;

@@ -26,7 +26,7 @@ const TASKS_MAX: usize = 200_000;
 /// Number of buffered bytes that triggers a flush.
 const BATCH_BYTES: usize = 256 << 10;
 
-/// Delay before retrying when the scheduler's event queue is full.
+/// Delay before retrying when the scheduler's event queue or the agent's order queue is full.
 const QUEUE_FULL_DELAY: Duration = Duration::from_millis(5);
 
 /// Heartbeat timeout for an agent that is waiting for a leader.
@@ -299,7 +299,8 @@ async fn serve_agent(
         hangup,
     } = connection;
     let (agent, host) = (&hello.agent, &hello.host);
-    let (outbox, orders) = rt::queue(term.orders);
+    // The scheduler cannot wait for one agent, so the queue is limited at its sources.
+    let (outbox, orders) = rt::queue(usize::MAX);
     let supports_routes = hello.profile.capabilities.has(Capability::Runtime);
     let link = Link {
         outbox,
@@ -429,13 +430,13 @@ impl Registration<'_> {
         hangup: &Hangup,
     ) -> LinkError {
         let reading = async {
-            match self.read_loop(reader).await {
+            match self.read_loop(reader, &orders).await {
                 Ok(()) => LinkError::Replaced,
                 Err(error) => error,
             }
         };
         let writing = async {
-            match self.write_loop(writer, orders).await {
+            match self.write_loop(writer, &orders).await {
                 Ok(()) => LinkError::Stuck,
                 Err(error) => error,
             }
@@ -445,7 +446,11 @@ impl Registration<'_> {
         reason
     }
 
-    async fn read_loop(&self, mut reader: FrameReader) -> Result<(), LinkError> {
+    async fn read_loop(
+        &self,
+        mut reader: FrameReader,
+        orders: &Receiver<Vec<SchedulerMessage>>,
+    ) -> Result<(), LinkError> {
         let silence = self.shared.options.agent_timeout;
         // Thousands of agents each send a message every two seconds, so avoid creating a timer per message.
         let mut alarm = Alarm::default();
@@ -483,6 +488,10 @@ impl Registration<'_> {
                     return Err(LinkError::Unexpected("a second task list"));
                 }
             };
+            // The writer times out if the agent is not reading.
+            while orders.len() >= self.shared.options.orders {
+                rt::sleep(QUEUE_FULL_DELAY).await;
+            }
             self.emit(event).await?;
             // Another message may always be ready, so yield to let the writer run.
             future::yield_now().await;
@@ -507,7 +516,7 @@ impl Registration<'_> {
     async fn write_loop(
         &self,
         mut writer: FrameWriter,
-        orders: Receiver<Vec<SchedulerMessage>>,
+        orders: &Receiver<Vec<SchedulerMessage>>,
     ) -> Result<(), LinkError> {
         let timeout = self.shared.options.agent_timeout;
         let heartbeat = (timeout / 4).min(HEARTBEAT_MAX);

@@ -7,8 +7,9 @@
 //! - `routes` holds the route table and completes it for each agent.
 //! - `calls` relays task calls to agents over a second connection; `pending_calls` tracks them.
 //!
-//! An agent that cannot keep up with its orders is disconnected, so that no order is skipped on a live connection. The
-//! scheduler reconciles when it reconnects.
+//! No order is skipped on a live connection. Backpressure bounds an agent's queue: the engine limits the launches in
+//! flight, and reports, which cause acknowledgments, are not read while the queue is long. An agent that stops reading
+//! is disconnected, and the scheduler reconciles when it reconnects.
 
 mod calls;
 mod cluster;
@@ -47,8 +48,7 @@ pub struct EmbeddedOptions {
     pub timeout: Duration,
     /// Capacity of the scheduler's event queue. Agents wait when it is full.
     pub events: usize,
-    /// Capacity of an agent's order queue. The connection is dropped when it is full. Placement has no rate limit, so
-    /// this must exceed the number of tasks that fit on one host.
+    /// Length of an agent's order queue at which its reports wait.
     pub orders: usize,
     /// The policy that agents apply to their observers.
     pub read_policy: ReadPolicy,
@@ -60,7 +60,7 @@ impl Default for EmbeddedOptions {
             agent_timeout: Duration::from_secs(10),
             timeout: Duration::from_secs(10),
             events: 1_024,
-            orders: 65_536,
+            orders: 1_024,
             read_policy: ReadPolicy::default(),
         }
     }
@@ -150,7 +150,7 @@ impl Driver for EmbeddedDriver {
     fn lead(&self, term: u64) {
         // ORDER: agents check a leader's cluster ID, which a new log has only from this point.
         self.shared.registry.refresh_cluster();
-        self.shared.registry.lead(term, self.shared.options.orders);
+        self.shared.registry.lead(term);
     }
 
     fn set_leader(&self, leader: Option<String>) {

@@ -24,8 +24,6 @@ pub(super) struct Term {
     sequence: u64,
     /// The term number from the log, which agents compare.
     pub(super) number: u64,
-    /// Capacity of each agent's order queue.
-    pub(super) orders: usize,
     /// Closed when the term ends.
     over: Receiver<()>,
 }
@@ -59,7 +57,7 @@ impl Link {
         if let Some(flag) = &self.needs_routes
             && !flag.swap(true, Ordering::SeqCst)
         {
-            // Only wakes the writer, which a full queue does too.
+            // Only wakes the writer.
             self.outbox.try_send(Vec::new()).unwrap_or_default();
         }
     }
@@ -243,7 +241,7 @@ impl Registry {
         state.agents.values().filter(|a| a.link.is_some()).count()
     }
 
-    pub(super) fn lead(&self, number: u64, orders: usize) {
+    pub(super) fn lead(&self, number: u64) {
         let mut state = self.state.lock();
         self.end_term(&mut state);
         let (running, over) = async_channel::bounded(1);
@@ -251,7 +249,6 @@ impl Registry {
         let term = Term {
             sequence: state.terms,
             number,
-            orders: orders.max(1),
             over,
         };
         state.term = Some((term, running));
@@ -404,17 +401,17 @@ impl Registry {
     }
 
     pub(super) fn command(&self, command: DriverCommand) {
-        let mut state = self.state.lock();
+        let state = self.state.lock();
         let Some(term) = state.term.as_ref().map(|(term, _)| term.number) else {
             log::debug!("dropped an order: this scheduler is not the leader");
             return;
         };
         let (agent, orders) = orders(command);
-        let Some(entry) = state.agents.get_mut(&agent) else {
+        let Some(entry) = state.agents.get(&agent) else {
             log::debug!("dropped an order: agent {agent} is unknown");
             return;
         };
-        let Some(link) = entry.link.clone() else {
+        let Some(link) = &entry.link else {
             log::debug!("dropped an order: agent {agent} is not connected");
             return;
         };
@@ -428,20 +425,8 @@ impl Registry {
             }
             messages.push(SchedulerMessage::Order { term, order });
         }
-        if messages.is_empty() {
-            return;
-        }
-        match link.outbox.try_send(messages) {
-            Ok(()) => {}
-            Err(TrySendError::Closed(_)) => {
-                log::debug!("dropped an order: the connection to agent {agent} is closed");
-            }
-            Err(TrySendError::Full(_)) => {
-                log::warn!("the order queue of agent {agent} is full; dropping its connection");
-                entry.link = None;
-                link.outbox.close();
-                link.hangup.hang_up();
-            }
+        if !messages.is_empty() && link.outbox.try_send(messages).is_err() {
+            log::debug!("dropped an order: the connection to agent {agent} is closed");
         }
     }
 }

@@ -216,6 +216,9 @@ impl Engine {
         if self.leader.failing.is_closed(agent, &task.config, now) {
             return Err("the host is paused because it recently lost a task".to_owned());
         }
+        if self.leader.launches.busy.contains(agent) {
+            return Err("the host is still starting other tasks".to_owned());
+        }
         let group = self.leader.pending.group_of(task).unwrap_or_default();
         if self.leader.preemption.is_reserved_for_others(agent, group) {
             return Err("the host is reserved for a task that preempts others".to_owned());

@@ -2,6 +2,7 @@
 
 mod admin;
 mod affinity;
+mod bounds;
 mod changes;
 mod clocks;
 mod conservation;

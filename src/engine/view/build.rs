@@ -124,6 +124,10 @@ impl Engine {
             let host = &agent_host.host;
             format!("Host {host} is paused: it lost the last task started on it")
         });
+        let busy = self.leader.launches.busy.iter().take(LISTED_MAX);
+        let hosts = busy.filter_map(|agent| self.leader.hosts.get(agent));
+        let starting = hosts.map(|it| format!("Host {} is still starting other tasks", it.host));
+        let paused = paused.chain(starting);
         let blocked = self.leader.strays.blocked(&group.config.job);
         let hosts = blocked.filter_map(|agent| self.leader.hosts.get(agent));
         let hosts = hosts

@@ -116,6 +116,7 @@ pub(crate) fn committed(report: &mut Report) {
     let dir = bench_dir("placement");
     let options = EngineOptions {
         max_tasks_per_attempt: PORTION,
+        max_launches_per_host: usize::MAX,
         ..EngineOptions::default()
     };
     let offers = (0..hosts).map(|n| cluster::offer(n, host())).collect();

@@ -187,7 +187,7 @@ fn agent_is_reported_down_unless_it_reconnects_in_time() {
 }
 
 #[test]
-fn agent_with_full_order_queue_is_disconnected() {
+fn burst_of_orders_is_delivered_on_one_connection() {
     rt::block_on(async {
         let side = side(EmbeddedOptions {
             orders: 8,
@@ -197,16 +197,14 @@ fn agent_with_full_order_queue_is_disconnected() {
         side.driver.lead(1);
         let _agent = agent(&Arc::default(), config(&[side.address], 1));
         let (offer, _) = side.up().await;
-        // Overflow the queue without giving the connection a chance to send.
+        // Exceed the limit without giving the connection a chance to send.
         for n in 0..2_000 {
             side.launch(&offer, offer.session, n);
         }
-        let tasks = loop {
-            if let DriverEvent::AgentUp { tasks, .. } = side.event().await {
-                break tasks;
-            }
-        };
-        assert!(tasks.len() < 2_000, "dropped orders must not be delivered");
+        let mut started = BTreeSet::new();
+        while started.len() < 2_000 {
+            started.insert(side.status().await.task);
+        }
     });
 }
 
