@@ -280,14 +280,7 @@ impl Engine {
                 self.limits_for_unpinned(config),
             ),
         };
-        // A host that is only busy starting other tasks will take these soon.
-        let busy = self.leader.launches.busy.iter();
-        let busy = busy.filter(|it| only.as_ref().is_none_or(|only| only.contains(*it)));
-        if busy.filter_map(|it| self.leader.hosts.get(it)).any(|it| {
-            let left = self.leader.revocable.left(&self.head, it, &options);
-            let free = || left.seen_by(is_revocable(config, &options), options.revocable);
-            it.connected && evaluate(&demand, &it.candidate(), limits.as_ref(), free).is_none()
-        }) {
+        if self.fits_busy_host(&demand, only.as_ref(), limits.as_ref()) {
             return 0;
         }
         let preemptor = Preemptor {
@@ -306,8 +299,7 @@ impl Engine {
             let Some(task) = waiting.get(found.len()) else {
                 break;
             };
-            let agent_host = self.leader.hosts.get(agent);
-            let agent_host = agent_host.filter(|agent_host| {
+            let agent_host = self.leader.hosts.get(agent).filter(|agent_host| {
                 agent_host.connected
                     && !self.leader.preemption.reservations.contains_key(agent)
                     && !self.leader.affinity.is_reserved(agent)
@@ -335,12 +327,28 @@ impl Engine {
         }
         count_search(&mut step, config, found.len(), waiting.len());
         let done = step.done();
-        let count = found.len();
-        for agent in found {
-            self.reserve(now, agent, id);
+        for agent in &found {
+            self.reserve(now, agent.clone(), id);
         }
         self.apply_step(now, done);
-        count
+        found.len()
+    }
+
+    /// Whether a host has room for the task, and is skipped only because it is still starting others.
+    fn fits_busy_host(
+        &self,
+        demand: &Demand<'_>,
+        only: Option<&BTreeSet<AgentId>>,
+        limits: Option<&Limits>,
+    ) -> bool {
+        let (leader, options) = (&self.leader, &self.context.options);
+        let busy = leader.launches.busy.iter();
+        let busy = busy.filter(|it| only.is_none_or(|only| only.contains(*it)));
+        busy.filter_map(|it| leader.hosts.get(it)).any(|it| {
+            let left = leader.revocable.left(&self.head, it, options);
+            let free = || left.seen_by(is_revocable(demand.config, options), options.revocable);
+            it.connected && evaluate(demand, &it.candidate(), limits, free).is_none()
+        })
     }
 
     fn reserve(&mut self, now: Now, agent: AgentId, group: u64) {

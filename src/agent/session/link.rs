@@ -24,8 +24,8 @@ use std::time::Duration;
 /// Capacity of the send queue. The channel preallocates its slots, so messages are boxed.
 const OUTBOX_CAPACITY: usize = 1_024;
 
-/// Number of orders that are read ahead of their execution. It covers the launches that a scheduler sends at a time, and
-/// the acknowledgments of their reports.
+/// Number of orders that are read ahead of their execution. It covers the launches that a scheduler sends at a time,
+/// and the acknowledgments of their reports.
 const ORDERS_CAPACITY: usize = 2_048;
 
 /// Number of bytes batched before a flush.
