@@ -205,7 +205,7 @@ impl<R: TaskRunner> Search<R> {
 
     fn handle_welcomed(&mut self, mut found: Box<LeaderConnection>) -> Option<Change> {
         let scheduler = found.scheduler.clone();
-        let membership = found.membership.take();
+        let membership = found.membership.clone();
         self.contacts.remove(&scheduler);
         let is_foreign = self.members.is_foreign(membership.as_ref());
         if let Some(it) = membership.as_ref().filter(|_| is_foreign) {
