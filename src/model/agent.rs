@@ -175,6 +175,8 @@ pub struct AgentProfile {
     pub link_port: Option<u16>,
     /// The cause and remedy for capabilities that its host lacks, by the discriminant of [`Capability`].
     pub obstacles: BTreeMap<u32, String>,
+    /// Whether its work directory was copied from another machine, which may still be running.
+    pub is_clone: bool,
 }
 
 impl AgentProfile {
@@ -192,5 +194,6 @@ tagged_enum! {
 tagged_struct! {
     AgentProfile {
         0 capabilities, 1 state, 2 revocable, 3 observer, 4 missing_users, 5 version, 6 link_port, 7 obstacles,
+        8 is_clone,
     }
 }

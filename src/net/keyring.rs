@@ -10,6 +10,7 @@ use super::keys::{self, KeyKind, SecretKey};
 use super::listener::Incoming;
 use super::{Protocol, machine, rt};
 use async_channel::Receiver;
+use aurora_base::missing::MissingOk;
 use aurora_base::sync::Mutex;
 use aurora_base::tagged::{Decoder, Encoder};
 use aurora_base::{tagged_enum, tagged_struct};
@@ -130,7 +131,12 @@ fn open_host_key(log: &Path, address: &str) -> Result<HostKey, Box<dyn Error>> {
     let file = keys::with_suffix(log, "host-key");
     let name = file.file_name().unwrap_or_default().to_string_lossy();
     let directory = file.parent().unwrap_or(&file);
-    machine::claim(directory, &format!("{name}.machine"), address, &[&name])?;
+    let disown = || fs::remove_file(&file).missing_ok().map(drop);
+    if let Some(facts) = machine::claim(directory, &format!("{name}.machine"), address, disown)? {
+        log::warn!(
+            "{name} was copied from another machine ({facts} changed); generating a new one"
+        );
+    }
     Ok(HostKey::open(&file)?)
 }
 

@@ -39,7 +39,13 @@ fn describe(directory: &Path, host: &str) -> io::Result<String> {
     ];
     let ids = HARDWARE_FILES.map(|file| read(file).trim_matches(['\0', '\n']).to_lowercase());
     lines.extend(ids.iter().map(|id| format!("{HARDWARE} {id}")));
-    let links = getifaddrs().into_iter().flatten();
+    // A clone has the same bridges and tunnels. A container has nothing else.
+    let is_card = |name: &str| Path::new(&format!("/sys/class/net/{name}/device")).exists();
+    let links = Vec::from_iter(getifaddrs().into_iter().flatten());
+    let has_card = links.iter().any(|it| is_card(&it.interface_name));
+    let links = links
+        .iter()
+        .filter(|it| !has_card || is_card(&it.interface_name));
     let links = links.filter_map(|it| it.address?.as_link_addr()?.addr());
     let links = links.filter(|address| *address != [0; 6]);
     lines.extend(links.map(|address| format!("MAC {}", hex::encode(address))));
@@ -54,29 +60,23 @@ fn differences(before: &str, now: &str) -> Option<String> {
     is_other.then(|| Vec::from_iter(before.into_keys()).join(", "))
 }
 
-/// Records this machine in the file `name`. If that file was written on another machine, first renames the files of the
-/// original's `identity` to `NAME.original`, and returns the facts that differ.
+/// Records this machine in the file `name`. If that file was written on another machine, first calls `disown` to drop
+/// the original's identity, and returns the facts that differ.
 ///
 /// # Errors
 ///
-/// A file cannot be renamed or written.
+/// `disown` fails, or the file cannot be written.
 pub fn claim(
     directory: &Path,
     name: &str,
     host: &str,
-    identity: &[&str],
+    disown: impl FnOnce() -> io::Result<()>,
 ) -> io::Result<Option<String>> {
     let now = describe(directory, host)?;
     let before = fs::read_to_string(directory.join(name)).unwrap_or_default();
     let differences = differences(&before, &now);
     if differences.is_some() {
-        for file in identity
-            .iter()
-            .map(|it| directory.join(it))
-            .filter(|it| it.exists())
-        {
-            fs::rename(&file, super::keys::with_suffix(&file, "original"))?;
-        }
+        disown()?;
     }
     if before != now {
         match durable::write(directory, name, now.as_bytes()) {

@@ -16,6 +16,8 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 const AGENT_ID: &str = "agent_id";
+/// In a clone, the ID of the agent that it was copied from.
+const ORIGINAL_ID: &str = "agent_id.original";
 const HOST_KEY: &str = "host.key";
 const FENCE: &str = "fence";
 const FENCE_BYTES_MAX: usize = 64;
@@ -36,12 +38,17 @@ pub(super) fn file_error(path: &Path) -> impl Fn(io::Error) -> HostError + '_ {
 /// Reads the agent's ID, generating it on first use and in a copy of the work directory on another machine.
 pub(super) fn open_agent_id(work_dir: &Path, host: &str) -> Result<AgentId, HostError> {
     let path = work_dir.join(AGENT_ID);
-    let claimed = machine::claim(work_dir, "machine", host, &[HOST_KEY, AGENT_ID]);
+    let disown = || {
+        fs::rename(&path, work_dir.join(ORIGINAL_ID))
+            .missing_ok()
+            .map(drop)
+    };
+    let claimed = machine::claim(work_dir, "machine", host, disown);
     if let Some(differences) = claimed.map_err(file_error(work_dir))? {
         log::warn!(
             "{} was copied from another machine ({differences} changed), so this agent is a new host without the \
-             original's tasks and data pins. If this machine replaces the original, stop the agent and rename \
-             {AGENT_ID}.original and {HOST_KEY}.original back",
+             original's tasks and data pins. If this machine replaces the original, move the pins to it with \
+             'aurora data move'",
             work_dir.display()
         );
     }
@@ -60,6 +67,11 @@ pub(super) fn open_agent_id(work_dir: &Path, host: &str) -> Result<AgentId, Host
     let bytes = format!("{id}\n").into_bytes();
     durable::write(work_dir, AGENT_ID, &bytes).map_err(file_error(&path))?;
     Ok(AgentId::new(&id))
+}
+
+/// Whether `work_dir` was copied from another machine.
+pub(crate) fn is_clone(work_dir: &Path) -> bool {
+    work_dir.join(ORIGINAL_ID).exists()
 }
 
 /// Reads the agent's own key, generating it on first use.

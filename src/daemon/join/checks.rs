@@ -117,7 +117,8 @@ fn log_action(
     } else if is_member {
         Err(format!(
             "this host is already a scheduler of cluster {}. Run this command on the new host; to change this \
-             host's role, remove it with 'aurora host remove' first",
+             host's role, remove it with 'aurora host remove' first. If this is a clone of a scheduler, stop its \
+             aurora-scheduler and move its log directory away",
             cluster.name
         ))
     } else if log.cluster == cluster.id {

@@ -34,6 +34,28 @@ pub(super) fn keys(local: &Installation, keys: &Keys, ctx: &mut Context<'_>) -> 
     install_key(&path, &keys.agent, None, ctx)
 }
 
+/// Deletes the cluster's replica key from a worker, whose removal would not replace it.
+pub(super) fn remove_replica_key(
+    local: &Installation,
+    fingerprint: &str,
+    ctx: &mut Context<'_>,
+) -> Result<(), String> {
+    let is_cluster_key = |path: &PathBuf| {
+        keys::load(path, KeyKind::Replica).is_ok_and(|it| it.fingerprint() == fingerprint)
+    };
+    if let Some(path) = local
+        .scheduler_key_file(KeyKind::Replica)
+        .filter(is_cluster_key)
+    {
+        fs::remove_file(&path).map_err(io_error("remove", &path))?;
+        ctx.warn(&format!(
+            "Deleted {}, which only schedulers may have. If it came with a disk image, run 'aurora host rotate-keys'.",
+            path.display()
+        ));
+    }
+    Ok(())
+}
+
 /// Writes a key. An existing file with different contents is renamed, never deleted.
 fn install_key(
     path: &Path,

@@ -161,6 +161,9 @@ fn configure(
     // A removed agent has to reconnect before it gets tasks.
     if !is_installed || cluster.has_removed_host {
         stop_and_reset(local, &cluster, is_same_cluster, ctx)?;
+        if !is_scheduler {
+            install::remove_replica_key(local, &cluster.replica_key_fingerprint, ctx)?;
+        }
         install::keys(local, &keys, ctx)?;
         install::settings(local, &membership, inherited.flags, urls)?;
     }

@@ -229,6 +229,11 @@ impl Server {
             invites_scheduler,
             flags: flags.cloned().collect(),
             has_removed_host: tables.removed_hosts().get(host).is_some(),
+            replica_key_fingerprint: self
+                .replica_key
+                .iter()
+                .map(SecretKey::fingerprint)
+                .collect(),
         }
     }
 

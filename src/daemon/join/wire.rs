@@ -84,6 +84,8 @@ pub(super) struct Cluster {
     pub flags: Vec<(String, String)>,
     /// Whether the host in the request was removed and has not been invited again.
     pub has_removed_host: bool,
+    /// Empty before release 0.6.0.
+    pub replica_key_fingerprint: String,
 }
 
 /// A replica of the cluster's log.
@@ -163,7 +165,7 @@ tagged_enum! {
 tagged_struct! {
     Cluster {
         0 name, 1 id, 2 version, 3 feature_level, 4 agent_key_fingerprint, 5 members, 6 agents, 7 invites_scheduler,
-        8 flags, 9 has_removed_host,
+        8 flags, 9 has_removed_host, 10 replica_key_fingerprint,
     }
     Member { 0 address, 1 replica, 2 is_leader, 3 is_voter, 4 is_connected, 5 learned, 6 is_witness, 7 obstacle, 8 ip }
     Agent { 0 id, 1 is_connected }

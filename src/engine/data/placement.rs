@@ -14,7 +14,8 @@ use aurora_storage::{DataPin, DataState, Tables};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Returns the connected agent of a pin: the original one, or else its successor with the same host name.
+/// Returns the connected agent of a pin: the original one, or else its successor with the same host name. A clone
+/// is no successor: it would start on a second copy.
 pub(crate) fn pinned_host<'m>(
     pin: &DataPin,
     tables: &Tables,
@@ -22,7 +23,7 @@ pub(crate) fn pinned_host<'m>(
 ) -> Option<&'m AgentHost> {
     let connected = |agent: &AgentId| hosts.get(agent).filter(|it| it.connected);
     let successor = || connected(&tables.host(&pin.host)?.agent).filter(|it| *it.host == pin.host);
-    connected(&pin.agent).or_else(successor)
+    connected(&pin.agent).or_else(|| successor().filter(|it| !it.profile.is_clone))
 }
 
 /// Pins the instance of a task that is being assigned, and records the directories that the task may create.
@@ -185,6 +186,15 @@ impl Engine {
         pin: &DataPin,
     ) -> Result<&AgentHost, String> {
         let Some(agent_host) = pinned_host(pin, &self.head, &self.leader.hosts) else {
+            let namesake = self.head.host(&pin.host).filter(|it| it.agent != pin.agent);
+            let namesake = namesake.and_then(|it| self.leader.hosts.get(&it.agent));
+            if namesake.is_some_and(|it| it.connected && it.profile.is_clone) {
+                return Err(format!(
+                    "only a clone of it is connected. If that replaces the original, stop the job and run 'aurora \
+                     data move {}/{} {}'",
+                    pin.job, pin.instance, pin.host
+                ));
+            }
             return Err(
                 "its agent is not connected. If the host is permanently gone, see 'aurora data move' and 'aurora data \
                  remove --forget'"
