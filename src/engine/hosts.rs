@@ -146,7 +146,6 @@ pub(crate) fn remove(step: &mut Step<'_>, removal: &HostRemoval) -> Result<Reply
 /// Accepts the agents of a removed host again. Does nothing for other hosts.
 pub(crate) fn readmit(step: &mut Step<'_>, host: &str) {
     if step.tables.removed_hosts().get(host).is_some() {
-        crate::keys::readmit(step, host);
         let host = host.to_owned();
         step.apply(Op::ReadmitHost { host });
     }

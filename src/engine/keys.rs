@@ -8,7 +8,7 @@ use crate::command::KeyCommand;
 use aurora_model::AgentId;
 use aurora_storage::keys::{HostKeyRecord, KeyOwner, KeyState, Rotation};
 use aurora_storage::secrets::StoredSecret;
-use aurora_storage::{Invitation, Op, Reply, ReplyCode, Tables};
+use aurora_storage::{Invitation, Op, RemovedHost, Reply, ReplyCode, Tables};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -51,14 +51,32 @@ pub(super) fn run(step: &mut Step<'_>, command: &KeyCommand) -> Result<(), Reply
     Ok(())
 }
 
-/// An agent keeps its first key. A member may have a new one, as it has authenticated with the replica key.
+/// An agent keeps its first key until it is removed. A member may have a new one, as it has authenticated with the
+/// replica key.
 fn record(step: &mut Step<'_>, new: &HostKeyRecord) {
-    let keys = step.tables.keys();
-    let state = keys.get(&new.owner).map_or(KeyState::Active, |it| it.state);
-    let state = match &new.owner {
-        KeyOwner::Agent(agent) if !keys.permits(agent, Some(&new.public)) => return,
-        KeyOwner::Member(_) if state == KeyState::Revoked => KeyState::Active,
-        _ => state,
+    let old = step.tables.keys().get(&new.owner).cloned();
+    let leaving = old.filter(|it| it.state == KeyState::Leaving);
+    let stays_out = match &new.owner {
+        KeyOwner::Member(_) => leaving.is_some(),
+        KeyOwner::Agent(agent) if !step.tables.keys().permits(agent, Some(&new.public)) => return,
+        KeyOwner::Agent(agent) if step.tables.removed_hosts().is_retired(agent) => true,
+        KeyOwner::Agent(agent) => match leaving {
+            // The agent has joined again, but its former keys still have to be revoked.
+            Some(old) if old.public != new.public => {
+                let owner = KeyOwner::Agent(AgentId::new(&format!("{agent}-{}", old.public)));
+                step.apply(Op::SetHostKey(Arc::new(HostKeyRecord {
+                    owner,
+                    ..HostKeyRecord::clone(&old)
+                })));
+                false
+            }
+            old => old.is_some(),
+        },
+    };
+    let state = if stays_out {
+        KeyState::Leaving
+    } else {
+        KeyState::Active
     };
     step.apply(Op::SetHostKey(Arc::new(HostKeyRecord {
         state,
@@ -129,17 +147,6 @@ pub(super) fn remove_host(step: &mut Step<'_>, host: &str, agents: &BTreeSet<Age
     });
 }
 
-/// Lets the agents of a host that joins again record new keys.
-pub(super) fn readmit(step: &mut Step<'_>, host: &str) {
-    let removed = step.tables.removed_hosts().get(host).cloned();
-    for agent in removed.iter().flat_map(|it| &it.agents) {
-        let owner = KeyOwner::Agent(agent.clone());
-        if step.tables.keys().get(&owner).is_some() {
-            step.apply(Op::RemoveHostKey(owner));
-        }
-    }
-}
-
 /// Returns the changes to a backup that keep the current keys, so that a restore undoes no revocation.
 pub(super) fn restore(backup: &Tables, head: &Tables) -> Vec<Op> {
     let rotation = head.keys().rotation().cloned();
@@ -152,6 +159,13 @@ pub(super) fn restore(backup: &Tables, head: &Tables) -> Vec<Op> {
             .filter(|_| rotation.is_some())
             .map(|it| Op::RemoveInvitation { id: it.id }),
     );
+    if rotation.is_some() {
+        let readmit = |it: &Arc<RemovedHost>| Op::ReadmitHost {
+            host: it.host.clone(),
+        };
+        ops.extend(backup.removed_hosts().all().map(readmit));
+        ops.extend(head.removed_hosts().all().cloned().map(Op::SetRemovedHost));
+    }
     ops.extend(rotation.map(Op::SetRotation));
     ops
 }

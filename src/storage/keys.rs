@@ -90,10 +90,13 @@ impl HostKeys {
         self.rotation.as_ref()
     }
 
-    /// Whether a peer that has proven this public key may act as `agent`. Anyone may until the agent has a record.
+    /// Whether a peer that has proven this public key may act as `agent`. Anyone may while the agent has no active
+    /// record.
     pub fn permits(&self, agent: &AgentId, proven: Option<&str>) -> bool {
         let record = self.get(&KeyOwner::Agent(agent.clone()));
-        record.is_none_or(|it| it.public == proven.unwrap_or_default())
+        record.is_none_or(|it| {
+            it.state != KeyState::Active || it.public == proven.unwrap_or_default()
+        })
     }
 
     pub(crate) fn set(&mut self, record: &Arc<HostKeyRecord>) {
@@ -105,7 +108,9 @@ impl HostKeys {
     }
 
     pub(crate) fn remove(&mut self, owner: &KeyOwner) {
-        if let Some(old) = self.records.remove(owner) {
+        if let Some(old) = self.records.remove(owner)
+            && self.by_public.get(&old.public) == Some(owner)
+        {
             self.by_public.remove(&old.public);
         }
     }

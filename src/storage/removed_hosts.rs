@@ -34,6 +34,11 @@ impl RemovedHosts {
         self.hosts.get(host)
     }
 
+    /// Returns all records.
+    pub fn all(&self) -> impl Iterator<Item = &Arc<RemovedHost>> {
+        self.hosts.values()
+    }
+
     /// Whether the agent's host was removed.
     pub fn is_retired(&self, agent: &AgentId) -> bool {
         self.by_agent.contains_key(agent)

@@ -261,7 +261,10 @@ impl<R: TaskRunner> Dialer<R> {
     /// Stops the tasks of a removed host, which run elsewhere by now, and closes its exposed ports.
     async fn leave(&self) -> LinkError {
         if self.status.scheduler().is_none() {
-            self.status.routing.set_table(RouteTable::default());
+            self.status.routing.set_table(RouteTable {
+                routes: Vec::new(),
+                closes_task_ports: true,
+            });
             for report in self
                 .runner
                 .reports()
