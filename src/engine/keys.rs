@@ -34,6 +34,7 @@ pub(super) fn run(step: &mut Step<'_>, command: &KeyCommand) -> Result<(), Reply
             }
             revoke(step, revoked);
         }
+        KeyCommand::Reseal => reseal_batch(step),
         KeyCommand::ConfirmSaved(fingerprint) => {
             let last = step
                 .tables
@@ -107,11 +108,20 @@ fn revoke(step: &mut Step<'_>, owners: &[KeyOwner]) {
     }
     // A claimed token would yield the new keys, and its host may have been renamed since.
     remove_invitations(step, |it| it.claim.is_some());
-    let secrets = step.tables.secrets().clone();
+    reseal_batch(step);
+}
+
+/// Moves as many secrets to the key of the last rotation as fit in one entry.
+fn reseal_batch(step: &mut Step<'_>) {
+    let (secrets, mut bytes) = (step.tables.secrets().clone(), 0);
     for secret in secrets.all().chain(secrets.superseded()) {
         let resealed = reseal(step, secret);
         if resealed != *secret {
+            bytes += resealed.sealed.len();
             step.apply(Op::SetSecret(resealed));
+        }
+        if bytes > crate::FULL_BATCH {
+            return;
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Records the keys of hosts, rotates the keys that they share, and follows the rotations in the log.
 //!
-//! One log entry holds a rotation, the secrets under the new key, and that key for each remaining member. Nobody uses a
-//! new key before that entry is committed. Agents, and members that missed the entry, [renew](aurora_net::keyring)
+//! One log entry holds a rotation, the first secrets under the new key, and that key for each remaining member. Nobody
+//! uses a new key before that entry is committed. Agents, and members that missed the entry, [renew](aurora_net::keyring)
 //! their keys when the old ones are rejected.
 
 use crate::Handle;
@@ -247,6 +247,8 @@ pub struct KeyKeeper {
     log: LogHandle,
     /// The host names and public keys of agents that have connected, until they are recorded.
     presented: Mutex<BTreeMap<AgentId, (String, String)>>,
+    /// The last rotation of this term whose key all secrets are known to use.
+    resealed: Mutex<Option<Arc<Rotation>>>,
     change: Notify,
     turn: smol::lock::Mutex<()>,
 }
@@ -254,12 +256,13 @@ pub struct KeyKeeper {
 impl KeyKeeper {
     /// Creates the keeper, which does nothing until it [runs](Self::run).
     pub fn new(keys: Arc<Keys>, scheduler: Handle, log: LogHandle) -> Self {
-        let (presented, change, turn) = Default::default();
+        let (presented, resealed, change, turn) = Default::default();
         Self {
             keys,
             scheduler,
             log,
             presented,
+            resealed,
             change,
             turn,
         }
@@ -289,6 +292,7 @@ impl KeyKeeper {
             rt::sleep(INTERVAL).await;
             if !self.scheduler.is_ready() {
                 self.presented.lock().clear();
+                self.resealed.lock().take();
             } else if self.log.feature_level() >= HostKeyRecord::LEVEL
                 && let Err(error) = self.settle(false, None).await
             {
@@ -369,6 +373,30 @@ impl KeyKeeper {
             self.submit(request, command.ok_or("cannot encrypt the new keys")?)
                 .await?;
         }
+        self.reseal().await?;
         Ok(found)
+    }
+
+    /// Finishes the encryption of secrets that this or an earlier leader has begun.
+    async fn reseal(&self) -> Result<(), String> {
+        loop {
+            let tables = self.scheduler.tables();
+            let rotation = tables.keys().rotation();
+            let Some(rotation) = rotation.filter(|_| self.resealed.lock().as_ref() != rotation)
+            else {
+                return Ok(());
+            };
+            let mut secrets = tables.secrets().all().chain(tables.secrets().superseded());
+            let is_done = !secrets.any(|old| {
+                let new = self.keys.cipher.reseal(old, &rotation.replica_key);
+                new.is_some_and(|new| new != **old)
+            });
+            drop(secrets);
+            if is_done {
+                *self.resealed.lock() = Some(Arc::clone(rotation));
+            } else {
+                self.submit(None, KeyCommand::Reseal).await?;
+            }
+        }
     }
 }

@@ -126,6 +126,8 @@ pub enum KeyCommand {
         /// The leaving daemons that do not get the new keys.
         revoked: Vec<KeyOwner>,
     },
+    /// Encrypts more of the secrets that did not fit in the entry of a rotation.
+    Reseal,
     /// Records that an operator has a copy of the replica key with this fingerprint.
     ConfirmSaved(String),
 }

@@ -48,8 +48,9 @@ impl SecretCipher {
     /// Adds a derived key. Only one with a `name` can be the target of [`reseal`](Self::reseal).
     pub fn add(&self, bytes: [u8; 32], name: Option<String>) {
         let mut entries = self.0.lock();
-        if !entries.iter().any(|it| it.bytes == bytes) {
-            entries.push(Entry { bytes, name });
+        match entries.iter_mut().find(|it| it.bytes == bytes) {
+            Some(entry) => entry.name = name.or(entry.name.take()),
+            None => entries.push(Entry { bytes, name }),
         }
     }
 
