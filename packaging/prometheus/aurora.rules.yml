@@ -41,6 +41,21 @@ groups:
         annotations:
           summary: "Job {{ $labels.subject }} runs fewer instances than desired"
           description: *doctor
+      - alert: AuroraDuplicateHost
+        expr: max without (instance) (aurora_problem{kind="duplicate_host"})
+        annotations:
+          summary: "Several hosts are named {{ $labels.subject }}"
+          description: *doctor
+      - alert: AuroraKeysNotRevoked
+        expr: max without (instance) (aurora_problem{kind="keys_not_revoked"})
+        annotations:
+          summary: "The removed host {{ $labels.subject }} still holds the cluster's keys"
+          description: *doctor
+      - alert: AuroraKeyNotSaved
+        expr: max without (instance) (aurora_problem{kind="key_not_saved"})
+        annotations:
+          summary: "No copy of the rotated replica key was verified"
+          description: *doctor
       - alert: AuroraDataUnusable
         expr: max without (instance) (aurora_problem{kind="data_unusable"})
         annotations:

@@ -13,11 +13,9 @@ use async_channel::Receiver;
 use aurora_base::missing::MissingOk;
 use aurora_base::sync::Mutex;
 use aurora_base::tagged::{Decoder, Encoder};
-use aurora_base::{tagged_enum, tagged_struct};
+use aurora_base::{durable, tagged_enum, tagged_struct};
 use smol::net::TcpStream;
 use std::error::Error;
-use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -201,7 +199,16 @@ impl Keyring {
                     self.key_file.display()
                 ),
                 Err(error) => {
-                    log::error!("the replica key was rotated, but its file is outdated: {error}")
+                    // Operators need a file to keep for restores.
+                    let copy = self.ring_file.with_extension("replica.key");
+                    let saved = keys::replace(&copy, &newest);
+                    let saved = saved.map_or_else(
+                        |it| it.to_string(),
+                        |()| format!("{} has the new key", copy.display()),
+                    );
+                    log::error!(
+                        "the replica key was rotated, but its file is outdated: {error}; {saved}"
+                    );
                 }
             }
             self.key.rotate(newest.bytes());
@@ -211,19 +218,13 @@ impl Keyring {
     }
 
     fn store(&self, ring: &Ring) -> io::Result<()> {
-        let (draft, mut options) = (
-            keys::with_suffix(&self.ring_file, "new"),
-            fs::File::options(),
-        );
-        let mut file = options
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(0o600)
-            .open(&draft)?;
-        file.write_all(&Encoder::message(Vec::new()).finish(ring))?;
-        file.sync_all()?;
-        fs::rename(draft, &self.ring_file)
+        let name = self
+            .ring_file
+            .file_name()
+            .unwrap_or_default()
+            .to_string_lossy();
+        let directory = self.ring_file.parent().unwrap_or(&self.ring_file);
+        durable::write(directory, &name, &Encoder::message(Vec::new()).finish(ring))
     }
 
     /// Asks a replica that has rejected this one's key for its successor.

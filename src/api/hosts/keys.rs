@@ -5,7 +5,7 @@ use crate::respond::{self, Handled, Rejection};
 use crate::{Api, Origin};
 use aurora_engine::command::{AdminCommand, Command, KeyCommand};
 use aurora_scheduler::keys::KeyKeeper;
-use aurora_storage::keys::HostKeyRecord;
+use aurora_storage::keys::{HostKeyRecord, KeyOwner, KeyState};
 use aurora_thrift::api::{ResponseCode, VerifyKey};
 use std::sync::Arc;
 
@@ -35,13 +35,60 @@ impl Api {
             .ok_or_else(|| crate::secrets::NO_KEY.to_owned())
     }
 
-    fn save_note(&self) -> Option<String> {
-        let since = self.scheduler.tables().keys().rotation()?.unsaved_since;
-        since.map(|_| {
-            format!(
+    /// Describes what a rotation asks of the operator.
+    fn rotation_notes(&self, done: &str) -> Vec<String> {
+        let (tables, members) = (self.scheduler.tables(), self.log_members());
+        let mut notes = vec![format!(
+            "{done} The other hosts have a new agent.key; a join that is in progress needs a new token."
+        )];
+        if tables
+            .keys()
+            .rotation()
+            .is_some_and(|it| it.unsaved_since.is_some())
+        {
+            notes.push(format!(
                 "Your copy of replica.key does not decrypt the secrets in new backups. {SAVE_KEY}"
-            )
-        })
+            ));
+        }
+        // A learner is listed only while it is connected.
+        for record in tables
+            .keys()
+            .all()
+            .filter(|it| it.state == KeyState::Active)
+        {
+            if let KeyOwner::Member(address) = &record.owner
+                && members
+                    .iter()
+                    .all(|it| it.address.as_ref() != Some(address))
+            {
+                notes.push(format!(
+                    "The scheduler {address} is not a voter and not connected, but can get the new keys. If it is gone \
+                     for good, run 'aurora host remove {address}'."
+                ));
+            }
+        }
+        notes
+    }
+
+    /// Marks the key of a scheduler that is no longer listed as leaving. Returns whether `name` is the address of one.
+    pub(super) async fn leave_unlisted(
+        &self,
+        origin: Origin<'_>,
+        name: &str,
+    ) -> Result<bool, Rejection> {
+        let tables = self.scheduler.tables();
+        let Some(record) = tables.keys().get(&KeyOwner::Member(name.to_owned())) else {
+            return Ok(false);
+        };
+        let (address, host) = (name.to_owned(), record.host.clone());
+        let leave = AdminCommand::Keys(KeyCommand::Leave { address, host });
+        let origin = Origin {
+            request_id: None,
+            ..origin
+        };
+        self.submit(origin, Command::Admin(leave))
+            .await
+            .map(|_| true)
     }
 
     /// Revokes the keys of removed hosts, and describes the outcome.
@@ -59,11 +106,7 @@ impl Api {
         };
         Ok(match obstacle {
             Some(reason) => vec![format!("It still holds the cluster's keys. {reason}")],
-            None => Vec::from_iter(
-                ["Its keys are revoked.".to_owned()]
-                    .into_iter()
-                    .chain(self.save_note()),
-            ),
+            None => self.rotation_notes("Its keys are revoked."),
         })
     }
 
@@ -83,8 +126,9 @@ impl Api {
                 return Err(respond::invalid(locked_out(&found.keyless)));
             }
         }
-        let done = "The keys are rotated, and the secrets are encrypted again.".to_owned();
-        Ok(respond::with(ResponseCode::Ok, [done].into_iter().chain(self.save_note())).into())
+        let notes =
+            self.rotation_notes("The keys are rotated, and the secrets are encrypted again.");
+        Ok(respond::with(ResponseCode::Ok, notes).into())
     }
 
     pub(crate) async fn verify_key(&self, origin: Origin<'_>, args: VerifyKey) -> Handled {

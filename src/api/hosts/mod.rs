@@ -210,7 +210,10 @@ impl Api {
         let mut hosts = merge::merge(&tables, self.log_members());
         hosts.extend(key_holder(&tables, &name));
         let Some(host) = hosts.iter().find(|it| it.is_named(&name)) else {
-            removal_record(&tables, &name).ok_or_else(|| unknown_host(&tables, &hosts, &name))?;
+            if !self.leave_unlisted(origin, &name).await? {
+                removal_record(&tables, &name)
+                    .ok_or_else(|| unknown_host(&tables, &hosts, &name))?;
+            }
             let notes = [format!("{name} is removed.")]
                 .into_iter()
                 .chain(self.revoke_keys().await?);

@@ -72,7 +72,7 @@ pub(super) fn until_healthy(
             }
             Err(CallError::WrongToken(address)) => {
                 return Err(format!(
-                    "{address} rejected this host's agent key, as it does after 'aurora host remove'; join again \
+                    "{address} rejected this host's agent key, probably because the host was removed; join again \
                      with a new token"
                 ));
             }

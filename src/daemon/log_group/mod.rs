@@ -82,6 +82,8 @@ impl PeerDiscovery {
             key,
         );
         if let Some(peers) = stored {
+            // A rotation would outdate it, and the log's own handshake compares the keys.
+            entry.fingerprint = None;
             let keeper = self.register(&entry, Arc::default())?;
             return Ok(Group {
                 peers: peers.trim().to_owned(),
