@@ -46,6 +46,13 @@ pub enum DataOrder {
     Remove(DataKey),
     /// Describe the directories. Only for agents with [`DataIdentity`](aurora_model::Capability::DataIdentity).
     Survey,
+    /// Mark a copy as outdated. Has no reply, and is sent only in response to a survey.
+    Supersede {
+        /// The directory.
+        key: DataKey,
+        /// The generation that the survey found.
+        generation: u64,
+    },
 }
 
 /// The reply to a [`DataOrder`].
@@ -67,6 +74,6 @@ pub enum DataReport {
 tagged_struct!(DataKey { 0 job, 1 instance, 2 name });
 tagged_struct!(DataCopy { 0 key, 1 path, 2 size, 3 id, 4 generation });
 tagged_enum! {
-    DataOrder { 0 List, 1 Remove(key), 2 Survey }
+    DataOrder { 0 List, 1 Remove(key), 2 Survey, 3 Supersede { 0 key, 1 generation } }
     DataReport { 0 Found(keys), 1 Removed { 0 key, 1 error }, 2 Copies(copies) }
 }

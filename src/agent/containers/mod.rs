@@ -10,7 +10,7 @@
 //! [`exec`] starts additional commands in a Docker container.
 
 mod credentials;
-mod docker;
+pub(crate) mod docker;
 mod docker_disk;
 mod docker_user;
 mod engine;

@@ -91,6 +91,7 @@ impl LocalTask {
             if report.state.is_terminal() {
                 // No process of a task may survive its terminal report.
                 self.kill_cgroup(true).await;
+                super::data::close(self).await;
             }
             self.shared.publish(report).await;
         }

@@ -33,7 +33,8 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
             }
             if !copies.others.is_empty() {
                 let hosts = super::cluster::list(copies.others.iter().map(|(host, _)| *host));
-                let remedy = "Compare the copies with 'aurora data list', and delete the outdated ones on their hosts.";
+                let remedy = "'aurora data list' shows the generation of each copy. Unless the hosts share that storage, \
+                              delete the ones that you no longer need.";
                 findings.push(finding(
                     ProblemKind::DataCopies,
                     &format!("has another copy on {hosts}"),

@@ -60,6 +60,9 @@ fn table(cluster: &str, directories: &[DataStatus]) -> String {
         if let Some(error) = &it.removal_error {
             state.push_str(&format!(", removal failed: {error}"));
         }
+        if let Some(copy) = it.copy.as_ref().filter(|_| !it.other_copies.is_empty()) {
+            state.push_str(&format!(", generation {}", copy.generation));
+        }
         if let Some(fault) = &it.fault {
             state.push_str(&format!(", unusable: {fault}"));
         }

@@ -145,9 +145,12 @@ fn move_to(
             )));
         }
         *state = DataState::Exists;
-        if accept {
+        // Below that level, no copy is checked.
+        if accept && step.context.level >= DataClaim::LEVEL {
             // It gets a new identity, so that no other copy can pass for it.
+            let issued = pin.claims.get(name).map_or(0, |it| it.issued);
             let claim = DataClaim {
+                issued,
                 is_accepted: true,
                 ..DataClaim::default()
             };

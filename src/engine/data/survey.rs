@@ -1,11 +1,12 @@
 //! Tracks the copies of data directories that connected hosts have. Nothing is stored: agents report to each leader.
 
 use super::{placement::checks_identity, store};
+use crate::step::Step;
 use crate::timers::Timer;
 use crate::view::View;
 use crate::{Effect, Engine};
 use aurora_base::clock::{Instant, Now};
-use aurora_model::AgentId;
+use aurora_model::{AgentId, DataClaim};
 use aurora_protocol::data::{COPIES_PER_REPORT, DataCopy, DataKey, DataOrder};
 use aurora_protocol::driver::DriverCommand;
 use aurora_storage::{DataPin, DataPins, DataState};
@@ -17,6 +18,8 @@ use std::time::Duration;
 const INTERVAL: Duration = Duration::from_secs(60);
 /// Delay of a survey after a change, so that one survey covers many.
 const DELAY: Duration = Duration::from_millis(200);
+/// A host has skipped a survey that it has not responded to in this time.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The last report of one host.
 #[derive(Debug)]
@@ -30,7 +33,7 @@ pub struct Survey {
 #[derive(Debug, Default)]
 pub(crate) struct Surveys {
     pub(crate) latest: OrdMap<AgentId, Arc<Survey>>,
-    requested: BTreeMap<AgentId, DataPins>,
+    requested: BTreeMap<AgentId, (Instant, DataPins)>,
     due: BTreeMap<AgentId, Instant>,
 }
 
@@ -131,10 +134,15 @@ impl Engine {
             return;
         }
         if !self.head.data().is_empty() {
-            surveys
+            if surveys
                 .requested
-                .entry(agent.clone())
-                .or_insert_with(|| self.head.data().clone());
+                .get(&agent)
+                .is_none_or(|(at, _)| now.mono.since(*at) > REPLY_TIMEOUT)
+            {
+                surveys
+                    .requested
+                    .insert(agent.clone(), (now.mono, self.head.data().clone()));
+            }
             let command = DriverCommand::Data {
                 agent: agent.clone(),
                 order: DataOrder::Survey,
@@ -144,7 +152,7 @@ impl Engine {
         self.schedule_survey(&agent, now.mono + INTERVAL);
     }
 
-    /// Records a survey. A copy that is ahead of its pin, as after a restore into a new log, outdates the pinned one.
+    /// Records a survey.
     pub(super) fn record_survey(
         &mut self,
         now: Now,
@@ -153,40 +161,63 @@ impl Engine {
         copies: Vec<DataCopy>,
     ) {
         self.run_step(now, |step| {
-            for DataCopy {
-                key,
-                id,
-                generation,
-                ..
-            } in &copies
-            {
-                let pin = step.tables.data().get(&key.job, key.instance);
-                let mut pin = pin.map(|it| DataPin::clone(it));
-                let claim = pin.as_mut().and_then(|it| it.claims.get_mut(&key.name));
-                if let Some(claim) =
-                    claim.filter(|it| *id != 0 && it.id == *id && it.issued < *generation)
-                {
-                    (claim.confirmed, claim.issued) = (*generation, *generation);
-                    pin.into_iter().for_each(|pin| {
-                        store(
-                            step,
-                            DataPin {
-                                opener: None,
-                                ..pin
-                            },
-                        )
-                    });
-                }
-            }
+            copies.iter().for_each(|it| follow_copy(step, agent, it))
         });
-        let surveys = &mut self.leader.surveys;
-        let pins = surveys
-            .requested
-            .remove(agent)
-            .unwrap_or_else(|| self.head.data().clone());
+        let requested = self.leader.surveys.requested.remove(agent);
+        let pins = requested.map_or_else(|| self.head.data().clone(), |(_, pins)| pins);
+        for DataCopy {
+            key,
+            id,
+            generation,
+            ..
+        } in &copies
+        {
+            let pin = pins
+                .get(&key.job, key.instance)
+                .filter(|it| it.agent != *agent && it.host != host);
+            let claim = pin.and_then(|it| it.claims.get(&key.name));
+            if claim.is_some_and(|it| it.mismatch(Some((*id, *generation))).is_some()) {
+                let order = DataOrder::Supersede {
+                    key: key.clone(),
+                    generation: *generation,
+                };
+                self.effects.push_back(Effect::Driver(DriverCommand::Data {
+                    agent: agent.clone(),
+                    order,
+                }));
+            }
+        }
         let copies = copies.into_iter().map(|it| (it.key.clone(), it)).collect();
-        surveys
-            .latest
-            .insert(agent.clone(), Arc::new(Survey { host, copies, pins }));
+        let survey = Arc::new(Survey { host, copies, pins });
+        self.leader.surveys.latest.insert(agent.clone(), survey);
     }
+}
+
+/// Raises a pin to the generation of a copy, on whichever host it is. A directory without an identity in its pin takes
+/// that of the pinned copy.
+fn follow_copy(step: &mut Step<'_>, agent: &AgentId, copy: &DataCopy) {
+    let DataKey {
+        job,
+        instance,
+        name,
+    } = &copy.key;
+    let pin = step.tables.data().get(job, *instance);
+    let Some(pin) = pin.filter(|_| copy.id != 0 && step.context.level >= DataClaim::LEVEL) else {
+        return;
+    };
+    let is_adoptable = pin.agent == *agent && pin.directories.get(name) == Some(&DataState::Exists);
+    let issued = match pin.claims.get(name) {
+        Some(claim) if claim.id == copy.id && claim.confirmed < copy.generation => claim.issued,
+        None if is_adoptable => 0,
+        _ => return,
+    };
+    let claim = DataClaim {
+        id: copy.id,
+        confirmed: copy.generation,
+        issued: issued.max(copy.generation),
+        is_accepted: false,
+    };
+    let mut pin = DataPin::clone(pin);
+    pin.claims.insert(name.clone(), claim);
+    store(step, pin);
 }

@@ -9,6 +9,7 @@
 //!
 //! Only the agent can write to the parents of a directory, so root may use their paths.
 
+mod copies;
 pub(super) mod id_ranges;
 mod sizes;
 mod stamp;
@@ -138,12 +139,31 @@ pub(super) async fn prepare(task: &LocalTask, order: &Order) -> Option<Prepared>
     Some(Prepared::Killed)
 }
 
+/// Outdates the copies that were made while a task ran. Must precede its terminal report, which an operator may be
+/// waiting for to make a current one.
+pub(super) async fn close(task: &LocalTask) {
+    if task.shared.with(&task.id, |entry| entry.report.has_data) == Some(true)
+        && let Ok(Some(order)) = task.directory.read_order()
+    {
+        let (shared, id) = (task.shared.clone(), task.id.clone());
+        let instance = store::instance_of(&shared.config.data_dir, &order);
+        let closed = rt::unblock(move || shared.data.advance(&instance, |last| *last == id));
+        drop(rt::timeout(ORDER_TIMEOUT, closed).await);
+    }
+}
+
 impl TaskHost {
     /// Lists or deletes data directories.
     pub async fn data(&self, order: DataOrder) -> Vec<DataReport> {
         match order {
             DataOrder::List => self.list_data().await,
             DataOrder::Survey => self.survey_data().await,
+            DataOrder::Supersede { key, generation } => {
+                let shared = self.shared.clone();
+                let marked = rt::unblock(move || shared.data.supersede(&key, generation));
+                drop(rt::timeout(ORDER_TIMEOUT, marked).await);
+                Vec::new()
+            }
             DataOrder::Remove(key) => {
                 let error = self.remove_data(key.clone()).await.err();
                 let error = error.map(|it| it.to_string().chars().take(ERROR_CHARS_MAX).collect());
@@ -153,19 +173,26 @@ impl TaskHost {
     }
 
     async fn survey_data(&self) -> Vec<DataReport> {
+        let Some(turn) = self.shared.data.surveying.try_lock_arc() else {
+            return Vec::new();
+        };
+        let shared = self.shared.clone();
+        let survey = rt::unblock(move || (shared.data.survey(&|it| is_alive(&shared, it)), turn).0);
+        let Ok(mut copies) = rt::timeout(ORDER_TIMEOUT, survey).await else {
+            return Vec::new();
+        };
+        let paths = Vec::from_iter(copies.iter().map(|it| it.path.clone().into()));
         let (shared, (done, measured)) = (self.shared.clone(), async_channel::bounded(1));
         let measure = rt::unblock(move || {
-            let paths = shared.data.survey().into_iter().map(|it| it.path.into());
-            shared.data.sizes.refresh(paths);
+            shared.data.sizes.refresh(paths.into_iter());
             done.try_send(()).is_ok()
         });
         rt::spawn("data-sizes", measure).detach();
-        if rt::timeout(SIZE_TIMEOUT, measured.recv()).await.is_err() {
-            log::debug!("the data directories are still being measured");
+        drop(rt::timeout(SIZE_TIMEOUT, measured.recv()).await);
+        for copy in &mut copies {
+            copy.size = self.shared.data.sizes.get(Path::new(&copy.path));
         }
-        let shared = self.shared.clone();
-        let copies = rt::timeout(ORDER_TIMEOUT, rt::unblock(move || shared.data.survey())).await;
-        copies.into_iter().map(DataReport::Copies).collect()
+        vec![DataReport::Copies(copies)]
     }
 
     async fn list_data(&self) -> Vec<DataReport> {

@@ -3,7 +3,6 @@
 //! They are an extended attribute of the directory, which follows snapshots and `cp -a` and adds no entry to it. A
 //! [`Record`] beside the directory covers file systems and copies without extended attributes.
 
-use aurora_model::DataClaim;
 use nix::unistd::Uid;
 use rustix::fs::{
     AtFlags, CWD, StatxAttributes, StatxFlags, XattrFlags, fsetxattr, lgetxattr, statx,
@@ -19,10 +18,13 @@ use std::path::Path;
 pub(super) const LOST_AND_FOUND: &str = "lost+found";
 
 /// The state of a directory when a task last opened it.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Record {
-    id: u64,
-    generation: u64,
+    pub(super) id: u64,
+    pub(super) generation: u64,
+    /// Whether the scheduler has reported that another host has the current copy.
+    #[serde(default)]
+    pub(super) is_superseded: bool,
     has_attribute: bool,
     was_mounted: bool,
     /// The inode of its parent. If that differs, this record was copied along with the directory.
@@ -62,12 +64,17 @@ pub(super) fn is_empty(path: &Path) -> bool {
 }
 
 impl Record {
+    /// Whether only the empty mount point of this directory is left.
+    pub(super) fn is_unmounted(&self, path: &Path) -> bool {
+        self.was_mounted && !is_mounted(path) && is_empty(path)
+    }
+
     /// Whether this describes a directory that lacks the attribute.
     fn applies_to(&self, path: &Path) -> bool {
         let is_mounted = is_mounted(path);
         let is_unmounted = self.was_mounted && !is_mounted;
         if self.parent != parent_inode(path) {
-            !(is_unmounted && is_empty(path))
+            !self.is_unmounted(path)
         } else if is_mounted && !self.was_mounted {
             // Its files were moved to a disk of their own.
             !is_empty(path)
@@ -87,21 +94,30 @@ pub(super) fn read(path: &Path, record: Option<&Record>) -> Option<(u64, u64)> {
     read_attribute(path).or_else(recorded)
 }
 
-/// Durably marks a directory with the issued generation. Returns the record to store beside it.
-pub(super) fn write(path: &Path, claim: &DataClaim) -> io::Result<Record> {
-    let directory = File::open(path)?;
-    // After a restore, the directory may be ahead of its pin.
-    let ahead = read_attribute(path).filter(|(id, _)| *id == claim.id);
-    let generation = ahead.map_or(claim.issued, |(_, it)| it.max(claim.issued));
-    let value = serde_json::to_vec(&(claim.id, generation))?;
-    let has_attribute = match fsetxattr(&directory, attribute(), &value, XattrFlags::empty()) {
-        Err(Errno::NOTSUP | Errno::PERM) if read_attribute(path).is_none() => false,
-        result => result.map(|()| true)?,
+/// Durably marks a directory. Returns the record to store beside it.
+pub(super) fn write(path: &Path, id: u64, generation: u64) -> io::Result<Record> {
+    let value = serde_json::to_vec(&(id, generation))?;
+    let written = File::open(path).and_then(|directory| {
+        fsetxattr(&directory, attribute(), &value, XattrFlags::empty())?;
+        directory.sync_all()
+    });
+    // NFS may deny root any access.
+    let is_denied = |error: &io::Error| {
+        let code = Errno::from_io_error(error);
+        matches!(
+            code,
+            Some(Errno::NOTSUP | Errno::PERM | Errno::ACCESS | Errno::ROFS)
+        )
     };
-    directory.sync_all()?;
+    let has_attribute = match (written, read_attribute(path)) {
+        (Ok(()), _) => true,
+        (Err(error), None) if is_denied(&error) => false,
+        (Err(error), _) => return Err(error),
+    };
     Ok(Record {
-        id: claim.id,
+        id,
         generation,
+        is_superseded: false,
         has_attribute,
         was_mounted: is_mounted(path),
         parent: parent_inode(path),

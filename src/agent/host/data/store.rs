@@ -1,4 +1,4 @@
-//! Creates, lists and deletes data directories. Every method blocks.
+//! Creates and deletes data directories. Every method blocks.
 
 use super::super::access_check;
 use super::users::{IsAlive, LastUser, USER_FILE};
@@ -10,14 +10,15 @@ use aurora_base::sync::Mutex;
 use aurora_executor::confined::{remove_tree, transfer_ownership};
 use aurora_executor::engine::EngineSpec;
 use aurora_executor::isolation::IdRange;
-use aurora_model::{DataDirectory, JobKey, is_identifier};
-use aurora_protocol::data::{COPIES_PER_REPORT, DataCopy, DataKey};
+use aurora_model::{DataDirectory, is_identifier};
+use aurora_protocol::data::DataKey;
 use aurora_protocol::order::{Identity, Order};
 use nix::unistd::Uid;
 use std::fs::{self, DirBuilder, File, Metadata, Permissions};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use thiserror::Error;
 
 /// A directory that is being created.
@@ -36,7 +37,7 @@ pub(super) enum OpenError {
     #[error("The data directory is still in use by {0}.")]
     InUse(String),
     #[error(
-        "Data '{name}' is missing on host {host}: {path} does not exist. Mount or restore it, or stop the job and \
+        "Data '{name}' is missing on host {host}: {path} does not exist or is not mounted. Mount or restore it, or stop the job and \
          run 'aurora data remove' to start with an empty directory."
     )]
     Missing {
@@ -55,6 +56,11 @@ pub(super) enum OpenError {
         instance: String,
         reason: String,
     },
+    #[error(
+        "Data '{name}' would start from an outdated copy, which a move left on this host. Delete {path} to start \
+         with an empty directory."
+    )]
+    Superseded { name: String, path: PathBuf },
     #[error("Cannot use data directory {path}: {reason}")]
     Unusable { path: PathBuf, reason: String },
 }
@@ -76,13 +82,13 @@ pub(super) fn escape(identifier: &str) -> String {
     rest.map_or_else(|| identifier.to_owned(), |rest| format!("+{rest}"))
 }
 
-fn unescape(path: &Path) -> Option<String> {
+pub(super) fn unescape(path: &Path) -> Option<String> {
     let name = path.file_name()?.to_str()?;
     let identifier = name.replacen('+', ".", 1);
     (is_identifier(&identifier) && escape(&identifier) == name).then_some(identifier)
 }
 
-fn instance_path(root: &Path, job: [&str; 3], instance: u32) -> PathBuf {
+pub(super) fn instance_path(root: &Path, job: [&str; 3], instance: u32) -> PathBuf {
     let mut path = root.to_owned();
     path.extend(job.map(escape));
     path.join(instance.to_string())
@@ -124,7 +130,25 @@ fn check_current(
         last.and_then(|it| it.records.get(&name)),
         order.data_claims.get(&name),
     );
-    let Some(reason) = claim.and_then(|it| it.mismatch(stamp::read(&path, record))) else {
+    let Some(mut claim) = claim.copied() else {
+        return Ok(());
+    };
+    if let Some(record) = record {
+        if record.is_superseded && claim.confirmed == 0 && !claim.is_accepted {
+            return Err(OpenError::Superseded { name, path });
+        }
+        // The scheduler learns of a generation only with the next survey.
+        if record.id == claim.id {
+            claim.confirmed = claim.confirmed.max(record.generation);
+        }
+    }
+    // Accepting one directory must not let its sibling start empty.
+    let is_unmounted =
+        order.existing_data.contains(&name) && record.is_some_and(|it| it.is_unmounted(&path));
+    if is_unmounted {
+        return Err(OpenError::Missing { name, host, path });
+    }
+    let Some(reason) = claim.mismatch(stamp::read(&path, record)) else {
         return Ok(());
     };
     let job = directory.of.as_ref().unwrap_or(&order.job);
@@ -161,7 +185,7 @@ fn metadata(path: &Path) -> Result<Option<Metadata>, OpenError> {
     path.symlink_metadata().missing_ok().map_err(failed(path))
 }
 
-fn subdirectories(path: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+pub(super) fn subdirectories(path: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     let entries = fs::read_dir(path).into_iter().flatten().flatten();
     let entries = entries.filter(|entry| entry.file_type().is_ok_and(|it| it.is_dir()));
     entries.map(|entry| entry.path())
@@ -240,10 +264,12 @@ fn check_owner(path: &Path, found: &Metadata, user: &Identity) -> Result<(), Ope
 /// The data directories of this host.
 #[derive(Debug)]
 pub(in crate::host) struct DataStore {
-    root: PathBuf,
+    pub(super) root: PathBuf,
     /// Makes the check for another user atomic with the change that follows.
     lock: Mutex<()>,
     pub(super) sizes: super::sizes::Sizes,
+    /// Held during a survey, which a dead mount can block forever.
+    pub(super) surveying: Arc<smol::lock::Mutex<()>>,
 }
 
 impl DataStore {
@@ -254,6 +280,7 @@ impl DataStore {
             root,
             lock,
             sizes: Default::default(),
+            surveying: Arc::default(),
         }
     }
 
@@ -332,7 +359,12 @@ impl DataStore {
         user.records = last.map(|it| it.records).unwrap_or_default();
         for (name, path) in order.runtime.own_data().zip(&paths) {
             if let Some(claim) = order.data_claims.get(name) {
-                let record = stamp::write(path, claim).map_err(failed(path))?;
+                let found =
+                    stamp::read(path, user.records.get(name)).filter(|(id, _)| *id == claim.id);
+                let generation = found
+                    .map_or(0, |(_, it)| it.saturating_add(1))
+                    .max(claim.issued);
+                let record = stamp::write(path, claim.id, generation).map_err(failed(path))?;
                 user.records.insert(name.clone(), record);
             }
         }
@@ -361,7 +393,7 @@ impl DataStore {
     }
 
     /// Rejects parents in which another user could replace a directory with a symlink.
-    fn check_parents(&self, instance: &Path) -> Result<(), OpenError> {
+    pub(super) fn check_parents(&self, instance: &Path) -> Result<(), OpenError> {
         if !Uid::effective().is_root() {
             return Ok(());
         }
@@ -434,66 +466,7 @@ impl DataStore {
         }
     }
 
-    /// The directories that the last task of each instance declared. Others, such as an operator's copies, must not
-    /// become removable.
-    pub(super) fn list(&self) -> Vec<DataKey> {
-        let declared = self
-            .copies()
-            .into_iter()
-            .filter(|(_, is_declared)| *is_declared);
-        declared.map(|(copy, _)| copy.key).collect()
-    }
-
-    /// Describes the directories that tasks have used.
-    pub(super) fn survey(&self) -> Vec<DataCopy> {
-        self.copies()
-            .into_iter()
-            .take(COPIES_PER_REPORT)
-            .map(|(copy, _)| copy)
-            .collect()
-    }
-
-    /// Returns the directories that tasks have used, and whether the last task of their instance declared them.
-    fn copies(&self) -> Vec<(DataCopy, bool)> {
-        let key = |path: PathBuf| {
-            let mut parts = path.ancestors().map(unescape);
-            let [name, instance, job, environment, role] = [(); 5].map(|()| parts.next()?);
-            Some(DataKey {
-                job: JobKey::new(&role?, &environment?, &job?).ok()?,
-                instance: instance?.parse().ok()?,
-                name: name?,
-            })
-        };
-        let mut found = Vec::new();
-        for instance in self.instances() {
-            let Ok(Some(last)) = LastUser::read(&instance) else {
-                continue;
-            };
-            for (key, path) in
-                subdirectories(&instance).filter_map(|it| Some((key(it.clone())?, it)))
-            {
-                let (is_declared, record) =
-                    (last.names.contains(&key.name), last.records.get(&key.name));
-                if is_declared || record.is_some() {
-                    let (id, generation) = stamp::read(&path, record).unwrap_or_default();
-                    let (size, path) = (self.sizes.get(&path), path.display().to_string());
-                    found.push((
-                        DataCopy {
-                            key,
-                            path,
-                            size,
-                            id,
-                            generation,
-                        },
-                        is_declared,
-                    ));
-                }
-            }
-        }
-        found
-    }
-
-    fn instances(&self) -> Vec<PathBuf> {
+    pub(super) fn instances(&self) -> Vec<PathBuf> {
         let descend =
             |level: Vec<PathBuf>, _| level.iter().flat_map(|it| subdirectories(it)).collect();
         (0..DEPTH).fold(vec![self.root.clone()], descend)

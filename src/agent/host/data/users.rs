@@ -26,7 +26,7 @@ pub(super) const USER_FILE: &str = ".user";
 pub(super) type IsAlive<'a> = &'a dyn Fn(&TaskId) -> bool;
 
 /// The last task that opened the directories of an instance.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct LastUser {
     pub(super) task: String,
     /// The working directory of its executor, and the parent of its sandbox.
