@@ -38,7 +38,7 @@ pub(super) const EXECUTOR: &str = "aurora-executor";
 const LOADER: &str = "ld.so";
 const LIBRARY_OPTION: &str = "--library-path";
 /// Prefix of the random path of the executor's private mount.
-const PRIVATE_PREFIX: &str = "/.aurora-";
+pub(crate) const PRIVATE_PREFIX: &str = "/.aurora-";
 /// Exists if SELinux is enabled.
 const SELINUX: &str = "/sys/fs/selinux/enforce";
 /// Minimum memory limit that an engine accepts.

@@ -89,7 +89,7 @@ pub(crate) fn claims(tables: &Tables, task: &ScheduledTask) -> BTreeMap<String, 
 }
 
 /// Checks that every directory that a task shares exists, and is on the host that the task is pinned to.
-fn check_shared(tables: &Tables, task: &ScheduledTask) -> Result<(), String> {
+pub(crate) fn check_shared(tables: &Tables, task: &ScheduledTask) -> Result<(), String> {
     for (owner, name) in task.config.runtime.shared_data() {
         let exists = |pin: &&Arc<DataPin>| {
             matches!(

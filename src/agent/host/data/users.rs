@@ -6,7 +6,8 @@
 
 use super::super::directory::TaskDirectory;
 use super::stamp::Record;
-use super::store::{OpenError, failed};
+use super::store::{OpenError, failed, subdirectories};
+use crate::containers::docker::PRIVATE_PREFIX;
 use aurora_base::durable;
 use aurora_base::missing::MissingOk;
 use aurora_executor::os::proc;
@@ -81,11 +82,23 @@ impl LastUser {
             return Ok(());
         }
         let all = proc::all().map_err(failed(Path::new("/proc")))?;
-        let cwd = |pid: i32| fs::read_link(format!("/proc/{pid}/cwd")).ok();
+        // In a container, the task directory has another path.
+        let inode = |path: &Path| path.metadata().ok().map(|it| (it.dev(), it.ino()));
+        let others = tasks.into_iter().flat_map(subdirectories);
+        let others = others.filter(|it| last.is_none_or(|last| last.task_dir != *it));
+        let others: BTreeMap<_, _> = others.filter_map(|it| Some((inode(&it)?, it))).collect();
         let is_executor = |pid: &i32| {
-            let directory = cwd(*pid).filter(|it| tasks.is_some() && it.parent() == tasks);
-            let other = directory.filter(|it| last.is_none_or(|last| last.task_dir != *it));
-            other.is_some_and(|it| TaskDirectory::at(it).is_executor_alive().unwrap_or(false))
+            let link = PathBuf::from(format!("/proc/{pid}/cwd"));
+            // Other working directories may be on a dead mount.
+            let is_candidate = fs::read_link(&link).is_ok_and(|it| {
+                it.parent() == tasks || it.to_string_lossy().starts_with(PRIVATE_PREFIX)
+            });
+            let other = is_candidate.then(|| others.get(&inode(&link)?)).flatten();
+            other.is_some_and(|it| {
+                TaskDirectory::at(it.clone())
+                    .is_executor_alive()
+                    .unwrap_or(false)
+            })
         };
         let executors = all.iter().map(|it| it.pid).filter(is_executor).collect();
         let of_live_tasks = proc::with_descendants(&all, executors);

@@ -7,7 +7,7 @@ use crate::session::Session;
 use crate::verbs::current::current_version;
 use crate::verbs::data::{fetch, job_of};
 use aurora_model::JobKey;
-use aurora_thrift::api::{DataStatus, DataUsage, JobConfiguration, ListData};
+use aurora_thrift::api::{DataDirectory, DataStatus, DataUsage, JobConfiguration, ListData};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Adds the warnings to a plan. `leftovers` is `None` if applications are not recorded.
@@ -23,7 +23,7 @@ pub(super) fn plan(
         if !step.action.is_change() {
             continue;
         }
-        if declared(&step.job.config).is_empty() {
+        if directories_of(&step.job.config).next().is_none() {
             let warnings = detached(step);
             steps[at].replaces_data = !warnings.is_empty();
             steps[at].warnings.extend(warnings);
@@ -33,7 +33,7 @@ pub(super) fn plan(
         let listing = listings.entry(cluster.clone());
         // A user who may deploy may still lack the permission to list data.
         let listing = listing.or_insert_with(|| fetch(session, cluster, ListData::default()));
-        let warnings = match listing {
+        let (warnings, sharing) = match listing {
             Ok(directories) => {
                 let context = Context {
                     application,
@@ -43,11 +43,12 @@ pub(super) fn plan(
                 };
                 let empty = context.empty_directories(step);
                 // A renamed directory is already named as staying behind.
-                if empty.is_empty() {
+                let warnings = if empty.is_empty() {
                     detached(step)
                 } else {
                     empty
-                }
+                };
+                (warnings, context.missing_owners(step))
             }
             Err(error) => {
                 let hint = format!("its data was not checked: {}", error.message);
@@ -56,11 +57,23 @@ pub(super) fn plan(
             }
         };
         steps[at].replaces_data = !warnings.is_empty();
-        steps[at].warnings.extend(warnings);
+        steps[at]
+            .warnings
+            .extend(warnings.into_iter().chain(sharing));
     }
     for at in 0..steps.len() {
-        let warnings = same_names(&steps[at], steps);
-        steps[at].warnings.extend(warnings);
+        let listing = listings
+            .get(&steps[at].key.cluster)
+            .and_then(|it| it.as_ref().ok());
+        for (is_new, text) in same_names(&steps[at], steps, listing.map_or(&[], Vec::as_slice)) {
+            let step = &mut steps[at];
+            if is_new {
+                &mut step.warnings
+            } else {
+                &mut step.hints
+            }
+            .push(text);
+        }
     }
     let replaced = steps.iter().filter(|it| it.replaces_data);
     let replaced: Vec<_> = replaced
@@ -83,35 +96,61 @@ pub(super) fn plan(
     }
 }
 
-fn declared(job: &JobConfiguration) -> BTreeSet<&str> {
+fn directories_of(job: &JobConfiguration) -> impl Iterator<Item = &DataDirectory> {
     let runtime = job.task_config.iter().flat_map(|it| &it.runtime);
-    runtime
-        .flat_map(|it| &it.data)
-        .filter(|it| it.of.is_none())
-        .filter_map(|it| it.name.as_deref())
-        .collect()
+    runtime.flat_map(|it| &it.data)
 }
 
-/// Returns a warning for each new directory of a job whose name another job declares too.
-fn same_names(step: &Step, steps: &[Step]) -> Vec<String> {
+fn declared(job: &JobConfiguration) -> BTreeSet<&str> {
+    let own = directories_of(job).filter(|it| it.of.is_none());
+    own.filter_map(|it| it.name.as_deref()).collect()
+}
+
+/// Returns the jobs of the step's role and environment that have or declare the directory `name`, and their instances.
+fn owners(
+    step: &Step,
+    name: &str,
+    steps: &[Step],
+    directories: &[DataStatus],
+) -> BTreeMap<String, i32> {
+    let stored = directories
+        .iter()
+        .filter(|it| it.name.as_deref() == Some(name));
+    let stored = stored.filter_map(|it| Some((job_of(it)?, it.instance + 1)));
+    let planned = steps
+        .iter()
+        .filter(|it| it.key.cluster == step.key.cluster && declared(&it.job.config).contains(name));
+    let planned = planned.map(|it| (it.key.job.clone(), it.job.config.instance_count));
+    let (own, mut found) = (&step.key.job, BTreeMap::new());
+    for (job, count) in stored.chain(planned) {
+        if job != *own && (job.role(), job.environment()) == (own.role(), own.environment()) {
+            let known = found.entry(job.name().to_owned()).or_default();
+            *known = count.max(*known);
+        }
+    }
+    found
+}
+
+/// Describes each directory of a job whose name another job has too, and returns whether the directory is new.
+fn same_names(step: &Step, steps: &[Step], directories: &[DataStatus]) -> Vec<(bool, String)> {
     let before = declared_before(step);
-    let warning = |name: &str| {
-        let mut others = steps
-            .iter()
-            .filter(|it| it.key != step.key && it.scope() == step.scope());
-        let other = others
-            .find(|it| declared(&it.job.config).contains(name))?
-            .key
-            .job
-            .name();
-        Some(format!(
+    // A renamed job has its own warning.
+    let directories = if step.replaces_data { &[] } else { directories };
+    let describe = |name: &str| {
+        let other = owners(step, name, steps, directories).into_keys().next()?;
+        let is_planned = steps.iter().any(|it| it.key.job.name() == other);
+        let text = format!(
             "data '{name}' is not the directory of that name in {other}: each job has its own. To share one, declare \
              Data('{name}', of='OWNER') in the job that does not own it"
+        );
+        Some((
+            is_planned && step.action.is_change() && !before.contains(name),
+            text,
         ))
     };
-    let new = declared(&step.job.config).into_iter();
-    new.filter(|it| step.action.is_change() && !before.contains(it))
-        .filter_map(warning)
+    declared(&step.job.config)
+        .into_iter()
+        .filter_map(describe)
         .collect()
 }
 
@@ -148,6 +187,22 @@ struct Context<'a> {
 }
 
 impl Context<'_> {
+    /// Returns a warning for each shared directory that some instance would wait for.
+    fn missing_owners(&self, step: &Step) -> Vec<String> {
+        let warning = |it: &DataDirectory| {
+            let (name, owner) = it.name.as_ref().zip(it.of.as_ref())?;
+            let found = owners(step, name, self.steps, self.directories)
+                .remove(owner)
+                .unwrap_or_default();
+            (found < step.job.config.instance_count).then(|| {
+                format!("instance {found} cannot start until instance {found} of {owner} has created data '{name}'. Check the names in Data, and deploy {owner} first")
+            })
+        };
+        directories_of(&step.job.config)
+            .filter_map(warning)
+            .collect()
+    }
+
     /// Returns a warning for each directory of a job that would be created in place of an earlier one.
     fn empty_directories(&self, step: &Step) -> Vec<String> {
         let key = &step.key.job;
