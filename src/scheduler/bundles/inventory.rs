@@ -45,10 +45,9 @@ impl Bundles {
         needed_files(tables, |id| lost.contains(id))
     }
 
-    /// Records the result of a replica's sync, which is `None` if it failed.
+    /// Records the result of a replica's sync, which is `None` if it failed. The previous one then stands.
     pub(super) fn record_missing(&self, replica: ReplicaId, count: Option<u64>) {
         if let Some(counts) = &mut *self.0.missing_copies.lock() {
-            counts.remove(&replica);
             counts.extend(count.map(|count| (replica, count)));
         }
     }
