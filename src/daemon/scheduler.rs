@@ -244,11 +244,10 @@ async fn serve(
     // Orders issued before the loop exits must still reach the agents.
     let (last_orders, orders_end) = Shutdown::new();
     let (agents, key) = (peers.route(Protocol::Agent), plan.agents_key.0.clone());
-    let callers = peers.route(Protocol::Calls);
     let downloads = (peers.route(Protocol::AgentFiles), key.clone());
     let copies = peers.route(Protocol::ReplicaFiles);
     let joiners = peers.route(Protocol::Join);
-    let calls = TaskCalls::start(key.clone(), callers, shutdown.clone());
+    let calls = TaskCalls::start(key.clone(), peers.route(Protocol::Calls), shutdown.clone());
     let own = EmbeddedDriver::start(key, agents, plan.driver, orders_end);
     // With a Mesos master, our own agents see this scheduler as having no leader.
     let mesos = plan.mesos.clone();

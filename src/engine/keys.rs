@@ -1,7 +1,7 @@
 //! Records the keys of hosts, and applies rotations of the shared keys.
 //!
-//! A removal only marks the host's keys as leaving. The leader rotates whenever it finds such a mark, so a crash between
-//! the two cannot leave a removed host in.
+//! A removal only marks the host's keys as leaving. The leader rotates whenever it finds such a mark, so a crash
+//! between the two cannot leave a removed host in.
 
 use super::step::Step;
 use crate::command::KeyCommand;

@@ -1,8 +1,8 @@
 //! A replica's keys across rotations, and the protocol with which a host catches up on a rotation that it missed.
 //!
 //! A host that is rejected with its old key dials [`Protocol::Renew`]. Its *ticket*, which is derived from an earlier
-//! replica key and its own public key, authenticates the scheduler: no other worker knows it. The host key authenticates
-//! the host. A removed host has both, but is no longer listed.
+//! replica key and its own public key, authenticates the scheduler: no other worker knows it. The host key
+//! authenticates the host. A removed host has both, but is no longer listed.
 
 use super::frames::{self, ConnectionError};
 use super::host_key::HostKey;

@@ -1,7 +1,7 @@
 //! Detects that a daemon's files were copied to another machine.
 //!
-//! A clone has every file of its original, so only the facts around them differ. Another hardware ID is conclusive. Each
-//! of the other facts also changes on its own, with a rename, a new network card or a new disk, so it takes two.
+//! A clone has every file of its original, so only the facts around them differ. Another hardware ID is conclusive.
+//! Each of the other facts also changes on its own, with a rename, a new network card or a new disk, so it takes two.
 
 use aurora_base::durable;
 use nix::ifaddrs::getifaddrs;

@@ -180,8 +180,8 @@ pub async fn dial<S: AsyncRead + AsyncWrite + Unpin>(
 }
 
 /// Runs the acceptor's side, after the preamble has been read. Calls `on_authenticated` once the first message has been
-/// verified: it may be a replay, but was created with one of the keys. `is_host` comes from the preamble. Has no timeout
-/// of its own.
+/// verified: it may be a replay, but was created with one of the keys. `is_host` comes from the preamble. Has no
+/// timeout of its own.
 ///
 /// # Errors
 ///

@@ -23,7 +23,8 @@ pub enum Protocol {
     Forward,
     /// A joining host's connection to a scheduler. Uses a [token](crate::token), whose ID follows the preamble.
     Join,
-    /// A request for the keys that a rotation has replaced. Uses a [ticket](crate::keyring), whose ID follows the preamble.
+    /// A request for the keys that a rotation has replaced. Uses a [ticket](crate::keyring), whose ID follows the
+    /// preamble.
     Renew,
     /// A connection between replicas of the log. Uses the replica key.
     Replica,

@@ -1,8 +1,8 @@
 //! Records the keys of hosts, rotates the keys that they share, and follows the rotations in the log.
 //!
 //! One log entry holds a rotation, the first secrets under the new key, and that key for each remaining member. Nobody
-//! uses a new key before that entry is committed. Agents, and members that missed the entry, [renew](aurora_net::keyring)
-//! their keys when the old ones are rejected.
+//! uses a new key before that entry is committed. Agents, and members that missed the entry,
+//! [renew](aurora_net::keyring) their keys when the old ones are rejected.
 
 use crate::Handle;
 use aurora_base::clock;

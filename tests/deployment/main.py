@@ -15,6 +15,7 @@ import logout
 import network
 import operations
 import setup
+import shared_data
 import single
 import tutorial
 import upgrade
@@ -85,7 +86,13 @@ SCENARIOS = {
         upgrade_cluster.level_is_raised_after_a_second_upgrade,
         upgrade_cluster.downgrade_reports_flags_that_the_old_release_rejects,
     ],
-    "shop3": [*INSTALL, setup.enable_tls_and_authentication, *TUTORIAL, tutorial.web_host_is_drained],
+    "shop3": [
+        *INSTALL,
+        setup.enable_tls_and_authentication,
+        *TUTORIAL,
+        tutorial.web_host_is_drained,
+        shared_data.cron_job_backs_up_sqlite_during_a_deploy,
+    ],
     "shop1": [
         tutorial.install_one_host,
         tutorial.application_runs_under_quickstart,

@@ -211,7 +211,7 @@ fn next_task_waits_for_the_processes_of_a_reset_work_directory() {
 /// A job that copies the service's file, and keeps the directory open.
 const SHARING: &str = "
 reader = Process(name='main', cmdline='cd {{data[pg]}}; cp starts backup; exec sleep 1000')
-jobs = [jobs[0](name='backup', data=[Data('pg', of='db')], task=jobs[0].task()(processes=[reader]))]
+jobs += [jobs[0](name='backup', data=[Data('pg', of='db')], task=jobs[0].task()(processes=[reader]))]
 ";
 
 #[test]
@@ -221,26 +221,73 @@ fn job_that_shares_data_does_not_delay_its_owner() {
     cluster.run("job create KEY FILE");
     cluster.wait_for_starts("one", 1);
     let file = JOB.replace("ROLE", &role()) + SHARING;
-    fs::write(cluster.world.path("db.aurora"), file).unwrap();
+    fs::write(cluster.world.path("db.aurora"), &file).unwrap();
     cluster.run(&format!("job create local/{}/prod/backup FILE", role()));
     let backup = cluster.directory("one").join("backup");
     wait("the backup", || {
         fs::read(&backup).is_ok_and(|it| it == b"start\n")
     });
-    let first = job::tasks_with_retries(&cluster.world);
-    let first = first.iter().map(job::id_of).find(|it| it.contains("-db-"));
-    let lose = ForceTaskState {
-        task_id: first,
-        status: Some(S::Lost),
-    };
-    job::call(
-        &cluster.world,
-        &Request::ForceTaskState(Box::new(lose)),
-        None,
-    );
+    cluster.run("job killall KEY");
+    cluster.run("job create KEY FILE");
     cluster.wait_for_starts("one", 2);
     cluster.run("job killall KEY");
     cluster.fails("data remove db --yes", "prod/backup");
+    for (declared, expected) in [
+        (
+            ", of='bd'",
+            "cannot start until instance 0 of bd has created data 'pg'",
+        ),
+        ("", "is not the directory of that name in db"),
+    ] {
+        let alone = file
+            .replace(", of='db'", declared)
+            .replace("jobs +=", "jobs =");
+        fs::write(cluster.world.path("db.aurora"), alone).unwrap();
+        let plan = cluster.command("deploy --dry-run FILE").1;
+        assert!(plan.contains(expected), "{plan}");
+    }
+}
+
+#[test]
+fn copy_from_the_last_run_is_outdated_and_is_not_adopted_later() {
+    let cluster = Cluster::start("data-live-copy");
+    let _one = cluster.agent("one");
+    cluster.run("job create KEY FILE");
+    cluster.wait_for_starts("one", 1);
+    let (from, to) = (
+        cluster.world.path("one-data"),
+        cluster.world.path("two-data"),
+    );
+    assert!(
+        Command::new("cp")
+            .arg("-a")
+            .args([&from, &to])
+            .status()
+            .unwrap()
+            .success()
+    );
+    cluster.run("job killall KEY");
+    wait("the last generation", || {
+        cluster.list()[0]["copy"]["generation"] == 2
+    });
+    let two = cluster.agent("two");
+    let record = cluster.directory("two").with_file_name(".user");
+    wait("the mark", || {
+        fs::read_to_string(&record)
+            .unwrap()
+            .contains("\"is_superseded\":true")
+    });
+    cluster.run("data move db two");
+    cluster.run("job create KEY FILE");
+    cluster.wait_for_status("older copy (generation 1 instead of 2)");
+    cluster.run("job killall KEY");
+    cluster.run("data move db one");
+    cluster.run("data remove db --yes");
+    drop(two);
+    let _two = cluster.agent("two");
+    cluster.run("admin sla_host_drain local --hosts=one --force_drain_timeout=1s");
+    cluster.run("job create KEY FILE");
+    cluster.wait_for_status("would start from an outdated copy");
 }
 
 #[test]

@@ -6,7 +6,8 @@ use crate::world::{AURORA, World, processes_below, role, text, wait};
 use aurora_net::host_key::HostKey;
 use aurora_net::keyring::{self, Renewal};
 use aurora_net::keys::{self, KeyKind};
-use aurora_net::{Protocol, compare, rt};
+use aurora_net::{Protocol, compare, frames, rt};
+use aurora_protocol::bundles::{self, BundleId, Request, Response};
 use aurora_storage::secrets::SecretCipher;
 use std::fs;
 use std::path::Path;
@@ -55,7 +56,11 @@ fn accepts(world: &World, port: u16, protocol: Protocol, file: &str, kind: KeyKi
 }
 
 fn set_secret(world: &World, name: &str) {
-    fs::write(world.path("value"), format!("value of {name}")).unwrap();
+    set_secret_to(world, name, &format!("value of {name}"));
+}
+
+fn set_secret_to(world: &World, name: &str, value: &str) {
+    fs::write(world.path("value"), value).unwrap();
     let output = Command::new(AURORA)
         .args(["secret", "set", &format!("local/{}/prod/{name}", role())])
         .env("AURORA_CONFIG_ROOT", &world.dir)
@@ -138,6 +143,7 @@ fn removed_worker_is_out_and_the_others_renew_their_key() {
             read(world, "agent.key")
         );
     }
+    check_uploads(world);
     assert!(!processes_below(&world.path("gone")).is_empty());
     let gone = start(world, "gone", "gone", port);
     wait_for_log(world, "gone", "this host was removed");
@@ -159,6 +165,47 @@ fn removed_worker_is_out_and_the_others_renew_their_key() {
     wait_for_log(world, "impostor", "does not have the host key");
 
     check_saved_key(world, &replica_key);
+}
+
+/// Each upload is served only to the host whose task uses it.
+fn check_uploads(world: &World) {
+    let hosts = ["up", "down"].map(|host| {
+        let own = HostKey::open(&world.path(&format!("{host}/host.key"))).unwrap();
+        keys::load(&world.path("agent.key"), KeyKind::Agent)
+            .unwrap()
+            .with_host(Some(own.into()))
+    });
+    let stored = fs::read_dir(world.path(&format!("db/files/roles/{}", role()))).unwrap();
+    let served = stored.map(|it| {
+        let id = BundleId::new(&role(), it.unwrap().file_name().to_str().unwrap()).unwrap();
+        hosts
+            .each_ref()
+            .map(|key| rt::block_on(is_served(world.peer_port, key, &id)))
+    });
+    let mut served = Vec::from_iter(served);
+    served.sort_unstable();
+    assert_eq!(served, [[false, false], [false, true], [true, false]]);
+}
+
+async fn is_served(port: u16, key: &keys::SecretKey, id: &BundleId) -> bool {
+    let stream = smol::net::TcpStream::connect(("127.0.0.1", port))
+        .await
+        .unwrap();
+    let dialed = frames::dial(
+        stream,
+        Protocol::AgentFiles,
+        key,
+        1 << 20,
+        Duration::from_secs(30),
+    );
+    let mut connection = dialed.await.unwrap();
+    connection
+        .writer
+        .send(&bundles::encode(&Request::Get(id.clone())))
+        .await
+        .unwrap();
+    let response = bundles::decode(&connection.reader.receive().await.unwrap()).unwrap();
+    !matches!(response, Response::Failed(_))
 }
 
 /// `doctor` asks for a new copy of the replica key until the operator has verified one.
@@ -285,10 +332,21 @@ fn removed_scheduler_decrypts_no_secret_and_a_member_that_was_down_catches_up() 
             "{file}"
         );
     }
-    check_backup(world, &replica, &format!("replica{stays}.key"));
+    check_backup(world, &replica, &format!("replica{stays}.key"), 2);
 }
 
-fn check_backup(world: &World, removed_key: &str, current_key: &str) {
+#[test]
+fn rotation_encrypts_more_secrets_than_fit_in_an_entry() {
+    let mut world = World::new("host-keys-many");
+    world.start_scheduler();
+    world.wait_for_leader();
+    (0..80).for_each(|it| set_secret_to(&world, &format!("s{it}"), &"x".repeat(60_000)));
+    fs::copy(world.path("replica.key"), world.path("old.key")).unwrap();
+    expect(&world, "host rotate-keys", 0, "The keys are rotated");
+    check_backup(&world, "old.key", "replica.key", 80);
+}
+
+fn check_backup(world: &World, removed_key: &str, current_key: &str, count: usize) {
     let backup = world.path("new.backup");
     expect(world, &format!("backup save {}", backup.display()), 0, "");
     let mut decoder = aurora_storage::backup::Decoder::new();
@@ -303,7 +361,7 @@ fn check_backup(world: &World, removed_key: &str, current_key: &str) {
             .filter(|it| cipher.open(it).is_some())
             .count()
     };
-    assert_eq!((readable(removed_key), readable(current_key)), (0, 2));
+    assert_eq!((readable(removed_key), readable(current_key)), (0, count));
 }
 
 #[test]

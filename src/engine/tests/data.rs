@@ -450,3 +450,25 @@ fn newer_copy_on_another_host_outdates_the_pinned_one() {
     assert!(copies.fault.unwrap().contains("generation 1 instead of 5"));
     assert_eq!(copies.others[0].0, "b");
 }
+
+#[test]
+fn clone_with_the_same_name_is_no_successor() {
+    let mut world = pinned();
+    world.submit(&kill("db"));
+    world.run_until_idle();
+    world.agent_down("a");
+    world
+        .agents
+        .entry(AgentId::new("clone"))
+        .or_default()
+        .profile
+        .is_clone = true;
+    connect(&mut world, "clone", "a");
+    world.submit(&create(db(100), 1));
+    wait(&mut world, 5);
+    assert!(
+        reason(&world, 0).contains("only a clone"),
+        "{}",
+        reason(&world, 0)
+    );
+}

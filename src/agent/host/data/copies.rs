@@ -46,8 +46,8 @@ impl DataStore {
         copies.map(|(copy, _)| copy).collect()
     }
 
-    /// Raises the generation of the directories of an instance's last task if it `has_written`, and gives an identity to
-    /// those that have content and no identity yet.
+    /// Raises the generation of the directories of an instance's last task if it `has_written`, and gives an identity
+    /// to those that have content and no identity yet.
     pub(super) fn advance(&self, instance: &Path, has_written: impl Fn(&TaskId) -> bool) {
         let due = |last: &LastUser| {
             let has_written = has_written(&TaskId::new(&last.task));

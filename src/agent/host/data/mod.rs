@@ -121,11 +121,11 @@ pub(super) async fn prepare(task: &LocalTask, order: &Order) -> Option<Prepared>
             Ok(()) => return None,
             Err(OpenError::InUse(_)) if waited < QUIET_WAIT => String::new(),
             Err(error @ OpenError::InUse(_)) => error.to_string(),
-            Err(error @ (OpenError::Missing { .. } | OpenError::Mismatch { .. }))
-                if waited < MISSING_TIMEOUT =>
-            {
-                error.to_string()
-            }
+            Err(
+                error @ (OpenError::Missing { .. }
+                | OpenError::Mismatch { .. }
+                | OpenError::Superseded { .. }),
+            ) if waited < MISSING_TIMEOUT => error.to_string(),
             Err(error) => return Some(Prepared::Failed(error.to_string())),
         };
         if !message.is_empty() && message != reported {
@@ -148,7 +148,7 @@ pub(super) async fn close(task: &LocalTask) {
         let (shared, id) = (task.shared.clone(), task.id.clone());
         let instance = store::instance_of(&shared.config.data_dir, &order);
         let closed = rt::unblock(move || shared.data.advance(&instance, |last| *last == id));
-        drop(rt::timeout(ORDER_TIMEOUT, closed).await);
+        rt::timeout(ORDER_TIMEOUT, closed).await.unwrap_or_default();
     }
 }
 
@@ -161,7 +161,7 @@ impl TaskHost {
             DataOrder::Supersede { key, generation } => {
                 let shared = self.shared.clone();
                 let marked = rt::unblock(move || shared.data.supersede(&key, generation));
-                drop(rt::timeout(ORDER_TIMEOUT, marked).await);
+                rt::timeout(ORDER_TIMEOUT, marked).await.unwrap_or_default();
                 Vec::new()
             }
             DataOrder::Remove(key) => {
@@ -188,7 +188,10 @@ impl TaskHost {
             done.try_send(()).is_ok()
         });
         rt::spawn("data-sizes", measure).detach();
-        drop(rt::timeout(SIZE_TIMEOUT, measured.recv()).await);
+        rt::timeout(SIZE_TIMEOUT, measured.recv())
+            .await
+            .map(drop)
+            .unwrap_or_default();
         for copy in &mut copies {
             copy.size = self.shared.data.sizes.get(Path::new(&copy.path));
         }

@@ -218,3 +218,19 @@ fn shared_directory_is_never_created_and_blocks_nobody() {
     add_paths(&mut backup, Path::new("/data"));
     assert_eq!(backup.data_paths[0].1, "/data/shop/prod/db/0/pg");
 }
+
+#[test]
+fn survey_adopts_a_directory_and_advances_it_while_its_task_runs() {
+    let fixture = Fixture::new();
+    let generation = |is_alive| fixture.store.survey(&|_| is_alive)[0].generation;
+    fixture.open(&order("old")).unwrap();
+    assert_eq!(generation(true), 0, "it may be an empty mount point");
+    fs::write(fixture.path(PG).join("table"), "rows").unwrap();
+    assert_eq!([generation(true), generation(true)], [1, 1]);
+    let record = fs::File::open(fixture.path(PG).with_file_name(".user")).unwrap();
+    record.set_modified(std::time::UNIX_EPOCH).unwrap();
+    assert_eq!(
+        [generation(false), generation(true), generation(true)],
+        [1, 2, 2]
+    );
+}

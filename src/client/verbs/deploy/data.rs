@@ -66,15 +66,17 @@ pub(super) fn plan(
             .get(&steps[at].key.cluster)
             .and_then(|it| it.as_ref().ok());
         for (is_new, text) in same_names(&steps[at], steps, listing.map_or(&[], Vec::as_slice)) {
-            let step = &mut steps[at];
             if is_new {
-                &mut step.warnings
+                steps[at].warnings.push(text);
             } else {
-                &mut step.hints
+                steps[at].hints.push(text);
             }
-            .push(text);
         }
     }
+    warn_skipped_batches(application, steps);
+}
+
+fn warn_skipped_batches(application: &Application, steps: &mut [Step]) {
     let replaced = steps.iter().filter(|it| it.replaces_data);
     let replaced: Vec<_> = replaced
         .map(|it| (it.scope(), it.key.job.clone()))

@@ -143,6 +143,12 @@ fn key_ops() -> Vec<Op> {
         ProblemKind::DuplicateHost,
         ProblemKind::KeysNotRevoked,
         ProblemKind::KeyNotSaved,
+        ProblemKind::DataUnusable,
+        ProblemKind::DataCopies,
+        ProblemKind::FilesLost,
+        ProblemKind::FilesCopiesMissing,
+        ProblemKind::SecretsUnreadable,
+        ProblemKind::RuntimeMissing,
     ];
     ops.extend(kinds.map(|kind| Op::RemoveAlert {
         kind,
@@ -187,8 +193,8 @@ pub(super) fn records() -> Vec<Record> {
         batch(application_ops()),
         batch(vec![stop_timeout()]),
         batch(network_ops()),
-        batch(key_ops()),
         batch(data_ops()),
+        batch(key_ops()),
     ]
 }
 
