@@ -211,6 +211,7 @@ async fn is_served(port: u16, key: &keys::SecretKey, id: &BundleId) -> bool {
 /// `doctor` asks for a new copy of the replica key until the operator has verified one.
 fn check_saved_key(world: &World, replica_key: &str) {
     wait_for_doctor(world, "verify-key", true);
+    fs::copy(world.path("replica.key"), world.path("saved.key")).unwrap();
     fs::write(world.path("saved.key"), replica_key).unwrap();
     let verify = |file| format!("backup verify-key {}", world.path(file).display());
     expect(
@@ -350,7 +351,16 @@ fn check_backup(world: &World, removed_key: &str, current_key: &str, count: usiz
     let backup = world.path("new.backup");
     expect(world, &format!("backup save {}", backup.display()), 0, "");
     let mut decoder = aurora_storage::backup::Decoder::new();
-    decoder.take(&fs::read(backup).unwrap()).unwrap();
+    // Uploads precede the tables.
+    let bytes = fs::read(backup).unwrap();
+    let is_start = |at: &usize| {
+        aurora_storage::backup::Decoder::new()
+            .take(&bytes[*at..])
+            .is_ok()
+    };
+    decoder
+        .take(&bytes[(0..bytes.len()).find(is_start).unwrap()..])
+        .unwrap();
     let tables = decoder.finish().unwrap().tables;
     let readable = |file: &str| {
         let key = keys::load(&world.path(file), KeyKind::Replica).unwrap();

@@ -7,7 +7,7 @@ use aurora_scheduler::keys::Revocation;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Longer than a rotation, and than the overlap of a reinstalled agent with its predecessor.
+/// Longer than a rotation.
 const GRACE: Duration = Duration::from_secs(3);
 
 pub(crate) const SAVE_KEY: &str = "Copy replica.key from a scheduler, store it apart from the backups, and run 'aurora \
@@ -76,11 +76,7 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
             &summary,
             remedy,
         );
-        found.push(
-            finding
-                .with_detail(Some(&format!("agents {}", list(agents.into_iter()))))
-                .after(GRACE),
-        );
+        found.push(finding.with_detail(Some(&format!("agents {}", list(agents.into_iter())))));
     }
     found
 }

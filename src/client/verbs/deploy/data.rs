@@ -136,8 +136,6 @@ fn owners(
 /// Describes each directory of a job whose name another job has too, and returns whether the directory is new.
 fn same_names(step: &Step, steps: &[Step], directories: &[DataStatus]) -> Vec<(bool, String)> {
     let before = declared_before(step);
-    // A renamed job has its own warning.
-    let directories = if step.replaces_data { &[] } else { directories };
     let describe = |name: &str| {
         let other = owners(step, name, steps, directories).into_keys().next()?;
         let is_planned = steps.iter().any(|it| it.key.job.name() == other);
