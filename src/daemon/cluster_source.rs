@@ -121,6 +121,10 @@ impl LogMembers for LogCluster {
         self.log.ensemble().quorum
     }
 
+    fn is_cut_off(&self) -> bool {
+        self.log.is_cut_off()
+    }
+
     fn feature_level(&self) -> u32 {
         self.log.feature_level()
     }

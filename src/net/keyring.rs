@@ -18,8 +18,9 @@ use smol::net::TcpStream;
 use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use std::{fmt, fs, io};
+use std::{fmt, fs};
 
 const MESSAGE_BYTES_MAX: usize = 1 << 16;
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -117,6 +118,9 @@ pub struct Keyring {
     pub host: Option<Arc<HostKey>>,
     ring_file: PathBuf,
     ring: Mutex<Ring>,
+    is_revoked: AtomicBool,
+    /// Whether the files lack the current keys.
+    is_unsaved: AtomicBool,
 }
 
 impl fmt::Debug for Keyring {
@@ -156,6 +160,8 @@ impl Keyring {
             host: host.ok().map(Arc::new),
             key,
             key_file,
+            is_revoked: AtomicBool::new(false),
+            is_unsaved: AtomicBool::new(false),
         };
         let stored = fs::read(&keyring.ring_file).unwrap_or_default();
         keyring.adopt(Decoder::message(&stored).finish().unwrap_or_default());
@@ -187,29 +193,15 @@ impl Keyring {
         let Some(newest) = ring.keys().next().filter(|_| is_successor) else {
             return false;
         };
-        if *own != ring
-            && let Err(error) = self.store(&ring)
-        {
-            log::error!("cannot write {}: {error}", self.ring_file.display());
-        }
-        if newest.bytes() != self.key.bytes() {
-            match keys::replace(&self.key_file, &newest) {
-                Ok(()) => log::info!(
+        if *own != ring {
+            let is_rotated = newest.bytes() != self.key.bytes();
+            if let Err(error) = self.store(&ring) {
+                log::error!("cannot store the rotated replica key: {error}");
+            } else if is_rotated {
+                log::info!(
                     "the replica key was rotated; {} has the new one",
                     self.key_file.display()
-                ),
-                Err(error) => {
-                    // Operators need a file to keep for restores.
-                    let copy = self.ring_file.with_extension("replica.key");
-                    let saved = keys::replace(&copy, &newest);
-                    let saved = saved.map_or_else(
-                        |it| it.to_string(),
-                        |()| format!("{} has the new key", copy.display()),
-                    );
-                    log::error!(
-                        "the replica key was rotated, but its file is outdated: {error}; {saved}"
-                    );
-                }
+                );
             }
             self.key.rotate(newest.bytes());
         }
@@ -217,14 +209,29 @@ impl Keyring {
         true
     }
 
-    fn store(&self, ring: &Ring) -> io::Result<()> {
+    /// Writes the files again if that has failed, as on a full disk. Returns whether they are current. Blocks.
+    pub fn repair(&self) -> bool {
+        !self.is_unsaved.load(Ordering::Relaxed) || self.store(&self.ring.lock()).is_ok()
+    }
+
+    fn store(&self, ring: &Ring) -> Result<(), Box<dyn Error>> {
+        self.is_unsaved.store(true, Ordering::Relaxed);
         let name = self
             .ring_file
             .file_name()
             .unwrap_or_default()
             .to_string_lossy();
         let directory = self.ring_file.parent().unwrap_or(&self.ring_file);
-        durable::write(directory, &name, &Encoder::message(Vec::new()).finish(ring))
+        durable::write(directory, &name, &Encoder::message(Vec::new()).finish(ring))?;
+        let newest = ring.keys().next().ok_or("no key")?;
+        if let Err(error) = keys::update(&self.key_file, &newest) {
+            // Operators need a file to keep for restores.
+            let copy = self.ring_file.with_extension("replica.key");
+            keys::update(&copy, &newest)?;
+            return Err(format!("{error}; {} has the new key", copy.display()).into());
+        }
+        self.is_unsaved.store(false, Ordering::Relaxed);
+        Ok(())
     }
 
     /// Asks a replica that has rejected this one's key for its successor.
@@ -234,8 +241,17 @@ impl Keyring {
         };
         match request(address, self.ticket(&host.public()), host).await {
             Renewal::Replica(ring) if !self.adopt(ring.clone()) => Renewal::Unknown,
+            Renewal::Removed => {
+                self.is_revoked.store(true, Ordering::Relaxed);
+                Renewal::Removed
+            }
             renewal => renewal,
         }
+    }
+
+    /// Whether another replica has reported that this one was removed.
+    pub fn is_revoked(&self) -> bool {
+        self.is_revoked.load(Ordering::Relaxed)
     }
 
     /// Serves renewals until the listener closes. `other` responds to the public keys that are not those of members.

@@ -309,6 +309,18 @@ pub fn replace(path: &Path, key: &SecretKey) -> Result<(), KeyError> {
     sync_parent(path)
 }
 
+/// Like [`replace`], but leaves a file alone that already has the key.
+///
+/// # Errors
+///
+/// See [`replace`].
+pub fn update(path: &Path, key: &SecretKey) -> Result<(), KeyError> {
+    match load(path, key.kind()) {
+        Ok(old) if old.bytes() == key.bytes() => Ok(()),
+        _ => replace(path, key),
+    }
+}
+
 /// Appends an extension, and keeps the existing one.
 pub(super) fn with_suffix(path: &Path, extension: &str) -> PathBuf {
     let mut name = path.components().as_path().as_os_str().to_owned();

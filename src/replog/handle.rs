@@ -272,6 +272,14 @@ impl LogHandle {
         self.shared.lock().status
     }
 
+    /// Whether this replica was removed from its cluster, and knows no leader to refer to.
+    pub fn is_cut_off(&self) -> bool {
+        let is_revoked = self.network.as_ref().is_some_and(Network::is_revoked);
+        let shown = self.shared.lock();
+        shown.leader.is_none()
+            && (is_revoked || shown.ensemble.removed.contains(&shown.ensemble.me.id))
+    }
+
     /// Whether the replica's disk is full, so that further entries use up its reserve.
     pub fn is_disk_full(&self) -> bool {
         super::reserve::is_disk_full(&self.path)

@@ -23,12 +23,15 @@ use futures_lite::FutureExt;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// Number of rotations that a host can miss.
 const HISTORY_MAX: usize = 500;
 /// Minimum interval between checks for new hosts and removals.
 const INTERVAL: Duration = Duration::from_millis(500);
+/// Interval between attempts to write outdated key files.
+const REPAIR_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The content of [`Rotation::sealed`].
 struct Sealed {
@@ -80,6 +83,8 @@ pub struct Keys {
     keyring: Arc<Keyring>,
     /// The agent key and its file; `None` on Mesos.
     agent: Option<(SecretKey, PathBuf)>,
+    /// Whether that file is outdated.
+    is_unsaved: AtomicBool,
     cipher: Arc<SecretCipher>,
     /// The last rotation that was examined, and the replica key at that time.
     followed: Mutex<Option<(Arc<Rotation>, [u8; 32])>>,
@@ -103,6 +108,7 @@ impl Keys {
             agent,
             cipher,
             followed: Mutex::default(),
+            is_unsaved: AtomicBool::new(false),
         };
         keys.keyring
             .ring()
@@ -163,11 +169,24 @@ impl Keys {
                 file.display()
             ),
             Err(error) => {
-                log::error!("the agent key was rotated, but its file is outdated: {error}")
+                self.is_unsaved.store(true, Ordering::Relaxed);
+                log::error!("the agent key was rotated, but its file is outdated: {error}");
             }
         }
         own.rotate(new.bytes());
         Some(new.fingerprint())
+    }
+
+    /// Writes the key files that a rotation could not write. Returns whether all are current.
+    fn repair(&self) -> bool {
+        let is_due = self.is_unsaved.swap(false, Ordering::Relaxed);
+        let has_failed = is_due
+            && self
+                .agent
+                .as_ref()
+                .is_some_and(|(key, file)| keys::update(file, key).is_err());
+        self.is_unsaved.fetch_or(has_failed, Ordering::Relaxed);
+        self.keyring.repair() && !has_failed
     }
 
     /// Responds to a host that is not a member. The key and the host's state come from the same tables.
@@ -298,7 +317,11 @@ impl KeyKeeper {
             {
                 log::debug!("cannot update the keys: {error}");
             }
-            change.await;
+            if self.keys.repair() {
+                change.await;
+            } else {
+                change.or(rt::sleep(REPAIR_INTERVAL)).await;
+            }
         }
     }
 

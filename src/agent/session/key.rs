@@ -159,11 +159,7 @@ impl AgentKey {
 
 /// Updates a key file. After a failure, the key works until the agent restarts, which then renews it again.
 async fn store(file: PathBuf, key: SecretKey) {
-    let stored = rt::unblock(move || match keys::load(&file, key.kind()) {
-        Ok(old) if old.bytes() == key.bytes() => Ok(()),
-        _ => keys::replace(&file, &key),
-    });
-    if let Err(error) = stored.await {
+    if let Err(error) = rt::unblock(move || keys::update(&file, &key)).await {
         log::error!("cannot store a new key: {error}");
     }
 }

@@ -49,6 +49,11 @@ pub trait LogMembers: Debug + Send + Sync {
     /// The feature level of the log.
     fn feature_level(&self) -> u32;
 
+    /// Whether this scheduler was removed from its cluster, and knows no leader to refer to.
+    fn is_cut_off(&self) -> bool {
+        false
+    }
+
     /// Removes a member, unless that breaks the quorum.
     fn remove<'a>(&'a self, address: &'a str) -> MemberRemoval<'a>;
 }
@@ -131,6 +136,11 @@ impl Api {
     pub fn with_members(mut self, members: Arc<dyn LogMembers>) -> Self {
         self.members = Some(members);
         self
+    }
+
+    /// Whether clients have to turn to another scheduler, because this one was removed.
+    pub fn is_cut_off(&self) -> bool {
+        self.members.as_ref().is_some_and(|it| it.is_cut_off())
     }
 
     pub(super) fn log_members(&self) -> Vec<MemberSummary> {

@@ -242,6 +242,10 @@ impl Network {
         self.0.claim()
     }
 
+    pub(crate) fn is_revoked(&self) -> bool {
+        self.0.keyring.is_revoked()
+    }
+
     /// Returns the key shared by all replicas.
     pub(crate) fn key(&self) -> &SecretKey {
         &self.0.keyring.key
