@@ -15,7 +15,21 @@ use std::sync::Arc;
 pub(super) fn run(step: &mut Step<'_>, command: &KeyCommand) -> Result<(), Reply> {
     match command {
         KeyCommand::Record(records) => records.iter().for_each(|it| record(step, it)),
-        KeyCommand::Leave { address, host } => leave(step, KeyOwner::Member(address.clone()), host),
+        KeyCommand::Leave { address, host } => {
+            leave(
+                step,
+                KeyOwner::Member(address.clone()),
+                host,
+                KeyState::Departing,
+            );
+        }
+        KeyCommand::Stay(address) => {
+            let old = step.tables.keys().get(&KeyOwner::Member(address.clone()));
+            if let Some(old) = old.filter(|it| it.state == KeyState::Departing) {
+                let (old, state) = (HostKeyRecord::clone(old), KeyState::Active);
+                step.apply(Op::SetHostKey(Arc::new(HostKeyRecord { state, ..old })));
+            }
+        }
         KeyCommand::Rotate {
             after,
             rotation,
@@ -85,14 +99,14 @@ fn record(step: &mut Step<'_>, new: &HostKeyRecord) {
     })));
 }
 
-fn leave(step: &mut Step<'_>, owner: KeyOwner, host: &str) {
+fn leave(step: &mut Step<'_>, owner: KeyOwner, host: &str, state: KeyState) {
     let old = step.tables.keys().get(&owner);
-    if old.is_none_or(|it| it.state == KeyState::Active) {
+    if old.is_none_or(|it| matches!(it.state, KeyState::Active | KeyState::Departing)) {
         step.apply(Op::SetHostKey(Arc::new(HostKeyRecord {
             public: old.map(|it| it.public.clone()).unwrap_or_default(),
             owner,
             host: host.to_owned(),
-            state: KeyState::Leaving,
+            state,
         })));
     }
 }
@@ -150,7 +164,7 @@ pub(super) fn remove_host(step: &mut Step<'_>, host: &str, agents: &BTreeSet<Age
     let named = step.tables.keys().all().filter(|it| it.host == host);
     let named = named.map(|it| it.owner.clone());
     for owner in Vec::from_iter(named.chain(agents.iter().cloned().map(KeyOwner::Agent))) {
-        leave(step, owner, host);
+        leave(step, owner, host, KeyState::Leaving);
     }
     remove_invitations(step, |it| {
         it.claim.as_ref().is_some_and(|it| it.host == host)

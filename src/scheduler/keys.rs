@@ -9,7 +9,7 @@ use aurora_base::clock;
 use aurora_base::sync::Mutex;
 use aurora_base::tagged::{Decoder, Encoder};
 use aurora_base::tagged_struct;
-use aurora_engine::command::{AdminCommand, Command, KeyCommand};
+use aurora_engine::command::{AdminCommand, Command, HostRemoval, KeyCommand};
 use aurora_model::AgentId;
 use aurora_net::host_key::{self, HostKey};
 use aurora_net::keyring::{Keyring, Renewal, Ring, from_hex};
@@ -326,7 +326,16 @@ impl KeyKeeper {
     }
 
     async fn submit(&self, request: Option<&str>, command: KeyCommand) -> Result<(), String> {
-        let command = Command::Admin(AdminCommand::Keys(command));
+        self.submit_admin(request, AdminCommand::Keys(command))
+            .await
+    }
+
+    async fn submit_admin(
+        &self,
+        request: Option<&str>,
+        command: AdminCommand,
+    ) -> Result<(), String> {
+        let command = Command::Admin(command);
         let reply = self
             .scheduler
             .submit(request.map(str::to_owned), command)
@@ -380,7 +389,10 @@ impl KeyKeeper {
                 .keys()
                 .get(&new.owner)
                 .filter(|it| it.state != KeyState::Revoked);
-            old.is_none_or(|old| (&old.host, &old.public) != (&new.host, &new.public))
+            // The removal of a member has recorded the name of its host, which may not be that in its address.
+            let is_renamed =
+                |old: &HostKeyRecord| old.state != KeyState::Departing && old.host != new.host;
+            old.is_none_or(|old| old.public != new.public || is_renamed(old))
         }));
         if !records.is_empty() {
             self.submit(None, KeyCommand::Record(records)).await?;
@@ -388,8 +400,9 @@ impl KeyKeeper {
         self.presented
             .lock()
             .retain(|agent, it| presented.get(agent) != Some(it));
-        let tables = self.scheduler.tables();
         let addresses = Vec::from_iter(members.iter().map(|it| it.address.as_str()));
+        self.complete_removals(&addresses).await?;
+        let tables = self.scheduler.tables();
         let found = Revocation::of(&tables, &addresses, self.keys.agent.is_some());
         if found.keyless.is_empty() && (replaces_all || !found.leaving.is_empty()) {
             let command = self.keys.prepare(&tables, &found.leaving, replaces_all);
@@ -398,6 +411,34 @@ impl KeyKeeper {
         }
         self.reseal().await?;
         Ok(found)
+    }
+
+    /// Removes the hosts whose schedulers have left the log, since the client that asked for it may be gone.
+    async fn complete_removals(&self, members: &[&str]) -> Result<(), String> {
+        let has_left = |it: &&Arc<HostKeyRecord>| {
+            it.state == KeyState::Departing
+                && matches!(&it.owner, KeyOwner::Member(at) if !members.contains(&at.as_str()))
+        };
+        let hosts = Vec::from_iter(
+            self.scheduler
+                .tables()
+                .keys()
+                .all()
+                .filter(has_left)
+                .map(|it| it.host.clone()),
+        );
+        for host in hosts {
+            // The request was checked before the member left.
+            let removal = HostRemoval {
+                host,
+                forget_data: true,
+                user: "aurora".to_owned(),
+                ..HostRemoval::default()
+            };
+            self.submit_admin(None, AdminCommand::RemoveHost(removal))
+                .await?;
+        }
+        Ok(())
     }
 
     /// Finishes the encryption of secrets that this or an earlier leader has begun.

@@ -22,6 +22,8 @@ pub enum KeyState {
     /// The owner receives new keys.
     #[default]
     Active,
+    /// The removal of a member's host has begun. The leader completes it once the member has left the log.
+    Departing,
     /// The owner was removed, but the keys that it holds still work.
     Leaving,
     /// Those keys were replaced. The record tells the owner so when it returns.
@@ -118,7 +120,7 @@ impl HostKeys {
 
 tagged_enum! {
     KeyOwner { 0 Member(address), 1 Agent(id) }
-    KeyState { 0 Active, 1 Leaving, 2 Revoked }
+    KeyState { 0 Active, 1 Leaving, 2 Revoked, 3 Departing }
 }
 tagged_struct! {
     HostKeyRecord { 0 owner, 1 host, 2 public, 3 state }

@@ -321,6 +321,13 @@ fn removed_scheduler_decrypts_no_secret_and_a_member_that_was_down_catches_up() 
         0,
         "Its keys are revoked",
     );
+    // The removed scheduler keeps running, and is the first that the client tries.
+    let uris = [gone, stays].map(|it| format!("http://127.0.0.1:{}", ensemble.members[it].http));
+    let clusters = format!(
+        r#"[{{"name": "local", "scheduler_uri": "{}"}}]"#,
+        uris.join(",")
+    );
+    fs::write(world.path("clusters.json"), clusters).unwrap();
     set_secret(world, "after");
     run_on(world, "job", "worker");
     let (replica, agent) = (format!("replica{gone}.key"), format!("agent{gone}.key"));
@@ -334,6 +341,45 @@ fn removed_scheduler_decrypts_no_secret_and_a_member_that_was_down_catches_up() 
         );
     }
     check_backup(world, &replica, &format!("replica{stays}.key"), 2);
+}
+
+#[test]
+fn next_leader_completes_a_removal_without_the_client() {
+    let mut ensemble = Ensemble::new("host-keys-interrupted");
+    (0..3).for_each(|index| start_member(&mut ensemble, index));
+    wait("all replicas to vote", || ensemble.all_vote());
+    let gone = ensemble.wait_for_leader();
+    let uris = ensemble
+        .members
+        .iter()
+        .map(|it| format!("http://127.0.0.1:{}", it.http));
+    let clusters = format!(
+        r#"[{{"name": "local", "scheduler_uri": "{}"}}]"#,
+        Vec::from_iter(uris).join(",")
+    );
+    let world = &ensemble.world;
+    fs::write(world.path("clusters.json"), clusters).unwrap();
+    expect(world, "host rotate-keys", 0, "The keys are rotated");
+    let file = format!("replica{}.key", (gone + 1) % 3);
+    let current = read(world, &format!("replica{gone}.key"));
+    wait("the follower's key", || read(world, &file) == current);
+    let gone = ensemble.wait_for_leader();
+    let (world, file) = (&ensemble.world, format!("replica{}.key", (gone + 1) % 3));
+    let mut client = Command::new(AURORA);
+    client
+        .args(["host", "remove", &ensemble.address(gone)])
+        .env("AURORA_CONFIG_ROOT", &world.dir);
+    let (output, input) = std::io::pipe().unwrap();
+    let mut client = client
+        .stdout(input.try_clone().unwrap())
+        .stderr(input)
+        .spawn()
+        .unwrap();
+    let mut lines = std::io::BufRead::lines(std::io::BufReader::new(output));
+    assert!(lines.any(|it| it.unwrap().contains("the next one completes")));
+    client.kill().unwrap();
+    client.wait().unwrap();
+    wait("the rotation", || read(world, &file) != current);
 }
 
 #[test]

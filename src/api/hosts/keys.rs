@@ -77,10 +77,15 @@ impl Api {
         name: &str,
     ) -> Result<bool, Rejection> {
         let tables = self.scheduler.tables();
-        let Some(record) = tables.keys().get(&KeyOwner::Member(name.to_owned())) else {
+        if tables
+            .keys()
+            .get(&KeyOwner::Member(name.to_owned()))
+            .is_none()
+        {
             return Ok(false);
-        };
-        let (address, host) = (name.to_owned(), record.host.clone());
+        }
+        // An agent on the same host stays.
+        let (address, host) = (name.to_owned(), name.to_owned());
         let leave = AdminCommand::Keys(KeyCommand::Leave { address, host });
         let origin = Origin {
             request_id: None,

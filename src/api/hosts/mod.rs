@@ -255,7 +255,13 @@ impl Api {
                 let leave = AdminCommand::Keys(KeyCommand::Leave { address, host });
                 self.submit(origin, Command::Admin(leave)).await?;
             }
-            notes.push(members.remove(address).await.map_err(|error| match error {
+            let removed = members.remove(address).await;
+            if matches!(removed, Err(MemberRemovalError::Rejected(_))) && self.key_keeper().is_ok()
+            {
+                let stay = AdminCommand::Keys(KeyCommand::Stay(address.to_owned()));
+                self.submit(origin, Command::Admin(stay)).await?;
+            }
+            notes.push(removed.map_err(|error| match error {
                 MemberRemovalError::Rejected(reason) => {
                     respond::invalid(format!("The quorum needs its scheduler: {reason}"))
                 }

@@ -29,7 +29,9 @@ pub(super) enum CallError {
          0.4.0; run the same version on all hosts"
     )]
     Unsupported(String),
-    #[error("{0} rejected the token: it belongs to another cluster or was not copied correctly")]
+    #[error(
+        "{0} rejected the token: it belongs to another cluster or was not copied correctly, or the keys were rotated since"
+    )]
     WrongToken(String),
     #[error("{0}")]
     Unreachable(String),

@@ -115,6 +115,8 @@ pub enum KeyCommand {
         /// The name of its host.
         host: String,
     },
+    /// Withdraws that announcement for the member with this address.
+    Stay(String),
     /// Replaces the shared keys, and encrypts the secrets again.
     Rotate {
         /// The rotation that this one follows.

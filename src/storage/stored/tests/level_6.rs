@@ -127,6 +127,7 @@ fn key_ops() -> Vec<Op> {
     };
     let states = [
         (&member, KeyState::Active),
+        (&member, KeyState::Departing),
         (&agent, KeyState::Leaving),
         (&agent, KeyState::Revoked),
     ];
