@@ -44,6 +44,10 @@ impl Engine {
             }
             if let Op::SetDataPin(pin) = op {
                 self.survey_soon(now, &pin.agent);
+                self.survey_copies(now, &pin.job, pin.instance);
+            }
+            if let Op::RemoveDataPin { job, instance } = op {
+                self.survey_copies(now, job, *instance);
             }
             if let Op::Update(op) = op {
                 let pulses = &mut self.context.pulses;

@@ -21,6 +21,14 @@ impl DataClaim {
     /// The feature level that introduced it.
     pub const LEVEL: u32 = 6;
 
+    /// Notes that a copy with this identity has reached `generation`.
+    pub fn raise(&mut self, generation: u64) {
+        if generation > self.confirmed {
+            (self.confirmed, self.issued, self.is_accepted) =
+                (generation, self.issued.max(generation), false);
+        }
+    }
+
     /// Returns why a directory must not be used. `found` is its identity and generation, if it has them.
     pub fn mismatch(&self, found: Option<(u64, u64)>) -> Option<String> {
         match found {

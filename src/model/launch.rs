@@ -111,6 +111,8 @@ pub struct TaskReport {
     pub has_data: bool,
     /// Whether a lost task never started because another program held one of its ports.
     pub has_port_conflict: bool,
+    /// In a terminal report, the final generation of each data directory, by its identity.
+    pub generations: BTreeMap<u64, u64>,
 }
 
 tagged_struct! {
@@ -122,7 +124,7 @@ tagged_struct! {
     ExecutorSetup { 0 flags, 1 path, 2 resources, 3 mounts }
     TaskReport {
         0 task, 1 sequence, 2 state, 3 message, 4 at, 5 exit, 6 is_unready, 7 has_data,
-        8 has_port_conflict,
+        8 has_port_conflict, 9 generations,
     }
 }
 tagged_enum!(TaskState { 0 Failed, 1 Finished, 2 Killed, 3 Lost, 4 Running, 5 Starting });

@@ -35,6 +35,8 @@ pub struct DataCopy {
     pub id: u64,
     /// Its generation, or zero if it has no identity.
     pub generation: u64,
+    /// Why the host would not use it, regardless of its age.
+    pub fault: Option<String>,
 }
 
 /// An order about data directories. Only for agents with [`Capability::Runtime`](aurora_model::Capability::Runtime).
@@ -72,7 +74,7 @@ pub enum DataReport {
 }
 
 tagged_struct!(DataKey { 0 job, 1 instance, 2 name });
-tagged_struct!(DataCopy { 0 key, 1 path, 2 size, 3 id, 4 generation });
+tagged_struct!(DataCopy { 0 key, 1 path, 2 size, 3 id, 4 generation, 5 fault });
 tagged_enum! {
     DataOrder { 0 List, 1 Remove(key), 2 Survey, 3 Supersede { 0 key, 1 generation } }
     DataReport { 0 Found(keys), 1 Removed { 0 key, 1 error }, 2 Copies(copies) }

@@ -267,9 +267,6 @@ fn copy_from_the_last_run_is_outdated_and_is_not_adopted_later() {
             .success()
     );
     cluster.run("job killall KEY");
-    wait("the last generation", || {
-        cluster.list()[0]["copy"]["generation"] == 2
-    });
     let two = cluster.agent("two");
     let record = cluster.directory("two").with_file_name(".user");
     wait("the mark", || {

@@ -49,6 +49,7 @@ pub fn report(task: TaskId, sequence: u64, state: TaskState, at: Timestamp) -> T
         is_unready: false,
         has_data: false,
         has_port_conflict: false,
+        generations: Default::default(),
     }
 }
 

@@ -49,6 +49,7 @@ pub(super) async fn report(task: &LocalTask, order: &Order, message: String) {
             is_unready: false,
             has_data: false,
             has_port_conflict: false,
+            generations: Default::default(),
         };
         task.shared.publish(report).await;
     }

@@ -121,6 +121,7 @@ pub(super) fn to_report(task: &TaskId, record: &TaskRecord) -> TaskReport {
         is_unready: false,
         has_data: false,
         has_port_conflict: false,
+        generations: Default::default(),
     }
 }
 

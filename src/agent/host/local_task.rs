@@ -87,11 +87,11 @@ impl LocalTask {
             .exposed
             .refresh(&self.id, &self.directory, &mut self.history);
         for record in records {
-            let report = to_report(&self.id, &record);
+            let mut report = to_report(&self.id, &record);
             if report.state.is_terminal() {
                 // No process of a task may survive its terminal report.
                 self.kill_cgroup(true).await;
-                super::data::close(self).await;
+                report.generations = super::data::close(self).await;
             }
             self.shared.publish(report).await;
         }

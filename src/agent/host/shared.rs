@@ -200,6 +200,7 @@ impl Shared {
             is_unready: false,
             has_data: false,
             has_port_conflict: false,
+            generations: Default::default(),
         };
         let entry = Entry {
             directory: directory.clone(),

@@ -197,6 +197,7 @@ impl<R: TaskRunner> OrderHandler<'_, R> {
             is_unready: false,
             has_data: false,
             has_port_conflict: false,
+            generations: Default::default(),
         })
         .await
     }

@@ -590,6 +590,7 @@ impl Registration<'_> {
             is_unready: false,
             has_data: false,
             has_port_conflict: false,
+            generations: Default::default(),
         };
         self.emit(Some(DriverEvent::Status {
             agent: self.agent.clone(),

@@ -315,6 +315,7 @@ impl Cluster {
             is_unready: false,
             has_data: false,
             has_port_conflict: false,
+            generations: Default::default(),
         };
         let agent = agent.clone();
         self.outbox

@@ -6,7 +6,7 @@ use crate::commands::check_not_updating;
 use crate::per_host::is_per_host;
 use crate::step::{Outgoing, Step};
 use aurora_domain::update::InjectedBug;
-use aurora_model::{DataClaim, InstanceId, JobKey};
+use aurora_model::{DataClaim, InstanceId, JobKey, ScheduleStatus};
 use aurora_storage::{DataPin, DataState, Reply};
 use std::collections::BTreeSet;
 
@@ -61,6 +61,11 @@ fn check_unused(step: &Step<'_>, pin: &DataPin, name: &str) -> Result<(), Reply>
     let task = step.tables.active_instance(&pin.job, pin.instance);
     match task.filter(|task| task.config.runtime.own_data().any(|it| it == name)) {
         None => Ok(()),
+        Some(task) if task.status == ScheduleStatus::Killing => Err(Reply::invalid(format!(
+            "Data '{name}' of {}/{} is in use by a KILLING task. Wait until it has stopped, or until 'aurora host \
+             list' reports its host as dead.",
+            pin.job, pin.instance
+        ))),
         Some(task) => Err(Reply::invalid(format!(
             "Data '{name}' of {}/{} is in use by a {} task. Stop it first with 'aurora job stop' or \
              'aurora {}'.",

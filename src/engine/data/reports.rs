@@ -52,6 +52,15 @@ pub(crate) fn handle_report(step: &mut Step<'_>, agent: &AgentId, report: &TaskR
                 }
             }
         }
+        for claim in pin.claims.values_mut() {
+            claim.raise(
+                report
+                    .generations
+                    .get(&claim.id)
+                    .copied()
+                    .unwrap_or_default(),
+            );
+        }
         // A successor agent has found the directories.
         if task.is_some_and(|task| task.status.is_assigned()) {
             pin.agent = agent.clone();

@@ -6,7 +6,7 @@ use crate::timers::Timer;
 use crate::view::View;
 use crate::{Effect, Engine};
 use aurora_base::clock::{Instant, Now};
-use aurora_model::{AgentId, DataClaim};
+use aurora_model::{AgentId, DataClaim, InstanceId, JobKey};
 use aurora_protocol::data::{COPIES_PER_REPORT, DataCopy, DataKey, DataOrder};
 use aurora_protocol::driver::DriverCommand;
 use aurora_storage::{DataPin, DataPins, DataState};
@@ -71,6 +71,9 @@ impl Survey {
             return (is_known && self.copies.len() < COPIES_PER_REPORT)
                 .then(|| "it is missing".to_owned());
         };
+        if copy.fault.is_some() {
+            return copy.fault.clone();
+        }
         pin.claims
             .get(&key.name)?
             .mismatch((copy.id != 0).then_some((copy.id, copy.generation)))
@@ -100,6 +103,21 @@ impl Engine {
     /// Schedules a survey of a host whose directories or pins may have changed.
     pub(crate) fn survey_soon(&mut self, now: Now, agent: &AgentId) {
         self.schedule_survey(agent, now.mono + DELAY);
+    }
+
+    /// Schedules a survey of the hosts that have a copy of an instance's directories.
+    pub(crate) fn survey_copies(&mut self, now: Now, job: &JobKey, instance: InstanceId) {
+        let first = DataKey {
+            job: job.clone(),
+            instance,
+            name: String::new(),
+        };
+        for (agent, survey) in &self.leader.surveys.latest.clone() {
+            let next = survey.copies.range(&first..).next();
+            if next.is_some_and(|(it, _)| (&it.job, it.instance) == (job, instance)) {
+                self.survey_soon(now, agent);
+            }
+        }
     }
 
     fn schedule_survey(&mut self, agent: &AgentId, at: Instant) {
@@ -133,7 +151,11 @@ impl Engine {
             surveys.requested.remove(&agent);
             return;
         }
-        if !self.head.data().is_empty() {
+        let has_copies = surveys
+            .latest
+            .get(&agent)
+            .is_some_and(|it| !it.copies.is_empty());
+        if has_copies || !self.head.data().is_empty() {
             if surveys
                 .requested
                 .get(&agent)
@@ -206,17 +228,15 @@ fn follow_copy(step: &mut Step<'_>, agent: &AgentId, copy: &DataCopy) {
         return;
     };
     let is_adoptable = pin.agent == *agent && pin.directories.get(name) == Some(&DataState::Exists);
-    let issued = match pin.claims.get(name) {
-        Some(claim) if claim.id == copy.id && claim.confirmed < copy.generation => claim.issued,
-        None if is_adoptable => 0,
+    let mut claim = match pin.claims.get(name) {
+        Some(claim) if claim.id == copy.id && claim.confirmed < copy.generation => *claim,
+        None if is_adoptable => DataClaim {
+            id: copy.id,
+            ..DataClaim::default()
+        },
         _ => return,
     };
-    let claim = DataClaim {
-        id: copy.id,
-        confirmed: copy.generation,
-        issued: issued.max(copy.generation),
-        is_accepted: false,
-    };
+    claim.raise(copy.generation);
     let mut pin = DataPin::clone(pin);
     pin.claims.insert(name.clone(), claim);
     store(step, pin);

@@ -47,7 +47,9 @@ fn data_report(report: &DataReport) -> Checked {
         DataReport::Copies(copies) => {
             check(copies.len() <= COPIES_PER_REPORT, "number of directories")?;
             check(
-                copies.iter().all(|it| it.path.len() <= TEXT_BYTES_MAX),
+                copies.iter().all(|it| {
+                    it.path.len().max(it.fault.as_ref().map_or(0, String::len)) <= TEXT_BYTES_MAX
+                }),
                 "length of a path",
             )?;
             copies.iter().try_for_each(|it| data_key(&it.key))

@@ -28,6 +28,7 @@ fn report() -> TaskReport {
         is_unready: false,
         has_data: false,
         has_port_conflict: false,
+        generations: Default::default(),
     }
 }
 

@@ -120,6 +120,7 @@ impl DataStore {
     fn copies(&self) -> impl Iterator<Item = (DataCopy, bool)> {
         self.instances().into_iter().flat_map(|instance| {
             let last = LastUser::read(&instance).unwrap_or_default();
+            let unsafe_parent = self.check_parents(&instance).err().map(|it| it.to_string());
             subdirectories(&instance).filter_map(move |path| {
                 let key = key_of(&path)?;
                 let record = last.as_ref().and_then(|it| it.records.get(&key.name));
@@ -127,6 +128,10 @@ impl DataStore {
                 let found = stamp::read(&path, record);
                 let (id, generation) =
                     found.or((is_declared || record.is_some()).then_some((0, 0)))?;
+                let is_unmounted = record.is_some_and(|it| it.is_unmounted(&path));
+                let fault = unsafe_parent
+                    .clone()
+                    .or_else(|| is_unmounted.then(|| "its disk is not mounted".to_owned()));
                 let (size, path) = (None, path.display().to_string());
                 let copy = DataCopy {
                     key,
@@ -134,6 +139,7 @@ impl DataStore {
                     size,
                     id,
                     generation,
+                    fault,
                 };
                 Some((
                     copy,

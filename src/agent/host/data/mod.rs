@@ -22,6 +22,7 @@ pub(super) use store::DataStore;
 
 use super::TaskHost;
 use super::container;
+use super::directory::TaskDirectory;
 use super::local_task::{LocalTask, Prepared};
 use super::shared::Shared;
 use aurora_base::backoff::Backoff;
@@ -31,6 +32,7 @@ use aurora_model::{TaskId, Volume, VolumeMode};
 use aurora_net::rt;
 use aurora_protocol::data::{DIRECTORIES_PER_REPORT, DataKey, DataOrder, DataReport};
 use aurora_protocol::order::Order;
+use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
@@ -139,17 +141,31 @@ pub(super) async fn prepare(task: &LocalTask, order: &Order) -> Option<Prepared>
     Some(Prepared::Killed)
 }
 
-/// Outdates the copies that were made while a task ran. Must precede its terminal report, which an operator may be
-/// waiting for to make a current one.
-pub(super) async fn close(task: &LocalTask) {
-    if task.shared.with(&task.id, |entry| entry.report.has_data) == Some(true)
-        && let Ok(Some(order)) = task.directory.read_order()
-    {
-        let (shared, id) = (task.shared.clone(), task.id.clone());
-        let instance = store::instance_of(&shared.config.data_dir, &order);
-        let closed = rt::unblock(move || shared.data.advance(&instance, |last| *last == id));
-        rt::timeout(ORDER_TIMEOUT, closed).await.unwrap_or_default();
+/// Outdates the copies that were made while a task ran, and returns the new generations for its terminal report.
+pub(super) async fn close(task: &LocalTask) -> BTreeMap<u64, u64> {
+    if task.shared.with(&task.id, |entry| entry.report.has_data) != Some(true) {
+        return BTreeMap::new();
     }
+    let (shared, id, directory) = (
+        task.shared.clone(),
+        task.id.clone(),
+        task.directory.path().to_owned(),
+    );
+    let closed = rt::unblock(move || {
+        let order = TaskDirectory::at(directory).read_order().ok()??;
+        let instance = store::instance_of(&shared.config.data_dir, &order);
+        shared.data.advance(&instance, |last| *last == id);
+        let records = users::LastUser::read(&instance)
+            .ok()??
+            .records
+            .into_values();
+        Some(records.map(|it| (it.id, it.generation)).collect())
+    });
+    rt::timeout(ORDER_TIMEOUT, closed)
+        .await
+        .ok()
+        .flatten()
+        .unwrap_or_default()
 }
 
 impl TaskHost {

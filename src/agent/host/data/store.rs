@@ -431,6 +431,9 @@ impl DataStore {
             let last = LastUser::read(&instance).map_err(failed(&instance))?;
             let last = last.filter(|last| last.names.contains(&key.name));
             LastUser::check_gone(last.as_ref(), std::slice::from_ref(&path), is_alive, None)?;
+            if stamp::is_mounted(&path) {
+                return Err(unusable(&path, "it is a mount point. Unmount it first."));
+            }
             let removed = instance.join(format!("{REMOVED}{}", Rng::from_os().uuid()));
             fs::rename(&path, removed)
                 .and_then(|()| durable::sync_directory(&instance))

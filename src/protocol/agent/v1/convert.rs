@@ -162,6 +162,7 @@ impl From<v1::Report> for TaskReport {
             is_unready: false,
             has_data: false,
             has_port_conflict: false,
+            generations: Default::default(),
         }
     }
 }
