@@ -232,6 +232,22 @@ fn job_that_shares_data_does_not_delay_its_owner() {
     cluster.wait_for_starts("one", 2);
     cluster.run("job killall KEY");
     cluster.fails("data remove db --yes", "prod/backup");
+    let cron = file.replace(
+        "of='db')]",
+        "of='gone')], service=False, cron_schedule='0 3 1 1 *'",
+    );
+    fs::write(
+        cluster.world.path("db.aurora"),
+        cron.replace("'backup'", "'nightly'"),
+    )
+    .unwrap();
+    cluster.run(&format!("cron schedule local/{}/prod/nightly FILE", role()));
+    wait("the problem", || {
+        cluster
+            .command("doctor")
+            .1
+            .contains("nightly could not start")
+    });
     for (declared, expected) in [
         (
             ", of='bd'",

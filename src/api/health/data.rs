@@ -5,6 +5,23 @@ use aurora_model::{ProblemKind, Subject};
 
 pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
+    // Other jobs show this as a pending task, but a cron job has none until its next run.
+    for cron in facts.tables.cron_jobs() {
+        let config = &cron.job.task;
+        let mut instances =
+            (0..cron.job.instance_count).take_while(|_| !config.runtime.data.is_empty());
+        if let Some(reason) =
+            instances.find_map(|it| aurora_engine::check_shared(facts.tables, config, it).err())
+        {
+            let summary = format!("the next run of {} could not start", config.job);
+            findings.push(Finding::new(
+                ProblemKind::DataUnusable,
+                Subject::Job(config.job.clone()),
+                &summary,
+                format!("{reason}."),
+            ));
+        }
+    }
     for pin in facts.tables.data().iter() {
         for name in pin.directories.keys() {
             let copies = facts.view.data_copies(pin, name);

@@ -16,7 +16,8 @@ mod reports;
 pub(crate) mod survey;
 
 pub(crate) use commands::run;
-pub(crate) use placement::{check_shared, claims, existing, issue, pin, pinned_host};
+pub use placement::check_shared;
+pub(crate) use placement::{claims, existing, issue, pin, pinned_host};
 pub(crate) use reports::{agent_up, handle_report};
 
 use crate::step::Step;

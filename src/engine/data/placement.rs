@@ -9,7 +9,7 @@ use aurora_base::clock::Now;
 use aurora_domain::placement::{
     AgentHost, Demand, HostIndex, Limits, PendingReason, Rejection, evaluate, missing_user_reason,
 };
-use aurora_model::{AgentId, Capability, DataClaim, ScheduledTask, TaskConfig, TaskId};
+use aurora_model::{AgentId, Capability, DataClaim, InstanceId, ScheduledTask, TaskConfig, TaskId};
 use aurora_storage::{DataPin, DataState, Tables};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -80,7 +80,7 @@ pub(super) fn checks_identity(agent_host: &AgentHost) -> bool {
 pub(crate) fn claims(tables: &Tables, task: &ScheduledTask) -> BTreeMap<String, DataClaim> {
     let claim = |it: &aurora_model::DataDirectory| {
         let pin = match &it.of {
-            Some(owner) => tables.shared_pin(task, owner),
+            Some(owner) => tables.shared_pin(task.job(), task.instance, owner),
             None => tables.own_pin(task),
         };
         Some((it.name.clone(), *pin?.claims.get(&it.name)?))
@@ -88,25 +88,39 @@ pub(crate) fn claims(tables: &Tables, task: &ScheduledTask) -> BTreeMap<String, 
     task.config.runtime.data.iter().filter_map(claim).collect()
 }
 
-/// Checks that every directory that a task shares exists, and is on the host that the task is pinned to.
-pub(crate) fn check_shared(tables: &Tables, task: &ScheduledTask) -> Result<(), String> {
-    for (owner, name) in task.config.runtime.shared_data() {
+/// Checks that every directory that an instance shares exists, and is on the same host as its other directories.
+///
+/// # Errors
+///
+/// Returns the cause and the remedy.
+pub fn check_shared(
+    tables: &Tables,
+    config: &TaskConfig,
+    instance: InstanceId,
+) -> Result<(), String> {
+    let own = config
+        .runtime
+        .own_data()
+        .next()
+        .and_then(|_| tables.data().get(&config.job, instance));
+    let mut host = own.map(|it| &it.host);
+    for (owner, name) in config.runtime.shared_data() {
         let exists = |pin: &&Arc<DataPin>| {
             matches!(
                 pin.directories.get(name),
                 Some(DataState::Exists | DataState::RemovalFailed(_))
             )
         };
-        let data = format!("'{name}' of {owner}/{}", task.instance);
-        let Some(pin) = tables.shared_pin(task, owner).filter(exists) else {
+        let data = format!("'{name}' of {owner}/{instance}");
+        let Some(pin) = tables
+            .shared_pin(&config.job, instance, owner)
+            .filter(exists)
+        else {
             return Err(format!(
                 "Data {data} does not exist: that instance must declare it and run once"
             ));
         };
-        if tables
-            .pin_of(task)
-            .is_some_and(|first| first.host != pin.host)
-        {
+        if **host.get_or_insert(&pin.host) != pin.host {
             return Err(format!(
                 "Data {data} is on another host, {}: see 'aurora data move'",
                 pin.host
@@ -166,7 +180,7 @@ impl Engine {
             group.config.runtime.shared_data().next()?;
             let task = self.head.task(group.tasks.values().next()?)?;
             return Some(Err(PendingReason::Text(
-                check_shared(&self.head, task).err()?,
+                check_shared(&self.head, &task.config, task.instance).err()?,
             )));
         };
         let agent_host = self.available_host(now, task, pin);
@@ -201,7 +215,7 @@ impl Engine {
                     .to_owned(),
             );
         };
-        check_shared(&self.head, task)?;
+        check_shared(&self.head, &task.config, task.instance)?;
         if !pin.claims.is_empty() && !checks_identity(agent_host) {
             return Err(Capability::DataIdentity.missing_reason().to_owned());
         }

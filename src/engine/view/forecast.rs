@@ -71,7 +71,7 @@ impl Forecast {
     /// Whether a pending task will be placed without intervention: after a failover or an agent restart, once other
     /// tasks have stopped, or by preemption.
     pub fn will_place(&self, task: &ScheduledTask) -> bool {
-        if crate::data::check_shared(&self.tables, task).is_err() {
+        if crate::data::check_shared(&self.tables, &task.config, task.instance).is_err() {
             return false;
         }
         let config = &*task.config;

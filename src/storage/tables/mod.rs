@@ -595,7 +595,13 @@ impl Tables {
 
     /// Returns the pin that decides the host of a task with data: its own, or else that of a job whose data it shares.
     pub fn pin_of(&self, task: &ScheduledTask) -> Option<&Arc<DataPin>> {
-        let shared = || self.shared_pin(task, task.config.runtime.shared_data().next()?.0);
+        let shared = || {
+            self.shared_pin(
+                task.job(),
+                task.instance,
+                task.config.runtime.shared_data().next()?.0,
+            )
+        };
         self.own_pin(task).or_else(shared)
     }
 
@@ -605,10 +611,17 @@ impl Tables {
         self.data.get(task.job(), task.instance)
     }
 
-    /// Returns the pin of the same instance in the job `owner` of a task's role and environment.
-    pub fn shared_pin(&self, task: &ScheduledTask, owner: &str) -> Option<&Arc<DataPin>> {
-        let owner = JobKey::new(task.job().role(), task.job().environment(), owner).ok()?;
-        self.data.get(&owner, task.instance)
+    /// Returns the pin of an instance of the job `owner` in the role and environment of `job`.
+    pub fn shared_pin(
+        &self,
+        job: &JobKey,
+        instance: InstanceId,
+        owner: &str,
+    ) -> Option<&Arc<DataPin>> {
+        self.data.get(
+            &JobKey::new(job.role(), job.environment(), owner).ok()?,
+            instance,
+        )
     }
 
     /// Whether a task and its replacements can run only on the host of their data.
