@@ -181,6 +181,39 @@ impl Api {
         }))
     }
 
+    /// Removes a host's scheduler from the log, and describes the result.
+    async fn remove_member(
+        &self,
+        origin: Origin<'_>,
+        members: &dyn LogMembers,
+        address: &str,
+        host: &str,
+    ) -> Result<String, Rejection> {
+        let announce = async |command| match self.key_keeper() {
+            Ok(_) => self
+                .submit(origin, Command::Admin(AdminCommand::Keys(command)))
+                .await
+                .map(drop),
+            Err(_) => Ok(()),
+        };
+        // ORDER: afterwards, nothing may be left that connects the host with its scheduler.
+        announce(KeyCommand::Leave {
+            address: address.to_owned(),
+            host: host.to_owned(),
+        })
+        .await?;
+        match members.remove(address).await {
+            Ok(summary) => Ok(summary),
+            Err(MemberRemovalError::Rejected(reason)) => {
+                announce(KeyCommand::Stay(address.to_owned())).await?;
+                Err(respond::invalid(format!(
+                    "The quorum needs its scheduler: {reason}"
+                )))
+            }
+            Err(MemberRemovalError::Unavailable(reason)) => Err(respond::transient(reason)),
+        }
+    }
+
     /// Checks the agent's side of a removal, before the log's side makes it irreversible.
     fn plan_removal(
         &self,
@@ -249,24 +282,10 @@ impl Api {
                 self.submit(origin, command.clone()).await?;
             }
             let address = member.address.as_deref().unwrap_or_default();
-            if self.key_keeper().is_ok() {
-                // ORDER: afterwards, nothing may be left that connects the host with its scheduler.
-                let (address, host) = (address.to_owned(), host.name.clone());
-                let leave = AdminCommand::Keys(KeyCommand::Leave { address, host });
-                self.submit(origin, Command::Admin(leave)).await?;
-            }
-            let removed = members.remove(address).await;
-            if matches!(removed, Err(MemberRemovalError::Rejected(_))) && self.key_keeper().is_ok()
-            {
-                let stay = AdminCommand::Keys(KeyCommand::Stay(address.to_owned()));
-                self.submit(origin, Command::Admin(stay)).await?;
-            }
-            notes.push(removed.map_err(|error| match error {
-                MemberRemovalError::Rejected(reason) => {
-                    respond::invalid(format!("The quorum needs its scheduler: {reason}"))
-                }
-                MemberRemovalError::Unavailable(reason) => respond::transient(reason),
-            })?);
+            notes.push(
+                self.remove_member(origin, &**members, address, &host.name)
+                    .await?,
+            );
             if member.role == Some(MemberRole::Leader) {
                 let message = format!(
                     "{} was the leader; the next one completes the removal.",
