@@ -70,10 +70,17 @@ pub(super) fn run(step: &mut Step<'_>, command: &KeyCommand) -> Result<(), Reply
 /// replica key.
 fn record(step: &mut Step<'_>, new: &HostKeyRecord) {
     let old = step.tables.keys().get(&new.owner).cloned();
+    let is_revoked = old
+        .as_ref()
+        .is_some_and(|it| it.state == KeyState::Revoked && it.public == new.public);
     let leaving = old.filter(|it| it.state == KeyState::Leaving);
     let stays_out = match &new.owner {
         KeyOwner::Member(_) => leaving.is_some(),
         KeyOwner::Agent(agent) if !step.tables.keys().permits(agent, Some(&new.public)) => return,
+        // It reads the key file of a scheduler that stays, so another rotation would not keep it out.
+        KeyOwner::Agent(agent) if is_revoked && step.tables.removed_hosts().is_retired(agent) => {
+            return;
+        }
         KeyOwner::Agent(agent) if step.tables.removed_hosts().is_retired(agent) => true,
         KeyOwner::Agent(agent) => match leaving {
             // The agent has joined again, but its former keys still have to be revoked.

@@ -224,11 +224,14 @@ impl Keyring {
         let directory = self.ring_file.parent().unwrap_or(&self.ring_file);
         durable::write(directory, &name, &Encoder::message(Vec::new()).finish(ring))?;
         let newest = ring.keys().next().ok_or("no key")?;
+        let copy = self.ring_file.with_extension("replica.key");
         if let Err(error) = keys::update(&self.key_file, &newest) {
             // Operators need a file to keep for restores.
-            let copy = self.ring_file.with_extension("replica.key");
             keys::update(&copy, &newest)?;
             return Err(format!("{error}; {} has the new key", copy.display()).into());
+        }
+        if copy != self.key_file {
+            drop(fs::remove_file(copy));
         }
         self.is_unsaved.store(false, Ordering::Relaxed);
         Ok(())

@@ -30,6 +30,8 @@ use std::time::Duration;
 const HISTORY_MAX: usize = 500;
 /// Minimum interval between checks for new hosts and removals.
 const INTERVAL: Duration = Duration::from_millis(500);
+/// Time for a member to leave the log once its removal has begun.
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(120);
 /// Interval between attempts to write outdated key files.
 const REPAIR_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -268,6 +270,8 @@ pub struct KeyKeeper {
     presented: Mutex<BTreeMap<AgentId, (String, String)>>,
     /// The last rotation of this term whose key all secrets are known to use.
     resealed: Mutex<Option<Arc<Rotation>>>,
+    /// When this leader first saw each departing member.
+    departing: Mutex<BTreeMap<String, clock::Instant>>,
     change: Notify,
     turn: smol::lock::Mutex<()>,
 }
@@ -275,13 +279,14 @@ pub struct KeyKeeper {
 impl KeyKeeper {
     /// Creates the keeper, which does nothing until it [runs](Self::run).
     pub fn new(keys: Arc<Keys>, scheduler: Handle, log: LogHandle) -> Self {
-        let (presented, resealed, change, turn) = Default::default();
+        let (presented, resealed, departing, change, turn) = Default::default();
         Self {
             keys,
             scheduler,
             log,
             presented,
             resealed,
+            departing,
             change,
             turn,
         }
@@ -312,12 +317,13 @@ impl KeyKeeper {
             if !self.scheduler.is_ready() {
                 self.presented.lock().clear();
                 self.resealed.lock().take();
+                self.departing.lock().clear();
             } else if self.log.feature_level() >= HostKeyRecord::LEVEL
                 && let Err(error) = self.settle(false, None).await
             {
                 log::debug!("cannot update the keys: {error}");
             }
-            if self.keys.repair() {
+            if self.keys.repair() && self.departing.lock().is_empty() {
                 change.await;
             } else {
                 change.or(rt::sleep(REPAIR_INTERVAL)).await;
@@ -413,30 +419,36 @@ impl KeyKeeper {
         Ok(found)
     }
 
-    /// Removes the hosts whose schedulers have left the log, since the client that asked for it may be gone.
+    /// Removes the hosts whose schedulers have left the log, since the client that asked for it may be gone. A removal
+    /// that has not come that far in time is withdrawn.
     async fn complete_removals(&self, members: &[&str]) -> Result<(), String> {
-        let has_left = |it: &&Arc<HostKeyRecord>| {
-            it.state == KeyState::Departing
-                && matches!(&it.owner, KeyOwner::Member(at) if !members.contains(&at.as_str()))
-        };
-        let hosts = Vec::from_iter(
-            self.scheduler
-                .tables()
-                .keys()
-                .all()
-                .filter(has_left)
-                .map(|it| it.host.clone()),
-        );
-        for host in hosts {
-            // The request was checked before the member left.
-            let removal = HostRemoval {
-                host,
-                forget_data: true,
-                user: "aurora".to_owned(),
-                ..HostRemoval::default()
+        let (tables, now) = (self.scheduler.tables(), clock::now());
+        let earlier = std::mem::take(&mut *self.departing.lock());
+        let departing = tables
+            .keys()
+            .all()
+            .filter(|it| it.state == KeyState::Departing);
+        for record in Vec::from_iter(departing.cloned()) {
+            let KeyOwner::Member(address) = &record.owner else {
+                continue;
             };
-            self.submit_admin(None, AdminCommand::RemoveHost(removal))
-                .await?;
+            let since = earlier.get(address).copied().unwrap_or(now);
+            if now.since(since) > REMOVAL_TIMEOUT {
+                self.submit(None, KeyCommand::Stay(address.clone())).await?;
+            } else if members.contains(&address.as_str()) {
+                self.departing.lock().insert(address.clone(), since);
+            } else {
+                // The request was checked before the member left.
+                let (host, user) = (record.host.clone(), "aurora".to_owned());
+                let removal = HostRemoval {
+                    host,
+                    user,
+                    forget_data: true,
+                    ..HostRemoval::default()
+                };
+                self.submit_admin(None, AdminCommand::RemoveHost(removal))
+                    .await?;
+            }
         }
         Ok(())
     }
