@@ -47,7 +47,10 @@ pub enum DataOrder {
     /// Delete a directory, unless it is in use.
     Remove(DataKey),
     /// Describe the directories. Only for agents with [`DataIdentity`](aurora_model::Capability::DataIdentity).
-    Survey,
+    Survey {
+        /// Whether to store identities and generations, which only some feature levels check.
+        marks: bool,
+    },
     /// Mark a copy as outdated. Has no reply, and is sent only in response to a survey.
     Supersede {
         /// The directory.
@@ -76,6 +79,6 @@ pub enum DataReport {
 tagged_struct!(DataKey { 0 job, 1 instance, 2 name });
 tagged_struct!(DataCopy { 0 key, 1 path, 2 size, 3 id, 4 generation, 5 fault });
 tagged_enum! {
-    DataOrder { 0 List, 1 Remove(key), 2 Survey, 3 Supersede { 0 key, 1 generation } }
+    DataOrder { 0 List, 1 Remove(key), 2 Survey { 0 marks }, 3 Supersede { 0 key, 1 generation } }
     DataReport { 0 Found(keys), 1 Removed { 0 key, 1 error }, 2 Copies(copies) }
 }

@@ -10,6 +10,9 @@ use aurora_model::{DataClaim, InstanceId, JobKey, ScheduleStatus};
 use aurora_storage::{DataPin, DataState, Reply};
 use std::collections::BTreeSet;
 
+/// Generations that a move skips. A lost task may still advance the old copy, which must not overtake the new one.
+const MOVE_GENERATIONS: u64 = 10;
+
 /// Runs a command.
 pub(crate) fn run(step: &mut Step<'_>, command: &DataCommand) -> Result<Reply, Reply> {
     match command {
@@ -141,6 +144,13 @@ fn move_to(
     }
     let mut pin = DataPin::clone(old);
     (pin.agent, pin.host) = (target.agent.clone(), target.host.clone());
+    for claim in pin
+        .claims
+        .values_mut()
+        .filter(|_| old.agent != target.agent)
+    {
+        claim.issued = claim.issued.saturating_add(MOVE_GENERATIONS);
+    }
     for (name, state) in &mut pin.directories {
         check_unused(step, old, name)?;
         if *state == DataState::Removing {

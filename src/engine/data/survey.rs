@@ -25,6 +25,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub struct Survey {
     host: String,
+    is_clone: bool,
     copies: BTreeMap<DataKey, DataCopy>,
     /// The pins when it was requested. Later generations may not have been written yet.
     pins: DataPins,
@@ -87,7 +88,7 @@ impl View {
         let has_reported = self.data_surveys.contains_key(&pin.agent);
         for (agent, survey) in &self.data_surveys {
             let copy = survey.copies.get(&key);
-            if *agent == pin.agent || !has_reported && survey.host == pin.host {
+            if *agent == pin.agent || !has_reported && !survey.is_clone && survey.host == pin.host {
                 (found.pinned, found.fault) = (copy, survey.fault(&key));
             } else {
                 found
@@ -167,7 +168,9 @@ impl Engine {
             }
             let command = DriverCommand::Data {
                 agent: agent.clone(),
-                order: DataOrder::Survey,
+                order: DataOrder::Survey {
+                    marks: self.context.level >= DataClaim::LEVEL,
+                },
             };
             self.effects.push_back(Effect::Driver(command));
         }
@@ -210,7 +213,17 @@ impl Engine {
             }
         }
         let copies = copies.into_iter().map(|it| (it.key.clone(), it)).collect();
-        let survey = Arc::new(Survey { host, copies, pins });
+        let is_clone = self
+            .leader
+            .hosts
+            .get(agent)
+            .is_some_and(|it| it.profile.is_clone);
+        let survey = Arc::new(Survey {
+            host,
+            is_clone,
+            copies,
+            pins,
+        });
         self.leader.surveys.latest.insert(agent.clone(), survey);
     }
 }

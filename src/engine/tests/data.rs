@@ -407,7 +407,7 @@ fn restore_keeps_the_host_and_generation_of_moved_data() {
     world.crash(0);
     let tables = world.tables();
     let pin = tables.data().get(&key("db"), 0).unwrap();
-    assert_eq!((&*pin.host, pin.claims["pg"].confirmed), ("b", 2));
+    assert_eq!((&*pin.host, pin.claims["pg"].confirmed), ("b", 12));
 }
 
 #[test]

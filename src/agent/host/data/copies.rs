@@ -31,8 +31,8 @@ impl DataStore {
         declared.map(|(copy, _)| copy.key).collect()
     }
 
-    /// Describes the directories that tasks have used, after marking those that are due.
-    pub(super) fn survey(&self, is_alive: IsAlive<'_>) -> Vec<DataCopy> {
+    /// [Advances](Self::advance) the directories that are due.
+    pub(super) fn mark(&self, is_alive: IsAlive<'_>) {
         for instance in self.instances() {
             let written = instance
                 .join(USER_FILE)
@@ -42,6 +42,10 @@ impl DataStore {
                 written.is_ok_and(|it| !it.elapsed().is_ok_and(|it| it < ADVANCE_INTERVAL));
             self.advance(&instance, |task| is_due && is_alive(task));
         }
+    }
+
+    /// Describes the directories that tasks have used.
+    pub(super) fn survey(&self) -> Vec<DataCopy> {
         let copies = self.copies().take(COPIES_PER_REPORT);
         copies.map(|(copy, _)| copy).collect()
     }

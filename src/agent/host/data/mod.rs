@@ -51,6 +51,8 @@ const MISSING_TIMEOUT: Duration = Duration::from_secs(30);
 const ORDER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long they wait for the sizes of directories. The next survey reports those that take longer.
 const SIZE_TIMEOUT: Duration = Duration::from_millis(100);
+/// Minimum interval between surveys that change generations.
+const MARK_PAUSE: Duration = Duration::from_secs(50);
 /// Maximum length of an error in a report, in characters.
 const ERROR_CHARS_MAX: usize = 1_000;
 
@@ -173,7 +175,7 @@ impl TaskHost {
     pub async fn data(&self, order: DataOrder) -> Vec<DataReport> {
         match order {
             DataOrder::List => self.list_data().await,
-            DataOrder::Survey => self.survey_data().await,
+            DataOrder::Survey { marks } => self.survey_data(marks).await,
             DataOrder::Supersede { key, generation } => {
                 let shared = self.shared.clone();
                 let marked = rt::unblock(move || shared.data.supersede(&key, generation));
@@ -188,12 +190,21 @@ impl TaskHost {
         }
     }
 
-    async fn survey_data(&self) -> Vec<DataReport> {
-        let Some(turn) = self.shared.data.surveying.try_lock_arc() else {
+    async fn survey_data(&self, marks: bool) -> Vec<DataReport> {
+        let Some(mut marked_at) = self.shared.data.surveying.try_lock_arc() else {
             return Vec::new();
         };
         let shared = self.shared.clone();
-        let survey = rt::unblock(move || (shared.data.survey(&|it| is_alive(&shared, it)), turn).0);
+        let survey = rt::unblock(move || {
+            // On a full disk, a directory stays due, and each new generation causes another survey.
+            if marks && marked_at.is_none_or(|it| clock::now().since(it) > MARK_PAUSE) {
+                *marked_at = Some(clock::now());
+                shared.data.mark(&|it| is_alive(&shared, it));
+            }
+            let copies = shared.data.survey();
+            drop(marked_at);
+            copies
+        });
         let Ok(mut copies) = rt::timeout(ORDER_TIMEOUT, survey).await else {
             return Vec::new();
         };

@@ -268,8 +268,8 @@ pub(in crate::host) struct DataStore {
     /// Makes the check for another user atomic with the change that follows.
     lock: Mutex<()>,
     pub(super) sizes: super::sizes::Sizes,
-    /// Held during a survey, which a dead mount can block forever.
-    pub(super) surveying: Arc<smol::lock::Mutex<()>>,
+    /// Held during a survey, which a dead mount can block forever. Holds when one last marked directories.
+    pub(super) surveying: Arc<smol::lock::Mutex<Option<aurora_base::clock::Instant>>>,
 }
 
 impl DataStore {

@@ -222,7 +222,10 @@ fn shared_directory_is_never_created_and_blocks_nobody() {
 #[test]
 fn survey_adopts_a_directory_and_advances_it_while_its_task_runs() {
     let fixture = Fixture::new();
-    let generation = |is_alive| fixture.store.survey(&|_| is_alive)[0].generation;
+    let generation = |is_alive| {
+        fixture.store.mark(&|_| is_alive);
+        fixture.store.survey()[0].generation
+    };
     fixture.open(&order("old")).unwrap();
     assert_eq!(generation(true), 0, "it may be an empty mount point");
     fs::write(fixture.path(PG).join("table"), "rows").unwrap();
