@@ -130,6 +130,11 @@ impl Api {
             .request
             .as_ref()
             .is_some_and(|it| it.scope() == Scope::Open);
+        let rejection = match self.respond_if_cut_off(call.request.as_ref()).transpose() {
+            Ok(outcome) => outcome.or(rejection),
+            // Clients try their next scheduler only after this status.
+            Err(reason) => return ApiReply::text(503, reason.to_owned()),
+        };
         let outcome = match (rejection, call.request) {
             (Some(rejection), _) => rejection,
             (None, Some(request)) => self.response(caller, request_id, request).await,

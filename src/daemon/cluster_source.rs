@@ -121,6 +121,10 @@ impl LogMembers for LogCluster {
         self.log.ensemble().quorum
     }
 
+    fn revoked_address(&self) -> Option<String> {
+        self.log.revoked_address()
+    }
+
     fn is_cut_off(&self) -> bool {
         self.log.is_cut_off()
     }

@@ -14,12 +14,6 @@ pub(super) async fn thrift(request: Request<Shared>) -> tide::Result {
     let caller = access::caller(&request);
     let call = call_of(&caller, &incoming);
     let app = request.state();
-    // Clients try their next scheduler only after this status.
-    if app.config.api.is_cut_off() {
-        let reason =
-            "this scheduler was removed from its cluster; use another, or run 'aurora host join'\n";
-        return Ok(Response::builder(503).body(reason).build());
-    }
     let mut response = to_response(app, app.config.api.serve(call).await);
     // Thrift has one code for all transient errors, but waiting does not fix an uninitialized log.
     let is_initialized = app.config.source.view().replica != "EMPTY";

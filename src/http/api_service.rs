@@ -29,18 +29,9 @@ pub trait ApiService: Send + Sync + 'static {
 
     /// Handles a call to the named method, whose parameters are a JSON object.
     fn serve_json<'a>(&'a self, method: &'a str, call: ApiCall<'a>) -> BoxFuture<'a, ApiReply>;
-
-    /// See [`Api::is_cut_off`].
-    fn is_cut_off(&self) -> bool {
-        false
-    }
 }
 
 impl ApiService for Api {
-    fn is_cut_off(&self) -> bool {
-        Self::is_cut_off(self)
-    }
-
     fn serve<'a>(&'a self, call: ApiCall<'a>) -> BoxFuture<'a, ApiReply> {
         Box::pin(Self::serve(
             self,

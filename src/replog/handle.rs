@@ -272,6 +272,12 @@ impl LogHandle {
         self.shared.lock().status
     }
 
+    /// Returns this replica's address if its peers have revoked its keys.
+    pub fn revoked_address(&self) -> Option<String> {
+        let is_revoked = self.network.as_ref().is_some_and(Network::is_revoked);
+        is_revoked.then(|| self.shared.lock().ensemble.address.to_string())
+    }
+
     /// Whether this replica was removed from its cluster, and knows no leader to refer to.
     pub fn is_cut_off(&self) -> bool {
         let is_revoked = self.network.as_ref().is_some_and(Network::is_revoked);

@@ -27,6 +27,12 @@ fn host_of(member: &MemberSummary) -> &str {
     HostPort::parse_with_port(address(member)).map_or(address(member), |it| it.host)
 }
 
+/// Whether an operator may call the member at `address` by this name.
+pub(super) fn is_name_of(name: &str, address: &str) -> bool {
+    let host = HostPort::parse_with_port(address).map_or(address, |it| it.host);
+    name == address || name == host || is_short_for(name, host) || is_short_for(host, name)
+}
+
 /// Whether `short` is the first label of the domain name `full`.
 fn is_short_for(short: &str, full: &str) -> bool {
     let label = full.split_once('.').map(|(label, _)| label);

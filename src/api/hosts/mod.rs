@@ -17,6 +17,7 @@ use aurora_thrift::api::{
     AgentConnection, AgentSummary, HostResources, HostSummary, ListHosts, ListHostsResult,
     MemberRole, MemberSummary, RemoveHost, ResponseCode, ResponseDetail,
 };
+use aurora_thrift::service::Request;
 use merge::Host;
 use std::fmt::Debug;
 use std::pin::Pin;
@@ -52,6 +53,11 @@ pub trait LogMembers: Debug + Send + Sync {
     /// Whether this scheduler was removed from its cluster, and knows no leader to refer to.
     fn is_cut_off(&self) -> bool {
         false
+    }
+
+    /// Returns this scheduler's peer address if the cluster has revoked its keys.
+    fn revoked_address(&self) -> Option<String> {
+        None
     }
 
     /// Removes a member, unless that breaks the quorum.
@@ -138,9 +144,25 @@ impl Api {
         self
     }
 
-    /// Whether clients have to turn to another scheduler, because this one was removed.
-    pub fn is_cut_off(&self) -> bool {
-        self.members.as_ref().is_some_and(|it| it.is_cut_off())
+    /// Returns the response of a scheduler that was removed from its cluster, and `None` on any other.
+    pub(crate) fn respond_if_cut_off(
+        &self,
+        request: Option<&Request>,
+    ) -> Option<Result<Outcome, &'static str>> {
+        let members = self.members.as_ref().filter(|it| it.is_cut_off())?;
+        // An operator who removes the host that they are logged in to has no other way to learn the outcome.
+        if let Some(Request::RemoveHost(args)) = request
+            && let Some((name, address)) = args.host.as_ref().zip(members.revoked_address())
+            && merge::is_name_of(name, &address)
+        {
+            let message = format!(
+                "{name} is removed, and its keys are revoked. Save a new copy of replica.key from a remaining scheduler."
+            );
+            return Some(Ok(respond::with(ResponseCode::Ok, [message]).into()));
+        }
+        Some(Err(
+            "this scheduler was removed from its cluster; use another, or run 'aurora host join'\n",
+        ))
     }
 
     pub(super) fn log_members(&self) -> Vec<MemberSummary> {

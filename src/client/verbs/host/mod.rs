@@ -184,9 +184,9 @@ fn remove(session: &mut Session<'_, '_>, args: &HostRemove) -> Outcome {
         host: Some(args.host.clone()),
         forget_data: args.forget_data,
     }));
+    // Without a quorum, the request itself would be retried for minutes.
+    fetch_from_leader(session, &cluster, None)?;
     let response = loop {
-        // Without a quorum, the request itself would be retried for minutes.
-        fetch_from_leader(session, &cluster, None)?;
         let response = session.call(&cluster, &request, Retry::Always)?;
         if response.response_code != Some(ResponseCode::Warning) {
             break response;
