@@ -401,6 +401,12 @@ fi
   allowed target below 1024
 - A stopped job keeps its ports against other roles
 - New stored data needs feature level 6
+- Each host has its own key, and a clone is a new host. host remove revokes the host's keys and token; host rotate-keys
+  replaces the shared keys
+- Data directories have an identity and a generation, so an older copy or an unmounted disk does not start. Data(of=...)
+  shares one between jobs
+- doctor reports lost uploads, unreadable secrets and unusable data. An incomplete backup fails save and verify
+- The log keeps a reserve, so that a job can be stopped on a full disk
 
 * Sat Dec 26 2026 The Aurora developers <aurora@aurora.invalid> - 0.5.0-1
 - Container jobs without processes run the image as built, in a user namespace and with Docker's isolation. Expose can
