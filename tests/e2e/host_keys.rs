@@ -369,14 +369,18 @@ fn next_leader_completes_a_removal_without_the_client() {
     client
         .args(["host", "remove", &ensemble.address(gone)])
         .env("AURORA_CONFIG_ROOT", &world.dir);
-    let (output, input) = std::io::pipe().unwrap();
-    let mut client = client
-        .stdout(input.try_clone().unwrap())
-        .stderr(input)
-        .spawn()
-        .unwrap();
-    let mut lines = std::io::BufRead::lines(std::io::BufReader::new(output));
-    assert!(lines.any(|it| it.unwrap().contains("the next one completes")));
+    let mut client = client.spawn().unwrap();
+    let others = (0..3).filter(|it| *it != gone);
+    let others = Vec::from_iter(others.map(|it| ensemble.address(it))).join(", ");
+    let has_left = |log: fs::DirEntry| {
+        let is_log = log.path().extension().is_some_and(|it| it == "log");
+        is_log
+            && fs::read_to_string(log.path())
+                .is_ok_and(|it| it.contains(&format!("the members are {others};")))
+    };
+    wait("the leader to leave", || {
+        fs::read_dir(&world.dir).unwrap().flatten().any(has_left)
+    });
     client.kill().unwrap();
     client.wait().unwrap();
     wait("the rotation", || read(world, &file) != current);
