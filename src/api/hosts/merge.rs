@@ -24,12 +24,16 @@ fn address(member: &MemberSummary) -> &str {
 }
 
 fn host_of(member: &MemberSummary) -> &str {
-    HostPort::parse_with_port(address(member)).map_or(address(member), |it| it.host)
+    host_in(address(member))
+}
+
+fn host_in(address: &str) -> &str {
+    HostPort::parse_with_port(address).map_or(address, |it| it.host)
 }
 
 /// Whether an operator may call the member at `address` by this name.
 pub(super) fn is_name_of(name: &str, address: &str) -> bool {
-    let host = HostPort::parse_with_port(address).map_or(address, |it| it.host);
+    let host = host_in(address);
     name == address || name == host || is_short_for(name, host) || is_short_for(host, name)
 }
 
