@@ -40,7 +40,7 @@ impl DataStore {
                 .and_then(|it| it.modified());
             let is_due =
                 written.is_ok_and(|it| !it.elapsed().is_ok_and(|it| it < ADVANCE_INTERVAL));
-            self.advance(&instance, |task| is_due && is_alive(task));
+            self.advance(&instance, true, |task| is_due && is_alive(task));
         }
     }
 
@@ -50,9 +50,14 @@ impl DataStore {
         copies.map(|(copy, _)| copy).collect()
     }
 
-    /// Raises the generation of the directories of an instance's last task if it `has_written`, and gives an identity
-    /// to those that have content and no identity yet.
-    pub(super) fn advance(&self, instance: &Path, has_written: impl Fn(&TaskId) -> bool) {
+    /// Raises the generation of the directories of an instance's last task if it `has_written`. If it `adopts`, also
+    /// gives an identity to those that have content and no identity yet.
+    pub(super) fn advance(
+        &self,
+        instance: &Path,
+        adopts: bool,
+        has_written: impl Fn(&TaskId) -> bool,
+    ) {
         let due = |last: &LastUser| {
             let has_written = has_written(&TaskId::new(&last.task));
             let next = |name: &String| {
@@ -63,7 +68,7 @@ impl DataStore {
                     {
                         (id, now)
                     }
-                    (None, None) if path.is_dir() && !stamp::is_empty(&path) => {
+                    (None, None) if adopts && path.is_dir() && !stamp::is_empty(&path) => {
                         (Rng::from_os().next_u64() | 1, 0)
                     }
                     _ => return None,

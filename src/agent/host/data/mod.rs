@@ -156,7 +156,8 @@ pub(super) async fn close(task: &LocalTask) -> BTreeMap<u64, u64> {
     let closed = rt::unblock(move || {
         let order = TaskDirectory::at(directory).read_order().ok()??;
         let instance = store::instance_of(&shared.config.data_dir, &order);
-        shared.data.advance(&instance, |last| *last == id);
+        // Only a survey knows whether the feature level allows new identities.
+        shared.data.advance(&instance, false, |last| *last == id);
         let records = users::LastUser::read(&instance)
             .ok()??
             .records

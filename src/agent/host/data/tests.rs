@@ -229,6 +229,14 @@ fn survey_adopts_a_directory_and_advances_it_while_its_task_runs() {
     fixture.open(&order("old")).unwrap();
     assert_eq!(generation(true), 0, "it may be an empty mount point");
     fs::write(fixture.path(PG).join("table"), "rows").unwrap();
+    fixture
+        .store
+        .advance(fixture.path(PG).parent().unwrap(), false, |_| true);
+    assert_eq!(
+        fixture.store.survey()[0].id,
+        0,
+        "the end of a task adopts nothing"
+    );
     assert_eq!([generation(true), generation(true)], [1, 1]);
     let record = fs::File::open(fixture.path(PG).with_file_name(".user")).unwrap();
     record.set_modified(std::time::UNIX_EPOCH).unwrap();
