@@ -11,7 +11,8 @@ export async function readingStories(cluster, story) {
     for (const address of [job("www-data/prod/checkout"), `${cluster.url}/agents/rack-1.localhost`]) {
       await page.goto(address);
       await wait("a sample", async () => /[1-9][\d.]* [KM]B of [\d.]+ [MG]B reserved/.test(await text(page)));
-      includes(await text(page, "#graphs"), "CPU", "cores reserved", "peak");
+      // Other stories start tasks, so a host may have exactly one core reserved.
+      assert.match(await text(page, "#graphs"), /CPU[^]* cores? reserved[^]*peak/);
       const heights = await page.$$eval("svg.graph .used", (paths) => paths.map((it) => it.getBBox().height));
       assert.ok(heights.length === 2 && heights[1] > 0, String(heights));
     }
