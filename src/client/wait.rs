@@ -28,8 +28,10 @@ pub(crate) const KILL_TIMEOUT: Duration = Duration::from_secs(254);
 /// Delay before querying the scheduler for pending reasons.
 const REASON_DELAY: Duration = Duration::from_secs(3);
 
-/// How long an agent may take to accept or reject a new task before the client stops watching.
-const LAUNCH_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long the scheduler may take to try another host before a pending task counts as stuck.
+const PENDING_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a busy host may take to accept or reject a new task before the client stops watching.
+const LAUNCH_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The intervals between polls.
 #[derive(Clone, Copy, Debug)]
@@ -168,7 +170,7 @@ pub(crate) fn wait(
             None => user_missing_since = None,
             // Another host may have the user, so give the scheduler time to try it.
             Some(message)
-                if waited >= *user_missing_since.get_or_insert(waited) + LAUNCH_TIMEOUT =>
+                if waited >= *user_missing_since.get_or_insert(waited) + PENDING_TIMEOUT =>
             {
                 return Err(CommandError::failure(format!(
                     "{key} is still pending. {message}"
@@ -221,7 +223,7 @@ pub(crate) fn await_kills(
     })
 }
 
-/// Waits briefly for the first launch of a new job. Returns the agent's message if it rejects the task.
+/// Waits for the first launch of a new job. Returns the agent's message if it rejects the task.
 ///
 /// # Errors
 ///
@@ -239,8 +241,10 @@ pub(crate) fn first_launch_failure(
         if failure.is_some() || !is_launching {
             return Ok(Some(failure.map(str::to_owned)));
         }
-        // Report this only after the timeout, because another host may have the user.
-        let is_late = waiter.elapsed(session) >= LAUNCH_TIMEOUT;
+        // Report this only after a timeout, because another host may have the user.
+        let waited = waiter.elapsed(session);
+        let is_late = waited >= LAUNCH_TIMEOUT
+            || (waited >= PENDING_TIMEOUT && !reasons(session, key)?.is_empty());
         Ok(is_late.then(|| missing_user(&tasks).map(str::to_owned)))
     })
 }

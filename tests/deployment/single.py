@@ -26,6 +26,9 @@ def readme_commands_work_for_root(cluster):
 
 def privileged_roles_are_rejected_with_the_reason(cluster):
     [host] = cluster.hosts
+    # A busy agent answers late.
+    agent = host.main_pid("aurora-agent")
+    host.run(f"kill -STOP {agent}; systemd-run sh -c 'sleep 5; kill -CONT {agent}'")
     for role, options in ("root", ""), ("aurora", "--wait-until=RUNNING"):
         key = f"local/{role}/devel/hello_world"
         result = host.attempt(f"USER={role} aurora job create {options} {key} {EXAMPLE}")
