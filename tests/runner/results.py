@@ -47,12 +47,19 @@ def count(run: Run, output: str, skipped: int) -> tuple[int, int]:
 
 
 def print_failure(run: Run, output: str) -> None:
-    cause = f"timed out after {run.timeout_secs:.0f} s" if run.has_timed_out else f"exit status {run.job.status}"
+    status = f"timed out after {run.timeout_secs:.0f} s" if run.has_timed_out else f"exit status {run.job.status}"
     lines = [line for line in output.splitlines() if not line.startswith("ok ") and not line.endswith(" ... ok")]
     # In a long output, the cause may be far above the end.
     causes = re.findall(r"^(?:FAILED: |thread .* panicked at).*(?:\n.*){0,3}", "\n".join(lines[:-120]), re.M)
     print(*causes[:15], *lines[-120:], sep="\n")
-    print(f"FAILED: {run.job.title}: {cause}; see {run.log}")
+    print(f"FAILED: {run.job.title}: {status}; see {run.log}")
+
+
+def cause(output: str) -> str:
+    """The start and the end of a failure, for readers who see only the summary."""
+    start = re.search(r"^(?:FAILED: |thread .* panicked at).*", output, re.M)
+    last = [line for line in output.splitlines() if line.strip()][-1:]
+    return "".join(f"\n    {line[:400]}" for line in [*([start[0]] if start else []), *last])
 
 
 class Results:
@@ -62,6 +69,7 @@ class Results:
         # The reason for each skipped test.
         self.skips: dict[str, str] = {}
         self.failures: list[str] = []
+        self.causes: dict[str, str] = {}
         self.slow: dict[str, float] = {}
         self.durations = (work / "durations").open("w", buffering=1)
         self.durations.write("seconds\tprocessor seconds\tname\n")
@@ -84,6 +92,7 @@ class Results:
         totals.failed += failed
         if failed:
             self.failures.append(job.title)
+            self.causes[job.title] = cause(output)
             print_failure(run, output)
         elif secs >= SLOW_SECS:
             self.slow[job.title] = secs
@@ -115,7 +124,7 @@ class Results:
         for name, reason in self.skips.items():
             print(f"skipped: {name}: {reason}")
         for title in self.failures:
-            print(f"FAILED: {title}")
+            print(f"FAILED: {title}{self.causes.get(title, '')}")
         passed, failed = sum(it.passed for it in self.stages.values()), sum(it.failed for it in self.stages.values())
         print(f"{passed} passed, {failed} failed, {len(self.skips)} skipped")
         return failed == 0
