@@ -13,7 +13,7 @@ use aurora_access::Access;
 use aurora_base::rng::Rng;
 use aurora_model::{AgentSession, Attribute, ObserverPort, Resources};
 use aurora_net::http1::Listeners;
-use aurora_net::rt::{self, Shutdown};
+use aurora_net::rt::{self, Notified, Shutdown};
 use aurora_net::tls::ServerTls;
 use futures_lite::{FutureExt, future};
 use std::fs;
@@ -77,6 +77,12 @@ pub enum AgentError {
         /// The underlying error.
         source: io::Error,
     },
+    /// The original of this work directory is connected.
+    #[error(
+        "this agent is a copy of a running one. From its next start on, it is a new host without the original's tasks \
+         and data pins"
+    )]
+    Duplicate,
 }
 
 fn with_cause(error: &HostError) -> String {
@@ -89,7 +95,7 @@ fn with_cause(error: &HostError) -> String {
 ///
 /// # Errors
 ///
-/// The work directory is unusable or in use.
+/// The work directory is unusable, in use, or a copy of a connected agent's.
 pub async fn run(
     mut options: AgentOptions,
     exit: Shutdown,
@@ -138,17 +144,14 @@ pub async fn run(
         shutdown.clone(),
     );
     let call_fiber = rt::spawn("task calls", call_fiber);
-    let running = host.reports().len();
-    report(&format!("Connecting; {running} tasks found"));
+    report(&format!("Connecting; {} tasks found", host.reports().len()));
     let reporting = report_status(status.clone(), exit.clone(), report);
-    let routing = status.routing.clone();
+    let (routing, duplicate) = (status.routing.clone(), status.duplicate.listen());
     let session = session::run(host.clone(), reports.clone(), config, status, shutdown);
     let stopping = stop::before_exit(exit, &options.drain, &host, kill_limit, trigger);
     let forwarding = async { match forwarder.run(&routing).await {} };
-    future::zip(session, stopping)
-        .or(forwarding)
-        .or(reporting)
-        .await;
+    let serving = future::zip(session, stopping).or(forwarding).or(reporting);
+    unless_duplicate(serving, duplicate, &work_dir).await?;
     call_fiber.join().await;
     if options.kill_tasks_on_exit {
         let discard = async { while reports.recv().await.is_ok() {} };
@@ -162,6 +165,24 @@ pub async fn run(
     }
     log::info!("agent {} stopped", host.agent_id());
     Ok(())
+}
+
+/// Ends a copy, which would otherwise take over as soon as its original restarts.
+async fn unless_duplicate<T>(
+    serving: impl Future<Output = T>,
+    duplicate: Notified,
+    work_dir: &Path,
+) -> Result<T, AgentError> {
+    let is_duplicate = async {
+        duplicate.await;
+        None
+    };
+    if let Some(served) = async { Some(serving.await) }.or(is_duplicate).await {
+        return Ok(served);
+    }
+    let path = work_dir.to_owned();
+    crate::host::disown(work_dir).map_err(|source| HostError::File { path, source })?;
+    Err(AgentError::Duplicate)
 }
 
 fn warn_if_draining(options: &AgentOptions) {

@@ -529,3 +529,26 @@ fn rotation_waits_for_a_host_without_a_key() {
         read(world, "old.key") == read(world, "agent.key")
     });
 }
+
+#[test]
+fn undetected_copy_of_a_connected_agent_becomes_a_new_host() {
+    let mut world = World::new("host-keys-duplicate");
+    world.flags = vec!["-agent_timeout=4secs".into()];
+    world.start_scheduler();
+    world.wait_for_leader();
+    let (world, port) = (&world, world.peer_port);
+    let _original = worker(world, "one", port);
+    let id = read(world, "one/agent_id");
+    fs::create_dir(world.path("copy")).unwrap();
+    for file in ["agent_id", "host.key", "machine"] {
+        fs::copy(world.path("one").join(file), world.path("copy").join(file)).unwrap();
+    }
+    // Only the directory differs, as after a move to a new disk.
+    let mut copy = start(world, "copy", "one", port);
+    wait("the copy to exit", || copy.0.try_wait().unwrap().is_some());
+    assert!(read(world, "copy.log").contains("copy of a running one"));
+    let _copy = start(world, "copy", "one", port);
+    wait_for_doctor(world, "2 hosts are named one", true);
+    assert_ne!(read(world, "copy/agent_id"), id);
+    assert_eq!(read(world, "one/agent_id"), id);
+}

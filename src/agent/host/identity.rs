@@ -38,12 +38,7 @@ pub(super) fn file_error(path: &Path) -> impl Fn(io::Error) -> HostError + '_ {
 /// Reads the agent's ID, generating it on first use and in a copy of the work directory on another machine.
 pub(super) fn open_agent_id(work_dir: &Path, host: &str) -> Result<AgentId, HostError> {
     let path = work_dir.join(AGENT_ID);
-    let disown = || {
-        fs::rename(&path, work_dir.join(ORIGINAL_ID))
-            .missing_ok()
-            .map(drop)
-    };
-    let claimed = machine::claim(work_dir, "machine", host, disown);
+    let claimed = machine::claim(work_dir, "machine", host, || disown(work_dir));
     if let Some(differences) = claimed.map_err(file_error(work_dir))? {
         log::warn!(
             "{} was copied from another machine ({differences} changed), so this agent is a new host without the \
@@ -67,6 +62,12 @@ pub(super) fn open_agent_id(work_dir: &Path, host: &str) -> Result<AgentId, Host
     let bytes = format!("{id}\n").into_bytes();
     durable::write(work_dir, AGENT_ID, &bytes).map_err(file_error(&path))?;
     Ok(AgentId::new(&id))
+}
+
+/// Makes the agent in `work_dir` a new host from its next start on.
+pub(crate) fn disown(work_dir: &Path) -> io::Result<()> {
+    fs::rename(work_dir.join(AGENT_ID), work_dir.join(ORIGINAL_ID)).missing_ok()?;
+    durable::sync_directory(work_dir)
 }
 
 /// Whether `work_dir` was copied from another machine.

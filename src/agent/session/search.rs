@@ -171,6 +171,10 @@ impl<R: TaskRunner> Search<R> {
     ) {
         let is_foreign = self.members.is_foreign(membership);
         self.set_reason(scheduler, reason, membership);
+        // Tasks do not survive the boot of a copy, so an agent that has some is the original.
+        if membership.is_some_and(|it| it.is_agent_duplicate) && self.is_idle() {
+            self.status.duplicate.notify_all();
+        }
         let is_settled = |it: &Serving| !it.is_guest && it.membership.is_some();
         let is_settled = self.serving.as_ref().is_some_and(is_settled);
         match membership {
@@ -246,19 +250,20 @@ impl<R: TaskRunner> Search<R> {
         if self.serving.as_ref().is_some_and(|it| !it.is_guest) {
             return false;
         }
-        let is_idle = || {
-            self.runner
-                .reports()
-                .iter()
-                .all(|it| it.state.is_terminal())
-        };
         let is_absent =
             |it: &Contact| it.is_unreachable || self.members.is_foreign(it.membership.as_ref());
         let is_own_absent = self.contacts.values().all(is_absent);
         // The restored backup may be older than this agent.
         let was_guest = self.visited.as_ref() == Some(&other.cluster);
         let is_successor = !other.is_blank && other.knows_agent;
-        is_successor || is_own_absent && (other.is_blank || was_guest || is_idle())
+        is_successor || is_own_absent && (other.is_blank || was_guest || self.is_idle())
+    }
+
+    fn is_idle(&self) -> bool {
+        self.runner
+            .reports()
+            .iter()
+            .all(|it| it.state.is_terminal())
     }
 
     fn reject(&mut self, scheduler: String, other: &Membership) {

@@ -114,10 +114,14 @@ impl MembershipFeed {
             .get()
             .zip(self.proven.as_ref())
             .and_then(|(it, key)| it.ticket(key));
-        let current = shared
+        let is_agent_duplicate = shared
             .registry
-            .membership_for(hello)
-            .map(|it| Membership { ticket, ..it });
+            .is_duplicate(hello, shared.options.agent_timeout);
+        let current = shared.registry.membership_for(hello).map(|it| Membership {
+            ticket,
+            is_agent_duplicate,
+            ..it
+        });
         let changed = current.filter(|it| self.sent.as_ref() != Some(it))?;
         self.sent = Some(changed.clone());
         Some(SchedulerMessage::Membership(Box::new(changed)))

@@ -71,6 +71,8 @@ struct Entry {
     place: String,
     host: String,
     last_seen: Instant,
+    /// The other places that have claimed this ID during this connection, and since when.
+    rivals: BTreeMap<String, Instant>,
     /// `None` while the agent is disconnected but not yet reported as lost.
     link: Option<Link>,
 }
@@ -300,13 +302,29 @@ impl Registry {
             && clock::now().since(entry.last_seen) < silence
         {
             let reason = format!(
-                "agent {} on {} is already connected from {} on {}: a work directory was copied; remove the file \
-                 'agent_id' from the copy",
+                "agent {} on {} is already connected from {} on {}: a work directory was copied. A copy without \
+                 tasks becomes a new host; otherwise remove the file 'agent_id' from it",
                 hello.agent, hello.host, link.peer, entry.host
             );
             return refuse(reason, true);
         }
         Ok(term.clone())
+    }
+
+    /// Whether the connected agent with the ID in `hello` has outlived the first attempt of this one by `silence`.
+    /// Until then, the connection may be a stale one of the same host, from before a reboot.
+    pub(super) fn is_duplicate(&self, hello: &Hello, silence: Duration) -> bool {
+        let mut state = self.state.lock();
+        let entry = state.agents.get_mut(&hello.agent);
+        entry
+            .filter(|it| it.place != hello.location)
+            .is_some_and(|entry| {
+                let first = entry
+                    .rivals
+                    .entry(hello.location.clone())
+                    .or_insert_with(clock::now);
+                entry.last_seen > *first + silence
+            })
     }
 
     /// Whether the scheduler's queue is full.
@@ -340,6 +358,7 @@ impl Registry {
             place: hello.location.clone(),
             host: hello.host.clone(),
             last_seen: clock::now(),
+            rivals: BTreeMap::new(),
             link: Some(link.clone()),
         };
         let old = state.agents.insert(hello.agent.clone(), entry);

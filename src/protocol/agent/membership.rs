@@ -19,6 +19,8 @@ pub struct Membership {
     pub is_agent_removed: bool,
     /// For an agent that has proven a host key, the ticket with which it renews the agent key after a rotation.
     pub ticket: Option<aurora_model::SecretValue>,
+    /// Whether another agent with this ID has stayed connected while this one was waiting.
+    pub is_agent_duplicate: bool,
 }
 
 impl Membership {
@@ -27,5 +29,7 @@ impl Membership {
 }
 
 tagged_struct! {
-    Membership { 0 cluster, 1 addresses, 2 sender, 3 is_blank, 4 knows_agent, 5 is_agent_removed, 6 ticket }
+    Membership {
+        0 cluster, 1 addresses, 2 sender, 3 is_blank, 4 knows_agent, 5 is_agent_removed, 6 ticket, 7 is_agent_duplicate,
+    }
 }
