@@ -56,6 +56,11 @@ groups:
         annotations:
           summary: "No copy of the rotated replica key was verified"
           description: *doctor
+      - alert: AuroraKeysFromImage
+        expr: max without (instance) (aurora_problem{kind="keys_from_image"})
+        annotations:
+          summary: "Every copy of a disk image has the cluster's keys"
+          description: *doctor
       - alert: AuroraDataUnusable
         expr: max without (instance) (aurora_problem{kind="data_unusable"})
         annotations:

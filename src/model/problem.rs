@@ -82,6 +82,8 @@ pub enum ProblemKind {
     KeysNotRevoked,
     /// No operator has verified a copy of the replica key since its rotation.
     KeyNotSaved,
+    /// The cluster's keys came in a disk image.
+    KeysFromImage,
     /// A work directory or the log is running out of space.
     LowDisk,
     /// The content of a job's `Files` is on no scheduler and in no backup.
@@ -128,7 +130,7 @@ pub enum ProblemKind {
 
 impl ProblemKind {
     /// All kinds, in order.
-    pub const ALL: [Self; 28] = [
+    pub const ALL: [Self; 29] = [
         Self::NoLeader,
         Self::QuorumAtRisk,
         Self::MemberDown,
@@ -136,6 +138,7 @@ impl ProblemKind {
         Self::DuplicateHost,
         Self::KeysNotRevoked,
         Self::KeyNotSaved,
+        Self::KeysFromImage,
         Self::LowDisk,
         Self::FilesLost,
         Self::FilesCopiesMissing,
@@ -169,6 +172,7 @@ impl ProblemKind {
             Self::DuplicateHost => "duplicate_host",
             Self::KeysNotRevoked => "keys_not_revoked",
             Self::KeyNotSaved => "key_not_saved",
+            Self::KeysFromImage => "keys_from_image",
             Self::LowDisk => "low_disk",
             Self::FilesLost => "files_lost",
             Self::FilesCopiesMissing => "files_copies_missing",
@@ -292,7 +296,7 @@ tagged_enum! {
         18 PortOpen since 6,
         29 DuplicateHost since 6, 30 KeysNotRevoked since 6, 31 KeyNotSaved since 6,
         38 FilesLost since 6, 39 FilesCopiesMissing since 6, 40 SecretsUnreadable since 6, 41 RuntimeMissing since 6,
-        32 DataUnusable since 6, 33 DataCopies since 6,
+        32 DataUnusable since 6, 33 DataCopies since 6, 34 KeysFromImage since 6,
     }
     Severity { 0 Critical, 1 Warning }
     Subject { 0 Cluster, 1 Member(address), 2 Host(name), 3 Job(job) }

@@ -3,6 +3,7 @@
 //! A clone has every file of its original, so only the facts around them differ. Another hardware ID is conclusive.
 //! Each of the other facts also changes on its own, with a rename, a new network card or a new disk, so it takes two.
 
+use super::keys::{self, SecretKey};
 use aurora_base::durable;
 use nix::ifaddrs::getifaddrs;
 use std::collections::{BTreeMap, BTreeSet};
@@ -58,6 +59,15 @@ fn differences(before: &str, now: &str) -> Option<String> {
     before.retain(|fact, old| now.get(fact).is_some_and(|new| new.is_disjoint(old)));
     let is_other = before.len() > 1 || before.contains_key(HARDWARE);
     is_other.then(|| Vec::from_iter(before.into_keys()).join(", "))
+}
+
+/// Whether the packages generated `key` on another machine, whose disk was then copied to this one.
+pub fn is_key_from_image(key: &SecretKey, file: &Path) -> bool {
+    let origin = fs::read_to_string(keys::with_suffix(file, "origin")).unwrap_or_default();
+    let name = nix::unistd::gethostname().unwrap_or_default();
+    let is_other = |now: String| differences(&origin, &now).is_some();
+    origin.starts_with(&format!("key {}\n", hex::encode(&key.bytes()[..4])))
+        && describe(file, &name.to_string_lossy()).is_ok_and(is_other)
 }
 
 /// Records this machine in the file `name`. If that file was written on another machine, first calls `disown` to drop

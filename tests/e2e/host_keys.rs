@@ -6,7 +6,7 @@ use crate::world::{AURORA, World, processes_below, role, text, wait};
 use aurora_net::host_key::HostKey;
 use aurora_net::keyring::{self, Renewal};
 use aurora_net::keys::{self, KeyKind};
-use aurora_net::{Protocol, compare, frames, rt};
+use aurora_net::{Protocol, compare, frames, machine, rt};
 use aurora_protocol::bundles::{self, BundleId, Request, Response};
 use aurora_storage::secrets::SecretCipher;
 use std::fs;
@@ -551,4 +551,49 @@ fn undetected_copy_of_a_connected_agent_becomes_a_new_host() {
     wait_for_doctor(world, "2 hosts are named one", true);
     assert_ne!(read(world, "copy/agent_id"), id);
     assert_eq!(read(world, "one/agent_id"), id);
+}
+
+#[test]
+fn keys_from_a_disk_image_are_reported_until_they_are_rotated() {
+    let mut world = World::new("host-keys-image");
+    for key in ["agent.key", "replica.key"] {
+        drop(fs::remove_file(world.path(key)));
+    }
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/bin/make-keys");
+    let owner = nix::unistd::getuid().to_string();
+    assert!(
+        Command::new(script)
+            .arg(&world.dir)
+            .arg(owner)
+            .status()
+            .unwrap()
+            .success()
+    );
+    let (file, origin) = (
+        world.path("replica.key"),
+        read(&world, "replica.key.origin"),
+    );
+    let key = keys::load(&file, KeyKind::Replica).unwrap();
+    assert!(!machine::is_key_from_image(&key, &file));
+
+    let elsewhere = origin
+        .replace("name ", "name builder-")
+        .replace("-id ", "-id 0")
+        .replace("hardware ", "hardware 0");
+    fs::write(world.path("replica.key.origin"), elsewhere).unwrap();
+    if !machine::is_key_from_image(&key, &file) {
+        assert_eq!(
+            origin.lines().filter(|it| it.ends_with(' ')).count(),
+            2,
+            "{origin}"
+        );
+        return aurora_testkit::skip("this machine has neither a machine ID nor a hardware ID");
+    }
+    let installed = keys::SecretKey::random(KeyKind::Replica);
+    assert!(!machine::is_key_from_image(&installed, &file));
+    world.start_scheduler();
+    world.wait_for_leader();
+    wait_for_doctor(&world, "every copy of that disk image", true);
+    expect(&world, "host rotate-keys", 0, "The keys are rotated");
+    wait_for_doctor(&world, "every copy of that disk image", false);
 }

@@ -49,6 +49,20 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
             SAVE_KEY.to_owned(),
         ));
     }
+    let was_replaced = tables
+        .keys()
+        .rotation()
+        .is_some_and(|it| !it.grants.is_empty());
+    if facts.leader.had_image_key && !was_replaced {
+        let summary = "the cluster's keys were generated on another machine, so every copy of that disk image has them";
+        let remedy = "Run 'aurora host rotate-keys'.".to_owned();
+        found.push(Finding::new(
+            ProblemKind::KeysFromImage,
+            Subject::Cluster,
+            summary,
+            remedy,
+        ));
+    }
     let mut agents = BTreeMap::<_, Vec<_>>::new();
     // Mesos allows several agents on one host.
     for agent in facts

@@ -74,6 +74,8 @@ pub struct Leader {
     pub version: String,
     /// Whether tasks run on Mesos.
     pub uses_mesos: bool,
+    /// Whether the replica key with which it started came in a disk image.
+    pub had_image_key: bool,
     /// The quorum size.
     pub quorum: usize,
     /// Time since it became the leader.
@@ -199,7 +201,7 @@ fn is_unknown(facts: &Facts<'_>, (kind, subject): &ProblemKey) -> bool {
         K::CrashLoop | K::InstancesMissing | K::PortBlocked | K::VersionSkew => is_new_leader,
         K::NotificationFailed | K::PortOpen | K::SharedMemoryAtRisk => is_new_leader,
         K::DuplicateHost => is_new_leader,
-        K::KeysNotRevoked | K::KeyNotSaved => false,
+        K::KeysNotRevoked | K::KeyNotSaved | K::KeysFromImage => false,
         K::NoLeader | K::QuorumAtRisk | K::MemberDown | K::HostDown | K::BackupStale => false,
         K::FilesLost | K::FilesCopiesMissing | K::RuntimeMissing => is_new_leader,
         K::SecretsUnreadable => false,

@@ -32,6 +32,7 @@ pub(super) struct Sources {
     log_path: PathBuf,
     tls: Option<ServerTls>,
     uses_mesos: bool,
+    had_image_key: bool,
 }
 
 impl Sources {
@@ -56,6 +57,10 @@ impl Sources {
             log_path: plan.log.path.clone(),
             tls: plan.tls.clone(),
             uses_mesos: plan.mesos.is_some(),
+            had_image_key: plan
+                .replica_key
+                .as_ref()
+                .is_some_and(|(key, file)| aurora_net::machine::is_key_from_image(key, file)),
         }
     }
 
@@ -70,6 +75,7 @@ impl Sources {
             cluster: self.cluster.clone(),
             version: version::version().to_owned(),
             uses_mesos: self.uses_mesos,
+            had_image_key: self.had_image_key,
             quorum: self.members.quorum() as usize,
             leading_for,
             backups: self.backups.status(),

@@ -150,6 +150,7 @@ fn key_ops() -> Vec<Op> {
         ProblemKind::FilesCopiesMissing,
         ProblemKind::SecretsUnreadable,
         ProblemKind::RuntimeMissing,
+        ProblemKind::KeysFromImage,
     ];
     ops.extend(kinds.map(|kind| Op::RemoveAlert {
         kind,
