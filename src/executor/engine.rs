@@ -99,7 +99,9 @@ impl EngineSpec {
         if self.user.is_none() {
             return Ok(());
         }
-        let data = order.data_paths.iter().map(|(_, path)| path.as_str());
+        let is_own = |name: &String| order.runtime.own_data().any(|it| it == name);
+        let data = order.data_paths.iter().filter(|(name, _)| is_own(name));
+        let data = data.map(|(_, path)| path.as_str());
         for path in data.chain([paths::SANDBOX]) {
             let transfer = || {
                 let is_sandbox = path == paths::SANDBOX;

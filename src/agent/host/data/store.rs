@@ -297,8 +297,10 @@ impl DataStore {
         is_alive: IsAlive<'_>,
     ) -> Result<(), OpenError> {
         let _guard = self.lock.lock();
+        // An image chooses the owner of its data.
+        let has_image_user = EngineSpec::has_image_user(task_dir);
         for directory in order.runtime.data.iter().filter(|it| it.of.is_some()) {
-            self.check_shared(order, directory)?;
+            self.check_shared(order, directory, has_image_user)?;
         }
         if order.runtime.own_data().next().is_none() {
             return Ok(());
@@ -306,8 +308,6 @@ impl DataStore {
         let instance = instance_of(&self.root, order);
         self.check_parents(&instance)?;
         let last = LastUser::read(&instance).map_err(failed(&instance))?;
-        // An image chooses the owner of its data.
-        let has_image_user = EngineSpec::has_image_user(task_dir);
         let ids = id_ranges::find(&self.root, &order.role);
         let is_mapped = |found: &Metadata| ids.is_some_and(|it| it.ids().contains(&found.uid()));
         let (mut paths, mut new) = (Vec::new(), Vec::new());
@@ -373,7 +373,12 @@ impl DataStore {
     }
 
     /// Checks a directory of another job. Nothing is recorded, so its owner never waits for this task.
-    fn check_shared(&self, order: &Order, directory: &DataDirectory) -> Result<(), OpenError> {
+    fn check_shared(
+        &self,
+        order: &Order,
+        directory: &DataDirectory,
+        has_image_user: bool,
+    ) -> Result<(), OpenError> {
         let instance = parent_of(&self.root, order, directory);
         self.check_parents(&instance)?;
         let path = directory_path(&instance, &directory.name)?;
@@ -387,6 +392,12 @@ impl DataStore {
             let reason = format!(
                 "it belongs to user ID {owner}. If its job runs an image, run this job in one too."
             );
+            return Err(unusable(&path, reason));
+        }
+        let is_closed = metadata(&instance)?.is_some_and(|it| it.mode() & 0o077 == 0);
+        if has_image_user && !is_closed {
+            let reason = "this job runs as a user of its Docker image, who could leave setuid programs there. Run both \
+                          jobs as users of their images, or neither.";
             return Err(unusable(&path, reason));
         }
         Ok(())

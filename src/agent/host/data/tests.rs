@@ -245,3 +245,25 @@ fn survey_adopts_a_directory_and_advances_it_while_its_task_runs() {
         [1, 2, 2]
     );
 }
+
+#[test]
+fn user_of_a_docker_image_shares_only_data_that_is_closed_to_the_host() {
+    let fixture = Fixture::new();
+    let run_as_image_user = |task: &str| {
+        fs::create_dir(fixture.path(task)).unwrap();
+        fs::write(
+            fixture.path(task).join(aurora_executor::paths::ENGINE),
+            r#"{"user": "root"}"#,
+        )
+        .unwrap();
+    };
+    let mut backup = order("backup");
+    (backup.job, backup.runtime.data[0].of) = ("backup".to_owned(), Some("db".to_owned()));
+    run_as_image_user("backup");
+    fixture.open(&order("process")).unwrap();
+    let error = fixture.open(&backup).unwrap_err().to_string();
+    assert!(error.contains("setuid"), "{error}");
+    run_as_image_user("container");
+    fixture.open(&order("container")).unwrap();
+    fixture.open(&backup).unwrap();
+}
