@@ -30,6 +30,7 @@ pub(super) fn run(step: &mut Step<'_>, command: &KeyCommand) -> Result<(), Reply
                 step.apply(Op::SetHostKey(Arc::new(HostKeyRecord { state, ..old })));
             }
         }
+        KeyCommand::Forget(owner) => step.apply(Op::RemoveHostKey(owner.clone())),
         KeyCommand::Rotate {
             after,
             rotation,

@@ -407,6 +407,7 @@ impl KeyKeeper {
             .lock()
             .retain(|agent, it| presented.get(agent) != Some(it));
         let addresses = Vec::from_iter(members.iter().map(|it| it.address.as_str()));
+        self.forget_former_addresses(&addresses).await?;
         self.complete_removals(&addresses).await?;
         let tables = self.scheduler.tables();
         let found = Revocation::of(&tables, &addresses, self.keys.agent.is_some());
@@ -417,6 +418,25 @@ impl KeyKeeper {
         }
         self.reseal().await?;
         Ok(found)
+    }
+
+    /// A renamed scheduler keeps its key, and would get the next keys under its former address after its removal.
+    async fn forget_former_addresses(&self, members: &[&str]) -> Result<(), String> {
+        let tables = self.scheduler.tables();
+        let records = tables.keys().all().filter_map(|it| match &it.owner {
+            KeyOwner::Member(at) => Some((members.contains(&at.as_str()), Arc::clone(it))),
+            KeyOwner::Agent(_) => None,
+        });
+        let (current, others): (Vec<_>, Vec<_>) = records.partition(|(is_member, _)| *is_member);
+        for (_, old) in others {
+            if old.state == KeyState::Active
+                && current.iter().any(|(_, it)| it.public == old.public)
+            {
+                self.submit(None, KeyCommand::Forget(old.owner.clone()))
+                    .await?;
+            }
+        }
+        Ok(())
     }
 
     /// Removes the hosts whose schedulers have left the log, since the client that asked for it may be gone. A removal

@@ -597,3 +597,19 @@ fn keys_from_a_disk_image_are_reported_until_they_are_rotated() {
     expect(&world, "host rotate-keys", 0, "The keys are rotated");
     wait_for_doctor(&world, "every copy of that disk image", false);
 }
+
+#[test]
+fn renamed_scheduler_has_no_key_under_its_former_address() {
+    let mut world = World::new("host-keys-renamed");
+    for host in ["127.0.0.1", "localhost"] {
+        world.flags = vec![format!("-hostname={host}")];
+        world.start_scheduler();
+        world.wait_for_leader();
+        let notes = text(&world.client(&["host", "rotate-keys"]));
+        assert!(
+            notes.contains("The keys are rotated") && !notes.contains("not a voter"),
+            "{notes}"
+        );
+        world.kill_scheduler();
+    }
+}

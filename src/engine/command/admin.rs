@@ -117,6 +117,8 @@ pub enum KeyCommand {
     },
     /// Withdraws that announcement for the member with this address.
     Stay(String),
+    /// Drops the record of an address that a member no longer has.
+    Forget(KeyOwner),
     /// Replaces the shared keys, and encrypts the secrets again.
     Rotate {
         /// The rotation that this one follows.
