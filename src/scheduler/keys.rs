@@ -453,12 +453,21 @@ impl KeyKeeper {
                 continue;
             };
             let since = earlier.get(address).copied().unwrap_or(now);
-            if now.since(since) > REMOVAL_TIMEOUT {
+            let is_member = members.contains(&address.as_str());
+            if is_member && now.since(since) > REMOVAL_TIMEOUT {
                 self.submit(None, KeyCommand::Stay(address.clone())).await?;
-            } else if members.contains(&address.as_str()) {
+            } else if is_member {
                 self.departing.lock().insert(address.clone(), since);
             } else {
                 // The request was checked before the member left.
+                for pin in tables.data().iter().filter(|it| it.host == record.host) {
+                    log::warn!(
+                        "forgetting the data of {}/{} on the removed host {}",
+                        pin.job,
+                        pin.instance,
+                        pin.host
+                    );
+                }
                 let (host, user) = (record.host.clone(), "aurora".to_owned());
                 let removal = HostRemoval {
                     host,
