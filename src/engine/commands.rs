@@ -195,7 +195,7 @@ fn kill_tasks(
     })
 }
 
-fn restart_shards(
+pub(super) fn restart_shards(
     step: &mut Step<'_>,
     job: &JobKey,
     shards: &BTreeSet<InstanceId>,

@@ -300,7 +300,9 @@ fn copy_from_the_last_run_is_outdated_and_is_not_adopted_later() {
     let _two = cluster.agent("two");
     cluster.run("admin sla_host_drain local --hosts=one --force_drain_timeout=1s");
     cluster.run("job create KEY FILE");
-    cluster.wait_for_status("would start from an outdated copy");
+    cluster.wait_for_status("a move has left it behind");
+    cluster.run("data move --accept db two");
+    cluster.wait_for_starts("two", 2);
 }
 
 #[test]

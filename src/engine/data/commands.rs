@@ -2,7 +2,7 @@
 
 use super::store;
 use crate::command::DataCommand;
-use crate::commands::check_not_updating;
+use crate::commands::{check_not_updating, restart_shards};
 use crate::per_host::is_per_host;
 use crate::step::{Outgoing, Step};
 use aurora_domain::update::InjectedBug;
@@ -37,8 +37,14 @@ fn not_found(job: &JobKey) -> Reply {
     ))
 }
 
-/// Rejects a directory that an active task declares, even a pending one: it expects the content.
-fn check_unused(step: &Step<'_>, pin: &DataPin, name: &str) -> Result<(), Reply> {
+/// Rejects a directory that an active task declares, even a pending one: it expects the content. That does not apply to
+/// the instance's own task if it `is_restarted`.
+fn check_unused(
+    step: &Step<'_>,
+    pin: &DataPin,
+    name: &str,
+    is_restarted: bool,
+) -> Result<(), Reply> {
     if InjectedBug::MoveDataInUse.is_on() {
         return Ok(());
     }
@@ -62,7 +68,7 @@ fn check_unused(step: &Step<'_>, pin: &DataPin, name: &str) -> Result<(), Reply>
         }
     }
     let task = step.tables.active_instance(&pin.job, pin.instance);
-    match task.filter(|task| task.config.runtime.own_data().any(|it| it == name)) {
+    match task.filter(|task| !is_restarted && task.config.runtime.own_data().any(|it| it == name)) {
         None => Ok(()),
         Some(task) if task.status == ScheduleStatus::Killing => Err(Reply::invalid(format!(
             "Data '{name}' of {}/{} is in use by a KILLING task. Wait until it has stopped, or until 'aurora host \
@@ -99,7 +105,7 @@ fn remove(
         let mut pin = DataPin::clone(&old);
         let selected = old.directories.keys();
         for name in selected.filter(|name| names.is_empty() || names.contains(*name)) {
-            check_unused(step, &old, name)?;
+            check_unused(step, &old, name, false)?;
             is_found = true;
             crate::versions::follow_data_removal(step, &old, name);
             if forget {
@@ -142,6 +148,20 @@ fn move_to(
             job.name()
         )));
     }
+    // A task that has been launched could still open its directories, so they must stay on its host.
+    let is_waiting = accept
+        && step
+            .tables
+            .active_instance(job, instance)
+            .is_some_and(|task| match task.status {
+                ScheduleStatus::Pending | ScheduleStatus::Throttled => {
+                    old.agent == target.agent || !is_per_host(&step.tables, job)
+                }
+                ScheduleStatus::Assigned | ScheduleStatus::Starting => {
+                    old.agent == target.agent && old.opener.as_ref() == Some(&task.id)
+                }
+                _ => false,
+            });
     let mut pin = DataPin::clone(old);
     (pin.agent, pin.host) = (target.agent.clone(), target.host.clone());
     for claim in pin
@@ -152,7 +172,7 @@ fn move_to(
         claim.issued = claim.issued.saturating_add(MOVE_GENERATIONS);
     }
     for (name, state) in &mut pin.directories {
-        check_unused(step, old, name)?;
+        check_unused(step, old, name, is_waiting)?;
         if *state == DataState::Removing {
             return Err(Reply::invalid(format!(
                 "Data '{name}' of {job}/{instance} is being removed. Wait for its host, or run \
@@ -174,5 +194,8 @@ fn move_to(
         }
     }
     store(step, pin);
+    if is_waiting {
+        return restart_shards(step, job, &BTreeSet::from([instance]), "aurora data move");
+    }
     Ok(Reply::ok())
 }

@@ -473,3 +473,35 @@ fn clone_with_the_same_name_is_no_successor() {
         reason(&world, 0)
     );
 }
+
+#[test]
+fn accepting_a_copy_restarts_only_a_task_that_waits_for_it() {
+    let accept = |world: &mut World, host: &str| {
+        let (job, host) = (key("db"), host.to_owned());
+        world
+            .submit(&Command::Data(DataCommand::Move {
+                job,
+                instance: 0,
+                host,
+                accept: true,
+            }))
+            .code
+            == ReplyCode::Ok
+    };
+    let mut world = pinned();
+    assert!(!accept(&mut world, "a"), "it is running");
+    world.submit(&kill("db"));
+    world.run_until_idle();
+    world.submit(&create(db(100), 1));
+    wait(&mut world, 5);
+    let waiting = task(&world, 0);
+    assert_eq!(waiting.status, S::Starting);
+    assert!(
+        !accept(&mut world, "b"),
+        "it could still open the copy on a"
+    );
+    assert!(accept(&mut world, "a"));
+    wait(&mut world, 5);
+    assert_ne!(task(&world, 0).id, waiting.id);
+    assert!(world.tables().data().get(&key("db"), 0).unwrap().claims["pg"].is_accepted);
+}

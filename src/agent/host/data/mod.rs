@@ -125,11 +125,13 @@ pub(super) async fn prepare(task: &LocalTask, order: &Order) -> Option<Prepared>
             Ok(()) => return None,
             Err(OpenError::InUse(_)) if waited < QUIET_WAIT => String::new(),
             Err(error @ OpenError::InUse(_)) => error.to_string(),
-            Err(
-                error @ (OpenError::Missing { .. }
-                | OpenError::Mismatch { .. }
-                | OpenError::Superseded { .. }),
-            ) if waited < MISSING_TIMEOUT => error.to_string(),
+            // A failure would release a new pin, which the remedy needs.
+            Err(error @ OpenError::Mismatch { .. })
+                if waited < MISSING_TIMEOUT || order.existing_data.is_empty() =>
+            {
+                error.to_string()
+            }
+            Err(error @ OpenError::Missing { .. }) if waited < MISSING_TIMEOUT => error.to_string(),
             Err(error) => return Some(Prepared::Failed(error.to_string())),
         };
         if !message.is_empty() && message != reported {

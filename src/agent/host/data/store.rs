@@ -46,8 +46,8 @@ pub(super) enum OpenError {
         path: PathBuf,
     },
     #[error(
-        "Data '{name}' on host {host} is not current: {reason}. Mount or restore {path}. To use it as it is, stop the \
-         job and run 'aurora data move --accept {instance} {host}'."
+        "Data '{name}' on host {host} is not current: {reason}. Mount or restore {path}. To use it as it is, run \
+         'aurora data move --accept {instance} {host}'."
     )]
     Mismatch {
         name: String,
@@ -56,11 +56,6 @@ pub(super) enum OpenError {
         instance: String,
         reason: String,
     },
-    #[error(
-        "Data '{name}' would start from an outdated copy, which a move left on this host. Delete {path} to start \
-         with an empty directory."
-    )]
-    Superseded { name: String, path: PathBuf },
     #[error("Cannot use data directory {path}: {reason}")]
     Unusable { path: PathBuf, reason: String },
 }
@@ -133,14 +128,15 @@ fn check_current(
     let Some(mut claim) = claim.copied() else {
         return Ok(());
     };
-    if let Some(record) = record {
-        if record.is_superseded && claim.confirmed == 0 && !claim.is_accepted {
-            return Err(OpenError::Superseded { name, path });
-        }
-        // The scheduler learns of a generation only with the next survey.
-        if record.id == claim.id {
-            claim.confirmed = claim.confirmed.max(record.generation);
-        }
+    // The pin may have been forgotten, or restored from a backup that predates the move.
+    let found = stamp::read(&path, record);
+    let is_superseded = !claim.is_accepted
+        && record.is_some_and(|it| {
+            it.is_superseded && (claim.confirmed == 0 || found == Some((it.id, it.generation)))
+        });
+    // The scheduler learns of a generation only with the next survey.
+    if let Some(record) = record.filter(|it| it.id == claim.id) {
+        claim.confirmed = claim.confirmed.max(record.generation);
     }
     // Accepting one directory must not let its sibling start empty.
     let is_unmounted =
@@ -148,7 +144,11 @@ fn check_current(
     if is_unmounted {
         return Err(OpenError::Missing { name, host, path });
     }
-    let Some(reason) = claim.mismatch(stamp::read(&path, record)) else {
+    let superseded = || {
+        is_superseded
+            .then(|| "a move has left it behind; delete it if it is no longer needed".to_owned())
+    };
+    let Some(reason) = claim.mismatch(found).or_else(superseded) else {
         return Ok(());
     };
     let job = directory.of.as_ref().unwrap_or(&order.job);

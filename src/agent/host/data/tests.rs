@@ -267,3 +267,22 @@ fn user_of_a_docker_image_shares_only_data_that_is_closed_to_the_host() {
     fixture.open(&order("container")).unwrap();
     fixture.open(&backup).unwrap();
 }
+
+#[test]
+fn copy_that_a_move_left_behind_needs_to_be_accepted() {
+    let fixture = Fixture::new();
+    fixture.open(&claiming(0)).unwrap();
+    fixture.store.supersede(&key(), 1);
+    // A new pin, and one from a backup that predates the move.
+    for order in [claiming(0), claiming(1)] {
+        let error = fixture.open(&order).unwrap_err().to_string();
+        assert!(
+            error.contains("left it behind") && error.contains("--accept"),
+            "{error}"
+        );
+    }
+    let mut accepted = claiming(0);
+    accepted.data_claims.get_mut("pg").unwrap().is_accepted = true;
+    fixture.open(&accepted).unwrap();
+    fixture.open(&claiming(2)).unwrap();
+}
