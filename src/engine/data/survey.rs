@@ -20,12 +20,15 @@ const INTERVAL: Duration = Duration::from_secs(60);
 const DELAY: Duration = Duration::from_millis(200);
 /// A host has skipped a survey that it has not responded to in this time.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
+/// A host that has not responded for this long cannot read its directories.
+const STUCK_AFTER: Duration = Duration::from_secs(100);
 
 /// The last report of one host.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Survey {
     host: String,
     is_clone: bool,
+    is_stuck: bool,
     copies: BTreeMap<DataKey, DataCopy>,
     /// The pins when it was requested. Later generations may not have been written yet.
     pins: DataPins,
@@ -35,6 +38,8 @@ pub struct Survey {
 pub(crate) struct Surveys {
     pub(crate) latest: OrdMap<AgentId, Arc<Survey>>,
     requested: BTreeMap<AgentId, (Instant, DataPins)>,
+    /// The time of the first request since the last response.
+    unanswered: BTreeMap<AgentId, Instant>,
     due: BTreeMap<AgentId, Instant>,
 }
 
@@ -66,6 +71,11 @@ impl Survey {
         pin.directories
             .get(&key.name)
             .filter(|it| **it == DataState::Exists)?;
+        if self.is_stuck {
+            return Some(
+                "its host cannot read its data directories, as when a mount hangs".to_owned(),
+            );
+        }
         let Some(copy) = self.copies.get(key) else {
             // Without an identity, only the last task's directories are reported.
             let is_known = pin.claims.get(&key.name).is_some_and(|it| it.confirmed > 0);
@@ -143,15 +153,16 @@ impl Engine {
             return;
         }
         surveys.due.remove(&agent);
-        if !self
+        let Some(agent_host) = self
             .leader
             .hosts
             .get(&agent)
-            .is_some_and(|it| it.connected && checks_identity(it))
-        {
+            .filter(|it| it.connected && checks_identity(it))
+        else {
             surveys.requested.remove(&agent);
+            surveys.unanswered.remove(&agent);
             return;
-        }
+        };
         let has_copies = surveys
             .latest
             .get(&agent)
@@ -165,6 +176,21 @@ impl Engine {
                 surveys
                     .requested
                     .insert(agent.clone(), (now.mono, self.head.data().clone()));
+            }
+            if now
+                .mono
+                .since(*surveys.unanswered.entry(agent.clone()).or_insert(now.mono))
+                > STUCK_AFTER
+            {
+                let (host, pins) = (agent_host.host.to_string(), self.head.data().clone());
+                let stuck = Survey {
+                    host,
+                    pins,
+                    is_stuck: true,
+                    is_clone: agent_host.profile.is_clone,
+                    ..Survey::default()
+                };
+                surveys.latest.insert(agent.clone(), Arc::new(stuck));
             }
             let command = DriverCommand::Data {
                 agent: agent.clone(),
@@ -188,6 +214,7 @@ impl Engine {
         self.run_step(now, |step| {
             copies.iter().for_each(|it| follow_copy(step, agent, it))
         });
+        self.leader.surveys.unanswered.remove(agent);
         let requested = self.leader.surveys.requested.remove(agent);
         let pins = requested.map_or_else(|| self.head.data().clone(), |(_, pins)| pins);
         for DataCopy {
@@ -221,6 +248,7 @@ impl Engine {
         let survey = Arc::new(Survey {
             host,
             is_clone,
+            is_stuck: false,
             copies,
             pins,
         });

@@ -505,3 +505,23 @@ fn accepting_a_copy_restarts_only_a_task_that_waits_for_it() {
     assert_ne!(task(&world, 0).id, waiting.id);
     assert!(world.tables().data().get(&key("db"), 0).unwrap().claims["pg"].is_accepted);
 }
+
+#[test]
+fn host_that_does_not_answer_surveys_has_unusable_data() {
+    let mut world = pinned();
+    let fault = |world: &mut World| {
+        let tables = world.tables();
+        world
+            .engine
+            .view()
+            .data_copies(tables.data().get(&key("db"), 0).unwrap(), "pg")
+            .fault
+            .unwrap_or_default()
+    };
+    wait(&mut world, 61);
+    assert_eq!(fault(&mut world), "");
+    (0..3).for_each(|_| wait(&mut world, 61));
+    assert!(fault(&mut world).contains("mount hangs"));
+    reply(&mut world, "a", DataReport::Copies(Vec::new()));
+    assert!(!fault(&mut world).contains("mount hangs"));
+}
