@@ -149,6 +149,10 @@ fn instance_with_data_must_fit_on_its_host() {
         "{reason}"
     );
     assert_eq!(remedy, Remedy::StoppingServices);
+    let mut backup = with_data("backup", 60);
+    backup.runtime.data[0].of = Some("j".into());
+    let (_, reason) = misfit(&mut world, &backup, 1).unwrap();
+    assert!(reason.starts_with("does not fit on host a"), "{reason}");
 }
 
 #[test]

@@ -94,9 +94,8 @@ impl<'a> Trial<'a> {
 
     fn run(mut self, count: u32) -> Result<(), String> {
         let config = self.demand.config;
-        let pins = self.cluster.tables.data().of_job(&config.job);
-        let mut placed = 0;
-        for pin in pins.filter(|it| it.instance < count && !config.runtime.data.is_empty()) {
+        let (tables, mut placed) = (&self.cluster.tables, 0);
+        for pin in (0..count).filter_map(|it| tables.pin_for(config, it)) {
             self.place_pinned(pin)?;
             placed += 1;
         }

@@ -34,7 +34,7 @@ use aurora_base::clock::Timestamp;
 use aurora_domain::quota::Consumption;
 use aurora_model::{
     AgentId, CronJob, HostAttributes, InstanceId, JobKey, MaintenanceRequest, ProblemKey, Quota,
-    Resources, ScheduleStatus, ScheduledTask, TaskId,
+    Resources, ScheduleStatus, ScheduledTask, TaskConfig, TaskId,
 };
 use imbl::{OrdMap, OrdSet};
 use std::ops::Bound;
@@ -595,14 +595,23 @@ impl Tables {
 
     /// Returns the pin that decides the host of a task with data: its own, or else that of a job whose data it shares.
     pub fn pin_of(&self, task: &ScheduledTask) -> Option<&Arc<DataPin>> {
-        let shared = || {
+        self.pin_for(&task.config, task.instance)
+    }
+
+    /// Like [`Self::pin_of`], for an instance that may have no task.
+    pub fn pin_for(&self, config: &TaskConfig, instance: InstanceId) -> Option<&Arc<DataPin>> {
+        let own = config
+            .runtime
+            .own_data()
+            .next()
+            .and_then(|_| self.data.get(&config.job, instance));
+        own.or_else(|| {
             self.shared_pin(
-                task.job(),
-                task.instance,
-                task.config.runtime.shared_data().next()?.0,
+                &config.job,
+                instance,
+                config.runtime.shared_data().next()?.0,
             )
-        };
-        self.own_pin(task).or_else(shared)
+        })
     }
 
     /// Returns the pin of a task's instance, if the task declares directories of its own.
