@@ -64,7 +64,7 @@ mod updates;
 mod versions;
 pub mod view;
 
-pub use data::check_shared;
+pub use data::{awaits_shared, check_shared};
 pub use expose::check_port_conflicts;
 pub use options::{EngineOptions, RevocableRules};
 pub use readiness::Readiness;

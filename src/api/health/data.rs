@@ -8,8 +8,9 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     // Other jobs show this as a pending task, but a cron job has none until its next run.
     for cron in facts.tables.cron_jobs() {
         let config = &cron.job.task;
-        let mut instances =
-            (0..cron.job.instance_count).take_while(|_| !config.runtime.data.is_empty());
+        let mut instances = (0..cron.job.instance_count)
+            .take_while(|_| !config.runtime.data.is_empty())
+            .filter(|it| !aurora_engine::awaits_shared(facts.tables, config, *it));
         if let Some(reason) =
             instances.find_map(|it| aurora_engine::check_shared(facts.tables, config, it).err())
         {

@@ -16,7 +16,7 @@ mod reports;
 pub(crate) mod survey;
 
 pub(crate) use commands::run;
-pub use placement::check_shared;
+pub use placement::{awaits_shared, check_shared};
 pub(crate) use placement::{claims, existing, issue, pin, pinned_host};
 pub(crate) use reports::{agent_up, handle_report};
 

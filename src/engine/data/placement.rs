@@ -130,6 +130,17 @@ pub fn check_shared(
     Ok(())
 }
 
+/// Whether an instance shares a directory that the first task of its owner is about to create.
+pub fn awaits_shared(tables: &Tables, config: &TaskConfig, instance: InstanceId) -> bool {
+    config.runtime.shared_data().any(|(owner, name)| {
+        let pin = tables.shared_pin(&config.job, instance, owner);
+        matches!(
+            pin.and_then(|it| it.directories.get(name)),
+            Some(DataState::Unconfirmed(_))
+        )
+    })
+}
+
 /// Returns the directories that must already exist when the task starts.
 pub(crate) fn existing(tables: &Tables, task: &ScheduledTask) -> BTreeSet<String> {
     let Some(pin) = tables.pin_of(task) else {

@@ -16,7 +16,7 @@ use aurora_domain::placement::{AgentHost, Demand, Limits, evaluate};
 use aurora_domain::preemption::VictimFilter;
 use aurora_domain::update::{Diff, RECONNECT_GRACE};
 use aurora_model::{AgentId, Resources, ScheduleStatus, ScheduledTask, TaskConfig};
-use aurora_storage::{DataState, Op, Reply, ReplyCode, Tables};
+use aurora_storage::{Op, Reply, ReplyCode, Tables};
 use imbl::OrdMap;
 use std::sync::Arc;
 
@@ -71,15 +71,8 @@ impl Forecast {
     /// Whether a pending task will be placed without intervention: after a failover or an agent restart, once other
     /// tasks have stopped, or by preemption.
     pub fn will_place(&self, task: &ScheduledTask) -> bool {
-        let is_starting = |(owner, name): (&String, &String)| {
-            let pin = self.tables.shared_pin(task.job(), task.instance, owner);
-            matches!(
-                pin.and_then(|it| it.directories.get(name)),
-                Some(DataState::Unconfirmed(_))
-            )
-        };
         if crate::data::check_shared(&self.tables, &task.config, task.instance).is_err()
-            && !task.config.runtime.shared_data().any(is_starting)
+            && !crate::data::awaits_shared(&self.tables, &task.config, task.instance)
         {
             return false;
         }
