@@ -158,6 +158,10 @@ pub(super) async fn close(task: &LocalTask) -> BTreeMap<u64, u64> {
     let closed = rt::unblock(move || {
         let order = TaskDirectory::at(directory).read_order().ok()??;
         let instance = store::instance_of(&shared.config.data_dir, &order);
+        for directory in order.runtime.data.iter().filter(|it| it.of.is_some()) {
+            let owner = store::parent_of(&shared.config.data_dir, &order, directory);
+            shared.data.advance(&owner, false, |_| true);
+        }
         // Only a survey knows whether the feature level allows new identities.
         shared.data.advance(&instance, false, |last| *last == id);
         let records = users::LastUser::read(&instance)
