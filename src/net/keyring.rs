@@ -222,7 +222,10 @@ impl Keyring {
             .unwrap_or_default()
             .to_string_lossy();
         let directory = self.ring_file.parent().unwrap_or(&self.ring_file);
-        durable::write(directory, &name, &Encoder::message(Vec::new()).finish(ring))?;
+        let bytes = Encoder::message(Vec::new()).finish(ring);
+        if !fs::read(&self.ring_file).is_ok_and(|it| it == bytes) {
+            durable::write(directory, &name, &bytes)?;
+        }
         let newest = ring.keys().next().ok_or("no key")?;
         let copy = self.ring_file.with_extension("replica.key");
         if let Err(error) = keys::update(&self.key_file, &newest) {

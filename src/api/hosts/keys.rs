@@ -141,7 +141,8 @@ impl Api {
         let tables = self.scheduler.read().await?;
         if self.keys.as_ref().is_none_or(|it| it.fingerprint() != copy) {
             return Err(respond::invalid(format!(
-                "This is not the current replica key. {SAVE_KEY}"
+                "This is not the current replica key. {SAVE_KEY} If the scheduler cannot write to that file, the current key \
+                 is in db.replica.key, next to its log."
             )));
         }
         let Some(last) = tables.keys().rotation() else {
