@@ -168,11 +168,11 @@ impl Keyring {
         Arc::new(keyring)
     }
 
-    /// Deletes the identity and the earlier keys of a stopped replica that is about to join a cluster.
-    pub fn reset(log: &Path) {
-        for extension in ["host-key", "keyring"] {
-            drop(fs::remove_file(keys::with_suffix(log, extension)));
-        }
+    /// Deletes the identity of a stopped replica that is about to join a cluster. Returns the file of its earlier keys,
+    /// which must not stay in place.
+    pub fn reset(log: &Path) -> PathBuf {
+        drop(fs::remove_file(keys::with_suffix(log, "host-key")));
+        keys::with_suffix(log, "keyring")
     }
 
     /// Returns the current and the earlier keys.

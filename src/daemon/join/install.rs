@@ -67,20 +67,22 @@ fn install_key(
         let (user, group) = owner.unzip();
         return lchown(path, user, group).map_err(io_error("change the owner of", path));
     }
+    set_aside(path, &key.kind().to_string(), ctx)?;
+    let directory = path.parent().unwrap_or(path);
+    fs::create_dir_all(directory).map_err(io_error("create", directory))?;
+    keys::save(path, key, owner).map_err(|error| error.to_string())
+}
+
+/// Renames a file if it exists.
+pub(super) fn set_aside(path: &Path, what: &str, ctx: &mut Context<'_>) -> Result<(), String> {
     if path.symlink_metadata().is_ok() {
         let name = |number: u32| PathBuf::from(format!("{}.before-join.{number}", path.display()));
         let aside = (1..).map(name).find(|it| it.symlink_metadata().is_err());
         let aside = aside.expect("the range is unbounded");
         fs::rename(path, &aside).map_err(io_error("rename", path))?;
-        ctx.info(&format!(
-            "Moved the previous {} to {}",
-            key.kind(),
-            aside.display()
-        ));
+        ctx.info(&format!("Moved the previous {what} to {}", aside.display()));
     }
-    let directory = path.parent().unwrap_or(path);
-    fs::create_dir_all(directory).map_err(io_error("create", directory))?;
-    keys::save(path, key, owner).map_err(|error| error.to_string())
+    Ok(())
 }
 
 fn write_flags(name: &str, flags: &[(String, String)]) -> Result<(), String> {

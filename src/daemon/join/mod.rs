@@ -207,7 +207,7 @@ fn stop_and_reset(
         aurora_agent::host::clear_host_key(&work_dir).map_err(|error| error.to_string())?;
     }
     if let Some(path) = local.log_path().filter(|_| action != LogAction::Keep) {
-        aurora_net::keyring::Keyring::reset(&path);
+        install::set_aside(&aurora_net::keyring::Keyring::reset(&path), "keyring", ctx)?;
     }
     if let Some(path) = local.log_path().filter(|_| action == LogAction::SetAside) {
         let aside = aurora_replog::offline::set_aside(&path);
