@@ -250,8 +250,7 @@ async fn serve(
     let calls = TaskCalls::start(key.clone(), peers.route(Protocol::Calls), shutdown.clone());
     let own = EmbeddedDriver::start(key, agents, plan.driver, orders_end);
     // With a Mesos master, our own agents see this scheduler as having no leader.
-    let mesos = plan.mesos.clone();
-    let scheme = ServerTls::scheme(plan.tls.as_ref());
+    let (mesos, scheme) = (plan.mesos.clone(), ServerTls::scheme(plan.tls.as_ref()));
     let mesos = mesos.map(|(it, _)| MesosDriver::new(with_webui_url(it, scheme, &advertised.http)));
     let (driver, driver_events) = choose_driver(mesos.as_ref(), own.clone());
     let (handle, running) = aurora_scheduler::start(
@@ -282,7 +281,8 @@ async fn serve(
     let (live, advertising) = start_discovery(&mut plan, address.port(), &handle, &shutdown);
     start_metrics(&plan, &handle, &log);
     log::info!("serving {scheme}://{address}, agents on {}", plan.peers);
-    let health = health::start(&plan, &handle, &log, (&backups, &bundles), shutdown.clone());
+    let stores = (&backups, &bundles, cluster.clone() as _);
+    let health = health::start(&plan, &handle, &log, stores, shutdown.clone());
     let calls = Peers::new(calls, mesos.as_ref().map(|it| &it.0), handle.clone());
     let stores = (backups, bundles, cluster, health);
     let mut state = http_state(&plan, advertised, handle, stores, &access, &trigger);

@@ -22,6 +22,7 @@ use aurora_storage::ReplyCode;
 use delivery::{Delivered, Delivery};
 use futures_lite::FutureExt;
 use sources::Sources;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Interval between evaluations while there are no problems, and while there are.
@@ -40,12 +41,12 @@ pub(super) fn start(
     plan: &SchedulerPlan,
     scheduler: &Handle,
     log: &LogHandle,
-    (backups, bundles): (&Backups, &Bundles),
+    (backups, bundles, members): (&Backups, &Bundles, Arc<dyn aurora_api::LogMembers>),
     shutdown: Shutdown,
 ) -> Health {
     let (health, delivery) = (Health::default(), Delivery::new(plan));
     let monitor = Monitor {
-        sources: Sources::new(plan, scheduler, log, backups, bundles),
+        sources: Sources::new(plan, scheduler, log, backups, bundles, members),
         health: health.clone(),
         leaderless: Tracker::new([], delivery.has_cluster_url()),
         delivery,

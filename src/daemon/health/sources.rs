@@ -42,14 +42,13 @@ impl Sources {
         log: &LogHandle,
         backups: &Backups,
         bundles: &Bundles,
+        members: Arc<dyn LogMembers>,
     ) -> Self {
         Self {
             scheduler: scheduler.clone(),
             log: log.clone(),
             cluster: plan.cluster.clone(),
-            members: Arc::new(crate::daemon::cluster_source::LogCluster::new(
-                log, scheduler, bundles, None,
-            )),
+            members,
             backups: backups.clone(),
             backup_interval: plan.health.backup_interval,
             bundles: bundles.clone(),

@@ -244,7 +244,6 @@ fn take_records(records: &Trie<JobRecord>, after: Option<&JobKey>, ops: &mut Vec
     Next::Tasks(None)
 }
 
-/// Adds secrets until the chunk is full by count or by size, and returns the part that follows.
 fn take_replies(
     replies: &OrdMap<String, Arc<CachedReply>>,
     after: Option<&str>,
@@ -259,6 +258,7 @@ fn take_replies(
     fill(ops, rest).map_or(Next::Maintenance, |last| Next::Replies(Some(last)))
 }
 
+/// Adds secrets until the chunk is full by count or by size, and returns the part that follows.
 fn take_secrets(secrets: &Secrets, after: Option<SecretId>, ops: &mut Vec<Op>) -> Next {
     let mut bytes = 0;
     for (id, versions) in secrets.after(after) {
