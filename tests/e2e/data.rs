@@ -156,9 +156,7 @@ fn data_stays_on_its_host_until_it_is_moved_or_removed() {
     assert!(cluster.list()[0]["copy"]["size_bytes"].as_u64() > Some(0));
     cluster.run("job create KEY FILE");
     cluster.wait_for_status("Data 'pg' on host one is not current");
-    cluster.run("job killall KEY");
     cluster.run("data move --accept db one");
-    cluster.run("job create KEY FILE");
     cluster.wait_for_starts("one", 3);
     cluster.run("job killall KEY");
     cluster.run("data move db two");

@@ -391,10 +391,11 @@ fn rotation_encrypts_more_secrets_than_fit_in_an_entry() {
     let mut world = World::new("host-keys-many");
     world.start_scheduler();
     world.wait_for_leader();
-    (0..80).for_each(|it| set_secret_to(&world, &format!("s{it}"), &"x".repeat(60_000)));
+    // An entry holds 16 MiB.
+    (0..260).for_each(|it| set_secret_to(&world, &format!("s{it}"), &"x".repeat(65_000)));
     fs::copy(world.path("replica.key"), world.path("old.key")).unwrap();
     expect(&world, "host rotate-keys", 0, "The keys are rotated");
-    check_backup(&world, "old.key", "replica.key", 80);
+    check_backup(&world, "old.key", "replica.key", 260);
 }
 
 fn check_backup(world: &World, removed_key: &str, current_key: &str, count: usize) {
