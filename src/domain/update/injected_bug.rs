@@ -42,6 +42,8 @@ pub enum InjectedBug {
     RestoreOldPins,
     /// Data can be moved or forgotten while a task uses it.
     MoveDataInUse,
+    /// A clone takes over the pins of a disconnected host with its name.
+    CloneIsSuccessor,
 }
 
 thread_local! {

@@ -9,6 +9,7 @@ use aurora_base::clock::Now;
 use aurora_domain::placement::{
     AgentHost, Demand, HostIndex, Limits, PendingReason, Rejection, evaluate, missing_user_reason,
 };
+use aurora_domain::update::InjectedBug;
 use aurora_model::{AgentId, Capability, DataClaim, InstanceId, ScheduledTask, TaskConfig, TaskId};
 use aurora_storage::{DataPin, DataState, Tables};
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +24,9 @@ pub(crate) fn pinned_host<'m>(
 ) -> Option<&'m AgentHost> {
     let connected = |agent: &AgentId| hosts.get(agent).filter(|it| it.connected);
     let successor = || connected(&tables.host(&pin.host)?.agent).filter(|it| *it.host == pin.host);
-    connected(&pin.agent).or_else(|| successor().filter(|it| !it.profile.is_clone))
+    let is_genuine =
+        |it: &&AgentHost| !it.profile.is_clone || InjectedBug::CloneIsSuccessor.is_on();
+    connected(&pin.agent).or_else(|| successor().filter(is_genuine))
 }
 
 /// Pins the instance of a task that is being assigned, and records the directories that the task may create.

@@ -1,5 +1,5 @@
-//! Copies of one data directory: an operator clones disks, unmounts them, moves and forgets the data, and restores
-//! backups. The directory must never have two owners, and never lose a write unless the operator has given it up.
+//! Copies of one data directory: an operator clones hosts and disks, unmounts them, moves and forgets the data, and
+//! restores backups. It must never have two owners, and never lose a write unless the operator has given it up.
 
 use crate::agents::{Agent, addressee};
 use crate::{clients, data};
@@ -15,12 +15,14 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-const HOSTS: usize = 3;
+const HOSTS: usize = 4;
+/// The last host is a clone of the first, with the same name.
+const CLONE: usize = HOSTS - 1;
 const TICK: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Violation {
-    /// A task runs on a host other than the pinned one.
+    /// A task runs on a host other than the pinned one, or the data changes hands without a command.
     TwoOwners,
     LostWrite,
 }
@@ -42,6 +44,9 @@ struct Cluster {
     agents: Vec<Agent>,
     disks: [Option<Directory>; HOSTS],
     is_unmounted: [bool; HOSTS],
+    is_up: [bool; HOSTS],
+    /// The host of the last launch, until an operator moves or forgets the data.
+    owner: Option<usize>,
     writes: u64,
     /// The write that the next task must find.
     expected: Option<u64>,
@@ -63,6 +68,8 @@ impl Cluster {
             agents: (0..HOSTS).map(|it| Agent::new(it, true)).collect(),
             disks: [None; HOSTS],
             is_unmounted: [false; HOSTS],
+            is_up: std::array::from_fn(|it| it != CLONE),
+            owner: None,
             writes: 0,
             expected: None,
         }
@@ -78,12 +85,42 @@ impl Cluster {
         }
         self.engine.handle_leading(self.now).unwrap();
         self.settle()?;
-        for agent in &self.agents {
-            let (mut offer, tasks) = (agent.offer(), agent.tasks.values().cloned().collect());
-            offer.profile.capabilities = offer.profile.capabilities.with(Capability::DataIdentity);
-            self.engine
-                .handle_driver(self.now, DriverEvent::AgentUp { offer, tasks });
+        for host in 0..HOSTS {
+            if self.is_up[host] {
+                self.connect(host);
+            }
         }
+        self.settle().map(drop)
+    }
+
+    fn connect(&mut self, host: usize) {
+        let agent = &self.agents[host];
+        let (mut offer, tasks) = (agent.offer(), agent.tasks.values().cloned().collect());
+        offer.profile.capabilities = offer.profile.capabilities.with(Capability::DataIdentity);
+        if host == CLONE {
+            (offer.host, offer.profile.is_clone) = (self.agents[0].offer().host, true);
+        }
+        self.engine
+            .handle_driver(self.now, DriverEvent::AgentUp { offer, tasks });
+    }
+
+    /// Boots a host, or shuts it down if it is idle. An unused clone boots from a new copy of the original's disk.
+    fn toggle(&mut self, host: usize) -> Result<(), Violation> {
+        let agent = &mut self.agents[host];
+        if !self.is_up[host] {
+            agent.session += 1;
+            if host == CLONE && self.owner != Some(CLONE) {
+                self.disks[CLONE] = self.disks[0];
+            }
+            self.connect(host);
+        } else if agent.live().next().is_none() {
+            let (agent, session) = (agent.id.clone(), agent.offer().session);
+            self.engine
+                .handle_driver(self.now, DriverEvent::AgentDown { agent, session });
+        } else {
+            return Ok(());
+        }
+        self.is_up[host] ^= true;
         self.settle().map(drop)
     }
 
@@ -123,6 +160,9 @@ impl Cluster {
             .iter()
             .position(|it| it.id == *addressee(&order))
             .unwrap();
+        if !self.is_up[host] {
+            return Ok(());
+        }
         let launch = match &order {
             DriverCommand::Launch { order, .. } => Some(order.clone()),
             _ => None,
@@ -160,6 +200,9 @@ impl Cluster {
         if self.expected.is_some_and(|it| it != found.write) {
             return Err(Violation::LostWrite);
         }
+        if self.owner.replace(host).is_some_and(|it| it != host) {
+            return Err(Violation::TwoOwners);
+        }
         self.writes += 1;
         self.expected = Some(self.writes);
         let (stamp, write) = (Some((claim.id, claim.issued)), self.writes);
@@ -173,10 +216,21 @@ impl Cluster {
         self.settle()
     }
 
+    /// Runs a command that releases the data from its owner, and perhaps gives up the last write.
+    fn give_up(&mut self, command: DataCommand, loses_writes: bool) -> Result<(), Violation> {
+        // A waiting task may start before the reply.
+        let before = (self.owner.take(), self.expected);
+        self.expected = self.expected.filter(|_| !loses_writes);
+        if !self.submit(&Command::Data(command))? {
+            (self.owner, self.expected) = before;
+        }
+        Ok(())
+    }
+
     fn act(&mut self) -> Result<(), Violation> {
         let (job, user, at) = (clients::key("db"), "u".to_owned(), self.rng.index(HOSTS));
         let instances = BTreeSet::new();
-        match self.rng.below(16) {
+        match self.rng.below(20) {
             0..=3 => {
                 let job = clients::job(data::config("db"), 1, None);
                 self.submit(&Command::CreateJob { job, user })?;
@@ -192,16 +246,14 @@ impl Cluster {
             7 | 8 => self.disks[at] = self.disks[self.rng.index(HOSTS)].or(self.disks[at]),
             9 => self.is_unmounted[at] = self.rng.one_in(2),
             10 | 11 => {
-                let (host, accept) = (self.agents[at].id.to_string(), self.rng.one_in(4));
+                let (host, accept) = (self.agents[at % CLONE].id.to_string(), self.rng.one_in(4));
                 let command = DataCommand::Move {
                     job,
                     instance: 0,
                     host,
                     accept,
                 };
-                if self.submit(&Command::Data(command))? && accept {
-                    self.expected = None;
-                }
+                self.give_up(command, accept)?;
             }
             12 => {
                 let command = DataCommand::Remove {
@@ -210,9 +262,7 @@ impl Cluster {
                     names: BTreeSet::new(),
                     forget: true,
                 };
-                if self.submit(&Command::Data(command))? {
-                    self.expected = None;
-                }
+                self.give_up(command, true)?;
             }
             13 => self.backup = Some(Arc::clone(&self.tables)),
             14 => {
@@ -221,7 +271,11 @@ impl Cluster {
                     self.fail_over()?;
                 }
             }
-            _ => self.fail_over()?,
+            15 => self.fail_over()?,
+            _ => {
+                let host = [0, CLONE][self.rng.index(2)];
+                self.toggle(host)?;
+            }
         }
         Ok(())
     }
@@ -250,7 +304,7 @@ impl Cluster {
     }
 }
 
-const SEEDS: u64 = 30;
+const SEEDS: u64 = 60;
 
 #[test]
 fn data_has_one_owner_and_never_goes_back() {
@@ -269,6 +323,7 @@ fn injected_data_bugs_are_found() {
         (InjectedBug::ForgetGeneration, Violation::LostWrite),
         (InjectedBug::RestoreOldPins, Violation::LostWrite),
         (InjectedBug::MoveDataInUse, Violation::TwoOwners),
+        (InjectedBug::CloneIsSuccessor, Violation::TwoOwners),
     ] {
         InjectedBug::set(Some(bug));
         let is_found = (0..SEEDS).any(|seed| Cluster::new(seed).run() == Err(expected));
