@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures the memory of both daemons over many short tasks. Needs root, and runs in private namespaces.
+"""Measures the memory of both daemons and the agent's reports over many short tasks. Needs root, and runs in private namespaces.
 
 Usage: tests/bench/churn.py PROGRAMS [ROUNDS [TASKS]]
 
@@ -14,6 +14,7 @@ import subprocess
 import sys
 import tempfile
 import time
+import urllib.request
 from pathlib import Path
 
 JOB = """
@@ -43,6 +44,7 @@ def measure(aurora: str, rounds: int = 36, tasks: int = 500) -> None:
     daemons = {
         "scheduler": daemon(
             "scheduler -cluster_name=bench -native_log_file_path=db -history_min_retention_threshold=5secs"
+            f" -max_tasks_per_job={tasks}"
         ),
         "agent": daemon("agent -scheduler=127.0.0.1:8083 -work_dir=agent -resources=cpus:64;mem:900000;disk:900000"),
     }
@@ -52,6 +54,9 @@ def measure(aurora: str, rounds: int = 36, tasks: int = 500) -> None:
             time.sleep(1)
         for name, process in daemons.items():
             print(f"figure {name}_after_{done} {anonymous_mb(process):.1f} MB", flush=True)
+    with urllib.request.urlopen("http://127.0.0.1:8081/vars.json") as response:
+        reports = json.load(response)["scheduler_status_update"]
+    print(f"figure reports_per_task {reports / (rounds * tasks):.2f} reports")
     for process in daemons.values():
         process.terminate()
         process.wait()
