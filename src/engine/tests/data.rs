@@ -525,3 +525,13 @@ fn host_that_does_not_answer_surveys_has_unusable_data() {
     reply(&mut world, "a", DataReport::Copies(Vec::new()));
     assert!(!fault(&mut world).contains("mount hangs"));
 }
+
+#[test]
+fn data_is_removed_on_a_full_disk() {
+    let mut world = pinned();
+    world.engine.set_disk_full(true);
+    world.submit(&kill("db"));
+    world.run_until_idle();
+    assert_eq!(world.submit(&remove(false)).code, ReplyCode::Ok);
+    assert_eq!(state(&world), Some(DataState::Removing));
+}

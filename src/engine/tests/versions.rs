@@ -453,3 +453,11 @@ fn job_is_removed_in_any_state() {
         }
     }
 }
+
+#[test]
+fn job_is_stopped_on_a_full_disk() {
+    let mut world = with_job(2);
+    world.engine.set_disk_full(true);
+    control(&mut world, JobAction::Stop);
+    assert_eq!(running(&world), vec![]);
+}

@@ -36,6 +36,8 @@ use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
+/// The number of a task whose launch never completes.
+const ENDLESS: usize = 1_000_000;
 
 /// Fails the test instead of hanging.
 async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
@@ -151,6 +153,9 @@ impl TaskRunner for Fake {
     }
 
     async fn launch(&self, order: LaunchOrder) -> Result<(), LaunchError> {
+        if order.task == task(ENDLESS) {
+            return std::future::pending().await;
+        }
         let mut disk = self.disk();
         if disk.ended.contains(&order.task) {
             return Err(LaunchError::Ended(order.task));
@@ -469,5 +474,25 @@ fn deposed_leader_gets_no_agents() {
         side.driver.lead(5);
         side.up().await;
         assert_eq!(disk.lock().unwrap().term, 5);
+    });
+}
+
+#[test]
+fn acknowledgment_overtakes_a_backlog_of_launches() {
+    rt::block_on(async {
+        let side = side(EmbeddedOptions::default()).await;
+        side.driver.lead(1);
+        let _agent = agent(&Arc::default(), config(&[side.address], 1));
+        let (offer, _) = side.up().await;
+        side.launch(&offer, offer.session, 0);
+        side.status().await;
+        let running = side.status().await;
+        side.launch(&offer, offer.session, ENDLESS);
+        side.acknowledge(&offer.agent, &running);
+        let quiet = timing().resend_after * 10;
+        soon("the end of the resends", async {
+            while rt::timeout(quiet, side.events.recv()).await.is_ok() {}
+        })
+        .await;
     });
 }
