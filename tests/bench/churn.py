@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures the memory of both daemons and the agent's reports over many short tasks. Needs root, and runs in private namespaces.
+"""Measures the daemons' memory and the agent's reports over many short tasks. Needs root; uses private namespaces.
 
 Usage: tests/bench/churn.py PROGRAMS [ROUNDS [TASKS]]
 
@@ -52,6 +52,7 @@ def measure(aurora: str, rounds: int = 36, tasks: int = 500) -> None:
         client("job", "create", KEY, "short.aurora")
         while '"active": []' not in " ".join(client("job", "status", "--write-json", KEY).split()):
             time.sleep(1)
+        print(f"figure sandboxes_after_{done} {len(list(Path('agent/tasks').glob('games-*')))} sandboxes")
         for name, process in daemons.items():
             print(f"figure {name}_after_{done} {anonymous_mb(process):.1f} MB", flush=True)
     with urllib.request.urlopen("http://127.0.0.1:8081/vars.json") as response:

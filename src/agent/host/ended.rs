@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 /// File name in the work directory.
 const FILE: &str = "ended";
 /// Maximum number of IDs kept. An order for an older task cannot still be in flight.
-const IDS_MAX: usize = 50_000;
+const IDS_MAX: usize = 10_000;
 /// Maximum size of a record.
 const RECORD_BYTES_MAX: usize = 4 << 10;
 

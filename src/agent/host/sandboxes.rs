@@ -19,6 +19,8 @@ use std::time::Duration;
 
 /// Interval between checks while no task terminates.
 const GC_INTERVAL: Duration = Duration::from_secs(60);
+/// Each removal waits for a sync, so one at a time falls behind tasks that start concurrently.
+const CONCURRENT_REMOVALS: usize = 16;
 /// Age up to which a directory counts as recent, so that an overnight failure can be investigated in the morning.
 const RECENT_AGE: Duration = Duration::from_secs(86_400);
 
@@ -84,7 +86,7 @@ fn min_removal_age(free: f64, headroom: f64, is_space_short: bool) -> Option<Dur
     }
 }
 
-async fn remove(shared: &Weak<Shared>, path: PathBuf) {
+async fn remove(shared: Weak<Shared>, path: PathBuf) {
     let directory = TaskDirectory::at(path.clone());
     let removed: io::Result<()> = rt::unblock(move || directory.remove()).await;
     if let Some(host) = shared.upgrade() {
@@ -107,8 +109,12 @@ pub(super) async fn run(shared: Weak<Shared>, woken: Receiver<()>, mut kept: Ret
         let tasks_dir = host.tasks_dir.clone();
         let cache = host.cache.clone();
         drop(host);
-        for path in take_due(&mut kept, clock::wall(), age, count) {
-            remove(&shared, path).await;
+        for paths in take_due(&mut kept, clock::wall(), age, count).chunks(CONCURRENT_REMOVALS) {
+            let start =
+                |path: &PathBuf| rt::spawn("sandbox removal", remove(shared.clone(), path.clone()));
+            for removal in Vec::from_iter(paths.iter().map(start)) {
+                removal.join().await;
+            }
         }
         if let Some(cache) = cache
             && free_percent(&tasks_dir) < headroom
@@ -132,7 +138,7 @@ pub(super) async fn run(shared: Weak<Shared>, woken: Receiver<()>, mut kept: Ret
                 path.display()
             );
             if let Some((_, path)) = kept.pop_first() {
-                remove(&shared, path).await;
+                remove(shared.clone(), path).await;
             }
         }
         let is_open = async { woken.recv().await.is_ok() };
