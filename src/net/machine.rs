@@ -5,15 +5,16 @@
 
 use super::keys::{self, SecretKey};
 use aurora_base::durable;
-use nix::ifaddrs::getifaddrs;
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 const HARDWARE: &str = "hardware";
-const HARDWARE_FILES: [&str; 2] = [
+const HARDWARE_FILES: [&str; 3] = [
     "/sys/class/dmi/id/product_uuid",
+    // Only root can read the first, so the scheduler's service copies it.
+    "/run/aurora/hardware-id",
     "/proc/device-tree/serial-number",
 ];
 
@@ -32,7 +33,7 @@ fn parse(text: &str) -> Facts {
 }
 
 fn describe(directory: &Path, host: &str) -> io::Result<String> {
-    let read = |file| fs::read_to_string(file).unwrap_or_default();
+    let read = |file: &str| fs::read_to_string(file).unwrap_or_default();
     let mut lines = vec![
         format!("name {host}"),
         format!("directory {}", fs::metadata(directory)?.ino()),
@@ -41,15 +42,24 @@ fn describe(directory: &Path, host: &str) -> io::Result<String> {
     let ids = HARDWARE_FILES.map(|file| read(file).trim_matches(['\0', '\n']).to_lowercase());
     lines.extend(ids.iter().map(|id| format!("{HARDWARE} {id}")));
     // A clone has the same bridges and tunnels. A container has nothing else.
-    let is_card = |name: &str| Path::new(&format!("/sys/class/net/{name}/device")).exists();
-    let links = Vec::from_iter(getifaddrs().into_iter().flatten());
-    let has_card = links.iter().any(|it| is_card(&it.interface_name));
-    let links = links
-        .iter()
-        .filter(|it| !has_card || is_card(&it.interface_name));
-    let links = links.filter_map(|it| it.address?.as_link_addr()?.addr());
-    let links = links.filter(|address| *address != [0; 6]);
-    lines.extend(links.map(|address| format!("MAC {}", hex::encode(address))));
+    // The scheduler's service has no netlink sockets.
+    let links = Vec::from_iter(
+        fs::read_dir("/sys/class/net")
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(|it| it.path()),
+    );
+    let is_card = |link: &PathBuf| link.join("device").exists();
+    let has_card = links.iter().any(is_card);
+    let links = links.iter().filter(|it| !has_card || is_card(it));
+    let addresses = links.filter_map(|it| fs::read_to_string(it.join("address")).ok());
+    let addresses = addresses.map(|it| it.trim().replace(':', ""));
+    lines.extend(
+        addresses
+            .filter(|it| it.len() == 12 && it != "000000000000")
+            .map(|it| format!("MAC {it}")),
+    );
     Ok(lines.join("\n") + "\n")
 }
 
