@@ -1,6 +1,6 @@
 //! The key that all replicas of the log share.
 
-use super::exit::Failure;
+use super::exit::{self, Failure};
 use super::flags::SchedulerPlan;
 use super::log_tool::{self, AGENT_KEY, REPLICA_KEY};
 use aurora_net::Protocol;
@@ -16,9 +16,15 @@ use futures_lite::FutureExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+type OpenKeys = (Arc<Keyring>, Arc<Keys>);
+
 /// Opens this scheduler's keys, and sets the plan's cipher for secrets. Returns `None` without a replica key.
-pub(super) fn open_keys(plan: &mut SchedulerPlan) -> Option<(Arc<Keyring>, Arc<Keys>)> {
-    let (key, file) = plan.replica_key.clone()?;
+pub(super) fn open_keys(plan: &mut SchedulerPlan) -> Result<Option<OpenKeys>, Failure> {
+    let Some((key, file)) = plan.replica_key.clone() else {
+        return Ok(None);
+    };
+    let checked = aurora_replog::offline::check_original(&plan.log.path, &plan.hostname);
+    checked.map_err(|reason| Failure::with_status(reason, exit::LOG_REJECTED))?;
     let keyring = Keyring::open(key, file, &plan.log.path, &plan.hostname);
     let cipher = Arc::new(SecretCipher::new(
         &keyring.key.derive(SecretCipher::KEY_LABEL),
@@ -26,15 +32,13 @@ pub(super) fn open_keys(plan: &mut SchedulerPlan) -> Option<(Arc<Keyring>, Arc<K
     plan.engine.secret_cipher = Some(Arc::clone(&cipher));
     let (agent_key, known) = plan.agents_key.clone();
     let agent = plan.mesos.is_none().then_some((agent_key, known.file));
-    Some((
-        Arc::clone(&keyring),
-        Arc::new(Keys::new(keyring, agent, cipher)),
-    ))
+    let keys = Arc::new(Keys::new(Arc::clone(&keyring), agent, cipher));
+    Ok(Some((keyring, keys)))
 }
 
 /// Serves renewals, and records and rotates keys while this scheduler leads, until `shutdown`.
 pub(super) fn keep(
-    (keyring, keys): (Arc<Keyring>, Arc<Keys>),
+    (keyring, keys): OpenKeys,
     peers: &mut PeerListener,
     handle: &Handle,
     log: &LogHandle,

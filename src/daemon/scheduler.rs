@@ -230,7 +230,7 @@ async fn serve(
     let access = super::flags::open_access(&plan.access)?;
     let local = local_socket::open(plan.local_socket.as_deref())?;
     let replica_key = plan.replica_key.as_ref().map(|(key, _)| key.clone());
-    let (keyring, keys) = replica_key::open_keys(&mut plan).unzip();
+    let (keyring, keys) = replica_key::open_keys(&mut plan)?.unzip();
     let network = keyring.clone().map(|it| log_network(it, &mut peers));
     let notifier = Notifier::from_env();
     let path = plan.log.path.display();

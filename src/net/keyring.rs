@@ -129,6 +129,14 @@ impl fmt::Debug for Keyring {
     }
 }
 
+/// Returns the file that describes the machine of the replica in `log`.
+pub fn machine_file(log: &Path) -> PathBuf {
+    keys::with_suffix(
+        &std::path::absolute(log).unwrap_or_default(),
+        "host-key.machine",
+    )
+}
+
 fn open_host_key(log: &Path, address: &str) -> Result<HostKey, Box<dyn Error>> {
     let file = keys::with_suffix(log, "host-key");
     let name = file.file_name().unwrap_or_default().to_string_lossy();
@@ -172,6 +180,7 @@ impl Keyring {
     /// which must not stay in place.
     pub fn reset(log: &Path) -> PathBuf {
         drop(fs::remove_file(keys::with_suffix(log, "host-key")));
+        drop(fs::remove_file(machine_file(log)));
         keys::with_suffix(log, "keyring")
     }
 

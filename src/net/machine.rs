@@ -6,6 +6,7 @@
 use super::keys::{self, SecretKey};
 use aurora_base::durable;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::{SocketAddr, ToSocketAddrs, UdpSocket};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -78,6 +79,21 @@ pub fn is_key_from_image(key: &SecretKey, file: &Path) -> bool {
     let is_other = |now: String| differences(&origin, &now).is_some();
     origin.starts_with(&format!("key {}\n", hex::encode(&key.bytes()[..4])))
         && describe(file, &name.to_string_lossy()).is_ok_and(is_other)
+}
+
+/// Returns the facts that differ if `file` was written on another machine with this `address`, and that address does
+/// not lead here. Blocks while it is resolved.
+pub fn is_impostor(file: &Path, address: &str) -> Option<String> {
+    let before = fs::read_to_string(file)
+        .ok()
+        .filter(|it| it.starts_with(&format!("name {address}\n")))?;
+    let facts = differences(&before, &describe(file.parent()?, address).ok()?)?;
+    let found = address
+        .to_socket_addrs()
+        .or_else(|_| (address, 0).to_socket_addrs());
+    // Many systems resolve their own name to a loopback address, and so do their clones.
+    let is_here = |it: SocketAddr| !it.ip().is_loopback() && UdpSocket::bind((it.ip(), 0)).is_ok();
+    (!found.into_iter().flatten().any(is_here)).then_some(facts)
 }
 
 /// Records this machine in the file `name`. If that file was written on another machine, first calls `disown` to drop

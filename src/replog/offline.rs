@@ -64,6 +64,25 @@ pub fn read(path: &Path, mut visit: impl FnMut(&[u8])) -> Result<Option<Identity
     }))
 }
 
+/// Rejects a clone of a member's machine, which would take the member's vote and could lead without being reachable.
+///
+/// # Errors
+///
+/// Returns the cause and the remedy.
+pub fn check_original(path: &Path, address: &str) -> Result<(), String> {
+    let file = aurora_net::keyring::machine_file(path);
+    let has_peers =
+        |_: &String| read(path, |_| ()).is_ok_and(|it| it.is_some_and(|it| it.member_count > 1));
+    aurora_net::machine::is_impostor(&file, address).filter(has_peers).map_or(Ok(()), |facts| {
+        Err(format!(
+            "{} was copied from the member {address} ({facts} changed), and must not vote in its place. To add this \
+             machine as a new host, run 'aurora host join'. If it replaces the original and has its address, delete {}",
+            path.display(),
+            file.display()
+        ))
+    })
+}
+
 /// Moves the replica and its associated files into a new directory, and returns its path. The directory is inside
 /// `path`, since that may be a mount point.
 ///

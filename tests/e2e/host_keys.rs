@@ -614,3 +614,24 @@ fn renamed_scheduler_has_no_key_under_its_former_address() {
         world.kill_scheduler();
     }
 }
+
+#[test]
+fn clone_of_a_member_does_not_take_its_vote() {
+    let mut ensemble = Ensemble::new("host-keys-member-clone");
+    ensemble.start_all();
+    wait("all replicas to vote", || ensemble.all_vote());
+    ensemble.kill(2);
+    let file = keyring::machine_file(&ensemble.disk(2));
+    let facts = fs::read_to_string(&file).unwrap();
+    let facts = facts
+        .replace("directory ", "directory 1")
+        .replace("machine-id ", "machine-id 1");
+    fs::write(&file, facts.replace("MAC ", "MAC 1")).unwrap();
+    for _ in 0..2 {
+        ensemble.start(2);
+        assert_eq!(ensemble.join(2), 72);
+    }
+    fs::remove_file(file).unwrap();
+    ensemble.start(2);
+    wait("the replacement to vote", || ensemble.all_vote());
+}

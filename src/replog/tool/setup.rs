@@ -130,6 +130,7 @@ impl ReplicaSetup {
             join: Vec::new(),
             address: peers.own,
         };
+        crate::offline::check_original(&options.path, &options.address).map_err(Failure)?;
         let (trigger, shutdown) = Shutdown::new();
         let mut files = None;
         let network = network.map(|(key, mut listener)| {
