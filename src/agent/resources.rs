@@ -218,7 +218,8 @@ fn total_ram_kb(info: &str) -> Option<i64> {
     line.split_whitespace().next()?.parse().ok()
 }
 
-/// Returns the free space of the disk that holds the sandboxes, minus the headroom.
+/// Returns the free space of the disk that holds the sandboxes, minus the headroom. At least half of the disk counts as
+/// free, because the result must still hold once an operator has cleaned up a full one.
 fn detect_disk_mb(work_dir: &Path) -> i64 {
     let Ok(stat) = statvfs(work_dir) else {
         log::warn!(
@@ -227,7 +228,8 @@ fn detect_disk_mb(work_dir: &Path) -> i64 {
         );
         return 0;
     };
-    let bytes = u128::from(stat.blocks_available()) * u128::from(stat.fragment_size());
+    let blocks = stat.blocks_available().max(stat.blocks() / 2);
+    let bytes = u128::from(blocks) * u128::from(stat.fragment_size());
     after_headroom(
         i64::try_from(bytes >> 20).unwrap_or(i64::MAX),
         DISK_HEADROOM_MB,
