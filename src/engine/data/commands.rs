@@ -6,7 +6,7 @@ use crate::commands::{check_not_updating, restart_shards};
 use crate::per_host::is_per_host;
 use crate::step::{Outgoing, Step};
 use aurora_domain::update::InjectedBug;
-use aurora_model::{DataClaim, InstanceId, JobKey, ScheduleStatus};
+use aurora_model::{AgentId, DataClaim, InstanceId, JobKey, ScheduleStatus};
 use aurora_storage::{DataPin, DataState, Reply};
 use std::collections::BTreeSet;
 
@@ -120,6 +120,21 @@ fn remove(
     is_found.then(Reply::ok).ok_or_else(|| not_found(job))
 }
 
+/// Whether the instance has a task that can be restarted on the copy that `agent` has.
+fn is_waiting(step: &Step<'_>, pin: &DataPin, agent: &AgentId) -> bool {
+    let task = step.tables.active_instance(&pin.job, pin.instance);
+    task.is_some_and(|task| match task.status {
+        ScheduleStatus::Pending | ScheduleStatus::Throttled => {
+            pin.agent == *agent || !is_per_host(&step.tables, &pin.job)
+        }
+        // It could still open its directories, so they must stay on its host.
+        ScheduleStatus::Assigned | ScheduleStatus::Starting => {
+            pin.agent == *agent && pin.opener.as_ref() == Some(&task.id)
+        }
+        _ => false,
+    })
+}
+
 fn move_to(
     step: &mut Step<'_>,
     job: &JobKey,
@@ -135,11 +150,22 @@ fn move_to(
             "Host {host:?} is unknown. Start its agent first, and use the agent's host name."
         )));
     };
+    // An original and its clone may share the name, and only the last one to connect is recorded.
+    let namesakes = step
+        .context
+        .connections
+        .hosts
+        .values()
+        .filter(|it| it.connected && *it.host == *host);
+    let agent = namesakes
+        .map(|it| &it.agent)
+        .max_by_key(|it| (**it == old.agent, **it == target.agent));
+    let agent = agent.unwrap_or(&target.agent).clone();
     let other = step
         .tables
         .data()
         .of_job(job)
-        .find(|it| it.instance != instance && (it.agent == target.agent || it.host == host));
+        .find(|it| it.instance != instance && (it.agent == agent || it.host == host));
     if let Some(other) = other.filter(|_| is_per_host(&step.tables, job)) {
         return Err(Reply::invalid(format!(
             "Job {job} has one instance per host, and {host} already has the data of instance {0}, so one of the two \
@@ -148,27 +174,10 @@ fn move_to(
             job.name()
         )));
     }
-    // A task that has been launched could still open its directories, so they must stay on its host.
-    let is_waiting = accept
-        && step
-            .tables
-            .active_instance(job, instance)
-            .is_some_and(|task| match task.status {
-                ScheduleStatus::Pending | ScheduleStatus::Throttled => {
-                    old.agent == target.agent || !is_per_host(&step.tables, job)
-                }
-                ScheduleStatus::Assigned | ScheduleStatus::Starting => {
-                    old.agent == target.agent && old.opener.as_ref() == Some(&task.id)
-                }
-                _ => false,
-            });
+    let is_waiting = accept && is_waiting(step, old, &agent);
     let mut pin = DataPin::clone(old);
-    (pin.agent, pin.host) = (target.agent.clone(), target.host.clone());
-    for claim in pin
-        .claims
-        .values_mut()
-        .filter(|_| old.agent != target.agent)
-    {
+    (pin.agent, pin.host) = (agent.clone(), target.host.clone());
+    for claim in pin.claims.values_mut().filter(|_| old.agent != agent) {
         claim.issued = claim.issued.saturating_add(MOVE_GENERATIONS);
     }
     for (name, state) in &mut pin.directories {

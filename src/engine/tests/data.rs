@@ -472,6 +472,21 @@ fn clone_with_the_same_name_is_no_successor() {
         "{}",
         reason(&world, 0)
     );
+    // The original is then the last one that the name has referred to.
+    world.submit(&kill("db"));
+    connect(&mut world, "a", "a");
+    world.run_until_idle();
+    world.agent_down("a");
+    let (job, host) = (key("db"), "a".to_owned());
+    world.submit(&Command::Data(DataCommand::Move {
+        job,
+        instance: 0,
+        host,
+        accept: false,
+    }));
+    world.submit(&create(db(100), 1));
+    wait(&mut world, 5);
+    assert_eq!(agent_of(&world, 0).as_deref(), Some("clone"));
 }
 
 #[test]
