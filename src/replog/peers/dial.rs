@@ -104,8 +104,9 @@ fn log_failure(inner: &Inner, address: &str, error: &DialError) {
     match error {
         DialError::Connection(ConnectionError::Handshake(HandshakeError::WrongKey(_))) => {
             log::error!(
-                "the replica at {address} has a different replica key; all replicas of a log must share one: copy \
-                 {key} to that host (mode 0640, same owner as the log), or copy its key to this host",
+                "the replica at {address} has a different replica key; all replicas of a log must share one. Unless \
+                 either host was removed, copy {key} to that host (mode 0640, same owner as the log), or copy its key \
+                 to this host",
                 key = inner.keyring.key_file.display()
             );
         }
@@ -237,9 +238,9 @@ async fn accept(inner: Arc<Inner>, incoming: Incoming) {
         Err(ConnectionError::Handshake(HandshakeError::WrongKey(_))) => {
             if let Some(muted) = inner.wrong_key.admit(clock::now()) {
                 log::error!(
-                    "a replica at {peer} has a different replica key; all replicas of a log must share one: copy \
-                     {key} to that host (mode 0640, same owner as the log), or copy its key to this host ({muted} \
-                     similar messages suppressed)",
+                    "a replica at {peer} has a different replica key; all replicas of a log must share one. Unless \
+                     either host was removed, copy {key} to that host (mode 0640, same owner as the log), or copy its \
+                     key to this host ({muted} similar messages suppressed)",
                     key = inner.keyring.key_file.display()
                 );
             }

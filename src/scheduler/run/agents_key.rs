@@ -103,7 +103,7 @@ impl AgentsKey {
             "{file} does not match the agents' key: they would be rejected and their tasks lost. Copy agent.key from \
              the host of {source} (same owner as the log, mode 0640), and restart this scheduler. To replace their \
              key with this one, restart with -agent_key_replaces={stored_or_none} and distribute the file to all \
-             schedulers and agents"
+             schedulers and agents. If this host was removed from the cluster, do neither"
         ))
     }
 }
