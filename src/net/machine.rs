@@ -64,12 +64,24 @@ fn describe(directory: &Path, host: &str) -> io::Result<String> {
     Ok(lines.join("\n") + "\n")
 }
 
-/// Returns the facts that differ, if they indicate another machine. An unknown fact does not differ.
-fn differences(before: &str, now: &str) -> Option<String> {
+/// Returns the facts that differ. An unknown fact does not.
+fn changes(before: &str, now: &str) -> Facts {
     let (mut before, now) = (parse(before), parse(now));
     before.retain(|fact, old| now.get(fact).is_some_and(|new| new.is_disjoint(old)));
-    let is_other = before.len() > 1 || before.contains_key(HARDWARE);
-    is_other.then(|| Vec::from_iter(before.into_keys()).join(", "))
+    before
+}
+
+/// Returns the facts that differ, if they indicate another machine.
+fn differences(before: &str, now: &str) -> Option<String> {
+    let changed = changes(before, now);
+    let is_other = changed.len() > 1 || changed.contains_key(HARDWARE);
+    is_other.then(|| Vec::from_iter(changed.into_keys()).join(", "))
+}
+
+/// Whether any fact differs from the record `name`.
+pub fn has_changed(directory: &Path, name: &str, host: &str) -> bool {
+    let before = fs::read_to_string(directory.join(name)).unwrap_or_default();
+    describe(directory, host).is_ok_and(|now| !changes(&before, &now).is_empty())
 }
 
 /// Whether the packages generated `key` on another machine, whose disk was then copied to this one.

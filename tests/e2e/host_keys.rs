@@ -551,6 +551,7 @@ fn undetected_copy_of_a_connected_agent_becomes_a_new_host() {
     let _copy = start(world, "copy", "one", port);
     wait_for_doctor(world, "2 hosts are named one", true);
     assert_ne!(read(world, "copy/agent_id"), id);
+    assert!(!machine::has_changed(&world.path("one"), "machine", "one"));
     assert_eq!(read(world, "one/agent_id"), id);
 }
 

@@ -19,6 +19,7 @@ const AGENT_ID: &str = "agent_id";
 /// In a clone, the ID of the agent that it was copied from.
 const ORIGINAL_ID: &str = "agent_id.original";
 const HOST_KEY: &str = "host.key";
+const MACHINE: &str = "machine";
 const FENCE: &str = "fence";
 const FENCE_BYTES_MAX: usize = 64;
 
@@ -38,7 +39,7 @@ pub(super) fn file_error(path: &Path) -> impl Fn(io::Error) -> HostError + '_ {
 /// Reads the agent's ID, generating it on first use and in a copy of the work directory on another machine.
 pub(super) fn open_agent_id(work_dir: &Path, host: &str) -> Result<AgentId, HostError> {
     let path = work_dir.join(AGENT_ID);
-    let claimed = machine::claim(work_dir, "machine", host, || disown(work_dir));
+    let claimed = machine::claim(work_dir, MACHINE, host, || disown(work_dir));
     if let Some(differences) = claimed.map_err(file_error(work_dir))? {
         log::warn!(
             "{} was copied from another machine ({differences} changed), so this agent is a new host without the \
@@ -68,6 +69,11 @@ pub(super) fn open_agent_id(work_dir: &Path, host: &str) -> Result<AgentId, Host
 pub(crate) fn disown(work_dir: &Path) -> io::Result<()> {
     fs::rename(work_dir.join(AGENT_ID), work_dir.join(ORIGINAL_ID)).missing_ok()?;
     durable::sync_directory(work_dir)
+}
+
+/// Whether the machine has changed since the last start. Only then can this agent be the copy, and not the original.
+pub(crate) fn may_be_copy(work_dir: &Path, host: &str) -> bool {
+    machine::has_changed(work_dir, MACHINE, host)
 }
 
 /// Whether `work_dir` was copied from another machine.

@@ -172,7 +172,8 @@ impl<R: TaskRunner> Search<R> {
         let is_foreign = self.members.is_foreign(membership);
         self.set_reason(scheduler, reason, membership);
         // Tasks do not survive the boot of a copy, so an agent that has some is the original.
-        if membership.is_some_and(|it| it.is_agent_duplicate) && self.is_idle() {
+        let is_duplicate = !is_foreign && membership.is_some_and(|it| it.is_agent_duplicate);
+        if is_duplicate && self.status.may_be_copy && self.is_idle() {
             self.status.duplicate.notify_all();
         }
         let is_settled = |it: &Serving| !it.is_guest && it.membership.is_some();

@@ -302,8 +302,8 @@ impl Registry {
             && clock::now().since(entry.last_seen) < silence
         {
             let reason = format!(
-                "agent {} on {} is already connected from {} on {}: a work directory was copied. A copy without \
-                 tasks becomes a new host; otherwise remove the file 'agent_id' from it",
+                "agent {} on {} is already connected from {} on {}: a work directory was copied. Unless the copy \
+                 becomes a new host by itself, remove the file 'agent_id' from it",
                 hello.agent, hello.host, link.peer, entry.host
             );
             return refuse(reason, true);
