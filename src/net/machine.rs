@@ -4,9 +4,10 @@
 //! Each of the other facts also changes on its own, with a rename, a new network card or a new disk, so it takes two.
 
 use super::keys::{self, SecretKey};
+use aurora_base::address::resolves_to_local_host;
 use aurora_base::durable;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{SocketAddr, ToSocketAddrs, UdpSocket};
+use std::net::{SocketAddr, ToSocketAddrs};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -93,18 +94,18 @@ pub fn is_key_from_image(key: &SecretKey, file: &Path) -> bool {
         && describe(file, &name.to_string_lossy()).is_ok_and(is_other)
 }
 
-/// Returns the facts that differ if `file` was written on another machine with this `address`, and that address does
-/// not lead here. Blocks while it is resolved.
+/// Returns the facts that differ if `file` was written on another machine, whose address does not lead here. Blocks
+/// while that is resolved.
 pub fn is_impostor(file: &Path, address: &str) -> Option<String> {
-    let before = fs::read_to_string(file)
-        .ok()
-        .filter(|it| it.starts_with(&format!("name {address}\n")))?;
+    let before = fs::read_to_string(file).ok()?;
     let facts = differences(&before, &describe(file.parent()?, address).ok()?)?;
-    let found = address
+    let original = before.lines().next()?.strip_prefix("name ")?;
+    let found = original
         .to_socket_addrs()
-        .or_else(|_| (address, 0).to_socket_addrs());
+        .or_else(|_| (original, 0).to_socket_addrs());
     // Many systems resolve their own name to a loopback address, and so do their clones.
-    let is_here = |it: SocketAddr| !it.ip().is_loopback() && UdpSocket::bind((it.ip(), 0)).is_ok();
+    let is_here =
+        |it: SocketAddr| !it.ip().is_loopback() && resolves_to_local_host(&it.ip().to_string());
     (!found.into_iter().flatten().any(is_here)).then_some(facts)
 }
 

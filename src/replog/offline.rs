@@ -75,8 +75,9 @@ pub fn check_original(path: &Path, address: &str) -> Result<(), String> {
         |_: &String| read(path, |_| ()).is_ok_and(|it| it.is_some_and(|it| it.member_count > 1));
     aurora_net::machine::is_impostor(&file, address).filter(has_peers).map_or(Ok(()), |facts| {
         Err(format!(
-            "{} was copied from the member {address} ({facts} changed), and must not vote in its place. To add this \
-             machine as a new host, run 'aurora host join'. If it replaces the original and has its address, delete {}",
+            "{0} was copied from another member ({facts} changed), and must not vote in its place. To add this machine \
+             as a new host, move {0} away and run 'aurora host join'. If it replaces the original and has its address, \
+             delete {1}",
             path.display(),
             file.display()
         ))

@@ -125,7 +125,7 @@ fn configure(
     if is_installed && !cluster.members.iter().any(is_own) {
         return Err(
             "this host is already a scheduler under another name; to rename it, remove it with 'aurora host \
-             remove' first"
+             remove' first. If it is a clone, move its log directory away and delete /etc/aurora/joined instead"
                 .to_owned(),
         );
     }
