@@ -157,10 +157,15 @@ fn move_to(
         .hosts
         .values()
         .filter(|it| it.connected && *it.host == *host);
-    let agent = namesakes
-        .map(|it| &it.agent)
-        .max_by_key(|it| (**it == old.agent, **it == target.agent));
-    let agent = agent.unwrap_or(&target.agent).clone();
+    let agent = match Vec::from_iter(namesakes)[..] {
+        [] => target.agent.clone(),
+        [only] => only.agent.clone(),
+        _ => {
+            return Err(Reply::invalid(format!(
+                "Several connected hosts are named {host}. Stop or rename all but one."
+            )));
+        }
+    };
     let other = step
         .tables
         .data()

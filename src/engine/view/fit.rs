@@ -140,7 +140,7 @@ impl<'a> Trial<'a> {
     fn place_pinned(&mut self, pin: &DataPin) -> Result<(), String> {
         let hosts = self
             .hosts()
-            .filter(|it| it.agent == pin.agent || *it.host == pin.host);
+            .filter(|it| it.agent == pin.agent || *it.host == pin.host && !it.profile.is_clone);
         let fits = match hosts.max_by_key(|it| it.connected) {
             Some(host) => self.place(host),
             None => self.assumed >= Remedy::Waiting,
