@@ -218,8 +218,8 @@ fn total_ram_kb(info: &str) -> Option<i64> {
     line.split_whitespace().next()?.parse().ok()
 }
 
-/// Returns the free space of the disk that holds the sandboxes, minus the headroom. At least half of the disk counts as
-/// free, because the result must still hold once an operator has cleaned up a full one.
+/// Returns the free space of the disk that holds the sandboxes, minus the headroom. Half of a full disk counts as
+/// free, because the result must still hold once an operator has cleaned it up.
 fn detect_disk_mb(work_dir: &Path) -> i64 {
     let Ok(stat) = statvfs(work_dir) else {
         log::warn!(
@@ -228,7 +228,9 @@ fn detect_disk_mb(work_dir: &Path) -> i64 {
         );
         return 0;
     };
-    let blocks = stat.blocks_available().max(stat.blocks() / 2);
+    let (free, all) = (stat.blocks_available(), stat.blocks());
+    let is_full = u128::from(free) * u128::from(stat.fragment_size()) < 1 << 30;
+    let blocks = if is_full { free.max(all / 2) } else { free };
     let bytes = u128::from(blocks) * u128::from(stat.fragment_size());
     after_headroom(
         i64::try_from(bytes >> 20).unwrap_or(i64::MAX),

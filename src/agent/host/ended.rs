@@ -14,7 +14,8 @@ use std::path::{Path, PathBuf};
 
 /// File name in the work directory.
 const FILE: &str = "ended";
-/// Maximum number of IDs kept. An order for an older task cannot still be in flight.
+/// Maximum number of IDs kept. An order for an older task cannot still be in flight, because a scheduler sends far
+/// fewer launches at a time.
 const IDS_MAX: usize = 10_000;
 /// Maximum size of a record.
 const RECORD_BYTES_MAX: usize = 4 << 10;
