@@ -139,12 +139,14 @@ pub fn machine_file(log: &Path) -> PathBuf {
 
 fn open_host_key(log: &Path, address: &str) -> Result<HostKey, Box<dyn Error>> {
     let file = keys::with_suffix(log, "host-key");
-    let name = file.file_name().unwrap_or_default().to_string_lossy();
+    let record = machine_file(log);
+    let name = record.file_name().unwrap_or_default().to_string_lossy();
     let directory = file.parent().unwrap_or(&file);
     let disown = || fs::remove_file(&file).missing_ok().map(drop);
-    if let Some(facts) = machine::claim(directory, &format!("{name}.machine"), address, disown)? {
+    if let Some(facts) = machine::claim(directory, &name, address, disown)? {
         log::warn!(
-            "{name} was copied from another machine ({facts} changed); generating a new one"
+            "{name} was copied from another machine ({facts} changed); generating a new one",
+            name = file.file_name().unwrap_or_default().display()
         );
     }
     Ok(HostKey::open(&file)?)

@@ -101,12 +101,7 @@ pub fn check_shared(
     config: &TaskConfig,
     instance: InstanceId,
 ) -> Result<(), String> {
-    let own = config
-        .runtime
-        .own_data()
-        .next()
-        .and_then(|_| tables.data().get(&config.job, instance));
-    let mut host = own.map(|it| &it.host);
+    let mut host = tables.own_pin_for(config, instance).map(|it| &it.host);
     for (owner, name) in config.runtime.shared_data() {
         let exists = |pin: &&Arc<DataPin>| {
             matches!(

@@ -77,6 +77,15 @@ fn wait(world: &mut World, secs: u64) {
     world.run_until_idle();
 }
 
+fn move_to(host: &str, accept: bool) -> Command {
+    Command::Data(DataCommand::Move {
+        job: key("db"),
+        instance: 0,
+        host: host.to_owned(),
+        accept,
+    })
+}
+
 fn remove(forget: bool) -> Command {
     Command::Data(DataCommand::Remove {
         job: key("db"),
@@ -350,20 +359,18 @@ fn restored_backup_deletes_nothing() {
 
 #[test]
 fn move_repins_a_stopped_instance_and_ignores_the_old_copy() {
-    let move_to = |host: &str| {
-        Command::Data(DataCommand::Move {
-            job: key("db"),
-            instance: 0,
-            host: host.to_owned(),
-            accept: false,
-        })
-    };
     let mut world = pinned();
-    assert_eq!(world.submit(&move_to("b")).code, ReplyCode::InvalidRequest);
+    assert_eq!(
+        world.submit(&move_to("b", false)).code,
+        ReplyCode::InvalidRequest
+    );
     world.submit(&kill("db"));
     world.run_until_idle();
-    assert_eq!(world.submit(&move_to("c")).code, ReplyCode::InvalidRequest);
-    assert_eq!(world.submit(&move_to("b")).code, ReplyCode::Ok);
+    assert_eq!(
+        world.submit(&move_to("c", false)).code,
+        ReplyCode::InvalidRequest
+    );
+    assert_eq!(world.submit(&move_to("b", false)).code, ReplyCode::Ok);
     reply(&mut world, "a", DataReport::Found(vec![pg()]));
     world.command(None, &create(db(100), 1));
     assert_eq!(next_launch(&mut world), ["pg"]);
@@ -394,13 +401,7 @@ fn restore_keeps_the_host_and_generation_of_moved_data() {
     let backup = world.tables();
     world.submit(&kill("db"));
     world.run_until_idle();
-    let (job, host) = (key("db"), "b".to_owned());
-    world.submit(&Command::Data(DataCommand::Move {
-        job,
-        instance: 0,
-        host,
-        accept: false,
-    }));
+    world.submit(&move_to("b", false));
     world.submit(&create(db(100), 1));
     run_all(&mut world);
     world.submit(&Command::Admin(AdminCommand::Restore(Restored(backup))));
@@ -477,13 +478,7 @@ fn clone_with_the_same_name_is_no_successor() {
     connect(&mut world, "a", "a");
     world.run_until_idle();
     world.agent_down("a");
-    let (job, host) = (key("db"), "a".to_owned());
-    world.submit(&Command::Data(DataCommand::Move {
-        job,
-        instance: 0,
-        host,
-        accept: false,
-    }));
+    world.submit(&move_to("a", false));
     world.submit(&create(db(100), 1));
     wait(&mut world, 5);
     assert_eq!(agent_of(&world, 0).as_deref(), Some("clone"));
@@ -491,18 +486,8 @@ fn clone_with_the_same_name_is_no_successor() {
 
 #[test]
 fn accepting_a_copy_restarts_only_a_task_that_waits_for_it() {
-    let accept = |world: &mut World, host: &str| {
-        let (job, host) = (key("db"), host.to_owned());
-        world
-            .submit(&Command::Data(DataCommand::Move {
-                job,
-                instance: 0,
-                host,
-                accept: true,
-            }))
-            .code
-            == ReplyCode::Ok
-    };
+    let accept =
+        |world: &mut World, host: &str| world.submit(&move_to(host, true)).code == ReplyCode::Ok;
     let mut world = pinned();
     assert!(!accept(&mut world, "a"), "it is running");
     world.submit(&kill("db"));

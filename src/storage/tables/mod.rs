@@ -600,12 +600,7 @@ impl Tables {
 
     /// Like [`Self::pin_of`], for an instance that may have no task.
     pub fn pin_for(&self, config: &TaskConfig, instance: InstanceId) -> Option<&Arc<DataPin>> {
-        let own = config
-            .runtime
-            .own_data()
-            .next()
-            .and_then(|_| self.data.get(&config.job, instance));
-        own.or_else(|| {
+        self.own_pin_for(config, instance).or_else(|| {
             self.shared_pin(
                 &config.job,
                 instance,
@@ -616,8 +611,13 @@ impl Tables {
 
     /// Returns the pin of a task's instance, if the task declares directories of its own.
     pub fn own_pin(&self, task: &ScheduledTask) -> Option<&Arc<DataPin>> {
-        task.config.runtime.own_data().next()?;
-        self.data.get(task.job(), task.instance)
+        self.own_pin_for(&task.config, task.instance)
+    }
+
+    /// Like [`Self::own_pin`], for an instance that may have no task.
+    pub fn own_pin_for(&self, config: &TaskConfig, instance: InstanceId) -> Option<&Arc<DataPin>> {
+        config.runtime.own_data().next()?;
+        self.data.get(&config.job, instance)
     }
 
     /// Returns the pin of an instance of the job `owner` in the role and environment of `job`.
