@@ -70,6 +70,13 @@ fn full_disk_stops_only_affected_scheduler() {
     ensemble.start_all();
     ensemble.wait_for_leader();
     wait("all replicas to vote", || ensemble.all_vote());
+    // A leader would reject the jobs that use up its reserve.
+    if ensemble.wait_for_leader() == 2 {
+        ensemble.kill(2);
+        ensemble.wait_for_leader();
+        ensemble.start(2);
+        wait("all replicas to vote", || ensemble.all_vote());
+    }
     start_steady_job(&ensemble, &record_file);
     let filler = small.fill();
     let mut count = 0;
