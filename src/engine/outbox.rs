@@ -124,6 +124,7 @@ fn order(task: &ScheduledTask, tables: &Tables, context: &StepContext) -> Launch
             ..config.runtime.clone()
         },
         secret_values: BTreeMap::new(),
+        named_secret_values: BTreeMap::new(),
         existing_data: data::existing(tables, task),
         is_secondary: task.is_secondary,
         data_claims: data::claims(tables, task),

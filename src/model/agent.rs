@@ -32,6 +32,8 @@ pub enum Capability {
     ImageUsers = 10,
     /// Implements [`DataClaim`](crate::DataClaim) and [`DataDirectory::of`](crate::DataDirectory::of).
     DataIdentity = 16,
+    /// Implements builds, temporary tasks, rendered files, secret files and the defaults of a string `command`.
+    SourceDeploy = 17,
 }
 
 impl Capability {
@@ -57,6 +59,9 @@ impl Capability {
                 "Agent cannot give an image a private network: install slirp4netns and nftables, upgrade it, or set network='host'"
             }
             Self::DataIdentity => "Agent cannot share data or check its identity: upgrade it",
+            Self::SourceDeploy => {
+                "Agent does not support short job files, Build, aurora run or secrets in files and values: upgrade it"
+            }
             Self::Init => "Agent does not support init: upgrade it",
             Self::ImageLayers => "Agent cannot mount images: see its log",
             Self::ImageUsers => "Agent cannot run an image without processes: see its log",
@@ -103,6 +108,7 @@ impl Capabilities {
                 Capability::DataIdentity,
                 config.runtime.shared_data().next().is_some(),
             ),
+            (Capability::SourceDeploy, config.runtime.is_source_deploy()),
             (Capability::ImageProcess, process.is_some()),
             (
                 Capability::FixedPorts,

@@ -50,6 +50,8 @@ pub struct LaunchOrder {
     pub is_secondary: bool,
     /// What the agent checks in each data directory, by name. Empty for an agent that cannot.
     pub data_claims: BTreeMap<String, crate::DataClaim>,
+    /// Like `secret_values`, for `runtime.named_secrets` and by name.
+    pub named_secret_values: BTreeMap<String, SecretValue>,
 }
 
 /// Cluster-wide executor launch settings. The default is the agent's built-in executor without flags.
@@ -119,7 +121,7 @@ tagged_struct! {
     LaunchOrder {
         0 task, 1 job, 2 instance, 3 executor, 4 data, 5 resources, 6 ports, 7 metadata, 8 container,
         9 setup, 10 uris, 11 is_revocable, 12 feature_level, 13 runtime, 14 secret_values,
-        15 existing_data, 16 is_secondary, 17 data_claims,
+        15 existing_data, 16 is_secondary, 17 data_claims, 18 named_secret_values,
     }
     ExecutorSetup { 0 flags, 1 path, 2 resources, 3 mounts }
     TaskReport {

@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 
 mod agent;
+mod build;
 mod constraint;
 mod container;
 mod cron;
@@ -29,6 +30,7 @@ mod update;
 pub mod v1;
 
 pub use agent::{AgentProfile, AgentState, Capabilities, Capability, ObserverPort};
+pub use build::Build;
 pub use constraint::{Constraint, ConstraintKind};
 pub use container::{Container, DockerParameter, Image, Volume, VolumeMode};
 pub use cron::{CronJob, CronOutcome, CronRun, CronTrigger, MISSED_COUNT_MAX};
@@ -47,7 +49,8 @@ pub use quota::Quota;
 pub use read_policy::ReadPolicy;
 pub use resources::{MilliCpus, NamedPorts, PortRange, Ports, Resources};
 pub use runtime::{
-    Bundle, DataDirectory, ExposedPort, Network, RuntimeConfig, SecretRef, SecretValue,
+    Bundle, Burst, DataDirectory, ExposedPort, Network, RuntimeConfig, SecretFile, SecretRef,
+    SecretValue, Temporary,
 };
 pub use status::ScheduleStatus;
 pub use task::{

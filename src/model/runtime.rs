@@ -1,5 +1,6 @@
 //! The runtime settings of a task: environment, secrets, files, data directories and exposed ports.
 
+use super::build::Build;
 use super::image_process::ImageProcess;
 use aurora_base::{format, tagged_enum, tagged_newtype, tagged_struct};
 use std::collections::BTreeMap;
@@ -31,6 +32,47 @@ pub struct RuntimeConfig {
     pub network: Option<Network>,
     /// Whether the service has one instance on every host that satisfies its constraints, instead of a fixed number.
     pub is_per_host: bool,
+    /// The resources that are only reserved, not limited.
+    pub burst: Burst,
+    /// Whether setuid programs and file capabilities grant no privileges.
+    pub has_no_new_privileges: bool,
+    /// Installs dependencies, once per host.
+    pub build: Option<Build>,
+    /// The secrets that `{{secret[NAME]}}` or a secret file refers to, sorted by name.
+    pub named_secrets: Vec<SecretRef>,
+    /// Private files in memory.
+    pub secret_files: Vec<SecretFile>,
+    /// Set by the scheduler for a task that serves one command of a client.
+    pub temporary: Option<Temporary>,
+}
+
+/// The resources of which a task may use more than it reserves.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[expect(missing_docs, reason = "the fields are those of a job")]
+pub struct Burst {
+    pub cpu: bool,
+    pub ram: bool,
+    pub disk: bool,
+}
+
+/// A file with the value of a secret.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct SecretFile {
+    /// One of [`RuntimeConfig::named_secrets`].
+    pub name: String,
+    /// Relative to the sandbox, or absolute in an image.
+    pub path: String,
+    /// The environment variable that gets the file's absolute path.
+    pub variable: Option<String>,
+}
+
+/// Marks a task that has the configuration of a job, but runs none of its processes and is not one of its instances.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Temporary {
+    /// The name of that job, in the same role and environment.
+    pub of: String,
+    /// Whether the task finishes once its host has the job's build. Otherwise it hosts the command of `aurora run`.
+    pub is_build: bool,
 }
 
 /// The network that a task uses.
@@ -82,6 +124,35 @@ impl RuntimeConfig {
     /// Whether the job uses none of these fields.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
+    }
+
+    /// Whether the job needs [`Capability::SourceDeploy`](crate::Capability::SourceDeploy).
+    pub fn is_source_deploy(&self) -> bool {
+        self.burst != Burst::default()
+            || self.has_no_new_privileges
+            || self.build.is_some()
+            || !self.named_secrets.is_empty()
+            || self.temporary.is_some()
+            || self
+                .files
+                .iter()
+                .any(|it| it.to.is_some() || it.is_rendered)
+    }
+
+    /// All uploads that a task needs.
+    pub fn bundles(&self) -> impl Iterator<Item = &Bundle> + Clone {
+        let inputs = self.build.iter().flat_map(|it| &it.inputs);
+        self.files.iter().chain(inputs)
+    }
+
+    /// All secrets that a task needs.
+    pub fn secret_refs(&self) -> impl Iterator<Item = &SecretRef> {
+        self.secrets.values().chain(&self.named_secrets)
+    }
+
+    /// Whether a task needs any secret.
+    pub fn has_secrets(&self) -> bool {
+        self.secret_refs().next().is_some()
     }
 
     /// The names of the directories that the job owns.
@@ -139,19 +210,27 @@ impl RuntimeConfig {
         for (variable, value) in &self.env {
             add("env", variable, value.clone());
         }
-        for (variable, SecretRef { name, version }) in &self.secrets {
-            let text = match version {
-                0 => format!("secret {name}"),
-                _ => format!("secret {name}, version {version}"),
-            };
-            add("env", variable, text);
+        for (variable, secret) in &self.secrets {
+            add("env", variable, secret.describe());
         }
-        for Bundle { path, digest, size } in &self.files {
-            add(
-                "files",
-                path,
-                format!("{digest:.12} ({})", format::bytes(*size)),
-            );
+        for secret in &self.named_secrets {
+            add("secret", &secret.name, secret.describe());
+        }
+        for it in &self.secret_files {
+            add("files", &it.path, format!("secret {}", it.name));
+            if let Some(variable) = &it.variable {
+                add("env", variable, format!("path of {}", it.path));
+            }
+        }
+        for it in &self.files {
+            add("files", it.to.as_ref().unwrap_or(&it.path), it.describe());
+        }
+        let Burst { cpu, ram, disk } = self.burst;
+        for (name, _) in [("cpu", cpu), ("ram", ram), ("disk", disk)]
+            .iter()
+            .filter(|it| it.1)
+        {
+            add("limit", name, "none".to_owned());
         }
         for DataDirectory { name, path, of } in &self.data {
             let kind = of
@@ -182,6 +261,9 @@ impl RuntimeConfig {
         let per_host = || ("instances".to_owned(), Self::PER_HOST.to_owned());
         all.extend(self.is_per_host.then(per_host));
         all.extend(self.image_process.iter().flat_map(ImageProcess::describe));
+        all.extend(self.build.iter().flat_map(Build::describe));
+        let setuid = || ("setuid".to_owned(), "false".to_owned());
+        all.extend(self.has_no_new_privileges.then(setuid));
         all
     }
 }
@@ -195,6 +277,15 @@ pub struct SecretRef {
     pub version: u64,
 }
 
+impl SecretRef {
+    fn describe(&self) -> String {
+        match self.version {
+            0 => format!("secret {}", self.name),
+            version => format!("secret {}, version {version}", self.name),
+        }
+    }
+}
+
 /// The plaintext of a secret. `Debug` redacts it.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct SecretValue(pub Vec<u8>);
@@ -206,7 +297,7 @@ impl fmt::Debug for SecretValue {
 }
 
 /// The content of one `Files(...)`: a tar archive whose entries are relative to the sandbox.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Bundle {
     /// The file or directory that it creates in the sandbox.
     pub path: String,
@@ -214,9 +305,24 @@ pub struct Bundle {
     pub digest: String,
     /// Size of the archive in bytes.
     pub size: u64,
+    /// An absolute path in the task's image, at which `path` appears too.
+    pub to: Option<String>,
+    /// Whether the references in its files are filled in when a task starts.
+    pub is_rendered: bool,
+    /// The modification time of its files, in Unix seconds; 0 means the time of unpacking. The scheduler sets it.
+    pub modified_secs: u64,
 }
 
 impl Bundle {
+    pub(crate) fn describe(&self) -> String {
+        let rendered = if self.is_rendered { ", rendered" } else { "" };
+        format!(
+            "{:.12} ({}){rendered}",
+            self.digest,
+            format::bytes(self.size)
+        )
+    }
+
     /// Whether the string is a valid digest, and therefore safe as a file name.
     pub fn is_digest(text: &str) -> bool {
         text.len() == 64 && text.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'))
@@ -258,10 +364,15 @@ tagged_enum!(Network { 0 Host, 1 Private });
 tagged_struct! {
     RuntimeConfig optional {
         0 env, 1 secrets, 2 files, 3 data, 4 expose, 5 timeout_secs, 6 has_stop_signal, 7 image_process since 5,
-        8 stop_timeout_secs since 6, 9 network since 6, 10 is_per_host since 6,
+        8 stop_timeout_secs since 6, 9 network since 6, 10 is_per_host since 6, 11 burst since 6,
+        12 has_no_new_privileges since 6, 13 build since 6, 14 named_secrets since 6, 15 secret_files since 6,
+        16 temporary since 6,
     }
+    Burst optional { 0 cpu, 1 ram, 2 disk }
+    SecretFile { 0 name, 1 path, 2 variable }
+    Temporary { 0 of, 1 is_build }
     SecretRef { 0 name, 1 version }
-    Bundle { 0 path, 1 digest, 2 size }
+    Bundle { 0 path, 1 digest, 2 size, 3 to since 6, 4 is_rendered since 6, 5 modified_secs since 6 }
     DataDirectory { 0 name, 1 path, 2 of since 6 }
     ExposedPort { 0 name, 1 port, 2 is_public, 3 check, 4 uses_proxy_protocol, 5 drain_secs, 6 target since 5 }
 }

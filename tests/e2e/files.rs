@@ -92,6 +92,7 @@ impl Archive {
                 path: Some("app".into()),
                 digest: Some(self.digest.clone()),
                 size: self.bytes.len() as i64,
+                ..Bundle::default()
             }],
             ..RuntimeConfig::default()
         });

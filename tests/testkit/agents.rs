@@ -50,5 +50,6 @@ pub fn launch_order() -> LaunchOrder {
         is_secondary: false,
         runtime: Default::default(),
         secret_values: Default::default(),
+        named_secret_values: Default::default(),
     }
 }

@@ -359,6 +359,7 @@ fn capabilities(offering: &OfferState) -> Capabilities {
         Capability::StopTimeout,
         Capability::Init,
         Capability::DataIdentity,
+        Capability::SourceDeploy,
     ];
     all.into_iter()
         .chain(offering.has_engine.then_some(Capability::Docker))

@@ -49,6 +49,7 @@ pub(crate) fn pack(
             path: Some(archive.path.clone()),
             digest: Some(archive.digest.clone()),
             size: archive.size.cast_signed(),
+            ..Bundle::default()
         });
         job.archives.push(archive);
     }

@@ -245,6 +245,7 @@ mod tests {
                     path: Some("app".into()),
                     digest: Some(digit.repeat(64)),
                     size: 2048,
+                    ..Bundle::default()
                 }],
                 ..RuntimeConfig::default()
             }),

@@ -265,6 +265,7 @@ fn order(job: &LoadedJob, options: &RunOptions) -> Result<LaunchOrder, String> {
         is_secondary: false,
         runtime,
         secret_values: Default::default(),
+        named_secret_values: Default::default(),
     })
 }
 

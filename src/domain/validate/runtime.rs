@@ -370,6 +370,7 @@ mod tests {
                 path: "conf/a b".into(),
                 digest: "a".repeat(64),
                 size: 1,
+                ..Bundle::default()
             }],
             data: vec![DataDirectory {
                 name: "pg".into(),
@@ -390,7 +391,7 @@ mod tests {
             image_process: None,
             stop_timeout_secs: RuntimeConfig::STOP_TIMEOUT_SECS_MAX,
             network: None,
-            is_per_host: false,
+            ..RuntimeConfig::default()
         };
         TaskConfig {
             runtime,

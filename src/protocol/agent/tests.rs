@@ -95,6 +95,7 @@ fn scheduler_messages() -> Vec<SchedulerMessage> {
         is_secondary: false,
         runtime: Default::default(),
         secret_values: Default::default(),
+        named_secret_values: Default::default(),
     };
     vec![
         SchedulerMessage::welcome(300),

@@ -16,6 +16,45 @@ thrift_struct! {
         9 stop_timeout_secs "stopTimeoutSecs": opt i32,
         10 network "network": opt String,
         11 is_per_host "isPerHost": opt bool,
+        12 burst "burst": opt Burst,
+        13 has_no_new_privileges "hasNoNewPrivileges": opt bool,
+        14 build "build": opt Build,
+        15 named_secrets "namedSecrets": opt NamedSecrets,
+        16 temporary "temporary": opt Temporary,
+    }
+
+    /// The resources of which a task may use more than it reserves.
+    Burst {
+        1 cpu "cpu": plain bool,
+        2 ram "ram": plain bool,
+        3 disk "disk": plain bool,
+    }
+
+    /// The command that installs a job's dependencies on each host.
+    Build {
+        1 command "command": opt String,
+        2 inputs "inputs": list Bundle,
+        3 outputs "outputs": list String,
+        4 env "env": map String,
+    }
+
+    /// The secrets in files and values. The entries of `secrets` have no variable.
+    NamedSecrets {
+        1 secrets "secrets": list SecretVariable,
+        2 files "files": list SecretFile,
+    }
+
+    /// A file with the value of a secret.
+    SecretFile {
+        1 name "name": opt String,
+        2 path "path": opt String,
+        3 variable "variable": opt String,
+    }
+
+    /// Marks the task of a build or of `aurora run`.
+    Temporary {
+        1 of "of": opt String,
+        2 is_build "isBuild": plain bool,
     }
 
     /// The process of a job with an image and no processes. Fields that are set override the image's configuration.
@@ -41,6 +80,9 @@ thrift_struct! {
         1 path "path": opt String,
         2 digest "digest": opt String,
         3 size "size": plain i64,
+        4 to "to": opt String,
+        5 is_rendered "isRendered": opt bool,
+        6 modified_secs "modifiedSecs": opt i64,
     }
 
     /// A persistent directory of each instance.

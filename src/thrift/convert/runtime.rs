@@ -13,20 +13,15 @@ pub fn runtime_config(wire: Option<&api::RuntimeConfig>) -> Converted<model::Run
     let Some(wire) = wire else {
         return Ok(model::RuntimeConfig::default());
     };
-    let secrets = wire.secrets.iter().map(|it| {
-        let secret = model::SecretRef {
-            name: set(it.name.clone(), "secret name")?,
-            version: number(it.version, "secret version")?,
-        };
-        Ok((set(it.variable.clone(), "secret variable")?, secret))
-    });
-    let files = wire.files.iter().map(|it| {
-        Ok(model::Bundle {
-            path: set(it.path.clone(), "Files path")?,
-            digest: set(it.digest.clone(), "Files digest")?,
-            size: number(it.size, "Files size")?,
-        })
-    });
+    let variable = |it: &api::SecretVariable| set(it.variable.clone(), "secret variable");
+    let secrets = wire
+        .secrets
+        .iter()
+        .map(|it| Ok((variable(it)?, secret(it)?)));
+    let named = || wire.named_secrets.iter();
+    let named_secrets = named().flat_map(|it| &it.secrets).map(secret);
+    let secret_files = named().flat_map(|it| &it.files).map(secret_file);
+    let api::Burst { cpu, ram, disk } = wire.burst.clone().unwrap_or_default();
     let data = wire.data.iter().map(|it| {
         Ok(model::DataDirectory {
             name: set(it.name.clone(), "Data name")?,
@@ -59,7 +54,7 @@ pub fn runtime_config(wire: Option<&api::RuntimeConfig>) -> Converted<model::Run
     Ok(model::RuntimeConfig {
         env: wire.env.clone(),
         secrets: secrets.collect::<Converted<_>>()?,
-        files: files.collect::<Converted<_>>()?,
+        files: wire.files.iter().map(bundle).collect::<Converted<_>>()?,
         data: data.collect::<Converted<_>>()?,
         expose: expose.collect::<Converted<_>>()?,
         timeout_secs: number(wire.timeout_secs, "timeout_secs")?,
@@ -68,6 +63,50 @@ pub fn runtime_config(wire: Option<&api::RuntimeConfig>) -> Converted<model::Run
         stop_timeout_secs: number(wire.stop_timeout_secs.unwrap_or(0), "stop_timeout_secs")?,
         network: wire.network.as_deref().map(network).transpose()?,
         is_per_host: wire.is_per_host == Some(true),
+        burst: model::Burst { cpu, ram, disk },
+        has_no_new_privileges: wire.has_no_new_privileges == Some(true),
+        build: wire.build.as_ref().map(build).transpose()?,
+        named_secrets: named_secrets.collect::<Converted<_>>()?,
+        secret_files: secret_files.collect::<Converted<_>>()?,
+        temporary: wire.temporary.as_ref().map(|it| model::Temporary {
+            of: it.of.clone().unwrap_or_default(),
+            is_build: it.is_build,
+        }),
+    })
+}
+
+fn secret(wire: &api::SecretVariable) -> Converted<model::SecretRef> {
+    Ok(model::SecretRef {
+        name: set(wire.name.clone(), "secret name")?,
+        version: number(wire.version, "secret version")?,
+    })
+}
+
+fn secret_file(wire: &api::SecretFile) -> Converted<model::SecretFile> {
+    Ok(model::SecretFile {
+        name: set(wire.name.clone(), "secret name")?,
+        path: set(wire.path.clone(), "secret file")?,
+        variable: wire.variable.clone(),
+    })
+}
+
+fn bundle(wire: &api::Bundle) -> Converted<model::Bundle> {
+    Ok(model::Bundle {
+        path: set(wire.path.clone(), "Files path")?,
+        digest: set(wire.digest.clone(), "Files digest")?,
+        size: number(wire.size, "Files size")?,
+        to: wire.to.clone(),
+        is_rendered: wire.is_rendered == Some(true),
+        modified_secs: number(wire.modified_secs.unwrap_or(0), "Files time")?,
+    })
+}
+
+fn build(wire: &api::Build) -> Converted<model::Build> {
+    Ok(model::Build {
+        command: set(wire.command.clone(), "Build command")?,
+        inputs: wire.inputs.iter().map(bundle).collect::<Converted<_>>()?,
+        outputs: wire.outputs.clone(),
+        env: wire.env.clone(),
     })
 }
 
@@ -87,16 +126,8 @@ pub fn runtime_config_to_wire(config: &model::RuntimeConfig) -> Option<api::Runt
         return None;
     }
     let secrets = config.secrets.iter();
-    let secrets = secrets.map(|(variable, it)| api::SecretVariable {
-        variable: Some(variable.clone()),
-        name: Some(it.name.clone()),
-        version: it.version.cast_signed(),
-    });
-    let files = config.files.iter().map(|it| api::Bundle {
-        path: Some(it.path.clone()),
-        digest: Some(it.digest.clone()),
-        size: it.size.cast_signed(),
-    });
+    let secrets = secrets.map(|(variable, it)| secret_to_wire(Some(variable), it));
+    let model::Burst { cpu, ram, disk } = config.burst;
     let data = config.data.iter().map(|it| api::DataDirectory {
         of: it.of.clone(),
         name: Some(it.name.clone()),
@@ -123,7 +154,7 @@ pub fn runtime_config_to_wire(config: &model::RuntimeConfig) -> Option<api::Runt
     Some(api::RuntimeConfig {
         env: config.env.clone(),
         secrets: secrets.collect(),
-        files: files.collect(),
+        files: config.files.iter().map(bundle_to_wire).collect(),
         data: data.collect(),
         expose: expose.collect(),
         timeout_secs: config.timeout_secs.cast_signed(),
@@ -132,5 +163,50 @@ pub fn runtime_config_to_wire(config: &model::RuntimeConfig) -> Option<api::Runt
         stop_timeout_secs: Some(config.stop_timeout_secs.cast_signed()).filter(|it| *it != 0),
         network: config.network.map(|it| it.name().to_owned()),
         is_per_host: config.is_per_host.then_some(true),
+        burst: (cpu || ram || disk).then_some(api::Burst { cpu, ram, disk }),
+        has_no_new_privileges: config.has_no_new_privileges.then_some(true),
+        build: config.build.as_ref().map(|it| api::Build {
+            command: Some(it.command.clone()),
+            inputs: it.inputs.iter().map(bundle_to_wire).collect(),
+            outputs: it.outputs.clone(),
+            env: it.env.clone(),
+        }),
+        named_secrets: named_secrets_to_wire(config),
+        temporary: config.temporary.as_ref().map(|it| api::Temporary {
+            of: Some(it.of.clone()),
+            is_build: it.is_build,
+        }),
     })
+}
+
+fn secret_to_wire(variable: Option<&String>, secret: &model::SecretRef) -> api::SecretVariable {
+    api::SecretVariable {
+        variable: variable.cloned(),
+        name: Some(secret.name.clone()),
+        version: secret.version.cast_signed(),
+    }
+}
+
+fn named_secrets_to_wire(config: &model::RuntimeConfig) -> Option<api::NamedSecrets> {
+    let secrets = config.named_secrets.iter();
+    let files = config.secret_files.iter().map(|it| api::SecretFile {
+        name: Some(it.name.clone()),
+        path: Some(it.path.clone()),
+        variable: it.variable.clone(),
+    });
+    (!config.named_secrets.is_empty()).then(|| api::NamedSecrets {
+        secrets: secrets.map(|it| secret_to_wire(None, it)).collect(),
+        files: files.collect(),
+    })
+}
+
+fn bundle_to_wire(bundle: &model::Bundle) -> api::Bundle {
+    api::Bundle {
+        path: Some(bundle.path.clone()),
+        digest: Some(bundle.digest.clone()),
+        size: bundle.size.cast_signed(),
+        to: bundle.to.clone(),
+        is_rendered: bundle.is_rendered.then_some(true),
+        modified_secs: Some(bundle.modified_secs.cast_signed()).filter(|it| *it != 0),
+    }
 }

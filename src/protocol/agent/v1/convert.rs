@@ -325,6 +325,7 @@ impl TryFrom<v1::LaunchOrder> for LaunchOrder {
             is_secondary: false,
             runtime: Default::default(),
             secret_values: Default::default(),
+            named_secret_values: Default::default(),
         })
     }
 }

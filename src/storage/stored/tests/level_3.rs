@@ -17,6 +17,7 @@ fn runtime() -> RuntimeConfig {
             path: "app".into(),
             digest: "ab".repeat(32),
             size: 10_240,
+            ..Bundle::default()
         }],
         data: vec![DataDirectory {
             name: "db".into(),
@@ -37,7 +38,7 @@ fn runtime() -> RuntimeConfig {
         image_process: None,
         stop_timeout_secs: 0,
         network: None,
-        is_per_host: false,
+        ..RuntimeConfig::default()
     }
 }
 
