@@ -5,7 +5,6 @@
 #![forbid(unsafe_code)]
 
 mod agent;
-mod build;
 mod constraint;
 mod container;
 mod cron;
@@ -15,6 +14,7 @@ mod host;
 mod identifier;
 mod image_process;
 mod job;
+mod job_build;
 pub mod job_data;
 mod launch;
 mod notify;
@@ -30,7 +30,6 @@ mod update;
 pub mod v1;
 
 pub use agent::{AgentProfile, AgentState, Capabilities, Capability, ObserverPort};
-pub use build::Build;
 pub use constraint::{Constraint, ConstraintKind};
 pub use container::{Container, DockerParameter, Image, Volume, VolumeMode};
 pub use cron::{CronJob, CronOutcome, CronRun, CronTrigger, MISSED_COUNT_MAX};
@@ -42,6 +41,7 @@ pub use host::{
 pub use identifier::{IdentifierError, is_identifier};
 pub use image_process::ImageProcess;
 pub use job::{CronCollisionPolicy, JobConfiguration, JobKey};
+pub use job_build::Build;
 pub use launch::{ExecutorSetup, LaunchOrder, TaskReport, TaskState};
 pub use notify::NotifyUrl;
 pub use problem::{JobCondition, Problem, ProblemKey, ProblemKind, Severity, Subject};

@@ -1,7 +1,7 @@
 //! The runtime settings of a task: environment, secrets, files, data directories and exposed ports.
 
-use super::build::Build;
 use super::image_process::ImageProcess;
+use super::job_build::Build;
 use aurora_base::{format, tagged_enum, tagged_newtype, tagged_struct};
 use std::collections::BTreeMap;
 use std::fmt;
