@@ -99,7 +99,7 @@ impl Api {
         &self,
         config: &mut Arc<TaskConfig>,
     ) -> Result<(), Rejection> {
-        if config.runtime.secrets.is_empty() && config.notify.is_none() {
+        if !config.runtime.has_secrets() && config.notify.is_none() {
             return Ok(());
         }
         let tables = self.scheduler.read().await?;

@@ -82,13 +82,20 @@ impl Engine {
         let host = self.leader.hosts.get(task.agent.as_ref()?)?;
         // A task never starts without its secrets. It times out, and its replacement waits for them.
         let secrets = secrets::reader(&self.head, &self.context.options);
-        let secret_values = secrets.values(&task.config).ok()?;
+        let (values, runtime) = (secrets.values(&task.config).ok()?, &task.config.runtime);
+        let entry = |key: &String, name: &String| Some((key.clone(), values.get(name)?.clone()));
+        let variables = runtime.secrets.iter().map(|(key, it)| entry(key, &it.name));
+        let named = runtime
+            .named_secrets
+            .iter()
+            .map(|it| entry(&it.name, &it.name));
         (host.connected && host.can_run(&task.config)).then(|| {
             Effect::Driver(DriverCommand::Launch {
                 agent: host.agent.clone(),
                 session: host.session,
                 order: Box::new(LaunchOrder {
-                    secret_values,
+                    secret_values: variables.flatten().collect(),
+                    named_secret_values: named.flatten().collect(),
                     ..order(task, &self.head, &self.context)
                 }),
                 task: Arc::clone(task),

@@ -41,7 +41,7 @@ pub(super) fn resolve<'c>(
         Command::Update(UpdateCommand::Start { request, .. }) => &request.config,
         _ => return Ok(Cow::Borrowed(command)),
     };
-    if submitted.runtime.secrets.is_empty() && submitted.notify.is_none() {
+    if !submitted.runtime.has_secrets() && submitted.notify.is_none() {
         return Ok(Cow::Borrowed(command));
     }
     let config = with_current_versions(step, submitted)?;

@@ -103,7 +103,7 @@ pub(super) struct Definition {
     /// The probes of the task's status checks, followed by those of its exposed ports.
     pub(super) probes: Vec<ProbeDefinition>,
     pub(super) endpoints: Option<ShutdownEndpoints>,
-    /// The job's environment variables, without secrets.
+    /// The job's environment variables, in which secrets and escapes have yet to be replaced.
     pub(super) env: Vec<(String, String)>,
     /// All ports by name.
     pub(super) ports: BTreeMap<String, u16>,
@@ -415,7 +415,7 @@ mod tests {
         };
         let text = "{{thermos.ports[aurora]}} {{mesos.instance}} {{data[pg]}} {{&data[pg]}}";
         let definition = parse(text).unwrap();
-        assert_eq!(definition.env[0].1, "31000 3 /d/pg {{data[pg]}}");
+        assert_eq!(definition.env[0].1, "31000 3 /d/pg {{&data[pg]}}");
         assert_eq!(definition.task.processes[0].cmdline, "get /d/pg");
         assert!(parse("{{thermos.ports[x]}}").is_err());
         assert!(parse("{{data[x]}}").is_err());

@@ -3,9 +3,11 @@
 use super::confined::exists_for;
 use super::engine;
 use super::flags::ExecutorFlags;
+use super::mustache::fill_once;
 use super::paths;
 use super::root::ImageSpec;
 use super::secrets::Secrets;
+use aurora_model::SecretFile;
 use aurora_protocol::order::{Identity, Order};
 use std::path::Path;
 
@@ -28,6 +30,8 @@ pub(super) struct Environment {
     inherited: Vec<(String, String)>,
     /// From the job. These override all others.
     job: Vec<(String, String)>,
+    /// The variables of these get their paths.
+    secret_files: Vec<SecretFile>,
     /// Whether the job defines no processes, and so gets the environment that `docker run` would provide.
     is_image_process: bool,
 }
@@ -86,6 +90,7 @@ impl Environment {
         Self {
             inherited: chosen,
             job: Vec::new(),
+            secret_files: Vec::new(),
             is_image_process: false,
         }
     }
@@ -116,15 +121,22 @@ impl Environment {
         }
         let parameters = engine::parameters(order, "env").filter_map(|it| it.split_once('='));
         let parameters = parameters.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let fill = |text: &str| fill_once(text, |_| true, |it| secrets.resolve(it));
         let all = parameters
-            .chain(env.iter().cloned())
-            .chain(secrets.variables());
+            .chain(env.iter().map(|(name, text)| (name.clone(), fill(text))))
+            .chain(secrets.variables(order));
         self.job = all.collect();
+        self.secret_files.clone_from(&order.runtime.secret_files);
         self
     }
 
     /// Returns the environment for a process of `user`. For duplicate names, the last value wins.
     pub(super) fn complete(&self, sandbox: &Path, user: &Identity) -> Vec<(String, String)> {
+        let mut job = self.job.clone();
+        for file in &self.secret_files {
+            let path = sandbox.join(&file.path).display().to_string();
+            job.extend(file.variable.clone().map(|name| (name, path)));
+        }
         if self.is_image_process {
             let host = nix::unistd::gethostname().unwrap_or_default();
             let host = host.to_string_lossy().into_owned();
@@ -132,7 +144,7 @@ impl Environment {
                 ("HOME".to_owned(), user.home.clone()),
                 ("HOSTNAME".to_owned(), host),
             ];
-            return [&defaults[..], &self.inherited, &self.job].concat();
+            return [&defaults[..], &self.inherited, &job].concat();
         }
         let home = sandbox.display().to_string();
         let mut environment = self.inherited.clone();
@@ -146,7 +158,7 @@ impl Environment {
         if exists_for(user, &profile) {
             set("BASH_ENV", &profile.display().to_string());
         }
-        environment.extend_from_slice(&self.job);
+        environment.extend(job);
         environment
     }
 }

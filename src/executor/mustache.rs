@@ -34,11 +34,15 @@ impl Values {
     ///
     /// A reference in one of the two namespaces has no value.
     pub(crate) fn fill(&self, text: &str) -> Result<String, ReferenceError> {
+        self.resolve(text).map(|it| template::unescape(&it))
+    }
+
+    fn resolve(&self, text: &str) -> Result<String, ReferenceError> {
         let mut text = text.to_owned();
         for _ in 0..PASSES_MAX {
             let next = template::replace(&text, |name| self.value(name))?;
             if next == text {
-                return Ok(template::unescape(&text));
+                return Ok(text);
             }
             text = next;
         }
@@ -55,12 +59,12 @@ impl Values {
         }
     }
 
-    /// Substitutes in the values of environment variables.
+    /// Substitutes in the values of environment variables. Leaves secrets and escapes to [`fill_once`].
     pub(crate) fn fill_variables(
         &self,
         variables: &BTreeMap<String, String>,
     ) -> Result<Vec<(String, String)>, ReferenceError> {
-        let fill = |(name, text): (&String, &String)| Ok((name.clone(), self.fill(text)?));
+        let fill = |(name, text): (&String, &String)| Ok((name.clone(), self.resolve(text)?));
         variables.iter().map(fill).collect()
     }
 
@@ -78,6 +82,26 @@ impl Values {
         }
         Ok(value)
     }
+}
+
+/// Replaces the references and escapes whose name `is_reference` accepts. It takes one pass, so values are never
+/// scanned and escapes never yield a value.
+pub(crate) fn fill_once(
+    text: &str,
+    is_reference: impl Fn(&str) -> bool,
+    mut value: impl FnMut(&str) -> Option<String>,
+) -> String {
+    let mut fill = |part: &str| {
+        let (before, token) = part.strip_suffix("}}")?.rsplit_once("{{")?;
+        if !is_reference(token.trim_start_matches('&')) {
+            return None;
+        }
+        Some(value(token).map_or_else(|| template::unescape(part), |it| before.to_owned() + &it))
+    };
+    let parts = text.split_inclusive("}}");
+    parts
+        .map(|it| fill(it).unwrap_or_else(|| it.to_owned()))
+        .collect()
 }
 
 #[cfg(test)]

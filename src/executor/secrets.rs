@@ -6,7 +6,7 @@
 
 use super::listener;
 use aurora_base::tagged::{Decoder, Encoder};
-use aurora_model::SecretValue;
+use aurora_model::{LaunchOrder, SecretValue};
 use aurora_protocol::order::Order;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
@@ -22,15 +22,30 @@ const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// Short, because the executor's loop waits for the write.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The values of a task's secrets, by environment variable.
+/// The values of a task's secrets, by environment variable or by reference, which no variable name can equal.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Secrets(pub BTreeMap<String, SecretValue>);
 
+/// The text between the braces of a reference to a named secret.
+pub(super) fn reference(name: &str) -> String {
+    format!("secret[{name}]")
+}
+
 impl Secrets {
-    /// Returns the first secret variable of the order that has no value.
-    pub fn missing<'o>(&self, order: &'o Order) -> Option<&'o str> {
-        let mut variables = order.runtime.secrets.keys().map(String::as_str);
-        variables.find(|variable| !self.0.contains_key(*variable))
+    /// Removes the values from an order, which can then be stored.
+    pub fn take(order: &mut LaunchOrder) -> Self {
+        let mut values = std::mem::take(&mut order.secret_values);
+        let named = std::mem::take(&mut order.named_secret_values).into_iter();
+        values.extend(named.map(|(name, value)| (reference(&name), value)));
+        Self(values)
+    }
+
+    /// Returns the first secret variable or reference of the order that has no value.
+    pub fn missing(&self, order: &Order) -> Option<String> {
+        let named = order.runtime.named_secrets.iter();
+        let variables = order.runtime.secrets.keys().cloned();
+        let mut keys = variables.chain(named.map(|it| reference(&it.name)));
+        keys.find(|key| !self.0.contains_key(key))
     }
 
     /// Encodes the values for a peer.
@@ -40,7 +55,7 @@ impl Secrets {
 
     /// Reads the values that the order needs from a socket, and turns off core dumps for this process and its children.
     pub(super) fn receive(order: &Order, socket: &Path) -> io::Result<Self> {
-        if order.runtime.secrets.is_empty() {
+        if !order.runtime.has_secrets() {
             return Ok(Self::default());
         }
         let (_, hard) = getrlimit(Resource::RLIMIT_CORE)?;
@@ -54,12 +69,20 @@ impl Secrets {
         complete.ok_or_else(|| io::Error::other("the message is incomplete"))
     }
 
-    pub(super) fn variables(&self) -> impl Iterator<Item = (String, String)> {
+    /// Returns the secret variables that the order declares.
+    pub(super) fn variables(&self, order: &Order) -> impl Iterator<Item = (String, String)> {
+        let names = order.runtime.secrets.keys();
+        names.filter_map(|name| Some((name.clone(), self.text(name)?)))
+    }
+
+    /// Returns the value of a reference to a named secret.
+    pub(super) fn resolve(&self, reference: &str) -> Option<String> {
+        self.text(reference).filter(|_| reference.ends_with(']'))
+    }
+
+    fn text(&self, key: &str) -> Option<String> {
         // The scheduler accepts only UTF-8.
-        let text = |value: &SecretValue| String::from_utf8_lossy(&value.0).into_owned();
-        self.0
-            .iter()
-            .map(move |(name, it)| (name.clone(), text(it)))
+        Some(String::from_utf8_lossy(&self.0.get(key)?.0).into_owned())
     }
 }
 

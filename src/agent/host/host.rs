@@ -308,7 +308,7 @@ impl TaskHost {
     ) -> io::Result<()> {
         let task = order.task.clone();
         let stop_timeout = launch::stop_timeout(&order.setup.flags);
-        let secrets = Secrets(std::mem::take(&mut order.secret_values));
+        let secrets = Secrets::take(&mut order);
         let (shared, task_dir) = (self.shared.clone(), directory.clone());
         match rt::unblock(move || launch::store(&shared, &task_dir, &order)).await {
             Ok(None) => {

@@ -198,7 +198,7 @@ impl Watch {
 
     /// Starts the executor, serving the task's secrets in the meantime.
     async fn start_with_secrets(&mut self, order: &Order) -> Result<(), StartError> {
-        if order.runtime.secrets.is_empty() {
+        if !order.runtime.has_secrets() {
             return self.start(order).await;
         }
         if self.secrets.missing(order).is_some() {

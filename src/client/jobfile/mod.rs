@@ -15,6 +15,7 @@ mod tiers;
 pub use loader::Loader;
 pub(crate) use python::EvaluatedJob;
 pub use rules::JobFile;
+pub(crate) use rules::templates;
 
 use crate::files::Archive;
 use aurora_model::tier::{Tier, Tiers};
@@ -88,6 +89,8 @@ pub struct LoadedJob {
     pub config: JobConfiguration,
     /// The packed `Files`. `Session::load` adds them here and to `config`.
     pub(crate) archives: Vec<Arc<Archive>>,
+    /// The ports that only a template can still use, each with the warning that packing prints if none does.
+    pub(crate) unused_ports: Vec<(String, String)>,
     /// The update settings, or the reason why `update_config` is invalid (exit status 3).
     pub update: Result<JobUpdateSettings, String>,
     /// The names of the file's hooks, if the job enables them.

@@ -216,10 +216,7 @@ fn order(job: &LoadedJob, options: &RunOptions) -> Result<LaunchOrder, String> {
     }
     let runtime = aurora_thrift::convert::runtime_config(config.runtime.as_ref()).map_err(text)?;
     let has_files = job.job["files"].as_array().is_some_and(|it| !it.is_empty());
-    if has_files
-        || !runtime.secrets.is_empty()
-        || !runtime.data.is_empty()
-        || !runtime.expose.is_empty()
+    if has_files || runtime.has_secrets() || !runtime.data.is_empty() || !runtime.expose.is_empty()
     {
         return Err(format!(
             "{} uses Secret, Files, Data or Expose, which require a scheduler: use aurora quickstart and aurora deploy",

@@ -7,6 +7,7 @@ use aurora_model::{
     TaskConfig, is_identifier,
 };
 use std::collections::BTreeSet;
+use std::path::Path;
 
 /// The only executor that implements a [`RuntimeConfig`].
 const EXECUTOR: &str = "AuroraExecutor";
@@ -62,6 +63,7 @@ impl Rules {
         }
         check_env(&config.runtime)?;
         check_files(&config.runtime.files)?;
+        check_destinations(config)?;
         check_data(config)?;
         check_expose(config)
     }
@@ -120,7 +122,7 @@ fn check_stop_signals(data: &str) -> Result<bool, Invalid> {
 }
 
 fn check_for_mesos(runtime: &RuntimeConfig) -> Result<(), Invalid> {
-    let (what, reason) = if !runtime.secrets.is_empty() {
+    let (what, reason) = if runtime.has_secrets() {
         (
             "Secret",
             "its master and agents would store and show the value",
@@ -152,7 +154,14 @@ fn check_for_mesos(runtime: &RuntimeConfig) -> Result<(), Invalid> {
 }
 
 fn check_env(runtime: &RuntimeConfig) -> Result<(), Invalid> {
-    let names = || runtime.env.keys().chain(runtime.secrets.keys());
+    let paths = || runtime.secret_files.iter().flat_map(|it| &it.variable);
+    let names = || {
+        runtime
+            .env
+            .keys()
+            .chain(runtime.secrets.keys())
+            .chain(paths())
+    };
     check_count("variables in env", names().count(), VARIABLES_MAX)?;
     check_unique("env variable", names())?;
     if let Some(name) = names().find(|name| !is_variable_name(name)) {
@@ -179,7 +188,10 @@ fn check_env(runtime: &RuntimeConfig) -> Result<(), Invalid> {
         .iter()
         .map(|(name, value)| name.len() + value.len());
     check_count("bytes in env", size.sum(), ENV_BYTES_MAX)?;
-    match runtime.secrets.values().find(|it| !is_identifier(&it.name)) {
+    let named = runtime.named_secrets.iter().map(|it| &it.name);
+    check_count("secrets in files and values", named.len(), VARIABLES_MAX)?;
+    check_unique("Secret", named)?;
+    match runtime.secret_refs().find(|it| !is_identifier(&it.name)) {
         None => Ok(()),
         Some(secret) => reject(format!(
             "Secret name {} must have 1 to 255 ASCII letters, digits, '_', '-' or '.'.",
@@ -212,6 +224,49 @@ fn check_files(files: &[Bundle]) -> Result<(), Invalid> {
         }
     }
     check_unique("Files path", files.iter().map(|it| &it.path))
+}
+
+/// Checks the paths of secret files, and the `to` of `Files`.
+fn check_destinations(config: &TaskConfig) -> Result<(), Invalid> {
+    let runtime = &config.runtime;
+    let secrets = &runtime.secret_files;
+    check_count("secret files", secrets.len(), ITEMS_MAX)?;
+    let copies = || runtime.files.iter().flat_map(|it| &it.to);
+    if let Some(path) = copies().find(|it| !it.starts_with('/')) {
+        return reject(format!(
+            "The path {} in the image must be absolute.",
+            quoted(path)
+        ));
+    }
+    for path in secrets.iter().map(|it| &it.path).chain(copies()) {
+        let problem = if !is_relative_path(path.strip_prefix('/').unwrap_or(path)) {
+            format!(
+                "must end in a name, with at most {PATH_BYTES_MAX} bytes and no '..' or control characters"
+            )
+        } else if path.starts_with('/') && !config.container.has_image() {
+            "is absolute, which requires an image. Use a path relative to the sandbox".to_owned()
+        } else {
+            continue;
+        };
+        return reject(format!("The destination {} {problem}.", quoted(path)));
+    }
+    for file in secrets {
+        // Several variables may name the same file.
+        let others = secrets
+            .iter()
+            .filter(|it| (&it.name, &it.path) != (&file.name, &file.path));
+        let uploads = runtime.files.iter().map(|it| &it.path).chain(copies());
+        let mut taken = others.map(|it| &it.path).chain(uploads);
+        let problem = if taken.any(|it| Path::new(it).starts_with(&file.path)) {
+            "would replace another Secret or Files. Choose another path"
+        } else if !runtime.named_secrets.iter().any(|it| it.name == file.name) {
+            "must name one of the task's named secrets"
+        } else {
+            continue;
+        };
+        return reject(format!("The secret file {} {problem}.", quoted(&file.path)));
+    }
+    Ok(())
 }
 
 fn is_relative_path(path: &str) -> bool {

@@ -141,10 +141,10 @@ fn nothing_to_revert(step: &Step<'_>, current: &JobVersion, target: &JobVersion)
         "Version {number} of {key} differs only in secret values, which a revert does not restore. Set the earlier \
          values and repeat this command, or specify another version."
     ));
-    let secrets = target.job.task.runtime.secrets.iter();
+    let secrets = target.job.task.runtime.secret_refs();
     let changed =
-        secrets.filter(|(name, it)| current.job.task.runtime.secrets.get(*name) != Some(it));
-    let names: BTreeSet<&String> = changed.map(|(_, it)| &it.name).collect();
+        secrets.filter(|old| !current.job.task.runtime.secret_refs().any(|it| it == *old));
+    let names: BTreeSet<&String> = changed.map(|it| &it.name).collect();
     let (cluster, role, environment) =
         (&step.context.options.cluster, key.role(), key.environment());
     let command = |name| format!("Run: aurora secret set {cluster}/{role}/{environment}/{name}");

@@ -76,8 +76,9 @@ pub(super) fn revert_preview(context: &Context, key: &JobKey, number: u32) -> Op
     let (current, target) = (&record.current().job, &record.version(number)?.job);
     // A revert does not restore earlier secret values.
     let mut task = TaskConfig::clone(&target.task);
-    for secret in task.runtime.secrets.values_mut() {
-        let mut kept = current.task.runtime.secrets.values();
+    let named = &mut task.runtime.named_secrets;
+    for secret in task.runtime.secrets.values_mut().chain(named) {
+        let mut kept = current.task.runtime.secret_refs();
         kept.find(|it| it.name == secret.name)
             .inspect(|it| secret.clone_from(it));
     }

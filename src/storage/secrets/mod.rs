@@ -154,11 +154,12 @@ impl SecretReader<'_> {
         if let Some(url) = &config.notify {
             self.notify_url(&config.job, url).map_err(|it| vec![it])?;
         }
-        if config.runtime.secrets.is_empty() {
+        if !config.runtime.has_secrets() {
             return Ok(());
         }
         let config = Arc::make_mut(config);
-        for reference in config.runtime.secrets.values_mut() {
+        let named = &mut config.runtime.named_secrets;
+        for reference in config.runtime.secrets.values_mut().chain(named) {
             let current = self
                 .secrets
                 .current(&SecretId::of(&config.job, &reference.name));
@@ -187,7 +188,7 @@ impl SecretReader<'_> {
         Ok(url)
     }
 
-    /// Decrypts the secrets of a task, keyed by variable.
+    /// Decrypts the secrets of a task, keyed by name.
     ///
     /// Falls back to the current version if the referenced one is missing or unreadable, so that after a restore
     /// without the key, tasks start as soon as the secret is set again.
@@ -200,13 +201,13 @@ impl SecretReader<'_> {
         config: &TaskConfig,
     ) -> Result<BTreeMap<String, SecretValue>, Vec<String>> {
         let (mut values, mut unavailable) = (BTreeMap::new(), BTreeSet::new());
-        for (variable, reference) in &config.runtime.secrets {
+        for reference in config.runtime.secret_refs() {
             let id = SecretId::of(&config.job, &reference.name);
             let versions = self.secrets.versions(&id);
             let named = versions.iter().find(|it| it.version == reference.version);
             let mut candidates = named.into_iter().chain(versions.last());
             match candidates.find_map(|it| self.open(it)) {
-                Some(value) => drop(values.insert(variable.clone(), value)),
+                Some(value) => drop(values.insert(reference.name.clone(), value)),
                 None => drop(unavailable.insert(id)),
             }
         }
@@ -257,7 +258,7 @@ impl Tables {
             if is_repeat || !roles.contains(config.job.role()) {
                 continue;
             }
-            for reference in config.runtime.secrets.values() {
+            for reference in config.runtime.secret_refs() {
                 let jobs = uses.entry(SecretId::of(&config.job, &reference.name));
                 jobs.or_default()
                     .insert((config.job.clone(), reference.version));

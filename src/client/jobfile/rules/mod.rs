@@ -13,7 +13,9 @@ mod refs;
 mod render;
 mod runtime;
 mod schema;
+mod secrets;
 mod sizes;
+pub(crate) mod templates;
 mod update;
 
 #[cfg(test)]
@@ -256,15 +258,9 @@ impl JobFile {
             .map_err(|message| invalid(ValidationError::new(".announce.portmap", message)))?;
         let ports = ports::requested(&referenced, &ends);
         let (key, data) = (self.key_of(job), convert::executor_data(&whole));
-        let runtime = runtime::config(&whole, &ends).map_err(invalid)?;
+        let runtime = runtime::config(&whole, &renderer.open, &ends).map_err(invalid)?;
         let passed = ports::requested(&ports::passed(&renderer.open), &ends);
-        for port in runtime
-            .expose
-            .iter()
-            .filter(|it| it.target.is_none() && !passed.contains(&it.name))
-        {
-            warnings.push(format!("{key}: {}", runtime::unused_port_warning(port)));
-        }
+        let unused_ports = runtime::warn_unused_ports(&whole, &key, &runtime, &passed, warnings);
         let config =
             convert::config(&whole, &key, user, &ports, &runtime, &data).map_err(invalid)?;
         sizes::check(&whole, &data).map_err(invalid)?;
@@ -284,6 +280,7 @@ impl JobFile {
             hooks,
             config,
             archives: Vec::new(),
+            unused_ports,
             update,
             job: whole,
         })

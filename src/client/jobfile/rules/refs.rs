@@ -97,8 +97,17 @@ impl Ref {
 
     /// Returns `NAME` of `data[NAME]`.
     pub(super) fn data(&self) -> Option<&str> {
+        self.index_of("data")
+    }
+
+    /// Returns `NAME` of `secret[NAME]`.
+    pub(super) fn secret(&self) -> Option<&str> {
+        self.index_of("secret")
+    }
+
+    fn index_of(&self, map: &str) -> Option<&str> {
         match self.0.as_slice() {
-            [Component::Name(first), Component::Index(name)] if first == "data" => Some(name),
+            [Component::Name(first), Component::Index(name)] if first == map => Some(name),
             _ => None,
         }
     }
@@ -120,6 +129,7 @@ impl Ref {
     pub(super) fn is_runtime(&self) -> bool {
         self.port().is_some()
             || self.data().is_some()
+            || self.secret().is_some()
             || self.is(&["thermos", "task_id"])
             || self.is(&["mesos", "instance"])
             || self.is(&["mesos", "hostname"])

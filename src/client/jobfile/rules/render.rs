@@ -129,7 +129,7 @@ impl<'a> Renderer<'a> {
                 field: field.to_owned(),
                 in_text,
             }));
-        let text = Value::from(template::unescape(&text));
+        let text = Value::from(super::secrets::unescape(field, &text));
         if stays && !in_text {
             // The caller sees all unbound references and rejects this one.
             return Ok(text);

@@ -4,7 +4,9 @@ use super::convert::{items, text};
 use super::node::ValidationError;
 use super::ports::PortTarget;
 use super::render::UnboundRef;
-use aurora_model::{DataDirectory, ExposedPort, Network, RuntimeConfig, SecretRef};
+use super::secrets;
+use crate::jobfile::LoadedKey;
+use aurora_model::{Build, DataDirectory, ExposedPort, Network, RuntimeConfig};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -50,6 +52,14 @@ pub(super) fn check_references(job: &Value, open: &[UnboundRef]) -> Result<(), V
         let is_declared = |name: &&str| items(&job["data"]).any(|it| it["name"] == *name);
         let problem = if let Some(name) = reference.data().filter(|name| !is_declared(name)) {
             format!("has no value; add Data('{name}') to the job's `data`, or bind it")
+        } else if reference.secret().is_some() {
+            if secrets::is_allowed_in(field) {
+                continue;
+            }
+            secrets::MISPLACED.to_owned()
+        } else if field.starts_with(".build.") && reference.is_runtime() {
+            "cannot be used in a build, whose output many tasks share; use it in the job's `env`"
+                .to_owned()
         } else if is_static && reference.is_runtime() {
             "cannot be used here: it has a value only when the task starts".to_owned()
         } else {
@@ -92,20 +102,14 @@ pub(super) fn normalize_signal(given: &str) -> Result<String, ValidationError> {
 /// Converts a rendered job, except for its `files`, which have yet to be packed. `aliases` is its resolved port map.
 pub(super) fn config(
     job: &Value,
+    open: &[UnboundRef],
     aliases: &BTreeMap<String, PortTarget>,
 ) -> Result<RuntimeConfig, ValidationError> {
-    let mut config = RuntimeConfig::default();
-    for (variable, value) in job["env"].as_object().into_iter().flatten() {
-        if let Some(value) = text(value) {
-            config.env.insert(variable.clone(), value);
-        } else {
-            let secret = SecretRef {
-                name: name(value),
-                version: 0,
-            };
-            config.secrets.insert(variable.clone(), secret);
-        }
-    }
+    let mut config = RuntimeConfig {
+        build: job.get("build").map(build),
+        ..RuntimeConfig::default()
+    };
+    secrets::convert(job, open, &mut config)?;
     let data = items(&job["data"]).map(|it| DataDirectory {
         name: name(it),
         path: text(&it["path"]),
@@ -142,8 +146,42 @@ pub(super) fn config(
     Ok(config)
 }
 
+/// Converts a `Build`, except for its `env` and its `inputs`.
+fn build(given: &Value) -> Build {
+    let normalize = |path: &str| {
+        path.trim_start_matches("./")
+            .trim_end_matches('/')
+            .to_owned()
+    };
+    let outputs = items(&given["output"]).filter_map(Value::as_str);
+    Build {
+        command: text(&given["command"]).unwrap_or_default(),
+        outputs: outputs.map(normalize).collect(),
+        ..Build::default()
+    }
+}
+
+/// Warns about exposed ports that are not `passed` to the task. If the job has templates, which have yet to be read,
+/// returns the ports with their warnings instead.
+pub(super) fn warn_unused_ports(
+    job: &Value,
+    key: &LoadedKey,
+    config: &RuntimeConfig,
+    passed: &[String],
+    warnings: &mut Vec<String>,
+) -> Vec<(String, String)> {
+    let exposed = config.expose.iter();
+    let unused = exposed.filter(|it| it.target.is_none() && !passed.contains(&it.name));
+    let warning = |port| format!("{key}: {}", unused_port_warning(port));
+    if items(&job["files"]).any(|it| it["render"] == true) {
+        return unused.map(|it| (it.name.clone(), warning(it))).collect();
+    }
+    warnings.extend(unused.map(warning));
+    Vec::new()
+}
+
 /// Returns the warning for an `Expose` whose port is never passed to the task, which therefore cannot become ready.
-pub(super) fn unused_port_warning(ExposedPort { name, port, .. }: &ExposedPort) -> String {
+fn unused_port_warning(ExposedPort { name, port, .. }: &ExposedPort) -> String {
     format!(
         "port {port} is forwarded to {{{{thermos.ports[{name}]}}}}, which no cmdline or env uses. \
          The task becomes ready only if it listens there, not on {port}; for a fixed port, set `target`."

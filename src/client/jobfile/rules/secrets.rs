@@ -1,0 +1,110 @@
+//! Secrets in values and files: `{{secret[NAME]}}` and `Secret(name, file=...)`.
+//!
+//! The executor fills in the references to a job's named secrets, and no others. An escaped reference therefore keeps
+//! its escape in the request exactly if the job also uses that secret.
+
+use super::convert::{items, text};
+use super::node::ValidationError;
+use super::render::UnboundRef;
+use aurora_base::template;
+use aurora_model::{RuntimeConfig, SecretFile, SecretRef};
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+
+pub(super) const MISPLACED: &str = "is allowed only in the values of `env` and in Files(..., render=True), because \
+    other users can read command lines and job settings; let the program read a variable or a file";
+
+/// Whether a field is a string in the `env` of a job or its build.
+pub(super) fn is_allowed_in(field: &str) -> bool {
+    let field = field.strip_prefix(".build").unwrap_or(field);
+    // A key has the same path as its value.
+    field.starts_with(".env[") && field.ends_with(']') && !field.contains("{{secret[")
+}
+
+/// Removes the escapes of a field, except those that [`convert`] decides on.
+pub(super) fn unescape(field: &str, text: &str) -> String {
+    unescape_if(text, |it| !(is_allowed_in(field) && is_escaped_secret(it)))
+}
+
+fn is_escaped_secret(token: &str) -> bool {
+    token.trim_start_matches('&').starts_with("secret[")
+}
+
+fn unescape_if(text: &str, is_selected: impl Fn(&str) -> bool) -> String {
+    let unescape = |part: &str| match part.strip_suffix("}}").and_then(|it| it.rsplit_once("{{")) {
+        Some((_, token)) if is_selected(token) => template::unescape(part),
+        _ => part.to_owned(),
+    };
+    text.split_inclusive("}}").map(unescape).collect()
+}
+
+pub(super) fn reference(name: &str) -> String {
+    format!("{{{{secret[{name}]}}}}")
+}
+
+/// Adds the variables of a job and its build, and all secrets except those of templates.
+pub(super) fn convert(
+    job: &Value,
+    open: &[UnboundRef],
+    config: &mut RuntimeConfig,
+) -> Result<(), ValidationError> {
+    let name = |secret: &Value| text(&secret["name"]).unwrap_or_default();
+    let current = |name| SecretRef { name, version: 0 };
+    let referenced = open.iter().filter_map(|it| it.reference.secret());
+    let mut named: BTreeSet<String> = referenced.map(str::to_owned).collect();
+    for (variable, value) in job["env"].as_object().into_iter().flatten() {
+        if let Some(value) = text(value) {
+            config.env.insert(variable.clone(), value);
+        } else if let Some(file) = secret_file(value, Some(variable)) {
+            config.secret_files.push(file);
+        } else {
+            config
+                .secrets
+                .insert(variable.clone(), current(name(value)));
+        }
+    }
+    for (at, item) in items(&job["files"])
+        .enumerate()
+        .filter(|it| it.1.get("name").is_some())
+    {
+        let message = format!("needs a path: write Secret('{}', file='PATH')", name(item));
+        let missing = || ValidationError::new(format!(".files[{at}]"), message);
+        config
+            .secret_files
+            .push(secret_file(item, None).ok_or_else(missing)?);
+    }
+    named.extend(config.secret_files.iter().map(|it| it.name.clone()));
+    reject_file(&job["notify"]["url"], ".notify.url")?;
+    let mut build_env = BTreeMap::new();
+    for (variable, value) in job["build"]["env"].as_object().into_iter().flatten() {
+        reject_file(value, &format!(".build.env[{variable}]"))?;
+        named.extend(text(&value["name"]));
+        let value = text(value).unwrap_or_else(|| reference(&name(value)));
+        build_env.insert(variable.clone(), value);
+    }
+    let kept: BTreeSet<_> = named.iter().map(|it| format!("&secret[{it}]")).collect();
+    for value in config.env.values_mut().chain(build_env.values_mut()) {
+        *value = unescape_if(value, |it| is_escaped_secret(it) && !kept.contains(it));
+    }
+    if let Some(build) = &mut config.build {
+        build.env = build_env;
+    }
+    config.named_secrets = named.into_iter().map(current).collect();
+    Ok(())
+}
+
+fn secret_file(secret: &Value, variable: Option<&String>) -> Option<SecretFile> {
+    Some(SecretFile {
+        name: text(&secret["name"])?,
+        path: secret["file"].as_str()?.trim_start_matches("./").to_owned(),
+        variable: variable.cloned(),
+    })
+}
+
+fn reject_file(secret: &Value, field: &str) -> Result<(), ValidationError> {
+    if secret.get("file").is_none() {
+        return Ok(());
+    }
+    let message = "applies only in the job's `env` and `files`; remove it to use the value";
+    Err(ValidationError::new(format!("{field}.file"), message))
+}
