@@ -277,12 +277,17 @@ pub(super) fn image_overrides(order: &Order) -> Result<Option<ImageProcess>, Ord
     let Some(mut overrides) = order.runtime.image_process.clone() else {
         return Ok(has_no_executor(order).then(ImageProcess::default));
     };
-    let (_, values) = fill_references(order, &mut job_json(order)?)?;
+    let values = reference_values(order)?;
     let entrypoint = overrides.entrypoint.iter_mut().flatten();
     for word in entrypoint.chain(&mut overrides.command) {
         *word = values.fill(word)?;
     }
     Ok(Some(overrides))
+}
+
+/// Returns the values of the task's references, except secrets.
+pub(super) fn reference_values(order: &Order) -> Result<Values, OrderDataError> {
+    Ok(fill_references(order, &mut job_json(order)?)?.1)
 }
 
 fn values(order: &Order, ports: &BTreeMap<String, u16>) -> Values {

@@ -52,6 +52,7 @@ pub mod secrets;
 mod startup;
 pub mod states;
 pub mod supervise;
+pub mod task_files;
 mod terminate;
 
 pub use startup::main;

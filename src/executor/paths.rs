@@ -16,6 +16,8 @@ pub const CONTROL: &str = "control";
 pub const AGENT_SECRETS: &str = "agent-secrets";
 /// The socket on which the executor serves the task's secrets, for `task exec`.
 pub const EXECUTOR_SECRETS: &str = "executor-secrets";
+/// The mount point of the files that contain secrets, or a symlink to their directory.
+pub(crate) const SECRET_FILES: &str = "secret-files";
 /// The executor's own log.
 pub const JOURNAL: &str = "executor.log";
 /// The agent's decision that the task has terminated; nothing starts once it exists.

@@ -6,6 +6,7 @@ use super::isolation::{PortBinder, Restrictions};
 use super::network::{self, TaskNetwork};
 use super::os::unshare_pid_namespace;
 use super::root::{RootSpec, add_user};
+use super::task_files::ImageUsers;
 use super::{journal, paths};
 use aurora_protocol::order::Order;
 use std::io;
@@ -91,6 +92,14 @@ impl ProcessSetup {
     /// In a Docker container, prepares the user of a `task exec` command.
     pub(super) fn join_in_engine(&self, order: &mut Order) -> io::Result<()> {
         self.engine.iter().try_for_each(|it| it.apply(order))
+    }
+
+    pub(super) fn image_users(&self, root: Option<&RootSpec>) -> ImageUsers {
+        match root.and_then(|it| it.ids) {
+            Some(ids) => ImageUsers::Mapped(ids),
+            None if self.engine.iter().any(|it| it.user.is_some()) => ImageUsers::Engine,
+            None => ImageUsers::Role,
+        }
     }
 
     /// The working directory of processes, health checks and commands.

@@ -19,6 +19,7 @@ use super::process_setup::ProcessSetup;
 use super::root::RootSpec;
 use super::runner::{Runner, RunnerSetup};
 use super::secrets::{SecretServer, Secrets};
+use super::task_files;
 use crate::supervise::Supervisor;
 use aurora_base::clock;
 use aurora_protocol::order::{Identity, Order};
@@ -82,6 +83,8 @@ pub fn main() -> ExitCode {
         Ok(Next::Exit(code)) => code,
         Ok(Next::Run { mut runner, _lock }) => {
             runner.run();
+            // The agent may be down. It repeats this and logs any error.
+            task_files::remove(Path::new(".")).unwrap_or_default();
             ExitCode::SUCCESS
         }
         Err(error) => {
@@ -228,7 +231,8 @@ fn begin(
     // Open these while the host's file system is still visible.
     let (memory, access) = (memory_cgroup(), read_access(&flags.announcer));
     proc::boot_id();
-    let runner = match network.and_then(|it| enter_container_of(&mut order, root.as_ref(), it)) {
+    let setup = network.and_then(|it| enter_container_of(&mut order, &secrets, root.as_ref(), it));
+    let runner = match setup {
         Ok(setup) => {
             let image = root.and_then(|it| it.image);
             let context = RunContext {
@@ -252,9 +256,10 @@ fn begin(
     Ok(runner.map(Box::new))
 }
 
-/// Enters the task's container, if it has one. The error is the task's failure message.
+/// Enters the task's container, if it has one, and completes its files. The error is the task's failure message.
 fn enter_container_of(
     order: &mut Order,
+    secrets: &Secrets,
     root: Option<&RootSpec>,
     network: Option<TaskNetwork>,
 ) -> Result<ProcessSetup, String> {
@@ -265,6 +270,11 @@ fn enter_container_of(
     entered.map_err(|error| format!("Cannot set up the task's file system: {error}"))?;
     setup.allow_ports(order).map_err(cannot_start)?;
     setup.start_in_engine(order).map_err(cannot_start)?;
+    public_directory()
+        .and_then(|it| task_files::install(order, secrets, &it, setup.image_users(root)))
+        .map_err(|error| format!("Cannot create the task's files: {error}"))?;
+    root.map_or(Ok(()), RootSpec::finish)
+        .map_err(cannot_start)?;
     Ok(setup)
 }
 

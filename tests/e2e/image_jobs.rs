@@ -67,7 +67,7 @@ pub(crate) fn write_jobs(world: &World, source: &str) -> String {
     file.display().to_string()
 }
 
-fn set_secret(world: &World, name: &str, value: &str) {
+pub(crate) fn set_secret(world: &World, name: &str, value: &str) {
     let mut command = Command::new(AURORA);
     command.args(["secret", "set", &key(name)]);
     command

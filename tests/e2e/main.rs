@@ -73,6 +73,7 @@ mod secrets;
 mod security;
 mod statistics;
 mod task_access;
+mod task_files;
 mod task_output;
 mod thermos;
 mod troubleshooting;

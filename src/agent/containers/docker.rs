@@ -18,7 +18,7 @@ use aurora_base::percent;
 use aurora_base::rng::Rng;
 use aurora_executor::confinement;
 use aurora_executor::engine::{self, EXECUTOR_CAPABILITIES};
-use aurora_executor::{network, paths};
+use aurora_executor::{network, paths, task_files};
 use aurora_model::{Container, DockerParameter, VolumeMode};
 use aurora_net::http1::Method;
 use aurora_net::rt;
@@ -356,8 +356,12 @@ impl Docker {
     }
 }
 
-/// Adds the capabilities and security options to those of the job's parameters.
+/// Adds the capabilities, the security options and the tmpfs for secret files to those of the job's parameters.
 fn add_security(host: &mut Map<String, Value>, start: &StartOptions<'_>) {
+    if task_files::needs_memory(start.order) {
+        let options = format!("exec,{}", task_files::MOUNT_OPTIONS);
+        host.entry("Tmpfs").or_insert(json!({}))[task_files::IMAGE_MOUNT] = options.into();
+    }
     if host.contains_key("CapDrop") {
         append(host, "CapAdd", EXECUTOR_CAPABILITIES);
     }

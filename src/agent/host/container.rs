@@ -9,8 +9,8 @@ use aurora_base::sync::Mutex;
 use aurora_base::{clock, durable};
 use aurora_executor::confined::{Root, remove_tree};
 use aurora_executor::engine::{self, EngineSpec};
-use aurora_executor::paths;
 use aurora_executor::root::{ImageSpec, MountSpec, RootSpec};
+use aurora_executor::{paths, task_files};
 use aurora_model::{Container, Image, TaskReport, TaskState, VolumeMode};
 use aurora_net::rt;
 use aurora_protocol::order::Order;
@@ -312,6 +312,12 @@ fn start_failure(task: &LocalTask) -> String {
 
 /// Removes everything of a terminal task except its sandbox. Blocks.
 pub(super) fn clean_up(shared: &Arc<Shared>, directory: &Path) {
+    if let Err(error) = task_files::remove(directory) {
+        log::warn!(
+            "{}: cannot remove the secret files: {error}",
+            directory.display()
+        );
+    }
     shared.images.release(directory);
     let layer = directory.join(paths::LAYER);
     if let Err(error) = remove_tree(&layer) {

@@ -9,7 +9,7 @@ use std::io::{self, ErrorKind};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// A directory entry, which need not exist. No method follows it if it is a symlink. Those that create it replace
 /// anything but a directory, so they never write through a hard link either.
@@ -47,6 +47,12 @@ impl Entry {
     /// Returns the file type, if the entry exists.
     pub fn file_type(&self) -> Option<FileType> {
         Some(FileType::from_raw_mode(self.stat()?.st_mode))
+    }
+
+    /// Returns the target of a symlink.
+    pub(crate) fn read_link(&self) -> io::Result<PathBuf> {
+        let target = fs::readlinkat(&self.parent, &self.name, Vec::new())?;
+        Ok(OsStr::from_bytes(target.as_bytes()).into())
     }
 
     fn unlink(&self) -> io::Result<()> {

@@ -28,13 +28,21 @@ pub(crate) fn exists_for(user: &Identity, path: &Path) -> bool {
 /// Opens a path beneath a sandbox for reading; the caller checks the file type. Root acts as the sandbox's owner,
 /// who may have linked or moved another user's file into it.
 pub fn open_as_owner(sandbox: &Path, path: &Path) -> io::Result<File> {
+    as_owner(sandbox, |root| Ok(root.open(path, READ)?.into()))
+}
+
+/// Runs `work` beneath a sandbox, as its owner.
+pub(crate) fn as_owner<T>(
+    sandbox: &Path,
+    work: impl FnOnce(Root) -> io::Result<T>,
+) -> io::Result<T> {
     let root = Root::beneath(sandbox)?;
     let owner = rustix::fs::fstat(&root.directory)?;
     let is_foreign = process::geteuid().is_root() && owner.st_uid != 0;
     let _saved = is_foreign
         .then(|| switch(owner.st_uid, owner.st_gid, &[]))
         .transpose()?;
-    Ok(root.open(path, READ)?.into())
+    work(root)
 }
 
 fn switch(uid: u32, gid: u32, groups: &[u32]) -> io::Result<SavedCredentials> {

@@ -94,7 +94,7 @@ pub struct MountSpec {
     pub is_data: bool,
 }
 
-fn named<E: Into<io::Error>>(what: &Path) -> impl FnOnce(E) -> io::Error {
+pub(crate) fn named<E: Into<io::Error>>(what: &Path) -> impl FnOnce(E) -> io::Error {
     move |error| {
         let error = error.into();
         io::Error::new(error.kind(), format!("{}: {error}", what.display()))
@@ -156,16 +156,21 @@ impl RootSpec {
         if let Some(path) = process.map(|it| &it.workdir) {
             points.create_working_directory(path).map_err(named(path))?;
         }
-        if self.image.as_ref().is_some_and(|image| image.is_read_only) {
-            let flags = MsFlags::MS_BIND | MsFlags::MS_REMOUNT | MsFlags::MS_RDONLY;
-            mount(NONE, "/", NONE, flags | image::root_flags(self.ids), NONE)?;
-        }
         match &mapping {
             Some(mapping) => mapping.namespace.save()?,
             // A setuid program would mistake the job's files for system configuration.
             None => set_no_new_privs()?,
         }
         Ok(mapping.map(|it| it.namespace))
+    }
+
+    /// Makes the image read-only, if that is configured. Must be called after the last change to it.
+    pub(super) fn finish(&self) -> io::Result<()> {
+        if self.image.as_ref().is_some_and(|image| image.is_read_only) {
+            let flags = MsFlags::MS_BIND | MsFlags::MS_REMOUNT | MsFlags::MS_RDONLY;
+            mount(NONE, "/", NONE, flags | image::root_flags(self.ids), NONE)?;
+        }
+        Ok(())
     }
 }
 
@@ -198,12 +203,15 @@ fn take(path: &Path) -> io::Result<Tree> {
 }
 
 /// Returns the image's root, excluding anything mounted in it. Valid after `pivot_root`.
-fn image_root() -> io::Result<Root> {
+pub(crate) fn image_root() -> io::Result<Root> {
     Ok(Root::system()?.one_file_system())
 }
 
 /// Runs `work` as root. New files belong to the image's root.
-fn create_as_root<T>(ids: Option<IdRange>, work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+pub(crate) fn create_as_root<T>(
+    ids: Option<IdRange>,
+    work: impl FnOnce() -> io::Result<T>,
+) -> io::Result<T> {
     match ids {
         Some(ids) => ids.create_as_root(work),
         None => work(),

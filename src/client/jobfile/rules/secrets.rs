@@ -108,3 +108,71 @@ fn reject_file(secret: &Value, field: &str) -> Result<(), ValidationError> {
     let message = "applies only in the job's `env` and `files`; remove it to use the value";
     Err(ValidationError::new(format!("{field}.file"), message))
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::jobfile::{self, LoadRequest, LoadedJob, Loader, templates};
+    use aurora_thrift::convert::runtime_config;
+
+    fn load(fields: &str) -> Result<LoadedJob, String> {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let job = "Job(cluster='c', role='r', environment='devel', name='n', image='i')";
+        std::fs::write(&file, format!("jobs = [{job}({fields})]")).unwrap();
+        let request = LoadRequest {
+            file: file.path().to_owned(),
+            bindings: vec![("secret[bound]".to_owned(), "old".to_owned())],
+            select: None,
+            read_json: false,
+            user: "me".to_owned(),
+        };
+        let loaded = jobfile::load(&request, &mut Loader::default());
+        Ok(loaded.map_err(|it| it.to_string())?.jobs.remove(0))
+    }
+
+    #[test]
+    fn escapes_stay_only_for_secrets_that_the_job_uses() {
+        let fields = "env={'A': '{{secret[bound]}} {{&secret[a]}} {{&&secret[a]}} {{&secret[b]}}'}, \
+            build=Build(command='c', output=['./o/'], env={'B': Secret('b')})";
+        let task = load(fields).unwrap().config.task_config.unwrap();
+        let runtime = runtime_config(task.runtime.as_ref()).unwrap();
+        assert_eq!(
+            runtime.env["A"],
+            "old {{secret[a]}} {{&secret[a]}} {{&secret[b]}}"
+        );
+        assert!(runtime.secret_refs().map(|it| &it.name).eq(["b"]));
+        let build = runtime.build.unwrap();
+        assert_eq!(
+            (&*build.env["B"], &*build.outputs[0]),
+            ("{{secret[b]}}", "o")
+        );
+    }
+
+    #[test]
+    fn secrets_are_rejected_in_other_fields() {
+        for fields in [
+            "command=[X]",
+            "contact=X",
+            "env={X: 'a'}",
+            "env={'A': Secret(X)}",
+            "task=SimpleTask('a', X)",
+            "build=Build(command=X, output=['o'])",
+        ] {
+            let error = load(&fields.replace('X', "'{{secret[a]}}'")).unwrap_err();
+            assert!(error.contains(super::MISPLACED), "{error}");
+        }
+    }
+
+    #[test]
+    fn templates_use_ports_and_only_declared_data() {
+        let mut job = load("files=[Files('f', render=True)], expose=[Expose('http', 80)]").unwrap();
+        assert_eq!(job.unused_ports.len(), 1);
+        templates::scan(
+            &mut job,
+            "f",
+            b"\xff{{thermos.ports[http]}} {{ x }} {{&data[a]}}",
+        )
+        .unwrap();
+        assert_eq!(job.unused_ports, []);
+        assert!(templates::scan(&mut job, "f", b"{{data[a]}}").is_err());
+    }
+}
