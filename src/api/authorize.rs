@@ -1,6 +1,6 @@
 //! Authorization of calls.
 
-use super::{Api, Outcome, dry_run, respond, secrets};
+use super::{Api, Outcome, dry_run, respond, secrets, temporary};
 use aurora_access::{AccessError, BAD_REQUESTS, Caller, Requirement};
 use aurora_base::stats;
 use aurora_thrift::Request;
@@ -36,6 +36,13 @@ impl Api {
                     stats::global().counter(BAD_REQUESTS).increment();
                     let text = "Missing or invalid job key from request.";
                     return Err(Outcome::Response(respond::invalid(text).0));
+                };
+                let (method, job) = match request {
+                    Request::StartBuild(args) => (temporary::deploy_method(args), job),
+                    Request::KillTasks(_) => {
+                        (method, self.scheduler.tables().owning_job(&job).clone())
+                    }
+                    _ => (method, job),
                 };
                 let need = Requirement::Job { method, job: &job };
                 self.access.allow(caller, need).await
@@ -140,6 +147,8 @@ pub(super) fn job_key(request: &Request) -> Option<&JobKey> {
         Request::RemoveData(args) => args.job.as_ref(),
         Request::MoveData(args) => args.job.as_ref(),
         Request::RestartShards(args) => args.job.as_ref(),
+        Request::StartBuild(args) => described(&args.description),
+        Request::StartRun(args) => args.job.as_ref(),
         Request::RevertJob(args) => args.job.as_ref(),
         Request::ScaleJob(args) => args.job.as_ref(),
         Request::StopJob(args) | Request::StartJob(args) => args.job.as_ref(),
@@ -169,7 +178,9 @@ mod tests {
     fn arguments(method: &str) -> String {
         let key = r#"{"role":"www","environment":"prod","name":"web"}"#;
         match method {
-            "createJob" | "scheduleCronJob" => format!(r#"{{"description":{{"key":{key}}}}}"#),
+            "createJob" | "startBuild" | "scheduleCronJob" => {
+                format!(r#"{{"description":{{"key":{key}}}}}"#)
+            }
             "replaceCronTemplate" => format!(r#"{{"config":{{"key":{key}}}}}"#),
             "addInstances" => format!(r#"{{"key":{{"jobKey":{key},"instanceId":0}},"count":1}}"#),
             "startJobUpdate" => format!(r#"{{"request":{{"taskConfig":{{"job":{key}}}}}}}"#),
@@ -179,7 +190,9 @@ mod tests {
             "descheduleCronJob" | "startCronJob" | "killTasks" | "restartShards" => {
                 format!(r#"{{"job":{key}}}"#)
             }
-            "revertJob" | "scaleJob" | "stopJob" | "startJob" => format!(r#"{{"job":{key}}}"#),
+            "revertJob" | "scaleJob" | "stopJob" | "startJob" | "startRun" => {
+                format!(r#"{{"job":{key}}}"#)
+            }
             "setSecret" | "removeSecret" => format!(r#"{{"key":{key}}}"#),
             "listSecrets" => r#"{"role":"www","environment":"prod"}"#.to_owned(),
             "removeData" | "moveData" | "removeJob" | "setJobApplication" => {
@@ -219,6 +232,7 @@ mod tests {
                     continue;
                 }
                 Scope::Job if method.contains("Secret") => format!("{method}:www:prod:*."),
+                Scope::Job if method == "startBuild" => "createJob:www:prod:web.".to_owned(),
                 Scope::Job => format!(
                     "Subject steve is not permitted to \
                      thrift.AuroraSchedulerManager:{method}:www:prod:web."

@@ -31,6 +31,7 @@ mod respond;
 mod secrets;
 mod status;
 mod summary;
+mod temporary;
 mod update_changes;
 mod update_reads;
 mod upstream_backup;
@@ -306,6 +307,8 @@ impl Api {
             R::RemoveJob(args) => self.remove_job(by, *args).await?,
             R::SetJobApplication(args) => self.set_job_application(by, *args).await?,
             R::GetApplication(args) => self.get_application(by.caller, &args).await?.into(),
+            R::StartBuild(args) => self.start_build(by, *args).await?,
+            R::StartRun(args) => self.start_run(by, *args).await?,
             R::SetSecret(args) => self.set_secret(by, *args).await?,
             R::RemoveSecret(args) => self.remove_secret(by, &args).await?,
             R::ListSecrets(args) => self.list_secrets(by, &args).await?.into(),

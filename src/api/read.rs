@@ -4,6 +4,7 @@ use super::query::{fetch, show, task_query};
 use super::respond::{self, Listing, ReadResult};
 use super::{Api, redact};
 use aurora_access::Caller;
+use aurora_domain::temporary::parent;
 use aurora_domain::validate::Invalid;
 use aurora_model::{Quota, ScheduleStatus, ScheduledTask};
 use aurora_thrift::api::*;
@@ -23,13 +24,16 @@ impl Api {
         to_wire: fn(&ScheduledTask) -> aurora_thrift::api::ScheduledTask,
     ) -> Listing {
         let found = fetch(&task_query(query)?, &*self.scheduler.read().await?);
-        let hidden = self.hidden(caller, found.iter().map(job_of)).await?;
+        let parents: Vec<_> = found.iter().filter_map(|it| parent(&it.config)).collect();
+        let hidden = self
+            .hidden(caller, found.iter().map(job_of).chain(&parents))
+            .await?;
         let usage = self.scheduler.usage().clone();
         let readiness = Arc::clone(&self.scheduler.view().readiness);
         let rows = Rows::new(found, move |task| {
             let mut wire = to_wire(task);
             wire.last_probe = usage.last_probe(task, &readiness);
-            if hidden.contains(&task.config.job) {
+            if hidden.contains(parent(&task.config).as_ref().unwrap_or(task.job())) {
                 redact::task(&mut wire);
             }
             wire

@@ -31,6 +31,7 @@ pub(super) fn job(
     }
     let mut job = convert::job_configuration(job).map_err(text)?;
     let task = Arc::make_mut(&mut job.task);
+    check_not_temporary(task)?;
     rules.populate(task, job.instance_count, &repeated(config))?;
     if task.job != key {
         return reject(format!(
@@ -63,8 +64,19 @@ pub(super) fn task(
     let mut task = convert::task_config(config).map_err(text)?;
     // COMPAT: any environment is accepted, because the job may predate the rule for new ones.
     check_key_length(&task.job)?;
+    check_not_temporary(&task)?;
     rules.populate(&mut task, instances, &repeated(config))?;
     Ok(task)
+}
+
+/// Such a task would escape reservations and quota, and get the permissions of another job.
+fn check_not_temporary(task: &aurora_model::TaskConfig) -> Result<(), Invalid> {
+    match task.runtime.temporary {
+        Some(_) => {
+            reject("Only the scheduler sets runtime.temporary; call startBuild or startRun.")
+        }
+        None => Ok(()),
+    }
 }
 
 fn text(error: convert::ConvertError) -> Invalid {

@@ -34,6 +34,7 @@ mod secret_input;
 pub mod session;
 mod support;
 mod task;
+mod temporary;
 mod tty;
 mod tunnel;
 mod uptime;

@@ -207,6 +207,7 @@ impl State {
         let data = config.executor.as_ref().and_then(|it| it.data.as_deref());
         // Most jobs announce nothing, and parsing is slow.
         let data = data.filter(|data| data.contains("\"announce\""));
+        let data = data.filter(|_| config.runtime.temporary.is_none());
         let read = data.and_then(|data| JobData::parse(data).announce);
         self.read = Some((Arc::clone(config), read.clone()));
         read

@@ -13,6 +13,7 @@ pub mod placement;
 pub mod preemption;
 pub mod quota;
 pub mod sla;
+pub mod temporary;
 pub mod update;
 pub mod usage;
 pub mod validate;

@@ -21,7 +21,7 @@ pub fn consumption<'a>(
         let sum = sums.entry(name).or_default();
         *sum = sum.plus(amount);
     };
-    for config in active {
+    for config in active.filter(|it| it.runtime.temporary.is_none()) {
         let kind = match (is_dedicated(config), config.production) {
             (true, _) => "dedicated",
             (false, true) => "quota",

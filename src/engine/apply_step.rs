@@ -129,7 +129,7 @@ impl Engine {
     fn count_termination(&mut self, before: Option<ScheduleStatus>, task: &ScheduledTask) {
         let status = task.status;
         let ends = [ScheduleStatus::Failed, ScheduleStatus::Lost].contains(&status);
-        if !ends || before == Some(status) {
+        if !ends || before == Some(status) || task.config.runtime.temporary.is_some() {
             return;
         }
         let name = format!("tasks_{status}_{}", task.job());

@@ -329,7 +329,7 @@ impl Engine {
 }
 
 /// Assigns free host ports to a task's port names. Returns `None` if there are too few.
-fn free_ports(
+pub(super) fn free_ports(
     step: &mut Step<'_>,
     config: &TaskConfig,
     agent_host: &AgentHost,

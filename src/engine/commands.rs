@@ -8,6 +8,7 @@ use super::per_host;
 use super::secrets;
 use super::step::{Reason, Step};
 use super::strays;
+use super::temporary;
 use super::updates;
 use super::versions;
 use crate::command::Command;
@@ -35,6 +36,9 @@ pub(super) fn run_at_level(step: &mut Step<'_>, command: &Command) -> Reply {
 
 /// Executes a command. Unless the reply is [`ReplyCode::Ok`], the caller must discard the step.
 pub(super) fn run(step: &mut Step<'_>, command: &Command) -> Reply {
+    if let Some(rejection) = temporary::reject_change(&step.tables, command) {
+        return rejection;
+    }
     let before = step.tables.clone();
     versions::prepare(step, command);
     let resolved = match secrets::resolve(step, command) {
@@ -63,6 +67,7 @@ pub(super) fn run(step: &mut Step<'_>, command: &Command) -> Reply {
         Command::RestartShards { job, shards, user } => restart_shards(step, job, shards, user),
         Command::Job(command) => versions::run(step, command),
         Command::Secret(command) => secrets::run(step, command),
+        Command::Temporary(command) => temporary::run(step, command),
         Command::Update(command) => updates::run(step, command),
         Command::ScheduleCronJob {
             job,

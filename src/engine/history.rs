@@ -19,6 +19,7 @@ impl Engine {
     /// Prunes task history and cached replies. Returns whether more work may remain.
     pub(super) fn housekeeping(&mut self, now: Now) -> bool {
         self.prune_secrets(now);
+        self.prune_temporary_tasks(now);
         let forgotten = self.reply_cutoff(now);
         let renewed = self.future_dated_replies(now);
         let mut prune = self.too_old(now);

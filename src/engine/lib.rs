@@ -55,6 +55,7 @@ mod spread;
 mod step;
 mod strays;
 mod task_map;
+mod temporary;
 mod term;
 #[cfg(test)]
 mod tests;
@@ -107,6 +108,14 @@ pub struct TaskChange {
     pub before: Option<Arc<ScheduledTask>>,
     /// The new state; `None` if the task was removed.
     pub after: Option<Arc<ScheduledTask>>,
+}
+
+impl TaskChange {
+    /// Whether the task is temporary. Webhooks and service discovery ignore it.
+    pub fn is_temporary(&self) -> bool {
+        let mut states = self.before.iter().chain(&self.after);
+        states.any(|it| it.config.runtime.temporary.is_some())
+    }
 }
 
 /// An action for the caller to perform. Effects must be executed in order.

@@ -32,6 +32,10 @@ pub(crate) struct Connections {
 }
 
 impl Connections {
+    pub(crate) fn get(&self, agent: &AgentId) -> Option<&AgentHost> {
+        self.hosts.get(agent).map(Arc::as_ref)
+    }
+
     fn is_connected(&self, host: &HostAttributes) -> bool {
         self.hosts.get(&host.agent).is_some_and(|it| it.connected)
     }

@@ -330,6 +330,7 @@ impl<'a> Step<'a> {
                 // Part of what SaveState stores.
                 Effect::IncrementFailures => {}
                 Effect::SaveState => self.save(&before, to, reason.clone(), failed),
+                Effect::Reschedule if before.config.runtime.temporary.is_some() => {}
                 Effect::Reschedule => self.reschedule(&before),
                 Effect::TransitionToLost => {
                     let why = "Action performed on partitioned task, marking as LOST.";

@@ -47,7 +47,7 @@ pub(super) async fn state(request: Request<Shared>) -> tide::Result {
     let mut last: Option<(*const TaskConfig, String)> = None;
     for task in tables.tasks().filter(|task| task.status.is_assigned()) {
         let Some(agent) = &task.agent else { continue };
-        if hidden.contains(&task.config.job) {
+        if hidden.contains(&task.config.job) || task.config.runtime.temporary.is_some() {
             continue;
         }
         let at = std::sync::Arc::as_ptr(&task.config);

@@ -108,7 +108,8 @@ async fn authorize(
 ) -> Result<(), Response> {
     let config = &request.state().config;
     let policy = output_policy(config, agent);
-    let (caller, need) = (access::caller(request), Requirement::Output(job));
+    let job = config.source.tables().owning_job(job).clone();
+    let (caller, need) = (access::caller(request), Requirement::Output(&job));
     let allowed = config.access.allow_under(policy, &caller, need).await;
     allowed.map_err(|rejection| access::rejection_response(&config.access, &rejection))
 }

@@ -222,7 +222,7 @@ fn find(app: &App, task: &str) -> Result<TaskLocation, String> {
     let agent = task.agent.clone();
     Ok(TaskLocation {
         agent: agent.ok_or("it was never assigned to a host")?,
-        job: task.config.job.clone(),
+        job: tables.owning_job(task.job()).clone(),
         instance: task.instance,
         is_active: task.status.is_active(),
     })

@@ -24,7 +24,7 @@ macro_rules! payloads {
 }
 
 payloads! {
-    GetApplicationResult GetProblemsResult
+    GetApplicationResult GetProblemsResult TemporaryJobResult
     ListSecretsResult SetSecretResult
     ConfigSummaryResult DrainHostsResult EndMaintenanceResult GetJobStatusesResult
     GetJobUpdateDetailsResult GetJobUpdateDiffResult GetJobUpdateSummariesResult

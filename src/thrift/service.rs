@@ -382,6 +382,8 @@ service! {
     RemoveJob(DeployedJob) "removeJob" Job,
     SetJobApplication(DeployedJob) "setJobApplication" Job,
     GetApplication(GetApplication) "getApplication" Open,
+    StartBuild(StartBuild) "startBuild" Job,
+    StartRun(StartRun) "startRun" Job,
     SetSecret(SetSecret) "setSecret" Job,
     RemoveSecret(RemoveSecret) "removeSecret" Job,
     ListSecrets(ListSecrets) "listSecrets" Job,

@@ -108,5 +108,10 @@ async fn schedulers_policy(inner: &Arc<Inner>) -> ReadPolicy {
 /// The job of a task on this host.
 fn job_of(inner: &Inner, id: &str) -> Option<JobKey> {
     let order = tasks::one(&inner.work_dir(), id)?.order;
-    JobKey::new(&order.role, &order.environment, &order.job).ok()
+    let name = order
+        .runtime
+        .temporary
+        .as_ref()
+        .map_or(&order.job, |it| &it.of);
+    JobKey::new(&order.role, &order.environment, name).ok()
 }

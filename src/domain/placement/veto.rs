@@ -20,10 +20,9 @@ pub struct Demand<'a> {
 /// Returns the resources that a task occupies on a host, including the executor overhead.
 #[inline]
 pub fn needs(config: &TaskConfig, overhead: Resources) -> Resources {
-    if config.executor.is_some() {
-        config.resources.plus(overhead)
-    } else {
-        config.resources
+    match crate::temporary::reservation(config) {
+        (resources, 0) => resources,
+        (resources, _) => resources.plus(overhead),
     }
 }
 

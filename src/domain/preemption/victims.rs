@@ -25,6 +25,8 @@ impl VictimFilter<'_> {
         let waiting = Self::tier(self.tiers, self.waiting).preemptible;
         let other = Self::tier(self.tiers, victim).preemptible;
         match (waiting, other) {
+            // It would free nothing.
+            _ if victim.runtime.temporary.is_some() => false,
             (false, true) => true,
             (true, false) => false,
             (true, true) | (false, false) => {

@@ -1,7 +1,7 @@
 //! Commands that change a job without a new configuration from the client, and the conditions of a deploy.
 
 use super::Command;
-use aurora_model::JobKey;
+use aurora_model::{InstanceId, JobConfiguration, JobKey};
 use aurora_storage::Application;
 
 /// A change to an existing job.
@@ -43,4 +43,29 @@ pub struct DeployCommand {
     pub replaces_data: bool,
     /// The change to the job, if any.
     pub change: Option<Command>,
+}
+
+/// Starts temporary tasks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TemporaryCommand {
+    /// An unused key in the role and environment of their job.
+    pub key: JobKey,
+    /// Their purpose.
+    pub kind: TemporaryKind,
+    /// The requesting user.
+    pub user: String,
+}
+
+/// The purpose of temporary tasks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TemporaryKind {
+    /// Run the build of a job that is about to be deployed, on each of its hosts.
+    Build(JobConfiguration),
+    /// Host one command.
+    Run {
+        /// The job whose current version the task gets.
+        job: JobKey,
+        /// Required if several instances have data.
+        instance: Option<InstanceId>,
+    },
 }

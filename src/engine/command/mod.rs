@@ -10,7 +10,7 @@ pub use admin::{
     SlaRequest,
 };
 pub use data::DataCommand;
-pub use job::{DeployCommand, JobAction, JobCommand};
+pub use job::{DeployCommand, JobAction, JobCommand, TemporaryCommand, TemporaryKind};
 pub use update::{UpdateChange, UpdateCommand, UpdateRequest};
 
 use aurora_base::frame;
@@ -78,6 +78,8 @@ pub enum Command {
     Admin(AdminCommand),
     /// Reverts, scales, stops, starts or removes a job.
     Job(JobCommand),
+    /// Starts temporary tasks.
+    Temporary(Box<TemporaryCommand>),
     /// Starts or changes a job update.
     Update(UpdateCommand),
     /// Creates or replaces a cron job.
@@ -103,6 +105,7 @@ impl Command {
     pub(super) fn adds_data(&self) -> bool {
         match self {
             Self::Deploy(deploy) => deploy.change.as_ref().is_some_and(Self::adds_data),
+            Self::Temporary(it) => matches!(it.kind, TemporaryKind::Build(_)),
             other => matches!(
                 other,
                 Self::AddInstances { .. }

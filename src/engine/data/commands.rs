@@ -50,7 +50,7 @@ fn check_unused(
     }
     let beside =
         |it: &&JobKey| (it.role(), it.environment()) == (pin.job.role(), pin.job.environment());
-    let jobs = step.tables.jobs().filter(beside);
+    let jobs = step.tables.jobs_from(None).map(|it| it.0).filter(beside);
     let tasks = jobs.filter_map(|job| step.tables.active_instance(job, pin.instance));
     for task in tasks.filter(|it| it.status.is_assigned()) {
         if task
@@ -59,8 +59,14 @@ fn check_unused(
             .shared_data()
             .any(|(owner, it)| owner == pin.job.name() && it == name)
         {
+            let verb = task
+                .config
+                .runtime
+                .temporary
+                .as_ref()
+                .map_or("stop", |_| "killall");
             return Err(Reply::invalid(format!(
-                "Data '{name}' of {}/{} is in use by {}. Wait for that job, or stop it with 'aurora job stop'.",
+                "Data '{name}' of {}/{} is in use by {}. Wait for that job, or stop it with 'aurora job {verb}'.",
                 pin.job,
                 pin.instance,
                 task.job()

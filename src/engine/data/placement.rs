@@ -22,7 +22,16 @@ pub(crate) fn pinned_host<'m>(
     tables: &Tables,
     hosts: &'m HostIndex,
 ) -> Option<&'m AgentHost> {
-    let connected = |agent: &AgentId| hosts.get(agent).filter(|it| it.connected);
+    pinned_among(pin, tables, |agent| hosts.get(agent))
+}
+
+/// Like [`pinned_host`], with a function that looks up an agent.
+pub(crate) fn pinned_among<'m>(
+    pin: &DataPin,
+    tables: &Tables,
+    find: impl Fn(&AgentId) -> Option<&'m AgentHost>,
+) -> Option<&'m AgentHost> {
+    let connected = |agent: &AgentId| find(agent).filter(|it| it.connected);
     let successor = || connected(&tables.host(&pin.host)?.agent).filter(|it| *it.host == pin.host);
     let is_genuine =
         |it: &&AgentHost| !it.profile.is_clone || InjectedBug::CloneIsSuccessor.is_on();

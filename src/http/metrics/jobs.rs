@@ -38,7 +38,7 @@ pub(super) fn add(
     let states = JobStates::new(clock::wall(), tables, view, usage, open).for_all_jobs();
     let active = tables
         .jobs_from(None)
-        .filter(|(_, it)| it.active_count() > 0);
+        .filter(|(_, it)| it.active_count() > 0 && it.parent().is_none());
     let crons = tables.cron_jobs().map(|it| &it.job.key);
     let active: BTreeSet<&JobKey> = active.map(|it| it.0).chain(crons).collect();
     let idle = tables.stored_records().filter(|it| {

@@ -116,7 +116,8 @@ impl Context {
         }
         let config = &self.app.config;
         let policy = relay::output_policy(config, agent);
-        if !block_on(config.access.shows_output(policy, &self.caller, task.job())) {
+        let job = self.tables.owning_job(task.job());
+        if !block_on(config.access.shows_output(policy, &self.caller, job)) {
             return None;
         }
         budget.shown.push(task.id.clone());

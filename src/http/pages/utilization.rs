@@ -38,7 +38,9 @@ fn sums(
     name: impl Fn(&ScheduledTask) -> Option<String>,
 ) -> BTreeMap<String, Resources> {
     let mut sums: BTreeMap<String, Resources> = BTreeMap::new();
-    let active = tables.tasks().filter(|task| task.status.is_active());
+    let active = tables
+        .tasks()
+        .filter(|task| task.status.is_active() && task.config.runtime.temporary.is_none());
     for task in active.filter(|task| counts(metric, task)) {
         if let Some(name) = name(task) {
             let sum = sums.entry(name).or_default();

@@ -10,7 +10,11 @@ impl Context {
         if let Some(known) = self.shown_jobs.borrow().get(job) {
             return *known;
         }
-        let check = self.app.config.access.shows_config(&self.caller, job);
+        let check = self
+            .app
+            .config
+            .access
+            .shows_config(&self.caller, self.tables.owning_job(job));
         let shows = futures_lite::future::block_on(check).unwrap_or(false);
         self.shown_jobs.borrow_mut().insert(job.clone(), shows);
         shows

@@ -588,6 +588,7 @@ impl<L: LogPort> Loop<L> {
                 }
             }
             Effect::QueryCoordinator(query) => self.query_coordinator(*query),
+            Effect::Changed(change) if change.is_temporary() => {}
             Effect::Changed(change) => self.changes.push(change),
             Effect::Driver(command) => self.driver.command(command),
             Effect::Publish(tables) => self.publish_tables(tables),

@@ -311,6 +311,7 @@ impl Tables {
         if let Some(job) = old.filter(|_| new.is_none()).map(ScheduledTask::job)
             && self.job(job).is_some_and(JobTasks::is_empty)
         {
+            self.temporary.remove(job);
             self.jobs.remove(job.sort_key());
         }
     }
@@ -323,7 +324,10 @@ impl Tables {
             self.exposed.insert(task.id.clone());
         }
         let find = |other: &TaskId| self.tasks.get(other.as_str()).map(|other| &**other);
-        let (key, fresh) = (task.job().sort_key(), || JobTasks::new(task.job()));
+        let (key, fresh) = (task.job().sort_key(), || JobTasks::new(&task.config));
+        if task.config.runtime.temporary.is_some() {
+            self.temporary.insert(task.job().clone());
+        }
         self.jobs.upsert(key, fresh, |job| job.enter(task, find));
     }
 
@@ -367,8 +371,9 @@ impl Tables {
         };
         if task.status.is_assigned() {
             load.tasks.remove(&task.id);
-            load.used = load.used.minus(task.config.resources);
-            load.executors -= u32::from(task.config.executor.is_some());
+            let (resources, executors) = aurora_domain::temporary::reservation(&task.config);
+            load.used = load.used.minus(resources);
+            load.executors -= executors;
             for port in task.ports.values() {
                 load.ports.remove(port);
             }

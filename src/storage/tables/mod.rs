@@ -32,6 +32,7 @@ use super::versions::JobRecord;
 use arcstr::ArcStr;
 use aurora_base::clock::Timestamp;
 use aurora_domain::quota::Consumption;
+use aurora_domain::temporary;
 use aurora_model::{
     AgentId, CronJob, HostAttributes, InstanceId, JobKey, MaintenanceRequest, ProblemKey, Quota,
     Resources, ScheduleStatus, ScheduledTask, TaskConfig, TaskId,
@@ -59,6 +60,8 @@ pub struct Tables {
     ended: OrdSet<(Timestamp, TaskId)>,
     /// Active tasks with exposed ports.
     exposed: OrdSet<TaskId>,
+    /// The keys of temporary tasks.
+    temporary: OrdSet<JobKey>,
     counts: [i64; 19],
     quotas: OrdMap<String, Quota>,
     cron_jobs: OrdMap<JobKey, Arc<CronJob>>,
@@ -107,6 +110,7 @@ impl Keyed for HostAttributes {
 #[derive(Clone, Debug)]
 pub struct JobTasks {
     job: JobKey,
+    parent: Option<JobKey>,
     active: OrdMap<InstanceId, TaskId>,
     ended: OrdSet<(Timestamp, TaskId)>,
     /// Active tasks that do not represent their instance: secondary tasks, and duplicates from a damaged backup.
@@ -116,9 +120,10 @@ pub struct JobTasks {
 }
 
 impl JobTasks {
-    fn new(job: &JobKey) -> Self {
+    fn new(config: &TaskConfig) -> Self {
         Self {
-            job: job.clone(),
+            job: config.job.clone(),
+            parent: temporary::parent(config),
             active: OrdMap::new(),
             ended: OrdSet::new(),
             others: OrdSet::new(),
@@ -163,6 +168,11 @@ impl JobTasks {
             }
             self.others.insert((task.instance, displaced));
         }
+    }
+
+    /// Returns the job that these tasks belong to, if they are temporary.
+    pub fn parent(&self) -> Option<&JobKey> {
+        self.parent.as_ref()
     }
 
     /// Returns the resources that active tasks use.
@@ -257,8 +267,9 @@ impl AgentLoad {
         let host = task.host.as_ref()?;
         if task.status.is_assigned() {
             self.tasks.insert(&task.id);
-            self.used = self.used.plus(task.config.resources);
-            self.executors += u32::from(task.config.executor.is_some());
+            let (resources, executors) = temporary::reservation(&task.config);
+            self.used = self.used.plus(resources);
+            self.executors += executors;
             self.ports.extend(task.ports.values().copied());
         } else {
             self.ended.insert(&task.id);
@@ -430,12 +441,24 @@ impl Tables {
         loaded.map(|load| &load.agent)
     }
 
-    /// Returns the jobs that have any task, including terminal ones, in order. Excludes cron jobs without tasks.
+    /// Returns the jobs that have any task, including terminal ones, in order. Excludes cron jobs without tasks, and
+    /// the keys of temporary tasks.
     pub fn jobs(&self) -> impl Iterator<Item = &JobKey> {
-        self.jobs.iter().map(|tasks| &tasks.job)
+        let jobs = self.jobs.iter().filter(|tasks| tasks.parent.is_none());
+        jobs.map(|tasks| &tasks.job)
     }
 
-    /// Returns the jobs that have any task, with their tasks, in order, starting at `first`.
+    /// Returns the keys of temporary tasks.
+    pub fn temporary_jobs(&self) -> impl Iterator<Item = &JobKey> {
+        self.temporary.iter()
+    }
+
+    /// Returns the job whose permissions apply to the tasks with this key.
+    pub fn owning_job<'a>(&'a self, job: &'a JobKey) -> &'a JobKey {
+        self.job(job).and_then(JobTasks::parent).unwrap_or(job)
+    }
+
+    /// Returns the keys that have any task, even a temporary one, with their tasks, in order, starting at `first`.
     pub fn jobs_from(&self, first: Option<&JobKey>) -> impl Iterator<Item = (&JobKey, &JobTasks)> {
         let jobs = self.jobs.iter_from(first.map_or("", JobKey::sort_key));
         jobs.map(|tasks| (&tasks.job, &**tasks))
@@ -456,6 +479,7 @@ impl Tables {
             .iter_from(role)
             .map(|tasks| (&tasks.job, &**tasks));
         jobs.take_while(move |(job, _)| job.role() == role)
+            .filter(|(_, tasks)| tasks.parent.is_none())
     }
 
     /// Returns the indexed tasks of a job.

@@ -134,6 +134,7 @@ impl Snapshot {
             counts: _,
             reply_ages: _,
             exposed: _,
+            temporary: _,
         } = &*self.tables;
         match next {
             Next::Leader => {

@@ -20,6 +20,7 @@ impl JobRecord {
             let (_, id) = tables.job(key)?.ended().next_back()?;
             tables.task(id)
         });
+        let latest = latest.filter(|it| it.config.runtime.temporary.is_none());
         let updates = tables.updates().of_job(key);
         let update = updates.max_by_key(|it| (it.status().is_active(), it.created()));
         let updated = update.and_then(|update| of_update(tables, update, latest));

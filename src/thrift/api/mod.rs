@@ -13,6 +13,7 @@ mod response;
 mod runtime;
 mod secret;
 mod task;
+mod temporary;
 mod update;
 mod versions;
 
@@ -27,5 +28,6 @@ pub use response::*;
 pub use runtime::*;
 pub use secret::*;
 pub use task::*;
+pub use temporary::*;
 pub use update::*;
 pub use versions::*;

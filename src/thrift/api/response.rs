@@ -162,6 +162,7 @@ thrift_union! {
         130 InviteHostResult "inviteHostResult": InviteHostResult,
         135 ListHostsResult "listHostsResult": ListHostsResult,
         148 GetProblemsResult "getProblemsResult": GetProblemsResult,
+        150 TemporaryJobResult "temporaryJobResult": TemporaryJobResult,
     }
 }
 

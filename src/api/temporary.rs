@@ -1,0 +1,79 @@
+//! Methods that start temporary tasks.
+
+use super::respond::{self, Handled};
+use super::{Api, Origin};
+use aurora_base::frame;
+use aurora_base::rng::Rng;
+use aurora_domain::validate::check_key_length;
+use aurora_engine::command::{Command, TemporaryCommand, TemporaryKind};
+use aurora_model::JobKey;
+use aurora_thrift::api::{StartBuild, StartRun, TemporaryJobResult};
+use aurora_thrift::convert;
+
+impl Api {
+    pub(super) async fn start_build(&self, origin: Origin<'_>, args: StartBuild) -> Handled {
+        let description = respond::required(args.description.as_ref(), "description")?;
+        let job = self.validate_job(description)?;
+        let key = job.key.clone();
+        if job.task.runtime.build.is_none() {
+            return Err(respond::invalid(format!("Job {key} has no Build.")));
+        }
+        self.require_files(&job.task).await?;
+        self.start_temporary(origin, &key, TemporaryKind::Build(job))
+            .await
+    }
+
+    pub(super) async fn start_run(&self, origin: Origin<'_>, args: StartRun) -> Handled {
+        let key = respond::asserted_key(args.job.as_ref())?;
+        let instance = args.instance.map(u32::try_from).transpose();
+        let instance = instance.map_err(|_| respond::invalid("The instance is out of range."))?;
+        if self.config.rules.is_mesos {
+            let message = "aurora run is not available on Mesos; use aurora task exec.";
+            return Err(respond::invalid(message));
+        }
+        let record = self.scheduler.read().await?.job_record(&key);
+        if let Some(record) = record {
+            self.require_files(&record.current().job.task).await?;
+        }
+        let job = key.clone();
+        self.start_temporary(origin, &key, TemporaryKind::Run { job, instance })
+            .await
+    }
+
+    async fn start_temporary(
+        &self,
+        origin: Origin<'_>,
+        of: &JobKey,
+        kind: TemporaryKind,
+    ) -> Handled {
+        // A retry gets the cached reply, so it must get the same name.
+        let suffix = match origin.request_id {
+            Some(id) => frame::checksum(id.as_bytes()),
+            None => frame::checksum(Rng::from_os().uuid().as_bytes()),
+        };
+        let what = match kind {
+            TemporaryKind::Build(_) => "build",
+            TemporaryKind::Run { .. } => "run",
+        };
+        let name = format!("{:.40}-{what}-{suffix:08x}", of.name());
+        let key = JobKey::new(of.role(), of.environment(), &name);
+        let key = key.map_err(|error| respond::invalid(error.to_string()))?;
+        check_key_length(&key)?;
+        let (job, user) = (Some(convert::job_key_to_wire(&key)), origin.user());
+        let command = Command::Temporary(Box::new(TemporaryCommand { key, kind, user }));
+        let outcome = self.submit(origin, command).await?;
+        if outcome.is_ok() {
+            return Ok(respond::found(TemporaryJobResult { job }).into());
+        }
+        Ok(outcome)
+    }
+}
+
+/// Returns the method that deploys the job. A build needs the same permission.
+pub(super) fn deploy_method(args: &StartBuild) -> &'static str {
+    match &args.description {
+        Some(job) if job.cron_schedule.is_some() => "scheduleCronJob",
+        Some(job) if job.task_config.iter().any(|it| it.is_service) => "startJobUpdate",
+        _ => "createJob",
+    }
+}

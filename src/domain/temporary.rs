@@ -1,0 +1,100 @@
+//! The configurations of temporary tasks, which are derived from that of a job.
+//!
+//! Like a command of `task exec`, such a task reserves nothing but its ports, so it neither waits for capacity nor
+//! takes any from a deploy.
+
+use aurora_model::{
+    Build, Burst, Container, ExecutorConfig, JobKey, Resources, RuntimeConfig, TaskConfig,
+    Temporary,
+};
+
+/// The only executor that can run a temporary task.
+pub const EXECUTOR: &str = "AuroraExecutor";
+
+/// Returns the job that a temporary task belongs to, or `None` for any other task.
+pub fn parent(config: &TaskConfig) -> Option<JobKey> {
+    let (job, temporary) = (&config.job, config.runtime.temporary.as_ref()?);
+    JobKey::new(job.role(), job.environment(), &temporary.of).ok()
+}
+
+/// Returns what a task reserves on its host, and the number of executors whose overhead is added to that.
+#[inline]
+pub fn reservation(config: &TaskConfig) -> (Resources, u32) {
+    if config.runtime.temporary.is_none() {
+        return (config.resources, config.executor.is_some().into());
+    }
+    let ports = Resources {
+        ports: config.resources.ports,
+        ..Resources::default()
+    };
+    (ports, 0)
+}
+
+/// Returns the configuration of the tasks that only run the build of `job`.
+pub fn build_config(job: &TaskConfig, key: &JobKey) -> TaskConfig {
+    let mut config = base(job, key, true);
+    (config.resources.ports, config.resources.gpus) = (0, 0);
+    let process = format!(r#"{{"name":"{}","cmdline":"true"}}"#, Build::PROCESS);
+    config.executor = Some(ExecutorConfig {
+        name: Some(EXECUTOR.to_owned()),
+        data: Some(format!(r#"{{"task":{{"processes":[{process}]}}}}"#)),
+    });
+    config.runtime.burst = Burst {
+        cpu: true,
+        ram: true,
+        disk: true,
+    };
+    config
+}
+
+/// Returns the configuration of the task that hosts a command of `aurora run`.
+pub fn run_config(job: &TaskConfig, key: &JobKey) -> TaskConfig {
+    let base = base(job, key, false);
+    let mut runtime = RuntimeConfig {
+        expose: Vec::new(),
+        timeout_secs: 0,
+        stop_timeout_secs: 0,
+        is_per_host: false,
+        temporary: base.runtime.temporary.clone(),
+        ..job.runtime.clone()
+    };
+    for directory in &mut runtime.data {
+        directory
+            .of
+            .get_or_insert_with(|| job.job.name().to_owned());
+    }
+    TaskConfig {
+        port_names: job.port_names.clone(),
+        fetcher_uris: job.fetcher_uris.clone(),
+        // The executor uses only its port aliases.
+        executor: job.executor.clone(),
+        runtime,
+        ..base
+    }
+}
+
+fn base(job: &TaskConfig, key: &JobKey, is_build: bool) -> TaskConfig {
+    let mut container = job.container.clone();
+    if let Container::Docker { parameters, .. } = &mut container {
+        // The job's own task holds these ports.
+        parameters.retain(|it| it.name != "publish");
+    }
+    let of = job.job.name().to_owned();
+    TaskConfig {
+        owner: job.owner.clone(),
+        max_task_failures: 1,
+        tier: job.tier.clone(),
+        resources: job.resources,
+        container,
+        runtime: RuntimeConfig {
+            build: job.runtime.build.clone(),
+            named_secrets: job.runtime.named_secrets.clone(),
+            image_process: job.runtime.image_process.clone(),
+            network: job.runtime.network,
+            has_no_new_privileges: job.runtime.has_no_new_privileges,
+            temporary: Some(Temporary { of, is_build }),
+            ..RuntimeConfig::default()
+        },
+        ..TaskConfig::empty(key.clone())
+    }
+}
