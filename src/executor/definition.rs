@@ -123,11 +123,9 @@ impl Definition {
         let (job, errors) = JobData::from_value(&job);
         let health = job.health_check_config;
         let policy = health_policy(&health);
-        let probe = health_probe(health.health_checker.clone(), &ports);
-        let shutdown = job
-            .lifecycle
-            .http
-            .and_then(|http| Some((*ports.get(&http.port)?, http)));
+        let probe = health_probe(health.health_checker.clone(), &ports).filter(|_| !is_run(order));
+        let shutdown = job.lifecycle.http.filter(|_| !is_run(order));
+        let shutdown = shutdown.and_then(|http| Some((*ports.get(&http.port)?, http)));
         // Only fields that take effect fail the task.
         let is_ignored = |error: &FieldError| {
             let within = |path| error.path.starts_with(path);
@@ -165,6 +163,7 @@ impl Definition {
                 })),
                 exposed: ExposedPorts::default(),
                 is_announced: job.announce.is_some(),
+                is_idle: is_run(order),
                 timeout: (order.runtime.timeout_secs > 0)
                     .then(|| seconds(order.runtime.timeout_secs)),
             },
@@ -229,12 +228,33 @@ fn fill_references(
     let assigned = order.ports.iter().cloned().collect();
     let ports = unfilled.announce.unwrap_or_default().ports(assigned);
     let values = values(order, &ports);
+    if is_run(order) {
+        // Only the job's ports apply. The process is never started.
+        *job = json!({"task": {"processes": [{"name": "run", "cmdline": ""}]}});
+    }
     for section in ["task", "health_check_config", "lifecycle"] {
         if let Some(section) = job.get_mut(section) {
             values.fill_json(section)?;
         }
     }
     Ok((ports, values))
+}
+
+/// Whether the task only hosts the command of `aurora run`.
+pub(super) fn is_run(order: &Order) -> bool {
+    order.runtime.temporary.iter().any(|it| !it.is_build)
+}
+
+/// Replaces the references in the command of `aurora run`. That of `task exec` is literal.
+pub(super) fn command_words(
+    order: &Order,
+    words: &[String],
+) -> Result<Vec<String>, OrderDataError> {
+    if !is_run(order) {
+        return Ok(words.to_vec());
+    }
+    let (_, values) = fill_references(order, &mut job_json(order)?)?;
+    words.iter().map(|it| Ok(values.fill(it)?)).collect()
 }
 
 fn seconds(count: u32) -> Duration {
@@ -482,6 +502,7 @@ mod tests {
             }],
             exposed: ExposedPorts::default(),
             is_announced: false,
+            is_idle: false,
             timeout: None,
         };
         assert_eq!(definition.task, expected);

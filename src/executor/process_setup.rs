@@ -1,5 +1,6 @@
 //! Container-specific setup of a task's processes.
 
+use super::definition::is_run;
 use super::engine::{self, EngineSpec};
 use super::image_process::ImageProcessSpec;
 use super::isolation::{PortBinder, Restrictions};
@@ -60,6 +61,7 @@ impl ProcessSetup {
             .image
             .as_ref()
             .is_some_and(ImageProcessSpec::needs_pid_1)
+            && !is_run(order)
         {
             unshare_pid_namespace()?;
             self.is_nested = true;

@@ -112,6 +112,7 @@ impl Commands {
         let (key, task) = (key(&call), TaskId::new(&call.task));
         // A download needs only the sandbox.
         let needs_task = !matches!(call.work, Work::Pack(_));
+        let counted = matches!(call.work, Work::Run(_)).then(|| host.count_command(&task));
         let started = start(&host, &task, call).await;
         let started = started.map_err(|error| error.to_string());
         if let Ok(Ok(running)) = slot.set(started).await {
@@ -128,6 +129,7 @@ impl Commands {
                 }
                 rt::sleep(CHECK_INTERVAL).await;
             }
+            drop(counted);
             if !is_gone {
                 rt::sleep(CLIENT_TIMEOUT).await;
             }

@@ -157,6 +157,7 @@ impl TaskHost {
             self.shared.images.resume(path);
             if let Some(order) = &order {
                 self.resume_resources(&task, order, &directory);
+                self.watch_run(&task, &order.runtime);
             }
             let flags = order.map(|order| order.flags).unwrap_or_default();
             let stop_timeout = launch::stop_timeout(&flags);
@@ -307,6 +308,7 @@ impl TaskHost {
         woken: Receiver<()>,
     ) -> io::Result<()> {
         let task = order.task.clone();
+        self.watch_run(&task, &order.runtime);
         let stop_timeout = launch::stop_timeout(&order.setup.flags);
         let secrets = Secrets::take(&mut order);
         let (shared, task_dir) = (self.shared.clone(), directory.clone());

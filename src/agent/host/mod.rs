@@ -59,6 +59,7 @@ mod shared;
 mod standalone;
 mod starter;
 mod support;
+mod temporary;
 #[cfg(test)]
 mod tests;
 mod usage;

@@ -53,6 +53,8 @@ pub(super) struct Entry {
     pub(super) has_port_conflict: bool,
     /// When and why it was marked as failed.
     pub(super) failed: Option<(Instant, String)>,
+    /// Number of its `task exec` commands; `None` before the first one.
+    pub(super) commands: Option<u32>,
     /// Wakes the task's watcher fiber.
     pub(super) wake: Sender<()>,
 }
@@ -209,6 +211,7 @@ impl Shared {
             kill_reason: None,
             has_port_conflict: false,
             failed: None,
+            commands: None,
             wake,
         };
         tasks.insert(task.clone(), entry);

@@ -12,7 +12,7 @@
 mod reaper;
 
 use super::confinement;
-use super::definition::Definition;
+use super::definition::{Definition, command_words};
 use super::environment::Environment;
 use super::flags::ExecutorFlags;
 use super::isolation::Restrictions;
@@ -48,8 +48,8 @@ pub(super) fn enter(arguments: &[String]) -> ExitCode {
     let [directory, executor, words @ ..] = arguments else {
         return ExitCode::from(NOT_RUNNABLE);
     };
-    let target = ExecTarget::join(Path::new(directory), Some(executor));
-    ExitCode::from(run(target, words))
+    let target = ExecTarget::join(Path::new(directory), Some(executor), words);
+    ExitCode::from(run(target))
 }
 
 /// Runs the command in the current container and sends its exit status over the socket.
@@ -68,14 +68,14 @@ pub(super) fn enter_container(arguments: &[String]) -> ExitCode {
     let Ok(mut stream) = connected else {
         return ExitCode::from(NOT_RUNNABLE);
     };
-    let target = ExecTarget::join(directory, None);
-    let status = run(target, words);
+    let target = ExecTarget::join(directory, None, words);
+    let status = run(target);
     stream.write_all(&[status]).unwrap_or_default();
     ExitCode::from(status)
 }
 
-fn run(target: io::Result<ExecTarget>, words: &[String]) -> u8 {
-    target.and_then(|it| it.run(words)).unwrap_or_else(|error| {
+fn run(target: io::Result<ExecTarget>) -> u8 {
+    target.and_then(ExecTarget::run).unwrap_or_else(|error| {
         report(format_args!("cannot enter the task: {error}"));
         NOT_RUNNABLE
     })
@@ -87,6 +87,7 @@ fn report(message: std::fmt::Arguments<'_>) {
 
 /// The execution context of the command.
 struct ExecTarget {
+    words: Vec<String>,
     directory: PathBuf,
     shell: PathBuf,
     environment: Vec<(String, String)>,
@@ -100,7 +101,7 @@ struct ExecTarget {
 
 impl ExecTarget {
     /// Moves this process into the cgroup that the agent has chosen, and into the namespaces of `executor`.
-    fn join(directory: &Path, executor: Option<&str>) -> io::Result<Self> {
+    fn join(directory: &Path, executor: Option<&str>, words: &[String]) -> io::Result<Self> {
         let namespaces = executor
             .map(Namespaces::of)
             .transpose()?
@@ -142,6 +143,7 @@ impl ExecTarget {
         let mut environment = variables.complete(&sandbox, &order.identity);
         environment.extend(terminal.map(|name| ("TERM".to_owned(), name)));
         Ok(Self {
+            words: command_words(&order, words).map_err(io::Error::other)?,
             directory: setup.directory(&sandbox).to_owned(),
             shell: shell(&order.identity),
             environment,
@@ -152,7 +154,7 @@ impl ExecTarget {
         })
     }
 
-    fn run(self, words: &[String]) -> io::Result<u8> {
+    fn run(self) -> io::Result<u8> {
         reset_sigchld()?;
         SigSet::all().thread_block()?;
         // The agent signals this process group. An engine has created it already.
@@ -169,7 +171,7 @@ impl ExecTarget {
             replace_proc()?;
         }
         set_child_subreaper(true)?;
-        let (program, words) = match words {
+        let (program, words) = match self.words.as_slice() {
             [] => (self.shell.into_os_string(), [].as_slice()),
             [program, words @ ..] => (OsString::from(program), words),
         };

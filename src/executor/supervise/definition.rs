@@ -83,6 +83,8 @@ pub(crate) struct TaskDefinition {
     pub exposed: ExposedPorts,
     /// Whether the task is listed for service discovery.
     pub is_announced: bool,
+    /// Whether the task starts no process, and runs until it is killed.
+    pub is_idle: bool,
     /// The task fails if it is still active after this time.
     pub timeout: Option<Duration>,
 }

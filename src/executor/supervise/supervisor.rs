@@ -185,6 +185,7 @@ impl Supervisor {
     /// The time for the next call of [`Supervisor::handle_timeout`], if one is needed.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let stage = match self.stage {
+            Stage::Active if self.definition().is_idle => None,
             Stage::Active => {
                 let next_start = self.plan.next_start(Phase::Regular);
                 let (ready_by, next_probe) = (self.ready_by(), self.ports.deadline());
@@ -584,7 +585,9 @@ impl Supervisor {
     }
 
     fn advance_active(&mut self, now: Instant) {
-        if self.plan.is_complete(Phase::Regular) || !self.plan.is_healthy() {
+        if self.definition().is_idle {
+            self.update_readiness(now);
+        } else if self.plan.is_complete(Phase::Regular) || !self.plan.is_healthy() {
             self.leave(now);
         } else if let Some(message) = self.timeout_message(now) {
             self.shut_down(now, (TaskState::Failed, message));

@@ -29,6 +29,7 @@ pub(super) fn task(processes: Vec<Process>) -> TaskDefinition {
         checks: Vec::new(),
         exposed: ExposedPorts::default(),
         is_announced: false,
+        is_idle: false,
         timeout: None,
     }
 }
