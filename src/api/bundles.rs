@@ -30,12 +30,12 @@ impl Api {
 
     /// Rejects a configuration that references a bundle that is not on a quorum.
     pub(super) async fn require_files(&self, config: &TaskConfig) -> Result<(), Rejection> {
-        let (Some(bundles), false) = (&self.bundles, config.runtime.files.is_empty()) else {
+        let (Some(bundles), Some(_)) = (&self.bundles, config.runtime.bundles().next()) else {
             return Ok(());
         };
         // Only the leader knows the current members.
         self.scheduler.read().await?;
-        for bundle in &config.runtime.files {
+        for bundle in config.runtime.bundles() {
             let found = match BundleId::new(config.job.role(), &bundle.digest) {
                 Some(id) => bundles.ensure_durable(&id).await,
                 None => Err(BundleError::Missing),

@@ -104,7 +104,7 @@ pub(super) fn permissions(args: &PopulateJobConfig) -> Option<(JobKey, Vec<&'sta
         .task_config
         .as_ref()
         .and_then(|it| it.runtime.as_ref());
-    if runtime.is_some_and(|it| !it.files.is_empty()) {
+    if convert::runtime_config(runtime).is_ok_and(|it| it.bundles().next().is_some()) {
         methods.push("uploadFiles");
     }
     Some((job, methods))
@@ -116,6 +116,9 @@ fn without_files(description: &JobConfiguration) -> JobConfiguration {
     let task = description.task_config.as_mut();
     if let Some(runtime) = task.and_then(|task| task.runtime.as_mut()) {
         runtime.files.clear();
+        if let Some(build) = &mut runtime.build {
+            build.inputs.clear();
+        }
     }
     description
 }

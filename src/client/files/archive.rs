@@ -2,10 +2,11 @@
 
 use super::tree::{Entry, Tree};
 use aurora_base::format;
+use aurora_thrift::api::Bundle;
 use sha2::{Digest, Sha256};
 use std::cmp::Reverse;
 use std::fs::{self, File};
-use std::io::{self, BufWriter, Read, Write};
+use std::io::{self, BufWriter, Read, Seek, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use tar::{Builder, EntryType, Header};
@@ -90,6 +91,7 @@ pub(crate) struct Archive {
     pub(super) size: u64,
     pub(super) file: File,
     pub(super) usage: Usage,
+    pub(super) tree: Tree,
 }
 
 impl Archive {
@@ -114,7 +116,31 @@ impl Archive {
             size,
             file,
             usage,
+            tree: tree.clone(),
         })
+    }
+
+    /// Visits the packed entries.
+    pub(super) fn read(
+        &self,
+        mut visit: impl FnMut(&mut tar::Entry<'_, &File>) -> io::Result<()>,
+    ) -> io::Result<()> {
+        (&self.file).rewind()?;
+        let mut archive = tar::Archive::new(&self.file);
+        archive
+            .entries_with_seek()?
+            .try_for_each(|it| visit(&mut it?))
+    }
+
+    /// The reference to it in a job's configuration.
+    pub(super) fn bundle(&self) -> Bundle {
+        Bundle {
+            path: Some(self.path.clone()),
+            digest: Some(self.digest.clone()),
+            size: self.size.cast_signed(),
+            to: self.tree.mount.as_ref().map(|it| it.display().to_string()),
+            ..Bundle::default()
+        }
     }
 }
 

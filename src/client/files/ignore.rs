@@ -56,13 +56,19 @@ impl IgnoreFile {
     }
 
     /// Returns whether the last pattern that matches `path` excludes it, or `None` if no pattern matches.
-    pub(super) fn excludes(&self, path: &Path, is_directory: bool) -> Option<bool> {
+    fn excludes(&self, path: &Path, is_directory: bool) -> Option<bool> {
         let path = decode(path.strip_prefix(&self.base).ok()?.as_os_str().as_bytes());
         let mut patterns = self.patterns.iter().rev();
         let found =
             patterns.find(|it| (is_directory || !it.is_directory_only) && it.regex.is_match(&path));
         found.map(|it| !it.is_negated)
     }
+}
+
+/// Whether the innermost of `files` that matches `path` excludes it.
+pub(super) fn is_excluded(files: &[IgnoreFile], path: &Path, is_directory: bool) -> bool {
+    let mut innermost_first = files.iter().rev();
+    innermost_first.find_map(|it| it.excludes(path, is_directory)) == Some(true)
 }
 
 /// Decodes UTF-8, falling back to Latin-1.

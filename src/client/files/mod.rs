@@ -1,6 +1,7 @@
 //! Packs the `Files` of jobs and uploads them.
 
 mod archive;
+mod bytecode;
 mod ignore;
 mod tree;
 
@@ -10,15 +11,17 @@ mod tests;
 pub(crate) use archive::Archive;
 
 use crate::exit::{CommandError, Exit};
-use crate::jobfile::{LoadedJob, LoadedKey};
+use crate::jobfile::{LoadedJob, LoadedKey, templates};
 use crate::scheduler::Upload;
 use crate::session::Session;
 use archive::Usage;
 use aurora_base::{format, terminal};
-use aurora_thrift::api::Bundle;
+use aurora_thrift::api::{Bundle, RuntimeConfig};
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+use serde_json::Value;
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tree::Tree;
 
@@ -32,28 +35,78 @@ const ENTRIES_MAX: usize = 200_000;
 #[derive(Default)]
 pub(crate) struct ArchiveCache(BTreeMap<Tree, Arc<Archive>>);
 
-/// Packs the `Files` of a job that was loaded from `job_file`, and adds their digests to its configuration.
+/// Packs the `Files` and then the build inputs of a job from `job_file`, and adds their digests to its configuration.
 pub(crate) fn pack(
     session: &mut Session<'_, '_>,
     job_file: &Path,
     job: &mut LoadedJob,
 ) -> Result<(), CommandError> {
     let base = job_file.parent().filter(|it| !it.as_os_str().is_empty());
-    let files = job.job["files"].as_array().into_iter().flatten();
-    for given in files.filter_map(|it| it["path"].as_str()) {
-        let tree = Tree::new(base.unwrap_or(Path::new(".")), given);
-        let archive = tree.and_then(|tree| cached_or_packed(session, &job.key, tree));
-        let archive = archive.map_err(|reason| invalid(&job.key, given, &reason))?;
-        let task = job.config.task_config.get_or_insert_default();
-        task.runtime.get_or_insert_default().files.push(Bundle {
-            path: Some(archive.path.clone()),
-            digest: Some(archive.digest.clone()),
-            size: archive.size.cast_signed(),
-            ..Bundle::default()
+    let (base, outputs) = (base.unwrap_or(Path::new(".")), build_outputs(job));
+    let key = job.key.clone();
+    let mut packed = |given: &str, to: Option<&str>| {
+        let mut tree = Tree::new(base, given)?;
+        if let Some(to) = to {
+            tree = tree.moved(to)?;
+        }
+        cached_or_packed(session, &key, tree.without(&outputs)?)
+    };
+    for item in job.job["files"].as_array().cloned().unwrap_or_default() {
+        // The other items are secrets.
+        let Some(given) = item["path"].as_str() else {
+            continue;
+        };
+        let failed = |reason: String| invalid(&key, &format!("Files('{given}'): {reason}"));
+        let archive = packed(given, item["to"].as_str()).map_err(failed)?;
+        let is_rendered = item["render"] == true;
+        if is_rendered {
+            scan_templates(job, &archive).map_err(|it| failed(it.to_string()))?;
+        }
+        runtime_mut(job).files.push(Bundle {
+            is_rendered: is_rendered.then_some(true),
+            ..archive.bundle()
         });
         job.archives.push(archive);
     }
+    for given in strings(&job.job["build"]["inputs"].clone()) {
+        let failed = |reason| invalid(&key, &format!("Build input '{given}': {reason}"));
+        let archive = packed(given, None).map_err(failed)?;
+        let build = runtime_mut(job).build.get_or_insert_default();
+        build.inputs.push(archive.bundle());
+        job.archives.push(archive);
+    }
     Ok(())
+}
+
+fn runtime_mut(job: &mut LoadedJob) -> &mut RuntimeConfig {
+    let task = job.config.task_config.get_or_insert_default();
+    task.runtime.get_or_insert_default()
+}
+
+fn strings(list: &Value) -> impl Iterator<Item = &str> {
+    list.as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_str)
+}
+
+fn build_outputs(job: &LoadedJob) -> Vec<PathBuf> {
+    let outputs = strings(&job.job["build"]["output"]).map(tree::normalized);
+    outputs.filter(|it| !it.as_os_str().is_empty()).collect()
+}
+
+/// Checks the references in rendered files, and adds what they need to the job.
+fn scan_templates(job: &mut LoadedJob, archive: &Archive) -> io::Result<()> {
+    archive.read(|entry| {
+        if !entry.header().entry_type().is_file() {
+            return Ok(());
+        }
+        let mut content = Vec::new();
+        entry.read_to_end(&mut content)?;
+        let name = archive.tree.source_of(&entry.path()?);
+        let name = archive.tree.shown(&name);
+        templates::scan(job, &name, &content).map_err(io::Error::other)
+    })
 }
 
 fn cached_or_packed(
@@ -104,7 +157,10 @@ pub(crate) fn upload(session: &mut Session<'_, '_>, job: &LoadedJob) -> Result<(
         }
         if let Some(limit) = status.limit.filter(|limit| archive.size > *limit) {
             let reason = archive.usage.over_limit(archive.size, limit);
-            return Err(invalid(&job.key, &archive.path, &reason));
+            return Err(invalid(
+                &job.key,
+                &format!("Files('{}'): {reason}", archive.path),
+            ));
         }
         let is_shown = ctx.settings.interactive && !ctx.quiet;
         let upload = Upload {
@@ -143,7 +199,7 @@ fn route(key: &LoadedKey, digest: &str) -> String {
     )
 }
 
-fn invalid(key: &LoadedKey, path: &str, reason: &str) -> CommandError {
-    let message = format!("Error loading configuration: {key}: Files('{path}'): {reason}");
+fn invalid(key: &LoadedKey, reason: &str) -> CommandError {
+    let message = format!("Error loading configuration: {key}: {reason}");
     CommandError::new(Exit::InvalidConfiguration, message)
 }

@@ -1,5 +1,6 @@
 //! Selects the entries that one `Files(...)` contains, and their paths in the sandbox.
 
+use super::bytecode;
 use super::ignore::{self, IgnoreFile};
 use std::ffi::OsString;
 use std::fs::{self, Metadata};
@@ -8,14 +9,23 @@ use std::path::{Component, Path, PathBuf};
 
 const GIT: &str = ".git";
 
+/// The sandbox directory for files that are mounted into an image.
+const MOUNTED: &str = ".files";
+
 /// A file or directory to pack.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Tree {
     /// The directory of the job file.
-    base: PathBuf,
-    source: PathBuf,
+    pub base: PathBuf,
+    pub source: PathBuf,
+    /// The path that ignore files match: `target`, as it is without `to`.
+    name: PathBuf,
     /// Path in the sandbox; empty for the sandbox root.
     pub target: PathBuf,
+    /// The absolute path in an image.
+    pub mount: Option<PathBuf>,
+    /// Sandbox paths that are left out.
+    excluded: Vec<PathBuf>,
 }
 
 /// A file, directory, symbolic link or special file in a [`Tree`].
@@ -33,23 +43,73 @@ impl Tree {
         if given.is_empty() {
             return Err("the path is empty; use '.' for the job file's directory".to_owned());
         }
-        let parts = Path::new(given).components();
-        let path: PathBuf = parts.filter(|part| *part != Component::CurDir).collect();
+        let path = normalized(given);
         if path.iter().any(|part| part == GIT) {
             return Err(format!("{GIT} is never packed"));
         }
         let is_below = path
             .components()
             .all(|it| matches!(it, Component::Normal(_)));
+        let source = base.join(&path);
+        let name = if is_below {
+            path
+        } else {
+            path.file_name().unwrap_or_default().into()
+        };
         Ok(Self {
             base: base.to_owned(),
-            source: base.join(&path),
-            target: if is_below {
-                path
-            } else {
-                path.file_name().unwrap_or_default().into()
-            },
+            source,
+            target: name.clone(),
+            name,
+            mount: None,
+            excluded: Vec::new(),
         })
+    }
+
+    /// Applies the argument `to`. As with `cp`, a file keeps its name if `to` can only be a directory.
+    pub(super) fn moved(mut self, to: &str) -> Result<Self, String> {
+        let mut path = normalized(to);
+        if matches!(to.rsplit('/').next(), Some("" | ".")) && !self.source.is_dir() {
+            path.extend(self.source.file_name());
+        }
+        if to.is_empty() || path == Path::new("/") || path.iter().any(|it| it == "..") {
+            return Err(format!(
+                "to='{to}' must be a path in the sandbox, or below the root of an image, without '..'"
+            ));
+        }
+        (self.target, self.mount) = match path.strip_prefix("/") {
+            Ok(relative) => (Path::new(MOUNTED).join(relative), Some(path)),
+            Err(_) => (path, None),
+        };
+        Ok(self)
+    }
+
+    /// Leaves out the sandbox paths that a build creates.
+    pub(super) fn without(mut self, outputs: &[PathBuf]) -> Result<Self, String> {
+        if let Some(output) = outputs.iter().find(|it| self.target.starts_with(it)) {
+            return Err(format!(
+                "'{}' is an output of the Build, so it cannot be uploaded too; remove one of the two",
+                output.display()
+            ));
+        }
+        let below = outputs.iter().filter(|it| it.starts_with(&self.target));
+        self.excluded = below.cloned().collect();
+        Ok(self)
+    }
+
+    /// The local path of the entry at `target`.
+    pub(super) fn source_of(&self, target: &Path) -> PathBuf {
+        let below = target.strip_prefix(&self.target).into_iter().flatten();
+        self.source.iter().chain(below).collect()
+    }
+
+    /// A local path as the job file would name it.
+    pub(super) fn shown(&self, source: &Path) -> String {
+        source
+            .strip_prefix(&self.base)
+            .unwrap_or(source)
+            .display()
+            .to_string()
     }
 
     /// Visits the entries in sorted order, each directory before its content.
@@ -63,66 +123,101 @@ impl Tree {
             ));
         }
         let mut ignores = vec![IgnoreFile::load(&self.base, Path::new(""))?];
-        let mut target = PathBuf::new();
-        for name in self.target.parent().into_iter().flatten() {
-            target.push(name);
-            let source = self.base.join(&target);
-            ignores.push(IgnoreFile::load(&source, &target)?);
-            let metadata = &fs::metadata(&source).map_err(at(&source))?;
+        for name in parents(&self.name) {
+            ignores.push(IgnoreFile::load(&self.base.join(name), name)?);
+        }
+        for target in parents(&self.target) {
+            // With `to`, they need not exist locally, and all directories are packed alike.
+            let source = &self.base;
+            let metadata = &fs::metadata(source).map_err(at(source))?;
             visit(&Entry {
-                source: &source,
-                target: &target,
+                source,
+                target,
                 metadata,
             })
-            .map_err(at(&source))?;
+            .map_err(at(source))?;
         }
         let root = Entry {
             source: &self.source,
             target: &self.target,
             metadata: &metadata,
         };
-        descend(&root, &mut ignores, visit)
+        self.descend(&root, &self.name, &mut ignores, visit)
+    }
+
+    fn descend(
+        &self,
+        entry: &Entry<'_>,
+        name: &Path,
+        ignores: &mut Vec<IgnoreFile>,
+        visit: &mut Visitor<'_>,
+    ) -> Result<(), String> {
+        if !entry.metadata.is_dir() {
+            return visit(entry).map_err(at(entry.source));
+        }
+        let names = sorted_names(entry.source).map_err(at(entry.source))?;
+        ignores.push(IgnoreFile::load(entry.source, name)?);
+        let (mut children, mut has_stale) = (Vec::new(), false);
+        for child in names
+            .iter()
+            .filter(|it| *it != GIT && *it != ignore::FILE_NAME)
+        {
+            let (source, target) = (entry.source.join(child), entry.target.join(child));
+            let metadata = match fs::symlink_metadata(&source) {
+                // Editors and builds delete temporary files at any time.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                metadata => metadata.map_err(at(&source))?,
+            };
+            let name = name.join(child);
+            if self.excluded.contains(&target)
+                || ignore::is_excluded(ignores, &name, metadata.is_dir())
+            {
+                continue;
+            }
+            if metadata.is_file() && bytecode::is_stale(&source) {
+                has_stale = true;
+            } else {
+                children.push((name, source, target, metadata));
+            }
+        }
+        // Running a program locally must not change the digest.
+        let is_only_cache = has_stale && children.is_empty() && entry.target != self.target;
+        if !is_only_cache && !entry.target.as_os_str().is_empty() {
+            visit(entry).map_err(at(entry.source))?;
+        }
+        for (name, source, target, metadata) in &children {
+            // It may have been deleted while its siblings were packed.
+            if metadata.is_symlink() || source.try_exists().map_err(at(source))? {
+                self.descend(
+                    &Entry {
+                        source,
+                        target,
+                        metadata,
+                    },
+                    name,
+                    ignores,
+                    visit,
+                )?;
+            }
+        }
+        ignores.pop();
+        Ok(())
     }
 }
 
-fn descend(
-    entry: &Entry<'_>,
-    ignores: &mut Vec<IgnoreFile>,
-    visit: &mut Visitor<'_>,
-) -> Result<(), String> {
-    if !entry.target.as_os_str().is_empty() {
-        visit(entry).map_err(at(entry.source))?;
-    }
-    if !entry.metadata.is_dir() {
-        return Ok(());
-    }
-    let names = sorted_names(entry.source).map_err(at(entry.source))?;
-    ignores.push(IgnoreFile::load(entry.source, entry.target)?);
-    for name in names
-        .iter()
-        .filter(|name| *name != GIT && *name != ignore::FILE_NAME)
-    {
-        let (source, target) = (entry.source.join(name), entry.target.join(name));
-        let metadata = match fs::symlink_metadata(&source) {
-            // Editors and builds delete temporary files at any time.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-            metadata => metadata.map_err(at(&source))?,
-        };
-        let mut innermost_first = ignores.iter().rev();
-        if innermost_first.find_map(|it| it.excludes(&target, metadata.is_dir())) != Some(true) {
-            descend(
-                &Entry {
-                    source: &source,
-                    target: &target,
-                    metadata: &metadata,
-                },
-                ignores,
-                visit,
-            )?;
-        }
-    }
-    ignores.pop();
-    Ok(())
+/// Removes `.` and redundant slashes.
+pub(super) fn normalized(path: &str) -> PathBuf {
+    let parts = Path::new(path).components();
+    parts.filter(|part| *part != Component::CurDir).collect()
+}
+
+/// The directories above `path`, outermost first.
+pub(super) fn parents(path: &Path) -> impl Iterator<Item = &Path> {
+    let all = path
+        .ancestors()
+        .skip(1)
+        .filter(|it| !it.as_os_str().is_empty());
+    Vec::from_iter(all).into_iter().rev()
 }
 
 fn sorted_names(directory: &Path) -> io::Result<Vec<OsString>> {

@@ -257,11 +257,14 @@ pub(crate) fn referenced_by(tables: &Tables) -> References {
 
 fn used_by<'a>(configs: impl Iterator<Item = &'a Arc<TaskConfig>>) -> References {
     let mut references = References::new();
-    let mut previous = None;
+    let mut previous: Option<&Arc<TaskConfig>> = None;
     for config in configs {
-        let (job, files) = (&config.job, &config.runtime.files);
+        let (job, files) = (&config.job, config.runtime.bundles());
         // The instances of a job usually share one configuration.
-        if files.is_empty() || previous.replace((job, files)) == Some((job, files)) {
+        if previous
+            .replace(config)
+            .is_some_and(|it| Arc::ptr_eq(it, config))
+        {
             continue;
         }
         for bundle in files {

@@ -132,7 +132,7 @@ impl Bundles {
 fn is_needed(tables: &Tables, proven: Option<&str>, id: &BundleId) -> bool {
     let has_task = |agent: &AgentId| {
         tables.tasks_on_agent(agent).any(|task| {
-            let (role, mut files) = (task.config.job.role(), task.config.runtime.files.iter());
+            let (role, mut files) = (task.config.job.role(), task.config.runtime.bundles());
             files.any(|it| BundleId::new(role, &it.digest).as_ref() == Some(id))
         })
     };
