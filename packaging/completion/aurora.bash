@@ -14,9 +14,11 @@ _aurora_complete() {
     fi
     words=${_aurora_commands[$path]}
     # Complete job keys by querying the scheduler.
-    if [[ $path == "aurora "*" "* && $cur != [-./~]* ]]; then
+    if [[ $path =~ ^aurora\ (.+\ .+|logs|exec|run|restart|stop|start|scale|revert|remove|status)$ && $cur != [-./~]* ]]; then
         mapfile -t COMPREPLY < <("${COMP_WORDS[0]}" --complete "$cur" 2>/dev/null)
         if ((${#COMPREPLY[@]} > 0)); then
+            # A job often has the name of its file.
+            mapfile -t -O "${#COMPREPLY[@]}" COMPREPLY < <(compgen -f -X '!*.aurora' -- "$cur")
             [[ ${COMPREPLY[0]} == */ ]] && compopt -o nospace 2>/dev/null
             return
         fi

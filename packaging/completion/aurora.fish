@@ -11,7 +11,8 @@ function __aurora_complete
     string match -q -- '-*' (commandline -ct); and set kind option
     __aurora_words $path | string match "$kind*" | cut -f 2-
     # Complete job keys by querying the scheduler.
-    if test $kind = command; and string match -qr '^aurora \S+ \S+' $path
+    if test $kind = command
+        and string match -qr '^aurora (\S+ \S+|logs|exec|run|restart|stop|start|scale|revert|remove|status)$' $path
         $words[1] --complete (commandline -ct) 2>/dev/null
     end
 end

@@ -17,7 +17,8 @@ _aurora() {
             compadd -- $found
         else
             # Complete job keys by querying the scheduler.
-            [[ $path_ == "aurora "*" "* ]] && found=(${(f)"$($words[1] --complete "$PREFIX" 2>/dev/null)"})
+            [[ $path_ == "aurora "(*" "*|logs|exec|run|restart|stop|start|scale|revert|remove|status) ]] &&
+                found=(${(f)"$($words[1] --complete "$PREFIX" 2>/dev/null)"})
             if (( $#found )); then
                 compadd -S '' -- $found
             fi

@@ -3,13 +3,14 @@
 use super::context::{Context, Settings, Time};
 use super::exit::CommandError;
 use super::http::HttpTransport;
+use super::names;
 use super::scheduler::Transport;
 use super::session::{Session, instance_of, task_query};
 use aurora_base::clock::{Instant, Timestamp};
 use aurora_base::rng::Rng;
 use aurora_model::JobKey;
 use aurora_thrift::api::ACTIVE_STATES;
-use aurora_thrift::api::{GetJobsResult, ScheduleStatusResult};
+use aurora_thrift::api::{GetJobStatuses, GetJobsResult, ScheduleStatusResult};
 use aurora_thrift::service::{GetJobs, GetTasksWithoutConfigs, Request};
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -50,12 +51,36 @@ pub(crate) fn words(word: &str, settings: Settings) -> Vec<String> {
         let connect = |uri: &str, settings: &Settings| -> Box<dyn Transport> {
             Box::new(HttpTransport::new(uri, settings))
         };
-        let session = Session::start(&mut context, &connect, Rng::from_os());
-        let words = session.and_then(|mut session| candidates(&mut session, &word));
-        // The receiver is gone after a timeout.
-        sender.send(words.unwrap_or_default()).ok();
+        if let Ok(mut session) = Session::start(&mut context, &connect, Rng::from_os()) {
+            // Sent separately, so that cluster names do not depend on a scheduler.
+            for complete in [candidates, short_names] {
+                // The receiver is gone after a timeout.
+                sender
+                    .send(complete(&mut session, &word).unwrap_or_default())
+                    .ok();
+            }
+        }
     });
-    found.recv_timeout(COMPLETION_TIMEOUT).unwrap_or_default()
+    std::iter::from_fn(|| found.recv_timeout(COMPLETION_TIMEOUT).ok())
+        .flatten()
+        .collect()
+}
+
+/// Returns the completions of `NAME` or `ROLE/ENV/NAME`, including stopped jobs.
+fn short_names(session: &mut Session<'_, '_>, word: &str) -> Result<Vec<String>, CommandError> {
+    let cluster = names::default_cluster(session)?;
+    let jobs = names::statuses(session, &cluster, GetJobStatuses::default())?;
+    let listed = jobs.iter().filter(|(_, status)| names::is_listed(status));
+    let found = listed.map(|(key, _)| {
+        if word.contains('/') {
+            key.job.to_string()
+        } else {
+            key.job.name().to_owned()
+        }
+    });
+    Ok(Vec::from_iter(BTreeSet::from_iter(
+        found.filter(|it| it.starts_with(word)),
+    )))
 }
 
 /// Returns the completions of the last component of a key.

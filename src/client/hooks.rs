@@ -1,6 +1,7 @@
 //! Hooks around scheduler API calls, and plug-ins around commands. Both are written in Python and run in the loader,
 //! together with the job file.
 
+use super::args::long_form;
 use super::context::{Context, Settings};
 use super::exit::{CommandError, Exit, Outcome};
 use super::hook_changes::HookChanges;
@@ -161,7 +162,8 @@ impl Hooks {
             });
         }
         self.has_plugins = true;
-        let around = self.around(json!({"do": "plug_in", "files": files, "args": args}))?;
+        let around =
+            self.around(json!({"do": "plug_in", "files": files, "args": long_form(args)}))?;
         check_abort(ctx, &around)?;
         self.global = !around.hooks.is_empty();
         let flag = |option: AddedOption| Flag {
@@ -300,11 +302,15 @@ impl Session<'_, '_> {
     pub(crate) fn around(
         &mut self,
         path: &[String],
-        given: &Map<String, Value>,
+        mut given: Map<String, Value>,
         args: &[String],
         command: impl FnOnce(&mut Self) -> Outcome,
     ) -> Outcome {
-        self.hooks.begin(self.ctx, path, given, args)?;
+        let mut args = long_form(args);
+        if self.hooks.has_plugins {
+            super::hook_arguments::expand_job(self, path, &mut given, &mut args)?;
+        }
+        self.hooks.begin(self.ctx, path, &given, &args)?;
         let outcome = command(self);
         let exit = match &outcome {
             Ok(exit) => exit,

@@ -36,7 +36,7 @@ pub enum KeyError {
     },
 }
 
-fn shape(text: &str, wanted: &'static str) -> KeyError {
+pub(crate) fn shape(text: &str, wanted: &'static str) -> KeyError {
     KeyError::Shape {
         text: text.to_owned(),
         wanted,
@@ -55,9 +55,11 @@ pub struct ClusterJob {
     pub job: JobKey,
 }
 
-impl ClusterJob {
-    fn from_parts(text: &str, parts: &[&str]) -> Result<Self, KeyError> {
-        let [cluster, role, env, name] = parts else {
+impl FromStr for ClusterJob {
+    type Err = KeyError;
+
+    fn from_str(text: &str) -> Result<Self, KeyError> {
+        let [cluster, role, env, name] = text.split('/').collect::<Vec<_>>()[..] else {
             return Err(shape(text, "a job key of the form CLUSTER/ROLE/ENV/NAME"));
         };
         if cluster.is_empty() {
@@ -68,17 +70,9 @@ impl ClusterJob {
             reason: error.to_string(),
         })?;
         Ok(Self {
-            cluster: (*cluster).to_owned(),
+            cluster: cluster.to_owned(),
             job,
         })
-    }
-}
-
-impl FromStr for ClusterJob {
-    type Err = KeyError;
-
-    fn from_str(text: &str) -> Result<Self, KeyError> {
-        Self::from_parts(text, &text.split('/').collect::<Vec<_>>())
     }
 }
 
@@ -88,34 +82,13 @@ impl fmt::Display for ClusterJob {
     }
 }
 
-/// Instances of a job: `CLUSTER/ROLE/ENV/NAME[/INSTANCES]`.
+/// Instances of a job.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct InstanceSpec {
     /// The job.
     pub key: ClusterJob,
     /// The instances; `None` for all.
     pub instances: Option<BTreeSet<u32>>,
-}
-
-impl FromStr for InstanceSpec {
-    type Err = KeyError;
-
-    fn from_str(text: &str) -> Result<Self, KeyError> {
-        let parts: Vec<&str> = text.split('/').collect();
-        let wanted = "a job or some of its instances: CLUSTER/ROLE/ENV/NAME[/INSTANCES]";
-        let (key, instances) = match parts.as_slice() {
-            [key @ .., last] if key.len() == 4 => (key, Some(*last)),
-            key if key.len() == 4 => (key, None),
-            _ => return Err(shape(text, wanted)),
-        };
-        Ok(Self {
-            key: ClusterJob::from_parts(text, key)?,
-            instances: match instances {
-                None | Some("") => None,
-                Some(list) => Some(parse_instances(list)?),
-            },
-        })
-    }
 }
 
 /// Parses lists such as `0-3,5,7-9`. `1-3-5` means `1-5`, as in upstream's client.
@@ -135,34 +108,6 @@ pub(crate) fn parse_instances(text: &str) -> Result<BTreeSet<u32>, KeyError> {
         found.extend(first..=last);
     }
     Ok(found)
-}
-
-/// One instance: `CLUSTER/ROLE/ENV/NAME/INSTANCE`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct TaskInstance {
-    /// The job.
-    pub key: ClusterJob,
-    /// The instance.
-    pub instance: u32,
-}
-
-impl FromStr for TaskInstance {
-    type Err = KeyError;
-
-    fn from_str(text: &str) -> Result<Self, KeyError> {
-        let parts: Vec<&str> = text.split('/').collect();
-        let wanted = "an instance of the form CLUSTER/ROLE/ENV/NAME/INSTANCE";
-        let [key @ .., instance] = parts.as_slice() else {
-            return Err(shape(text, wanted));
-        };
-        if key.len() != 4 {
-            return Err(shape(text, wanted));
-        }
-        Ok(Self {
-            key: ClusterJob::from_parts(text, key)?,
-            instance: instance.parse().map_err(|_| shape(text, wanted))?,
-        })
-    }
 }
 
 /// A pattern for jobs: `CLUSTER[/ROLE[/ENV[/NAME]]]`, with `*`, `?` and `[..]` in each part.
@@ -406,13 +351,6 @@ mod tests {
         for bad in ["", "a", "3-1", "1,", "-1", "0-4000000000"] {
             assert!(instances(bad).is_err(), "{bad}");
         }
-        let all = |text: &str| text.parse::<InstanceSpec>().map(|spec| spec.instances);
-        assert_eq!(all("a/b/c/d"), Ok(None));
-        assert_eq!(all("a/b/c/d/"), Ok(None));
-        assert_eq!(all("a/b/c/d/3"), Ok(Some(BTreeSet::from([3]))));
-        assert!(all("a/b/c").is_err() && all("a/b/c/d/1/2").is_err());
-        assert!("a/b/c/d/1-2".parse::<TaskInstance>().is_err());
-        assert_eq!("a/b/c/d/7".parse::<TaskInstance>().unwrap().instance, 7);
     }
 
     #[test]

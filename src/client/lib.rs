@@ -13,9 +13,11 @@ mod complete;
 pub mod context;
 mod convert;
 mod duration;
+mod env_file;
 mod exec;
 mod exit;
 mod files;
+mod hook_arguments;
 mod hook_changes;
 mod hooks;
 pub mod http;
@@ -123,7 +125,7 @@ fn command(args: &[String], context: &mut Context<'_>, connect: Connect<'_>) -> 
                     error
                 })?;
             session.hooks = hooks;
-            session.around(&path, &given, &args, |session| verbs::run(session, &noun))
+            session.around(&path, given, &args, |session| verbs::run(session, &noun))
         }
     }
 }

@@ -1,9 +1,10 @@
-//! Short names on the command line: the default cluster, and jobs without their full key.
+//! Job names on the command line. Every argument that names a job is built on [`JobName`].
 
 use super::convert;
 use super::exit::{CommandError, Exit};
-use super::key::{ClusterJob, InstanceSpec, KeyError, parse_instances};
-use super::session::Session;
+use super::jobfile::JobFile;
+use super::key::{ClusterJob, InstanceSpec, KeyError, parse_instances, shape};
+use super::session::{JobSource, Session};
 use aurora_base::argv;
 use aurora_model::{JobKey, is_identifier};
 use aurora_thrift::api::{GetJobStatuses, GetJobStatusesResult, JobState, JobStatus, Problem};
@@ -37,17 +38,32 @@ impl JobName {
         session: &mut Session<'_, '_>,
     ) -> Result<ClusterJob, CommandError> {
         // A killed job counts only if no other job has its name.
-        self.resolve_preferring(session, |status| status.state != Some(JobState::Killed))
+        self.resolve_preferring(session, None, |status| {
+            status.state != Some(JobState::Killed)
+        })
     }
 
-    /// Like [`JobName::resolve`]. The jobs that are not `is_live` count only if no other one matches.
+    /// Like [`JobName::resolve`], optionally in one environment. The jobs that are not `is_live` count only if no other
+    /// one matches.
     pub(crate) fn resolve_preferring(
         &self,
         session: &mut Session<'_, '_>,
+        environment: Option<&str>,
         is_live: fn(&JobStatus) -> bool,
     ) -> Result<ClusterJob, CommandError> {
         self.resolve_among(session, |session, cluster| {
-            let mut jobs = statuses(session, cluster, GetJobStatuses::default())?;
+            let query = GetJobStatuses {
+                environment: environment.map(str::to_owned),
+                ..GetJobStatuses::default()
+            };
+            let mut jobs = statuses(session, cluster, query)?;
+            if let Some(environment) = environment
+                && !jobs.iter().any(|(key, _)| self.matches(key))
+            {
+                return Err(CommandError::parameter(format!(
+                    "No job '{self}' in environment {environment}"
+                )));
+            }
             if jobs
                 .iter()
                 .any(|(key, it)| self.matches(key) && is_live(it))
@@ -79,6 +95,25 @@ impl JobName {
         let found = candidates(session, &cluster)?;
         let found: Vec<ClusterJob> = found.into_iter().map(in_cluster).collect();
         self.select(&found, &format!("cluster {cluster}")).cloned()
+    }
+
+    /// Like [`JobName::resolve`], among the jobs of a file, which need not exist in a cluster yet.
+    pub(crate) fn resolve_in(
+        &self,
+        session: &mut Session<'_, '_>,
+        source: &JobSource<'_>,
+    ) -> Result<ClusterJob, CommandError> {
+        if let Self::Full(key) = self {
+            return Ok(key.clone());
+        }
+        let request = session.load_request(source, None);
+        let keys = valid_keys(&session.read_file(&request)?);
+        // The file may leave the role or the environment to the command line.
+        if matches!(self, Self::Key(_)) && !keys.iter().any(|key| self.matches(key)) {
+            return self.resolve(session);
+        }
+        self.select(&keys, &source.file.display().to_string())
+            .cloned()
     }
 
     /// Returns the only candidate with this name. `place` describes the source of the candidates in error messages.
@@ -210,35 +245,90 @@ impl FromStr for JobSelector {
     }
 }
 
-/// Instances of a job as entered by the user: a [`JobName`], optionally followed by `/INSTANCES`.
+/// Splits `JOB[/SUFFIX]`. Four parts are `ROLE/ENV/NAME/SUFFIX` if the last one is a valid suffix.
+fn split_suffix<T>(
+    text: &str,
+    parse: impl Fn(&str) -> Result<T, KeyError>,
+) -> Result<(JobName, Option<T>), KeyError> {
+    let (job, suffix) = text.rsplit_once('/').unwrap_or_default();
+    match (text.split('/').count(), job.parse(), parse(suffix)) {
+        (2 | 4, Ok(job), Ok(suffix)) => Ok((job, Some(suffix))),
+        (5, job, suffix) => Ok((job?, Some(suffix?))),
+        (2, Ok(_), Err(error)) if suffix.starts_with(|it: char| it.is_ascii_digit()) => Err(error),
+        _ => Ok((text.parse()?, None)),
+    }
+}
+
+/// `JOB[/INSTANCE]`
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct InstanceName {
+    pub job: JobName,
+    pub instance: Option<u32>,
+}
+
+impl InstanceName {
+    /// Parses `JOB[/INSTANCE]:PATH`, unless it starts like a local path.
+    pub(crate) fn with_path(text: &str) -> Option<(Self, String)> {
+        let (name, path) = text
+            .split_once(':')
+            .filter(|_| !text.starts_with(['.', '/']))?;
+        Some((name.parse().ok()?, path.to_owned()))
+    }
+
+    /// Returns whether this is `CLUSTER/ROLE/ENV/NAME/INSTANCE`.
+    pub(crate) fn is_full(&self) -> bool {
+        matches!(self.job, JobName::Full(_)) && self.instance.is_some()
+    }
+}
+
+impl FromStr for InstanceName {
+    type Err = KeyError;
+
+    fn from_str(text: &str) -> Result<Self, KeyError> {
+        let number = |it: &str| it.parse().map_err(|_| shape(it, "an instance number"));
+        let (job, instance) = split_suffix(text, number)?;
+        Ok(Self { job, instance })
+    }
+}
+
+/// `JOB[/INSTANCES]`
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct InstancesName {
-    /// The input parsed as `CLUSTER/ROLE/ENV/NAME[/INSTANCES]`.
-    full: Option<InstanceSpec>,
-    /// The input parsed with a short job name. `a/b/c/0` parses both ways.
-    short: Option<(JobName, Option<BTreeSet<u32>>)>,
+    job: JobName,
+    instances: Option<BTreeSet<u32>>,
+    /// The whole input as a full key. `a/b/c/0` is one if `a` is a configured cluster.
+    full: Option<ClusterJob>,
 }
 
 impl InstancesName {
-    /// Resolves the instances. Input that starts with a configured cluster is treated as a full key.
-    ///
-    /// # Errors
-    ///
     /// See [`JobName::resolve`].
     pub(crate) fn resolve(
         &self,
         session: &mut Session<'_, '_>,
     ) -> Result<InstanceSpec, CommandError> {
-        let is_known = |full: &InstanceSpec| session.cluster(&full.key.cluster).is_ok();
-        match (&self.full, &self.short) {
-            (Some(full), short) if short.is_none() || is_known(full) => Ok(full.clone()),
-            (_, short) => {
-                let (job, instances) = short
-                    .clone()
-                    .expect("parsing yields at least one interpretation");
-                let key = job.resolve(session)?;
-                Ok(InstanceSpec { key, instances })
+        let (job, instances) = self.parts(session);
+        let key = job.resolve(session)?;
+        Ok(InstanceSpec { key, instances })
+    }
+
+    /// See [`JobName::resolve_in`].
+    pub(crate) fn resolve_in(
+        &self,
+        session: &mut Session<'_, '_>,
+        source: &JobSource<'_>,
+    ) -> Result<InstanceSpec, CommandError> {
+        let (job, instances) = self.parts(session);
+        let key = job.resolve_in(session, source)?;
+        Ok(InstanceSpec { key, instances })
+    }
+
+    /// Returns the job and its instances.
+    pub(crate) fn parts(&self, session: &Session<'_, '_>) -> (JobName, Option<BTreeSet<u32>>) {
+        match &self.full {
+            Some(key) if session.cluster(&key.cluster).is_ok() => {
+                (JobName::Full(key.clone()), None)
             }
+            _ => (self.job.clone(), self.instances.clone()),
         }
     }
 }
@@ -247,21 +337,83 @@ impl FromStr for InstancesName {
     type Err = KeyError;
 
     fn from_str(text: &str) -> Result<Self, KeyError> {
-        let with_instances = || {
-            let (job, list) = text.rsplit_once('/')?;
-            Some((job.parse().ok()?, Some(parse_instances(list).ok()?)))
+        // COMPAT: An empty list after a full key selects all instances.
+        let (job, instances) = match text.strip_suffix('/').map(str::parse) {
+            Some(Ok(key)) => (JobName::Full(key), None),
+            _ => split_suffix(text, parse_instances)?,
         };
-        let short = match text.split('/').count() {
-            1 | 3 => Some((text.parse()?, None)),
-            2 | 4 => with_instances(),
-            _ => None,
-        };
-        let full = match text.parse() {
-            Err(error) if short.is_none() => return Err(error),
-            full => full.ok(),
-        };
-        Ok(Self { full, short })
+        let full = text.parse().ok();
+        Ok(Self {
+            job,
+            instances,
+            full,
+        })
     }
+}
+
+/// A key prefix `K` that starts with a cluster, or else a short job name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct PrefixOrJob<K> {
+    prefix: K,
+    text: String,
+}
+
+impl<K: Clone + FromStr<Err = KeyError>> PrefixOrJob<K> {
+    /// Returns the prefix, or the full key of the job. Fails with status 3 if there is no such cluster or job.
+    pub(crate) fn resolve(&self, session: &mut Session<'_, '_>) -> Result<K, CommandError> {
+        match job_of_prefix(session, &self.text)? {
+            Some(key) => Ok(key.to_string().parse()?),
+            None => Ok(self.prefix.clone()),
+        }
+    }
+}
+
+impl<K: FromStr> FromStr for PrefixOrJob<K> {
+    type Err = K::Err;
+
+    fn from_str(text: &str) -> Result<Self, K::Err> {
+        Ok(Self {
+            prefix: text.parse()?,
+            text: text.to_owned(),
+        })
+    }
+}
+
+/// Resolves the text of a [`PrefixOrJob`] if it is a short job name.
+pub(crate) fn job_of_prefix(
+    session: &mut Session<'_, '_>,
+    text: &str,
+) -> Result<Option<ClusterJob>, CommandError> {
+    let first = text.split('/').next().unwrap_or_default();
+    let name = match text.parse() {
+        Ok(name @ (JobName::Name(_) | JobName::Key(_))) if first != "*" => name,
+        _ => return Ok(None),
+    };
+    let (Err(unknown), Ok(cluster)) = (session.cluster(first), default_cluster(session)) else {
+        return Ok(None);
+    };
+    // A mistyped cluster must not pass for the role of a job without tasks.
+    let jobs = statuses(session, &cluster, GetJobStatuses::default());
+    let keys = Vec::from_iter(jobs?.into_iter().map(|(key, _)| key));
+    match name.select(&keys, &format!("cluster {cluster}")) {
+        Ok(key) => Ok(Some(key.clone())),
+        Err(_) if keys.iter().any(|key| name.matches(key)) => name.resolve(session).map(Some),
+        Err(error) => {
+            let message = format!(
+                "{}
+As the start of a key: {}",
+                error.message, unknown.message
+            );
+            Err(CommandError::new(unknown.exit, message))
+        }
+    }
+}
+
+/// Returns the valid job keys of a file, in file order.
+pub(crate) fn valid_keys(file: &JobFile) -> Vec<ClusterJob> {
+    let keys = file.keys().into_iter();
+    keys.filter_map(|key| key.to_string().parse().ok())
+        .collect()
 }
 
 /// Whether `aurora status` lists a job. A killed one remains while it has a problem.
@@ -382,6 +534,37 @@ mod tests {
         assert!(typo.ends_with("did you mean 'worker'?"), "{typo}");
         let other = select("b/shop/prod/web").unwrap_err();
         assert!(other.contains("\n  a/shop/prod/worker"), "{other}");
+    }
+
+    #[test]
+    fn instances_follow_any_form_of_job_name() {
+        for name in ["web", "7", "r/e/web", "r/e/7", "c/r/e/web"] {
+            for (suffix, instance) in [("", None), ("/2", Some(2))] {
+                let job = name.parse().unwrap();
+                assert_eq!(
+                    format!("{name}{suffix}").parse(),
+                    Ok(InstanceName { job, instance })
+                );
+            }
+            let several: InstancesName = format!("{name}/0-1,5").parse().unwrap();
+            assert_eq!(several.instances, Some([0, 1, 5].into()));
+        }
+        assert_eq!("c/r/e/n/".parse::<InstancesName>().unwrap().instances, None);
+        let dated: InstanceName = "c/r/e/1-5".parse().unwrap();
+        assert_eq!(dated.job.to_string(), "c/r/e/1-5");
+        for text in [
+            "",
+            "e/web",
+            "db/",
+            "db/-1",
+            "c/r/e/n/",
+            "c/r/e/n/x",
+            "c/r/e/n/0-1",
+            "/0",
+            "c/r/e/n/1/2",
+        ] {
+            assert!(text.parse::<InstanceName>().is_err(), "{text}");
+        }
     }
 
     #[test]

@@ -15,8 +15,7 @@ const INTERRUPTED: u8 = 130;
 
 /// Reads all of stdin, or one hidden line if that is a terminal.
 pub(crate) fn read(ctx: &mut Context<'_>, name: &str) -> Result<SecretText, CommandError> {
-    // A core dump would contain the value.
-    setrlimit(Resource::RLIMIT_CORE, 0, 0).unwrap_or_default();
+    disable_core_dumps();
     let mut stdin = io::stdin().lock();
     if !stdin.is_terminal() {
         let mut bytes = Vec::new();
@@ -33,6 +32,11 @@ pub(crate) fn read(ctx: &mut Context<'_>, name: &str) -> Result<SecretText, Comm
     drop(raw);
     ctx.write_error(b"\n");
     parse(&line?).map_err(CommandError::parameter)
+}
+
+/// A core dump would contain the values.
+pub(crate) fn disable_core_dumps() {
+    setrlimit(Resource::RLIMIT_CORE, 0, 0).unwrap_or_default();
 }
 
 fn unreadable(error: io::Error) -> CommandError {
@@ -71,7 +75,8 @@ fn read_line(input: &mut impl BufRead) -> Result<Vec<u8>, CommandError> {
     }
 }
 
-/// Decodes UTF-8, or UTF-16 with a byte order mark, and strips the mark and one trailing line ending.
+/// Decodes UTF-8, or UTF-16 with a byte order mark, and strips the mark. Only a single line loses its
+/// line ending: OpenSSH rejects a key without the last one.
 fn parse(bytes: &[u8]) -> Result<SecretText, &'static str> {
     if bytes.len() > INPUT_BYTES_MAX {
         return Err(SecretText::TOO_LARGE);
@@ -85,7 +90,8 @@ fn parse(bytes: &[u8]) -> Result<SecretText, &'static str> {
     let stripped = text
         .strip_suffix("\r\n")
         .or_else(|| text.strip_suffix('\n'));
-    let value = SecretText(stripped.unwrap_or(&text).to_owned());
+    let line = stripped.filter(|it| !it.contains('\n'));
+    let value = SecretText(line.unwrap_or(&text).to_owned());
     value.check().map(|()| value)
 }
 
@@ -102,12 +108,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn trailing_newline_and_bom_are_stripped() {
+    fn only_a_single_line_loses_its_line_ending() {
         for (input, value) in [
             (&b"pw"[..], "pw"),
             (b"pw\n", "pw"),
             (b"\xef\xbb\xbfpw\r\n", "pw"),
-            (b" a\r\nb \n\n", " a\r\nb \n"),
+            (b" a\r\nb \n\n", " a\r\nb \n\n"),
+            (b"a\r\nb\r\n", "a\r\nb\r\n"),
             (b"pw\r", "pw\r"),
             (b"\xff\xfep\0\xe4\0\r\0\n\0", "pä"),
             (b"\xfe\xff\0p\0\xe4", "pä"),

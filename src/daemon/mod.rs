@@ -107,6 +107,11 @@ impl Program {
         if let Some(program) = Self::from_name(name) {
             return (program, args);
         }
+        if matches!(&args[..], [help, word, ..] if help == "help" && Self::from_argument(word).is_some())
+        {
+            args.remove(0);
+            args.push("--help".to_owned());
+        }
         match args.first().and_then(|word| Self::from_argument(word)) {
             Some(program) => {
                 args.remove(0);

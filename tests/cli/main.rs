@@ -681,7 +681,7 @@ fn errors_print_one_line_and_set_exit_status() {
         (
             "job list a/b/c/d/e",
             2,
-            "aurora job list: cannot read positional argument 'key'",
+            "aurora job list: 'a/b/c/d/e' is not of the form",
         ),
         (
             "job create west/www/prod/hello /no/such/file.aurora",
@@ -701,7 +701,7 @@ fn errors_print_one_line_and_set_exit_status() {
         (
             "job kill west/www/prod/hello/x",
             2,
-            "aurora job kill: cannot read positional argument",
+            "aurora job kill: invalid argument 'west/www/prod/hello/x': 'x' is not a list",
         ),
         (
             "task ssh west/www/prod/hello/0",
@@ -723,7 +723,7 @@ fn errors_print_one_line_and_set_exit_status() {
         );
         assert!(done.err.starts_with(start), "{line}: {}", done.err);
     }
-    let missing = "aurora job create: Required positional arguments not provided: config_file (see \
+    let missing = "aurora job create: missing argument: the job file (see \
                    aurora job create --help)\n";
     fixture
         .run("job create west/www/prod/hello")

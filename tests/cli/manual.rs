@@ -88,11 +88,14 @@ impl HelpCache {
                 return BTreeSet::new();
             }
         }
-        let Some((_, list)) = self.of(path).split_once("\nCommands:\n") else {
-            return BTreeSet::new();
-        };
-        let list = list.split("\n\n").next().unwrap();
-        let names = list.lines().filter_map(|line| line.strip_prefix("  "));
+        let sections = self
+            .of(path)
+            .split("\n\n")
+            .filter_map(|it| it.split_once(":\n"));
+        let lists = sections.filter(|(heading, _)| heading.to_lowercase().ends_with("commands"));
+        let names = lists
+            .flat_map(|it| it.1.lines())
+            .filter_map(|line| line.strip_prefix("  "));
         let names = names.filter(|line| !line.starts_with(' '));
         names
             .filter_map(|line| line.split(' ').next())
@@ -130,6 +133,7 @@ impl HelpCache {
         let program = words.next()?;
         let (_, name) = PROGRAMS.iter().find(|(name, _)| *name == program)?;
         let mut path: Vec<String> = name.split_whitespace().map(str::to_owned).collect();
+        words.next_if_eq(&"help");
         // Arguments after `--` belong to another program.
         for word in words.take_while(|word| *word != "--") {
             if word.starts_with('-') {

@@ -74,6 +74,7 @@ update start @huge jobs.aurora --bind version=2
 update pause @huge
 secret set @key
 secret set @unused
+secret import games/devel imported.env
 deploy --yes stateful.aurora
 backup save backup
 """
@@ -86,6 +87,7 @@ data list
 deploy --dry-run jobs.aurora web --bind version=3
 doctor
 host list
+init
 job diff @web jobs.aurora --bind version=3
 job diff @web jobs.aurora --bind version=3 --from @failing
 job history @web
@@ -134,6 +136,8 @@ host activate {HOST}
 """
 # Client commands that print no JSON of their own, or need more than one host.
 NOT_RUN = "backup restore, host join, host remove, job open, task exec, task run, task scp, task ssh, ui"
+# These are short for verbs of `job` and `task`.
+NOT_RUN += ", exec, logs, remove, restart, revert, scale, start, stop"
 PROGRAMS = ["admin", "agent", "log", "observer", "quickstart", "scheduler", "thermos"]
 
 QUERY = {"query": {"role": ROLE}}
@@ -246,7 +250,7 @@ class Collector:
                 self.add(f"option {command} {option}")
         for alias in re.findall(r"\((?:alias:|also) (--[\w-]+)\)", result.stdout):
             self.add(f"option {command} {alias}")
-        listed = result.stdout.partition("\nCommands:\n")[2].partition("\n\n")[0]
+        listed = "".join(re.findall(r"^(?:C|[\w ]+ c)ommands:\n((?:.+\n)+)", result.stdout, re.MULTILINE))
         # The help of 0.1.0 does not list the other programs.
         for name in {*re.findall(r"^  (\w[\w-]*)", listed, re.MULTILINE), *([] if path else PROGRAMS)}:
             self.read_help([*path, name], result.stdout)
@@ -346,6 +350,7 @@ class Collector:
         clusters = [{"name": "local", "scheduler_uri": f"http://{HOST}:{self.http_port}"}]
         (self.directory / "clusters.json").write_text(json.dumps(clusters))
         (self.directory / "jobs.aurora").write_text(JOBS)
+        (self.directory / "imported.env").write_text("A=x\n")
         (self.directory / "stateful.aurora").write_text(STATEFUL_JOBS)
         self.run("log", "initialize", "--path=db").check_returncode()
         periods = ["async_slot_stat_update_interval", "async_task_stat_update_interval", "sla_stat_refresh_interval"]

@@ -510,7 +510,7 @@ fn variables_reach_containers_but_not_their_configuration() {
             "cat seen; echo \"$PW\" $N",
         ];
         wait("the variables", || {
-            text(&world.client(&exec)) == format!("15 n0\n{MARK}\nline 2 n0\n")
+            text(&world.client(&exec)) == format!("16 n0\n{MARK}\nline 2\n n0\n")
         });
     }
     let inspected = engine.docker(&["inspect", &engine.containers()[0]]);

@@ -9,6 +9,7 @@
 mod application;
 mod backup;
 mod chaos;
+mod command_line;
 mod config_files;
 mod confinement;
 mod containers;

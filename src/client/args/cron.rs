@@ -1,6 +1,7 @@
 //! `aurora cron`.
 
-use crate::key::{Binding, ClusterJob};
+use crate::key::Binding;
+use crate::names::JobName;
 use argh::{ArgsInfo, FromArgs};
 use std::path::PathBuf;
 
@@ -36,9 +37,9 @@ pub(crate) enum CronVerb {
     example = "aurora cron schedule local/shop/prod/report shop.aurora"
 )]
 pub(crate) struct CronSchedule {
-    /// the job, as CLUSTER/ROLE/ENV/NAME
+    /// the job, as [[CLUSTER/]ROLE/ENV/]NAME
     #[argh(positional, arg_name = "jobspec")]
-    pub key: ClusterJob,
+    pub key: JobName,
     /// the job file
     #[argh(positional, arg_name = "config_file")]
     pub config_file: PathBuf,
@@ -58,9 +59,9 @@ pub(crate) struct CronSchedule {
     example = "aurora cron deschedule local/shop/prod/report"
 )]
 pub(crate) struct CronDeschedule {
-    /// the job, as CLUSTER/ROLE/ENV/NAME
+    /// the job, as [[CLUSTER/]ROLE/ENV/]NAME
     #[argh(positional, arg_name = "jobspec")]
-    pub key: ClusterJob,
+    pub key: JobName,
 }
 
 /// Run a cron job now, outside its schedule.
@@ -71,9 +72,9 @@ pub(crate) struct CronDeschedule {
     example = "aurora cron start local/shop/prod/report"
 )]
 pub(crate) struct CronStart {
-    /// the job, as CLUSTER/ROLE/ENV/NAME
+    /// the job, as [[CLUSTER/]ROLE/ENV/]NAME
     #[argh(positional, arg_name = "jobspec")]
-    pub key: ClusterJob,
+    pub key: JobName,
     /// same as --config
     #[argh(positional, arg_name = "config_file")]
     pub config_file: Option<PathBuf>,
@@ -99,9 +100,9 @@ pub(crate) struct CronStart {
     example = "aurora cron show local/shop/prod/report"
 )]
 pub(crate) struct CronShow {
-    /// the job, as CLUSTER/ROLE/ENV/NAME
+    /// the job, as [[CLUSTER/]ROLE/ENV/]NAME
     #[argh(positional, arg_name = "jobspec")]
-    pub key: ClusterJob,
+    pub key: JobName,
 }
 
 /// Show the runs of a cron job and their outcomes.
@@ -112,9 +113,9 @@ pub(crate) struct CronShow {
     example = "aurora cron history -n 5 local/shop/prod/report"
 )]
 pub(crate) struct CronHistory {
-    /// the job, as CLUSTER/ROLE/ENV/NAME
+    /// the job, as [[CLUSTER/]ROLE/ENV/]NAME
     #[argh(positional, arg_name = "jobspec")]
-    pub key: ClusterJob,
+    pub key: JobName,
     /// maximum number of entries, newest first (default: 20)
     #[argh(option, short = 'n', default = "20", arg_name = "number")]
     pub limit: usize,

@@ -1,9 +1,7 @@
 //! `aurora data`.
 
-use crate::key::KeyError;
-use crate::names::JobName;
+use crate::names::InstanceName;
 use argh::{ArgsInfo, FromArgs};
-use std::str::FromStr;
 
 /// List, move and remove persistent data directories.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
@@ -45,7 +43,7 @@ pub(crate) struct DataList {
 pub(crate) struct DataMove {
     /// the job, as NAME or [CLUSTER/]ROLE/ENV/NAME, with an optional /INSTANCE
     #[argh(positional, arg_name = "job")]
-    pub target: DataTarget,
+    pub target: InstanceName,
     /// the new host
     #[argh(positional, arg_name = "host")]
     pub host: String,
@@ -60,7 +58,7 @@ pub(crate) struct DataMove {
 pub(crate) struct DataRemove {
     /// the job, as NAME or [CLUSTER/]ROLE/ENV/NAME, with an optional /INSTANCE
     #[argh(positional, arg_name = "job")]
-    pub target: DataTarget,
+    pub target: InstanceName,
     /// delete only the directory with this name
     #[argh(positional, arg_name = "name")]
     pub name: Option<String>,
@@ -70,52 +68,4 @@ pub(crate) struct DataRemove {
     /// unpin the instance without deleting files, for a permanently lost host
     #[argh(switch)]
     pub forget: bool,
-}
-
-/// A job with an optional instance.
-#[derive(Debug, PartialEq)]
-pub(crate) struct DataTarget {
-    pub job: JobName,
-    pub instance: Option<i32>,
-}
-
-impl FromStr for DataTarget {
-    type Err = KeyError;
-
-    /// Four parts that end in a number are `ROLE/ENV/NAME/INSTANCE`. A job with a numeric name needs
-    /// `CLUSTER/ROLE/ENV/NAME/INSTANCE` or `ROLE/ENV/NAME`.
-    fn from_str(text: &str) -> Result<Self, KeyError> {
-        let split = text.rsplit_once('/').and_then(|(job, last)| {
-            let instance = last.parse().ok().filter(|it: &i32| *it >= 0)?;
-            Some((job.parse().ok()?, Some(instance)))
-        });
-        let (job, instance) = match split {
-            Some(split) => split,
-            None => (text.parse()?, None),
-        };
-        Ok(Self { job, instance })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn targets_split_off_the_instance() {
-        for (text, job, instance) in [
-            ("db", "db", None),
-            ("db/2", "db", Some(2)),
-            ("shop/prod/7", "shop/prod/7", None),
-            ("shop/prod/db/0", "shop/prod/db", Some(0)),
-            ("local/shop/prod/db", "local/shop/prod/db", None),
-            ("local/shop/prod/db/1", "local/shop/prod/db", Some(1)),
-        ] {
-            let job = job.parse().unwrap();
-            assert_eq!(text.parse(), Ok(DataTarget { job, instance }));
-        }
-        for text in ["db/-1", "db/x", "db/", "a/b/c/d/e"] {
-            assert!(text.parse::<DataTarget>().is_err(), "{text}");
-        }
-    }
 }

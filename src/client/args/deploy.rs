@@ -11,11 +11,12 @@ use std::path::PathBuf;
 #[argh(
     subcommand,
     name = "deploy",
-    example = "aurora deploy shop.aurora",
+    example = "aurora deploy",
+    example = "aurora deploy web",
     example = "aurora deploy --dry-run shop.aurora web"
 )]
 pub(crate) struct Deploy {
-    /// the job file
+    /// the job file (default: the only .aurora file in this directory)
     #[argh(positional, arg_name = "config_file")]
     pub config_file: PathBuf,
     /// deploy only these jobs, each as NAME, ROLE/ENV, ROLE/ENV/NAME or CLUSTER/ROLE/ENV/NAME

@@ -1,7 +1,8 @@
 //! `aurora job`.
 
 use super::versions::{JobRemove, JobRevert, JobScale, JobStart, JobStop, JobVersions};
-use crate::key::{Binding, ClusterJob, InstanceSpec, PageKey, PartialKey, TaskInstance};
+use crate::key::{Binding, PageKey, PartialKey};
+use crate::names::{InstanceName, InstancesName, JobName, PrefixOrJob};
 use argh::{ArgsInfo, FromArgs};
 use std::path::PathBuf;
 use std::str::FromStr;
@@ -77,9 +78,9 @@ impl FromStr for WaitUntil {
     example = "aurora job create --wait-until=RUNNING local/shop/prod/web shop.aurora"
 )]
 pub(crate) struct Create {
-    /// the job, as CLUSTER/ROLE/ENV/NAME
+    /// the job, as [[CLUSTER/]ROLE/ENV/]NAME
     #[argh(positional, arg_name = "jobspec")]
-    pub key: ClusterJob,
+    pub key: JobName,
     /// the job file
     #[argh(positional, arg_name = "config_file")]
     pub config_file: PathBuf,
@@ -105,18 +106,18 @@ pub(crate) struct Create {
     example = "aurora job status local/shop/prod/web"
 )]
 pub(crate) struct Status {
-    /// the jobs, as CLUSTER[/ROLE[/ENV[/NAME]]]; * is a wildcard
+    /// the jobs, as CLUSTER[/ROLE[/ENV[/NAME]]] or [ROLE/ENV/]NAME; * is a wildcard
     #[argh(positional, arg_name = "jobspec")]
-    pub key: PartialKey,
+    pub key: PrefixOrJob<PartialKey>,
 }
 
 /// List jobs.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand, name = "list", example = "aurora job list local/shop")]
 pub(crate) struct List {
-    /// the jobs, as CLUSTER[/ROLE[/ENV[/NAME]]]; * is a wildcard
+    /// the jobs, as CLUSTER[/ROLE[/ENV[/NAME]]] or [ROLE/ENV/]NAME; * is a wildcard
     #[argh(positional, arg_name = "jobspec")]
-    pub key: PartialKey,
+    pub key: PrefixOrJob<PartialKey>,
 }
 
 /// Validate a job in a job file and print its configuration.
@@ -127,9 +128,9 @@ pub(crate) struct List {
     example = "aurora job inspect --bind version=1.2 local/shop/prod/web shop.aurora"
 )]
 pub(crate) struct Inspect {
-    /// the job, as CLUSTER/ROLE/ENV/NAME
+    /// the job, as [[CLUSTER/]ROLE/ENV/]NAME
     #[argh(positional, arg_name = "jobspec")]
-    pub key: ClusterJob,
+    pub key: JobName,
     /// the job file
     #[argh(positional, arg_name = "config_file")]
     pub config_file: PathBuf,
@@ -152,9 +153,9 @@ pub(crate) struct Inspect {
     example = "aurora job kill local/shop/prod/web/0-3,5"
 )]
 pub(crate) struct Kill {
-    /// the instances, as CLUSTER/ROLE/ENV/NAME/INSTANCES
+    /// the instances, as [[CLUSTER/]ROLE/ENV/]NAME/INSTANCES
     #[argh(positional, arg_name = "instance_spec")]
-    pub spec: InstanceSpec,
+    pub spec: InstancesName,
     /// same as --config
     #[argh(positional, arg_name = "config_file")]
     pub config_file: Option<PathBuf>,
@@ -195,9 +196,9 @@ pub(crate) struct Kill {
     example = "aurora job killall local/shop/prod/web"
 )]
 pub(crate) struct KillAll {
-    /// the job, as CLUSTER/ROLE/ENV/NAME
+    /// the job, as [[CLUSTER/]ROLE/ENV/]NAME
     #[argh(positional, arg_name = "jobspec")]
-    pub key: ClusterJob,
+    pub key: JobName,
     /// same as --config
     #[argh(positional, arg_name = "config_file")]
     pub config_file: Option<PathBuf>,
@@ -232,12 +233,12 @@ pub(crate) struct KillAll {
 #[argh(
     subcommand,
     name = "restart",
-    example = "aurora job restart --batch-size=2 local/shop/prod/web"
+    example = "aurora job restart --batch-size=2 web"
 )]
 pub(crate) struct Restart {
-    /// the job or some of its instances, as CLUSTER/ROLE/ENV/NAME[/INSTANCES]
+    /// the job or some of its instances, as [[CLUSTER/]ROLE/ENV/]NAME[/INSTANCES]
     #[argh(positional, arg_name = "instance_spec")]
-    pub spec: InstanceSpec,
+    pub spec: InstancesName,
     /// same as --config
     #[argh(positional, arg_name = "config_file")]
     pub config_file: Option<PathBuf>,
@@ -284,9 +285,9 @@ pub(crate) struct Restart {
     example = "aurora job add local/shop/prod/web/0 2"
 )]
 pub(crate) struct Add {
-    /// the instance to use as a template, as CLUSTER/ROLE/ENV/NAME/INSTANCE
+    /// the instance to use as a template, as [[CLUSTER/]ROLE/ENV/]NAME/INSTANCE
     #[argh(positional, arg_name = "task_instance")]
-    pub pattern: TaskInstance,
+    pub pattern: InstanceName,
     /// the number of instances to add
     #[argh(positional, arg_name = "instance_count")]
     pub count: i32,
@@ -318,9 +319,9 @@ pub(crate) struct Add {
     example = "aurora job diff local/shop/prod/web shop.aurora"
 )]
 pub(crate) struct Diff {
-    /// the job or some of its instances, as CLUSTER/ROLE/ENV/NAME[/INSTANCES]
+    /// the job or some of its instances, as [[CLUSTER/]ROLE/ENV/]NAME[/INSTANCES]
     #[argh(positional, arg_name = "instance_spec")]
-    pub spec: InstanceSpec,
+    pub spec: InstancesName,
     /// the job file
     #[argh(positional, arg_name = "config_file")]
     pub config_file: PathBuf,
@@ -330,9 +331,9 @@ pub(crate) struct Diff {
     /// read the job file as JSON
     #[argh(switch)]
     pub read_json: bool,
-    /// another running job to compare with, as CLUSTER/ROLE/ENV/NAME
+    /// another running job to compare with, as [[CLUSTER/]ROLE/ENV/]NAME
     #[argh(option, arg_name = "jobspec")]
-    pub from: Option<ClusterJob>,
+    pub from: Option<JobName>,
 }
 
 /// Show what an update would change, without starting it.
@@ -344,7 +345,7 @@ pub(crate) struct Diff {
     example = "aurora job plan local/shop/prod/web/0-1 shop.aurora"
 )]
 pub(crate) struct JobPlan {
-    /// a job file to plan all its jobs, or one job as CLUSTER/ROLE/ENV/NAME[/INSTANCES]
+    /// a job file to plan all its jobs, or one job as [[CLUSTER/]ROLE/ENV/]NAME[/INSTANCES]
     #[argh(positional, arg_name = "file_or_job")]
     pub file_or_job: String,
     /// the job file, if the first argument is a job
@@ -366,9 +367,9 @@ pub(crate) struct JobPlan {
     example = "aurora job history -n 5 local/shop/prod/web"
 )]
 pub(crate) struct JobHistory {
-    /// the job or some of its instances, as CLUSTER/ROLE/ENV/NAME[/INSTANCES]
+    /// the job or some of its instances, as [[CLUSTER/]ROLE/ENV/]NAME[/INSTANCES]
     #[argh(positional, arg_name = "instance_spec")]
-    pub spec: InstanceSpec,
+    pub spec: InstancesName,
     /// maximum number of entries, newest first (default: 20)
     #[argh(option, short = 'n', default = "20", arg_name = "number")]
     pub limit: usize,
@@ -382,7 +383,7 @@ pub(crate) struct JobHistory {
     example = "aurora job open local/shop/prod/web"
 )]
 pub(crate) struct Open {
-    /// the page, as CLUSTER[/ROLE[/ENV[/NAME]]]
+    /// the page, as CLUSTER[/ROLE[/ENV[/NAME]]] or [ROLE/ENV/]NAME
     #[argh(positional, arg_name = "key")]
-    pub page: PageKey,
+    pub page: PrefixOrJob<PageKey>,
 }

@@ -3,8 +3,10 @@
 mod backup;
 mod cron;
 mod data;
+pub(crate) mod default_file;
 mod deploy;
 mod doctor;
+mod help;
 mod host;
 mod job;
 mod noun;
@@ -19,7 +21,7 @@ mod versions;
 
 pub(crate) use backup::{BackupRestore, BackupSave, BackupVerb};
 pub(crate) use cron::{CronDeschedule, CronHistory, CronSchedule, CronShow, CronStart, CronVerb};
-pub(crate) use data::{DataList, DataMove, DataRemove, DataTarget, DataVerb};
+pub(crate) use data::{DataList, DataMove, DataRemove, DataVerb};
 pub(crate) use deploy::Deploy;
 pub(crate) use doctor::Doctor;
 pub(crate) use host::{
@@ -30,9 +32,9 @@ pub(crate) use job::{
     Status, WaitUntil,
 };
 pub(crate) use noun::{ConfigList, ConfigVerb, Noun, QuotaGet, QuotaVerb};
-pub(crate) use secret::{SecretList, SecretRemove, SecretSet, SecretVerb};
+pub(crate) use secret::{SecretImport, SecretList, SecretRemove, SecretSet, SecretVerb};
 pub(crate) use sla::{JobUptime, SlaVerb, TaskUpCount};
-pub(crate) use spelling::{Invocation, read};
+pub(crate) use spelling::{Invocation, long_form, read};
 pub(crate) use ssh::{TaskRun, TaskScp, TaskSsh};
 pub(crate) use task::{CopyLocation, Lines, Since, TaskCp, TaskExec, TaskLogs, TaskVerb};
 pub(crate) use ui::Ui;

@@ -22,10 +22,10 @@ use std::path::PathBuf;
 #[argh(
     name = "aurora",
     example = "aurora quickstart",
-    example = "aurora deploy shop.aurora",
+    example = "aurora deploy",
     example = "aurora status",
-    example = "aurora task logs --follow web",
-    note = "Run 'aurora COMMAND --help' for the options and examples of a command.",
+    example = "aurora logs --follow web",
+    note = "Run 'aurora help COMMAND' for the options and examples of a command.",
     note = "All client commands accept -v (--verbose), --json and --skip-hooks."
 )]
 pub(crate) struct Aurora {
@@ -37,10 +37,11 @@ pub(crate) struct Aurora {
     pub noun: Option<Noun>,
 }
 
-/// A noun with its verbs, or a command without a verb. The help lists them in this order, common ones first.
+/// A noun with its verbs, or a command without a verb. Each needs a place in `help::GROUPS`.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand)]
 pub(crate) enum Noun {
+    Init(Init),
     Deploy(Deploy),
     Status(Overview),
     Job(Job),
@@ -57,6 +58,16 @@ pub(crate) enum Noun {
     Quota(Quota),
     Sla(Sla),
 }
+
+/// Write a starter job file from a Procfile, requirements.txt or package.json.
+#[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
+#[argh(
+    subcommand,
+    name = "init",
+    example = "aurora init",
+    note = "Also adds .env, .venv and node_modules to .auroraignore."
+)]
+pub(crate) struct Init {}
 
 /// Inspect job files.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]

@@ -2,13 +2,9 @@
 
 use argh::{ArgsInfo, FromArgs};
 
-/// Set, list and remove secrets.
+/// Set, import, list and remove secrets.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
-#[argh(
-    subcommand,
-    name = "secret",
-    example = "aurora secret set shop/prod/db"
-)]
+#[argh(subcommand, name = "secret", example = "aurora secret set db")]
 pub(crate) struct Secret {
     /// the subcommand
     #[argh(subcommand)]
@@ -20,6 +16,7 @@ pub(crate) struct Secret {
 #[argh(subcommand)]
 pub(crate) enum SecretVerb {
     Set(SecretSet),
+    Import(SecretImport),
     List(SecretList),
     Remove(SecretRemove),
 }
@@ -29,15 +26,36 @@ pub(crate) enum SecretVerb {
 #[argh(
     subcommand,
     name = "set",
+    example = "aurora secret set db",
     example = "aurora secret set shop/prod/db < password.txt"
 )]
 pub(crate) struct SecretSet {
-    /// the secret, as CLUSTER/ROLE/ENV/NAME or ROLE/ENV/NAME
+    /// the secret, as [[CLUSTER/]ROLE/ENV/]NAME
     #[argh(positional, arg_name = "secret")]
     pub key: String,
+    /// the environment (default: prod)
+    #[argh(option, arg_name = "name")]
+    pub environment: Option<String>,
     // Accepted only to reject a value on the command line without repeating it.
     #[argh(positional, hidden_help)]
     pub value: Vec<String>,
+}
+
+/// Store each variable of a .env file as a secret with the same name.
+#[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
+#[argh(
+    subcommand,
+    name = "import",
+    example = "aurora secret import .env",
+    example = "aurora secret import shop/staging staging.env"
+)]
+pub(crate) struct SecretImport {
+    /// the scope, as [CLUSTER/]ROLE/ENV (default: your role), and the file (default: stdin)
+    #[argh(positional, arg_name = "scope file")]
+    pub words: Vec<String>,
+    /// the environment (default: prod)
+    #[argh(option, arg_name = "name")]
+    pub environment: Option<String>,
 }
 
 /// List secrets and the jobs that use them. Values are never shown.
@@ -47,6 +65,9 @@ pub(crate) struct SecretList {
     /// the scope, as CLUSTER[/ROLE[/ENV]] or ROLE[/ENV] (default: the whole cluster)
     #[argh(positional, arg_name = "scope")]
     pub scope: Option<String>,
+    /// list only this environment
+    #[argh(option, arg_name = "name")]
+    pub environment: Option<String>,
 }
 
 /// Remove a secret that no job uses.
@@ -57,7 +78,10 @@ pub(crate) struct SecretList {
     example = "aurora secret remove shop/prod/db"
 )]
 pub(crate) struct SecretRemove {
-    /// the secret, as CLUSTER/ROLE/ENV/NAME or ROLE/ENV/NAME
+    /// the secret, as [[CLUSTER/]ROLE/ENV/]NAME
     #[argh(positional, arg_name = "secret")]
     pub key: String,
+    /// the environment (default: prod)
+    #[argh(option, arg_name = "name")]
+    pub environment: Option<String>,
 }

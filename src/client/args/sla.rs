@@ -1,7 +1,7 @@
 //! The verbs of `aurora sla`.
 
 use crate::duration::{BadDuration, Span};
-use crate::key::ClusterJob;
+use crate::names::JobName;
 use argh::{ArgsInfo, FromArgs};
 use std::str::FromStr;
 use thiserror::Error;
@@ -35,9 +35,9 @@ pub(crate) enum SlaVerb {
     example = "aurora sla get-job-uptime --percentiles=99,50 local/shop/prod/web"
 )]
 pub(crate) struct JobUptime {
-    /// the job, as CLUSTER/ROLE/ENV/NAME
+    /// the job, as [[CLUSTER/]ROLE/ENV/]NAME
     #[argh(positional, arg_name = "jobspec")]
-    pub job: ClusterJob,
+    pub job: JobName,
     /// comma-separated percentiles (default: 99,95,90,85,75,60,50,30,10)
     #[argh(option, arg_name = "percentiles", default = "Percentiles::standard()")]
     pub percentiles: Percentiles,
@@ -51,9 +51,9 @@ pub(crate) struct JobUptime {
     example = "aurora sla get-task-up-count --durations=10m,1h local/shop/prod/web"
 )]
 pub(crate) struct TaskUpCount {
-    /// the job, as CLUSTER/ROLE/ENV/NAME
+    /// the job, as [[CLUSTER/]ROLE/ENV/]NAME
     #[argh(positional, arg_name = "jobspec")]
-    pub job: ClusterJob,
+    pub job: JobName,
     /// comma-separated durations (default: 1m,10m,1h,12h,7d)
     #[argh(option, arg_name = "durations", default = "Durations::standard()")]
     pub durations: Durations,

@@ -3,6 +3,7 @@
 
 use super::noun::{Aurora, Noun};
 use super::task::separate_command;
+use super::{default_file, help};
 use crate::exit::CommandError;
 use argh::{ArgsInfo, CommandInfoWithArgs, FlagInfo, FlagInfoKind, FromArgs, Optionality};
 use aurora_base::argv::{self, Arg, Arity, Flag, Table};
@@ -33,23 +34,49 @@ pub(crate) enum Invocation {
 /// Number of options that all commands share. They come before those of the command itself.
 const SHARED: usize = 5;
 
-/// The help for the shared options, which argh does not parse.
-const SHARED_HELP: &str = "
-  -v, --verbose     log debug messages
-  --json            print JSON (alias: --write-json)
-  --skip-hooks      comma-separated hooks to skip, or all";
+/// The verbs that also exist at the top level, with their nouns.
+const TOP_LEVEL_VERBS: [[&str; 2]; 8] = [
+    ["task", "logs"],
+    ["task", "exec"],
+    ["job", "restart"],
+    ["job", "stop"],
+    ["job", "start"],
+    ["job", "scale"],
+    ["job", "revert"],
+    ["job", "remove"],
+];
 
-/// The commands that the executable dispatches before the client parses its arguments. The first
-/// constant is listed before the client's commands, the second after them.
-const QUICKSTART_HELP: &str = "
-  quickstart        Start a local cluster with a sample job.";
-const PROGRAMS_HELP: &str = "
-  admin             Manage quotas, maintenance and recovery (aurora_admin).
-  scheduler         Run the scheduler daemon (aurora-scheduler).
-  agent             Run the agent daemon (aurora-agent).
-  log               Manage the replicated log (aurora-log).
-  observer          Serve the task web UI of this host (thermos_observer).
-  thermos           Inspect and run tasks on this host (thermos).";
+/// Returns the path of a command with the noun that a top-level verb omits.
+pub(super) fn long_path<'p>(path: &[&'p str]) -> Vec<&'p str> {
+    let found = TOP_LEVEL_VERBS.iter().find(|[_, verb]| path == [*verb]);
+    found.map_or_else(|| path.to_vec(), |it| it.to_vec())
+}
+
+/// Like [`long_path`], for a whole command line.
+pub(crate) fn long_form(args: &[String]) -> Vec<String> {
+    let mut long = args.to_vec();
+    if let Some(at) = args.iter().position(|it| !it.starts_with('-')) {
+        long.splice(
+            at..=at,
+            long_path(&[&args[at]]).into_iter().map(str::to_owned),
+        );
+    }
+    long
+}
+
+/// Returns the tree of commands, including the top-level verbs.
+pub(super) fn commands() -> CommandInfoWithArgs {
+    let mut root = Aurora::get_args_info();
+    for [noun, verb] in TOP_LEVEL_VERBS {
+        let nouns = root.commands.iter().filter(|it| it.name == noun);
+        let found = nouns
+            .flat_map(|it| &it.command.commands)
+            .find(|it| it.name == verb)
+            .cloned();
+        root.commands.extend(found);
+    }
+    root
+}
 
 fn shared_flags() -> Vec<Flag> {
     let flag = |name: &str, short, takes| Flag {
@@ -71,9 +98,9 @@ fn shared_flags() -> Vec<Flag> {
 ///
 /// Fails with exit status 2 if the command line is invalid.
 pub(crate) fn read(args: &[String], extra: &[Flag]) -> Result<Invocation, CommandError> {
-    let info = Aurora::get_args_info();
+    let info = commands();
     let mut rest = args;
-    let mut verbose = false;
+    let (mut verbose, mut wants_help) = (false, false);
     let mut path: Vec<&str> = Vec::new();
     let mut level = &info;
     while let Some((word, tail)) = rest.split_first() {
@@ -82,7 +109,8 @@ pub(crate) fn read(args: &[String], extra: &[Flag]) -> Result<Invocation, Comman
         }
         rest = tail;
         match word.as_str() {
-            "-h" | "-help" | "--help" | "help" => return help(&path),
+            "-h" | "-help" | "--help" => return Ok(help(&path)),
+            "help" => wants_help = true,
             "-v" | "--verbose" | "-verbose" => verbose = true,
             "--version" | "-version" if path.is_empty() => return Ok(Invocation::Print(version())),
             _ => {
@@ -91,16 +119,14 @@ pub(crate) fn read(args: &[String], extra: &[Flag]) -> Result<Invocation, Comman
             }
         }
     }
+    if wants_help || args.is_empty() {
+        return Ok(help(&path));
+    }
     if !level.commands.is_empty() {
-        return if args.is_empty() {
-            help(&path)
-        } else {
-            let usage = missing(level, &path);
-            Err(CommandError::usage(usage))
-        };
+        return Err(CommandError::usage(missing(level, &path)));
     }
     let table = table_of(level, extra);
-    let rest = if path == ["task", "exec"] {
+    let rest = if long_path(&path) == ["task", "exec"] {
         separate_command(rest)
     } else {
         rest.to_vec()
@@ -111,13 +137,14 @@ pub(crate) fn read(args: &[String], extra: &[Flag]) -> Result<Invocation, Comman
             "aurora {command}: {error} (see aurora {command} --help)"
         ))
     });
-    run(
-        &path,
-        level,
-        &table,
-        &deduplicate(level, &table, parsed?),
-        verbose,
-    )
+    let mut parsed = deduplicate(level, &table, parsed?);
+    if requests_help(&parsed) {
+        return Ok(help(&path));
+    }
+    if path == ["deploy"] {
+        default_file::insert(&mut parsed)?;
+    }
+    run(&path, level, &table, &parsed, verbose)
 }
 
 fn requests_help(args: &[Arg]) -> bool {
@@ -135,7 +162,7 @@ fn descend<'i>(
     path: &[&str],
     word: &str,
 ) -> Result<&'i CommandInfoWithArgs, CommandError> {
-    let kind = if path.is_empty() { "noun" } else { "verb" };
+    let kind = if path.is_empty() { "command" } else { "verb" };
     let found = level.commands.iter().find(|c| c.name == word);
     found.map(|c| &c.command).ok_or_else(|| {
         if word.starts_with('-') {
@@ -160,7 +187,7 @@ fn descend<'i>(
     })
 }
 
-fn program(path: &[&str]) -> String {
+pub(super) fn program(path: &[&str]) -> String {
     std::iter::once("aurora")
         .chain(path.iter().copied())
         .collect::<Vec<_>>()
@@ -168,7 +195,7 @@ fn program(path: &[&str]) -> String {
 }
 
 fn missing(level: &CommandInfoWithArgs, path: &[&str]) -> String {
-    let kind = if path.is_empty() { "noun" } else { "verb" };
+    let kind = if path.is_empty() { "command" } else { "verb" };
     let names: Vec<_> = level.commands.iter().map(|c| c.name).collect();
     format!(
         "{}: a {kind} is missing; choose from {}",
@@ -202,26 +229,8 @@ fn table_of(command: &CommandInfoWithArgs, extra: &[Flag]) -> Table {
     }
 }
 
-fn help(path: &[&str]) -> Result<Invocation, CommandError> {
-    let args: Vec<&str> = path.iter().copied().chain(["--help"]).collect();
-    match Aurora::from_args(&["aurora"], &args) {
-        Err(exit) => {
-            let mut text = exit.output.trim_end().to_owned();
-            // Only commands accept the shared options; nouns list their verbs instead.
-            if !text.contains("\nCommands:\n")
-                && let Some(at) = text.find("\n  --help")
-            {
-                text.insert_str(at, SHARED_HELP);
-            }
-            if path.is_empty() {
-                text = text
-                    .replacen("\nCommands:", &format!("\nCommands:{QUICKSTART_HELP}"), 1)
-                    .replacen("\n\nExamples:", &format!("{PROGRAMS_HELP}\n\nExamples:"), 1);
-            }
-            Ok(Invocation::Print(text))
-        }
-        Ok(_) => Ok(Invocation::Print(String::new())),
-    }
+fn help(path: &[&str]) -> Invocation {
+    Invocation::Print(help::text(path))
 }
 
 /// Keeps the last value of an option that is given several times, unless it may be repeated.
@@ -253,13 +262,11 @@ fn run(
     parsed: &[Arg],
     verbose: bool,
 ) -> Result<Invocation, CommandError> {
-    if requests_help(parsed) {
-        return help(path);
-    }
+    let long = Vec::from_iter(long_path(path).into_iter().map(str::to_owned));
     let mut verbose = verbose;
     let mut skip_hooks = None;
     let mut json = false;
-    let mut args: Vec<String> = path.iter().map(|&p| p.to_owned()).collect();
+    let mut args = long.clone();
     let mut words = vec!["--".to_owned()];
     for arg in parsed {
         match arg {
@@ -296,17 +303,13 @@ fn run(
             verbose,
             skip_hooks,
             json,
-            path: path.iter().map(|&part| part.to_owned()).collect(),
+            path: long,
             given: given(level, table, parsed),
         }),
-        Ok(_) => help(path),
+        Ok(_) => Ok(help(path)),
         Err(exit) => {
             let command = path.join(" ");
-            // argh's messages span several lines; ours are single-line.
-            let message: Vec<&str> = exit.output.split_whitespace().collect();
-            let message = message
-                .join(" ")
-                .replacen("Error parsing ", "cannot read ", 1);
+            let message = help::parse_error(&exit.output, level);
             Err(CommandError::usage(format!(
                 "aurora {command}: {message} (see aurora {command} --help)"
             )))
@@ -398,11 +401,11 @@ mod tests {
         for (line, text) in [
             (
                 "jobs list x",
-                "aurora: unknown noun 'jobs'; did you mean 'job'?",
+                "aurora: unknown command 'jobs'; did you mean 'job'?",
             ),
             (
                 "create c/r/e/n x.aurora",
-                "aurora: unknown noun 'create'; did you mean 'aurora job create'?",
+                "aurora: unknown command 'create'; did you mean 'aurora job create'?",
             ),
             (
                 "job kil x",
@@ -433,7 +436,7 @@ mod tests {
         }
         for line in [
             "job create c/r/e/n",
-            "job create c/r/e x.aurora",
+            "job create e/n x.aurora",
             "job create c/r/e/n x.aurora --wait-until=SOON",
             "job create c/r/e/n x.aurora --bind=x",
             "job kill c/r/e/n/0 --batch-size=many",
@@ -468,12 +471,31 @@ mod tests {
         );
     }
 
+    #[test]
+    fn top_level_verbs_equal_their_long_forms() {
+        for (noun, line) in [
+            ("task", "exec web ls -l"),
+            ("task", "logs -f web"),
+            ("job", "scale web 2"),
+        ] {
+            assert_eq!(
+                parse(line).unwrap(),
+                parse(&format!("{noun} {line}")).unwrap()
+            );
+        }
+        for command in ["deploy", "job", "job stop", "stop"] {
+            let expected = parse(&format!("{command} --help")).unwrap();
+            assert_eq!(parse(&format!("help {command}")).unwrap(), expected);
+        }
+    }
+
     fn check_examples(command: &CommandInfoWithArgs, path: &[&str]) {
         for example in command.examples {
             let line = example.strip_prefix("aurora ").unwrap();
             let line = line.split(" < ").next().unwrap();
             match parse(line) {
                 Ok(Invocation::Run { path: parsed, .. }) => assert_eq!(parsed[..path.len()], *path),
+                Err(error) if line == "deploy" => assert!(error.message.contains("aurora init")),
                 other => assert_eq!(line, "quickstart", "{other:?}"),
             }
         }

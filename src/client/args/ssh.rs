@@ -1,6 +1,6 @@
 //! The verbs of `aurora task` that use `ssh`.
 
-use crate::key::InstanceSpec;
+use crate::names::InstancesName;
 use argh::{ArgsInfo, FromArgs};
 use std::path::PathBuf;
 use std::str::FromStr;
@@ -15,9 +15,9 @@ use std::str::FromStr;
     note = "Put -- before a command that has options."
 )]
 pub(crate) struct TaskRun {
-    /// the job or some of its instances, as CLUSTER/ROLE/ENV/NAME[/INSTANCES]
+    /// the job or some of its instances, as [[CLUSTER/]ROLE/ENV/]NAME[/INSTANCES]
     #[argh(positional, arg_name = "instance_spec")]
-    pub spec: InstanceSpec,
+    pub spec: InstancesName,
     /// the command for the remote shell
     #[argh(positional, arg_name = "cmd")]
     pub cmd: Vec<String>,
@@ -43,9 +43,9 @@ pub(crate) struct TaskRun {
     example = "aurora task ssh -L 8080:http local/shop/prod/web/0"
 )]
 pub(crate) struct TaskSsh {
-    /// the instance, as CLUSTER/ROLE/ENV/NAME[/INSTANCE] (default: any instance)
+    /// the instance, as [[CLUSTER/]ROLE/ENV/]NAME[/INSTANCE] (default: any instance)
     #[argh(positional, arg_name = "instance_spec")]
-    pub spec: InstanceSpec,
+    pub spec: InstancesName,
     /// the remote user (default: the job's role)
     #[argh(option, short = 'l', arg_name = "user")]
     pub ssh_user: Option<String>,
@@ -72,7 +72,7 @@ pub(crate) struct TaskSsh {
     subcommand,
     name = "scp",
     example = "aurora task scp local/shop/prod/web/0:error.log .",
-    note = "A path in a task is CLUSTER/ROLE/ENV/NAME/INSTANCE:PATH, relative to the sandbox."
+    note = "A path in a task is [[CLUSTER/]ROLE/ENV/]NAME/INSTANCE:PATH, relative to the sandbox."
 )]
 pub(crate) struct TaskScp {
     /// one or more source paths, and the destination

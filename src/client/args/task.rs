@@ -1,9 +1,7 @@
 //! `aurora task`.
 
 use super::ssh::{TaskRun, TaskScp, TaskSsh};
-use crate::exec::InstanceName;
-use crate::key::TaskInstance;
-use crate::names::InstancesName;
+use crate::names::{InstanceName, InstancesName};
 use argh::{ArgsInfo, FromArgs};
 use std::path::PathBuf;
 
@@ -136,7 +134,7 @@ impl std::str::FromStr for Since {
 #[argh(
     subcommand,
     name = "exec",
-    example = "aurora task exec local/shop/prod/web/0 -- tail -n 5 error.log",
+    example = "aurora task exec web/0 -- tail -n 5 error.log",
     example = "aurora task exec -it web/0",
     note = "The exit status is that of the command."
 )]
@@ -205,7 +203,7 @@ pub(crate) enum CopyLocation {
     /// On this host.
     Local(PathBuf),
     /// In a task.
-    Task(TaskInstance, String),
+    Task(InstanceName, String),
 }
 
 impl std::str::FromStr for CopyLocation {
@@ -216,8 +214,8 @@ impl std::str::FromStr for CopyLocation {
             return Err("a path is missing".to_owned());
         }
         let parts = text.split_once(':');
-        let task = parts.and_then(|(key, path)| Some((key.parse::<TaskInstance>().ok()?, path)));
-        Ok(match task {
+        let task = parts.and_then(|(key, path)| Some((key.parse::<InstanceName>().ok()?, path)));
+        Ok(match task.filter(|(name, _)| name.is_full()) {
             Some((_, "")) => return Err(format!("the path after '{text}' is missing")),
             Some((task, path)) => Self::Task(task, path.to_owned()),
             None => Self::Local(PathBuf::from(text)),
@@ -255,7 +253,7 @@ mod tests {
         let Ok(CopyLocation::Task(task, path)) = parse("c/r/e/n/3:a:b") else {
             panic!("expected a task path");
         };
-        assert_eq!((task.instance, path.as_str()), (3, "a:b"));
+        assert_eq!((task.instance, path.as_str()), (Some(3), "a:b"));
         assert!(parse("c/r/e/n/3:").is_err() && parse("").is_err());
     }
 

@@ -1,6 +1,7 @@
 //! `aurora ui`.
 
 use crate::key::PageKey;
+use crate::names::PrefixOrJob;
 use argh::{ArgsInfo, FromArgs};
 
 /// Open the web UI as your user, through ssh or the local socket.
@@ -12,9 +13,9 @@ use argh::{ArgsInfo, FromArgs};
     example = "aurora ui --no-browser --port=8080 local/shop"
 )]
 pub(crate) struct Ui {
-    /// the initial page, as CLUSTER[/ROLE[/ENV[/NAME]]]
+    /// the initial page, as CLUSTER[/ROLE[/ENV[/NAME]]] or [ROLE/ENV/]NAME
     #[argh(positional, arg_name = "key")]
-    pub page: Option<PageKey>,
+    pub page: Option<PrefixOrJob<PageKey>>,
     /// the port on 127.0.0.1 (default: any free port)
     #[argh(option, arg_name = "port")]
     pub port: Option<u16>,

@@ -1,6 +1,7 @@
 //! `aurora update`.
 
-use crate::key::{Binding, ClusterJob, PageKey};
+use crate::key::{Binding, PageKey};
+use crate::names::{JobName, PrefixOrJob};
 use argh::{ArgsInfo, FromArgs};
 use aurora_thrift::api::JobUpdateStatus;
 use std::str::FromStr;
@@ -41,10 +42,10 @@ pub(crate) enum UpdateVerb {
     example = "aurora update start local/shop/prod/web/0-1 shop.aurora"
 )]
 pub(crate) struct UpdateStart {
-    /// the job, as CLUSTER/ROLE/ENV/NAME[/INSTANCES], and the job file
+    /// the job, as [[CLUSTER/]ROLE/ENV/]NAME[/INSTANCES], and the job file
     #[argh(positional, arg_name = "jobspec config_file")]
     pub target: Vec<String>,
-    /// apply a plan from 'aurora job plan' instead of jobspec and config_file; fails if the job or
+    /// apply a plan from 'aurora job plan' instead of a job and its file; fails if the job or
     /// its file has changed
     #[argh(option, arg_name = "id")]
     pub plan: Option<String>,
@@ -78,9 +79,9 @@ macro_rules! changes {
         #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
         #[argh(subcommand, name = $name, example = $example)]
         pub(crate) struct $verb {
-            /// the job, as CLUSTER/ROLE/ENV/NAME
+            /// the job, as [[CLUSTER/]ROLE/ENV/]NAME
             #[argh(positional, arg_name = "jobspec")]
-            pub key: ClusterJob,
+            pub key: JobName,
             /// message to record in the update history
             #[argh(option, short = 'm', arg_name = "message")]
             pub message: Option<String>,
@@ -103,9 +104,9 @@ changes! {
     example = "aurora update rollback --wait local/shop/prod/web"
 )]
 pub(crate) struct UpdateRollback {
-    /// the job, as CLUSTER/ROLE/ENV/NAME
+    /// the job, as [[CLUSTER/]ROLE/ENV/]NAME
     #[argh(positional, arg_name = "jobspec")]
-    pub key: ClusterJob,
+    pub key: JobName,
     /// message to record in the update history
     #[argh(option, short = 'm', arg_name = "message")]
     pub message: Option<String>,
@@ -122,9 +123,9 @@ pub(crate) struct UpdateRollback {
     example = "aurora update list --status=active local/shop"
 )]
 pub(crate) struct UpdateList {
-    /// the jobs, as CLUSTER[/ROLE[/ENV[/NAME]]]
+    /// the jobs, as CLUSTER[/ROLE[/ENV[/NAME]]] or [ROLE/ENV/]NAME
     #[argh(positional, arg_name = "filter")]
-    pub filter: PageKey,
+    pub filter: PrefixOrJob<PageKey>,
     /// filter by update state, or by one of active, all, blocked, failed, inactive, paused, succeeded; may be repeated
     #[argh(option, arg_name = "state")]
     pub status: Vec<States>,
@@ -141,9 +142,9 @@ pub(crate) struct UpdateList {
     example = "aurora update info local/shop/prod/web"
 )]
 pub(crate) struct UpdateInfo {
-    /// the job, as CLUSTER/ROLE/ENV/NAME
+    /// the job, as [[CLUSTER/]ROLE/ENV/]NAME
     #[argh(positional, arg_name = "jobspec")]
-    pub key: ClusterJob,
+    pub key: JobName,
     /// the update ID (default: the active update, or else the latest)
     #[argh(positional, arg_name = "id")]
     pub id: Option<String>,
@@ -157,9 +158,9 @@ pub(crate) struct UpdateInfo {
     example = "aurora update wait local/shop/prod/web"
 )]
 pub(crate) struct UpdateWait {
-    /// the job, as CLUSTER/ROLE/ENV/NAME
+    /// the job, as [[CLUSTER/]ROLE/ENV/]NAME
     #[argh(positional, arg_name = "jobspec")]
-    pub key: ClusterJob,
+    pub key: JobName,
     /// the update ID (default: the active update)
     #[argh(positional, arg_name = "id")]
     pub id: Option<String>,

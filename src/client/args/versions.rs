@@ -1,5 +1,6 @@
 //! `aurora status`, and the verbs of `aurora job` that need no job file.
 
+use crate::key::Binding;
 use crate::names::JobName;
 use argh::{ArgsInfo, FromArgs};
 
@@ -21,7 +22,7 @@ pub(crate) struct Overview {
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand, name = "versions", example = "aurora job versions web")]
 pub(crate) struct JobVersions {
-    /// the job, as NAME, ROLE/ENV/NAME or CLUSTER/ROLE/ENV/NAME
+    /// the job, as [[CLUSTER/]ROLE/ENV/]NAME
     #[argh(positional)]
     pub job: JobName,
 }
@@ -35,7 +36,7 @@ pub(crate) struct JobVersions {
     example = "aurora job revert web 3"
 )]
 pub(crate) struct JobRevert {
-    /// the job, as NAME, ROLE/ENV/NAME or CLUSTER/ROLE/ENV/NAME
+    /// the job, as [[CLUSTER/]ROLE/ENV/]NAME
     #[argh(positional)]
     pub job: JobName,
     /// a number from 'aurora job versions' (default: the previous successful version)
@@ -47,7 +48,7 @@ pub(crate) struct JobRevert {
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand, name = "scale", example = "aurora job scale web 5")]
 pub(crate) struct JobScale {
-    /// the job, as NAME, ROLE/ENV/NAME or CLUSTER/ROLE/ENV/NAME
+    /// the job, as [[CLUSTER/]ROLE/ENV/]NAME
     #[argh(positional)]
     pub job: JobName,
     /// the number of instances; 0 is allowed for a service
@@ -59,7 +60,7 @@ pub(crate) struct JobScale {
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand, name = "stop", example = "aurora job stop web")]
 pub(crate) struct JobStop {
-    /// the job, as NAME, ROLE/ENV/NAME or CLUSTER/ROLE/ENV/NAME
+    /// the job, as [[CLUSTER/]ROLE/ENV/]NAME
     #[argh(positional)]
     pub job: JobName,
 }
@@ -68,22 +69,34 @@ pub(crate) struct JobStop {
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand, name = "start", example = "aurora job start web")]
 pub(crate) struct JobStart {
-    /// the job, as NAME, ROLE/ENV/NAME or CLUSTER/ROLE/ENV/NAME
+    /// the job, as [[CLUSTER/]ROLE/ENV/]NAME
     #[argh(positional)]
     pub job: JobName,
 }
 
 /// Remove jobs in any state. Their data stays.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
-#[argh(subcommand, name = "remove", example = "aurora job remove mailer")]
+#[argh(
+    subcommand,
+    name = "remove",
+    example = "aurora job remove mailer",
+    example = "aurora job remove --yes --environment=staging shop.aurora",
+    note = "To remove the jobs of a file without a prompt, pass both --yes and the file."
+)]
 pub(crate) struct JobRemove {
-    /// the job, as NAME, ROLE/ENV/NAME or CLUSTER/ROLE/ENV/NAME
-    #[argh(positional)]
-    pub job: JobName,
-    /// further jobs
-    #[argh(positional)]
-    pub more: Vec<JobName>,
+    /// the jobs, as [[CLUSTER/]ROLE/ENV/]NAME, or a job file (default: the only .aurora file in this directory)
+    #[argh(positional, arg_name = "job")]
+    pub jobs: Vec<String>,
     /// do not prompt for confirmation
     #[argh(switch, short = 'y')]
     pub yes: bool,
+    /// remove jobs only in this environment, which also applies to jobs of the file that have none
+    #[argh(option, arg_name = "name")]
+    pub environment: Option<String>,
+    /// bind a template variable of the job file; may be repeated
+    #[argh(option, arg_name = "name=value")]
+    pub bind: Vec<Binding>,
+    /// read the job file as JSON
+    #[argh(switch)]
+    pub read_json: bool,
 }

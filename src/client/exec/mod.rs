@@ -9,6 +9,7 @@ mod signals;
 mod target;
 
 use super::exit::{CommandError, Exit};
+pub(crate) use super::names::InstanceName;
 use super::session::Session;
 use super::tty::{self, RawMode};
 use aurora_base::rng::Rng;
@@ -21,7 +22,7 @@ use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Once};
 use std::thread;
-pub(crate) use target::{InstanceName, Selection, TargetTask};
+pub(crate) use target::{Selection, TargetTask};
 
 /// An event of a running command.
 pub(crate) enum Event {

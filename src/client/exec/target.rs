@@ -1,51 +1,13 @@
 //! Resolves the target task of `task exec` and `task cp`.
 
 use crate::exit::{CommandError, Exit};
-use crate::key::{ClusterJob, KeyError, TaskInstance};
-use crate::names::JobName;
+use crate::key::ClusterJob;
+use crate::names::InstanceName;
 use crate::session::{Session, instance_of};
 use crate::task::is_active;
 use aurora_thrift::api::{ACTIVE_STATES, ScheduleStatus, ScheduledTask};
 use std::collections::BTreeSet;
 use std::fmt;
-use std::str::FromStr;
-
-/// `JOB[/INSTANCE]`, with a full or short job name.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct InstanceName {
-    job: JobName,
-    /// Optional if the job has only one instance.
-    instance: Option<u32>,
-}
-
-impl FromStr for InstanceName {
-    type Err = KeyError;
-
-    fn from_str(text: &str) -> Result<Self, KeyError> {
-        let split = text.rsplit_once('/');
-        let numbered = split.and_then(|(job, last)| Some((job.parse().ok()?, last.parse().ok()?)));
-        Ok(match numbered {
-            Some((job, instance)) => Self {
-                job,
-                instance: Some(instance),
-            },
-            None if text.split('/').count() > 4 => text.parse::<TaskInstance>()?.into(),
-            None => Self {
-                job: text.parse()?,
-                instance: None,
-            },
-        })
-    }
-}
-
-impl From<TaskInstance> for InstanceName {
-    fn from(full: TaskInstance) -> Self {
-        Self {
-            job: JobName::Full(full.key),
-            instance: Some(full.instance),
-        }
-    }
-}
 
 /// Selects one of the tasks of an instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -140,30 +102,5 @@ impl InstanceName {
             Selection::Previous => format!("{subject} has no terminated task"),
             Selection::Id(id) => format!("{subject} has no task {id}; see aurora job history"),
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn instance_is_optional_after_any_form_of_job_name() {
-        for (text, job, instance) in [
-            ("web", "web", None),
-            ("7", "7", None),
-            ("web/2", "web", Some(2)),
-            ("r/e/web", "r/e/web", None),
-            ("r/e/7", "r/e/7", None),
-            ("r/e/web/2", "r/e/web", Some(2)),
-            ("c/r/e/web", "c/r/e/web", None),
-            ("c/r/e/web/2", "c/r/e/web", Some(2)),
-        ] {
-            let job = job.parse().unwrap();
-            assert_eq!(text.parse(), Ok(InstanceName { job, instance }), "{text}");
-        }
-        for text in ["", "e/web", "c/r/e/web/x", "c/r/e/web/0-1", "/0"] {
-            assert!(text.parse::<InstanceName>().is_err(), "{text}");
-        }
     }
 }

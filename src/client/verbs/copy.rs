@@ -64,13 +64,10 @@ enum Side<'a> {
 }
 
 fn locate(location: &CopyLocation, has_key: bool) -> Side<'_> {
-    let short = |path: &Path| {
-        let text = path.to_str().filter(|it| !it.starts_with(['.', '/']))?;
-        let (name, path) = text.split_once(':').filter(|(_, it)| !it.is_empty())?;
-        Some((name.parse().ok()?, path.to_owned()))
-    };
+    let short =
+        |path: &Path| InstanceName::with_path(path.to_str()?).filter(|(_, it)| !it.is_empty());
     match location {
-        CopyLocation::Task(task, path) => Side::Remote((task.clone().into(), path.clone())),
+        CopyLocation::Task(task, path) => Side::Remote((task.clone(), path.clone())),
         CopyLocation::Local(path) if has_key => Side::Local(path),
         CopyLocation::Local(path) => short(path).map_or(Side::Local(path), Side::Remote),
     }

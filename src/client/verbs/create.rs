@@ -18,8 +18,8 @@ const PRIVILEGED_ROLES: [&str; 2] = ["root", "aurora"];
 
 /// Creates a job from its file, and optionally waits for it.
 pub(crate) fn create(session: &mut Session<'_, '_>, args: &Create) -> Outcome {
-    let key = &args.key;
     let source = JobSource::new(&args.config_file, &args.bind, args.read_json);
+    let key = &args.key.resolve_in(session, &source)?;
     let job = session.load_job(key, &source)?;
     if job.config.cron_schedule.is_some() {
         return Err(CommandError::failure(format!(

@@ -17,8 +17,8 @@ use serde_json::json;
 
 /// Creates a cron job or replaces its template.
 pub(crate) fn schedule(session: &mut Session<'_, '_>, args: &CronSchedule) -> Outcome {
-    let key = &args.key;
     let source = JobSource::new(&args.config_file, &args.bind, args.read_json);
+    let key = &args.key.resolve_in(session, &source)?;
     let job = session.load_job(key, &source)?;
     if job.config.cron_schedule.is_none() {
         return Err(CommandError::failure(format!(
@@ -45,7 +45,7 @@ pub(crate) fn schedule(session: &mut Session<'_, '_>, args: &CronSchedule) -> Ou
 
 /// Removes a cron job.
 pub(crate) fn deschedule(session: &mut Session<'_, '_>, args: &CronDeschedule) -> Outcome {
-    let key = &args.key;
+    let key = &args.key.resolve(session)?;
     let request = Request::DescheduleCronJob(Box::new(DescheduleCronJob {
         job: Some(convert::job_key(&key.job)),
     }));
@@ -58,7 +58,7 @@ pub(crate) fn deschedule(session: &mut Session<'_, '_>, args: &CronDeschedule) -
 
 /// Runs a cron job now.
 pub(crate) fn start(session: &mut Session<'_, '_>, args: &CronStart) -> Outcome {
-    let key = &args.key;
+    let key = &args.key.resolve(session)?;
     let config = args.config.as_ref().or(args.config_file.as_ref());
     session.read_hooks(key, config, &args.bind, args.read_json)?;
     let request = Request::StartCronJob(Box::new(StartCronJob {
@@ -75,7 +75,7 @@ pub(crate) fn start(session: &mut Session<'_, '_>, args: &CronStart) -> Outcome 
 
 /// Shows a cron job's schedule, time zone and next run.
 pub(crate) fn show(session: &mut Session<'_, '_>, args: &CronShow) -> Outcome {
-    let key = &args.key;
+    let key = &args.key.resolve(session)?;
     let Some(CronJob { config, is_stopped }) = CronJob::find(session, key)? else {
         let message = format!("No cron entry found for job {key}");
         return Err(CommandError::parameter(message));

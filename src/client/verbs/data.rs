@@ -1,9 +1,10 @@
 //! `aurora data`.
 
-use crate::args::{DataList, DataMove, DataRemove, DataTarget};
+use crate::args::{DataList, DataMove, DataRemove};
 use crate::convert;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::key::{ClusterJob, PartialKey};
+use crate::names::InstanceName;
 use crate::names::default_cluster;
 use crate::scheduler::Retry;
 use crate::session::Session;
@@ -161,7 +162,7 @@ impl<'a> Selection<'a> {
     /// Resolves a short name among the jobs with data, which may no longer exist as jobs.
     fn resolve(
         session: &mut Session<'_, '_>,
-        target: &DataTarget,
+        target: &InstanceName,
         name: Option<&'a String>,
     ) -> Result<(Self, Vec<DataStatus>), CommandError> {
         let key = target.job.resolve_among(session, |session, cluster| {
@@ -174,7 +175,9 @@ impl<'a> Selection<'a> {
         })?;
         let selection = Self {
             key,
-            instance: target.instance,
+            instance: target
+                .instance
+                .map(|it| i32::try_from(it).unwrap_or(i32::MAX)),
             name,
         };
         let found = selection.fetch(session)?;

@@ -20,20 +20,26 @@ use tempfile::NamedTempFile;
 
 /// Shows which instances would be added, removed, updated or left unchanged.
 pub(crate) fn diff(session: &mut Session<'_, '_>, args: &Diff) -> Outcome {
-    let key = &args.spec.key;
     let source = JobSource::new(&args.config_file, &args.bind, args.read_json);
+    let spec = args.spec.resolve_in(session, &source)?;
+    let key = &spec.key;
     let job = session.load_job(key, &source)?;
     let configuration = job.config;
     let count = u32::try_from(configuration.instance_count).unwrap_or(0);
     let local = populated(session, &key.cluster, configuration.clone())?;
-    let source = args.from.as_ref().unwrap_or(key);
+    let from = args
+        .from
+        .as_ref()
+        .map(|it| it.resolve(session))
+        .transpose()?;
+    let source = from.as_ref().unwrap_or(key);
     let is_cron = configuration.cron_schedule.is_some();
     let cron = if is_cron {
         CronJob::find(session, source)?
     } else {
         CronJob::scheduled(session, source)?
     };
-    let only = args.spec.instances.as_ref();
+    let only = spec.instances.as_ref();
     let instances = match (&cron, &job.update) {
         // A cron job's tasks, if any, belong to its last run, so compare with the template.
         (Some(cron), _) => Changes::between(&[template_group(&cron.config)], &local, count, only),

@@ -14,8 +14,9 @@ use std::collections::BTreeMap;
 
 /// Shows the tasks of a job, newest first.
 pub(crate) fn job(session: &mut Session<'_, '_>, args: &JobHistory) -> Outcome {
-    let key = &args.spec.key;
-    let tasks = session.tasks(key, &[], args.spec.instances.as_ref(), Exit::Api)?;
+    let spec = args.spec.resolve(session)?;
+    let key = &spec.key;
+    let tasks = session.tasks(key, &[], spec.instances.as_ref(), Exit::Api)?;
     let runs = tasks.into_iter().map(|task| Run::new(vec![task], None));
     let runs = runs.collect();
     show(session, key, runs, args.limit)
@@ -35,9 +36,10 @@ fn decisions(session: &mut Session<'_, '_>, key: &ClusterJob) -> Vec<Decision> {
 
 /// Shows the runs of a cron job, newest first. All tasks from one trigger form one run.
 pub(crate) fn cron(session: &mut Session<'_, '_>, args: &CronHistory) -> Outcome {
-    let tasks = session.tasks(&args.key, &[], None, Exit::Api)?;
-    let decisions = decisions(session, &args.key);
-    show(session, &args.key, runs(tasks, decisions), args.limit)
+    let key = &args.key.resolve(session)?;
+    let tasks = session.tasks(key, &[], None, Exit::Api)?;
+    let decisions = decisions(session, key);
+    show(session, key, runs(tasks, decisions), args.limit)
 }
 
 /// Groups tasks into runs and attaches the scheduler's decision to each.

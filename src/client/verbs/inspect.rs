@@ -9,8 +9,9 @@ use crate::session::{JobSource, Session};
 /// Loads a job and shows it.
 pub(crate) fn inspect(session: &mut Session<'_, '_>, args: &Inspect) -> Outcome {
     let source = JobSource::new(&args.config_file, &args.bind, args.read_json);
+    let key = args.key.resolve_in(session, &source)?;
     // Inspecting a file does not require a scheduler.
-    let mut job = session.read_job(&args.key, &source)?;
+    let mut job = session.read_job(&key, &source)?;
     job.apply_default_tiers();
     let text = if args.raw {
         format!("{:#?}", job.config)

@@ -17,8 +17,9 @@ use std::collections::BTreeSet;
 
 /// Kills the specified instances.
 pub(crate) fn kill(session: &mut Session<'_, '_>, args: &Kill) -> Outcome {
-    let key = &args.spec.key;
-    let Some(wanted) = &args.spec.instances else {
+    let spec = args.spec.resolve(session)?;
+    let key = &spec.key;
+    let Some(wanted) = &spec.instances else {
         return Err(CommandError::parameter(
             "No instances specified: list them, as in CLUSTER/ROLE/ENV/NAME/0-3, or kill all with \"aurora job \
              killall\"",
@@ -53,7 +54,7 @@ pub(crate) fn kill(session: &mut Session<'_, '_>, args: &Kill) -> Outcome {
 
 /// Kills all instances.
 pub(crate) fn kill_all(session: &mut Session<'_, '_>, args: &KillAll) -> Outcome {
-    let key = &args.key;
+    let key = &args.key.resolve(session)?;
     let batch_size = args.batch_size.unwrap_or(1);
     let max_total_failures = args.max_total_failures.unwrap_or(0);
     check_limits(batch_size, max_total_failures)?;

@@ -16,7 +16,8 @@ use std::io::IsTerminal;
 
 /// Lists the jobs that match.
 pub(crate) fn list(session: &mut Session<'_, '_>, args: &List) -> Outcome {
-    let found = matching(session, &args.key)?;
+    let pattern = args.key.resolve(session)?;
+    let found = matching(session, &pattern)?;
     let keys: Vec<String> = found.iter().map(ToString::to_string).collect();
     if session.ctx.json {
         session.ctx.print_json(&json!(keys).to_string());
@@ -30,8 +31,9 @@ pub(crate) fn list(session: &mut Session<'_, '_>, args: &List) -> Outcome {
 
 /// Shows the tasks of the jobs that match.
 pub(crate) fn status(session: &mut Session<'_, '_>, args: &Status) -> Outcome {
+    let pattern = args.key.resolve(session)?;
     let mut found = Vec::new();
-    for key in matching(session, &args.key)? {
+    for key in matching(session, &pattern)? {
         let tasks = session.tasks(&key, &[], None, Exit::InvalidParameter)?;
         if tasks.is_empty() {
             continue;
@@ -45,7 +47,7 @@ pub(crate) fn status(session: &mut Session<'_, '_>, args: &Status) -> Outcome {
     }
     if session.ctx.json {
         let json = if found.is_empty() {
-            status::nothing_json(&args.key)
+            status::nothing_json(&pattern)
         } else {
             status::json(&found)
         };
@@ -53,7 +55,7 @@ pub(crate) fn status(session: &mut Session<'_, '_>, args: &Status) -> Outcome {
         return Ok(Exit::Ok);
     }
     if found.is_empty() {
-        let message = format!("Found no jobs matching {}", args.key);
+        let message = format!("Found no jobs matching {pattern}");
         return Err(CommandError::parameter(message));
     }
     let zone = session.ctx.settings.zone.clone();
@@ -70,7 +72,8 @@ pub(crate) fn status(session: &mut Session<'_, '_>, args: &Status) -> Outcome {
 
 /// Opens a web UI page.
 pub(crate) fn open(session: &mut Session<'_, '_>, args: &Open) -> Outcome {
-    let cluster = session.cluster(&args.page.cluster)?;
+    let page = args.page.resolve(session)?;
+    let cluster = session.cluster(&page.cluster)?;
     // The scheduler's port may not be reachable from here.
     if cluster.text("proxy_url")?.is_none() && cluster.scheduler_uri()?.starts_with(tunnel::SCHEME)
     {
@@ -81,8 +84,8 @@ pub(crate) fn open(session: &mut Session<'_, '_>, args: &Open) -> Outcome {
         };
         return super::ui::ui(session, &args);
     }
-    let path: Vec<&str> = args.page.path.iter().map(String::as_str).collect();
-    let url = session.page(&args.page.cluster, &path)?;
+    let path: Vec<&str> = page.path.iter().map(String::as_str).collect();
+    let url = session.page(&page.cluster, &path)?;
     session.ctx.report("url", url.as_str());
     session.open_browser(&url);
     Ok(Exit::Ok)

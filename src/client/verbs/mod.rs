@@ -16,6 +16,7 @@ pub(crate) mod doctor;
 mod exec;
 mod history;
 pub(crate) mod host;
+mod init;
 mod inspect;
 mod kill;
 mod listing;
@@ -23,6 +24,7 @@ mod logs;
 mod overview;
 mod plan;
 mod quota;
+mod remove;
 mod restart;
 mod rollout;
 mod secret;
@@ -55,6 +57,7 @@ impl From<KeyError> for CommandError {
 /// Fails if the command fails.
 pub(crate) fn run(session: &mut Session<'_, '_>, noun: &Noun) -> Outcome {
     match noun {
+        Noun::Init(_) => init::init(session.ctx),
         Noun::Deploy(args) => deploy::deploy(session, args),
         Noun::Status(args) => overview::status(session, args),
         Noun::Doctor(args) => doctor::doctor(session, args),
@@ -131,7 +134,7 @@ fn run_job(session: &mut Session<'_, '_>, verb: &JobVerb) -> Outcome {
         JobVerb::Scale(args) => versions::scale(session, args),
         JobVerb::Stop(args) => versions::stop(session, args),
         JobVerb::Start(args) => versions::start(session, args),
-        JobVerb::Remove(args) => versions::remove(session, args),
+        JobVerb::Remove(args) => remove::remove(session, args),
     }
 }
 

@@ -9,6 +9,7 @@ use crate::convert;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::jobfile::LoadedJob;
 use crate::key::{Binding, ClusterJob, InstanceSpec};
+use crate::names::InstancesName;
 use crate::plans::{Plan, fingerprint};
 use crate::render::diff::ranges;
 use crate::render::fields;
@@ -86,17 +87,19 @@ impl UpdateIntent {
     ///
     /// Fails if an argument is missing (status 2) or the plan does not exist (status 6).
     pub(crate) fn to_start(
-        session: &Session<'_, '_>,
+        session: &mut Session<'_, '_>,
         args: &UpdateStart,
     ) -> Result<Self, CommandError> {
         let (given, file) = match args.target.as_slice() {
             [] if args.plan.is_some() => (None, None),
-            [job, file] => (Some(job.parse::<InstanceSpec>()), Some(file)),
-            _ => return Err(usage("specify jobspec and config_file, or --plan")),
+            [job, file] => {
+                let name = job.parse::<InstancesName>();
+                let name = name.map_err(|error| usage(&error.to_string()))?;
+                let source = JobSource::new(file.as_ref(), &args.bind, args.read_json);
+                (Some(name.resolve_in(session, &source)?), Some(file))
+            }
+            _ => return Err(usage("specify a job and its job file, or --plan")),
         };
-        let given = given
-            .transpose()
-            .map_err(|error| usage(&error.to_string()))?;
         let Some(id) = &args.plan else {
             return Ok(Self {
                 spec: given.expect("a job is required without a plan"),
@@ -107,7 +110,7 @@ impl UpdateIntent {
             });
         };
         let plan = Plan::load(&session.ctx.settings, id)?;
-        let spec: InstanceSpec = plan.job.parse()?;
+        let spec = plan.job.parse::<InstancesName>()?.resolve(session)?;
         if given.is_some_and(|given| given != spec) {
             let message = format!("Plan {id} is for {}", plan.job);
             return Err(CommandError::parameter(message));
@@ -320,11 +323,16 @@ pub(crate) fn numbers<'r>(ranges: impl IntoIterator<Item = &'r Range>) -> BTreeS
 /// Shows what updating the jobs of a file would change, and saves each update as a plan.
 pub(crate) fn plan(session: &mut Session<'_, '_>, args: &JobPlan) -> Outcome {
     let (spec, file) = match &args.config_file {
-        Some(file) => (Some(args.file_or_job.parse()?), file.clone()),
+        Some(file) => (
+            Some(args.file_or_job.parse::<InstancesName>()?),
+            file.clone(),
+        ),
         None => (None, PathBuf::from(&args.file_or_job)),
     };
     let specs = match spec {
-        Some(spec) => vec![spec],
+        Some(spec) => {
+            vec![spec.resolve_in(session, &JobSource::new(&file, &args.bind, args.read_json))?]
+        }
         None => all_jobs(session, args, &file)?,
     };
     let mut shown = Vec::new();
@@ -387,7 +395,10 @@ fn all_jobs(
     let response = session.load(&request)?;
     let mut specs = Vec::new();
     for job in response.jobs {
-        specs.push(job.key.to_string().parse()?);
+        specs.push(InstanceSpec {
+            key: job.key.to_string().parse()?,
+            instances: None,
+        });
     }
     Ok(specs)
 }

@@ -19,13 +19,14 @@ use std::time::Duration;
 
 /// Restarts instances batch by batch.
 pub(crate) fn restart(session: &mut Session<'_, '_>, args: &Restart) -> Outcome {
-    let key = &args.spec.key;
+    let spec = args.spec.resolve(session)?;
+    let key = &spec.key;
     check_limits(args.batch_size, args.max_total_failures)?;
     let config = args.config.as_ref().or(args.config_file.as_ref());
     session.read_hooks(key, config, &args.bind, args.read_json)?;
     let tasks = session.active_tasks(key)?;
     let active = instances_of(&tasks);
-    if let (true, Some(wanted)) = (args.strict, &args.spec.instances)
+    if let (true, Some(wanted)) = (args.strict, &spec.instances)
         && !wanted.is_subset(&active)
     {
         let absent = show_instances(wanted.difference(&active));
@@ -34,7 +35,7 @@ pub(crate) fn restart(session: &mut Session<'_, '_>, args: &Restart) -> Outcome 
         )));
     }
     let all = || expected(&tasks).filter_map(instance_of).collect();
-    let wanted = args.spec.instances.clone().unwrap_or_else(all);
+    let wanted = spec.instances.clone().unwrap_or_else(all);
     if wanted.is_empty() {
         return Err(CommandError::new(
             Exit::Api,

@@ -1,55 +1,91 @@
 //! `aurora secret`.
 
-use crate::args::{SecretList, SecretRemove, SecretSet, SecretVerb};
+use crate::args::default_file::is_file;
+use crate::args::{SecretImport, SecretList, SecretRemove, SecretSet, SecretVerb};
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::names::default_cluster;
 use crate::scheduler::Retry;
 use crate::session::Session;
-use crate::{convert, secret_input};
+use crate::{convert, env_file, secret_input};
 use aurora_base::address::resolves_to_local_host;
 use aurora_base::format;
 use aurora_model::is_identifier;
 use aurora_thrift::api::{
-    JobKey, ListSecrets, ListSecretsResult, RemoveSecret, SecretKey, SecretSummary, SetSecret,
-    SetSecretResult,
+    JobKey, ListSecrets, ListSecretsResult, RemoveSecret, SecretKey, SecretSummary, SecretText,
+    SetSecret, SetSecretResult,
 };
 use aurora_thrift::service::{NoArguments, Request};
 use serde_json::{Value, json};
+use std::io::{self, IsTerminal};
 use ureq::http::Uri;
 
 pub(crate) fn run(session: &mut Session<'_, '_>, verb: &SecretVerb) -> Outcome {
     match verb {
         SecretVerb::Set(args) => set(session, args),
+        SecretVerb::Import(args) => import(session, args),
         SecretVerb::List(args) => list(session, args),
         SecretVerb::Remove(args) => remove(session, args),
     }
 }
 
-/// Parses `[CLUSTER/]ROLE/ENV/NAME`.
-fn parse_key(session: &Session<'_, '_>, text: &str) -> Result<(String, SecretKey), CommandError> {
-    let parts: Vec<&str> = text.split('/').collect();
-    let (cluster, [role, environment, name]) = match parts.split_last_chunk() {
-        Some(([], key)) if key.iter().copied().all(is_identifier) => {
-            (default_cluster(session)?, key)
-        }
-        Some(([cluster], key)) if key.iter().copied().all(is_identifier) => {
-            ((*cluster).to_owned(), key)
-        }
-        // Do not echo the argument: it may well be `NAME=VALUE`.
-        _ => {
-            return Err(CommandError::usage(
-                "Specify the secret as CLUSTER/ROLE/ENV/NAME or ROLE/ENV/NAME, using letters, digits, '_', '-' and \
-                 '.'.",
-            ));
-        }
+/// Completes `[[CLUSTER/]ROLE/ENV]` with the defaults. Returns the cluster and a key without a name.
+fn parse_scope(
+    session: &mut Session<'_, '_>,
+    parts: &[&str],
+    option: Option<&str>,
+) -> Result<(String, SecretKey), CommandError> {
+    let environment = environment(parts.last().copied(), option)?.unwrap_or("prod");
+    let cluster = match parts {
+        [cluster, _, _] => (*cluster).to_owned(),
+        _ => default_cluster(session)?,
     };
-    let part = |text: &str| Some(text.to_owned());
+    let role = match parts {
+        [.., role, _] => (*role).to_owned(),
+        _ => session.ctx.settings.user.clone(),
+    };
     let key = SecretKey {
-        role: part(role),
-        environment: part(environment),
-        name: part(name),
+        role: Some(role),
+        environment: Some(environment.to_owned()),
+        name: None,
     };
     Ok((cluster, key))
+}
+
+fn is_scope(parts: &[&str]) -> bool {
+    matches!(parts, [role, environment] | [_, role, environment] if is_identifier(role) && is_identifier(environment))
+}
+
+/// Combines the environment of an argument with `--environment`.
+fn environment<'a>(
+    named: Option<&'a str>,
+    option: Option<&'a str>,
+) -> Result<Option<&'a str>, CommandError> {
+    match (named, option) {
+        (Some(named), Some(option)) if named != option => Err(CommandError::usage(format!(
+            "The argument names the environment '{named}', but --environment is '{option}'. Omit one of them."
+        ))),
+        _ => Ok(named.or(option)),
+    }
+}
+
+/// Parses `[[CLUSTER/]ROLE/ENV/]NAME`.
+fn parse_key(
+    session: &mut Session<'_, '_>,
+    text: &str,
+    environment: Option<&str>,
+) -> Result<(String, SecretKey), CommandError> {
+    match text.split('/').collect::<Vec<_>>().split_last() {
+        Some((name, scope)) if is_identifier(name) && (scope.is_empty() || is_scope(scope)) => {
+            let (cluster, mut key) = parse_scope(session, scope, environment)?;
+            key.name = Some((*name).to_owned());
+            Ok((cluster, key))
+        }
+        // Do not echo the argument: it may well be `NAME=VALUE`.
+        _ => Err(CommandError::usage(
+            "Specify the secret as NAME, ROLE/ENV/NAME or CLUSTER/ROLE/ENV/NAME, using letters, digits, '_', '-' \
+             and '.'.",
+        )),
+    }
 }
 
 fn full_name(cluster: &str, key: Option<&SecretKey>) -> String {
@@ -67,31 +103,123 @@ fn set(session: &mut Session<'_, '_>, args: &SecretSet) -> Outcome {
             "The value is read from stdin, because other users can see a command line: aurora secret set SECRET < FILE",
         ));
     }
-    let (cluster, key) = parse_key(session, &args.key)?;
+    let (cluster, key) = parse_key(session, &args.key, args.environment.as_deref())?;
     let name = full_name(&cluster, Some(&key));
+    warn_if_unencrypted(session, &cluster)?;
+    let value = secret_input::read(session.ctx, &name)?;
+    // `CLUSTER/ROLE/ENV` without a name has the form of `ROLE/ENV/NAME`.
+    if let [first, _, _] = args.key.split('/').collect::<Vec<_>>()[..]
+        && session.cluster(first).is_ok()
+        && session.ctx.settings.user != first
+    {
+        let scope = &args.key;
+        if value.0.contains('\n')
+            && env_file::parse(&value.0).is_ok_and(|it| !it.variables.is_empty())
+        {
+            return Err(CommandError::usage(format!(
+                "The input is a .env file, and '{first}' is a cluster. Store its variables with \"aurora secret \
+                 import {scope}\", or the whole file for the role '{first}' with \"aurora secret set {name}\"."
+            )));
+        }
+        session.ctx.warn(&format!(
+            "'{first}' is used as the role. For the cluster '{first}', write {scope}/NAME."
+        ));
+    }
+    let json = store(
+        session,
+        &cluster,
+        key,
+        value,
+        &format!("Cannot set secret {name}:"),
+    )?;
+    if session.ctx.json {
+        session.ctx.print_json(&format!("{json:#}"));
+    }
+    Ok(Exit::Ok)
+}
+
+fn import(session: &mut Session<'_, '_>, args: &SecretImport) -> Outcome {
+    let usage = || {
+        CommandError::usage(
+            "Specify a .env file, or redirect it to stdin: aurora secret import [[CLUSTER/]ROLE/ENV] [FILE]",
+        )
+    };
+    let first = Vec::from_iter(args.words.iter().take(1).flat_map(|it| it.split('/')));
+    let has_scope = is_scope(&first) && !["", ".", ".."].contains(&first[0]);
+    let (scope, path) = match args.words.as_slice() {
+        [] => (&[][..], "-"),
+        [word] if has_scope && !is_file(word) => (&first[..], "-"),
+        [path] => (&[][..], path.as_str()),
+        [_, path] if has_scope => (&first[..], path.as_str()),
+        _ => return Err(usage()),
+    };
+    // An argument that is `NAME=VALUE` must not appear in an error.
+    let has_value = args.words.iter().any(|it| it.contains('=') && !is_file(it));
+    if has_value || path == "-" && io::stdin().is_terminal() {
+        return Err(usage());
+    }
+    let place = if path == "-" { "stdin" } else { path };
+    let invalid = |reason: &str| {
+        CommandError::parameter(format!(
+            "Cannot import {place}: {reason}\nNothing was changed."
+        ))
+    };
+    let file = env_file::read(path).map_err(|reason| invalid(&reason))?;
+    if file.variables.is_empty() {
+        return Err(invalid("it has no line of the form NAME=VALUE"));
+    }
+    let (cluster, scope) = parse_scope(session, scope, args.environment.as_deref())?;
+    warn_if_unencrypted(session, &cluster)?;
+    for warning in &file.warnings {
+        session.ctx.warn(&format!("{place}: {warning}"));
+    }
+    let mut stored = Vec::new();
+    for variable in file.variables {
+        let key = SecretKey {
+            name: Some(variable.name),
+            ..scope.clone()
+        };
+        let heading = format!("Cannot import {place} from line {} on:", variable.line);
+        stored.push(store(session, &cluster, key, variable.value, &heading)?);
+        session.ctx.report("secrets", stored.clone());
+    }
+    Ok(Exit::Ok)
+}
+
+fn warn_if_unencrypted(session: &mut Session<'_, '_>, cluster: &str) -> Result<(), CommandError> {
     // Locate the leader, which may be on a different host than the configured scheduler.
     let probe = Request::GetTierConfigs(Box::new(NoArguments));
-    session.call(&cluster, &probe, Retry::Always)?;
-    if let Some(host) = session.last_url(&cluster).and_then(unencrypted_host) {
+    session.call(cluster, &probe, Retry::Always)?;
+    if let Some(host) = session.last_url(cluster).and_then(unencrypted_host) {
         let text = format!(
             "The value is sent to {host} without TLS. Use https://, or run this command on that host."
         );
         session.ctx.warn(&text);
     }
+    Ok(())
+}
+
+/// Stores a value and returns the result as JSON. Without `--json`, it also prints the result.
+fn store(
+    session: &mut Session<'_, '_>,
+    cluster: &str,
+    key: SecretKey,
+    value: SecretText,
+    heading: &str,
+) -> Result<Value, CommandError> {
+    let name = full_name(cluster, Some(&key));
     let request = Request::SetSecret(Box::new(SetSecret {
         key: Some(key),
-        value: Some(secret_input::read(session.ctx, &name)?),
+        value: Some(value),
     }));
-    let heading = format!("Cannot set secret {name}:");
-    let result = session.call_ok(&cluster, &request, Retry::ById, (Exit::Api, &heading))?;
+    let result = session.call_ok(cluster, &request, Retry::ById, (Exit::Api, heading))?;
     let result: Option<SetSecretResult> = result.and_then(|it| it.try_into().ok());
     let result = result.ok_or_else(|| CommandError::missing("secret"))?;
     let secret = result.secret.unwrap_or_default();
+    let mut json = to_json(cluster, &secret);
+    json["changed"] = result.is_changed.into();
     if session.ctx.json {
-        let mut json = to_json(&cluster, &secret);
-        json["changed"] = result.is_changed.into();
-        session.ctx.print_json(&format!("{json:#}"));
-        return Ok(Exit::Ok);
+        return Ok(json);
     }
     let state = if result.is_changed {
         "is now at"
@@ -110,7 +238,7 @@ fn set(session: &mut Session<'_, '_>, args: &SecretSet) -> Outcome {
         );
         session.ctx.print(&text);
     }
-    Ok(Exit::Ok)
+    Ok(json)
 }
 
 /// Returns the host of a URL if requests to it cross the network unencrypted.
@@ -121,7 +249,7 @@ fn unencrypted_host(url: &str) -> Option<String> {
 }
 
 fn remove(session: &mut Session<'_, '_>, args: &SecretRemove) -> Outcome {
-    let (cluster, key) = parse_key(session, &args.key)?;
+    let (cluster, key) = parse_key(session, &args.key, args.environment.as_deref())?;
     let name = full_name(&cluster, Some(&key));
     let request = Request::RemoveSecret(Box::new(RemoveSecret { key: Some(key) }));
     let heading = format!("Cannot remove secret {name}:");
@@ -147,7 +275,11 @@ fn list(session: &mut Session<'_, '_>, args: &SecretList) -> Outcome {
     }
     let request = Request::ListSecrets(Box::new(ListSecrets {
         role: parts.first().cloned(),
-        environment: parts.get(1).cloned(),
+        environment: environment(
+            parts.get(1).map(String::as_str),
+            args.environment.as_deref(),
+        )?
+        .map(str::to_owned),
     }));
     let ListSecretsResult { secrets } = session.query(&cluster, &request)?.unwrap_or_default();
     if session.ctx.json {

@@ -8,7 +8,8 @@ use serde_json::{Value, json};
 
 /// Shows the uptime that given percentages of a job's instances have reached.
 pub(crate) fn job_uptime(session: &mut Session<'_, '_>, args: &JobUptime) -> Outcome {
-    let tasks = session.tasks(&args.job, LIVE_STATES, None, Exit::Api)?;
+    let key = args.job.resolve(session)?;
+    let tasks = session.tasks(&key, LIVE_STATES, None, Exit::Api)?;
     let uptimes = uptimes(&tasks, session.ctx.time().wall());
     if session.ctx.json {
         let all = args.percentiles.0.iter();
@@ -30,7 +31,8 @@ pub(crate) fn job_uptime(session: &mut Session<'_, '_>, args: &JobUptime) -> Out
 
 /// Shows the percentage of a job's instances that have been up for given times.
 pub(crate) fn task_up_count(session: &mut Session<'_, '_>, args: &TaskUpCount) -> Outcome {
-    let tasks = session.tasks(&args.job, LIVE_STATES, None, Exit::Api)?;
+    let key = args.job.resolve(session)?;
+    let tasks = session.tasks(&key, LIVE_STATES, None, Exit::Api)?;
     let uptimes = uptimes(&tasks, session.ctx.time().wall());
     let shares = args.durations.0.iter().map(|duration| {
         let seconds = i64::try_from(duration.0).unwrap_or(i64::MAX);

@@ -2,7 +2,8 @@
 
 use crate::args::{TaskRun, TaskScp, TaskSsh};
 use crate::exit::{CommandError, Exit, Outcome};
-use crate::key::{ClusterJob, InstanceSpec, TaskInstance};
+use crate::key::{ClusterJob, InstanceSpec};
+use crate::names::InstanceName;
 use crate::session::Session;
 use crate::task::has_private_network;
 use aurora_base::template;
@@ -118,8 +119,8 @@ pub(crate) fn run(session: &mut Session<'_, '_>, args: &TaskRun) -> Outcome {
             "aurora task run: a command is missing (see aurora task run --help)",
         ));
     }
-    let (key, instances) = (&args.spec.key, args.spec.instances.as_ref());
-    let places = targets(session, key, instances, args.executor_sandbox)?;
+    let InstanceSpec { key, instances } = &args.spec.resolve(session)?;
+    let places = targets(session, key, instances.as_ref(), args.executor_sandbox)?;
     let command = args.cmd.join(" ");
     let threads = args.threads.clamp(1, places.len());
     let queue = Mutex::new(places.iter());
@@ -220,7 +221,7 @@ fn stream_output(
 
 /// Opens a shell or runs a command in a task's directory.
 pub(crate) fn ssh(session: &mut Session<'_, '_>, args: &TaskSsh) -> Outcome {
-    let InstanceSpec { key, instances } = &args.spec;
+    let InstanceSpec { key, instances } = &args.spec.resolve(session)?;
     if instances.is_none() && args.command.is_some() {
         return Err(CommandError::parameter(
             "INSTANCE must be specified when --command option is given",
@@ -277,8 +278,16 @@ pub(crate) fn scp(session: &mut Session<'_, '_>, args: &TaskScp) -> Outcome {
             "aurora task scp: specify one or more files and a destination (see aurora task scp --help)",
         ));
     }
-    let operands = args.files.iter().map(|operand| {
-        let operand = Operand::read(operand)?;
+    // Beside a full key, or in the name of an existing file, a colon is part of a local path.
+    let is_remote = |it: &String| matches!(Operand::read(it), Ok(Operand::Remote(..)));
+    let has_key = args.files.iter().any(is_remote);
+    let operands = args.files.iter().map(|text| {
+        let operand = match InstanceName::with_path(text) {
+            Some((name, path)) if !has_key && std::fs::symlink_metadata(text).is_err() => {
+                Operand::Remote(name, path)
+            }
+            _ => Operand::read(text)?,
+        };
         operand.into_argument(session, args)
     });
     let operands: Vec<String> = operands.collect::<Result<_, _>>()?;
@@ -347,7 +356,7 @@ fn directory(target: &SshTarget, options: &[String]) -> Result<String, CommandEr
 #[derive(Debug, PartialEq)]
 enum Operand {
     Local(String),
-    Remote(TaskInstance, String),
+    Remote(InstanceName, String),
 }
 
 impl Operand {
@@ -376,8 +385,16 @@ impl Operand {
             let message = "~ is not supported: paths in a task are relative to its sandbox";
             return Err(CommandError::parameter(message));
         }
-        let only = BTreeSet::from([there.instance]);
-        let places = targets(session, &there.key, Some(&only), args.executor_sandbox)?;
+        let only = there.instance.map(|it| BTreeSet::from([it]));
+        let key = there.job.resolve(session)?;
+        let places = targets(session, &key, only.as_ref(), args.executor_sandbox)?;
+        if places.iter().any(|it| it.instance != places[0].instance) {
+            let message = format!(
+                "{key} has several instances; specify one, such as {key}/{}",
+                places[0].instance
+            );
+            return Err(CommandError::parameter(message));
+        }
         let target = &places[0];
         let path = if path.starts_with('/') {
             path

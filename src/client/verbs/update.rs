@@ -8,6 +8,7 @@ use crate::exit::{CommandError, Exit, Outcome};
 use crate::files;
 use crate::hooks::HookedCall;
 use crate::key::ClusterJob;
+use crate::names::JobName;
 use crate::pending;
 use crate::render::diff::ranges;
 use crate::render::update as render;
@@ -183,10 +184,11 @@ pub(crate) enum Change {
 /// Aborts, pauses or resumes the active update of a job.
 pub(crate) fn change(
     session: &mut Session<'_, '_>,
-    job: &ClusterJob,
+    name: &JobName,
     message: Option<&String>,
     change: Change,
 ) -> Outcome {
+    let job = &name.resolve(session)?;
     let (key, message) = (Some(require_active(session, job)?), message.cloned());
     let (request, verb, done) = match change {
         Change::Abort => {
@@ -211,7 +213,7 @@ pub(crate) fn change(
 
 /// Rolls back the active update of a job.
 pub(crate) fn rollback(session: &mut Session<'_, '_>, args: &UpdateRollback) -> Outcome {
-    let key = &args.key;
+    let key = &args.key.resolve(session)?;
     let update = require_active(session, key)?;
     let request = Request::RollbackJobUpdate(Box::new(RollbackJobUpdate {
         key: Some(update.clone()),
@@ -230,7 +232,7 @@ pub(crate) fn rollback(session: &mut Session<'_, '_>, args: &UpdateRollback) -> 
 
 /// Waits for an update.
 pub(crate) fn wait(session: &mut Session<'_, '_>, args: &UpdateWait) -> Outcome {
-    let key = &args.key;
+    let key = &args.key.resolve(session)?;
     let update = match &args.id {
         Some(id) => named(key, id),
         None => require_active(session, key)?,
@@ -307,8 +309,9 @@ fn waiting(session: &mut Session<'_, '_>, key: &ClusterJob) -> Result<Vec<String
 
 /// Lists updates.
 pub(crate) fn list(session: &mut Session<'_, '_>, args: &UpdateList) -> Outcome {
-    let cluster = &args.filter.cluster;
-    let path: Vec<&str> = args.filter.path.iter().map(String::as_str).collect();
+    let filter = args.filter.resolve(session)?;
+    let cluster = &filter.cluster;
+    let path: Vec<&str> = filter.path.iter().map(String::as_str).collect();
     let job = match path.as_slice() {
         [role, environment, name] => {
             let job = aurora_model::JobKey::new(role, environment, name);
@@ -352,7 +355,8 @@ pub(crate) fn list(session: &mut Session<'_, '_>, args: &UpdateList) -> Outcome 
 
 /// Shows an update.
 pub(crate) fn info(session: &mut Session<'_, '_>, args: &UpdateInfo) -> Outcome {
-    let (key, cluster) = (&args.key, &args.key.cluster);
+    let key = &args.key.resolve(session)?;
+    let cluster = &key.cluster;
     let update = match &args.id {
         Some(id) => Some(named(key, id)),
         None => match active(session, key)? {

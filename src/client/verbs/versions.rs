@@ -1,12 +1,12 @@
-//! `aurora job versions`, `revert`, `scale`, `stop`, `start` and `remove`.
+//! `aurora job versions`, `revert`, `scale`, `stop` and `start`.
 
 use super::overview;
 use super::rollout::{DEFAULT_TIMEOUT, batch, service};
-use crate::args::{JobRemove, JobRevert, JobScale, JobStart, JobStop, JobVersions};
+use crate::args::{JobRevert, JobScale, JobStart, JobStop, JobVersions};
 use crate::convert;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::key::ClusterJob;
-use crate::names::{self, JobName, no_such_job, status};
+use crate::names::{JobName, no_such_job, status};
 use crate::render::diff::ranges;
 use crate::render::history::time;
 use crate::render::to_json;
@@ -21,7 +21,6 @@ use aurora_thrift::api::{
 use aurora_thrift::service::Request;
 use jiff::tz::TimeZone;
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Time for which new instances are watched once running, to catch a process that exits immediately.
@@ -153,28 +152,6 @@ pub(crate) fn start(session: &mut Session<'_, '_>, args: &JobStart) -> Outcome {
     finish(session, &key)
 }
 
-pub(crate) fn remove(session: &mut Session<'_, '_>, args: &JobRemove) -> Outcome {
-    // A mistyped name must not leave the removal half done.
-    let mut keys = BTreeSet::new();
-    for name in std::iter::once(&args.job).chain(&args.more) {
-        // The name of a failed job must not select a healthy one in another environment.
-        let key = name.resolve_preferring(session, names::is_listed)?;
-        status(session, &key)?;
-        keys.insert(key);
-    }
-    if !args.yes {
-        let names = Vec::from_iter(keys.iter().map(ToString::to_string));
-        super::deploy::confirm(session, &format!("Remove {}?", names.join(", ")))?;
-    }
-    let mut removed = Vec::new();
-    for key in &keys {
-        remove_job(session, key, None)?;
-        removed.push(key.to_string());
-        session.ctx.report("removed", removed.clone());
-    }
-    Ok(Exit::Ok)
-}
-
 /// Removes a job if it still has `revision`, and waits until its tasks have exited.
 pub(super) fn remove_job(
     session: &mut Session<'_, '_>,
@@ -192,7 +169,7 @@ pub(super) fn remove_job(
     await_killed(session, key)
 }
 
-fn arguments(key: &ClusterJob) -> Box<JobArguments> {
+pub(super) fn arguments(key: &ClusterJob) -> Box<JobArguments> {
     let job = Some(convert::job_key(&key.job));
     Box::new(JobArguments { job })
 }

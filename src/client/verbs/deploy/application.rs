@@ -13,7 +13,7 @@ use aurora_thrift::service::Request;
 use std::collections::BTreeSet;
 
 /// The application that a job file defines.
-pub(super) struct Application {
+pub(crate) struct Application {
     pub name: String,
     pub is_explicit: bool,
     /// All jobs of the file, selected or not. The cluster is left out, because one cluster may have several names.
@@ -36,7 +36,7 @@ impl Application {
     /// # Errors
     ///
     /// Fails if `prune` is set and the file does not reliably identify the application and its jobs.
-    pub(super) fn new(
+    pub(crate) fn new(
         file: &JobFile,
         keys: &[ClusterJob],
         prune: bool,

@@ -25,8 +25,7 @@ pub(super) fn jobs(session: &mut Session<'_, '_>, args: &Deploy) -> Result<Loade
     let request = session.load_request(&source, None);
     let mut file = session.read_file(&request)?;
     let keys = file.keys();
-    let valid = keys.iter().filter_map(|key| key.to_string().parse().ok());
-    let valid: Vec<ClusterJob> = valid.collect();
+    let valid = crate::names::valid_keys(&file);
     let place = args.config_file.display().to_string();
     let mut wanted = BTreeSet::new();
     for name in &args.jobs {

@@ -2,7 +2,7 @@
 //!
 //! The client keeps no state. Each plan is derived from the cluster, so a deploy can be interrupted and repeated.
 
-mod application;
+pub(super) mod application;
 mod data;
 mod fit;
 mod load;
@@ -217,7 +217,7 @@ fn check_restarts(
     }
 }
 
-fn is_interactive(session: &Session<'_, '_>) -> bool {
+pub(super) fn is_interactive(session: &Session<'_, '_>) -> bool {
     session.ctx.settings.interactive && std::io::stdin().is_terminal()
 }
 

@@ -19,7 +19,12 @@ use std::sync::Arc;
 
 /// Serves the web UI until the process is interrupted.
 pub(crate) fn ui(session: &mut Session<'_, '_>, args: &Ui) -> Outcome {
-    let (cluster, path) = match &args.page {
+    let page = args
+        .page
+        .as_ref()
+        .map(|it| it.resolve(session))
+        .transpose()?;
+    let (cluster, path) = match &page {
         Some(page) => (page.cluster.clone(), page.path.as_slice()),
         None => (names::default_cluster(session)?, &[][..]),
     };

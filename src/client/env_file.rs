@@ -1,0 +1,241 @@
+//! Parses `.env` files.
+//!
+//! Messages contain line numbers and never text from the file: even what looks like a name may be part of a value.
+
+use super::secret_input::disable_core_dumps;
+use aurora_base::config_file;
+use aurora_model::is_identifier;
+use aurora_thrift::api::SecretText;
+
+const NOT_AN_ASSIGNMENT: &str = "expected NAME=VALUE; put a value of several lines in quotes";
+const UNKNOWN_REFERENCE: &str = "only ${NAME} of an earlier line can be expanded; put the value in single quotes to keep it as it is";
+
+/// An assignment.
+pub(crate) struct Variable {
+    pub name: String,
+    pub value: SecretText,
+    pub line: usize,
+}
+
+/// The variables of a file that have a value, in file order.
+#[derive(Default)]
+pub(crate) struct EnvFile {
+    pub variables: Vec<Variable>,
+    pub warnings: Vec<String>,
+}
+
+/// Reads a file, or stdin for `-`.
+pub(crate) fn read(path: &str) -> Result<EnvFile, String> {
+    disable_core_dumps();
+    let text = match path {
+        "-" => config_file::read_from(std::io::stdin()),
+        path => config_file::read(path.as_ref()),
+    };
+    parse(&text.map_err(|error| error.to_string())?)
+}
+
+/// Parses the text of a file.
+pub(crate) fn parse(text: &str) -> Result<EnvFile, String> {
+    let text = text.replace("\r\n", "\n").replace('\r', "\n");
+    let mut file = EnvFile::default();
+    let mut lines = text.lines().zip(1..);
+    while let Some((text, line)) = lines.next() {
+        let text = text.trim_start();
+        if !is_blank(text) {
+            let added = file.add(text, line, &mut lines.by_ref().map(|(text, _)| text));
+            added.map_err(|reason| format!("line {line}: {reason}"))?;
+        }
+    }
+    for Variable { line, .. } in file.variables.iter().filter(|it| it.value.0.is_empty()) {
+        file.warnings.push(format!(
+            "line {line} is skipped, because a secret cannot be empty"
+        ));
+    }
+    file.variables.retain(|it| !it.value.0.is_empty());
+    Ok(file)
+}
+
+fn is_blank(text: &str) -> bool {
+    text.is_empty() || text.starts_with('#')
+}
+
+impl EnvFile {
+    /// Adds the assignment that starts with `text`. A quoted value continues in `more`.
+    fn add<'t>(
+        &mut self,
+        text: &'t str,
+        line: usize,
+        more: &mut dyn Iterator<Item = &'t str>,
+    ) -> Result<(), &'static str> {
+        let (left, right) = text.split_once('=').ok_or(NOT_AN_ASSIGNMENT)?;
+        let (["export", name] | [name]) = Vec::from_iter(left.split_whitespace())[..] else {
+            return Err(NOT_AN_ASSIGNMENT);
+        };
+        if !is_identifier(name) || self.is_base64_tail(text.trim_end(), line) {
+            return Err(NOT_AN_ASSIGNMENT);
+        }
+        let mut chars = right.trim_start().chars();
+        let value = SecretText(match chars.next() {
+            Some('\'') => quoted('\'', chars.as_str(), more)?,
+            Some('"') => self.expand(&quoted('"', chars.as_str(), more)?, true)?,
+            Some('`' | '“' | '”' | '„' | '‘' | '’') => {
+                return Err("quote the value with ' or \"");
+            }
+            _ => self.expand(unquoted(right)?, false)?,
+        });
+        if !value.0.is_empty() {
+            value.check()?;
+        }
+        if let Some(at) = self.variables.iter().position(|it| it.name == name) {
+            let earlier = self.variables.remove(at).line;
+            self.warnings.push(format!(
+                "line {line} replaces line {earlier}, which has the same name"
+            ));
+        }
+        let name = name.to_owned();
+        self.variables.push(Variable { name, value, line });
+        Ok(())
+    }
+
+    /// Returns whether a line is the padded end of a wrapped base64 value, which also has the form `NAME=`.
+    fn is_base64_tail(&self, text: &str, line: usize) -> bool {
+        let data = text.trim_end_matches('=');
+        let follows_value = self
+            .variables
+            .last()
+            .is_some_and(|it| it.line + 1 == line && !it.value.0.is_empty());
+        let is_mixed_case = data.contains(char::is_lowercase) && data.contains(char::is_uppercase);
+        follows_value && is_identifier(data) && (is_mixed_case || text.ends_with("=="))
+    }
+
+    /// Expands references to earlier variables, and the escapes of a value in double quotes.
+    fn expand(&self, text: &str, is_quoted: bool) -> Result<String, &'static str> {
+        let value_of = |name: &str| {
+            self.variables
+                .iter()
+                .find(|it| it.name == name)
+                .map(|it| &it.value.0)
+        };
+        let (mut value, mut chars) = (String::new(), text.chars());
+        while let Some(next) = chars.next() {
+            let rest = chars.as_str();
+            match next {
+                '\\' if is_quoted => match chars.next() {
+                    Some('n') => value.push('\n'),
+                    Some('r') => value.push('\r'),
+                    Some('t') => value.push('\t'),
+                    Some('\n') | None => {}
+                    Some(escaped @ ('"' | '\\' | '$' | '`')) => value.push(escaped),
+                    Some(other) => value.extend(['\\', other]),
+                },
+                '$' if rest.starts_with(['{', '(']) => {
+                    let reference = rest.strip_prefix('{').and_then(|it| it.split_once('}'));
+                    let (name, rest) = reference.ok_or(UNKNOWN_REFERENCE)?;
+                    value.push_str(value_of(name).ok_or(UNKNOWN_REFERENCE)?);
+                    chars = rest.chars();
+                }
+                '$' => {
+                    let end = rest.find(|it: char| !it.is_ascii_alphanumeric() && it != '_');
+                    let (name, rest) = rest.split_at(end.unwrap_or(rest.len()));
+                    match value_of(name) {
+                        Some(earlier) => value.push_str(earlier),
+                        // Passwords and their hashes often contain `$`.
+                        None => value.extend(["$", name]),
+                    }
+                    chars = rest.chars();
+                }
+                _ => value.push(next),
+            }
+            if value.len() > SecretText::BYTES_MAX {
+                return Err(SecretText::TOO_LARGE);
+            }
+        }
+        Ok(value)
+    }
+}
+
+/// Returns a value without its comment and surrounding whitespace.
+fn unquoted(text: &str) -> Result<&str, &'static str> {
+    let mut before_marks = text.match_indices('#').map(|(at, _)| text.split_at(at).0);
+    let value = before_marks
+        .find(|it| it.ends_with(char::is_whitespace))
+        .unwrap_or(text)
+        .trim();
+    if value.ends_with('\\') {
+        return Err("the line ends with a backslash; put the value in quotes");
+    }
+    Ok(value)
+}
+
+/// Returns the text up to the closing `quote`, with its escapes.
+fn quoted<'t>(
+    quote: char,
+    first: &'t str,
+    more: &mut dyn Iterator<Item = &'t str>,
+) -> Result<String, &'static str> {
+    let mut value = String::new();
+    for line in std::iter::once(first).chain(more) {
+        let mut chars = line.chars();
+        while let Some(next) = chars.next() {
+            if next == quote {
+                let is_complete = is_blank(chars.as_str().trim_start());
+                return is_complete.then_some(value).ok_or(
+                    "text follows the closing quote; check for a missing or unescaped quote",
+                );
+            }
+            value.push(next);
+            if next == '\\' && quote == '"' {
+                value.extend(chars.next());
+            }
+        }
+        value.push('\n');
+    }
+    Err("the closing quote is missing")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn common_forms_parse() {
+        for (text, expected) in [
+            ("# note\n\n  export\tA = two words # note\r\n", "two words"),
+            ("A=a#b=c\\n", "a#b=c\\n"),
+            ("A=#fff\nEMPTY=\nB= # none", "#fff"),
+            ("A=' ${B} \\n # ' # note", " ${B} \\n # "),
+            (r#"A="a\n\"b\"\\\$\d""#, "a\n\"b\"\\$\\d"),
+            ("A=\"a \r\n# b\r\n\r\nC=d\r\n\"\r\n", "a \n# b\n\nC=d\n"),
+            ("B=x\rA=${B}y/$B/$2b$Bc$", "xy/x/$2b$Bc$"),
+            ("A=old\nA=new", "new"),
+        ] {
+            let last = parse(text).unwrap().variables.pop().unwrap();
+            assert_eq!((&*last.name, &*last.value.0), ("A", expected), "{text}");
+        }
+    }
+
+    #[test]
+    fn messages_have_the_line_but_none_of_its_text() {
+        for line in [
+            "hush",
+            "hushX=",
+            "hush==",
+            "a/hush=1",
+            "B=\"hush",
+            "B='hush'hush",
+            "B=${hush}",
+            "B=$(hush)",
+            "B=hush\\",
+            "B=“hush”",
+            "B=hush\0",
+        ] {
+            let error = parse(&format!("A=hush\n{line}\n")).err().expect(line);
+            assert!(
+                error.starts_with("line 2: ") && !error.contains("hush"),
+                "{error}"
+            );
+        }
+        let warnings = parse("hush=1\nhush=").unwrap().warnings;
+        assert!(warnings.len() == 2 && !warnings.concat().contains("hush"));
+    }
+}
