@@ -75,6 +75,9 @@ pub(crate) fn pack(
         build.inputs.push(archive.bundle());
         job.archives.push(archive);
     }
+    for (_, warning) in job.unused_ports.drain(..) {
+        session.ctx.warn(&warning);
+    }
     Ok(())
 }
 
