@@ -12,6 +12,7 @@ mod clusters;
 mod complete;
 pub mod context;
 mod convert;
+mod defaults;
 mod duration;
 mod env_file;
 mod exec;

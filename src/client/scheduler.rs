@@ -311,6 +311,21 @@ impl Scheduler {
         })
     }
 
+    /// Like [`Scheduler::read_page`], for a page that older schedulers lack.
+    pub(crate) fn read_optional_page(
+        &mut self,
+        ctx: &mut Context<'_>,
+        path: &str,
+    ) -> Result<Option<Vec<u8>>, CommandError> {
+        self.with_retries(ctx, path, |scheduler| {
+            match scheduler.transport.read_page(path) {
+                Ok(page) => Ok(Ok(Some(page))),
+                Err(TransportError::NotFound(_)) => Ok(Ok(None)),
+                Err(error) => scheduler.classify(path, Retry::Always, error).map(Err),
+            }
+        })
+    }
+
     /// Returns the bundle size limit, if the scheduler reports it on the first attempt.
     pub(crate) fn bundle_limit(&mut self, path: &str) -> Option<u64> {
         self.transport.bundle_status(path).ok()?.limit

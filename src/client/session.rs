@@ -3,6 +3,7 @@
 use super::clusters::{Cluster, ClusterError, Clusters};
 use super::context::{Context, Settings};
 use super::convert;
+use super::defaults::KeyDefaults;
 use super::exit::{CommandError, Exit};
 use super::files::{self, ArchiveCache};
 use super::hooks::Hooks;
@@ -355,7 +356,20 @@ impl<'w, 'a> Session<'w, 'a> {
 
     /// Evaluates a job file: the first half of [`Session::load`].
     pub(crate) fn read_file(&mut self, request: &LoadRequest) -> Result<JobFile, CommandError> {
-        jobfile::read(request, &mut self.hooks.loader).map_err(|error| load_error(&error))
+        let given = request.select.as_ref().map(KeyDefaults::from);
+        self.read_file_with(request, given.unwrap_or_default())
+    }
+
+    /// Like [`Session::read_file`], with values for the parts of keys that the file omits.
+    pub(crate) fn read_file_with(
+        &mut self,
+        request: &LoadRequest,
+        given: KeyDefaults<'_>,
+    ) -> Result<JobFile, CommandError> {
+        let mut file =
+            jobfile::read(request, &mut self.hooks.loader).map_err(|error| load_error(&error))?;
+        self.complete_keys(&mut file, request, given)?;
+        Ok(file)
     }
 
     /// Loads one job of an evaluated file, or all: the second half of [`Session::load`].
@@ -485,7 +499,7 @@ fn configuration_error(reason: &str) -> CommandError {
     CommandError::new(Exit::InvalidConfiguration, message)
 }
 
-fn load_error(error: &LoadError) -> CommandError {
+pub(crate) fn load_error(error: &LoadError) -> CommandError {
     if error.exit_status() == Exit::Failure.code() {
         return CommandError::new(Exit::Failure, format!("FATAL] {error}"));
     }

@@ -2,7 +2,7 @@
 
 use super::extensions::Repeatable;
 use super::state::Shared;
-use super::{extensions, origin, path};
+use super::{extensions, origin, path, probe};
 use aurora_access::{Access, AccessError, Caller, Claim, Entry, Requirement};
 use tide::{Endpoint, Request, Response};
 
@@ -125,6 +125,20 @@ pub(super) fn caller(request: &Request<Shared>) -> Caller {
     known.unwrap_or_else(|| anonymous().through(request.ext()))
 }
 
+/// Reports the caller's user, which is null if changes need no authentication and the request has none.
+pub(super) async fn whoami(request: Request<Shared>) -> tide::Result {
+    let (access, caller) = (&request.state().config.access, caller(&request));
+    if let Err(rejection) = access.require_authentication(&caller) {
+        return Ok(rejection_response(access, &rejection));
+    }
+    let body = serde_json::json!({"user": caller.is_authenticated().then(|| caller.name())});
+    Ok(probe::uncached(probe::with_body(
+        200,
+        "application/json",
+        body.to_string(),
+    )))
+}
+
 async fn identify(request: &Request<Shared>) -> Result<Caller, Response> {
     // Set if the adapter repeats the request, because Kerberos accepts a token only once.
     if let Some(caller) = request.ext::<Caller>() {
@@ -144,7 +158,7 @@ async fn identify(request: &Request<Shared>) -> Result<Caller, Response> {
 }
 
 pub(super) fn rejection_response(access: &Access, rejection: &AccessError) -> Response {
-    let mut response = super::probe::plain(rejection.status(), format!("{rejection}\n"));
+    let mut response = probe::plain(rejection.status(), format!("{rejection}\n"));
     challenge(access, &mut response);
     if let AccessError::Throttled(wait) = rejection {
         response.insert_header("retry-after", wait.as_secs().max(1).to_string());

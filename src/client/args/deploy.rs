@@ -22,6 +22,9 @@ pub(crate) struct Deploy {
     /// deploy only these jobs, each as NAME, ROLE/ENV, ROLE/ENV/NAME or CLUSTER/ROLE/ENV/NAME
     #[argh(positional, arg_name = "job")]
     pub jobs: Vec<JobSelector>,
+    /// the environment of jobs that set none (default: prod)
+    #[argh(option, arg_name = "name")]
+    pub environment: Option<String>,
     /// do not prompt for confirmation
     #[argh(switch, short = 'y')]
     pub yes: bool,

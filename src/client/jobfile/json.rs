@@ -50,6 +50,7 @@ pub(super) fn read(request: &LoadRequest, exports: &Value) -> Result<JobFile, Lo
         root,
         value,
         problem: None,
+        omits_key: false,
     });
     let mut file = JobFile::shape(&file, given, bindings)?;
     file.application = application;
@@ -75,6 +76,7 @@ pub(super) fn from_task(
         value: job,
         source_map: SourceMap::Fields(BTreeMap::new()),
         problem: None,
+        omits_key: false,
     };
     JobFile::shape(&file, [given], bindings)
 }

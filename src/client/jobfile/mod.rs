@@ -42,6 +42,11 @@ pub struct LoadedKey {
     pub name: String,
 }
 
+impl LoadedKey {
+    /// Stands for a part that the file omits.
+    pub(crate) const MISSING: &str = "{MISSING}";
+}
+
 impl std::fmt::Display for LoadedKey {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self {
@@ -227,6 +232,21 @@ pub fn read(request: &LoadRequest, loader: &mut Loader) -> Result<JobFile, LoadE
     }
 }
 
+/// Gives each job of the file that was read last the parts of its key that it omits.
+pub(crate) fn complete_keys(
+    file: &mut JobFile,
+    keys: &[LoadedKey],
+    request: &LoadRequest,
+    loader: &mut Loader,
+) -> Result<(), LoadError> {
+    if request.read_json {
+        file.complete_keys(keys);
+    } else if file.keys() != keys {
+        python::complete_keys(file, keys, request, loader)?;
+    }
+    Ok(())
+}
+
 /// Returns the job fields used to wrap a standalone task.
 fn wrapper_job(request: &LoadRequest) -> Value {
     json!({"cluster": "local", "role": request.user, "environment": "thermos"})
@@ -240,11 +260,18 @@ fn wrapper_job(request: &LoadRequest) -> Value {
 /// See [`LoadError`].
 pub fn read_tasks(request: &LoadRequest, loader: &mut Loader) -> Result<JobFile, LoadError> {
     let around = wrapper_job(request);
-    if request.read_json {
-        json::read(request, &around)
+    let mut file = if request.read_json {
+        json::read(request, &around)?
     } else {
-        python::evaluate(request, loader, &around)
+        python::evaluate(request, loader, &around)?
+    };
+    let mut keys = file.keys();
+    for key in &mut keys {
+        [key.cluster, key.role, key.environment] =
+            rules::KEY_PARTS.map(|it| around[it].as_str().unwrap_or_default().to_owned());
     }
+    complete_keys(&mut file, &keys, request, loader)?;
+    Ok(file)
 }
 
 /// Builds a job file from a single task in the format of JSON job files.
@@ -271,11 +298,8 @@ pub(crate) fn load(request: &LoadRequest, loader: &mut Loader) -> Result<LoadRes
     read(request, loader)?.load(request.select.as_ref(), &request.user)
 }
 
-/// Returns the keys of the jobs in a file without validating the jobs (`config list`).
-///
-/// # Errors
-///
-/// See [`LoadError`].
+/// Returns the keys of the jobs in a file without validating the jobs.
+#[cfg(test)]
 pub(crate) fn list(request: &LoadRequest) -> Result<Vec<LoadedKey>, LoadError> {
     Ok(read(request, &mut Loader::default())?.keys())
 }

@@ -3,7 +3,7 @@
 use super::loader::Loader;
 use super::rules::{JobFile, RawJob, ValidationError};
 use super::source_map::{SourceLocation, SourceMap};
-use super::{LoadError, LoadRequest};
+use super::{LoadError, LoadRequest, LoadedKey};
 use crate::render::to_json;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -27,6 +27,8 @@ pub(crate) struct EvaluatedJob {
     job: Value,
     places: BTreeMap<String, SourceLocation>,
     problem: Option<(String, String)>,
+    #[serde(default)]
+    omits_key: bool,
 }
 
 impl EvaluatedJob {
@@ -37,6 +39,7 @@ impl EvaluatedJob {
             value: self.job,
             source_map: SourceMap::Fields(self.places),
             problem: self.problem.map(problem),
+            omits_key: self.omits_key,
         }
     }
 
@@ -74,6 +77,19 @@ pub(super) fn evaluate(
         "exports": exports,
     });
     from_response(request, loader.call(message, Some(TIME_LIMIT))?)
+}
+
+/// Resolves the references of the last file again, with complete keys.
+pub(super) fn complete_keys(
+    file: &mut JobFile,
+    keys: &[LoadedKey],
+    request: &LoadRequest,
+    loader: &mut Loader,
+) -> Result<(), LoadError> {
+    let response = loader.call(json!({"do": "complete", "keys": keys}), Some(TIME_LIMIT))?;
+    let old = std::mem::replace(file, from_response(request, response)?);
+    (file.hooks, file.application) = (old.hooks, old.application);
+    Ok(())
 }
 
 /// Parses the loader's response.

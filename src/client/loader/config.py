@@ -106,10 +106,11 @@ class AuroraConfig:
 
     @classmethod
     def validate_job(cls, job: Any) -> None:
-        for field in ("cluster", "task", "role"):
+        needs_task = not (job.has_command() or job.has_image())
+        for field in ("cluster", "task", "role") if needs_task else ("cluster", "role"):
             if not getattr(job, "has_" + field)():
                 raise cls.InvalidConfig('%s required for job "%s"' % (field.title(), job.name()))
-        if not job.task().has_processes():
+        if needs_task and not job.task().has_processes():
             raise cls.InvalidConfig('Processes required for task on job "%s"' % job.name())
 
     @classmethod
@@ -138,7 +139,8 @@ class AuroraConfig:
         return {resource.namedPort for resource in self.job().taskConfig.resources} - {None}
 
     def has_health_port(self) -> bool:
-        task = handover.of_job(self._job)["job"]["task"]
+        job = handover.of_job(self._job)["job"]
+        task = [job["task"], job.get("command")]
         return "{{thermos.ports[health]}}" in json.dumps(task)
 
     def bind(self, binding: Any) -> None:

@@ -1,8 +1,10 @@
 """Values made of values: List, Map and Choice."""
 
+from typing import Any
+
 from . import refs
 from .errors import FieldError
-from .values import Empty, Object, Simple, described
+from .values import Empty, Object, Simple, String, described
 
 
 class ListBase(Object):
@@ -21,10 +23,13 @@ class ListBase(Object):
         items = []
         for index, value in enumerate(values):
             try:
-                items.append(self._item._coerce(value))
+                items.append(self._coerce_item(value))
             except FieldError as error:
                 raise error.inside("[%d]" % index)
         self._items = tuple(items)
+
+    def _coerce_item(self, value: Any) -> Any:
+        return self._item._coerce(value)
 
     @classmethod
     def _coerce(cls, value):
@@ -84,6 +89,19 @@ class ListBase(Object):
 
     def __repr__(self):
         return "%s(%s)" % (type(self).__name__, ", ".join(map(repr, self._items)))
+
+
+class ShortListBase(ListBase):
+    """A list that also takes a single item, and text or a number for a struct. The client expands those."""
+
+    def __init__(self, values: Any = ()) -> None:
+        is_single = isinstance(values, (str, bytes, int, float, dict, Object)) and not isinstance(values, ListBase)
+        super().__init__([values] if is_single else values)
+
+    def _coerce_item(self, value: Any) -> Any:
+        if isinstance(value, (str, bytes, int, float, Simple)):
+            return String._coerce(value)
+        return super()._coerce_item(value)
 
 
 class MapBase(Object):
@@ -295,6 +313,11 @@ def List(item):
     """The type of lists of `item`."""
     _require_type(item)
     return _type_of(ListBase, item.__name__ + "List", {"_item": item})
+
+
+def ShortList(item: type) -> Any:
+    """Like `List`; see `ShortListBase`."""
+    return _type_of(ShortListBase, item.__name__ + "List", {"_item": item})
 
 
 def Map(key, value):

@@ -4,6 +4,8 @@ References that have a value are resolved here: only Python knows what was bound
 everything else: it gives the values their types, finds missing ones, checks and converts.
 """
 
+from typing import Any, Dict
+
 from . import place, refs
 from .containers import ChoiceBase, ListBase
 from .errors import EndlessReplacement, FieldError, InvalidReference, LoadError
@@ -39,6 +41,15 @@ def jobs_around(tasks, fields, file):
             task = task(resources=Resources(cpu=1.0, ram=256 * MB, disk=256 * MB))
         jobs.append(Job(task=task, **fields))
     return jobs
+
+
+def with_key(job: Any, key: Dict[str, str]) -> Any:
+    """Sets the parts of the key that a job omits, and keeps its source locations."""
+    omitted = {name: String(key[name]) for name in ("cluster", "role", "environment") if job._values[name] is Empty}
+    twin = job.copy()
+    twin._values = dict(job._values, **omitted)
+    twin._omits_key = bool(omitted)
+    return twin
 
 
 def of_job(job):
@@ -81,6 +92,8 @@ class _Handover(object):
         self._problem = None
         data = self._value(job, Job, refs.NOTHING, "")
         self.answer = {"job": data, "places": self._places, "problem": self._problem}
+        if getattr(job, "_omits_key", False):
+            self.answer["omits_key"] = True
 
     def _value(self, value, kind, chain, path):
         """None stands for Empty."""
@@ -92,8 +105,9 @@ class _Handover(object):
         if value._is_struct:
             return self._struct(value, kind, inner, path)
         if isinstance(value, ListBase):
+            declared = value if issubclass(kind, ChoiceBase) else kind
             return [
-                self._value(item, kind._item, inner, "%s[%d]" % (path, at))
+                self._value(item, declared._item, inner, "%s[%d]" % (path, at))
                 for at, item in enumerate(value)
             ]
         data = {}

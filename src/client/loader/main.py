@@ -36,7 +36,8 @@ no value here. Or:
                "field": "Task.resources.cpu" | null,
                "included_from": ["FILE:LINE", ...]}}            the innermost include first
 
-A request with "do" runs hooks or plug-ins; `_DEEDS` lists them, and jobfile/python.rs asks for them.
+A request with "do" completes keys, or runs hooks or plug-ins; `_DEEDS` lists them. A job whose key was completed has
+"omits_key": true.
 
 Before it answers, the loader may send {"convert": JOB, "user": NAME}, with JOB as in "jobs" above. The client
 responds with {"converted": JobConfiguration} or {"invalid": TEXT}.
@@ -91,6 +92,11 @@ class Loader(object):
             "jobs": None if jobs is None else [handover.of_job(job) for job in jobs],
             "hooks": [hooks.name_of(hook) for hook in self._hooks],
         }
+
+    def complete(self, request: Dict[str, Any]) -> Dict[str, Any]:
+        """Returns the jobs again with complete keys, on which their references may depend."""
+        self._jobs = [handover.with_key(job, key) for job, key in zip(self._jobs, request["keys"])]
+        return {"jobs": [handover.of_job(job) for job in self._jobs], "hooks": []}
 
     def plug_in(self, request):
         """Runs the plug-ins' files, and gives them the command line."""
@@ -180,6 +186,7 @@ class Loader(object):
 
 
 _DEEDS = {
+    "complete": Loader.complete,
     "plug_in": Loader.plug_in,
     "begin": Loader.begin,
     "hook": Loader.hook,

@@ -6,14 +6,14 @@ A list in place of a struct is an Enum.
 
 The prefix "extension" marks an attribute that Apache Aurora does not have. Older files use the same names for their
 own bindings and attributes, so references never resolve to an extension. A struct that has only extensions takes
-positional arguments.
+positional arguments, and an extension that is a list also takes a single value.
 """
 
 import json
 import os
 from typing import Dict
 
-from .containers import Choice, List, Map
+from .containers import Choice, List, Map, ShortList
 from .structs import Default, ExtensionStruct, Field, Required, Struct, StructMeta
 from .values import Boolean, Empty, Enum, Float, Integer, String
 
@@ -49,7 +49,9 @@ def _build_types(table):
         text, default = declared if isinstance(declared, list) else (declared, Empty)
         words = text.split(" ")
         name = " ".join(word for word in words if word not in ("extension", "required"))
-        return Field(kind(name), "required" in words, default, "extension" in words)
+        is_extension = "extension" in words
+        declared_type = ShortList(kind(name[1:-1])) if is_extension and name[0] == "[" else kind(name)
+        return Field(declared_type, "required" in words, default, is_extension)
 
     for name, members in table.items():
         if isinstance(members, list):

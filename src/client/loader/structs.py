@@ -217,6 +217,7 @@ class Struct(Object, metaclass=StructMeta):
 
 _TEXT_REMEDIES = {
     "Secret": "give it its own variable, as in env={'PASSWORD': Secret('db')}, or write {{secret[db]}} in env",
+    "Build": "use the path of its output, which is relative to the sandbox",
     "Data": "use {{data[NAME]}} for its path",
     "Files": "use its path, which is relative to the sandbox",
     "Expose": "use {{thermos.ports[NAME]}} for the task's port",

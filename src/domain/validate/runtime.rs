@@ -145,6 +145,11 @@ fn check_for_mesos(runtime: &RuntimeConfig) -> Result<(), Invalid> {
             "A job without processes",
             "its agents do not pass the image's configuration to the executor",
         )
+    } else if runtime.burst != aurora_model::Burst::default() {
+        return reject(
+            "A resource without a limit is not supported on Mesos: its agents enforce every reservation. \
+             Set cpu, ram and disk on the job, and no burst.",
+        );
     } else {
         return Ok(());
     };

@@ -5,19 +5,14 @@ use super::ports::PortTarget;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
+pub(super) const LIST_COMMAND: &str =
+    "as a list applies only to a job with an image and no processes; a string needs no image";
+
 /// Checks the fields that all other checks depend on.
 pub(super) fn check_basics(job: &Node) -> Result<(), ValidationError> {
     let Node::Struct(_, members) = job else {
         return Ok(());
     };
-    for name in ["cluster", "role", "task"] {
-        if !members.contains_key(name) {
-            return Err(ValidationError::new(
-                format!(".{name}"),
-                "is required and not set",
-            ));
-        }
-    }
     let processes = match members.get("task") {
         Some(Node::Struct(_, task)) => task.get("processes"),
         _ => None,
@@ -25,9 +20,16 @@ pub(super) fn check_basics(job: &Node) -> Result<(), ValidationError> {
     let has_image = members.contains_key("image")
         || matches!(members.get("container"),
         Some(Node::Struct(_, it)) if it.contains_key("image") || it.contains_key("docker"));
+    let command = members.get("command");
     let message = match processes {
+        None if command.is_some() => return Err(ValidationError::new(".command", LIST_COMMAND)),
+        None if !members.contains_key("task") => {
+            let message =
+                "is required and not set; a job needs a `command`, an `image` or a `task`";
+            return Err(ValidationError::new(".task", message));
+        }
         None => "is required and not set",
-        Some(_) if has_image => return Ok(()),
+        Some(_) if has_image || matches!(command, Some(Node::Leaf(..))) => return Ok(()),
         Some(Node::List(processes)) if processes.is_empty() => "a task needs at least one process",
         Some(_) => return Ok(()),
     };

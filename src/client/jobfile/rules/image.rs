@@ -29,7 +29,9 @@ pub(super) fn runs_as_built(job: &Value) -> bool {
 
 /// Completes a job without processes, which needs no `task` and gets no HTTP shutdown requests.
 pub(super) fn apply_defaults(job: &mut Value) -> Result<(), ValidationError> {
-    if !runs_as_built(job) || !(job["task"].is_null() || job["task"].is_object()) {
+    if !super::short::has_implicit_process(job)
+        || !(job["task"].is_null() || job["task"].is_object())
+    {
         return Ok(());
     }
     let is_unnamed =
@@ -91,6 +93,10 @@ pub(super) fn process(job: &Value) -> Result<Option<ImageProcess>, ValidationErr
     if !runs_as_built(job) {
         return match OVERRIDES.iter().find(|name| job.get(name).is_some()) {
             None => Ok(None),
+            Some(&"command") => Err(ValidationError::new(
+                ".command",
+                super::checks::LIST_COMMAND,
+            )),
             Some(name) => Err(ValidationError::new(
                 format!(".{name}"),
                 "applies only to a job with an image and no processes",

@@ -14,6 +14,7 @@ mod render;
 mod runtime;
 mod schema;
 mod secrets;
+mod short;
 mod sizes;
 pub(crate) mod templates;
 mod update;
@@ -34,6 +35,9 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::Path;
 
+/// The parts of a key that have defaults.
+pub(super) const KEY_PARTS: [&str; 3] = ["cluster", "role", "environment"];
+
 /// A job as written in its file.
 #[derive(Debug)]
 pub(super) struct RawJob {
@@ -45,6 +49,8 @@ pub(super) struct RawJob {
     pub source_map: SourceMap,
     /// An error reported by the loader.
     pub problem: Option<ValidationError>,
+    /// Whether `value` has parts of its key that the file omits.
+    pub omits_key: bool,
 }
 
 #[derive(Debug)]
@@ -88,6 +94,8 @@ impl JobFile {
             empty_message: "`jobs` is empty",
         };
         for (at, mut given) in given.into_iter().enumerate() {
+            let omits_key = given.omits_key || KEY_PARTS.iter().any(|it| given.value[it].is_null());
+            let expanded = short::apply_defaults(&mut given.value, omits_key);
             runtime::apply_exposed_defaults(&mut given.value);
             let is_per_host = given.value["instances"] == RuntimeConfig::PER_HOST;
             if is_per_host {
@@ -101,7 +109,8 @@ impl JobFile {
                 source_map: given.source_map,
                 problem: given.problem,
             };
-            job.node = image::apply_defaults(&mut given.value)
+            job.node = expanded
+                .and_then(|()| image::apply_defaults(&mut given.value))
                 .and_then(|()| Node::shape(&given.value, schema::Kind::Struct(schema::job())))
                 .map_err(|error| file.load_error(FileErrorKind::Type, &job, error))?;
             file.jobs.push(job);
@@ -122,6 +131,23 @@ impl JobFile {
     #[must_use]
     pub fn keys(&self) -> Vec<LoadedKey> {
         self.jobs.iter().map(|job| self.key_of(job)).collect()
+    }
+
+    /// Sets the parts of each job's key that it omits.
+    pub(super) fn complete_keys(&mut self, keys: &[LoadedKey]) {
+        for (job, key) in self.jobs.iter_mut().zip(keys) {
+            let Node::Struct(_, members) = &mut job.node else {
+                continue;
+            };
+            for (name, value) in
+                KEY_PARTS
+                    .into_iter()
+                    .zip([&key.cluster, &key.role, &key.environment])
+            {
+                let leaf = Node::Leaf(schema::Kind::String, value.as_str().into());
+                members.entry(name).or_insert(leaf);
+            }
+        }
     }
 
     /// Validates and converts the job with the key `select`, or all jobs. `user` becomes their owner.
@@ -186,7 +212,7 @@ impl JobFile {
                 return String::new();
             };
             let Some(node) = members.get(name) else {
-                return "{MISSING}".to_owned();
+                return LoadedKey::MISSING.to_owned();
             };
             let rendered = Renderer::new(&self.bindings).render(node, &vec![&job.node], "");
             match (&rendered, node) {
@@ -245,6 +271,7 @@ impl JobFile {
             whole["instances"] = RuntimeConfig::PER_HOST.into();
         }
         checks::check_identifiers(&whole).map_err(invalid)?;
+        short::expand(&mut whole).map_err(invalid)?;
         runtime::normalize_stop_signals(&mut whole).map_err(invalid)?;
         image::expand_shorthand(&mut whole).map_err(invalid)?;
         if !image::runs_as_built(&whole) {

@@ -80,7 +80,10 @@ impl Node {
                 _ => Err(unexpected(kind, value)),
             },
             Kind::Struct(schema) => Self::shape_struct(value, schema),
-            Kind::StringOr(schema) if value.is_object() => Self::shape_struct(value, schema),
+            Kind::StringOr(other @ Kind::Struct(_)) if value.is_object() => {
+                Self::shape(value, *other)
+            }
+            Kind::StringOr(other @ Kind::List(_)) if value.is_array() => Self::shape(value, *other),
             Kind::StringOr(_) => leaf(value, Kind::String),
             Kind::Choice(alternatives) => choose(value, alternatives),
         }

@@ -22,7 +22,7 @@ pub(super) fn referenced(job: &Value, open: &[UnboundRef]) -> BTreeSet<String> {
 
 /// Returns the names of the ports whose numbers are passed to the job's processes.
 pub(super) fn passed(open: &[UnboundRef]) -> BTreeSet<String> {
-    let fields = [".task.processes[", ".env[", ".entrypoint[", ".command["];
+    let fields = [".task.processes[", ".env[", ".entrypoint[", ".command"];
     let requests = |field: &str| fields.iter().any(|it| field.starts_with(it));
     let open = open.iter().filter(|open| requests(&open.field));
     let named = open.filter_map(|open| open.reference.port().map(str::to_owned));

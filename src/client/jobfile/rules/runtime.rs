@@ -107,6 +107,8 @@ pub(super) fn config(
 ) -> Result<RuntimeConfig, ValidationError> {
     let mut config = RuntimeConfig {
         build: job.get("build").map(build),
+        burst: super::short::burst(job)?,
+        has_no_new_privileges: job["setuid"] == false,
         ..RuntimeConfig::default()
     };
     secrets::convert(job, open, &mut config)?;

@@ -21,8 +21,8 @@ pub(super) enum Kind {
     List(&'static Kind),
     /// A map from strings to values of one kind.
     Map(&'static Kind),
-    /// A string or the given struct.
-    StringOr(&'static Schema),
+    /// A string or the given struct or list.
+    StringOr(&'static Kind),
     /// A struct.
     Struct(&'static Schema),
     /// The first of these structs that matches.
@@ -70,16 +70,21 @@ type KindsByName<'a> = BTreeMap<&'a str, Kind>;
 
 /// Returns the schema of a job.
 pub(super) fn job() -> &'static Schema {
-    static JOB: LazyLock<&Schema> = LazyLock::new(|| {
-        let text = include_str!("../../loader/schema.json");
-        let table: Map<String, Value> =
-            serde_json::from_str(text).expect("the schema is valid JSON");
-        read(&table).expect("the schema defines types before use, including Job")
-    });
-    *JOB
+    SCHEMAS.0
 }
 
-fn read(table: &Map<String, Value>) -> Option<&'static Schema> {
+/// Returns the schema of a process.
+pub(super) fn process() -> &'static Schema {
+    SCHEMAS.1
+}
+
+static SCHEMAS: LazyLock<(&Schema, &Schema)> = LazyLock::new(|| {
+    let text = include_str!("../../loader/schema.json");
+    let table: Map<String, Value> = serde_json::from_str(text).expect("the schema is valid JSON");
+    read(&table).expect("the schema defines types before use, including Job")
+});
+
+fn read(table: &Map<String, Value>) -> Option<(&'static Schema, &'static Schema)> {
     let mut known = KindsByName::from([
         ("Boolean", Kind::Boolean),
         ("Float", Kind::Number),
@@ -103,7 +108,7 @@ fn read(table: &Map<String, Value>) -> Option<&'static Schema> {
         };
         known.insert(name, made);
     }
-    structure(known.get("Job")?)
+    structure(known.get("Job")?).zip(structure(known.get("Process")?))
 }
 
 fn field(name: &str, declared: &Value, known: &KindsByName<'_>) -> Option<Field> {
@@ -131,7 +136,7 @@ fn kind(words: &str, known: &KindsByName<'_>) -> Option<Kind> {
         return Some(Kind::Map(leak(kind(item.strip_suffix('}')?, known)?)));
     }
     if let Some(name) = words.strip_prefix("String | ") {
-        return Some(Kind::StringOr(structure(known.get(name)?)?));
+        return Some(Kind::StringOr(leak(kind(name, known)?)));
     }
     if words.contains(" | ") {
         let names = words.split(" | ");

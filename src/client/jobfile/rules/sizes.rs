@@ -37,7 +37,7 @@ pub(super) fn check(job: &Value, data: &str) -> Result<(), ValidationError> {
     Ok(())
 }
 
-fn check_command(field: &str, command: &Value) -> Result<(), ValidationError> {
+pub(super) fn check_command(field: &str, command: &Value) -> Result<(), ValidationError> {
     let size = command.as_str().map_or(0, str::len);
     if size > COMMAND_BYTES_MAX {
         let message = format!(

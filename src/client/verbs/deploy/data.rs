@@ -73,10 +73,10 @@ pub(super) fn plan(
             }
         }
     }
-    warn_skipped_batches(application, steps);
+    check_skipped_batches(application, steps);
 }
 
-fn warn_skipped_batches(application: &Application, steps: &mut [Step]) {
+fn check_skipped_batches(application: &Application, steps: &mut [Step]) {
     let replaced = steps.iter().filter(|it| it.replaces_data);
     let replaced: Vec<_> = replaced
         .map(|it| (it.scope(), it.key.job.clone()))
@@ -91,9 +91,11 @@ fn warn_skipped_batches(application: &Application, steps: &mut [Step]) {
         let jobs: BTreeSet<_> = earlier.chain(planned.map(|(_, job)| job.clone())).collect();
         if !jobs.is_empty() {
             let names = Vec::from_iter(jobs.iter().map(JobKey::name)).join(", ");
-            step.warn_skipped(&format!(
+            step.rerun_or_warn(&format!(
                 "its latest run predates the replacement of the data of {names}"
             ));
+            // The job is planned again before it is applied, without regard to data.
+            step.is_rerun = step.action == Action::Run;
         }
     }
 }

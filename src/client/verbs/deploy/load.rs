@@ -3,10 +3,11 @@
 use super::application::Application;
 use super::plan::Kind;
 use crate::args::Deploy;
+use crate::defaults::KeyDefaults;
 use crate::exit::{CommandError, Exit};
 use crate::jobfile::LoadedJob;
 use crate::key::ClusterJob;
-use crate::names::JobName;
+use crate::names::{JobName, JobSelector};
 use crate::session::{JobSource, Session};
 use aurora_thrift::api::ExposedPort;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +24,7 @@ pub(super) struct Loaded {
 pub(super) fn jobs(session: &mut Session<'_, '_>, args: &Deploy) -> Result<Loaded, CommandError> {
     let source = JobSource::new(&args.config_file, &args.bind, args.read_json);
     let request = session.load_request(&source, None);
-    let mut file = session.read_file(&request)?;
+    let mut file = session.read_file_with(&request, key_defaults(args))?;
     let keys = file.keys();
     let valid = crate::names::valid_keys(&file);
     let place = args.config_file.display().to_string();
@@ -61,6 +62,7 @@ pub(super) fn jobs(session: &mut Session<'_, '_>, args: &Deploy) -> Result<Loade
             jobs.push((key, job));
         }
     }
+    check_environment(args, &jobs)?;
     check_ports(&jobs)?;
     let rerun = rerun(args, &jobs)?;
     if !args.no_pin {
@@ -73,6 +75,42 @@ pub(super) fn jobs(session: &mut Session<'_, '_>, args: &Deploy) -> Result<Loade
         jobs: jobs.into_iter().map(with_tier).collect::<Result<_, _>>()?,
         rerun,
     })
+}
+
+/// Returns the parts of a key from `--environment`, or else from the first selector that has them.
+fn key_defaults(args: &Deploy) -> KeyDefaults<'_> {
+    let mut given = KeyDefaults {
+        environment: args.environment.as_deref(),
+        ..KeyDefaults::default()
+    };
+    for selector in &args.jobs {
+        let (role, environment) = match selector {
+            JobSelector::Job(JobName::Name(_)) => continue,
+            JobSelector::Job(JobName::Key(job)) => (job.role(), job.environment()),
+            JobSelector::Job(JobName::Full(ClusterJob { cluster, job })) => {
+                given.cluster.get_or_insert(cluster);
+                (job.role(), job.environment())
+            }
+            JobSelector::Environment(role, environment) => (&**role, &**environment),
+        };
+        given.role.get_or_insert(role);
+        given.environment.get_or_insert(environment);
+    }
+    given
+}
+
+/// `--environment staging` must never change a job in production.
+fn check_environment(args: &Deploy, jobs: &[(ClusterJob, LoadedJob)]) -> Result<(), CommandError> {
+    if let Some(wanted) = &args.environment
+        && let Some((key, _)) = jobs.iter().find(|(it, _)| it.job.environment() != wanted)
+    {
+        return Err(CommandError::parameter(format!(
+            "--environment is {wanted}, but {key} sets its own. Remove `environment` from that job, or select the \
+             other jobs with the argument {}/{wanted}.",
+            key.job.role()
+        )));
+    }
+    Ok(())
 }
 
 /// Rejects a selection that omits part of an environment, because that part may be what replaces a pruned job.

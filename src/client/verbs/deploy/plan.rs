@@ -229,8 +229,13 @@ impl Step {
         (cluster.clone(), job.role().into(), job.environment().into())
     }
 
-    /// Warns that a batch job is skipped although its effect may be gone.
-    pub(super) fn warn_skipped(&mut self, reason: &str) {
+    /// Handles a batch job that has succeeded, but whose effect may be gone.
+    pub(super) fn rerun_or_warn(&mut self, reason: &str) {
+        if self.job.job["rerun"] == true {
+            self.action = Action::Run;
+            self.note = Some(format!("runs again, because {reason}"));
+            return;
+        }
         let job = &self.key.job;
         self.warnings.push(format!(
             "skipped, although {reason}. To run it, add --rerun {job}"
@@ -425,10 +430,10 @@ impl Step {
         let latest = self.versions.as_ref().and_then(|it| it.versions.first());
         match latest.map(|it| (it.number, it.outcome)) {
             Some((latest, _)) if latest != number => {
-                self.warn_skipped(&format!("its latest run was of version {latest}"));
+                self.rerun_or_warn(&format!("its latest run was of version {latest}"));
             }
             Some((_, Some(VersionOutcome::Succeeded))) => {}
-            _ => self.warn_skipped("its latest run did not succeed"),
+            _ => self.rerun_or_warn("its latest run did not succeed"),
         }
     }
 

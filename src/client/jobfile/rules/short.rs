@@ -1,0 +1,231 @@
+//! The short form of a job: single values for lists, a string `command`, and resources as job fields.
+//!
+//! It only adds defaults. The result is a job in the long form, which loads again to the same request.
+
+use super::convert::{items, text};
+use super::image::runs_as_built;
+use super::node::ValidationError;
+use super::runtime::normalize_signal;
+use super::schema::{self, Kind, Schema};
+use aurora_base::units::parse_size;
+use aurora_model::{Burst, ImageProcess, RuntimeConfig};
+use serde_json::{Value, json};
+
+const RESOURCES: [&str; 3] = ["cpu", "ram", "disk"];
+/// Ten tasks and their executors fit into what a host with one core and 1 GB offers.
+const RESERVED: (f64, u64, u64) = (0.05, 32 << 20, 64 << 20);
+/// Long enough to notice a program that fails at startup.
+const WATCH_SECS: u32 = 3;
+/// The path of the sandbox in an image.
+const SANDBOX: &str = "/mnt/mesos/sandbox";
+
+fn is_scalar(value: &Value) -> bool {
+    !(value.is_null() || value.is_array() || value.is_object())
+}
+
+fn has_command(job: &Value) -> bool {
+    is_scalar(&job["command"])
+}
+
+/// Sets an unset member. A parent of the wrong type is left for the schema to report.
+fn set_default(parent: &mut Value, name: &str, value: impl Into<Value>) {
+    if (parent.is_object() || parent.is_null()) && parent[name].is_null() {
+        parent[name] = value.into();
+    }
+}
+
+fn take(job: &mut Value, name: &str) -> Option<Value> {
+    job.as_object_mut()?.remove(name)
+}
+
+/// Applies the defaults that do not depend on references, before the job is matched against the schema.
+pub(super) fn apply_defaults(job: &mut Value, omits_key: bool) -> Result<(), ValidationError> {
+    if !job.is_object() {
+        return Ok(());
+    }
+    wrap_single_values(job, schema::job());
+    expand_items(job);
+    // An image job that needs nothing of the short form keeps its earlier, limited default.
+    let is_short = has_command(job)
+        || omits_key && runs_as_built(job)
+        || RESOURCES.iter().any(|it| !job[it].is_null());
+    if has_command(job) {
+        apply_command_defaults(job)?;
+    }
+    if is_short {
+        reserve(job)?;
+    }
+    Ok(())
+}
+
+fn wrap_single_values(parent: &mut Value, schema: &Schema) {
+    for field in schema.fields.iter().filter(|it| it.is_extension) {
+        match (field.kind, parent.get_mut(&field.name)) {
+            (_, Some(Value::Null | Value::Array(_))) => {}
+            (Kind::List(_), Some(value)) => *value = json!([value.take()]),
+            (Kind::Struct(inner), Some(value)) => wrap_single_values(value, inner),
+            _ => {}
+        }
+    }
+}
+
+fn scalars<'j>(job: &'j mut Value, list: &str) -> impl Iterator<Item = &'j mut Value> {
+    let list = job.get_mut(list).and_then(Value::as_array_mut);
+    list.into_iter().flatten().filter(|it| is_scalar(it))
+}
+
+/// Turns paths, names and port numbers into structs.
+fn expand_items(job: &mut Value) {
+    scalars(job, "files").for_each(|it| *it = json!({"path": it}));
+    scalars(job, "data").for_each(|it| *it = json!({"name": it}));
+    // Nothing passes an assigned port to the image's own command.
+    let is_fixed = runs_as_built(job) && !has_command(job);
+    let mut is_http = !is_fixed && items(&job["expose"]).all(|it| it["name"] != "http");
+    for port in scalars(job, "expose") {
+        let name = if std::mem::take(&mut is_http) {
+            "http".to_owned()
+        } else {
+            format!("port{}", super::pyjson::text(port))
+        };
+        *port = json!({"name": name, "port": port, "target": is_fixed.then_some(&port)});
+    }
+}
+
+fn apply_command_defaults(job: &mut Value) -> Result<(), ValidationError> {
+    if items(&job["task"]["processes"]).next().is_some() {
+        let message = "cannot be combined with the processes of a task; remove one of them";
+        return Err(ValidationError::new(".command", message));
+    }
+    set_default(job, "setuid", false);
+    set_default(job, "rerun", true);
+    let Some(port) = text(&job["expose"][0]["name"]) else {
+        set_default(&mut job["update_config"], "watch_secs", WATCH_SECS);
+        return Ok(());
+    };
+    set_default(
+        &mut job["env"],
+        "PORT",
+        format!("{{{{thermos.ports[{port}]}}}}"),
+    );
+    // The plan would warn at every update that such a job cannot overlap.
+    let is_on_host = !runs_as_built(job) || job["network"] == "host";
+    let is_exclusive = items(&job["data"]).next().is_some()
+        || job["instances"] == RuntimeConfig::PER_HOST
+        || is_on_host && items(&job["expose"]).any(|it| !it["target"].is_null());
+    if !is_exclusive {
+        set_default(&mut job["update_config"], "overlap", true);
+    }
+    Ok(())
+}
+
+/// Reserves little of each resource, and removes the limit of those that the job omits.
+fn reserve(job: &mut Value) -> Result<(), ValidationError> {
+    let (omitted, given): (Vec<_>, Vec<_>) =
+        RESOURCES.into_iter().partition(|it| job[it].is_null());
+    if !job["task"]["resources"].is_null() {
+        let message = "cannot be combined with the resources of a task; remove one of them";
+        let conflict = given
+            .first()
+            .map(|it| ValidationError::new(format!(".{it}"), message));
+        return conflict.map_or(Ok(()), Err);
+    }
+    let (cpu, ram, disk) = RESERVED;
+    set_default(
+        &mut job["task"],
+        "resources",
+        json!({"cpu": cpu, "ram": ram, "disk": disk}),
+    );
+    let listed = items(&job["burst"]).cloned();
+    job["burst"] = listed.chain(omitted.into_iter().map(Value::from)).collect();
+    Ok(())
+}
+
+/// Whether a job needs no processes in its task.
+pub(super) fn has_implicit_process(job: &Value) -> bool {
+    has_command(job) || runs_as_built(job)
+}
+
+/// Moves the resources and the string `command` of a rendered job to their places in the long form.
+pub(super) fn expand(job: &mut Value) -> Result<(), ValidationError> {
+    for name in RESOURCES {
+        if let Some(given) = take(job, name) {
+            let invalid = |message| ValidationError::new(format!(".{name}"), message);
+            job["task"]["resources"][name] = amount(given).map_err(invalid)?;
+        }
+    }
+    if let Some(command) = text(&job["command"]) {
+        if command.trim().is_empty() {
+            return Err(ValidationError::new(".command", "must not be empty"));
+        }
+        super::sizes::check_command(".command", &job["command"])?;
+        if runs_as_built(job) {
+            run_in_image(job, &command)?;
+        } else {
+            run_on_host(job, &command)?;
+        }
+    }
+    job.sort_all_objects();
+    Ok(())
+}
+
+/// Converts a number of cores, or a size, which the schema has as a string.
+fn amount(given: Value) -> Result<Value, String> {
+    let Some(size) = given.as_str() else {
+        let problem = format!("must be more than 0, got {given}");
+        return (given.as_f64() > Some(0.0)).then_some(given).ok_or(problem);
+    };
+    let (number, unit) = size.split_at(size.find(char::is_alphabetic).unwrap_or(size.len()));
+    let unit = parse_size(&format!("1{}", if unit.is_empty() { "B" } else { unit }));
+    let bytes = number.trim().parse::<f64>().ok().zip(unit.ok());
+    match bytes.map(|(number, unit)| (number * unit as f64) as i64) {
+        Some(bytes) if (1 << 20..i64::MAX).contains(&bytes) => Ok(bytes.into()),
+        _ => Err(format!(
+            "expected a size of at least 1MB, such as '512MB' or '1.5GB', got '{size}'"
+        )),
+    }
+}
+
+fn run_in_image(job: &mut Value, command: &str) -> Result<(), ValidationError> {
+    if items(&job["entrypoint"]).next().is_some() {
+        let message =
+            "cannot be combined with a string command; make `command` a list of arguments";
+        return Err(ValidationError::new(".entrypoint", message));
+    }
+    job["entrypoint"] = json!(["/bin/sh", "-c"]);
+    job["command"] = json!([command]);
+    // Relative paths must mean the same as without an image.
+    let is_in_sandbox = |it: &Value| {
+        it["path"].is_string() && text(&it["to"]).is_none_or(|to| !to.starts_with('/'))
+    };
+    if job["build"].is_object() || items(&job["files"]).any(is_in_sandbox) {
+        set_default(job, "workdir", SANDBOX);
+    }
+    Ok(())
+}
+
+fn run_on_host(job: &mut Value, command: &str) -> Result<(), ValidationError> {
+    take(job, "command");
+    let mut process = json!({"name": ImageProcess::NAME, "cmdline": command});
+    for field in &schema::process().fields {
+        if let Some(default) = &field.default {
+            process[&field.name] = default.clone();
+        }
+    }
+    if let Some(Value::String(signal)) = take(job, "stop_signal") {
+        let signal = normalize_signal(&signal).map_err(|it| it.inside(".stop_signal"))?;
+        process["stop_signal"] = signal.into();
+    }
+    job["task"]["processes"] = json!([process]);
+    Ok(())
+}
+
+/// Converts `burst` of a rendered job.
+pub(super) fn burst(job: &Value) -> Result<Burst, ValidationError> {
+    let names = || items(&job["burst"]).filter_map(Value::as_str);
+    if let Some(name) = names().find(|it| !RESOURCES.contains(it)) {
+        let message = format!("expected 'cpu', 'ram' or 'disk', got '{name}'");
+        return Err(ValidationError::new(".burst", message));
+    }
+    let [cpu, ram, disk] = RESOURCES.map(|name| names().any(|it| it == name));
+    Ok(Burst { cpu, ram, disk })
+}
