@@ -179,7 +179,9 @@ groups:
           summary: "Scheduler {{ $labels.member }} is {{ $value }} log entries behind"
           description: Check its disk latency and its network link to the leader.
       - alert: AuroraJobMemoryNearLimit
-        expr: max without (instance) (aurora_job_memory_used_bytes / (aurora_job_memory_reserved_bytes > 0)) > 0.95
+        expr: >-
+          max without (instance) (aurora_job_memory_used_bytes / (aurora_job_memory_reserved_bytes > 0)) > 0.95
+          unless ignoring (instance, resource) aurora_job_burst{resource="memory"} == 1
         for: 5m
         labels:
           severity: warning
@@ -187,7 +189,9 @@ groups:
           summary: "Job {{ $labels.aurora_role }}/{{ $labels.aurora_environment }}/{{ $labels.aurora_job }} is near its memory limit"
           description: Tasks that exceed it are killed. Raise `ram` in the job file.
       - alert: AuroraJobDiskNearLimit
-        expr: max without (instance) (aurora_job_disk_used_bytes / (aurora_job_disk_reserved_bytes > 0)) > 0.9
+        expr: >-
+          max without (instance) (aurora_job_disk_used_bytes / (aurora_job_disk_reserved_bytes > 0)) > 0.9
+          unless ignoring (instance, resource) aurora_job_burst{resource="disk"} == 1
         for: 5m
         labels:
           severity: warning

@@ -3,6 +3,7 @@
 use crate::supervise::limits::MB;
 pub(crate) use aurora_model::job_data::Destination;
 use aurora_model::job_data::{LogMode, LogSettings};
+use aurora_protocol::order::Order;
 
 /// Upper limit on the number of rotated logs, regardless of the job's setting.
 const BACKUPS_MAX: u64 = 1_000;
@@ -16,6 +17,18 @@ const FILE_BYTES_MIN: u64 = 4 << 10;
 const CAP_DIVISOR: u64 = 2;
 /// Maximum number of files that a capped log is split into, unless the task has many logs.
 const CAPPED_FILES: u64 = 8;
+
+/// Rotation assumes at least this disk size for a task without a disk limit.
+const UNLIMITED_DISK_MB: i64 = 512;
+
+/// Returns the disk size to which the logs of a task are fitted.
+pub(super) fn disk_mb(order: &Order) -> i64 {
+    if order.runtime.burst.disk {
+        order.disk_mb.max(UNLIMITED_DISK_MB)
+    } else {
+        order.disk_mb
+    }
+}
 
 /// Rotation policy of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

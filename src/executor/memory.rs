@@ -1,7 +1,8 @@
 //! Memory counters of a task's cgroup. The files stay open so that they remain readable after a change of root
 //! directory or user.
 
-use crate::supervise::limits::{MemoryCounters, counter};
+use crate::supervise::limits::{MB, MemoryCounters, counter};
+use aurora_protocol::order::Order;
 use nix::sys::eventfd::{EfdFlags, EventFd};
 use std::fs::File;
 use std::io;
@@ -12,6 +13,38 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Maximum number of bytes read from a file.
 const TEXT_BYTES_MAX: usize = 4 << 10;
+
+/// `oom_score_adj` for tasks on revocable resources, so that the OOM killer picks them early.
+const REVOCABLE_OOM_SCORE: i32 = 900;
+/// Counts as much as all memory of the host.
+const OOM_SCORE_MAX: u64 = 1_000;
+
+/// The failure message of a task without a memory limit.
+pub(crate) const UNLIMITED_OOM: &str = "The host ran out of memory and the kernel killed this task, which has no \
+    memory limit. Set `ram` on the job to reserve what it needs, or add memory.";
+
+/// Returns the minimum `oom_score_adj` of a task's processes.
+///
+/// The kernel adds a process's share of the host's memory. Without a limit, the sum therefore exceeds that of every
+/// limited task and daemon once the process exceeds its reservation.
+pub(crate) fn oom_score(order: &Order) -> i32 {
+    let least = if order.is_revocable {
+        REVOCABLE_OOM_SCORE
+    } else {
+        0
+    };
+    if !order.runtime.burst.ram {
+        return least;
+    }
+    let total =
+        nix::sys::sysinfo::sysinfo().map_or(u64::MAX, |it| it.ram_total() + it.swap_total());
+    let share = order
+        .ram_mb
+        .unsigned_abs()
+        .saturating_mul(MB * OOM_SCORE_MAX)
+        / total.max(1);
+    least.max(OOM_SCORE_MAX.saturating_sub(share) as i32)
+}
 
 /// The open counter files of one cgroup.
 #[derive(Debug)]

@@ -51,8 +51,6 @@ const OUTPUT_DRAIN_INTERVAL: Duration = Duration::from_millis(5);
 const KILLED: i32 = 9;
 /// The exit status of a shell whose command was killed by SIGKILL.
 const CHILD_KILLED: i32 = 137;
-/// `oom_score_adj` (at most 1,000) for tasks on revocable resources, so that the OOM killer picks them first.
-const REVOCABLE_OOM_SCORE: i32 = 900;
 /// A file in the sandbox: while it exists, health checks count as passed.
 const SNOOZE_FILE: &str = ".healthchecksnooze";
 /// Maximum number of readiness changes logged, so that a flapping task cannot fill the disk.
@@ -352,7 +350,12 @@ impl Runner {
         // The kernel also counts the kills of `task exec` commands in a Docker container.
         let is_ours =
             (is_killed && counters.kills > seen) || !Path::new(SHARED_MEMORY_LIMIT).exists();
-        if let Some(exceeded) = counters.exceeded().filter(|_| is_ours) {
+        if self.start.order.runtime.burst.ram {
+            // A lost task would be replaced without limit, although it probably caused the shortage.
+            if is_killed && counters.kills > seen && self.runs.contains_key(&pid) {
+                supervisor.fail(now, crate::memory::UNLIMITED_OOM.to_owned());
+            }
+        } else if let Some(exceeded) = counters.exceeded().filter(|_| is_ours) {
             supervisor.fail(now, exceeded.to_string());
             // Report it only once.
             self.start.memory = None;
@@ -626,7 +629,8 @@ impl Runner {
             restrictions: start.setup.restrictions.clone(),
             binder: start.setup.binder.as_ref().map(|it| it.peer.clone()),
             is_nested: start.setup.is_nested,
-            oom_score: oom_score(&start.order),
+            oom_score: crate::memory::oom_score(&start.order),
+            has_no_new_privileges: start.order.runtime.has_no_new_privileges,
             output,
         }
     }
@@ -700,14 +704,5 @@ fn ends_task(effect: &Effect) -> bool {
         | Effect::Report { .. }
         | Effect::Start(_)
         | Effect::Sweep(_) => false,
-    }
-}
-
-/// Returns the minimum `oom_score_adj` of a task's processes.
-fn oom_score(order: &Order) -> i32 {
-    if order.is_revocable {
-        REVOCABLE_OOM_SCORE
-    } else {
-        0
     }
 }

@@ -49,7 +49,7 @@ fn every_route_enforces_its_guard() {
                 let expected = match guard {
                     RouteGuard::Public => None,
                     _ if is_wrong => Some(401),
-                    RouteGuard::PerRequest => None,
+                    RouteGuard::PerRequest => (path == "/whoami" && who.is_none()).then_some(401),
                     RouteGuard::Read | RouteGuard::Internals => {
                         (protects_reads && who.is_none()).then_some(401)
                     }

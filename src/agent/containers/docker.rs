@@ -548,10 +548,12 @@ fn defaults(start: &StartOptions<'_>) -> Vec<(&'static str, Value)> {
             json!((order.cpus_milli * SHARES_PER_CORE / 1_000).max(2)),
         ),
     ];
-    if limits.is_cpu_capped {
+    if limits.is_cpu_capped && !order.runtime.burst.cpu {
         all.push(("NanoCpus", json!(order.cpus_milli * 1_000_000)));
     }
-    if let Ok(ram @ 1..) = u64::try_from(order.ram_mb) {
+    if let Ok(ram @ 1..) = u64::try_from(order.ram_mb)
+        && !order.runtime.burst.ram
+    {
         let memory = (ram << 20).saturating_add(limits.executor_memory);
         all.push(("Memory", json!(memory.max(MEMORY_MIN))));
         all.push(("MemorySwap", json!(memory.max(MEMORY_MIN))));

@@ -127,7 +127,11 @@ async fn fetch_files(task: &LocalTask, order: &Order) -> Option<Result<(), Strin
             source: task.shared.config.bundles.clone(),
             scratch: task.directory.path().to_owned(),
         },
-        disk_mb: order.disk_mb,
+        disk_mb: if order.runtime.burst.disk {
+            0
+        } else {
+            order.disk_mb
+        },
         retry_delay: RETRY_DELAY,
         cache: task.shared.cache.clone(),
         is_cancelled: cancel.0.clone(),

@@ -1,6 +1,6 @@
 //! Measures the size of a sandbox in the background.
 
-use aurora_base::clock;
+use aurora_base::{clock, format};
 use aurora_executor::disk_usage::DiskUsage;
 use std::io;
 use std::path::Path;
@@ -8,6 +8,9 @@ use std::time::Duration;
 
 /// Sleep time as a multiple of the preceding work.
 const IDLE_FACTOR: u32 = 3;
+/// A disk is nearly full when less than this fraction is free, and less than [`MARGIN_MAX`].
+const MARGIN_DIVISOR: u64 = 20;
+const MARGIN_MAX: u64 = 5 << 30;
 
 /// Returns the [`DiskUsage`] of `root`. Blocks, and throttles itself to a quarter of a core.
 ///
@@ -26,12 +29,43 @@ pub(crate) fn usage(root: &Path) -> io::Result<u64> {
     }
 }
 
+/// Returns the failure message for a task without a disk limit that is filling the disk, which the daemons need too.
+pub(super) fn check_shortage(sandbox: &Path, reserved: u64, used: u64) -> Option<String> {
+    let disk = rustix::fs::statvfs(sandbox).ok()?;
+    let [free, size] = [disk.f_bavail, disk.f_blocks].map(|it| it.saturating_mul(disk.f_frsize));
+    is_cause_of_shortage(used.saturating_sub(reserved), free, size).then(|| {
+        format!(
+            "The host's disk is nearly full, and this task uses {} but reserves {}. Set `disk` on the job to reserve \
+             what it needs, or add space.",
+            format::bytes(used),
+            format::bytes(reserved)
+        )
+    })
+}
+
+/// A task is stopped only if that ends the shortage.
+fn is_cause_of_shortage(excess: u64, free: u64, size: u64) -> bool {
+    let margin = (size / MARGIN_DIVISOR).min(MARGIN_MAX);
+    free < margin && excess > margin
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use aurora_testkit::temp_dir;
     use std::fs::{self, File};
     use std::os::unix::fs::symlink;
+
+    #[test]
+    fn only_a_large_task_on_a_full_disk_causes_a_shortage() {
+        let check = |excess: u64, free: u64, size: u64| {
+            is_cause_of_shortage(excess << 30, free << 30, size << 30)
+        };
+        assert!(check(3, 1, 40));
+        assert!(!check(1, 0, 40));
+        assert!(!check(30, 2, 40));
+        assert!(!check(900, 6, 1_000));
+    }
 
     #[test]
     fn counts_used_blocks_once_and_nothing_outside() {

@@ -11,7 +11,7 @@ use aurora_executor::memory::{MemoryCgroup, OomCounter};
 use aurora_executor::os::proc;
 use aurora_executor::paths;
 use aurora_executor::supervise::limits::{Exceeded, MB, MemoryCounters, check_disk, check_memory};
-use aurora_model::TaskId;
+use aurora_model::{Burst, TaskId};
 use aurora_protocol::order::Order;
 use std::collections::BTreeMap;
 use std::fs;
@@ -39,6 +39,7 @@ pub(crate) struct LimitedTask {
     /// Limit in bytes, including the executor's memory; zero means unlimited.
     memory: u64,
     disk_mb: i64,
+    burst: Burst,
     sandbox: PathBuf,
     cgroup: Option<TaskCgroup>,
     /// OOM event counter, for a cgroup that has none. Counts only since this agent started.
@@ -68,7 +69,7 @@ impl LimitedTask {
     fn memory_exceeded(&self) -> Option<Exceeded> {
         let counters = self.counters()?;
         let is_new = counters.kills > self.host_oom_kills;
-        counters.exceeded().filter(|_| is_new)
+        counters.exceeded().filter(|_| is_new && !self.burst.ram)
     }
 
     fn host_oom_kills_file(&self) -> Option<PathBuf> {
@@ -123,6 +124,13 @@ impl LimitedTask {
         match self.disk_used() {
             Ok(used) => {
                 self.disk_bytes.store(used, Ordering::Relaxed);
+                if self.burst.disk {
+                    return disk::check_shortage(
+                        &self.sandbox,
+                        self.disk_mb.unsigned_abs().saturating_mul(MB),
+                        used,
+                    );
+                }
                 let exceeded = check_disk(self.disk_mb, used)?;
                 Some(match self.log_advice(used) {
                     Some(advice) => format!("{exceeded} {advice}"),
@@ -182,7 +190,7 @@ impl Limiter {
     /// Returns the memory limit of a task in bytes; zero means unlimited.
     fn memory_limit(&self, order: &Order) -> u64 {
         match u64::try_from(order.ram_mb).unwrap_or(0) {
-            0 => 0,
+            ram_mb if ram_mb == 0 || order.runtime.burst.ram => 0,
             ram_mb => ram_mb
                 .saturating_mul(MB)
                 .saturating_add(self.config.executor_memory),
@@ -196,6 +204,7 @@ impl Limiter {
             is_revocable: order.is_revocable,
             memory: self.memory_limit(order),
             disk_mb: order.disk_mb,
+            burst: order.runtime.burst,
             sandbox: sandbox.to_owned(),
             cgroup: self.cgroups.as_ref().map(|it| it.task(task.as_str())),
             oom_counter: None,
@@ -243,7 +252,7 @@ impl Limiter {
             cgroup.create(&CgroupLimits {
                 cpus_milli: limited.cpus_milli,
                 is_revocable: limited.is_revocable,
-                is_cpu_capped: self.config.is_cpu_capped,
+                is_cpu_capped: self.config.is_cpu_capped && !limited.burst.cpu,
                 memory: limited.memory,
                 pids: self.config.pids,
             })?;
@@ -252,7 +261,7 @@ impl Limiter {
             confinement.spawn_cgroup = cgroup.spawn_cgroup().map(Path::to_owned);
             confinement.memory = cgroup
                 .memory()
-                .filter(|_| limited.memory > 0)
+                .filter(|_| limited.memory > 0 || limited.burst.ram)
                 .map(Path::to_owned);
         }
         Ok(confinement)
@@ -272,7 +281,7 @@ impl Limiter {
         let limits = CgroupLimits {
             cpus_milli: order.cpus_milli,
             is_revocable: order.is_revocable,
-            is_cpu_capped: self.config.is_cpu_capped,
+            is_cpu_capped: self.config.is_cpu_capped && !order.runtime.burst.cpu,
             memory: self.memory_limit(order),
             pids: self.config.pids,
         };
@@ -488,6 +497,7 @@ mod tests {
             is_revocable: false,
             memory: 4_096,
             disk_mb: 0,
+            burst: Burst::default(),
             sandbox: root.join("sandbox"),
             cgroup: Some(TaskCgroup::of_test(cgroup.clone())),
             oom_counter: None,

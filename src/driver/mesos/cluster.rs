@@ -673,7 +673,10 @@ impl Agent {
             attributes: self.attributes.clone(),
             profile: AgentProfile {
                 // Mesos does not advertise containerizers; it fails a task that its agent cannot run.
-                capabilities: Capabilities::CONTAINERS.with(Capability::Runtime),
+                capabilities: Capabilities::CONTAINERS
+                    .with(Capability::Runtime)
+                    .with(Capability::StopTimeout)
+                    .with(Capability::SourceDeploy),
                 state: AgentState::Ready,
                 revocable: free.sum(true).plus(self.held[1]),
                 observer: observer(&self.attributes),

@@ -135,7 +135,8 @@ impl ExecTarget {
         let is_outside = namespaces.has_pid_namespace();
         namespaces.enter()?;
         // For an image, the engine or the restrictions decide.
-        if !order.container.is_plain() && !order.container.has_image() {
+        let has_volumes = !order.container.is_plain() && !order.container.has_image();
+        if has_volumes || order.runtime.has_no_new_privileges {
             // As for the task: a setuid program would trust the job's volumes.
             set_no_new_privs()?;
         }

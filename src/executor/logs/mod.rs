@@ -84,7 +84,12 @@ impl Logs {
         let names: Vec<&str> = names.collect();
         Ok(Self {
             user: order.identity.clone(),
-            store: LogStore::new(directory, &names, &job.loggers, order.disk_mb),
+            store: LogStore::new(
+                directory,
+                &names,
+                &job.loggers,
+                crate::logger::disk_mb(order),
+            ),
             clock: OutputClock::new(both()),
             epoll: Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC)?,
             streams: BTreeMap::new(),

@@ -4,7 +4,7 @@ use super::reopenable_pipe;
 use crate::confined::as_user;
 use crate::isolation::{Restrictions, intercept_bind};
 use aurora_protocol::order::Identity;
-use nix::sys::prctl::set_pdeathsig;
+use nix::sys::prctl::{set_no_new_privs, set_pdeathsig};
 use nix::sys::signal::{SigHandler, SigSet, SigmaskHow, Signal, signal, sigprocmask};
 use nix::sys::stat::{Mode, umask};
 use nix::unistd::{Gid, Pid, Uid, getppid, setgroups, setresgid};
@@ -71,6 +71,8 @@ pub(crate) struct Spawn<'a> {
     pub(crate) is_nested: bool,
     /// Minimum `oom_score_adj`; a higher inherited value is kept.
     pub(crate) oom_score: i32,
+    /// Whether setuid programs gain no privileges.
+    pub(crate) has_no_new_privileges: bool,
     pub(crate) output: Output,
 }
 
@@ -86,6 +88,7 @@ struct PreExec {
     parent: Pid,
     directory: PathBuf,
     oom_score: i32,
+    has_no_new_privileges: bool,
     identity: Identity,
     restrictions: Option<Arc<Restrictions>>,
     binder: Option<Arc<UnixStream>>,
@@ -99,6 +102,7 @@ impl Spawn<'_> {
             parent: nix::unistd::getpid(),
             directory: self.directory.to_owned(),
             oom_score: self.oom_score,
+            has_no_new_privileges: self.has_no_new_privileges,
             identity: self.identity.clone(),
             restrictions: self.restrictions,
             binder: self.binder,
@@ -194,6 +198,9 @@ impl PreExec {
             intercept_bind(binder)?;
         }
         drop_privileges(&self.identity, self.restrictions.as_deref())?;
+        if self.has_no_new_privileges {
+            set_no_new_privs()?;
+        }
         // ORDER: as the user, because the image controls what this path resolves to.
         std::env::set_current_dir(&self.directory)?;
         // After switching user, which clears this setting. The shell must not outlive its executor.

@@ -1,7 +1,7 @@
 //! Series for each job.
 
 use super::exposition::{Exposition, Labels, metrics};
-use super::{cores, limit, seconds};
+use super::{cores, flag, limit, seconds};
 use aurora_api::health::JobStates;
 use aurora_base::clock::{self, Timestamp};
 use aurora_domain::cron::next_run;
@@ -23,6 +23,7 @@ metrics! {
     MEMORY_RESERVED "job_memory_reserved_bytes" "Memory that the placed tasks of a job reserve.",
     DISK_USED "job_disk_used_bytes" "Size of the sandboxes of a job.",
     DISK_RESERVED "job_disk_reserved_bytes" "Disk space that the placed tasks of a job reserve.",
+    BURST "job_burst" "Whether the tasks of a job may use more of a resource than they reserve.",
     CRON_SUCCESS "cron_last_success_timestamp_seconds" "When a cron job last succeeded; 0 if no retained run succeeded.",
     CRON_NEXT "cron_next_run_timestamp_seconds" "When the next run of a cron job is due.",
 }
@@ -71,6 +72,14 @@ pub(super) fn add(
         let state = [("state", states.of(&record).condition.name())];
         out.add(STATE, &[&labels[..], &state].concat(), 1.0);
         add_tasks(tables, &record, usage, &labels, out);
+        let burst = record.current().job.task.runtime.burst;
+        for (resource, is_set) in [("memory", burst.ram), ("disk", burst.disk)] {
+            out.add(
+                BURST,
+                &[&labels[..], &[("resource", resource)]].concat(),
+                flag(is_set),
+            );
+        }
         let restarts = view.job_restarts.get(key).copied().unwrap_or(0);
         out.add(TASK_RESTARTS, &labels, restarts as f64);
         if let Some(cron) = tables.cron_job(key) {
