@@ -33,6 +33,34 @@ fn level_6_feature(runtime: &RuntimeConfig) -> Option<&'static str> {
         .or(runtime.network.as_ref().map(|_| "network"))
         .or(runtime.is_per_host.map(|_| "instances='per-host'"))
         .or(init.map(|_| "init"))
+        .or(indirect_feature(runtime))
+}
+
+/// The features of level 6 for which the probe has a stand-in, because most need uploads, secrets or other jobs.
+fn indirect_feature(runtime: &RuntimeConfig) -> Option<&'static str> {
+    let files = || runtime.files.iter();
+    let all = [
+        (runtime.build.is_some(), "a Build"),
+        (
+            runtime.named_secrets.is_some(),
+            "a secret in a value or file",
+        ),
+        (files().any(|it| it.to.is_some()), "Files(to=...)"),
+        (
+            files().any(|it| it.is_rendered == Some(true)),
+            "Files(render=True)",
+        ),
+        (
+            runtime.data.iter().any(|it| it.of.is_some()),
+            "Data(of=...)",
+        ),
+        (
+            runtime.has_no_new_privileges.is_some(),
+            "a string command or setuid=False",
+        ),
+        (runtime.burst.is_some(), "no limit on cpu, ram or disk"),
+    ];
+    all.into_iter().find(|it| it.0).map(|it| it.1)
 }
 
 /// Fails if the job uses fields that its scheduler does not support.
@@ -54,6 +82,7 @@ pub(crate) fn check(session: &mut Session<'_, '_>, job: &LoadedJob) -> Result<()
         stop_timeout_secs: runtime.and_then(|it| it.stop_timeout_secs),
         network: runtime.and_then(|it| it.network.clone()),
         is_per_host: runtime.and_then(|it| it.is_per_host),
+        has_no_new_privileges: runtime.and_then(indirect_feature).map(|_| true),
         expose: runtime
             .iter()
             .flat_map(|it| &it.expose)

@@ -132,6 +132,15 @@ fn older_scheduler_is_reported_instead_of_dropping_fields() {
     project.write("env={'A': 'b'}, cron_schedule='0 3 * * *', cron_timezone='Asia/Tokyo'");
     let error = project.run("cron schedule", 3);
     assert_contains(&error, &["too old", "env, cron_timezone, stop_signal"]);
+    for (fields, feature) in [
+        ("setuid=False", "setuid=False"),
+        ("burst='ram'", "no limit"),
+        ("build=Build('make', output='out')", "a Build"),
+        ("env={'A': '{{secret[a]}}'}", "a secret in a value"),
+    ] {
+        project.write(fields);
+        assert_contains(&project.run("job create", 3), &[feature, "0.6.0"]);
+    }
 }
 
 #[test]

@@ -72,6 +72,7 @@ mod responses;
 mod reverts;
 mod secrets;
 mod security;
+mod short_form;
 mod statistics;
 mod task_access;
 mod task_files;

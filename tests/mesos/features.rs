@@ -113,6 +113,12 @@ fn try_feature(world: &World, feature: &str) -> Outcome {
     let local = |name| world.path(name).display().to_string();
     let client = |args: &[&str]| outcome(&world.client(args));
     match feature {
+        "a string `command`" => {
+            let fields = "command='grep NoNewPrivs:.1 /proc/self/status', stop_timeout_secs=5";
+            outcome(&try_create(world, "command", "", fields))?;
+            wait_for(world, "command", S::Finished);
+        }
+        "resources without a limit" => run(world, "burst", "true", "burst='ram'")?,
         "disk limit" => {
             wait_for(world, LARGE, S::Failed);
             assert!(events(world, LARGE).contains("Disk limit exceeded"));

@@ -5,6 +5,7 @@ use super::deploy::{confirm, is_interactive};
 use super::versions::{arguments, remove_job};
 use crate::admin::cluster::quoted;
 use crate::args::{JobRemove, default_file};
+use crate::defaults::KeyDefaults;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::key::{ClusterJob, KeyError};
 use crate::names::{self, JobName};
@@ -90,7 +91,11 @@ fn jobs_of_file(
 ) -> Result<Vec<ClusterJob>, CommandError> {
     let source = JobSource::new(path.as_ref(), &args.bind, args.read_json);
     let request = session.load_request(&source, None);
-    let file = session.read_file(&request)?;
+    let given = KeyDefaults {
+        environment: args.environment.as_deref(),
+        ..KeyDefaults::default()
+    };
+    let file = session.read_file_with(&request, given)?;
     let rejected =
         |reason: String| CommandError::parameter(format!("{reason}\nNothing was changed."));
     let mut keys = names::valid_keys(&file);

@@ -145,6 +145,8 @@ fn check_for_mesos(runtime: &RuntimeConfig) -> Result<(), Invalid> {
             "A job without processes",
             "its agents do not pass the image's configuration to the executor",
         )
+    } else if runtime.build.is_some() {
+        ("Build", "its agents do not keep the results")
     } else if runtime.burst != aurora_model::Burst::default() {
         return reject(
             "A resource without a limit is not supported on Mesos: its agents enforce every reservation. \
