@@ -1,6 +1,7 @@
 //! Job names on the command line. Every argument that names a job is built on [`JobName`].
 
 use super::convert;
+use super::defaults::KeyDefaults;
 use super::exit::{CommandError, Exit};
 use super::jobfile::JobFile;
 use super::key::{ClusterJob, InstanceSpec, KeyError, parse_instances, shape};
@@ -107,11 +108,11 @@ impl JobName {
             return Ok(key.clone());
         }
         let request = session.load_request(source, None);
-        let keys = valid_keys(&session.read_file(&request)?);
-        // The file may leave the role or the environment to the command line.
-        if matches!(self, Self::Key(_)) && !keys.iter().any(|key| self.matches(key)) {
-            return self.resolve(session);
+        let mut given = KeyDefaults::default();
+        if let Self::Key(job) = self {
+            (given.role, given.environment) = (Some(job.role()), Some(job.environment()));
         }
+        let keys = valid_keys(&session.read_file_with(&request, given)?);
         self.select(&keys, &source.file.display().to_string())
             .cloned()
     }
