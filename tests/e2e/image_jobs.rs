@@ -177,6 +177,7 @@ jobs = [
   job('missing', IMAGE, entrypoint=['/none']),
   job('quit', IMAGE, entrypoint=['sh', '-c', wait]),
   job('usr1', IMAGE, entrypoint=['sh', '-c', wait], stop_signal='usr1'),
+  job('short', IMAGE, files='wait', command='id -u && grep -c NoNewPrivs:.1 /proc/self/status && sh wait && true'),
 ]
 "#;
 
@@ -213,6 +214,8 @@ fn check_overrides(name: &str, prelude: &str) {
         &world,
         &format!("{prelude}\nIMAGE = {image:?}\n{OVERRIDES}"),
     );
+    let script = "trap 'echo quit; exit' QUIT; echo ready; while sleep 1; do :; done 2>/dev/null";
+    fs::write(world.path("wait"), script).unwrap();
     for name in [
         "built",
         "command",
@@ -221,12 +224,13 @@ fn check_overrides(name: &str, prelude: &str) {
         "missing",
         "quit",
         "usr1",
+        "short",
     ] {
         succeed(&world, &["job", "create", &key(name), &file]);
     }
     succeed(&world, &["cron", "schedule", &key("cron"), &file]);
     succeed(&world, &["cron", "start", &key("cron")]);
-    for name in ["quit", "usr1"] {
+    for name in ["quit", "usr1", "short"] {
         wait("the trap", || logs(&world, name).contains("ready"));
         succeed(&world, &["job", "killall", &key(name)]);
     }
@@ -237,6 +241,7 @@ fn check_overrides(name: &str, prelude: &str) {
         ),
         ("command", "5 6 /new / job no-locale 0 $x\n"),
         ("entrypoint", "\n"),
+        ("short", "777\n1\nready\nquit\n"),
         ("cron", "cron\n"),
         ("quit", "ready\nquit\n"),
         ("usr1", "ready\nusr1\n"),

@@ -15,9 +15,12 @@ MB = SCHEMA["MB"]
 # Two valid values for fields that do not accept the generic ones.
 VALUES = {
     "ExecutorConfig.name": ("AuroraExecutor", "other"),
+    "Job.burst": ("cpu", "ram"),
     "Job.cron_collision_policy": ("KILL_EXISTING", "CANCEL_NEW"),
+    "Job.disk": ("8MB", "16MB"),
     "Job.instances": (3, 4),
     "Job.network": ("host", "private"),
+    "Job.ram": ("8MB", "16MB"),
     "Job.stop_signal": ("INT", "HUP"),
     "Job.workdir": ("/a", "/b"),
     "Notify.url": ("https://a.example", "https://b.example"),
@@ -27,8 +30,8 @@ VALUES = {
     "UpdateConfig.max_total_failures": (0, 1),
     "UpdateConfig.pulse_interval_secs": (60, 90),
 }
-# These conflict with the container and the processes of a full job.
-IMAGE_FIELDS = ("image", "entrypoint", "command", "user", "workdir", "stop_signal", "init")
+# These conflict with the container and the task of a full job.
+IMAGE_FIELDS = ("image", "entrypoint", "command", "user", "workdir", "stop_signal", "init", "cpu", "ram", "disk")
 USUAL = {
     "Boolean": (False, True),
     "Float": (1.5, 2.5),
@@ -48,6 +51,8 @@ def sample(kind, label, path, turn, leaves):
                 field.type, "%s.%s" % (kind.__name__, name), path + (name,), turn, leaves
             )
             for name, field in kind._fields.items()
+            # Only some secrets can be files.
+            if name != "file" or path[0] in ("env", "files")
         }
     if hasattr(kind, "_item"):
         return [sample(kind._item, label, path + (0,), turn, leaves)]
@@ -122,7 +127,7 @@ class Effects(LoaderTest):
 
     def test_each_image_field_changes_the_request(self) -> None:
         leaves = []
-        full = sample(SCHEMA["Job"], "Job", (), 0, leaves)
+        full = sample(SCHEMA["Job"], "Job", (), 1, leaves)
         job = {name: full[name] for name in ("cluster", "role", "environment", "name", *IMAGE_FIELDS)}
         first = self.answer(job)
         self.assertNotIn("error", first, first.get("error"))
@@ -137,8 +142,9 @@ def outside(answer):
     """The request to the scheduler, without the executor's data."""
     answer = copy.deepcopy(answer)
     for job in answer["jobs"]:
-        # A session packs the files into the request later.
-        job["files"] = job.pop("job").get("files")
+        # A session packs the files into the request later, and a deploy reads `rerun`.
+        whole = job.pop("job")
+        job["later"] = [whole.get("files"), whole.get("build", {}).get("inputs"), whole.get("rerun")]
         del job["config"]["taskConfig"]["executorConfig"]["data"]
     return answer["jobs"]
 

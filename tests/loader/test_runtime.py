@@ -130,9 +130,9 @@ class Syntax(LoaderTest):
             ("Job.stop_timeout_secs", "expected 1 to 86400", "stop_timeout_secs=0"),
             ("Job.stop_timeout_secs", "expected 1 to 86400", "stop_timeout_secs=86401"),
             ("Job.notify.url", "must start with https://", "notify=Notify('chat.example')"),
-            ("Job.files[0]", "expected a Files", "files=['app']"),
+            ("Job.files[0]", "one of Files, Secret", "files=[Data('app')]"),
             ("Job.env[A]", "one of String, Secret", "env={'A': None}"),
-            ("Files", "2 positional arguments", "files=[Files('a', 'b')]"),
+            ("Files", "4 positional arguments", "files=[Files('a', 'b', True, 'c')]"),
             ("Data.name", "by position and by name", "data=[Data('a', name='b')]"),
         ]:
             self.refused("type", field, words, job=fields)

@@ -1,27 +1,28 @@
 """The short form of jobs."""
 
 import json
+from typing import Any
 
 from support import LoaderTest
 
 KEY = {"cluster": "c", "role": "r", "environment": "e", "name": "n"}
 
 
-def source(fields):
+def source(fields: str) -> str:
     return "jobs = [Job(%r)(%s)]" % (KEY, fields)
 
 
 class ShortForm(LoaderTest):
-    def short(self, fields):
+    def short(self, fields: str) -> Any:
         """Also checks that the written JSON loads to the same request."""
         job = self.job(source(fields))
         self.assertEqual(job, self.job(json.dumps(job["job"]), is_json=True))
         return job
 
-    def assert_same(self, short, long):
+    def assert_same(self, short: str, long: str) -> None:
         self.assertEqual(self.short(long), self.short(short))
 
-    def test_command_only_adds_defaults(self):
+    def test_command_only_adds_defaults(self) -> None:
         self.assert_same(
             "command='serve {{name}}', expose=[80, 81], ram='1.5GB', stop_signal='sigint'",
             """task=Task(processes=[Process(name='main', cmdline='serve n', stop_signal='INT')],
@@ -30,14 +31,14 @@ class ShortForm(LoaderTest):
             burst=['cpu', 'disk'], setuid=False, rerun=True, update_config=UpdateConfig(overlap=True)""",
         )
 
-    def test_single_values_stand_for_lists(self):
+    def test_single_values_stand_for_lists(self) -> None:
         self.assert_same(
             "image='i', files='.', data=Data('d'), expose=5432, build=Build('make', 'in', 'out')",
             """image='i', files=[Files('.')], data=[Data('d')], expose=[Expose('port5432', 5432, target=5432)],
             build=Build(command='make', inputs=['in'], output=['out'])""",
         )
 
-    def test_json_has_the_same_short_form(self):
+    def test_json_has_the_same_short_form(self) -> None:
         fields = {"command": "a", "files": ["x", {"name": "tls", "file": "k"}], "expose": 80, "ram": 64 << 20}
         fields["build"] = {"command": "make", "output": "out"}
         self.assertEqual(
@@ -48,7 +49,7 @@ class ShortForm(LoaderTest):
             self.job(json.dumps(dict(KEY, **fields)), is_json=True),
         )
 
-    def test_explicit_values_win(self):
+    def test_explicit_values_win(self) -> None:
         job = self.short(
             "command='a', expose=80, env={'PORT': '1'}, setuid=True, cpu=1, ram=GB, disk=GB,"
             "update_config=UpdateConfig(overlap=False, watch_secs=45)"
@@ -59,23 +60,23 @@ class ShortForm(LoaderTest):
         update = job["job"]["update_config"]
         self.assertEqual((False, 45), (update["overlap"], update["watch_secs"]))
 
-    def test_overlap_is_no_default_where_it_is_impossible(self):
+    def test_overlap_is_no_default_where_it_is_impossible(self) -> None:
         for fields in ("expose=1, data='d'", "expose=1, instances='per-host'", "expose=Expose('a', 1, target=1)"):
             self.assertNotIn("overlap", self.short("command='a', " + fields)["job"]["update_config"])
 
-    def test_command_runs_in_the_shell_of_an_image(self):
+    def test_command_runs_in_the_shell_of_an_image(self) -> None:
         job = self.short("image='i', command='a && b', expose=80")["job"]
         self.assertEqual(["/bin/sh", "-c", "a && b"], job["entrypoint"] + job["command"])
         self.assertNotIn("target", job["expose"][0])
         self.assertNotIn("workdir", job)
         self.assertEqual("/mnt/mesos/sandbox", self.short("image='i', command='a', files='.'")["job"]["workdir"])
 
-    def test_image_with_a_complete_key_keeps_its_limits(self):
+    def test_image_with_a_complete_key_keeps_its_limits(self) -> None:
         job = self.short("image='i', command=['a']")["job"]
         self.assertEqual(512 << 20, job["task"]["resources"]["ram"])
         self.assertFalse({"burst", "setuid", "rerun"} & set(job))
 
-    def test_errors_name_the_field_as_written(self):
+    def test_errors_name_the_field_as_written(self) -> None:
         for fields, field in [
             ("command=' '", "command"),
             ("command=['a']", "command"),
@@ -91,8 +92,8 @@ class ShortForm(LoaderTest):
         ]:
             self.assertEqual("Job." + field, self.load(source(fields))["error"]["field"], fields)
 
-    def test_wrong_types_in_json_are_errors(self):
+    def test_wrong_types_in_json_are_errors(self) -> None:
         for name in ("task", "env", "update_config", "build", "expose", "ram"):
-            for value in ("x", [[]]):
+            for value in ("x", [[1]]):
                 job = {**KEY, "command": "a", "expose": 80, name: value}
                 self.assertIn("error", self.load(json.dumps(job), is_json=True), job)
