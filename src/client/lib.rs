@@ -113,7 +113,9 @@ fn command(args: &[String], context: &mut Context<'_>, connect: Connect<'_>) -> 
             context.verbose = verbose;
             context.json = json;
             // Task output is streamed; `task cp` has none.
-            let is_streamed = path.first().is_some_and(|noun| noun == "task")
+            let is_streamed = path
+                .first()
+                .is_some_and(|noun| noun == "task" || noun == "run")
                 && path.last().is_some_and(|verb| verb != "cp");
             context.collects = json && !is_streamed;
             context.skip_hooks = skip_hooks;

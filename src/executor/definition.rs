@@ -253,7 +253,7 @@ pub(super) fn command_words(
     if !is_run(order) {
         return Ok(words.to_vec());
     }
-    let (_, values) = fill_references(order, &mut job_json(order)?)?;
+    let values = reference_values(order)?;
     words.iter().map(|it| Ok(values.fill(it)?)).collect()
 }
 

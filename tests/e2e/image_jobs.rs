@@ -148,6 +148,11 @@ fn serve_and_update(name: &str, prelude: &str, low_ports: std::ops::Range<u16>) 
     assert_eq!(exec(&world, "redis", "echo $V $PWD"), "2 /data\n");
     assert_eq!(get(ports[0], "/"), "kept\n");
     assert_eq!(sql("select * from t"), "42\n");
+    let version = succeed(
+        &world,
+        &["run", "postgres", "sh", "-c", "wc -l <$PGDATA/PG_VERSION"],
+    );
+    assert!(version.starts_with("1\n"), "{version}");
     // Redis saves only when it gets its stop signal.
     assert!(redis(ports[4], "GET a").contains("kept"));
     assert_eq!(get(ports[2], "/count"), "2\n");
@@ -230,6 +235,8 @@ fn check_overrides(name: &str, prelude: &str) {
     }
     succeed(&world, &["cron", "schedule", &key("cron"), &file]);
     succeed(&world, &["cron", "start", &key("cron")]);
+    let output = world.client(&["run", "built", "sh", "-c", "echo $(id -u) $PWD $KIND"]);
+    assert_eq!(output.stdout, b"777 /tmp image\n", "{output:?}");
     for name in ["quit", "usr1", "short"] {
         wait("the trap", || logs(&world, name).contains("ready"));
         succeed(&world, &["job", "killall", &key(name)]);

@@ -70,6 +70,7 @@ mod reporting;
 mod request_memory;
 mod responses;
 mod reverts;
+mod run;
 mod secrets;
 mod security;
 mod short_form;

@@ -177,6 +177,11 @@ fn private_network_reaches_out_but_not_the_hosts_loopback() {
         "{tunnel:?}"
     );
 
+    let fetch = "busybox wget -O- http://localhost:8080/none";
+    let console = text(&world.client(&["run", "My_web", "sh", "-c", fetch]));
+    assert!(console.contains("404"), "{console}");
+    wait("the end of the run", || helpers().len() == 1);
+
     drop(agent);
     let _agent = Agent::start(&world, resolver);
     wait_for_exec(&world, "My_web");

@@ -27,7 +27,7 @@ from thrift.Thrift import TType
 from thrift.transport.TTransport import TMemoryBuffer
 
 from drive import MEDIA, PROTOCOLS, check, decode, encode
-from interface import ARGS, INVALID_REQUEST, OK, TYPES, UNIONS, Response
+from interface import ARGS, INVALID_REQUEST, OK, OWN_ARGS, TYPES, UNIONS, Response
 from names import NAMES
 
 # What differs from run to run, by what takes its place.
@@ -147,7 +147,8 @@ class Site:
     def ask(self, way, method, args):
         """The Response to a call, by one of the ways."""
         if way == "beta":
-            body = json.dumps(plain(ARGS[method], ARGS[method](**args))).encode()
+            cls = ARGS.get(method) or OWN_ARGS[method]
+            body = json.dumps(plain(cls, cls(**args))).encode()
             headers = {"Content-Type": "application/json"}
             status, answer, body = self.post("/apibeta/" + method, body, headers)
             check("%s: status" % method, (status, body[:0]), (200, b""))

@@ -40,7 +40,7 @@ def encode(protocol, method, seqid=1, strict=True, **args):
     else:
         out = PROTOCOLS[protocol](buffer)
     out.writeMessageBegin(method, TMessageType.CALL, seqid)
-    ARGS[method](**args).write(out)
+    (ARGS.get(method) or OWN_ARGS[method])(**args).write(out)
     out.writeMessageEnd()
     return buffer.getvalue()
 

@@ -244,6 +244,12 @@ triggerImplicitTaskReconciliation =
 pruneTasks = 1 query:TaskQuery
 """
 
+# Methods that Apache Aurora does not have.
+OWN_METHODS = """
+startBuild = 1 description:JobConfiguration
+startRun = 1 job:JobKey; 2 instance:i32
+"""
+
 
 def _lines(text):
     for line in filter(None, text.split("\n")):
@@ -268,6 +274,7 @@ for _name, _fields in _lines(STRUCTS):
 globals().update(TYPES)
 
 ARGS = {name: struct(name + "_args", fields, TYPES) for name, fields in _lines(METHODS)}
+OWN_ARGS = {name: struct(name + "_args", fields, TYPES) for name, fields in _lines(OWN_METHODS)}
 RESULT = struct("result", "0 success:Response", TYPES)
 
 # Enums.

@@ -436,6 +436,13 @@ def recovery(ask, folder):
     ask.step("commitRecovery", "good")
 
 
+def temporary_tasks(ask):
+    """Only rejections, because the result is not part of Apache Aurora's interface."""
+    ask.step("startBuild", "no build", description=job())
+    ask.step("startRun", "unknown job", job=key("unknown"))
+    ask.step("startRun", "negative instance", job=key("web"), instance=-1)
+
+
 def everything(ask, folder):
     jobs(ask)
     crons(ask)
@@ -444,6 +451,7 @@ def everything(ask, folder):
     quotas(ask)
     machines(ask)
     tasks(ask)
+    temporary_tasks(ask)
     recovery(ask, folder)
 
 
@@ -517,7 +525,7 @@ def check_complete(cases, unready):
     missing = [m for m in sorted(ARGS) if m not in asked]
     if not unready:
         good = lambda what: what.startswith("good")
-        missing += [m + ": good" for m in asked if not any(map(good, asked[m]))]
+        missing += [m + ": good" for m in asked if m in ARGS and not any(map(good, asked[m]))]
         bad = lambda m: m in NEVER_BAD or any(not good(what) for what in asked[m])
         missing += [m + ": bad" for m in asked if not bad(m)]
     if missing:

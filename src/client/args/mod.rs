@@ -10,6 +10,7 @@ mod help;
 mod host;
 mod job;
 mod noun;
+mod run;
 mod secret;
 mod sla;
 mod spelling;
@@ -32,6 +33,7 @@ pub(crate) use job::{
     Status, WaitUntil,
 };
 pub(crate) use noun::{ConfigList, ConfigVerb, Noun, QuotaGet, QuotaVerb};
+pub(crate) use run::Run;
 pub(crate) use secret::{SecretImport, SecretList, SecretRemove, SecretSet, SecretVerb};
 pub(crate) use sla::{JobUptime, SlaVerb, TaskUpCount};
 pub(crate) use spelling::{Invocation, long_form, read};

@@ -7,6 +7,7 @@ use super::deploy::Deploy;
 use super::doctor::Doctor;
 use super::host::Host;
 use super::job::Job;
+use super::run::Run;
 use super::secret::Secret;
 use super::sla::Sla;
 use super::task::Task;
@@ -44,6 +45,7 @@ pub(crate) enum Noun {
     Init(Init),
     Deploy(Deploy),
     Status(Overview),
+    Run(Run),
     Job(Job),
     Task(Task),
     Update(Update),

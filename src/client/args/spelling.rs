@@ -126,7 +126,7 @@ pub(crate) fn read(args: &[String], extra: &[Flag]) -> Result<Invocation, Comman
         return Err(CommandError::usage(missing(level, &path)));
     }
     let table = table_of(level, extra);
-    let rest = if long_path(&path) == ["task", "exec"] {
+    let rest = if long_path(&path) == ["task", "exec"] || path == ["run"] {
         separate_command(rest)
     } else {
         rest.to_vec()

@@ -27,6 +27,7 @@ mod quota;
 mod remove;
 mod restart;
 mod rollout;
+mod run;
 mod secret;
 mod sla;
 mod ssh;
@@ -62,6 +63,7 @@ pub(crate) fn run(session: &mut Session<'_, '_>, noun: &Noun) -> Outcome {
         Noun::Status(args) => overview::status(session, args),
         Noun::Doctor(args) => doctor::doctor(session, args),
         Noun::Ui(args) => ui::ui(session, args),
+        Noun::Run(args) => run::run(session, args),
         Noun::Job(job) => run_job(session, &job.verb),
         Noun::Backup(noun) => backup::run(session, &noun.verb),
         Noun::Config(config) => match &config.verb {

@@ -37,6 +37,7 @@ mod spread;
 mod stopping;
 mod strays;
 mod stress;
+mod temporary;
 mod update_stress;
 mod updates;
 mod versions;

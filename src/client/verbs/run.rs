@@ -1,0 +1,105 @@
+//! `aurora run`: runs a command in a temporary task.
+
+use super::exec::{attach, terminal};
+use crate::args::Run;
+use crate::exec::{TargetTask, signal_status};
+use crate::exit::{CommandError, Exit, Outcome};
+use crate::key::ClusterJob;
+use crate::session::{Session, instance_of};
+use crate::task::{config_of, host_of, id_of, is_active, message_of};
+use crate::temporary::start_run;
+use aurora_base::backoff::Backoff;
+use aurora_thrift::api::{ScheduleStatus, ScheduledTask};
+use nix::sys::signal::Signal;
+use std::time::Duration;
+
+const POLL: Backoff = Backoff::new(Duration::from_millis(25), Duration::from_millis(400));
+/// A faster start prints nothing.
+const QUIET_WAIT: Duration = Duration::from_secs(2);
+/// Time for the end of a task to reach the scheduler.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Runs the command, and returns its exit status.
+pub(crate) fn run(session: &mut Session<'_, '_>, args: &Run) -> Outcome {
+    if args.command.iter().any(|it| it.contains("{{secret[")) {
+        return Err(CommandError::parameter(
+            "A command cannot refer to a secret, because other users can read command lines. Use a variable of the \
+             job's env.",
+        ));
+    }
+    let job = args.place.job.resolve(session)?;
+    let key = start_run(session, &job, args.place.instance)?;
+    let task = wait_until_running(session, &key)?;
+    let target = TargetTask {
+        key,
+        instance: instance_of(&task).unwrap_or_default(),
+        id: id_of(&task).to_owned(),
+        is_active: true,
+    };
+    let terminal = terminal(args.tty).filter(|_| !args.no_terminal);
+    let exit = attach(session, &target, &args.command, terminal)?;
+    // The end of a task hangs up or kills its command.
+    let signals = [Signal::SIGHUP, Signal::SIGKILL];
+    if signals.iter().any(|it| exit == signal_status(*it as i32))
+        && let Some(reason) = interruption(session, &target.key)
+    {
+        session
+            .ctx
+            .print_error(&format!("The temporary task was stopped: {reason}"));
+    }
+    Ok(exit)
+}
+
+/// Returns why the task has stopped, unless its agent ended it after the command.
+fn interruption(session: &mut Session<'_, '_>, key: &ClusterJob) -> Option<String> {
+    use ScheduleStatus::{Draining, Failed, Killing, Lost};
+    let time = session.ctx.time();
+    let deadline = time.now() + REPORT_TIMEOUT;
+    while time.now() < deadline {
+        let task = session.tasks(key, &[], None, Exit::Api).ok()?.pop()?;
+        if task.status != Some(ScheduleStatus::Running) {
+            let mut events = task.task_events.into_iter();
+            return events
+                .find(|it| matches!(it.status, Some(Draining | Failed | Killing | Lost)))?
+                .message;
+        }
+        time.sleep(REPORT_TIMEOUT / 10);
+    }
+    None
+}
+
+fn wait_until_running(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+) -> Result<ScheduledTask, CommandError> {
+    let time = session.ctx.time();
+    let (started, mut delay, mut shown) = (time.now(), Duration::ZERO, String::new());
+    loop {
+        let task = session
+            .tasks(key, &[], None, Exit::Api)?
+            .pop()
+            .unwrap_or_default();
+        if task.status == Some(ScheduleStatus::Running) {
+            return Ok(task);
+        }
+        let (host, message) = (host_of(&task).unwrap_or("its host"), message_of(&task));
+        if !is_active(&task) {
+            let reason = message.unwrap_or("It has terminated.");
+            let mut text = format!("The temporary task did not start on {host}: {reason}");
+            if config_of(&task)
+                .and_then(|it| it.runtime.as_ref()?.build.as_ref())
+                .is_some()
+            {
+                text = format!("{text}\nFor the output of its build, run: aurora task logs {key}");
+            }
+            return Err(CommandError::new(Exit::Api, text));
+        }
+        let progress = format!("Starting on {host}. {}", message.unwrap_or_default());
+        if time.now().since(started) >= QUIET_WAIT && progress != shown {
+            session.ctx.print_error(progress.trim_end());
+            shown = progress;
+        }
+        delay = POLL.double(delay);
+        time.sleep(delay);
+    }
+}

@@ -1,0 +1,142 @@
+//! The temporary tasks of builds and of `aurora run`.
+
+use super::maintenance::{drain, run_all};
+use super::world::{World, config, create, key, kill, total};
+use crate::command::{Command, DataCommand, TemporaryCommand, TemporaryKind};
+use aurora_model::{
+    AgentId, Build, Capability, DataDirectory, ScheduleStatus as S, TaskConfig, TaskState,
+};
+use aurora_storage::{JobVersion, Reply, ReplyCode};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+fn cluster(hosts: &[&str]) -> World {
+    use Capability::{DataIdentity, Runtime, SourceDeploy};
+    let mut world = World::new(1);
+    for host in hosts {
+        let fake = world.agents.entry(AgentId::new(host)).or_default();
+        fake.profile.capabilities = [Runtime, DataIdentity, SourceDeploy].into_iter().collect();
+        fake.host = Some((*host).to_owned());
+        world.agent_up(host);
+    }
+    world
+}
+
+/// A service with data, of which one instance fits on a host.
+fn db() -> TaskConfig {
+    config("db", |c| {
+        c.is_service = true;
+        c.resources.cpus.0 = total().cpus.0 * 3 / 4;
+        c.runtime.build = Some(Build::default());
+        let (name, path, of) = ("pg".to_owned(), None, None);
+        c.runtime.data = vec![DataDirectory { name, path, of }];
+    })
+}
+
+fn start(world: &mut World, name: &str, kind: TemporaryKind) -> Reply {
+    let (key, user) = (key(name), "me".to_owned());
+    world.submit(&Command::Temporary(Box::new(TemporaryCommand {
+        key,
+        kind,
+        user,
+    })))
+}
+
+fn run(instance: Option<u32>) -> TemporaryKind {
+    let job = key("db");
+    TemporaryKind::Run { job, instance }
+}
+
+fn build(instances: u32) -> TemporaryKind {
+    TemporaryKind::Build(JobVersion::configuration(&Arc::new(db()), instances))
+}
+
+fn hosts(world: &World, name: &str) -> Vec<String> {
+    let (tables, job) = (world.tables(), key(name));
+    let tasks = tables.active_tasks_of_job(&job);
+    tasks
+        .filter_map(|it| Some(it.host.as_ref()?.to_string()))
+        .collect()
+}
+
+#[track_caller]
+fn assert_rejected(reply: &Reply, part: &str) {
+    assert_eq!(reply.code, ReplyCode::InvalidRequest);
+    assert!(reply.messages[0].contains(part), "{reply:?}");
+}
+
+#[test]
+fn build_runs_on_eligible_hosts_and_takes_no_capacity() {
+    let mut world = cluster(&["a", "b", "drained", "gone"]);
+    world.agent_up("old");
+    world.agent_down("gone");
+    world.submit(&drain(&["drained"], 0));
+    start(&mut world, "first", build(1));
+    assert_eq!(hosts(&world, "first"), ["a", "b"]);
+    world.submit(&create(db(), 1));
+    run_all(&mut world);
+    assert_eq!(world.statuses(&key("db")), [S::Running]);
+    start(&mut world, "pinned", build(1));
+    assert_eq!(hosts(&world, "pinned"), hosts(&world, "db"));
+    start(&mut world, "grown", build(2));
+    assert_eq!(hosts(&world, "grown"), ["a", "b"]);
+}
+
+#[test]
+fn run_shares_the_data_of_the_chosen_instance() {
+    let mut world = cluster(&["a", "b"]);
+    assert_rejected(&start(&mut world, "t", run(None)), "does not exist");
+    world.submit(&create(db(), 2));
+    run_all(&mut world);
+    assert_rejected(&start(&mut world, "t", run(None)), "such as db/0");
+    assert_rejected(&start(&mut world, "t", run(Some(2))), "no instance 2");
+    let placed = hosts(&world, "db");
+    world.agent_down(&placed[0]);
+    assert_rejected(&start(&mut world, "t", run(Some(0))), "not connected");
+    start(&mut world, "t", run(Some(1)));
+    assert_eq!(hosts(&world, "t"), placed[1..]);
+    assert!(world.tables().data().get(&key("t"), 1).is_none());
+    world.submit(&kill("db"));
+    let remove = Command::Data(DataCommand::Remove {
+        job: key("db"),
+        instances: BTreeSet::from([1]),
+        names: BTreeSet::new(),
+        forget: false,
+    });
+    assert_rejected(&world.submit(&remove), "in use by role/prod/t");
+}
+
+#[test]
+fn temporary_task_is_not_a_job_and_is_pruned_instead_of_replaced() {
+    let mut world = cluster(&["a"]);
+    start(&mut world, "t", build(1));
+    run_all(&mut world);
+    world.transition_all(TaskState::Running, TaskState::Lost);
+    world.run_until_idle();
+    let tables = world.tables();
+    assert_eq!((tables.task_count(), tables.count(S::Lost)), (1, 1));
+    assert!(tables.job_record(&key("t")).is_none() && tables.jobs().next().is_none());
+    assert_eq!(*tables.owning_job(&key("t")), key("db"));
+    assert_rejected(&world.submit(&create(config("t", |_| {}), 1)), "temporary");
+    world.pass(Duration::from_secs(700));
+    world.turn();
+    world.run_until_idle();
+    assert_eq!(world.tables().task_count(), 0);
+    assert_eq!(world.tables().temporary_jobs().count(), 0);
+}
+
+#[test]
+fn limit_on_runs_does_not_block_a_build() {
+    let mut world = cluster(&["a"]);
+    world.submit(&create(db(), 1));
+    run_all(&mut world);
+    for number in 0..32 {
+        assert_eq!(
+            start(&mut world, &format!("t{number}"), run(None)),
+            Reply::ok()
+        );
+    }
+    assert_rejected(&start(&mut world, "t", run(None)), "limit of 32");
+    assert_eq!(start(&mut world, "t", build(1)), Reply::ok());
+}
