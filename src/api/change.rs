@@ -14,9 +14,9 @@ impl Api {
         let request = origin.request_id.map(str::to_owned);
         match self.scheduler.submit(request, command).await {
             Ok(reply) => Ok(self.response_to(reply).into()),
-            Err(error @ (SubmitError::Busy | SubmitError::NotReady)) => {
-                Err(respond::transient(error.to_string()))
-            }
+            Err(
+                error @ (SubmitError::Busy | SubmitError::NotReady | SubmitError::Reconnecting),
+            ) => Err(respond::transient(error.to_string())),
             Err(SubmitError::Unknown) => Ok(Outcome::Unknown),
         }
     }

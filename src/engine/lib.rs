@@ -462,6 +462,11 @@ impl Engine {
         self.context.connections = self.connections(now);
         let mut step = Step::new(now, &mut self.context, &self.head);
         let reply = commands::run_at_level(&mut step, command);
+        if temporary::must_wait(&step, command, &reply) {
+            let result = Err(SubmitError::Reconnecting);
+            self.effects.push_back(Effect::Reply { token, result });
+            return;
+        }
         if reply.code != ReplyCode::Ok {
             // Roll back the failed step; only its reply is kept.
             step = Step::new(now, &mut self.context, &self.head);

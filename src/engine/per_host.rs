@@ -36,7 +36,7 @@ impl Connections {
         self.hosts.get(agent).map(Arc::as_ref)
     }
 
-    fn is_connected(&self, host: &HostAttributes) -> bool {
+    pub(crate) fn is_connected(&self, host: &HostAttributes) -> bool {
         self.hosts.get(&host.agent).is_some_and(|it| it.connected)
     }
 

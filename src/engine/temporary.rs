@@ -18,7 +18,7 @@ use aurora_domain::temporary::{EXECUTOR, build_config, run_config};
 use aurora_model::{
     AgentState, Cause, InstanceId, JobConfiguration, Resources, ScheduledTask, TaskConfig,
 };
-use aurora_storage::{Reply, Tables};
+use aurora_storage::{Reply, ReplyCode, Tables};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -68,6 +68,18 @@ pub(crate) fn run(step: &mut Step<'_>, command: &TemporaryCommand) -> Result<Rep
         }
     }
     Ok(Reply::ok())
+}
+
+/// Whether the client must retry. Agents reconnect after a failover or a change of their offer, which must neither fail
+/// a run nor make a build skip their host.
+pub(crate) fn must_wait(step: &Step<'_>, command: &Command, reply: &Reply) -> bool {
+    let Command::Temporary(command) = command else {
+        return false;
+    };
+    let connections = &step.context.connections;
+    (matches!(command.kind, TemporaryKind::Build(_)) || reply.code != ReplyCode::Ok)
+        && connections.expects_agents
+        && !step.tables.hosts().all(|it| connections.is_connected(it))
 }
 
 /// Rejects a command that would add tasks under the key of temporary ones.

@@ -137,6 +137,9 @@ pub enum SubmitError {
     /// The command was not executed, because the scheduler is recovering, not the leader, or stopped.
     #[error("Storage is not READY")]
     NotReady,
+    /// The command was not executed, because it may need a host whose agent is about to reconnect.
+    #[error("waiting for an agent to reconnect")]
+    Reconnecting,
     /// The command may or may not have been executed.
     #[error("outcome unknown")]
     Unknown,

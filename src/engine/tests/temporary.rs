@@ -2,7 +2,8 @@
 
 use super::maintenance::{drain, run_all};
 use super::world::{World, config, create, key, kill, total};
-use crate::command::{Command, DataCommand, TemporaryCommand, TemporaryKind};
+use crate::command::{Command, DataCommand, SubmitError, TemporaryCommand, TemporaryKind};
+use aurora_domain::update::RECONNECT_GRACE;
 use aurora_model::{
     AgentId, Build, Capability, DataDirectory, ScheduleStatus as S, TaskConfig, TaskState,
 };
@@ -34,13 +35,23 @@ fn db() -> TaskConfig {
     })
 }
 
-fn start(world: &mut World, name: &str, kind: TemporaryKind) -> Reply {
+fn command(name: &str, kind: TemporaryKind) -> Command {
     let (key, user) = (key(name), "me".to_owned());
-    world.submit(&Command::Temporary(Box::new(TemporaryCommand {
-        key,
-        kind,
-        user,
-    })))
+    Command::Temporary(Box::new(TemporaryCommand { key, kind, user }))
+}
+
+fn start(world: &mut World, name: &str, kind: TemporaryKind) -> Reply {
+    world.submit(&command(name, kind))
+}
+
+/// Disconnects an agent for longer than the command waits for it.
+fn disconnect(world: &mut World, agent: &str, kind: TemporaryKind) {
+    world.agent_down(agent);
+    let token = world.command(None, &command("early", kind));
+    world.turn();
+    assert_eq!(world.replies[&token], Err(SubmitError::Reconnecting));
+    assert!(hosts(world, "early").is_empty());
+    world.pass(RECONNECT_GRACE);
 }
 
 fn run(instance: Option<u32>) -> TemporaryKind {
@@ -70,7 +81,7 @@ fn assert_rejected(reply: &Reply, part: &str) {
 fn build_runs_on_eligible_hosts_and_takes_no_capacity() {
     let mut world = cluster(&["a", "b", "drained", "gone"]);
     world.agent_up("old");
-    world.agent_down("gone");
+    disconnect(&mut world, "gone", build(1));
     world.submit(&drain(&["drained"], 0));
     start(&mut world, "first", build(1));
     assert_eq!(hosts(&world, "first"), ["a", "b"]);
@@ -92,7 +103,7 @@ fn run_shares_the_data_of_the_chosen_instance() {
     assert_rejected(&start(&mut world, "t", run(None)), "such as db/0");
     assert_rejected(&start(&mut world, "t", run(Some(2))), "no instance 2");
     let placed = hosts(&world, "db");
-    world.agent_down(&placed[0]);
+    disconnect(&mut world, &placed[0], run(Some(0)));
     assert_rejected(&start(&mut world, "t", run(Some(0))), "not connected");
     start(&mut world, "t", run(Some(1)));
     assert_eq!(hosts(&world, "t"), placed[1..]);
