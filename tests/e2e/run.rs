@@ -94,7 +94,10 @@ fn run_has_the_jobs_files_and_data_but_not_its_processes() {
             == bytes
     );
     assert_has(&run(&world, "run db/3 true", 10), &["no instance 3"]);
-    assert_has(&run(&world, "run db no-such-program", 127), &["cannot run"]);
+    assert_has(
+        &run(&world, "run db /no-such-program", 127),
+        &["cannot run"],
+    );
     assert_has(&run(&world, "run db echo {{secret[a]}}", 6), &["secret"]);
     wait("the temporary tasks to end", || running(&world).is_empty());
     assert_eq!(read(&world, "starts"), "start\nstart\n");

@@ -28,6 +28,7 @@ fn cluster(hosts: &[&str]) -> World {
 fn db() -> TaskConfig {
     config("db", |c| {
         c.is_service = true;
+        (c.port_names, c.resources.ports) = (BTreeSet::new(), 0);
         c.resources.cpus.0 = total().cpus.0 * 3 / 4;
         c.runtime.build = Some(Build::default());
         let (name, path, of) = ("pg".to_owned(), None, None);
