@@ -27,6 +27,7 @@ mod data;
 mod expiry;
 mod expose;
 mod failing;
+mod file_times;
 mod fixed_ports;
 mod framework;
 mod history;

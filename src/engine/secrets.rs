@@ -20,7 +20,8 @@ pub(super) fn reader<'a>(tables: &'a Tables, options: &'a EngineOptions) -> Secr
     tables.secrets().reader(cipher, &options.cluster)
 }
 
-/// Points the secrets of a configuration at their current versions. Fails if one is unavailable.
+/// Points the secrets of a configuration at their current versions, and sets the times of its files. Fails if a
+/// secret is unavailable.
 pub(super) fn with_current_versions(
     step: &Step<'_>,
     config: &Arc<TaskConfig>,
@@ -28,6 +29,7 @@ pub(super) fn with_current_versions(
     let mut config = Arc::clone(config);
     let resolved = reader(&step.tables, &step.context.options).resolve(&mut config);
     resolved.map_err(|messages| Reply::invalid(messages.join("\n")))?;
+    crate::file_times::assign(step, &mut config);
     Ok(config)
 }
 
@@ -41,7 +43,10 @@ pub(super) fn resolve<'c>(
         Command::Update(UpdateCommand::Start { request, .. }) => &request.config,
         _ => return Ok(Cow::Borrowed(command)),
     };
-    if !submitted.runtime.has_secrets() && submitted.notify.is_none() {
+    if !submitted.runtime.has_secrets()
+        && submitted.notify.is_none()
+        && submitted.runtime.files.is_empty()
+    {
         return Ok(Cow::Borrowed(command));
     }
     let config = with_current_versions(step, submitted)?;

@@ -159,7 +159,12 @@ fn task_calls_require_authorization() {
 fn uploads_require_job_permission() {
     let site = site_with(cluster(), |state| state.access = basic(false));
     let path = format!("/bundles/other/prod/web/{}", "a".repeat(64));
-    for method in [Method::Head, Method::Put] {
+    for (method, end) in [
+        (Method::Head, ""),
+        (Method::Put, ""),
+        (Method::Get, "/entries"),
+    ] {
+        let path = format!("{path}{end}");
         assert_eq!(status(&site, method, &path, None), 401);
         assert_eq!(status(&site, method, &path, Some("steve:password")), 403);
         // Authorized, but the fixture has no store.

@@ -1,4 +1,4 @@
-//! Uploads of `Files`: `HEAD` and `PUT /bundles/ROLE/ENVIRONMENT/NAME/DIGEST`. Clients cannot download.
+//! Uploads of `Files`: `HEAD` and `PUT /bundles/ROLE/ENVIRONMENT/NAME/DIGEST`. Clients can list, but not download.
 
 use super::probe::plain;
 use super::state::Shared;
@@ -44,6 +44,29 @@ pub(super) async fn put(request: Request<Shared>) -> tide::Result {
     entry.subject = format!("{} ({} bytes)", id.digest(), body.length());
     request.state().config.access.audit.record(entry).await;
     Ok(plain(status, format!("{message}\n")))
+}
+
+pub(super) async fn entries(request: Request<Shared>) -> tide::Result {
+    let (bundles, job, id) = match authorize(&request).await {
+        Ok(authorized) => authorized,
+        Err(rejected) => return Ok(rejected),
+    };
+    // The permission is for one job, but the store is for the whole role.
+    let record = request.state().config.source.tables().job_record(&job);
+    let is_used = record.is_some_and(|record| {
+        let versions = record.versions().iter();
+        versions
+            .flat_map(|it| it.job.task.runtime.bundles())
+            .any(|it| it.digest == id.digest())
+    });
+    if !is_used {
+        return Ok(plain(404, format!("no version of {job} has these files\n")));
+    }
+    Ok(match bundles.list(&id).await {
+        Ok(listing) => tide::Body::from_json(&listing)?.into(),
+        Err(error @ BundleError::Missing) => plain(404, format!("{error}\n")),
+        Err(error) => plain(status_of(&error), format!("{error}\n")),
+    })
 }
 
 pub(super) fn status_of(error: &BundleError) -> u16 {

@@ -331,6 +331,12 @@ fn add_api(server: &mut Routes) {
         .guarded("/bundles/:role/:environment/:job/:digest", PerRequest)
         .on(Method::Head, "HEAD", bundles::head)
         .put(bundles::put);
+    server
+        .guarded(
+            "/bundles/:role/:environment/:job/:digest/entries",
+            PerRequest,
+        )
+        .get(bundles::entries);
     server.at("/apibeta").get(api::to_help);
     server
         .guarded("/apibeta/:method", PerRequest)

@@ -19,7 +19,7 @@ impl Project {
         let text = format!(
             "jobs = [Job(cluster='local', role='{}', environment='devel', name='web', {fields},
   task=Task(processes=[Process(name='main', cmdline='sleep 600', stop_signal='sigint')],
-            resources=Resources(cpu=0.05, ram=16*MB, disk=16*MB)))]",
+            resources=Resources(cpu=0.05, ram=16*MB, disk=32*MB)))]",
             role()
         );
         fs::create_dir_all(self.world.path("project/app")).unwrap();

@@ -82,6 +82,7 @@ mod thermos;
 mod troubleshooting;
 mod updates;
 mod upgrade;
+mod uploads;
 mod upstream;
 mod verbs;
 mod versions;

@@ -97,6 +97,27 @@ pub(super) fn unpack(
     })
 }
 
+/// Sets the times of the members of a tar archive that has been unpacked. This is a second pass, because creating a
+/// member changes the time of its directory.
+pub(super) fn set_times(
+    mut file: &File,
+    root: &Root,
+    secs: i64,
+    guard: &mut dyn Guard,
+) -> Result<(), Cause> {
+    file.rewind()?;
+    for found in tar::Archive::new(file).entries_with_seek()? {
+        guard.check(0)?;
+        let found = found?;
+        if !found.header().entry_type().is_pax_global_extensions()
+            && let Some(entry) = entry_for(root, &found.path()?)?
+        {
+            entry.set_times(secs)?;
+        }
+    }
+    Ok(())
+}
+
 fn unpack_member(
     found: &mut TarMember<'_, '_>,
     root: &Root,

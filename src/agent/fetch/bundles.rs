@@ -170,8 +170,8 @@ fn unpack_with_retries(
     let (mut cache, mut delay, mut attempts) = (job.cache.as_deref(), Duration::ZERO, 1);
     loop {
         let outcome = match cache {
-            Some(cache) => unpack_cached(job, source, (&id, bundle.size), cache, budget),
-            None => unpack_uncached(job, source, &id, budget),
+            Some(cache) => unpack_cached(job, source, (&id, bundle), cache, budget),
+            None => unpack_uncached(job, source, (&id, bundle), budget),
         };
         match outcome {
             Err(Cause::CacheUnusable) => cache = None,
@@ -189,7 +189,7 @@ fn unpack_with_retries(
 fn unpack_cached(
     job: &FetchJob,
     source: &BundleSource,
-    (id, size): (&BundleId, u64),
+    (id, bundle): (&BundleId, &Bundle),
     cache: &Cache,
     budget: &mut Budget<'_>,
 ) -> Result<(), Cause> {
@@ -201,23 +201,25 @@ fn unpack_cached(
             return Err(Cause::CacheUnusable);
         }
         Lookup::Missing(mut entry) => {
-            entry.reserve(size).map_err(|_| Cause::CacheUnusable)?;
+            entry
+                .reserve(bundle.size)
+                .map_err(|_| Cause::CacheUnusable)?;
             let write = |chunk: &[u8]| entry.write(chunk).map_err(|_| Cause::CacheUnusable);
             source.download(id, budget, write)?;
-            if entry.written() < size {
+            if entry.written() < bundle.size {
                 return Err(Cause::CacheUnusable);
             }
             entry.finish()?
         }
         Lookup::Unusable => return Err(Cause::CacheUnusable),
     };
-    unpack(job, &lease.file, budget)
+    unpack(job, bundle, &lease.file, budget)
 }
 
 fn unpack_uncached(
     job: &FetchJob,
     source: &BundleSource,
-    id: &BundleId,
+    (id, bundle): (&BundleId, &Bundle),
     budget: &mut Budget<'_>,
 ) -> Result<(), Cause> {
     let entry = Root::beneath(&job.files.scratch)?.entry(Path::new("download"))?;
@@ -226,7 +228,7 @@ fn unpack_uncached(
     entry.remove()?;
     let write = |chunk: &[u8]| file.write_all(chunk).map_err(Cause::Scratch);
     source.download(id, budget, write)?;
-    unpack(job, &file, budget)
+    unpack(job, bundle, &file, budget)
 }
 
 fn is_intact(mut file: &File, id: &BundleId) -> bool {
@@ -234,10 +236,19 @@ fn is_intact(mut file: &File, id: &BundleId) -> bool {
     io::copy(&mut file, &mut hash).is_ok() && hex::encode(hash.finalize()) == id.digest()
 }
 
-fn unpack(job: &FetchJob, file: &File, budget: &mut Budget<'_>) -> Result<(), Cause> {
+fn unpack(
+    job: &FetchJob,
+    bundle: &Bundle,
+    file: &File,
+    budget: &mut Budget<'_>,
+) -> Result<(), Cause> {
     let (root, user) = (Root::beneath(&job.sandbox)?, &job.identity);
     as_user(user, || {
         let name = Path::new("");
-        Ok(archive::unpack(file, name, Kind::Tar, &root, user, budget))
+        let unpacked = archive::unpack(file, name, Kind::Tar, &root, user, budget);
+        Ok(unpacked.and_then(|()| match bundle.modified_secs {
+            0 => Ok(()),
+            secs => archive::set_times(file, &root, secs.cast_signed(), budget),
+        }))
     })?
 }

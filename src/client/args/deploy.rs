@@ -31,6 +31,9 @@ pub(crate) struct Deploy {
     /// show the plan without applying it
     #[argh(switch)]
     pub dry_run: bool,
+    /// list the added, changed and removed files after the plan
+    #[argh(switch)]
+    pub list_files: bool,
     /// remove the jobs that have left the file, which must set 'application'
     #[argh(switch)]
     pub prune: bool,

@@ -1,7 +1,9 @@
 //! Packs a [`Tree`] into a tar archive that depends only on names, content and executable bits.
 
+use super::review::Contents;
 use super::tree::{Entry, Tree};
 use aurora_base::format;
+use aurora_scheduler::bundles::{self, Listing};
 use aurora_thrift::api::Bundle;
 use sha2::{Digest, Sha256};
 use std::cmp::Reverse;
@@ -9,11 +11,12 @@ use std::fs::{self, File};
 use std::io::{self, BufWriter, Read, Seek, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
+use std::sync::OnceLock;
 use tar::{Builder, EntryType, Header};
 
 /// 2000-01-01. Not 0, because the zip format and tools that write it reject times before 1980.
 const MODIFIED: u64 = 946_684_800;
-const BLOCK: u64 = 512;
+pub(super) const BLOCK: u64 = 512;
 const LARGEST_SHOWN: usize = 5;
 
 /// The size of a tree, computed without reading its files.
@@ -92,6 +95,8 @@ pub(crate) struct Archive {
     pub(super) file: File,
     pub(super) usage: Usage,
     pub(super) tree: Tree,
+    /// Read when the first job is reviewed.
+    pub(super) contents: OnceLock<Contents>,
 }
 
 impl Archive {
@@ -117,6 +122,7 @@ impl Archive {
             file,
             usage,
             tree: tree.clone(),
+            contents: OnceLock::new(),
         })
     }
 
@@ -130,6 +136,11 @@ impl Archive {
         archive
             .entries_with_seek()?
             .try_for_each(|it| visit(&mut it?))
+    }
+
+    pub(super) fn list(&self) -> io::Result<Listing> {
+        (&self.file).rewind()?;
+        bundles::list(io::BufReader::new(&self.file))
     }
 
     /// The reference to it in a job's configuration.

@@ -25,11 +25,15 @@ struct Pattern {
 impl IgnoreFile {
     /// Reads the ignore file in `directory`. A missing file has no patterns.
     pub(super) fn load(directory: &Path, base: &Path) -> Result<Self, String> {
-        let path = directory.join(FILE_NAME);
-        let text = match config_file::read(&path) {
+        Self::read(&directory.join(FILE_NAME), base)
+    }
+
+    /// Like [`Self::load`], for a file of any name.
+    pub(super) fn read(path: &Path, base: &Path) -> Result<Self, String> {
+        let text = match config_file::read(path) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(String::new()),
             Err(error) if error.kind() == ErrorKind::InvalidData => {
-                std::fs::read(&path).map(|bytes| decode(&bytes).replace("\r\n", "\n"))
+                std::fs::read(path).and_then(|it| config_file::read_from(decode(&it).as_bytes()))
             }
             text => text,
         };
@@ -39,7 +43,9 @@ impl IgnoreFile {
 
     fn parse(text: &str, base: &Path) -> Result<Self, String> {
         let mut patterns = Vec::new();
-        for (number, line) in (1..).zip(text.split(['\n', '\r'])) {
+        // Line endings are already LF. As in Git, any other CR is part of a pattern, unless it ends the file.
+        let text = text.strip_suffix('\r').unwrap_or(text);
+        for (number, line) in (1..).zip(text.split('\n')) {
             if line.contains('\0') {
                 return Err(format!(
                     "line {number}: unknown encoding; save the file as UTF-8"

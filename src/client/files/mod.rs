@@ -2,7 +2,9 @@
 
 mod archive;
 mod bytecode;
+mod credentials;
 mod ignore;
+mod review;
 mod tree;
 
 #[cfg(test)]
@@ -16,10 +18,11 @@ use crate::scheduler::Upload;
 use crate::session::Session;
 use archive::Usage;
 use aurora_base::{format, terminal};
+use aurora_scheduler::bundles::Listing;
 use aurora_thrift::api::{Bundle, RuntimeConfig};
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -33,7 +36,13 @@ const ENTRIES_MAX: usize = 200_000;
 
 /// The archives of one command, so that jobs with the same `Files` get the same content.
 #[derive(Default)]
-pub(crate) struct ArchiveCache(BTreeMap<Tree, Arc<Archive>>);
+pub(crate) struct ArchiveCache {
+    packed: BTreeMap<Tree, Arc<Archive>>,
+    /// The warnings so far.
+    warned: BTreeSet<String>,
+    /// Whether the command reviews uploads as part of its plan.
+    pub(crate) is_planned: bool,
+}
 
 /// Packs the `Files` and then the build inputs of a job from `job_file`, and adds their digests to its configuration.
 pub(crate) fn pack(
@@ -117,7 +126,7 @@ fn cached_or_packed(
     key: &LoadedKey,
     tree: Tree,
 ) -> Result<Arc<Archive>, String> {
-    if let Some(archive) = session.archives.0.get(&tree) {
+    if let Some(archive) = session.archives.packed.get(&tree) {
         return Ok(Arc::clone(archive));
     }
     let usage = Usage::measure(&tree)?;
@@ -140,7 +149,7 @@ fn cached_or_packed(
         ));
     }
     let archive = Arc::new(Archive::pack(&tree, usage)?);
-    session.archives.0.insert(tree, Arc::clone(&archive));
+    session.archives.packed.insert(tree, Arc::clone(&archive));
     Ok(archive)
 }
 
@@ -149,8 +158,71 @@ fn scheduler_limit(session: &mut Session<'_, '_>, key: &LoadedKey) -> Option<u64
     scheduler.bundle_limit(&route(key, &"0".repeat(64)))
 }
 
+/// Returns the warnings about a job's uploads that this command has not had yet. Fails if the job could not run.
+pub(crate) fn review(
+    session: &mut Session<'_, '_>,
+    job: &LoadedJob,
+) -> Result<Vec<String>, CommandError> {
+    let rejected = |reason| CommandError::failure(format!("{}: {reason}", job.key));
+    let mut warnings = review::check(job).map_err(rejected)?;
+    warnings.retain(|it| session.archives.warned.insert(it.clone()));
+    Ok(warnings)
+}
+
+/// Prints the result of [`review()`] to stderr.
+pub(crate) fn warn(session: &mut Session<'_, '_>, job: &LoadedJob) -> Result<(), CommandError> {
+    for warning in review(session, job)? {
+        session.ctx.print_error(&format!("Warning: {warning}"));
+    }
+    Ok(())
+}
+
+/// Compares the uploads of a job with the `deployed` digests, and returns the paths for each kind of change.
+pub(crate) fn changes(
+    session: &mut Session<'_, '_>,
+    job: &LoadedJob,
+    deployed: &[String],
+) -> Result<[(&'static str, Vec<String>); 3], CommandError> {
+    let failed = |exit, reason: String| {
+        let message = format!(
+            "Cannot list the files of {}: {reason}\nThis needs schedulers of version 0.6.0 or later that have the \
+             deployed files. Nothing was changed.",
+            job.key
+        );
+        CommandError::new(exit, message)
+    };
+    let (mut old, mut new) = (Listing::new(), Listing::new());
+    for digest in deployed {
+        let (scheduler, ctx) = session.connect(&job.key.cluster)?;
+        let page = scheduler.read_page(ctx, &format!("{}/entries", route(&job.key, digest)));
+        let listing = serde_json::from_slice(&page.map_err(|it| failed(it.exit, it.message))?);
+        old.append(&mut listing.map_err(|it| failed(Exit::Api, it.to_string()))?);
+    }
+    for archive in &job.archives {
+        let unreadable = |it| CommandError::failure(format!("Cannot list {}: {it}", archive.path));
+        new.append(&mut archive.list().map_err(unreadable)?);
+    }
+    let only = |a: &Listing, b: &Listing| {
+        a.keys()
+            .filter(|it| !b.contains_key(*it))
+            .cloned()
+            .collect()
+    };
+    let changed = new
+        .iter()
+        .filter(|(path, it)| old.get(*path).is_some_and(|old| old != *it));
+    Ok([
+        ("added", only(&new, &old)),
+        ("changed", changed.map(|it| it.0.clone()).collect()),
+        ("removed", only(&old, &new)),
+    ])
+}
+
 /// Uploads the archives of a job that the scheduler does not have yet.
 pub(crate) fn upload(session: &mut Session<'_, '_>, job: &LoadedJob) -> Result<(), CommandError> {
+    if !session.archives.is_planned {
+        warn(session, job)?;
+    }
     for archive in &job.archives {
         let route = route(&job.key, &archive.digest);
         let (scheduler, ctx) = session.connect(&job.key.cluster)?;

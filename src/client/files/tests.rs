@@ -191,3 +191,161 @@ fn limit_error_lists_largest_entries() {
     assert_eq!(lines[1..3], ["300 MB  app/venv", "2.0 MB  app/z"]);
     assert_eq!(lines.len(), 6);
 }
+
+fn packed_tree(tree: &Tree) -> Arc<Archive> {
+    Arc::new(Archive::pack(tree, Usage::measure(tree).unwrap()).unwrap())
+}
+
+fn write(root: &TempDir, name: &str, content: &str) {
+    fs::write(root.path().join(name), content).unwrap();
+}
+
+#[test]
+fn carriage_return_is_part_of_a_pattern() {
+    let root = directory(&["Icon", "Icon\r", "x"]);
+    for text in ["Icon\r\r\nx\r\n", "Icon[\r]\nx\r"] {
+        write(&root, ".auroraignore", text);
+        assert_eq!(names(&packed(root.path(), ".").unwrap()), ["Icon"]);
+    }
+}
+
+#[test]
+fn to_moves_entries_but_not_ignore_rules() {
+    let root = directory(&["conf/a", "conf/private"]);
+    write(&root, ".auroraignore", "/conf/private\n");
+    let moved = |given, to| Tree::new(root.path(), given).unwrap().moved(to);
+    for (given, to, path, mount, expected) in [
+        ("conf", ".", ".", None, "a"),
+        ("conf", "./x/y/", "x/y", None, "x x/y x/y/a"),
+        ("conf/a", "b", "b", None, "b"),
+        ("conf/a", ".", "a", None, "a"),
+        (
+            "conf/a",
+            "/etc/",
+            ".files/etc/a",
+            Some("/etc/a"),
+            ".files .files/etc .files/etc/a",
+        ),
+    ] {
+        let archive = packed_tree(&moved(given, to).unwrap());
+        assert_eq!(
+            (&*archive.path, archive.bundle().to.as_deref()),
+            (path, mount)
+        );
+        assert_eq!(names(&archive).join(" "), expected);
+    }
+    for to in ["", "/", "../x", "/a/../b"] {
+        assert!(moved("conf", to).is_err(), "{to}");
+    }
+}
+
+#[test]
+fn build_outputs_are_left_out() {
+    let root = directory(&["out/a", "src/out"]);
+    let tree = |given| {
+        Tree::new(root.path(), given)
+            .unwrap()
+            .without(&["out".into()])
+    };
+    assert_eq!(names(&packed_tree(&tree(".").unwrap())), ["src", "src/out"]);
+    assert!(tree("out/a").unwrap_err().contains("output of the Build"));
+}
+
+#[test]
+fn only_stale_bytecode_is_left_out() {
+    let cached = "__pycache__/a.b.cpython-311.opt-1.pyc";
+    let root = directory(&["a.b.py", cached, "c.pyc"]);
+    let names = || names(&packed(root.path(), ".").unwrap());
+    assert_eq!(names(), ["a.b.py", "c.pyc"]);
+    write(&root, cached, "..\r\n\x03\0\0\0");
+    write(&root, "__pycache__/d.cpython-311.pyc", "");
+    assert_eq!(names().len(), 5);
+}
+
+/// The names in each warning about these uploads.
+fn findings(root: &TempDir, paths: &[&str]) -> Vec<String> {
+    let archives = Vec::from_iter(
+        paths
+            .iter()
+            .map(|it| Arc::new(packed(root.path(), it).unwrap())),
+    );
+    let warnings = review::Layout::of(&archives)
+        .unwrap()
+        .warnings(&["built".into()]);
+    let names = |it: &String| Some(it.split_once(": ")?.1.split_once(". ")?.0.to_owned());
+    warnings.iter().map(|it| names(it).unwrap()).collect()
+}
+
+#[test]
+fn credentials_are_reported_if_git_ignores_them() {
+    let root = directory(&[
+        ".env.local",
+        ".env.example",
+        "tracked.key",
+        "own/client_secret_1.json",
+        "own/token.py",
+        "own/ca.pem",
+    ]);
+    write(&root, "own/tls.pem", "-----BEGIN EC PRIVATE KEY-----\n");
+    write(&root, ".gitignore", ".env*\n/own/\n");
+    let expected = [".env.local, own/client_secret_1.json, own/tls.pem"];
+    assert_eq!(findings(&root, &["."]), expected);
+    let mut git = std::process::Command::new("git");
+    if git.args(["init", "-q"]).arg(root.path()).status().is_ok() {
+        fs::create_dir_all(root.path().join(".git/info")).unwrap();
+        fs::rename(
+            root.path().join(".gitignore"),
+            root.path().join(".git/info/exclude"),
+        )
+        .unwrap();
+        assert_eq!(findings(&root, &["."]), expected);
+    }
+}
+
+#[test]
+fn links_are_reported_unless_the_job_has_their_targets() {
+    let root = directory(&["app/file", "app/ignored", "lib/x"]);
+    write(&root, ".auroraignore", "ignored\n");
+    let targets = [
+        "../lib",
+        "ignored",
+        "/opt/x",
+        "../../x",
+        "file",
+        "later",
+        "../built/x",
+        "/dev/null",
+        "0/x",
+    ];
+    for (name, target) in targets.iter().enumerate() {
+        symlink(target, root.path().join(format!("app/{name}"))).unwrap();
+    }
+    let always = "app/1 -> ignored, app/2 -> /opt/x, app/3 -> ../../x";
+    assert_eq!(findings(&root, &["app", "lib"]), [always]);
+    assert_eq!(
+        findings(&root, &["app"]),
+        [format!("app/0 -> ../lib, {always}")]
+    );
+}
+
+#[test]
+fn scripts_that_would_not_run_are_reported() {
+    let root = directory(&["a b/python"]);
+    let base = root.path().display();
+    write(&root, "direct", &format!("#!{base}/python -u\n"));
+    write(
+        &root,
+        "quoted",
+        &format!("#!/bin/sh\n'''exec' \"{base}/a b/python\" \"$0\"\n"),
+    );
+    write(&root, "sibling", &format!("#!{base}2/python\n"));
+    write(&root, "run.sh", "true\r\n");
+    for name in ["imported.py", "tool.py"] {
+        write(&root, name, "#!/usr/bin/env python3\r\n");
+    }
+    fs::set_permissions(root.path().join("tool.py"), Permissions::from_mode(0o755)).unwrap();
+    assert_eq!(
+        findings(&root, &["."]),
+        ["direct, quoted", "run.sh, tool.py"]
+    );
+}

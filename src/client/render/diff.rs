@@ -20,7 +20,11 @@ pub(crate) fn ranges(instances: &BTreeSet<u32>) -> String {
 
 /// Formats a task configuration. Equal configurations produce identical text.
 pub(crate) fn dump(config: &TaskConfig) -> String {
-    let mut value = to_json(config);
+    let mut config = config.clone();
+    for bundle in config.runtime.iter_mut().flat_map(|it| &mut it.files) {
+        bundle.modified_secs = None;
+    }
+    let mut value = to_json(&config);
     if let Some(fields) = value.as_object_mut() {
         for set in ["constraints", "metadata", "resources", "mesosFetcherUris"] {
             if let Some(Value::Array(items)) = fields.get_mut(set) {

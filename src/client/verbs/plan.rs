@@ -345,6 +345,7 @@ pub(crate) fn plan(session: &mut Session<'_, '_>, args: &JobPlan) -> Outcome {
             plan: None,
         };
         let job = intent.load(session)?;
+        crate::files::warn(session, &job)?;
         let (changes, id, command) = if job.config.cron_schedule.is_some() {
             let changes = Rows::of_cron_job(session, &intent.spec.key, &job.config)?;
             let command = changes.any().then(|| intent.schedule_command());

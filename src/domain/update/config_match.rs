@@ -8,10 +8,13 @@ use serde_json::Value;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// Returns the canonical form of a configuration, without its owner and with normalized JSON.
+/// Returns the canonical form of a configuration, without its owner and file times, and with normalized JSON.
 fn canonical(config: &TaskConfig) -> TaskConfig {
     let mut config = config.clone();
     config.owner = None;
+    for bundle in &mut config.runtime.files {
+        bundle.modified_secs = 0;
+    }
     // Requesting zero GPUs is the same as requesting none.
     config.names_gpus = config.resources.gpus != 0;
     // This is the default behavior without a policy.

@@ -1,9 +1,11 @@
 //! Event details, agent capabilities, and the behavior at each feature level.
 
+use super::cron::{cron_config, schedule};
 use super::world::{World, config, create, key, kill};
 use crate::command::{AdminCommand, Command, Restored};
 use aurora_model::{
-    AgentId, AgentState, Capabilities, Cause, Container, ScheduleStatus as S, TaskState,
+    AgentId, AgentState, Bundle, Capabilities, Cause, Container, CronCollisionPolicy,
+    ScheduleStatus as S, TaskState,
 };
 use aurora_storage::{ReplyCode, Tables};
 use std::sync::Arc;
@@ -115,4 +117,41 @@ fn backup_above_feature_level_is_rejected_with_remedy() {
         "{reply:?}"
     );
     assert!(restore_at(2).1);
+}
+
+#[test]
+fn file_times_need_level_6_and_increase_within_a_second() {
+    for level in [5, 6] {
+        let mut world = World::new(1);
+        world.engine.set_level(level);
+        let start = world.now.wall;
+        let times = ["a", "a", "b", "a"].map(|content| {
+            world.now.wall = start;
+            let bundle = Bundle {
+                digest: content.repeat(64),
+                modified_secs: u64::MAX,
+                ..Bundle::default()
+            };
+            let config = cron_config("j", |it| it.runtime.files = vec![bundle]);
+            let reply = world.submit(&schedule(
+                config,
+                "0 3 * * *",
+                CronCollisionPolicy::KillExisting,
+                1,
+            ));
+            assert_eq!(reply.code, ReplyCode::Ok, "{reply:?}");
+            world.run_until_idle();
+            world
+                .tables()
+                .cron_job(&key("j"))
+                .unwrap()
+                .job
+                .task
+                .runtime
+                .files[0]
+                .modified_secs
+        });
+        let increasing = [0, 0, 1, 2].map(|it| times[0] + it);
+        assert_eq!(times, if level == 6 { increasing } else { [0; 4] });
+    }
 }

@@ -4,6 +4,7 @@
 //! - `replicate` copies a bundle to a quorum, and fetches one that is missing locally.
 //! - `sync` is the leader's periodic repair and garbage collection pass over all schedulers.
 //! - `inventory` reports the lost bundles, and the members that lack copies.
+//! - `listing` summarizes the files of a bundle.
 //! - `owner` completes the copies before a learner votes or a voter leaves.
 //!
 //! **Durability.** An upload, and later the submission of a job, succeeds only when a quorum of the current members has
@@ -16,6 +17,7 @@
 mod error;
 mod inventory;
 mod link;
+mod listing;
 mod owner;
 mod replicate;
 mod serve;
@@ -28,6 +30,7 @@ pub use aurora_protocol::bundles::BundleId;
 pub use error::BundleError;
 pub use inventory::FilesByJob;
 pub(crate) use inventory::needed_files;
+pub use listing::{Listing, list};
 
 use crate::Handle;
 use crate::backups::BackupDirectory;
@@ -82,6 +85,7 @@ struct Shared {
     repair: Notify,
     /// Wakes the sync of a cluster that had no bundles.
     used: Notify,
+    listing: smol::lock::Mutex<()>,
 }
 
 /// The bundles of the cluster. Cheap to clone.
@@ -103,6 +107,7 @@ impl Bundles {
             backups: OnceLock::new(),
             repair: Notify::default(),
             used: Notify::default(),
+            listing: smol::lock::Mutex::default(),
         }))
     }
 
@@ -217,6 +222,19 @@ impl Bundles {
     pub async fn is_durable(&self, id: &BundleId) -> bool {
         self.on_disk(id, |it, id| it.verify(id)).await;
         self.ensure_durable(id).await.is_ok()
+    }
+
+    /// Lists the entries of a bundle.
+    ///
+    /// # Errors
+    ///
+    /// Fails if no intact copy is available, or if it is not a tar archive.
+    pub async fn list(&self, id: &BundleId) -> Result<Listing, BundleError> {
+        self.on_disk(id, |it, id| it.verify(id)).await;
+        self.recover(id).await?;
+        // One at a time, because a listing can take much memory.
+        let _turn = self.0.listing.lock().await;
+        self.on_disk(id, |it, id| it.list(id)).await
     }
 
     /// Copies the bundles of a backup to a quorum. Failures are left to the sync: they must not block a restore.

@@ -6,6 +6,7 @@
 //! ```
 
 use super::error::BundleError;
+use super::listing::{self, Listing};
 use aurora_base::clock::{self, Instant};
 use aurora_base::durable::sync_directory;
 use aurora_base::missing::MissingOk;
@@ -120,6 +121,12 @@ impl Store {
             remaining: metadata.len(),
             hash: Some(Sha256::new()),
         })
+    }
+
+    /// Lists the entries of a bundle.
+    pub(super) fn list(self: &Arc<Self>, id: &BundleId) -> Result<Listing, BundleError> {
+        let file = io::BufReader::new(self.read(id)?.file);
+        Ok(listing::list(file)?)
     }
 
     /// Reads an entire bundle to detect corruption.

@@ -12,6 +12,7 @@ mod pin;
 mod plan;
 mod ports;
 mod render;
+mod uploads;
 
 use super::cron_job;
 use super::rollout::{DEFAULT_TIMEOUT, batch, restarts, service};
@@ -45,6 +46,9 @@ pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
     );
     let plan = render::plan(&steps, &leftovers, args.prune);
     session.ctx.print(&plan);
+    if args.list_files {
+        uploads::list(session, &steps)?;
+    }
     for step in steps.iter().filter(|step| step.kind == Kind::Cron) {
         cron_job::warn_about_time_zone(session, &step.key, &step.job.config);
     }
@@ -151,6 +155,7 @@ fn plan_all(
             file.rerun.contains(&key),
             (!args.dry_run).then_some(timeout),
         );
+        let planned = planned.and_then(|step| uploads::check(session, step));
         match planned.and_then(|step| fit::check(step, &steps)) {
             Ok(step) => steps.push(step),
             Err(error) if matches!(error.exit, Exit::Api | Exit::CommandFailure) => {

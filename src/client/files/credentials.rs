@@ -1,0 +1,65 @@
+//! Recognizes credentials that their owner keeps out of version control.
+
+use super::ignore::{self, IgnoreFile};
+use super::tree::parents;
+use regex_lite::Regex;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::sync::LazyLock;
+
+const NAME: &str = r"(?ix) ^(
+    \.env([._-].*)? | \.envrc | \.dev\.vars | \.(netrc|npmrc|pypirc|pgpass|htpasswd|my\.cnf) | kubeconfig
+    | id_(rsa|dsa|ecdsa|ed25519) | local_settings\.py | wp-config\.php
+    | .*\.(env|key|p12|pfx|jks|keystore|keytab|tfvars|tfstate)
+    | (.*[._-])? (secret|credential|password|token|api[_-]?key) s? ([_-]key)?
+      (([._-].*)? \.(json|ya?ml|toml|ini|cfg|conf|txt))?
+)$";
+
+/// A private key in PEM or in JSON, but not a program that mentions one.
+const KEY: &str = r#"(?m)(^|"private_key": *")-----BEGIN [A-Z ]*PRIVATE KEY"#;
+
+/// Git ignores these as a whole, and the keys in them are published test data.
+const DEPENDENCIES: [&str; 2] = ["node_modules", "site-packages"];
+const EXAMPLES: [&str; 4] = [".example", ".sample", ".template", ".dist"];
+
+/// Whether a file that starts with `head` looks like a credential, and Git ignores it.
+pub(super) fn is_private(path: &Path, head: &str) -> bool {
+    static PATTERNS: LazyLock<[Regex; 2]> =
+        LazyLock::new(|| [NAME, KEY].map(|it| Regex::new(it).expect("the pattern is valid")));
+    let [names, keys] = &*PATTERNS;
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let is_public = head.is_empty()
+        || EXAMPLES.iter().any(|it| name.ends_with(it))
+        || path
+            .iter()
+            .any(|part| DEPENDENCIES.iter().any(|it| part == *it));
+    // The substring search is much faster than the pattern.
+    let has_key = || head.contains("PRIVATE KEY") && keys.is_match(head);
+    !is_public && (names.is_match(&name) || has_key()) && is_ignored(path).unwrap_or(false)
+}
+
+fn is_ignored(path: &Path) -> Option<bool> {
+    let path = path.canonicalize().ok()?;
+    // Only Git knows the tracked files and the user's global rules.
+    let mut git = Command::new("git");
+    git.args(["check-ignore", "--quiet"])
+        .arg(&path)
+        .current_dir(path.parent()?);
+    // In a Git hook, these are relative to another directory.
+    git.env_remove("GIT_DIR")
+        .env_remove("GIT_WORK_TREE")
+        .env_remove("GIT_INDEX_FILE");
+    let status = git.stdin(Stdio::null()).stderr(Stdio::null()).status();
+    if let Some(code @ (0 | 1)) = status.ok().and_then(|it| it.code()) {
+        return Some(code == 0);
+    }
+    // Git is not installed, or the directory is not a repository that it trusts.
+    let mut files = Vec::new();
+    for directory in parents(&path) {
+        if ignore::is_excluded(&files, directory, true) {
+            return Some(true);
+        }
+        files.extend(IgnoreFile::read(&directory.join(".gitignore"), directory));
+    }
+    Some(ignore::is_excluded(&files, &path, false))
+}

@@ -1,0 +1,288 @@
+//! Finds what would go wrong with the uploads of a job, before they leave this machine.
+
+use super::archive::BLOCK;
+use super::tree::{Tree, parents};
+use super::{Archive, build_outputs, credentials};
+use crate::jobfile::LoadedJob;
+use aurora_base::format;
+use aurora_thrift::api::Resource;
+use std::collections::BTreeMap;
+use std::io::{self, Read};
+use std::path::{Component, Path, PathBuf};
+use std::sync::Arc;
+
+/// The block size of common file systems. The disk limit counts whole blocks.
+const DISK_BLOCK: u64 = 4096;
+/// How much of each file is examined.
+const HEAD_BYTES: u64 = 8192;
+const EXAMPLES_MAX: usize = 5;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Hazard {
+    Credential,
+    Link,
+    Shebang,
+    Crlf,
+}
+
+impl Hazard {
+    /// What was found, and its consequence and remedy.
+    fn text(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Credential => (
+                "files that Git ignores and that look like credentials",
+                "Uploads are stored unencrypted, also in backups. Exclude the files in .auroraignore, and use \
+                 \"aurora secret import\" or Secret() instead",
+            ),
+            Self::Link => (
+                "symlinks that leave the upload",
+                "Their targets may not exist on the hosts. Upload the targets too, with Files(TARGET, to=LINK)",
+            ),
+            Self::Shebang => (
+                "scripts whose #! line points into the source directory",
+                "They would fail, or run code that was not deployed. Create virtual environments with Build()",
+            ),
+            Self::Crlf => (
+                "scripts with CRLF line endings",
+                "They would fail on Linux. Convert them to LF, for example with dos2unix",
+            ),
+        }
+    }
+}
+
+#[derive(Debug)]
+enum Node {
+    Directory,
+    File { size: u64 },
+    Link(PathBuf),
+}
+
+/// The entries of an archive, and those of its hazards that do not depend on the job.
+#[derive(Debug, Default)]
+pub(super) struct Contents {
+    nodes: Vec<(PathBuf, Node)>,
+    hazards: BTreeMap<Hazard, Vec<String>>,
+}
+
+impl Contents {
+    fn of(archive: &Archive) -> io::Result<&Self> {
+        if let Some(contents) = archive.contents.get() {
+            return Ok(contents);
+        }
+        let (mut contents, mut head) = (Self::default(), Vec::new());
+        archive.read(|entry| {
+            let path = entry.path()?.into_owned();
+            let node = if entry.header().entry_type().is_file() {
+                head.clear();
+                entry.take(HEAD_BYTES).read_to_end(&mut head)?;
+                let is_executable = entry.header().mode()? & 0o100 != 0;
+                contents.examine(
+                    &archive.tree,
+                    &path,
+                    &String::from_utf8_lossy(&head),
+                    is_executable,
+                );
+                Node::File { size: entry.size() }
+            } else {
+                entry
+                    .link_name()?
+                    .map_or(Node::Directory, |it| Node::Link(it.into_owned()))
+            };
+            contents.nodes.push((path, node));
+            Ok(())
+        })?;
+        Ok(archive.contents.get_or_init(|| contents))
+    }
+
+    fn examine(&mut self, tree: &Tree, path: &Path, head: &str, is_executable: bool) {
+        let source = tree.source_of(path);
+        let checks = [
+            (Hazard::Credential, credentials::is_private(&source, head)),
+            (Hazard::Shebang, has_local_interpreter(tree, head)),
+            (Hazard::Crlf, is_crlf_script(path, head, is_executable)),
+        ];
+        for (hazard, _) in checks.into_iter().filter(|it| it.1) {
+            self.hazards
+                .entry(hazard)
+                .or_default()
+                .push(tree.shown(&source));
+        }
+    }
+}
+
+fn has_local_interpreter(tree: &Tree, head: &str) -> bool {
+    let mut lines = head.lines();
+    let Some(shebang) = lines.next().and_then(|it| it.strip_prefix("#!")) else {
+        return false;
+    };
+    // pip and uv move a long path, or one with spaces, to the second line.
+    let second = lines.next().and_then(|it| it.strip_prefix("'''exec' "));
+    let quoted = second.into_iter().flat_map(|it| it.split(['"', '\'']));
+    let words = shebang.split_whitespace().chain(quoted).map(Path::new);
+    // The interpreter itself is usually a symlink to the system's.
+    let directories = words.filter(|it| it.is_absolute()).filter_map(Path::parent);
+    let roots = [&tree.base, &tree.source]
+        .map(|it| it.canonicalize().ok().filter(|it| it.parent().is_some()));
+    let mut real = directories.map(|it| it.canonicalize().unwrap_or_else(|_| it.to_owned()));
+    real.any(|it| roots.iter().flatten().any(|root| it.starts_with(root)))
+}
+
+/// A shell misreads every such line. Other interpreters accept them, but the kernel does not in a `#!` line.
+fn is_crlf_script(path: &Path, head: &str, is_executable: bool) -> bool {
+    let shebang = head.split('\n').next().filter(|it| it.starts_with("#!"));
+    let is_shell = |word: &str| ["sh", "bash", "dash", "ksh", "zsh"].contains(&word);
+    let mut words = shebang
+        .into_iter()
+        .flat_map(|it| it.split(['/', ' ', '\r']));
+    let is_for_shell = words.any(is_shell) || path.extension().is_some_and(|it| it == "sh");
+    is_for_shell && head.contains("\r\n")
+        || is_executable && shebang.is_some_and(|it| it.ends_with('\r'))
+}
+
+/// The directory that results from unpacking archives in order.
+pub(super) struct Layout<'a> {
+    archives: Vec<(&'a Archive, &'a Contents)>,
+    nodes: BTreeMap<&'a Path, &'a Node>,
+}
+
+impl<'a> Layout<'a> {
+    pub(super) fn of(archives: &'a [Arc<Archive>]) -> Result<Self, String> {
+        let read = archives.iter().map(|it| Ok((&**it, Contents::of(it)?)));
+        let archives = read.collect::<io::Result<Vec<_>>>();
+        let archives =
+            archives.map_err(|error| format!("cannot read the packed files: {error}"))?;
+        let nodes = archives.iter().flat_map(|it| &it.1.nodes);
+        let nodes = nodes.map(|(path, node)| (path.as_path(), node)).collect();
+        Ok(Self { archives, nodes })
+    }
+
+    /// One message for each archive and hazard. `outputs` are the paths that a build adds.
+    pub(super) fn warnings(&self, outputs: &[PathBuf]) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for (Archive { tree, .. }, contents) in &self.archives {
+            let mut hazards = contents.hazards.clone();
+            for (path, node) in &contents.nodes {
+                if let (Node::Link(to), Node::Link(_)) = (node, self.nodes[path.as_path()])
+                    && self.is_left_by(tree, path, to, outputs)
+                {
+                    let link = format!("{} -> {}", tree.shown(&tree.source_of(path)), to.display());
+                    hazards.entry(Hazard::Link).or_default().push(link);
+                }
+            }
+            for (hazard, mut names) in hazards {
+                // Every credential needs a decision.
+                if hazard != Hazard::Credential && names.len() > EXAMPLES_MAX {
+                    let more = names.split_off(EXAMPLES_MAX).len();
+                    names.push(format!("and {more} more"));
+                }
+                let (found, advice) = hazard.text();
+                warnings.push(format!(
+                    "uploading {found}: {}. {advice}.",
+                    names.join(", ")
+                ));
+            }
+        }
+        warnings
+    }
+
+    /// Whether the symlink at `path` points to something that is not uploaded.
+    fn is_left_by(&self, tree: &Tree, path: &Path, to: &Path, outputs: &[PathBuf]) -> bool {
+        let mut end = path.parent().unwrap_or(path).to_owned();
+        for part in to.components() {
+            match part {
+                Component::Normal(name) => end.push(name),
+                Component::CurDir => {}
+                Component::ParentDir if end.pop() => {}
+                // Every host has `/dev/null` and `/dev/stdout`.
+                Component::ParentDir | Component::RootDir | Component::Prefix(_) => {
+                    return !to.starts_with("/dev");
+                }
+            }
+        }
+        // A symlink on the way is checked separately.
+        let is_present = end.as_os_str().is_empty()
+            || self.nodes.contains_key(end.as_path())
+            || parents(&end).any(|it| matches!(self.nodes.get(it), Some(Node::Link(_))))
+            || outputs.iter().any(|it| end.starts_with(it));
+        // The task may create a target that does not exist locally either.
+        !is_present && (!end.starts_with(&tree.target) || tree.source_of(path).exists())
+    }
+
+    fn files(&self) -> impl Iterator<Item = (&'a Path, u64)> {
+        self.nodes
+            .iter()
+            .filter_map(|(path, node)| Some((*path, node.size()?)))
+    }
+
+    fn check_disk(&self, limit: u64) -> Result<(), String> {
+        let stored: u64 = self
+            .files()
+            .map(|it| it.1.next_multiple_of(DISK_BLOCK))
+            .sum();
+        // While it unpacks, the agent counts every entry, including those that a later archive replaces.
+        let entries = self.archives.iter().flat_map(|it| &it.1.nodes);
+        let needed = stored.max(entries.map(|it| BLOCK + it.1.size().unwrap_or(0)).sum());
+        if needed <= limit {
+            return Ok(());
+        }
+        Err(format!(
+            "its files need {} of disk, counted in blocks of 4 KB, but the task has {}. Raise disk, leaving room for \
+             logs, or exclude files in .auroraignore.",
+            format::bytes(needed),
+            format::bytes(limit)
+        ))
+    }
+}
+
+impl Node {
+    fn size(&self) -> Option<u64> {
+        match self {
+            Self::File { size } => Some(*size),
+            Self::Directory | Self::Link(_) => None,
+        }
+    }
+}
+
+/// Returns the warnings about the uploads of a job, or the reason why it cannot run with them.
+pub(super) fn check(job: &LoadedJob) -> Result<Vec<String>, String> {
+    let task = job.config.task_config.as_ref();
+    let Some((task, runtime)) = task.and_then(|it| Some((it, it.runtime.as_ref()?))) else {
+        return Ok(Vec::new());
+    };
+    let (files, inputs) = job
+        .archives
+        .split_at_checked(runtime.files.len())
+        .unwrap_or_default();
+    let (sandbox, outputs) = (Layout::of(files)?, build_outputs(job));
+    let is_limited = !runtime.burst.as_ref().is_some_and(|it| it.disk);
+    for resource in task.resources.iter().filter(|_| is_limited) {
+        if let Resource::DiskMb(mb @ 1..) = resource {
+            sandbox.check_disk(mb.unsigned_abs().saturating_mul(1 << 20))?;
+        }
+    }
+    // Hosts render everything below the path of a rendered upload, whichever upload it came from.
+    let rendered = files
+        .iter()
+        .zip(&runtime.files)
+        .filter(|it| it.1.is_rendered == Some(true));
+    let rendered = Vec::from_iter(rendered.map(|it| Arc::clone(it.0)));
+    let templates = Layout::of(&rendered)?.nodes;
+    for archive in &rendered {
+        let mut below = sandbox
+            .files()
+            .filter(|it| it.0.starts_with(&archive.tree.target));
+        if let Some((path, _)) = below.find(|it| !templates.contains_key(it.0)) {
+            return Err(format!(
+                "render=True applies to everything in '{}', which includes {} from another Files. Render single \
+                 files, or a directory of their own.",
+                archive.path,
+                path.display()
+            ));
+        }
+    }
+    Ok([
+        sandbox.warnings(&outputs),
+        Layout::of(inputs)?.warnings(&outputs),
+    ]
+    .concat())
+}
