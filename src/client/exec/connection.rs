@@ -17,7 +17,7 @@ use std::sync::mpsc::sync_channel;
 use std::thread;
 use std::time::Duration;
 
-const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 /// Time without a response after which the agent will have terminated the command.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Must be well below the time that the agent waits for a client to reconnect.

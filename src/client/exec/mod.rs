@@ -14,15 +14,21 @@ use super::session::Session;
 use super::tty::{self, RawMode};
 use aurora_base::rng::Rng;
 use aurora_base::sync::Mutex;
-use aurora_protocol::task_calls::{CommandCall, CommandOutput, TaskCall, Terminal, Work};
-use connection::{Connection, progress_of};
+use aurora_protocol::task_calls::{
+    CommandCall, CommandOutput, TaskCall, TaskResponse, Terminal, Work,
+};
+use connection::{Connection, RETRY_INTERVAL, progress_of};
 use std::io::Read;
 use std::os::fd::AsFd;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Once};
 use std::thread;
+use std::time::Duration;
 pub(crate) use target::{Selection, TargetTask};
+
+/// Time for an agent to reconnect, as it does whenever its offer changes.
+const START_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An event of a running command.
 pub(crate) enum Event {
@@ -123,7 +129,7 @@ impl RemoteCommand {
             ..shared.step.clone()
         });
         let instance_name = target.to_string();
-        progress_of(session.call_tasks(cluster, &first)?)
+        progress_of(call_first(session, cluster, &first)?)
             .map_err(|reason| failed(&instance_name, &reason))?;
         shared.is_connected.store(true, Ordering::Relaxed);
         // ORDER: after the start, so that its errors are printed on a normal terminal.
@@ -156,6 +162,22 @@ impl RemoteCommand {
 impl Drop for RemoteCommand {
     fn drop(&mut self) {
         self.shared.close();
+    }
+}
+
+/// Sends the call that starts a command. The agent recognizes a retry by the command's ID.
+fn call_first(
+    session: &mut Session<'_, '_>,
+    cluster: &str,
+    call: &TaskCall,
+) -> Result<TaskResponse, CommandError> {
+    let time = session.ctx.time();
+    let deadline = time.now() + START_TIMEOUT;
+    loop {
+        match session.call_tasks(cluster, call)? {
+            TaskResponse::Unreachable(_) if time.now() < deadline => time.sleep(RETRY_INTERVAL),
+            response => return Ok(response),
+        }
     }
 }
 
