@@ -9,6 +9,7 @@ use crate::jobfile::LoadedKey;
 use aurora_model::{Build, DataDirectory, ExposedPort, Network, RuntimeConfig};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use std::path::Path;
 
 /// An update already waits for an exposed instance to become ready, so a long `watch_secs` adds little.
 const EXPOSED_WATCH_SECS: u32 = 2;
@@ -180,6 +181,24 @@ pub(super) fn warn_unused_ports(
     }
     warnings.extend(unused.map(warning));
     Vec::new()
+}
+
+/// Returns a warning for each `Files` or secret file whose destination is in a data directory.
+pub(super) fn overwrite_warnings(job: &Value) -> impl Iterator<Item = String> {
+    let variables = job["env"]
+        .as_object()
+        .into_iter()
+        .flat_map(|it| it.values());
+    items(&job["files"]).chain(variables).filter_map(|item| {
+        let path = item["to"].as_str().or(item["file"].as_str())?;
+        let contains = |top: &str| Path::new(path).starts_with(top);
+        let data = items(&job["data"]).find(|it| it["path"].as_str().is_some_and(contains))?;
+        Some(format!(
+            "{path} is in Data('{}'), so every start overwrites the stored files of the same name. To keep them, \
+             choose another path.",
+            name(data)
+        ))
+    })
 }
 
 /// Returns the warning for an `Expose` whose port is never passed to the task, which therefore cannot become ready.

@@ -151,6 +151,7 @@ mod tests {
     fn secrets_are_rejected_in_other_fields() {
         for fields in [
             "command=[X]",
+            "command=X",
             "contact=X",
             "env={X: 'a'}",
             "env={'A': Secret(X)}",
@@ -160,6 +161,15 @@ mod tests {
             let error = load(&fields.replace('X', "'{{secret[a]}}'")).unwrap_err();
             assert!(error.contains(super::MISPLACED), "{error}");
         }
+    }
+
+    #[test]
+    fn only_destinations_in_data_get_a_warning() {
+        let files = "files=[Secret('a', file='/d/a'), Files('b', to='/d'), Files('c', to='/dd')]";
+        let job = load(&format!("{files}, data=[Data('d', '/d')]"))
+            .unwrap()
+            .job;
+        assert_eq!(jobfile::rules::runtime::overwrite_warnings(&job).count(), 2);
     }
 
     #[test]
