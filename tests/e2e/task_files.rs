@@ -121,8 +121,8 @@ fn files_are_merged_into_images() {
     let (name, tag) = &engine.image;
     let jobs = format!(
         "
-job = job(env={{'KEY': Secret('db', file='/run/keys/id'), 'D': Secret('db', file='/data/a/id')}}, data=[Data('d', '/data')],
-          files=[Files('conf', to='/bin', render=True)])
+job = job(env={{'KEY': Secret('db', file='/run/keys/id'), 'D': Secret('db', file='/data/a/id')}},
+          data=[Data('d', '/data')], files=[Files('conf', to='/bin', render=True)])
 jobs = []
 for kind, it in [('image', job(image='{name}:{tag}')), ('docker', job(container=Docker(image='{name}:{tag}')))]:
   built = it(entrypoint=['sleep', '1000'])

@@ -1,5 +1,5 @@
-//! Completes a task's files before its processes start: renders templates, creates secret files, and copies `Files` into
-//! the image.
+//! Completes a task's files before its processes start: renders templates, creates secret files, and copies `Files`
+//! into the image.
 //!
 //! A file that contains a secret is created in memory, and its path becomes an absolute symlink, which the sandbox
 //! browser does not follow. The sandbox is accessed only as the task's user.
@@ -71,8 +71,8 @@ pub(crate) fn install(
         .try_for_each(|(path, target)| image.link(path, target).map_err(named(path)))
 }
 
-/// Removes the secret files of a task that has ended. That includes a file on disk with which a program has replaced its
-/// link, as `sed -i` does.
+/// Removes the secret files of a task that has ended. That includes a file on disk with which a program has replaced
+/// its link, as `sed -i` does.
 ///
 /// # Errors
 ///
