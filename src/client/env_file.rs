@@ -8,7 +8,8 @@ use aurora_model::is_identifier;
 use aurora_thrift::api::SecretText;
 
 const NOT_AN_ASSIGNMENT: &str = "expected NAME=VALUE; put a value of several lines in quotes";
-const UNKNOWN_REFERENCE: &str = "only ${NAME} of an earlier line can be expanded; put the value in single quotes to keep it as it is";
+const UNKNOWN_REFERENCE: &str = "only ${NAME} of an earlier line can be expanded; put the value in single \
+     quotes to keep it as it is";
 
 /// An assignment.
 pub(crate) struct Variable {

@@ -2,8 +2,8 @@
 
 use crate::args::default_file::is_file;
 use crate::args::{SecretImport, SecretList, SecretRemove, SecretSet, SecretVerb};
+use crate::defaults::DEFAULT_ENVIRONMENT;
 use crate::exit::{CommandError, Exit, Outcome};
-use crate::names::default_cluster;
 use crate::scheduler::Retry;
 use crate::session::Session;
 use crate::{convert, env_file, secret_input};
@@ -34,14 +34,14 @@ fn parse_scope(
     parts: &[&str],
     option: Option<&str>,
 ) -> Result<(String, SecretKey), CommandError> {
-    let environment = environment(parts.last().copied(), option)?.unwrap_or("prod");
+    let environment = environment(parts.last().copied(), option)?.unwrap_or(DEFAULT_ENVIRONMENT);
     let cluster = match parts {
         [cluster, _, _] => (*cluster).to_owned(),
-        _ => default_cluster(session)?,
+        _ => session.default_cluster()?,
     };
     let role = match parts {
         [.., role, _] => (*role).to_owned(),
-        _ => session.ctx.settings.user.clone(),
+        _ => session.default_role(&cluster)?,
     };
     let key = SecretKey {
         role: Some(role),
@@ -110,7 +110,9 @@ fn set(session: &mut Session<'_, '_>, args: &SecretSet) -> Outcome {
     // `CLUSTER/ROLE/ENV` without a name has the form of `ROLE/ENV/NAME`.
     if let [first, _, _] = args.key.split('/').collect::<Vec<_>>()[..]
         && session.cluster(first).is_ok()
-        && session.ctx.settings.user != first
+        && !session
+            .default_role(&cluster)
+            .is_ok_and(|role| role == first)
     {
         let scope = &args.key;
         if value.0.contains('\n')
@@ -266,7 +268,7 @@ fn list(session: &mut Session<'_, '_>, args: &SecretList) -> Outcome {
     let cluster = if parts.first().is_some_and(is_cluster) {
         parts.remove(0)
     } else {
-        default_cluster(session)?
+        session.default_cluster()?
     };
     if parts.len() > 2 || !parts.iter().all(|it| is_identifier(it)) {
         return Err(CommandError::usage(format!(
