@@ -34,7 +34,7 @@ jobs = [job(name='a', cron_schedule='0 3 1 1 *'), job(name='b', environment='pro
     check("deploy @ a", 0, &key("a"));
     check("deploy @ a --environment test", 0, &staged);
     check("deploy @ --environment test", 6, "/prod/b sets its own");
-    check("remove @ --yes --environment test", 0, &staged);
+    check("remove @ --yes --environment test", 0, "/test/a");
     check("deploy @ --dry-run other/test", 0, "local/other/test/a");
     check("job inspect other/test/a @", 0, "echo trial");
     check("job create local/other/prod/b @", 0, "hook in prod");

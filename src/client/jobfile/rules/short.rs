@@ -15,7 +15,7 @@ const RESOURCES: [&str; 3] = ["cpu", "ram", "disk"];
 /// Ten tasks and their executors fit into what a host with one core and 1 GB offers.
 const RESERVED: (f64, u64, u64) = (0.05, 32 << 20, 64 << 20);
 /// Long enough to notice a program that fails at startup.
-const WATCH_SECS: u32 = 3;
+const WATCH_SECS: u32 = 2;
 /// The path of the sandbox in an image.
 const SANDBOX: &str = "/mnt/mesos/sandbox";
 
@@ -98,8 +98,8 @@ fn apply_command_defaults(job: &mut Value) -> Result<(), ValidationError> {
     }
     set_default(job, "setuid", false);
     set_default(job, "rerun", true);
+    set_default(&mut job["update_config"], "watch_secs", WATCH_SECS);
     let Some(port) = text(&job["expose"][0]["name"]) else {
-        set_default(&mut job["update_config"], "watch_secs", WATCH_SECS);
         return Ok(());
     };
     set_default(
