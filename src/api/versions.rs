@@ -25,6 +25,7 @@ impl Api {
             instance_count: tables.desired_count(&record).cast_signed(),
             is_stopped: tables.is_stopped(&record),
             revision: None,
+            previous_good_version: record.previous_good().map(|it| it.number.cast_signed()),
             application: record.application().map(|it| api::Application {
                 name: Some(it.name.clone()),
                 is_explicit: it.is_explicit,

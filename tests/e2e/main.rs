@@ -8,6 +8,7 @@
 
 mod application;
 mod backup;
+mod builds;
 mod chaos;
 mod command_line;
 mod config_files;

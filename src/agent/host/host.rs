@@ -13,7 +13,7 @@ use super::sandboxes;
 use super::shared::{RetainedSandboxes, Shared};
 use super::watch::Watch;
 use super::{container, data, launch, limits, lingering};
-use async_channel::{Receiver, Sender};
+use async_channel::Receiver;
 use aurora_base::clock::{self, Timestamp};
 use aurora_base::sync::Mutex;
 use aurora_executor::checkpoint::TaskRecord;
@@ -177,6 +177,7 @@ impl TaskHost {
         let shared = &self.shared;
         shared.limiter.resume(task, order, &directory.sandbox());
         shared.lingering.add(task, order, directory.path());
+        shared.builds.add_user(task, order);
         shared.ports.adopt(task, host_ports(order));
         let fixed = order.runtime.fixed_ports().collect();
         shared.ports.reserve_fixed(task, fixed);
@@ -348,14 +349,10 @@ impl TaskHost {
     ///
     /// The task is unknown.
     pub async fn kill(&self, task: &TaskId) -> Result<(), UnknownTask> {
-        let wake = self.shared.with(task, |entry| {
-            entry.killed_at.get_or_insert_with(clock::now);
-            entry.wake.clone()
-        });
-        let wake: Sender<()> = wake.ok_or_else(|| UnknownTask(task.clone()))?;
-        // If the channel is full, a wakeup is pending; if it is closed, the task has terminated.
-        wake.try_send(()).unwrap_or_default();
-        Ok(())
+        let is_known = self.shared.kill(task);
+        is_known
+            .then_some(())
+            .ok_or_else(|| UnknownTask(task.clone()))
     }
 
     /// Sets the message that a task reports when it is killed. It is not stored.

@@ -38,6 +38,7 @@ pub(super) fn store(
         Ok(identity) => {
             let mut order = to_stored(order, identity, &shared.config);
             data::add_paths(&mut order, &shared.config.data_dir);
+            super::builds::assign(&mut order, &shared.builds);
             let created = directory.create(Some(&order.identity));
             let created = created.and_then(|()| directory.store_order(&order));
             created.map(|()| {
@@ -141,6 +142,7 @@ pub(super) fn to_stored(order: &LaunchOrder, identity: Identity, config: &HostCo
         reserved_sequence: if order.container.is_plain()
             && order.runtime.files.is_empty()
             && order.runtime.data.is_empty()
+            && order.runtime.build.is_none()
         {
             0
         } else {
@@ -157,6 +159,7 @@ pub(super) fn to_stored(order: &LaunchOrder, identity: Identity, config: &HostCo
         existing_data: order.existing_data.iter().cloned().collect(),
         is_secondary: order.is_secondary,
         data_claims: order.data_claims.clone(),
+        build_key: String::new(),
     }
 }
 

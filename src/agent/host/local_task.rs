@@ -18,6 +18,8 @@ use std::time::Duration;
 pub(super) enum Prepared {
     /// The task cannot run, for this reason.
     Failed(String),
+    /// The task needed nothing but its preparation.
+    Finished(String),
     /// The task was killed during preparation.
     Killed,
     /// The task cannot run on this host, for this reason, but may run elsewhere.
@@ -103,7 +105,9 @@ impl LocalTask {
             limiter.set_executor(&self.id, pid, start_ticks);
             let (restarts, probe) = (&mut self.history.restarts, self.directory.read_last_probe());
             restarts.find_ephemeral(|| Some(self.directory.read_order().ok()??.data));
-            self.shared.usage.update(&self.id, restarts, probe);
+            if !self.shared.builds.contains(&self.directory) {
+                self.shared.usage.update(&self.id, restarts, probe);
+            }
         }
         let last = self.history.last.as_ref();
         Ok(last.is_some_and(|last| to_report(&self.id, last).state.is_terminal()))

@@ -21,6 +21,7 @@
 //!                 /enter-*       sockets that pass streams to exec commands in a Docker container
 //!                 /executor/     a wrapper and its files, if the order has one
 //!                 /sandbox/      the task's working directory, with logs in .logs/<process>/<run>/
+//! builds/<key>/             the task directory of a Build, whose sandbox holds the result
 //! slaves/...               symlinks to the tasks in Mesos' layout
 //! ```
 //!
@@ -30,6 +31,7 @@
 //! executor nor a terminal record is reported lost only after all its processes are gone.
 
 mod access_check;
+mod builds;
 mod config;
 mod container;
 mod data;
@@ -66,6 +68,7 @@ mod usage;
 mod watch;
 mod wrapper;
 
+pub(crate) use builds::log_sandbox as build_log_sandbox;
 pub use config::HostConfig;
 pub(crate) use directory::TaskDirectory;
 pub use disk_space::DiskSpaceMonitor;

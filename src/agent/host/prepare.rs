@@ -3,10 +3,11 @@
 use super::container;
 use super::data;
 use super::local_task::{Cancel, LocalTask, Prepared};
-use super::{ports, wrapper};
+use super::{builds, ports, wrapper};
 use crate::fetch::{self, FetchJob, RETRY_DELAY, TaskFiles};
 use aurora_base::clock;
 use aurora_executor::paths;
+use aurora_executor::secrets::Secrets;
 use aurora_net::rt;
 use aurora_protocol::order::Order;
 use futures_lite::FutureExt;
@@ -22,7 +23,7 @@ const FIXED_PORT_TIMEOUT: Duration = Duration::from_secs(5);
 const FIXED_PORT_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Provides everything that the order requires. Can be repeated after any interruption.
-pub(super) async fn prepare(task: &LocalTask) -> io::Result<Prepared> {
+pub(super) async fn prepare(task: &LocalTask, secrets: &Secrets) -> io::Result<Prepared> {
     let directory = task.directory.clone();
     let order = rt::unblock(move || directory.read_order()).await?;
     let corrupt = || io::Error::other("the task's order file is corrupt");
@@ -38,6 +39,9 @@ pub(super) async fn prepare(task: &LocalTask) -> io::Result<Prepared> {
         }
     }
     if let Some(end) = container::prepare(task, &order).await {
+        return Ok(end);
+    }
+    if let Some(end) = builds::prepare(task, &order, secrets).await {
         return Ok(end);
     }
     // After the downloads, during which another program may take a port.

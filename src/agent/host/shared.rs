@@ -1,6 +1,7 @@
 //! The shared state of a host: the task table and the channels for changes.
 
 use super::access_check;
+use super::builds::BuildStore;
 use super::config::HostConfig;
 use super::data::DataStore;
 use super::directory::TaskDirectory;
@@ -18,7 +19,7 @@ use crate::containers::{Docker, ImageStore};
 use crate::fetch::Cache;
 use crate::limits::Limiter;
 use async_channel::{Receiver, Sender};
-use aurora_base::clock::{Instant, Timestamp};
+use aurora_base::clock::{self, Instant, Timestamp};
 use aurora_base::durable;
 use aurora_base::sync::Mutex;
 use aurora_model::{AgentId, TaskId, TaskReport, TaskState};
@@ -82,6 +83,7 @@ pub(super) struct Shared {
     /// Images of tasks that run without an engine.
     pub(super) images: ImageStore,
     pub(super) data: DataStore,
+    pub(super) builds: BuildStore,
     tasks: Mutex<BTreeMap<TaskId, Entry>>,
     pub(super) ended: Mutex<EndedLog>,
     pub(super) term: Mutex<u64>,
@@ -167,6 +169,7 @@ impl Shared {
             docker: Docker::new(&config.containers),
             images: ImageStore::new(&config.containers, &config.work_dir),
             data: DataStore::new(config.data_dir.clone()),
+            builds: BuildStore::new(&config.work_dir),
             config,
             agent_id,
             tasks_dir,
@@ -224,6 +227,16 @@ impl Shared {
         self.sweep.try_send(()).unwrap_or_default();
     }
 
+    /// Requests that the watcher of a task kills it. Returns whether the task is known.
+    pub(super) fn kill(&self, task: &TaskId) -> bool {
+        let known = self.with(task, |entry| {
+            entry.killed_at.get_or_insert_with(clock::now);
+            // If the channel is full, a wakeup is pending; if it is closed, the task has terminated.
+            entry.wake.try_send(()).unwrap_or_default();
+        });
+        known.is_some()
+    }
+
     pub(super) fn remove(&self, task: &TaskId) {
         self.tasks.lock().remove(task);
     }
@@ -235,7 +248,10 @@ impl Shared {
 
     pub(super) fn all_reports(&self) -> Vec<TaskReport> {
         let tasks = self.tasks.lock();
-        tasks.values().map(|entry| entry.report.clone()).collect()
+        let scheduled = tasks
+            .values()
+            .filter(|it| !self.builds.contains(&it.directory));
+        scheduled.map(|entry| entry.report.clone()).collect()
     }
 
     /// Records a report in the table without publishing it. Returns whether it is new.
@@ -264,7 +280,8 @@ impl Shared {
         report.has_data = self.with(&report.task, |entry| entry.report.has_data) == Some(true);
         report.has_port_conflict = report.state == TaskState::Lost
             && self.with(&report.task, |entry| entry.has_port_conflict) == Some(true);
-        if self.record_report(&report) {
+        let is_build = self.with(&report.task, |entry| self.builds.contains(&entry.directory));
+        if self.record_report(&report) && is_build == Some(false) {
             // Without a receiver the agent is shutting down; the next agent recovers the report from disk.
             drop(self.reports.send(report).await);
         }

@@ -93,6 +93,7 @@ impl Watch {
         rt::unblock(move || {
             container::clean_up(&shared, directory.path());
             shared.ports.release(&id);
+            shared.builds.remove_user(&id);
         })
         .await;
     }
@@ -143,11 +144,14 @@ impl Watch {
 
     /// Prepares the task and starts its executor. Counts the attempt in `starts`.
     async fn try_start(&mut self, starts: &mut u32) -> Result<(), StartError> {
-        let (stage, result) = match prepare(&self.task).await {
+        let (stage, result) = match prepare(&self.task, &self.secrets).await {
             Ok(Prepared::Ready(order)) => ("start executor", self.start_with_secrets(&order).await),
             Ok(Prepared::Killed) => return Ok(()),
             Ok(Prepared::Lost(reason)) => {
                 return Err(StartError::Permanent(TaskState::Lost, reason));
+            }
+            Ok(Prepared::Finished(message)) => {
+                return Err(StartError::Permanent(TaskState::Finished, message));
             }
             Ok(Prepared::Failed(reason)) => {
                 return Err(StartError::Permanent(TaskState::Failed, reason));

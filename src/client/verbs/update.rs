@@ -2,6 +2,7 @@
 
 use super::plan::{MARK, Update, UpdateIntent, instances, is_as_checked, update_diff};
 use super::rollout::service::explain;
+use super::rollout::{DEFAULT_TIMEOUT, job_build};
 use crate::args::{UpdateInfo, UpdateList, UpdateRollback, UpdateStart, UpdateWait};
 use crate::convert;
 use crate::exit::{CommandError, Exit, Outcome};
@@ -41,6 +42,7 @@ pub(crate) fn start(session: &mut Session<'_, '_>, args: &UpdateStart) -> Outcom
     intent.check(&update, &diff)?;
     show_diff(session, &diff);
     files::upload(session, &job)?;
+    job_build::provide(session, key, &job.config, DEFAULT_TIMEOUT)?;
     session
         .ctx
         .info(&format!("Starting update for: {}", key.job.name()));

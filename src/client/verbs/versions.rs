@@ -1,7 +1,7 @@
 //! `aurora job versions`, `revert`, `scale`, `stop` and `start`.
 
 use super::overview;
-use super::rollout::{DEFAULT_TIMEOUT, batch, service};
+use super::rollout::{DEFAULT_TIMEOUT, batch, job_build, service};
 use crate::args::{JobRevert, JobScale, JobStart, JobStop, JobVersions};
 use crate::convert;
 use crate::exit::{CommandError, Exit, Outcome};
@@ -98,6 +98,7 @@ fn version_json(version: &JobVersion, is_current: bool, zone: &TimeZone) -> Valu
 
 pub(crate) fn revert(session: &mut Session<'_, '_>, args: &JobRevert) -> Outcome {
     let key = resolve(session, &args.job)?;
+    build_version(session, &key, args.version)?;
     let request = Request::RevertJob(Box::new(RevertJob {
         job: Some(convert::job_key(&key.job)),
         version: args.version,
@@ -110,6 +111,28 @@ pub(crate) fn revert(session: &mut Session<'_, '_>, args: &JobRevert) -> Outcome
         service::await_update(session, &key, &update, DEFAULT_TIMEOUT)?;
     }
     finish(session, &key)
+}
+
+/// Provides the build of the version that a revert restores, which a host may have removed or never had.
+fn build_version(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    number: Option<i32>,
+) -> Result<(), CommandError> {
+    // A revert needs no permission to read the versions, and reports all other errors itself.
+    let response = session.call(
+        &key.cluster,
+        &Request::GetJobVersions(arguments(key)),
+        Retry::Always,
+    );
+    let Ok(Some(ResponseResult::GetJobVersionsResult(found))) = response.map(|it| it.result) else {
+        return Ok(());
+    };
+    let number = number.or(found.previous_good_version);
+    let target = found.versions.iter().filter(|it| Some(it.number) == number);
+    target
+        .flat_map(|it| &it.configuration)
+        .try_for_each(|it| job_build::provide(session, key, it, DEFAULT_TIMEOUT))
 }
 
 pub(crate) fn scale(session: &mut Session<'_, '_>, args: &JobScale) -> Outcome {

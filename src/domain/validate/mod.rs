@@ -6,6 +6,7 @@
 mod bounds;
 mod environment;
 mod image_process;
+mod job_build;
 mod runnable;
 mod runtime;
 mod sla;

@@ -18,7 +18,7 @@ const VARIABLE_NAME_MAX: usize = 255;
 const VALUE_BYTES_MAX: usize = 64 << 10;
 const ENV_BYTES_MAX: usize = 256 << 10;
 /// Applies to each of `files`, `data` and `expose`.
-const ITEMS_MAX: usize = 64;
+pub(super) const ITEMS_MAX: usize = 64;
 const DATA_NAME_MAX: usize = 64;
 const PATH_BYTES_MAX: usize = 1_024;
 /// The whole stop sequence must fit into the default `-transient_task_state_timeout`.
@@ -64,6 +64,7 @@ impl Rules {
         check_env(&config.runtime)?;
         check_files(&config.runtime.files)?;
         check_destinations(config)?;
+        super::job_build::check(&config.runtime, data)?;
         check_data(config)?;
         check_expose(config)
     }
@@ -132,6 +133,8 @@ fn check_for_mesos(runtime: &RuntimeConfig) -> Result<(), Invalid> {
             "Files",
             "its agents cannot download files from the scheduler",
         )
+    } else if runtime.build.is_some() {
+        ("Build", "its agents do not keep the results")
     } else if !runtime.data.is_empty() {
         ("Data", "its agents do not keep data directories")
     } else if !runtime.expose.is_empty() {
@@ -160,7 +163,7 @@ fn check_for_mesos(runtime: &RuntimeConfig) -> Result<(), Invalid> {
     ))
 }
 
-fn check_env(runtime: &RuntimeConfig) -> Result<(), Invalid> {
+pub(super) fn check_env(runtime: &RuntimeConfig) -> Result<(), Invalid> {
     let paths = || runtime.secret_files.iter().flat_map(|it| &it.variable);
     let names = || {
         runtime
@@ -213,7 +216,7 @@ fn is_variable_name(name: &str) -> bool {
         && name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_')
 }
 
-fn check_files(files: &[Bundle]) -> Result<(), Invalid> {
+pub(super) fn check_files(files: &[Bundle]) -> Result<(), Invalid> {
     check_count("Files", files.len(), ITEMS_MAX)?;
     for Bundle { path, digest, .. } in files {
         if path != "." && !is_relative_path(path) {
@@ -276,7 +279,7 @@ fn check_destinations(config: &TaskConfig) -> Result<(), Invalid> {
     Ok(())
 }
 
-fn is_relative_path(path: &str) -> bool {
+pub(super) fn is_relative_path(path: &str) -> bool {
     path.len() <= PATH_BYTES_MAX
         && !path.contains(char::is_control)
         && path.split('/').all(|part| !matches!(part, "" | "." | ".."))
@@ -380,7 +383,7 @@ fn is_request_path(path: &str) -> bool {
         && path.bytes().all(|b| b.is_ascii_graphic())
 }
 
-fn check_count(what: &str, count: usize, limit: usize) -> Result<(), Invalid> {
+pub(super) fn check_count(what: &str, count: usize, limit: usize) -> Result<(), Invalid> {
     if count > limit {
         return reject(format!("There are {count} {what}; the limit is {limit}."));
     }
@@ -399,7 +402,7 @@ fn check_unique(what: &str, items: impl Iterator<Item = impl ToString>) -> Resul
 }
 
 /// Truncates and escapes user input for a message.
-fn quoted(text: &str) -> String {
+pub(super) fn quoted(text: &str) -> String {
     let shown: String = text.chars().take(80).collect();
     format!("'{}'", shown.escape_debug())
 }

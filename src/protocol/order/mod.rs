@@ -111,6 +111,8 @@ pub struct Order {
     pub is_secondary: bool,
     /// The expected identity and generation of each data directory, by name.
     pub data_claims: std::collections::BTreeMap<String, aurora_model::DataClaim>,
+    /// The name of the directory with the result of its build, if it has one.
+    pub build_key: String,
 }
 
 tagged_struct! {
@@ -121,7 +123,7 @@ tagged_struct! {
         9 disk_mb, 10 gpus, 11 ports, 12 metadata, 13 hostname, 14 identity, 15 kill_wait_ms,
         16 taken_at_ms, 17 flags, 18 wrapper, 19 wrapper_files, 20 uris, 21 container, 22 mounts,
         23 is_revocable, 24 reserved_sequence, 25 feature_level, 26 runtime,
-        27 data_paths, 28 existing_data, 29 is_secondary, 30 data_claims since 6,
+        27 data_paths, 28 existing_data, 29 is_secondary, 30 data_claims since 6, 31 build_key since 6,
     }
 }
 

@@ -70,6 +70,8 @@ thrift_struct! {
         6 application "application": opt Application,
         // The jobs whose data was replaced since the latest run of this batch job.
         7 replaced_data "replacedData": list JobKey,
+        // The default target of a revert.
+        8 previous_good_version "previousGoodVersion": opt i32,
     }
 
     /// A reason why a job needs attention, with a description for display.

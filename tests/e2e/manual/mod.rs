@@ -323,6 +323,18 @@ fn secrets_guide_injects_and_rotates_a_secret() {
 }
 
 #[test]
+fn build_guide_provides_the_output() {
+    let mut reader = Reader::with_cluster("build.md");
+    reader.step("aurora deploy");
+    assert!(
+        reader
+            .run("aurora logs --no-names words")
+            .contains("apple\npear\n")
+    );
+    reader.finish();
+}
+
+#[test]
 fn data_guide_keeps_and_removes_a_directory() {
     let mut reader = Reader::with_cluster("data.md");
     reader.step("aurora deploy");

@@ -13,12 +13,12 @@ mod tests;
 mod timestamp;
 
 use super::CallHandler;
-use crate::host::TaskDirectory;
+use crate::host::{TaskDirectory, build_log_sandbox};
 use aurora_base::backoff::Backoff;
 use aurora_base::clock;
 use aurora_executor::checkpoint::{Record, Tail};
 use aurora_executor::{log_dirs, paths, states};
-use aurora_model::TaskId;
+use aurora_model::{Build, ImageProcess, TaskId};
 use aurora_net::rt;
 use aurora_protocol::log_details::LogOptions;
 use aurora_protocol::task_calls::{
@@ -156,22 +156,32 @@ impl LogFilter {
             Ok(None) => return TaskLogFiles::Absent,
             Err(error) => return TaskLogFiles::Rejected(error.to_string()),
         };
-        let directories = match log_dirs::directories(&order, self.process.as_deref()) {
+        let wanted = self.process.as_deref();
+        let build = build_log_sandbox(directory, &order, wanted);
+        let directories = match log_dirs::directories(&order, wanted) {
             Ok(directories) => directories,
+            Err(_) if build.is_some() => Vec::new(),
             Err(reason) => return TaskLogFiles::Rejected(reason),
         };
-        let logs = directories.into_iter().flat_map(|process| {
-            let log = |output: &Output| Log {
-                process: process.clone(),
-                output: *output,
-                files: Box::new(LocalFiles {
-                    sandbox: directory.sandbox(),
-                    process: process.clone(),
+        let build = build.map(|sandbox| (Build::PROCESS, sandbox, ImageProcess::NAME));
+        let own = directories
+            .iter()
+            .map(|it| (&**it, directory.sandbox(), &**it));
+        let logs = build
+            .into_iter()
+            .chain(own)
+            .flat_map(|(name, sandbox, process)| {
+                let log = |output: &Output| Log {
+                    process: name.to_owned(),
                     output: *output,
-                }),
-            };
-            self.outputs.iter().map(log).collect::<Vec<_>>()
-        });
+                    files: Box::new(LocalFiles {
+                        sandbox: sandbox.clone(),
+                        process: process.to_owned(),
+                        output: *output,
+                    }),
+                };
+                self.outputs.iter().map(log).collect::<Vec<_>>()
+            });
         TaskLogFiles::Logs(logs.collect())
     }
 }

@@ -15,7 +15,7 @@ mod render;
 mod uploads;
 
 use super::cron_job;
-use super::rollout::{DEFAULT_TIMEOUT, batch, restarts, service};
+use super::rollout::{DEFAULT_TIMEOUT, batch, job_build, restarts, service};
 use crate::args::Deploy;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::files;
@@ -63,12 +63,14 @@ pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
         }
         confirm(session, "Apply this plan?")?;
     }
+    let notice = InterruptNotice::install();
+    build_all(session, &steps, timeout, &notice)?;
     for step in &steps {
         application::record(session, step);
     }
     let time = session.ctx.time();
     let removals = if args.prune { &*leftovers } else { &[] };
-    let (mut results, notice) = (Vec::new(), InterruptNotice::install());
+    let mut results = Vec::new();
     for at in 0..steps.len() {
         let start = time.now();
         let skipped = skipped(&steps[at + 1..], removals);
@@ -101,6 +103,26 @@ pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
         session.ctx.print(&ports);
     }
     Ok(Exit::Ok)
+}
+
+/// Runs the builds of all changed jobs, so that a failure stops the deploy before its first change.
+fn build_all(
+    session: &mut Session<'_, '_>,
+    steps: &[Step],
+    timeout: Duration,
+    notice: &InterruptNotice,
+) -> Result<(), CommandError> {
+    notice.set("Interrupted. Nothing was changed. A build that has started continues.");
+    for Step {
+        key, job, action, ..
+    } in steps
+    {
+        if action.is_change() && job_build::has_build(&job.config) {
+            files::upload(session, job)?;
+            job_build::provide(session, key, &job.config, timeout)?;
+        }
+    }
+    Ok(())
 }
 
 /// Removes the prunable leftovers, if all services of the deploy are healthy.

@@ -231,8 +231,12 @@ fn quoted(bytes: &[u8]) -> String {
     let text = String::from_utf8_lossy(bytes);
     let lines: Vec<&str> = text.lines().collect();
     let first = lines.len().saturating_sub(TAIL_LINES as usize);
-    let quote = |line: &&str| format!("\n  | {}", format::shorten(line, LINE_CHARS_MAX));
+    let quote = |line: &&str| format!("\n{}", quote(line));
     lines[first..].iter().map(quote).collect()
+}
+
+pub(super) fn quote(line: &str) -> String {
+    format!("  | {}", format::shorten(line, LINE_CHARS_MAX))
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 
 pub(crate) mod batch;
 mod failure;
+pub(crate) mod job_build;
 pub(crate) mod restarts;
 mod running;
 pub(crate) mod service;

@@ -110,6 +110,19 @@ impl<'k> Watch<'k> {
         Ok(obstacles.next())
     }
 
+    /// Returns the first of the `awaited` tasks that has made no progress within the timeout.
+    pub(super) fn check_silently(
+        &mut self,
+        session: &Session<'_, '_>,
+        awaited: &[&ScheduledTask],
+    ) -> Option<Obstacle> {
+        let now = session.ctx.time().now();
+        self.observe(now, awaited);
+        awaited
+            .iter()
+            .find_map(|task| self.find_obstacle(now, task, None))
+    }
+
     /// Returns how long the task has been observed in its current state.
     pub(super) fn age(&self, now: Instant, task: &ScheduledTask) -> Duration {
         let observed = self.observed.get(id_of(task));

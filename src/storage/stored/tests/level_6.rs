@@ -182,6 +182,55 @@ fn data_ops() -> Vec<Op> {
     vec![Op::SetDataPin(Arc::new(pin)), add_task(share)]
 }
 
+fn source_ops() -> Vec<Op> {
+    use aurora_model::{Build, Bundle, Burst, SecretFile, SecretRef, Temporary};
+    fn bundle(change: fn(&mut Bundle)) -> Vec<Bundle> {
+        let mut bundle = Bundle::default();
+        change(&mut bundle);
+        vec![bundle]
+    }
+    vec![
+        add_task(|it| {
+            it.burst = Burst {
+                cpu: true,
+                ram: true,
+                disk: true,
+            }
+        }),
+        add_task(|it| it.has_no_new_privileges = true),
+        add_task(|it| {
+            it.build = Some(Build {
+                command: "make".into(),
+                inputs: bundle(|it| it.size = 1),
+                outputs: vec!["out".into()],
+                env: [("A".into(), "b".into())].into(),
+            })
+        }),
+        add_task(|it| {
+            it.named_secrets.push(SecretRef {
+                name: "db".into(),
+                version: 2,
+            })
+        }),
+        add_task(|it| {
+            it.secret_files.push(SecretFile {
+                name: "db".into(),
+                path: "key".into(),
+                variable: Some("KEY".into()),
+            })
+        }),
+        add_task(|it| {
+            it.temporary = Some(Temporary {
+                of: "web".into(),
+                is_build: true,
+            })
+        }),
+        add_task(|it| it.files = bundle(|it| it.to = Some("/etc/a".into()))),
+        add_task(|it| it.files = bundle(|it| it.is_rendered = true)),
+        add_task(|it| it.files = bundle(|it| it.modified_secs = 7)),
+    ]
+}
+
 #[test]
 fn stop_timeout_requires_level_6() {
     assert_eq!(required_level(&[stop_timeout()]), 6);
@@ -197,6 +246,7 @@ pub(super) fn records() -> Vec<Record> {
         batch(network_ops()),
         batch(data_ops()),
         batch(key_ops()),
+        batch(source_ops()),
     ]
 }
 
@@ -210,6 +260,7 @@ fn every_operation_requires_level_6() {
         .chain(network_ops())
         .chain(key_ops())
         .chain(data_ops())
+        .chain(source_ops())
     {
         assert_eq!(required_level(std::slice::from_ref(&op)), 6, "{op:?}");
     }

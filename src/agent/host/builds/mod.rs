@@ -1,0 +1,246 @@
+//! Provides the result of a job's `Build` before the executor of a task starts.
+//!
+//! A build runs as a task that only this agent knows, so it gets the user, image, cgroup and logs of any other. Its
+//! directory is named after everything that determines the result, and never moves, because shebangs contain its path.
+
+mod order;
+mod store;
+
+pub(super) use order::assign;
+pub(super) use store::{BuildStore, collect};
+
+use super::container::report;
+use super::directory::{History, TaskDirectory};
+use super::local_task::{LocalTask, Prepared};
+use super::shared::Shared;
+use super::watch::Watch;
+use aurora_base::missing::MissingOk;
+use aurora_base::{clock, durable, format};
+use aurora_executor::checkpoint::TaskStateRecord;
+use aurora_executor::confined::{Root, as_user};
+use aurora_executor::secrets::Secrets;
+use aurora_model::{Build, Exit, TaskId, TaskState};
+use aurora_net::rt;
+use aurora_protocol::order::Order;
+use futures_lite::FutureExt;
+use futures_lite::future::Boxed;
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Marks a task whose output is that of its build.
+const WAITED: &str = "building";
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Each report counts as progress toward the deadline of an update.
+const REPORT_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Links the outputs of the order's build into the sandbox, after building them if necessary. Returns the task's
+/// outcome if its executor is not to start.
+pub(super) async fn prepare(
+    task: &LocalTask,
+    order: &Order,
+    secrets: &Secrets,
+) -> Option<Prepared> {
+    let build = order.runtime.build.as_ref()?;
+    let store = &task.shared.builds;
+    store.add_user(&task.id, order);
+    let directory = store.directory(&order.build_key);
+    let provided = async {
+        if let Some(end) = provide(task, order, secrets, &directory).await? {
+            return Ok(Some(end));
+        }
+        if order
+            .runtime
+            .temporary
+            .as_ref()
+            .is_some_and(|it| it.is_build)
+        {
+            return Ok(Some(Prepared::Finished("The build is ready.".to_owned())));
+        }
+        fs::remove_file(task.directory.path().join(WAITED)).missing_ok()?;
+        let (user, outputs) = (order.identity.clone(), build.outputs.clone());
+        let (from, to) = (directory.sandbox(), task.directory.sandbox());
+        let link = move |output: &String| {
+            let entry = Root::beneath(&to)?.entry_with_parents(Path::new(output))?;
+            entry.create_symlink(&from.join(output))
+        };
+        rt::unblock(move || as_user(&user, || outputs.iter().try_for_each(link))).await?;
+        Ok(None)
+    };
+    let failed = |error: io::Error| Some(Prepared::Failed(format!("Build failed: {error}")));
+    provided.await.unwrap_or_else(failed)
+}
+
+/// Returns the sandbox with the log of a task's build, if that belongs to the logs of `process` or of all processes.
+pub(crate) fn log_sandbox(
+    task: &TaskDirectory,
+    order: &Order,
+    process: Option<&str>,
+) -> Option<PathBuf> {
+    let is_wanted = process.map_or_else(
+        || task.path().join(WAITED).exists(),
+        |it| it == Build::PROCESS,
+    );
+    let work_dir = task.path().ancestors().nth(2)?;
+    (is_wanted && order::is_key(&order.build_key)).then(|| {
+        BuildStore::new(work_dir)
+            .directory(&order.build_key)
+            .sandbox()
+    })
+}
+
+/// Waits until the build is complete. One of the tasks that need it runs it; if that is killed, another starts over.
+async fn provide(
+    task: &LocalTask,
+    order: &Order,
+    secrets: &Secrets,
+    directory: &TaskDirectory,
+) -> io::Result<Option<Prepared>> {
+    let (store, key) = (&task.shared.builds, &order.build_key);
+    let is_complete = || store::is_built(directory) && missing_output(order, directory).is_none();
+    if !store.is_claimed(key) && is_complete() {
+        return Ok(None);
+    }
+    let waited = task.directory.path().join(WAITED);
+    let work = async {
+        let _claim = loop {
+            if let Some(claim) = store.claim(key) {
+                break claim;
+            }
+            if task.killed_at().is_some() {
+                return Ok(Some(Prepared::Killed));
+            }
+            File::create(&waited)?;
+            task.wait_or_woken(POLL_INTERVAL).await;
+        };
+        if is_complete() {
+            return Ok(None);
+        }
+        // The tasks that waited for a build share its failure.
+        let failure = directory
+            .read_verdict()?
+            .filter(|it| it.state == TaskStateRecord::Failed);
+        if let Some(failure) = failure.filter(|it| waited.exists() && it.at_ms >= order.taken_at_ms)
+        {
+            return Ok(failure.message.map(Prepared::Failed));
+        }
+        discard(&task.shared, directory).await?;
+        File::create(&waited)?;
+        run(task, order, secrets, directory).await
+    };
+    let progress = async {
+        let start = clock::now();
+        report(task, order, "Building.".to_owned()).await;
+        loop {
+            rt::sleep(REPORT_INTERVAL).await;
+            let time = format::duration(clock::now().since(start));
+            report(task, order, format!("Building for {time}.")).await;
+        }
+    };
+    work.or(progress).await
+}
+
+async fn run(
+    task: &LocalTask,
+    parent: &Order,
+    secrets: &Secrets,
+    directory: &TaskDirectory,
+) -> io::Result<Option<Prepared>> {
+    let order = order::derive(parent, &directory.sandbox());
+    let id = TaskId::new(&order.task);
+    let (shared, own) = (task.shared.clone(), directory.clone());
+    let order = rt::unblock(move || shared.builds.create(&own, &order).map(|()| order)).await?;
+    task.shared.limiter.begin(&id, &order, &directory.sandbox());
+    let watched = watch(&task.shared, &id, directory, secrets.clone());
+    let killed = async {
+        task.wait_for_kill().await;
+        task.shared.kill(&id);
+        std::future::pending().await
+    };
+    let (state, message) = watched.or(killed).await;
+    let cause = match (state, missing_output(parent, directory)) {
+        (TaskState::Finished, None) => None,
+        _ if task.killed_at().is_some() => return Ok(Some(Prepared::Killed)),
+        (TaskState::Finished, Some(output)) => Some(format!(
+            "Its command did not create '{output}'. Set `output` to a path that it creates in its working directory."
+        )),
+        (TaskState::Failed, _) => Some(message),
+        _ => {
+            return Ok(Some(Prepared::Lost(format!(
+                "Build interrupted. {message}"
+            ))));
+        }
+    };
+    let directory = directory.clone();
+    rt::unblock(move || {
+        let Some(cause) = cause else {
+            // DURABILITY: the marker must not outlive any file of the result.
+            rustix::fs::syncfs(File::open(directory.path())?)?;
+            return durable::write(directory.path(), store::BUILT, &[]).map(|()| None);
+        };
+        let message = format!("Build failed. {cause}");
+        directory.store_verdict(None, TaskState::Failed, &message)?;
+        Ok(Some(Prepared::Failed(message)))
+    })
+    .await
+}
+
+fn missing_output<'o>(order: &'o Order, directory: &TaskDirectory) -> Option<&'o String> {
+    let exists = |path: PathBuf| as_user(&order.identity, || path.symlink_metadata()).is_ok();
+    let mut outputs = order.runtime.build.iter().flat_map(|it| &it.outputs);
+    outputs.find(|it| !exists(directory.sandbox().join(it)))
+}
+
+/// Registers the task of a build. The future runs it to its end, and is boxed because one watcher awaits another.
+fn watch(
+    shared: &Arc<Shared>,
+    id: &TaskId,
+    directory: &TaskDirectory,
+    secrets: Secrets,
+) -> Boxed<(TaskState, String)> {
+    let (shared, id, directory) = (shared.clone(), id.clone(), directory.clone());
+    let woken = shared.register(&id, &directory, clock::wall());
+    Box::pin(async move {
+        let Some(woken) = woken else {
+            return (TaskState::Lost, String::new());
+        };
+        let task = LocalTask {
+            shared: shared.clone(),
+            id: id.clone(),
+            directory,
+            woken,
+            history: History::default(),
+        };
+        Watch {
+            task,
+            stop_timeout: None,
+            secrets,
+        }
+        .run()
+        .await;
+        let end = shared.with(&id, |entry| {
+            let report = &entry.report;
+            let message = match report.exit {
+                Some(Exit::Status(status)) => format!("Its command exited with status {status}."),
+                _ => report.message.clone().unwrap_or_default(),
+            };
+            (report.state, message)
+        });
+        shared.remove(&id);
+        end.unwrap_or((TaskState::Lost, String::new()))
+    })
+}
+
+/// Removes a claimed build. One that a previous agent started may still be running.
+async fn discard(shared: &Arc<Shared>, directory: &TaskDirectory) -> io::Result<()> {
+    if let Some(order) = directory.read_order()? {
+        let id = TaskId::new(&order.task);
+        let watched = watch(shared, &id, directory, Secrets::default());
+        shared.kill(&id);
+        watched.await;
+    }
+    let directory = directory.clone();
+    rt::unblock(move || directory.remove()).await
+}

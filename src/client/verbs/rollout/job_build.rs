@@ -1,0 +1,144 @@
+//! Runs a job's `Build` on its hosts before anything changes, and streams the output.
+//!
+//! A host that lacks the result later builds it when a task starts, so the outcome does not depend on this client.
+
+use super::failure::{Failure, quote};
+use super::watch::Watch;
+use crate::exit::CommandError;
+use crate::key::ClusterJob;
+use crate::session::Session;
+use crate::task::{host_of, id_of, is_active, message_of, was_skipped};
+use crate::temporary;
+use aurora_protocol::task_calls::{
+    LOG_BYTES_MAX, LogQuery, LogStart, TaskCall, TaskPosition, TaskResponse,
+};
+use aurora_thrift::api::{JobConfiguration, ScheduleStatus, ScheduledTask};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+const UNCHANGED: &str = "Nothing was changed.";
+
+pub(crate) fn has_build(config: &JobConfiguration) -> bool {
+    let mut runtime = config.task_config.iter().flat_map(|it| &it.runtime);
+    runtime.any(|it| it.build.is_some())
+}
+
+/// Waits until every available host that may run the job has its build, if it has one. The inputs must be uploaded.
+///
+/// # Errors
+///
+/// Fails if the build fails or is interrupted on any host, or a host reports no progress within `timeout`.
+pub(crate) fn provide(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    config: &JobConfiguration,
+    timeout: Duration,
+) -> Result<(), CommandError> {
+    if !has_build(config) {
+        return Ok(());
+    }
+    let builder = temporary::start_build(session, key, config)?;
+    let mut watch = Watch::new(session, &builder, timeout.max(super::DEFAULT_TIMEOUT));
+    let mut output = BuildOutput::default();
+    loop {
+        let tasks = watch.poll(session)?;
+        // ORDER: after the poll, so that the output of a terminal task is complete.
+        for task in &tasks {
+            while output.print(session, key, task, tasks.len() > 1) && !is_active(task) {}
+        }
+        let (active, ended): (Vec<_>, Vec<_>) = tasks.iter().partition(|it| is_active(it));
+        let has_failed =
+            |it: &&ScheduledTask| it.status != Some(ScheduleStatus::Finished) && !was_skipped(it);
+        let failed = ended.into_iter().filter(has_failed);
+        let causes = failed.filter_map(|it| {
+            Some(format!(
+                "on {}: {}",
+                host_of(it)?,
+                message_of(it).unwrap_or("Build interrupted.")
+            ))
+        });
+        let causes = Vec::from_iter(causes);
+        if !causes.is_empty() {
+            return Err(Failure::new(causes.join("\n")).into_error(key, UNCHANGED));
+        }
+        if active.is_empty() {
+            return Ok(());
+        }
+        if let Some(obstacle) = watch.check_silently(session, &active) {
+            return Err(
+                Failure::of_obstacle(session, &builder, &obstacle).into_error(key, UNCHANGED)
+            );
+        }
+        watch.pause(session);
+    }
+}
+
+/// The number of printed events and the log position of each task.
+#[derive(Default)]
+struct BuildOutput(BTreeMap<String, (usize, TaskPosition)>);
+
+impl BuildOutput {
+    /// Prints the new progress reports and lines of a task. Returns whether there were lines.
+    fn print(
+        &mut self,
+        session: &mut Session<'_, '_>,
+        key: &ClusterJob,
+        task: &ScheduledTask,
+        names_host: bool,
+    ) -> bool {
+        let Some(host) = host_of(task) else {
+            return false;
+        };
+        let start = |id: &String| {
+            (
+                0,
+                TaskPosition {
+                    task: id.clone(),
+                    positions: Vec::new(),
+                    begin: LogStart::default(),
+                },
+            )
+        };
+        let (printed, from) = self
+            .0
+            .entry(id_of(task).to_owned())
+            .or_insert_with_key(start);
+        let events = task
+            .task_events
+            .iter()
+            .filter(|it| it.status == Some(ScheduleStatus::Starting));
+        for message in events.filter_map(|it| it.message.as_ref()).skip(*printed) {
+            session
+                .ctx
+                .info(&format!("{} on {host}: {message}", key.job.name()));
+            *printed += 1;
+        }
+        let call = TaskCall::Logs(LogQuery {
+            tasks: vec![from.clone()],
+            process: None,
+            output: None,
+            one_by_one: false,
+            wait_ms: 0,
+            bytes_max: LOG_BYTES_MAX,
+            options: Default::default(),
+        });
+        // The next poll retries. Only the state of the task decides the outcome.
+        let Ok(TaskResponse::Logs(logs)) = session.call_tasks(&key.cluster, &call) else {
+            return false;
+        };
+        let prefix = if names_host { host } else { "" };
+        let mut has_lines = false;
+        for part in logs.into_iter().flat_map(|it| it.parts) {
+            for line in String::from_utf8_lossy(&part.bytes).lines() {
+                // A progress bar overwrites its line.
+                let line = line.rsplit('\r').next().unwrap_or_default();
+                session.ctx.print_error(&format!("{prefix}{}", quote(line)));
+                has_lines = true;
+            }
+            from.positions
+                .retain(|it| (&it.process, it.output) != (&part.end.process, part.end.output));
+            from.positions.push(part.end);
+        }
+        has_lines
+    }
+}

@@ -1,0 +1,99 @@
+//! Validates a job's [`Build`].
+
+use super::runtime::{ITEMS_MAX, check_count, check_env, check_files, is_relative_path, quoted};
+use super::{Invalid, reject};
+use aurora_model::job_data::JobData;
+use aurora_model::{Build, RuntimeConfig};
+use std::path::Path;
+
+const COMMAND_BYTES_MAX: usize = 64 << 10;
+
+/// `data` is that of the job's executor.
+pub(super) fn check(runtime: &RuntimeConfig, data: &str) -> Result<(), Invalid> {
+    let Some(Build {
+        command,
+        inputs,
+        outputs,
+        env,
+    }) = &runtime.build
+    else {
+        return Ok(());
+    };
+    if command.trim().is_empty() || command.contains('\0') || outputs.is_empty() {
+        return reject("Build needs a command without NUL, and an output.");
+    }
+    if JobData::parse(data)
+        .into_processes()
+        .any(|it| it.name == Build::PROCESS)
+    {
+        return reject("The log of Build is named 'build'; rename the process of that name.");
+    }
+    check_count(
+        "bytes in the command of Build",
+        command.len(),
+        COMMAND_BYTES_MAX,
+    )?;
+    check_count("outputs of Build", outputs.len(), ITEMS_MAX)?;
+    for (at, output) in outputs.iter().enumerate() {
+        let (path, name) = (Path::new(output), quoted(output));
+        if !is_relative_path(output) || path.starts_with(".logs") {
+            return reject(format!(
+                "Build output {name} must be a file or directory in the sandbox, such as '.venv', and not '.logs'."
+            ));
+        }
+        let others = outputs[..at].iter().chain(&outputs[at + 1..]);
+        let files = runtime.files.iter().map(|it| &it.path);
+        let mut paths = others
+            .chain(files)
+            .chain(runtime.secret_files.iter().map(|it| &it.path));
+        if let Some(inner) = paths.find(|it| Path::new(it).starts_with(path)) {
+            return reject(format!(
+                "Build output {name} would replace {}; move or remove one of them.",
+                quoted(inner)
+            ));
+        }
+    }
+    check_files(inputs)?;
+    check_env(&RuntimeConfig {
+        env: env.clone(),
+        ..RuntimeConfig::default()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn outputs_stay_in_the_sandbox_and_apart() {
+        let is_valid = |outputs: &[&str]| {
+            let outputs = outputs.iter().map(ToString::to_string).collect();
+            let build = Some(Build {
+                command: "make".into(),
+                outputs,
+                ..Build::default()
+            });
+            check(
+                &RuntimeConfig {
+                    build,
+                    ..RuntimeConfig::default()
+                },
+                "{}",
+            )
+            .is_ok()
+        };
+        assert!(is_valid(&[".venv", "web/dist", "web/dist2"]));
+        let invalid: [&[&str]; 7] = [
+            &[],
+            &["."],
+            &["/opt"],
+            &["../a"],
+            &[".logs/a"],
+            &["a", "a"],
+            &["a/b", "a"],
+        ];
+        for outputs in invalid {
+            assert!(!is_valid(outputs), "{outputs:?}");
+        }
+    }
+}
