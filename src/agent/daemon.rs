@@ -102,7 +102,6 @@ pub async fn run(
     mut report: impl FnMut(&str),
 ) -> Result<(), AgentError> {
     let (work_dir, hostname) = (options.host.work_dir.clone(), options.host.hostname.clone());
-    let may_be_copy = crate::host::may_be_copy(&work_dir, &hostname);
     let kill_limit = options.host.kill_wait + options.host.stop_timeout + KILL_SLACK;
     let docker_socket = Some(options.host.containers.docker_socket.clone());
     let executor = options.host.executor_path.clone();
@@ -121,7 +120,7 @@ pub async fn run(
     status.read_policy = StoredReadPolicy::open(&work_dir);
     status.support =
         SupportMonitor::probe(&work_dir, &options.host.containers.image_store(&work_dir));
-    (status.work_dir, status.may_be_copy) = (Some(work_dir.clone()), may_be_copy);
+    status.work_dir = Some(work_dir.clone());
     bundles.follow(&status);
     let (trigger, shutdown) = Shutdown::new();
     let observer_fiber = options.observer.map(|address| {

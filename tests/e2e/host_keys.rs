@@ -545,6 +545,11 @@ fn undetected_copy_of_a_connected_agent_becomes_a_new_host() {
         fs::copy(world.path("one").join(file), world.path("copy").join(file)).unwrap();
     }
     // Only the directory differs, as after a move to a new disk.
+    let offline = start(world, "copy", "one", crate::world::free_port());
+    wait("the first start of the copy", || {
+        !machine::has_changed(&world.path("copy"), "machine", "one")
+    });
+    drop(offline);
     let mut copy = start(world, "copy", "one", port);
     wait("the copy to exit", || copy.0.try_wait().unwrap().is_some());
     assert!(read(world, "copy.log").contains("copy of a running one"));

@@ -20,6 +20,8 @@ const AGENT_ID: &str = "agent_id";
 const ORIGINAL_ID: &str = "agent_id.original";
 const HOST_KEY: &str = "host.key";
 const MACHINE: &str = "machine";
+/// Exists from a change of the machine until a leader accepts the agent.
+const CHANGED: &str = "machine.changed";
 const FENCE: &str = "fence";
 const FENCE_BYTES_MAX: usize = 64;
 
@@ -39,6 +41,10 @@ pub(super) fn file_error(path: &Path) -> impl Fn(io::Error) -> HostError + '_ {
 /// Reads the agent's ID, generating it on first use and in a copy of the work directory on another machine.
 pub(super) fn open_agent_id(work_dir: &Path, host: &str) -> Result<AgentId, HostError> {
     let path = work_dir.join(AGENT_ID);
+    // ORDER: before the record is replaced. A full disk must not keep the original from starting.
+    if machine::has_changed(work_dir, MACHINE, host) {
+        durable::write(work_dir, CHANGED, &[]).unwrap_or_default();
+    }
     let claimed = machine::claim(work_dir, MACHINE, host, || disown(work_dir));
     if let Some(differences) = claimed.map_err(file_error(work_dir))? {
         log::warn!(
@@ -71,9 +77,15 @@ pub(crate) fn disown(work_dir: &Path) -> io::Result<()> {
     durable::sync_directory(work_dir)
 }
 
-/// Whether the machine has changed since the last start. Only then can this agent be the copy, and not the original.
-pub(crate) fn may_be_copy(work_dir: &Path, host: &str) -> bool {
-    machine::has_changed(work_dir, MACHINE, host)
+/// Whether the machine has changed since a leader last accepted this agent. Only then can it be the copy, and not the
+/// original.
+pub(crate) fn may_be_copy(work_dir: &Path) -> bool {
+    work_dir.join(CHANGED).exists()
+}
+
+/// Records that a leader has accepted the agent on this machine.
+pub(crate) fn confirm_machine(work_dir: &Path) {
+    fs::remove_file(work_dir.join(CHANGED)).unwrap_or_default();
 }
 
 /// Whether `work_dir` was copied from another machine.

@@ -128,8 +128,6 @@ pub struct SessionStatus {
     change: Arc<Notify>,
     /// A one-line summary of the connection state, and its change notifier.
     summary: Arc<(Mutex<String>, Notify)>,
-    /// Whether a fact about its machine has changed since the last start.
-    pub(crate) may_be_copy: bool,
     /// Notified when this agent turns out to be a copy of a connected one.
     pub(crate) duplicate: Arc<Notify>,
     /// The directory in which learned schedulers are stored, if any.

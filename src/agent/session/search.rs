@@ -173,7 +173,8 @@ impl<R: TaskRunner> Search<R> {
         self.set_reason(scheduler, reason, membership);
         // Tasks do not survive the boot of a copy, so an agent that has some is the original.
         let is_duplicate = !is_foreign && membership.is_some_and(|it| it.is_agent_duplicate);
-        if is_duplicate && self.status.may_be_copy && self.is_idle() {
+        let work_dir = self.status.work_dir.as_deref();
+        if is_duplicate && work_dir.is_some_and(crate::host::may_be_copy) && self.is_idle() {
             self.status.duplicate.notify_all();
         }
         let is_settled = |it: &Serving| !it.is_guest && it.membership.is_some();
@@ -233,6 +234,9 @@ impl<R: TaskRunner> Search<R> {
         }
         let visited = membership.as_ref().filter(|_| found.is_guest);
         self.visited = visited.map(|it| it.cluster.clone());
+        if let Some(work_dir) = self.status.work_dir.as_ref().filter(|_| !found.is_guest) {
+            crate::host::confirm_machine(work_dir);
+        }
         self.aliases.clear();
         // Discard any pending update from the previous leader.
         drop(self.updates.1.try_recv());
