@@ -17,7 +17,7 @@ pub(crate) mod survey;
 
 pub(crate) use commands::run;
 pub use placement::{awaits_shared, check_shared};
-pub(crate) use placement::{claims, existing, issue, pin, pinned_among, pinned_host};
+pub(crate) use placement::{claims, existing, is_successor, issue, pin, pinned_among, pinned_host};
 pub(crate) use reports::{agent_up, handle_report};
 
 use crate::step::Step;

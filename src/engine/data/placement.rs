@@ -15,8 +15,12 @@ use aurora_storage::{DataPin, DataState, Tables};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Returns the connected agent of a pin: the original one, or else its successor with the same host name. A clone
-/// is no successor: it would start on a second copy.
+/// Whether an agent takes over a pin whose own agent is disconnected. A clone would start on a second copy.
+pub(crate) fn is_successor(host: &AgentHost, pin: &DataPin) -> bool {
+    *host.host == pin.host && (!host.profile.is_clone || InjectedBug::CloneIsSuccessor.is_on())
+}
+
+/// Returns the connected agent of a pin: the original one, or else its successor.
 pub(crate) fn pinned_host<'m>(
     pin: &DataPin,
     tables: &Tables,
@@ -32,10 +36,8 @@ pub(crate) fn pinned_among<'m>(
     find: impl Fn(&AgentId) -> Option<&'m AgentHost>,
 ) -> Option<&'m AgentHost> {
     let connected = |agent: &AgentId| find(agent).filter(|it| it.connected);
-    let successor = || connected(&tables.host(&pin.host)?.agent).filter(|it| *it.host == pin.host);
-    let is_genuine =
-        |it: &&AgentHost| !it.profile.is_clone || InjectedBug::CloneIsSuccessor.is_on();
-    connected(&pin.agent).or_else(|| successor().filter(is_genuine))
+    let successor = || connected(&tables.host(&pin.host)?.agent).filter(|it| is_successor(it, pin));
+    connected(&pin.agent).or_else(successor)
 }
 
 /// Pins the instance of a task that is being assigned, and records the directories that the task may create.

@@ -535,3 +535,14 @@ fn data_is_removed_on_a_full_disk() {
     assert_eq!(world.submit(&remove(false)).code, ReplyCode::Ok);
     assert_eq!(state(&world), Some(DataState::Removing));
 }
+
+#[test]
+fn move_to_an_ambiguous_name_is_rejected() {
+    let mut world = pinned();
+    connect(&mut world, "clone", "b");
+    let reply = world.submit(&move_to("b", false));
+    assert!(
+        reply.messages[0].contains("Several connected hosts"),
+        "{reply:?}"
+    );
+}

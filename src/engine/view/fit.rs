@@ -140,8 +140,8 @@ impl<'a> Trial<'a> {
     fn place_pinned(&mut self, pin: &DataPin) -> Result<(), String> {
         let hosts = self
             .hosts()
-            .filter(|it| it.agent == pin.agent || *it.host == pin.host && !it.profile.is_clone);
-        let fits = match hosts.max_by_key(|it| it.connected) {
+            .filter(|it| it.agent == pin.agent || crate::data::is_successor(it, pin));
+        let fits = match hosts.max_by_key(|it| (it.connected, it.agent == pin.agent)) {
             Some(host) => self.place(host),
             None => self.assumed >= Remedy::Waiting,
         };
