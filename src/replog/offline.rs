@@ -76,8 +76,8 @@ pub fn check_original(path: &Path, address: &str) -> Result<(), String> {
     aurora_net::machine::is_impostor(&file, address).filter(has_peers).map_or(Ok(()), |facts| {
         Err(format!(
             "{0} was copied from another member ({facts} changed), and must not vote in its place. To add this machine \
-             as a new host, move {0} away and run 'aurora host join'. If it replaces the original and has its address, \
-             delete {1}",
+             as a new host, move {0} away, delete /etc/aurora/joined and run 'aurora host join'. If it replaces the \
+             original and has its address, delete {1}",
             path.display(),
             file.display()
         ))

@@ -118,7 +118,7 @@ fn log_action(
         Err(format!(
             "this host is already a scheduler of cluster {}. Run this command on the new host; to change this \
              host's role, remove it with 'aurora host remove' first. If this is a clone of a scheduler, stop its \
-             aurora-scheduler and move its log directory away",
+             aurora-scheduler, move its log directory away and delete /etc/aurora/joined",
             cluster.name
         ))
     } else if log.cluster == cluster.id {
