@@ -193,6 +193,7 @@ def removed_hosts_can_do_nothing(cluster):
     wait_for("its ports to close", lambda: not worker.run(f"ss -Hltn sport = {SITE_PORT}"))
     assert worker.attempt(f"{command} --timeout 10s").returncode != 0
     assert scheduler.attempt("printf x | timeout 8 aurora secret set shop/prod/planted").returncode != 0
+    assert scheduler.run("systemctl is-active aurora-scheduler") == "active"
     assert "planted" not in one.run("aurora secret list")
     for name in ("agent.key", "replica.key"):
         key = one.path(f"{STATE}/{name}").read_text().split()[-1]

@@ -30,9 +30,17 @@ def running(cluster):
     return tasks, tutorial.host_of(cluster, "db").run("pgrep -xo postgres")
 
 
+def stored(cluster):
+    """The pins and the secrets, without the columns that depend on the release or the time."""
+    listings = (cluster.hosts[0].run(f"aurora {noun} list", "shop").splitlines()[1:] for noun in ("data", "secret"))
+    pins, secrets = ([line.split()[:width] for line in it] for it, width in zip(listings, (3, 2), strict=True))
+    assert pins and secrets
+    return pins, secrets
+
+
 def replace_packages(cluster, hosts, release):
     """Installs other packages on one host after another. No request may fail, and no task may restart."""
-    before = running(cluster)
+    before = running(cluster), stored(cluster)
     with load(cluster):
         for host in hosts:
             output = host.run(f"apt install --allow-downgrades /srv/packages/{release}/*.deb 2>&1")
@@ -42,7 +50,7 @@ def replace_packages(cluster, hosts, release):
             assert ("aea4e6bc" in version(host)) == (release == "old")
             for daemon in DAEMONS:
                 assert version(host, f"/proc/{host.main_pid(daemon)}/exe") == version(host)
-    assert running(cluster) == before
+    assert (running(cluster), stored(cluster)) == before
     tutorial.check_orders(cluster)
 
 
