@@ -407,6 +407,13 @@ fi
   shares one between jobs
 - doctor reports lost uploads, unreadable secrets and unusable data. An incomplete backup fails save and verify
 - The log keeps a reserve, so that a job can be stopped on a full disk
+- A job file needs only a name and a command. Cluster, role, environment and resources have defaults
+- Build installs dependencies on each host before a deploy changes anything
+- Secrets reach env values and files. New: Files(to=..., render=True), Secret(file=...) and secret import. A secret of
+  several lines keeps its final line break
+- Uploaded files have one modification time per version. The plan warns about credentials, links, shebangs and CRLF
+  scripts in an upload, and rejects one that exceeds the task's disk
+- New commands run and init. Every command accepts short job names, and the common ones exist at the top level
 
 * Sat Dec 26 2026 The Aurora developers <aurora@aurora.invalid> - 0.5.0-1
 - Container jobs without processes run the image as built, in a user namespace and with Docker's isolation. Expose can
