@@ -4,8 +4,7 @@
 //! takes any from a deploy.
 
 use aurora_model::{
-    Build, Burst, Container, ExecutorConfig, JobKey, Resources, RuntimeConfig, TaskConfig,
-    Temporary,
+    Build, Burst, ExecutorConfig, JobKey, Resources, RuntimeConfig, TaskConfig, Temporary,
 };
 
 /// The only executor that can run a temporary task.
@@ -74,18 +73,13 @@ pub fn run_config(job: &TaskConfig, key: &JobKey) -> TaskConfig {
 }
 
 fn base(job: &TaskConfig, key: &JobKey, is_build: bool) -> TaskConfig {
-    let mut container = job.container.clone();
-    if let Container::Docker { parameters, .. } = &mut container {
-        // The job's own task holds these ports.
-        parameters.retain(|it| it.name != "publish");
-    }
     let of = job.job.name().to_owned();
     TaskConfig {
         owner: job.owner.clone(),
         max_task_failures: 1,
         tier: job.tier.clone(),
         resources: job.resources,
-        container,
+        container: job.container.without_published_ports(),
         runtime: RuntimeConfig {
             build: job.runtime.build.clone(),
             named_secrets: job.runtime.named_secrets.clone(),

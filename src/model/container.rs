@@ -31,6 +31,16 @@ impl Default for Container {
 }
 
 impl Container {
+    /// Returns the container for a task that runs beside the one that holds those ports.
+    #[must_use]
+    pub fn without_published_ports(&self) -> Self {
+        let mut container = self.clone();
+        if let Self::Docker { parameters, .. } = &mut container {
+            parameters.retain(|it| it.name != "publish");
+        }
+        container
+    }
+
     /// Returns the name of the unsupported feature that the container uses, if any.
     ///
     /// Checked before a task is accepted, placed or launched: a task with an image must never fall back to the host's

@@ -158,11 +158,13 @@ impl LogFilter {
         };
         let wanted = self.process.as_deref();
         let build = build_log_sandbox(directory, &order, wanted);
-        let directories = match log_dirs::directories(&order, wanted) {
+        let mut directories = match log_dirs::directories(&order, wanted) {
             Ok(directories) => directories,
             Err(_) if build.is_some() => Vec::new(),
             Err(reason) => return TaskLogFiles::Rejected(reason),
         };
+        // The temporary task of a build has a placeholder of that name.
+        directories.retain(|it| build.is_none() || it != Build::PROCESS);
         let build = build.map(|sandbox| (Build::PROCESS, sandbox, ImageProcess::NAME));
         let own = directories
             .iter()

@@ -3,7 +3,8 @@
 use super::BuildStore;
 use aurora_base::clock;
 use aurora_base::tagged::Encoder;
-use aurora_model::{Burst, ImageProcess, RuntimeConfig, Volume, VolumeMode};
+use aurora_executor::secrets::reference;
+use aurora_model::{Burst, ImageProcess, RuntimeConfig, SecretRef, Volume, VolumeMode};
 use aurora_protocol::order::Order;
 use serde_json::json;
 use sha2::{Digest, Sha256};
@@ -27,7 +28,7 @@ pub(in crate::host) fn assign(order: &mut Order, store: &BuildStore) {
         std::fs::read_to_string("/etc/os-release").unwrap_or_default()
     };
     // A result may contain a secret, and each environment has its own.
-    let has_secrets = build.env.values().any(|it| it.contains("{{secret["));
+    let has_secrets = !secrets(&order.runtime).is_empty();
     let context = json!([
         order.role,
         order.identity.uid,
@@ -38,7 +39,9 @@ pub(in crate::host) fn assign(order: &mut Order, store: &BuildStore) {
     let digest = Sha256::new()
         .chain_update(context.to_string())
         .chain_update(Encoder::message(Vec::new()).finish(build))
-        .chain_update(Encoder::message(Vec::new()).finish(&order.container));
+        .chain_update(
+            Encoder::message(Vec::new()).finish(&order.container.without_published_ports()),
+        );
     order.build_key = format!("{:.KEY_DIGITS$x}", digest.finalize());
     if has_image {
         let path = store
@@ -52,6 +55,18 @@ pub(in crate::host) fn assign(order: &mut Order, store: &BuildStore) {
             mode: VolumeMode::ReadWrite,
         });
     }
+}
+
+/// Returns the secrets that the build itself uses.
+fn secrets(runtime: &RuntimeConfig) -> Vec<SecretRef> {
+    let values = || runtime.build.iter().flat_map(|it| it.env.values());
+    let is_used = |it: &&SecretRef| values().any(|value| value.contains(&reference(&it.name)));
+    runtime
+        .named_secrets
+        .iter()
+        .filter(is_used)
+        .cloned()
+        .collect()
 }
 
 /// The next release of a distribution replaces the interpreters and libraries that a result depends on.
@@ -68,7 +83,7 @@ pub(super) fn is_key(text: &str) -> bool {
 
 /// Lists what a build inherits, so that a new job field does not reach it by default.
 pub(super) fn derive(parent: &Order, sandbox: &Path) -> Order {
-    let parent = parent.clone();
+    let (named_secrets, parent) = (secrets(&parent.runtime), parent.clone());
     let build = parent.runtime.build.unwrap_or_default();
     let (sandbox, now) = (sandbox.display().to_string(), clock::wall().as_ms());
     let process =
@@ -93,13 +108,13 @@ pub(super) fn derive(parent: &Order, sandbox: &Path) -> Order {
         identity: parent.identity,
         kill_wait_ms: KILL_WAIT_MS,
         taken_at_ms: now,
-        container: parent.container,
+        container: parent.container.without_published_ports(),
         mounts: parent.mounts.into_iter().filter(is_global).collect(),
         feature_level: parent.feature_level,
         runtime: RuntimeConfig {
             env: build.env,
             files: build.inputs,
-            named_secrets: parent.runtime.named_secrets,
+            named_secrets,
             timeout_secs: TIMEOUT_SECS,
             image_process: parent.runtime.image_process.map(|it| ImageProcess {
                 entrypoint: Some(vec!["/bin/sh".to_owned(), "-c".to_owned()]),
@@ -147,6 +162,10 @@ mod tests {
         let with_secret = |environment: &str| {
             key(|order, build| {
                 order.environment = environment.into();
+                order.runtime.named_secrets.push(SecretRef {
+                    name: "index".into(),
+                    version: 1,
+                });
                 build.env.insert("TOKEN".into(), "{{secret[index]}}".into());
             })
         };
