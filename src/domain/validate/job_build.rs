@@ -53,6 +53,9 @@ pub(super) fn check(runtime: &RuntimeConfig, data: &str) -> Result<(), Invalid> 
             ));
         }
     }
+    if inputs.iter().any(|it| it.to.is_some() || it.is_rendered) {
+        return reject("An input of Build cannot have 'to' or 'render'.");
+    }
     check_files(inputs)?;
     check_env(&RuntimeConfig {
         env: env.clone(),
@@ -63,6 +66,33 @@ pub(super) fn check(runtime: &RuntimeConfig, data: &str) -> Result<(), Invalid> 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn inputs_stay_in_the_sandbox() {
+        let is_valid = |to: Option<&str>| {
+            let input = aurora_model::Bundle {
+                path: "a".into(),
+                digest: "a".repeat(64),
+                to: to.map(str::to_owned),
+                ..Default::default()
+            };
+            let build = Some(Build {
+                command: "make".into(),
+                inputs: vec![input],
+                outputs: vec!["out".into()],
+                ..Build::default()
+            });
+            check(
+                &RuntimeConfig {
+                    build,
+                    ..RuntimeConfig::default()
+                },
+                "{}",
+            )
+            .is_ok()
+        };
+        assert!(is_valid(None) && !is_valid(Some("/srv/a")));
+    }
 
     #[test]
     fn outputs_stay_in_the_sandbox_and_apart() {

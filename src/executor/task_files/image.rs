@@ -6,7 +6,7 @@ use crate::confined::{Entry, Root, as_user};
 use crate::isolation::IdRange;
 use crate::root::{create_as_root, image_root, named};
 use aurora_base::missing::MissingOk;
-use aurora_protocol::order::Identity;
+use aurora_protocol::order::{Identity, Order};
 use rustix::fs::{FileType, OFlags, fstat};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
@@ -44,6 +44,7 @@ pub(super) struct ImageWriter<'a> {
     /// The user of the task's processes.
     pub(super) user: &'a Identity,
     pub(super) users: ImageUsers,
+    pub(super) order: &'a Order,
 }
 
 impl ImageWriter<'_> {
@@ -107,6 +108,10 @@ impl ImageWriter<'_> {
 
     /// Runs `work` with the credentials that may write to `path`.
     fn write<T>(&self, path: &Path, work: impl Fn(&Root) -> io::Result<T>) -> io::Result<T> {
+        if !self.order.container.has_image() {
+            // The root directory would be the host's.
+            return Err(io::Error::other("an absolute path requires an image"));
+        }
         let written = match create_as_root(self.users.ids(), || work(&image_root()?)) {
             // Other mounts may contain the host's files.
             Err(error) if error.kind() == ErrorKind::CrossesDevices => {

@@ -60,7 +60,7 @@ pub(crate) fn install(
     };
     as_user(user, || installer.render_all(order, secrets))?;
     let links = as_user(user, || installer.create_secret_files(order, secrets))?;
-    let image = ImageWriter { user, users };
+    let image = ImageWriter { user, users, order };
     for bundle in &runtime.files {
         if let Some(to) = &bundle.to {
             image.copy_tree(&sandbox, Path::new(&bundle.path), Path::new(to))?;
