@@ -6,6 +6,7 @@ use crate::confined::{Entry, Root, as_user};
 use crate::isolation::IdRange;
 use crate::root::{create_as_root, image_root, named};
 use aurora_base::missing::MissingOk;
+use aurora_model::Container;
 use aurora_protocol::order::{Identity, Order};
 use rustix::fs::{FileType, OFlags, fstat};
 use std::io::{self, ErrorKind};
@@ -60,6 +61,9 @@ impl ImageWriter<'_> {
     }
 
     fn copy(&self, sandbox: &Root, source: &Path, kind: FileType, path: &Path) -> io::Result<()> {
+        if self.is_live(path) {
+            return Ok(());
+        }
         if kind.is_symlink() {
             return self.link(
                 path,
@@ -87,9 +91,34 @@ impl ImageWriter<'_> {
     }
 
     pub(super) fn link(&self, path: &Path, target: &Path) -> io::Result<()> {
+        if self.is_live(path) {
+            return Ok(());
+        }
         self.write(path, |root| {
             self.create(root, path, |it| it.create_symlink(target))
         })
+    }
+
+    /// Whether a temporary task shares the path with the job's own task, whose files it must not replace.
+    fn is_live(&self, path: &Path) -> bool {
+        let Order {
+            runtime,
+            container,
+            mounts,
+            ..
+        } = self.order;
+        let volumes = match container {
+            Container::Mesos { volumes, .. } => &volumes[..],
+            Container::Docker { .. } => &[],
+        };
+        let of_engine =
+            crate::engine::parameters(self.order, "volume").filter_map(|it| it.split(':').nth(1));
+        let mut shared = volumes
+            .iter()
+            .chain(mounts)
+            .map(|it| &*it.container_path)
+            .chain(of_engine);
+        runtime.temporary.is_some() && shared.any(|it| path.starts_with(it))
     }
 
     fn create<T>(
